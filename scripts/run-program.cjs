@@ -23,17 +23,24 @@ const lateModules =
 
 /** The files of the program by path: those that are loaded at run time refer to the first. */
 const modules = new Map();
-/** What writes the compiled form of each file that had none. */
-const writers = [];
+/** Each file as V8 has it, with the path and the size of its compiled form: 0 when it had none. */
+const scripts = [];
+/** A compiled form is written again when it has become so many times as large. */
+const growthMin = 1.02;
 
 /**
  * Loads the program. `exports` is what it exports; `keepCompiled` is to be called when the run has
- * come so far that what it compiled is what most runs need.
+ * come so far that what it compiled is what most runs need. With `grows` that is added to what
+ * earlier runs have kept, which takes some milliseconds each time.
  */
 exports.loadProgram = (file) => ({
   exports: load(file),
-  keepCompiled: () => {
-    for (const write of writers.splice(0)) write();
+  keepCompiled: ({ grows = false } = {}) => {
+    for (const { script, path, keptBytes } of scripts.splice(0)) {
+      if (keptBytes > 0 && !grows) continue;
+      const bytes = script.createCachedData();
+      if (bytes.length > keptBytes * growthMin) write(path, bytes);
+    }
   },
 });
 
@@ -88,9 +95,7 @@ function compile(file, home) {
   const path = join(home ?? dirname(file), `.compiled-${id}-${cachedDataVersionTag().toString(16)}`);
   const cachedData = readSafely(path);
   const script = new vm.Script(wrap(source), { filename: file, cachedData });
-  if (cachedData === undefined || script.cachedDataRejected) {
-    writers.push(() => write(path, script.createCachedData()));
-  }
+  scripts.push({ script, path, keptBytes: script.cachedDataRejected ? 0 : (cachedData?.length ?? 0) });
   return script;
 }
 

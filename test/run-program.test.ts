@@ -7,6 +7,7 @@ import {
   mkdtempSync,
   readdirSync,
   rmSync,
+  statSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
@@ -44,7 +45,7 @@ function run(...flags: string[]): string {
     const { loadProgram } = require('./run-program.cjs');
     const { exports, keepCompiled } = loadProgram(require.resolve('./program.cjs'));
     const word = exports.word();
-    keepCompiled();
+    keepCompiled({ grows: exports.grows });
     console.log(word, used);`;
   const { stdout, stderr } = spawnSync(process.execPath, [...flags, '-e', text], { cwd: folder, encoding: 'utf8' });
   return `${stdout}${stderr}`.trim();
@@ -58,6 +59,27 @@ test('a second run of a program takes what the first one compiled', () => {
   expect(run()).toBe('one compiled anew');
   expect(kept()).toHaveLength(1);
   expect(run()).toBe('one kept');
+});
+
+test.each([true, false])('what a later run compiles is kept as well, if it says so: %s', (grows) => {
+  const program = `
+    const rarely = () => [${Array.from({ length: 200 }, (_, i) => `Math.max(${i}, 0)`).join()}].length;
+    exports.grows = ${grows};
+    exports.word = () => (require('node:fs').existsSync('data') ? rarely() : 'first');
+    //# 0000000000000004`;
+  writeFileSync(join(folder, 'program.cjs'), `${program}\n`);
+  const form = (): { size: number; ino: number } => {
+    const { size, ino } = statSync(join(folder, kept()[0]!));
+    return { size, ino };
+  };
+  expect(run()).toBe('first compiled anew');
+  const first = form();
+  writeFileSync(join(folder, 'data'), '');
+  expect(run()).toBe('200 kept');
+  const second = form();
+  expect(second.size > first.size).toBe(grows);
+  expect(run()).toBe('200 kept');
+  expect(form()).toEqual(second);
 });
 
 test('another program of the same length, and other flags of V8, have a compiled form of their own', () => {

@@ -15,8 +15,13 @@ setFlagsFromString('--no-parallel-scavenge');
 const { loadProgram } = require('../dist/run-program.cjs');
 const { exports: program, keepCompiled } = loadProgram(require.resolve('../dist/program.cjs'));
 program.main(process.argv.slice(2), process.env).then((isServing) => {
-  if (!isServing) return;
-  keepCompiled();
+  // By then it has answered those who waited for it.
+  if (isServing) setTimeout(settle, 1_000).unref();
+});
+
+function settle() {
+  // A first start compiles nothing of what reads the data, catches up with others or answers clients.
+  keepCompiled({ grows: true });
   // Last: it changes a flag of V8, which then refuses what was compiled before, Node's own modules included.
   program.leaveHeapRoom();
-});
+}
