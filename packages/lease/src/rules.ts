@@ -1,4 +1,7 @@
-/** Limits of leases: the longest and the shortest TTL, and when checkpoints are made. */
+/**
+ * Limits of leases: the longest TTL, beyond which `lessor.ts` refuses, the shortest, to which
+ * `server/src/leases/lease-server.ts` raises, and when checkpoints are made.
+ */
 
 /** Longest time to live that may be asked for, in seconds (etcd: MaxLeaseTTL). */
 export const leaseTtlMax = 9_000_000_000;

@@ -1,9 +1,10 @@
 /**
- * How far the raft log is committed and applied; its entries are in `storage.ts` and, until they
- * are on disk, in `log-unstable.ts`. There are three watermarks over it: `committed` is known to
- * be on a quorum, `applying` was handed out to be applied, `applied` was applied. Always applied
- * <= applying <= committed <= lastIndex, and none of them moves back. It also meters application:
- * entries handed out and not applied are bounded in bytes.
+ * Finds where the raft log conflicts with what a leader appends and cuts it there, and knows how
+ * far it is committed and applied; its entries are in `storage.ts` and, until they are on disk, in
+ * `log-unstable.ts`. There are three watermarks over it: `committed` is known to be on a quorum,
+ * `applying` was handed out to be applied, `applied` was applied. Always applied <= applying <=
+ * committed <= lastIndex, and none of them moves back. It also meters application: entries handed
+ * out and not applied are bounded in bytes.
  */
 import { invariant, type Logger } from '@quorate/base';
 import type { Entry, Snapshot } from '@quorate/proto';

@@ -1,6 +1,6 @@
 /**
- * Commands of operators for all standby groups at once, and for a machine in all its groups: a
- * machine is the member of the same name in each.
+ * Tells the status of all standby groups at once, and drains or resumes a machine in all its
+ * groups: a machine is the member of the same name in each.
  */
 import type { Limits, Space } from '@quorate/client';
 import { within } from '@quorate/client/internal';

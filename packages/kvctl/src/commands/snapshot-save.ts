@@ -1,6 +1,6 @@
 /**
- * `snapshot save`: a backup of one member, in a file that etcd's tools take, too, or to the
- * standard output.
+ * `snapshot save`: a backup of one member, to the standard output or in a file, which
+ * `client/src/snapshot-file.ts` writes. The tools of etcd take it, too.
  */
 import { receiveSnapshot, type SavedSnapshot, saveSnapshot } from '@quorate/client/internal';
 import type { SnapshotResponse } from '@quorate/proto';

@@ -1,4 +1,7 @@
-/** `standby drain --machine` and `standby resume --machine`: a machine in all its groups. */
+/**
+ * `standby drain --machine` and `standby resume --machine`: prints what `standby/src/fleet.ts` does
+ * with a machine in all its groups.
+ */
 import { StandbyFleet } from '@quorate/standby';
 import { Exit, ExitError } from '../exit.ts';
 import type { Session } from '../session.ts';

@@ -1,7 +1,8 @@
 /**
- * The version the cluster runs as, which the leader decides from the versions of all members. It is
- * stored in the replicated membership, and shown by `/version` and the metrics. It rises when the
- * last member was upgraded, and falls only in a downgrade (downgrade-server.ts).
+ * Has the leader gather the versions of all members, and propose the cluster version that
+ * `etcd-version-rules.ts` decides on. It is stored in the replicated membership, and shown by
+ * `/version` and the metrics. It rises when the last member was upgraded, and falls only in a
+ * downgrade (downgrade-server.ts).
  */
 import { type Gauge, noMember } from '@quorate/base';
 import { ClusterVersionSet, DowngradeInfoSet, InternalRaftRequest } from '@quorate/proto';

@@ -1,7 +1,7 @@
 /**
- * Decides which version the cluster runs as, from the versions of its members, and when it may be
- * downgraded. The rules are etcd's (server/etcdserver/version/monitor.go and downgrade.go of 3.7).
- * A cluster's version has no patch level: `3.6.0` stands for 3.6.x.
+ * Decides the cluster version from the versions of its members, and when it may be downgraded. The
+ * rules are etcd's (server/etcdserver/version/monitor.go and downgrade.go of 3.7). A cluster's
+ * version has no patch level: `3.6.0` stands for 3.6.x.
  */
 import { type DowngradeInfo, KvError } from '@quorate/proto';
 
