@@ -28,13 +28,6 @@ const busyProcessors = 2;
 const missedWrites = 1_200;
 /** Writes before the first fault: two minutes of them, in which memory reaches its usual size. */
 const firstWrites = 36_000;
-/** So that the log alone brings a member up, also when it starts slowly: a snapshot has its own size. */
-const keepsLog = 'snapshot-catchup-entries=20000';
-/**
- * A Node.js program needs several times the processor time of a Go program to start and to read its
- * data, 0.8 s against 0.1 s. On busy processors that is what a restart takes.
- */
-const startFactor = 4;
 
 const open: (() => unknown)[] = [];
 afterEach(async () => {
@@ -46,11 +39,11 @@ test(`${restarts} followers are restarted and ${pauses} leaders stand still`, {
   timeout: 7_200_000,
 }, async () => {
   for (let i = 0; i < busyProcessors; i++) keepBusy();
-  const kvd = await KvdCluster.start(3, [`--${keepsLog}`]);
+  // With it, Node.js parses all root certificates before it runs a program: 40 ms that etcd is spared.
+  delete process.env['NODE_EXTRA_CA_CERTS'];
+  const kvd = await KvdCluster.start(3);
   open.push(() => kvd.close());
-  const etcd = installedEtcds().at(-1)!;
-  const isOld = Number(etcd.minor.split('.')[1]) < 6;
-  const etcds = await EtcdProcess.startCluster(3, etcd, [isOld ? `--experimental-${keepsLog}` : `--${keepsLog}`]);
+  const etcds = await EtcdProcess.startCluster(3, installedEtcds().at(-1)!);
   open.push(() => {
     for (const member of etcds) member.stop();
   });
@@ -168,7 +161,7 @@ function linesOf(returns: Record<Away['fault'], Return[][]>, memoryGrowth: numbe
     ];
   };
   return [
-    ...ofFault('restart', 0, (etcdS) => startFactor * etcdS),
+    ...ofFault('restart', 0, (etcdS) => etcdS),
     ...ofFault('pause', 1, (etcdS) => etcdS + memberDefaults.electionMs / 1_000),
     line('memory by usual memory, most', [memoryGrowth], 1.5),
   ];
