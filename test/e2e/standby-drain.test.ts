@@ -1,19 +1,20 @@
 /**
  * `kvctl standby drain --machine` as operators use it before they restart a machine: each group moves
- * as soon as its program has stopped, and the next one after it.
+ * as soon as its program has stopped, and the next one after it. On kvd and on a real etcd.
  */
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
-import { afterAll, expect, test } from 'vitest';
+import { afterAll, afterEach, expect, test } from 'vitest';
+import { EtcdProcess, installedEtcds, needsEtcd } from '../support/etcd-process.ts';
 import { runKvctl } from '../support/kvctl.ts';
 import { calm, KvdCluster, kvctlProgram, waitFor } from '../support/kvd-process.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-drain-'));
 const notes = join(directory, 'notes');
-writeFileSync(notes, '');
 const groups = ['db', 'api', 'web', 'mail', 'jobs'];
 /** Seconds. Nobody waits for it where a program stops in good order. */
 const failoverDelay = 60;
@@ -23,10 +24,11 @@ trap 'note stopping; sleep 0.3; note stopped; exit' TERM
 note started
 while :; do sleep 0.1; done`;
 
-const open: (() => unknown)[] = [() => rmSync(directory, { recursive: true })];
-afterAll(async () => {
+const open: (() => unknown)[] = [];
+afterEach(async () => {
   for (const close of open.splice(0).reverse()) await close();
 });
+afterAll(() => rmSync(directory, { recursive: true }));
 
 /** Milliseconds of the clock by `group machine what`. */
 function noted(): ReadonlyMap<string, number> {
@@ -36,17 +38,28 @@ function noted(): ReadonlyMap<string, number> {
   );
 }
 
-test('a machine is drained of five groups, each of which is down only while it stops and starts', {
-  ...needs('date'),
-  timeout: 300_000,
-}, async () => {
+const title = 'a machine is drained of five groups, each of which is down only while it stops and starts';
+
+test(title, { ...needs('date'), timeout: 300_000 }, async () => {
   const cluster = await KvdCluster.start(1, calm);
   open.push(() => cluster.close());
-  const standby = ['--endpoints', cluster.endpoints[0]!, 'standby'];
+  await drainOn(cluster.endpoints[0]!);
+});
+
+test(`${title}, on etcd`, { ...needsEtcd, timeout: 300_000 }, async () => {
+  const etcd = await EtcdProcess.start({ installation: installedEtcds().at(-1)! });
+  open.push(() => etcd.stop());
+  await drainOn(etcd.endpoint);
+});
+
+async function drainOn(endpoint: string): Promise<void> {
+  writeFileSync(notes, '');
+  const standby = ['--endpoints', endpoint, 'standby'];
   const run = (group: string, machine: string): void => {
     const line = [kvctlProgram, ...standby, 'run', group, '--name', machine, '--', 'sh', '-c', program];
     const child = spawn(process.execPath, line, { stdio: 'ignore' });
-    open.push(() => child.kill('SIGTERM'));
+    const ended = once(child, 'exit');
+    open.push(() => child.kill('SIGTERM') && ended);
   };
   for (const group of groups) {
     await runKvctl([...standby, 'set', group, `failoverDelay=${failoverDelay}`]);
@@ -72,4 +85,4 @@ test('a machine is drained of five groups, each of which is down only while it s
   expect(stops).toEqual(stops.toSorted((one, other) => one - other));
   for (const [stopping, , started] of moves) expect(started! - stopping!).toBeLessThan((failoverDelay * 1_000) / 2);
   console.log(`down for ${moves.map(([stopping, , started]) => started! - stopping!).join(', ')} ms`);
-});
+}
