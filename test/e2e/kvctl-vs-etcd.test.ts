@@ -5,6 +5,7 @@
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { needs } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { neutralEnvironment, runBytes } from '../support/byte-command.ts';
 import { type EtcdInstallation, EtcdProcess, needsEtcd, newestEtcds } from '../support/etcd-process.ts';
@@ -353,14 +354,14 @@ describe('the program', needsEtcd, () => {
     expect(await kvctl(['get', 'unwritten'])).toMatchObject({ stdout: '' });
   });
 
-  test('ends quietly when its reader leaves', async () => {
+  test('ends quietly when its reader leaves', needs('head'), async () => {
     await kvctl(['put', 'long'], { stdin: 'x'.repeat(1_000_000) });
     const line = `${process.execPath} ${kvctlProgram} --endpoints ${etcd!.endpoint} get long | head -c 4`;
     const result = await runBytes(['bash', '--norc', '-c', `${line}; exit $\{PIPESTATUS[0]}`]);
     expect(result).toMatchObject({ stdout: 'long', stderr: '' });
   });
 
-  test('gives a slow reader everything', async () => {
+  test('gives a slow reader everything', needs('wc'), async () => {
     await kvctl(['put', 'long'], { stdin: 'x'.repeat(1_000_000) });
     const line = `${process.execPath} ${kvctlProgram} --endpoints ${etcd!.endpoint} get long | (sleep 3; wc -c)`;
     expect(await runBytes(['bash', '--norc', '-c', line])).toMatchObject({ stdout: '1000006\n', stderr: '' });
