@@ -53,35 +53,48 @@ export interface Fault {
   readonly reason: string;
 }
 
+/**
+ * Two bytes that lie within the page. A start reads some hundred thousand before V8 has compiled
+ * anything, and Buffer's own methods take three times as long then.
+ */
+export function wordAt(page: Buffer, at: number): number {
+  return page[at]! | (page[at + 1]! << 8);
+}
+
+/** The same of six bytes: the number of a page or of a transaction. */
+export function numberAt(page: Buffer, at: number): number {
+  return wordAt(page, at) + wordAt(page, at + 2) * 0x1_0000 + wordAt(page, at + 4) * 0x1_0000_0000;
+}
+
 /** Which {@link PageKind} a page says it is. */
 export function kindOf(page: Buffer): number {
-  return page.readUInt16LE(18);
+  return wordAt(page, 18);
 }
 
 /** Nodes of a page without fault. */
 export function nodeCount(page: Buffer): number {
-  return page.readUInt16LE(20) / 2;
+  return wordAt(page, 20) / 2;
 }
 
 /** Where in the page its node `i` begins. */
 export function nodePlace(page: Buffer, i: number): number {
-  return headerBytes + page.readUInt16LE(headerBytes + 2 * i);
+  return headerBytes + wordAt(page, headerBytes + 2 * i);
 }
 
 /** The key of the node that begins at `node`. */
 export function keyAt(page: Buffer, node: number): ByteRange {
   const at = node + nodeBytes;
-  return { bytes: page, at, end: at + page.readUInt16LE(node + 6) };
+  return { bytes: page, at, end: at + wordAt(page, node + 6) };
 }
 
 /** The page that a branch's node leads to. */
 export function childAt(page: Buffer, node: number): number {
-  return page.readUIntLE(node, 6);
+  return numberAt(page, node);
 }
 
 /** Whether the value of a leaf's node lies in overflow pages. */
 export function isLarge(page: Buffer, node: number): boolean {
-  return page.readUInt16LE(node + 4) === NodeFlags.largeValue;
+  return wordAt(page, node + 4) === NodeFlags.largeValue;
 }
 
 /**
@@ -90,8 +103,8 @@ export function isLarge(page: Buffer, node: number): boolean {
  */
 export function findFault(page: Buffer, isLeaf: boolean, span: Span, compare: CompareKeys): Fault | undefined {
   const room = page.length - headerBytes;
-  const lower = page.readUInt16LE(20);
-  const upper = page.readUInt16LE(22);
+  const lower = wordAt(page, 20);
+  const upper = wordAt(page, 22);
   if (lower % 2 !== 0 || lower > upper || upper > room || lower < (isLeaf ? 2 : 4)) {
     return { at: 0, reason: 'the bounds of free space in a page contradict each other' };
   }
@@ -157,9 +170,9 @@ export function isSoundLeaf(page: Buffer): boolean {
 /** Bytes of a node, if it ends within its page; 0 for what is no node. */
 function nodeSize(page: Buffer, node: number, isLeaf: boolean): number {
   if (node + nodeBytes > page.length) return 0;
-  const keyBytes = page.readUInt16LE(node + 6);
+  const keyBytes = wordAt(page, node + 6);
   if (!isLeaf) return nodeBytes + keyBytes;
-  const flags = page.readUInt16LE(node + 4);
+  const flags = wordAt(page, node + 4);
   if (keyBytes === 0 || flags > NodeFlags.largeValue) return 0;
   return nodeBytes + keyBytes + (flags === NodeFlags.largeValue ? largeValueBytes : page.readUInt32LE(node));
 }
@@ -185,7 +198,7 @@ export function lastUpTo(page: Buffer, key: Buffer): number {
 
 /** Below 0, 0 or above 0, as the key of the node is before, at or behind `key`. */
 export function compareKey(page: Buffer, node: number, key: Buffer): number {
-  const length = page.readUInt16LE(node + 6);
+  const length = wordAt(page, node + 6);
   const at = node + nodeBytes;
   const common = Math.min(length, key.length);
   for (let i = 0; i < common; i++) {
@@ -199,7 +212,7 @@ export function compareKey(page: Buffer, node: number, key: Buffer): number {
 export function mustBeSound(page: Buffer, number: number, isLeaf: boolean): void {
   const isRight =
     page.length > headerBytes &&
-    page.readUIntLE(0, 6) === number &&
+    numberAt(page, 0) === number &&
     kindOf(page) === (isLeaf ? PageKind.leaf : PageKind.branch);
   const anyKey = { from: undefined, to: undefined };
   if (isRight && ((isLeaf && isSoundLeaf(page)) || findFault(page, isLeaf, anyKey, compareBytes) === undefined)) return;

@@ -29,8 +29,10 @@ import {
   nodeBytes,
   nodeCount,
   nodePlace,
+  numberAt,
   PageKind,
   type Span,
+  wordAt,
 } from './lmdb-page.ts';
 import { type Place, PlaceMemory, type ReadableFile, readPlaces } from './page-reader.ts';
 import { mustBeOfKnownFormat } from './stored-format.ts';
@@ -321,10 +323,10 @@ class Walk {
     const base = page * this.#meta.pageSize;
     if (!this.#use.use(page)) return this.#refuse(from, `names page ${page}, which is in use elsewhere`);
     if (bytes.length < this.#meta.pageSize) return this.#refuse(base, 'the page is cut off');
-    if (bytes.readUIntLE(0, 6) !== page || bytes.readUInt16LE(6) !== 0) {
+    if (numberAt(bytes, 0) !== page || wordAt(bytes, 6) !== 0) {
       return this.#refuse(base, 'the page does not bear its own number');
     }
-    if (bytes.readUInt32LE(12) * 2 ** 32 + bytes.readUInt32LE(8) > this.#lastTransaction)
+    if (numberAt(bytes, 8) > this.#lastTransaction || wordAt(bytes, 14) !== 0)
       return this.#refuse(base, 'the page is of a later transaction');
     const found = kindOf(bytes);
     return found === kind || this.#refuse(base, `a page of kind ${found} where one of kind ${kind} belongs`);
