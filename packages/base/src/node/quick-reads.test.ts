@@ -1,7 +1,8 @@
 import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, expect, test } from 'vitest';
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { nodeClock } from './clock.ts';
 import { QuickReads, readByPool } from './quick-reads.ts';
 
 const bytes = Buffer.from(Array.from({ length: 3_000_000 }, (_, i) => (i * 31) >>> 3));
@@ -15,6 +16,7 @@ beforeEach(() => {
 });
 
 afterEach(() => {
+  vi.restoreAllMocks();
   closeSync(fd);
   rmSync(directory, { recursive: true });
 });
@@ -39,6 +41,25 @@ test('other work has its turn while a long file is read', async () => {
   });
   while (!hadTurn) await reads.read(target, 0);
   expect(target.equals(bytes)).toBe(true);
+});
+
+test('the pool reads after two slow reads in a row, not after one', async () => {
+  let [nowMs, stepMs] = [0, 0];
+  vi.spyOn(nodeClock, 'nowMs').mockImplementation(() => {
+    nowMs += stepMs;
+    return nowMs;
+  });
+  const reads = new QuickReads(fd);
+  /** Only reads of this thread look at the clock. */
+  const reader = async (tookMs: number): Promise<'here' | 'pool'> => {
+    const before = nowMs;
+    stepMs = tookMs;
+    await reads.read(Buffer.alloc(10), 0);
+    return nowMs > before ? 'here' : 'pool';
+  };
+  const readers: string[] = [];
+  for (const tookMs of [2, 0.1, 2, 2, 0.1, 0.1, 0.1, 0.1, 0.1]) readers.push(await reader(tookMs));
+  expect(readers.join()).toBe('here,here,here,here,pool,pool,pool,pool,here');
 });
 
 test('a read that fails rejects, on this thread too', async () => {

@@ -11,8 +11,8 @@ import { nodeClock } from './clock.ts';
 /** A read of a megabyte from memory takes less, unless other programs have the processor. */
 const slowMs = 1;
 /**
- * So many reads go to the pool after a slow one, and four times as many after each further one
- * without a quick one in between.
+ * So many reads go to the pool after two slow ones, and four times as many after each further one
+ * without a quick one in between. A single one has rather waited for a processor than for the disk.
  */
 const poolReadsMin = 4;
 const poolReadsMax = 256;
@@ -23,7 +23,7 @@ export class QuickReads {
   readonly #fd: number;
   /** The next reads that are the pool's, and how many it gets after the next slow one. */
   #poolReads = 0;
-  #nextPoolReads = poolReadsMin;
+  #nextPoolReads = 0;
   #turnMs = nodeClock.nowMs();
 
   /** `fd`: of a file that stays open. */
@@ -58,7 +58,7 @@ export class QuickReads {
 
   #note(isSlow: boolean): void {
     this.#poolReads = isSlow ? this.#nextPoolReads : 0;
-    this.#nextPoolReads = isSlow ? Math.min(4 * this.#nextPoolReads, poolReadsMax) : poolReadsMin;
+    this.#nextPoolReads = isSlow ? Math.min(4 * this.#nextPoolReads || poolReadsMin, poolReadsMax) : 0;
   }
 }
 
