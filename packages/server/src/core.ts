@@ -208,6 +208,11 @@ export class MemberCore {
     return this.#live.current?.members.count === 1;
   }
 
+  /** The member has caught up after its start: work that has waited for that may begin. */
+  caughtUp(): void {
+    this.#live.caughtUp();
+  }
+
   /** Calls `listener` on every tick. */
   onTick(listener: () => void): void {
     this.#tickListeners.push(listener);

@@ -210,11 +210,11 @@ export class Member {
    * point at which etcd opens its client port. Resolves early when the member stops. `onWait` is
    * told what is missing when that takes long, every five seconds.
    */
-  published(onWait?: (missing: 'leader' | 'data') => void): Promise<void> {
+  async published(onWait?: (missing: 'leader' | 'data') => void): Promise<void> {
     const core = this.#core;
     const { memberId, incarnation } = this.identity;
     const clientUrls = [...this.config.advertiseClientUrls];
-    return publish({
+    await publish({
       clock: core.runtime.clock,
       // Its name, and what else of the settings is an attribute.
       attributes: MemberAttributesSet.create({ ...this.config, memberId, clientUrls, incarnation }),
@@ -228,6 +228,7 @@ export class Member {
       logger: core.runtime.logger,
       onWait,
     });
+    core.caughtUp();
   }
 
   /**

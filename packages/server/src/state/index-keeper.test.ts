@@ -112,11 +112,19 @@ test('soon after a start fewer new versions are enough, once', async () => {
   await written();
   await openStore((await takeIndexFile(runtime()))!.index);
   put(799);
-  expect(await written(3_000)).toBeUndefined();
+  expect(await written(5_000)).toBeUndefined();
   put(18);
   expect(await written(0)).toEqual([40_818, -1]);
   put(900);
   expect(await written(6_000)).toBeUndefined();
+});
+
+test('a member that catches up writes nothing, and soon after it has', async () => {
+  put(500);
+  expect(await written(3_000)).toBeUndefined();
+  keeper.caughtUp();
+  expect(await written(199)).toBeUndefined();
+  expect(await written(1)).toEqual([501, -1]);
 });
 
 test('a compaction or a stop ends the writing, and the file before it stays', async () => {

@@ -31,8 +31,12 @@ const newShare = 1 / 4;
  * and should not read the same rows each time.
  */
 const firstShare = 1 / 50;
-/** How long a start has more urgent things to do, in milliseconds. */
-const pauseAtStartMs = 2_000;
+/**
+ * How long a start has more urgent things to do, in milliseconds: at most, and once it has caught
+ * up, when it answers those who waited.
+ */
+const pauseAtStartMs = 5_000;
+const pauseCaughtUpMs = 200;
 /** The pause after writing it, in milliseconds, and as a multiple of the time that it took. */
 const pauseMinMs = 5_000;
 const pausePerMs = 20;
@@ -74,6 +78,12 @@ export class IndexKeeper {
       await keepIndexFile(runtime);
       this.#written = { versions: known.versionCount, compacted: store.compactRevision };
     } else await removeIndexFile(runtime);
+  }
+
+  /** The member has applied what was committed before its start. */
+  caughtUp(): void {
+    const soonMs = this.#options.runtime.clock.nowMs() + pauseCaughtUpMs;
+    if (!this.#isOwn) this.#restUntilMs = Math.min(this.#restUntilMs, soonMs);
   }
 
   /**

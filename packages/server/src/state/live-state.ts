@@ -177,6 +177,11 @@ export class LiveState {
     this.#indexKeeper.look(state);
   }
 
+  /** The member has applied what was committed before its start. */
+  caughtUp(): void {
+    this.#indexKeeper.caughtUp();
+  }
+
   tick(): void {
     this.#keptLog.tick();
     this.#compactor.tick();
