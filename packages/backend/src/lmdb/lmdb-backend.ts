@@ -95,8 +95,8 @@ export class LmdbEngine implements Engine {
   readonly #path: string;
   readonly #file: Pick<LentFile, 'descriptor' | 'id'>;
   readonly #crash: CrashPoints;
-  /** Undefined when no row that was there at the start has a large value. */
-  readonly #removed: RemovedValues | undefined;
+  readonly #removed: RemovedValues;
+  #hasLargeValues = false;
   #sizeBytes = 0;
   #sizeInUseBytes = 0;
   #viewCount = 0;
@@ -109,7 +109,7 @@ export class LmdbEngine implements Engine {
     this.#database = openDatabase(options, this.#codec, this.#values);
     // Now, while it has this name: a defragmentation gives it another.
     this.#file = { descriptor: openFile(options), id: ++filesOpened };
-    this.#removed = this.#removedValues();
+    this.#removed = new RemovedValues(this.#file.descriptor);
     this.#measure();
   }
 
@@ -133,9 +133,9 @@ export class LmdbEngine implements Engine {
   }
 
   write(changes: ChangeSet): Commit {
-    const unchecked = this.#removed?.in(changes) ?? [];
+    const unchecked = this.#hasLargeValues ? this.#removed.in(changes) : [];
     const durable =
-      unchecked.length === 0 ? this.#write(changes) : this.#removed!.check(unchecked).then(() => this.#write(changes));
+      unchecked.length === 0 ? this.#write(changes) : this.#removed.check(unchecked).then(() => this.#write(changes));
     return { done: durable, durable };
   }
 
@@ -201,20 +201,13 @@ export class LmdbEngine implements Engine {
     await promisify(close)(this.#file.descriptor);
   }
 
-  #removedValues(): RemovedValues | undefined {
-    if (this.#database.getStats().overflowPages === 0) return undefined;
-    const rows = new LmdbCursor(this.#database, buckets.key, { from: '', reverse: true });
-    const last = rows.next();
-    rows.close();
-    return last === undefined ? undefined : new RemovedValues(this.#file.descriptor, last.key);
-  }
-
   readonly #failCommit = async (error: unknown): Promise<never> => {
     throw await writeError(error, this.#path);
   };
 
   #measure(): void {
     const stats = this.#database.getStats();
+    this.#hasLargeValues = stats.overflowPages > 0;
     this.#sizeBytes = (stats.lastPageNumber + 1) * stats.pageSize;
     this.#sizeInUseBytes = (pagesOf(stats) + pagesOf(stats.free) + metaPages) * stats.pageSize;
   }

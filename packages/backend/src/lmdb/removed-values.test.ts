@@ -67,3 +67,13 @@ test('a large value whose pages are damaged is found when its row is removed, an
   expect(again.get(buckets.key, keyOf(1_001))).toEqual(valueAt(1_001));
   await again.close();
 });
+
+test('the same is found of a value that was written since the start', async () => {
+  const store = await openStore();
+  store.put(buckets.key, keyOf(count + 1), valueAt(count + 1));
+  await store.commit().durable;
+  await damageValue(count + 1);
+  store.remove(buckets.key, keyOf(count + 1));
+  await expect(store.commit().durable).rejects.toThrow('the page of a large value is damaged');
+  await store.close().catch(() => {});
+});

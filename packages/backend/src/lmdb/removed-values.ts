@@ -3,6 +3,9 @@
  * first of them says there are: where that is damaged, it would use pages again that hold other
  * rows. A start does not look at them, as it would have to read a page of every value
  * (lmdb-walk.ts). Everything else that lmdb believes lies in the trees.
+ *
+ * It also brings these pages into memory. lmdb would wait for one after the other, and with each
+ * the kernel would read hundreds of kilobytes around it.
  */
 import { CorruptionError, type Key } from '@quorate/base';
 import { buckets } from '../buckets.ts';
@@ -20,12 +23,14 @@ import {
   mustBeSound,
   PageKind,
 } from './lmdb-page.ts';
-import { readPlaces } from './page-reader.ts';
+import { type Place, readPlaces } from './page-reader.ts';
 import { QuickFile } from './quick-file.ts';
 import { type ReadAt, readerOf } from './read-at.ts';
 
 /** Rows that are looked for at once: each may need a page of its own. */
 const rowsAtOnce = 1_000;
+/** Of the four threads of the pool, the log needs one. */
+const readsAtOnce = 3;
 
 /** A page of a tree, and rows that can only be below it. */
 interface Below {
@@ -42,20 +47,17 @@ interface Pages {
 export class RemovedValues {
   readonly #file: QuickFile;
   readonly #readNow: ReadAt;
-  readonly #lastKey: Key;
 
-  /** `lastKey`: of the last row that this process did not write itself. */
-  constructor(descriptor: number, lastKey: Key) {
+  constructor(descriptor: number) {
     this.#file = new QuickFile(descriptor);
     this.#readNow = readerOf(descriptor);
-    this.#lastKey = lastKey;
   }
 
-  /** Keys of rows that `changes` remove, and whose values were not looked at. */
+  /** Keys of rows that `changes` remove. */
   in(changes: ChangeSet): Key[] {
     const keys: Key[] = [];
     changes.of(buckets.key)?.forEach((key, value) => {
-      if (value === null && key <= this.#lastKey) keys.push(key);
+      if (value === null) keys.push(key);
     });
     return keys;
   }
@@ -83,7 +85,7 @@ export class RemovedValues {
     const leaves = await this.#read(level, pageSize, true);
     const large = level.flatMap(({ keys: below }, i) => largeIn(leaves[i]!, below));
     const places = large.map(({ first }) => ({ position: first * pageSize, length: headerBytes }));
-    const heads = await readPlaces(this.#file, places);
+    const heads = await this.#readFewAtOnce(places);
     for (const [i, pages] of large.entries()) {
       if (!isHeadOf(heads[i]!, pages, transaction))
         throw new CorruptionError('backend', 'the page of a large value is damaged', { page: pages.first });
@@ -98,9 +100,17 @@ export class RemovedValues {
 
   async #read(level: readonly Below[], pageSize: number, isLeaf: boolean): Promise<Buffer[]> {
     const places = level.map(({ page }) => ({ position: page * pageSize, length: pageSize }));
-    const pages = await readPlaces(this.#file, places);
+    const pages = await this.#readFewAtOnce(places);
     for (const [i, { page }] of level.entries()) mustBeSound(pages[i]!, page, isLeaf);
     return pages;
+  }
+
+  async #readFewAtOnce(places: readonly Place[]): Promise<Buffer[]> {
+    const found: Buffer[] = [];
+    for (let at = 0; at < places.length; at += readsAtOnce) {
+      found.push(...(await readPlaces(this.#file, places.slice(at, at + readsAtOnce))));
+    }
+    return found;
   }
 }
 

@@ -58,7 +58,7 @@ test('the pool reads after two slow reads in a row, not after one', async () => 
     return nowMs > before ? 'here' : 'pool';
   };
   const readers: string[] = [];
-  for (const tookMs of [2, 0.1, 2, 2, 0.1, 0.1, 0.1, 0.1, 0.1]) readers.push(await reader(tookMs));
+  for (const tookMs of [0.1, 0.01, 0.1, 0.1, 0.01, 0.01, 0.01, 0.01, 0.01]) readers.push(await reader(tookMs));
   expect(readers.join()).toBe('here,here,here,here,pool,pool,pool,pool,here');
 });
 

@@ -8,8 +8,12 @@ import { read, readSync } from 'node:fs';
 import { nextTurn } from '../clock.ts';
 import { nodeClock } from './clock.ts';
 
-/** A read of a megabyte from memory takes less, unless other programs have the processor. */
-const slowMs = 1;
+/**
+ * A read from memory takes less than the first, and the second for each megabyte, unless other
+ * programs have the processor. The quickest disk takes longer.
+ */
+const slowMs = 0.05;
+const slowMsPerMegabyte = 1;
 /**
  * So many reads go to the pool after two slow ones, and four times as many after each further one
  * without a quick one in between. A single one has rather waited for a processor than for the disk.
@@ -46,7 +50,7 @@ export class QuickReads {
       return Promise.reject(error);
     }
     const endedMs = nodeClock.nowMs();
-    this.#note(endedMs - startedMs > slowMs);
+    this.#note(endedMs - startedMs > slowMs + (slowMsPerMegabyte * bytes) / 1e6);
     return endedMs - this.#turnMs > sliceMs ? this.#afterOthers(bytes) : bytes;
   }
 
