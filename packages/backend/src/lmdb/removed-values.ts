@@ -29,8 +29,11 @@ import { type ReadAt, readerOf } from './read-at.ts';
 
 /** Rows that are looked for at once: each may need a page of its own. */
 const rowsAtOnce = 1_000;
-/** Of the four threads of the pool, the log needs one. */
-const readsAtOnce = 3;
+/**
+ * Writes of the log wait behind them in the thread pool; and the commit waits a turn of the event
+ * loop for each such group, which is long under load.
+ */
+const readsAtOnce = 100;
 
 /** A page of a tree, and rows that can only be below it. */
 interface Below {
@@ -85,7 +88,7 @@ export class RemovedValues {
     const leaves = await this.#read(level, pageSize, true);
     const large = level.flatMap(({ keys: below }, i) => largeIn(leaves[i]!, below));
     const places = large.map(({ first }) => ({ position: first * pageSize, length: headerBytes }));
-    const heads = await this.#readFewAtOnce(places);
+    const heads = await this.#readInGroups(places);
     for (const [i, pages] of large.entries()) {
       if (!isHeadOf(heads[i]!, pages, transaction))
         throw new CorruptionError('backend', 'the page of a large value is damaged', { page: pages.first });
@@ -100,12 +103,12 @@ export class RemovedValues {
 
   async #read(level: readonly Below[], pageSize: number, isLeaf: boolean): Promise<Buffer[]> {
     const places = level.map(({ page }) => ({ position: page * pageSize, length: pageSize }));
-    const pages = await this.#readFewAtOnce(places);
+    const pages = await this.#readInGroups(places);
     for (const [i, { page }] of level.entries()) mustBeSound(pages[i]!, page, isLeaf);
     return pages;
   }
 
-  async #readFewAtOnce(places: readonly Place[]): Promise<Buffer[]> {
+  async #readInGroups(places: readonly Place[]): Promise<Buffer[]> {
     const found: Buffer[] = [];
     for (let at = 0; at < places.length; at += readsAtOnce) {
       found.push(...(await readPlaces(this.#file, places.slice(at, at + readsAtOnce))));
