@@ -55,6 +55,7 @@ const metaPages = 2;
 interface UntypedOptions {
   readonly permissionsMode: number;
   readonly batchStartThreshold: number;
+  readonly maxFreeSpaceToRetain: number;
 }
 
 /**
@@ -236,6 +237,10 @@ function openDatabase(options: LmdbOptions, codec: KeyCodec, values: ValueReader
     // A batch starts when all of it is described: once it runs, lmdb blocks the event loop beyond
     // 300,000 waiting operations.
     batchStartThreshold: Number.MAX_SAFE_INTEGER,
+    // Of a list of free pages that it keeps from one commit to the next, lmdb writes only what it
+    // believes to have changed. It misses pages that one commit takes and frees, as its own records
+    // may when they grow, and then damages the list in the file.
+    maxFreeSpaceToRetain: 0,
   } as const satisfies Parameters<typeof open>[0] & UntypedOptions;
   try {
     const database = open<Buffer, Key | Buffer>(settings) as Database;

@@ -1,0 +1,66 @@
+/** The lists of free pages that lmdb writes stay sound where it is known to damage them. */
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type Key, noCrashPoints, SeededRandom } from '@quorate/base';
+import { expect, onTestFinished, test } from 'vitest';
+import type { BackendView } from '../backend.ts';
+import { buckets } from '../buckets.ts';
+import { quietFactory } from '../testing/quiet-factory.ts';
+import { ChangeSet } from '../write-buffer.ts';
+import { LmdbEngine } from './lmdb-backend.ts';
+import { checkDataFile } from './lmdb-header.ts';
+
+type Change = readonly [key: Key, sizeBytes: number | null];
+type Changes = readonly Change[];
+
+/** Takes pages and frees them in one commit. */
+const brief: Changes = [
+  ['brief', 8_192],
+  ['brief', 16_384],
+  ['brief', null],
+];
+
+/** In their order, also several of one key, which a ChangeSet would make one. */
+function asTheyAre(changes: Changes): ChangeSet {
+  const forEach = (visit: (key: Key, value: Buffer | null) => void): void => {
+    for (const [key, sizeBytes] of changes) visit(key, sizeBytes === null ? null : Buffer.alloc(sizeBytes));
+  };
+  return Object.assign(new ChangeSet(), { perBucket: () => [[buckets.key.id, { forEach }]] });
+}
+
+test.each([1, 6, 8])('commits free pages that they have taken themselves, seed %i', async (seed) => {
+  const directory = await mkdtemp(join(tmpdir(), 'quorate-free-pages-'));
+  onTestFinished(() => rm(directory, { recursive: true }));
+  await (await quietFactory(directory).open('db')).close();
+  const path = join(directory, 'db');
+  const open = (): LmdbEngine => new LmdbEngine({ path, crash: noCrashPoints, mapSizeBytes: 2 ** 30 });
+  let engine = open();
+  const random = new SeededRandom(seed);
+  let view: BackendView | undefined;
+  const write = async (changes: Changes): Promise<void> => {
+    await engine.write(asTheyAre([...changes, ...(random.below(3) === 0 ? brief : [])])).durable;
+    if (random.below(2) === 0) return;
+    // An open view keeps lmdb from taking in further lists, after which it writes all of its own.
+    view?.close();
+    if (random.below(15) === 0) {
+      await engine.close();
+      engine = open();
+    }
+    view = random.below(3) === 0 ? undefined : engine.openView();
+  };
+  const keys: Key[] = [];
+  let count = 0;
+  const put = (): Change => {
+    keys.push(String(count++).padStart(6, '0'));
+    return [keys.at(-1)!, 5_000 + random.below(5_000)];
+  };
+  const remove = (): Change => [keys.splice(random.below(keys.length), 1)[0]!, null];
+  for (let round = 0; round < 6; round++) {
+    while (keys.length < 9_000) await write(Array.from({ length: 1 + random.below(round === 0 ? 3_000 : 30) }, put));
+    await write(Array.from({ length: 3_000 }, remove));
+  }
+  view?.close();
+  await engine.close();
+  await expect(checkDataFile(path)).resolves.toBeUndefined();
+});
