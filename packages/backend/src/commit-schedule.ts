@@ -20,6 +20,12 @@ const stagedBytesMax = 32 * 1024 * 1024;
  * commits do.
  */
 const cachedBytesMax = 2 * 1024 * 1024;
+/**
+ * Staged bytes to which no more are to be added. Where free pages are scattered, the time that lmdb
+ * takes for a commit grows with the square of its size: each would be larger than the last, until
+ * one misses its deadline.
+ */
+const behindBytes = 4 * stagedBytesMax;
 
 export interface CommitScheduleOptions {
   readonly backend: Backend;
@@ -77,6 +83,11 @@ export class CommitSchedule {
    */
   get durableMark(): number {
     return this.#durableMark;
+  }
+
+  /** Whether the store does not keep up: writers are to wait until a commit has finished. */
+  get isBehind(): boolean {
+    return this.#options.backend.stagedBytes >= behindBytes;
   }
 
   /**

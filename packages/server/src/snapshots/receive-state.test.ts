@@ -4,23 +4,15 @@
  */
 import { ConsistentIndex } from '@quorate/apply';
 import { type BackendFactory, buckets, MemoryBackendFactory } from '@quorate/backend';
-import {
-  Deferred,
-  MemoryDisk,
-  noCrashPoints,
-  SeededRandom,
-  StorageError,
-  silentLogger,
-  silentMeter,
-} from '@quorate/base';
+import { Deferred, MemoryDisk, noCrashPoints, StorageError, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { ConfState, Message, MessageType } from '@quorate/proto';
 import { crc32c } from '@quorate/wal';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { type MemberConfig, memberDefaults } from '../config.ts';
-import { Member } from '../member.ts';
-import type { PeerHandler, PeerTransport, StateStream } from '../peers/peer-transport.ts';
+import type { StateStream } from '../peers/peer-transport.ts';
 import { foundingIds } from '../start/bootstrap.ts';
+import { manualMember } from '../testing/manual-member.ts';
 import { nextStoreName, Snapshotter, storeName } from './snapshotter.ts';
 
 const initialCluster = ['m1', 'm2', 'm3'].map((name) => ({ name, peerUrls: [`http://${name}`] }));
@@ -151,63 +143,8 @@ describe('a received state', () => {
 
 /** A member whose peers are in the hands of the test, driven until `wanted` is there. */
 function memberOn(stores: BackendFactory, disk = new MemoryDisk()) {
-  const clock = new ManualClock();
-  const failures: unknown[] = [];
-  let handler: PeerHandler | undefined;
-  let clusterId = 0n;
-  const nobody = (): Promise<never> => Promise.reject(new Error('nobody there'));
-  const peers = {
-    start: (identity, ours) => {
-      clusterId = identity.clusterId;
-      handler = ours;
-      return Promise.resolve();
-    },
-    fetchInfo: nobody,
-    fetchState: nobody,
-    sendSnapshot: nobody,
-    askLease: nobody,
-    askPromote: nobody,
-    askHash: nobody,
-    setPeers: () => {},
-    send: () => {},
-    takesRequests: () => false,
-    stop: () => Promise.resolve(),
-    connectedSinceMs: () => undefined,
-    versionOf: () => undefined,
-    programOf: () => undefined,
-  } satisfies PeerTransport;
-  const runtime = {
-    clock,
-    peers,
-    backends: stores,
-    disk,
-    random: new SeededRandom(1),
-    checksum: crc32c,
-    logger: silentLogger,
-    meter: silentMeter,
-    crash: noCrashPoints,
-    passwords: { hash: nobody, matches: nobody },
-    onFatal: (error: unknown) => void failures.push(error),
-  };
-  const until = async <T>(wanted: Promise<T>): Promise<T> => {
-    let isThere = false;
-    const note = (): void => {
-      isThere = true;
-    };
-    wanted.then(note, note);
-    while (!isThere) {
-      clock.advance(1);
-      await new Promise(setImmediate);
-    }
-    return wanted;
-  };
-  return {
-    failures,
-    until,
-    start: () => until(Member.start(config, runtime)),
-    state: (index: number, term: number) => stateAt(index, term, clusterId),
-    receive: ({ message, chunks }: StateStream) => handler!.receiveSnapshot(message, chunks),
-  };
+  const member = manualMember(config, stores, disk);
+  return { ...member, state: (index: number, term: number) => stateAt(index, term, member.clusterId()) };
 }
 
 test('a member takes in one state after the other, and refuses what it has', async () => {
@@ -259,8 +196,8 @@ const full = new StorageError('backend', 'write', 'no space left on device');
 /** Stores of which one cannot be committed. */
 function fullFor(fullName: string, error: StorageError): BackendFactory {
   return {
-    open: async (name, visitor) => {
-      const store = await backends.open(name, visitor);
+    open: async (name, reading) => {
+      const store = await backends.open(name, reading);
       const failed = Promise.reject(error);
       failed.catch(() => {});
       if (name === fullName) store.commit = () => ({ done: failed, durable: failed });

@@ -137,13 +137,13 @@ export class LiveState {
   }
 
   /**
-   * Applies committed entries. False: not all of them yet, call it again with the same ones. Throws
-   * FatalError.
+   * Applies committed entries. False: one takes long, or the store is behind; call it again with
+   * the same ones. Throws FatalError.
    */
   apply(entries: readonly Entry[]): boolean {
     this.#slowApplies.begin();
     const { applyLoop, commits } = this.#mustBeOpen();
-    const isApplied = this.#applyByTerm(applyLoop, entries);
+    const isApplied = !commits.isBehind && this.#applyByTerm(applyLoop, entries);
     commits.touched(applyLoop.appliedIndex);
     if (!isApplied) return false;
     this.#slowApplies.end(entries);

@@ -1,0 +1,39 @@
+import { MemoryBackendFactory } from '@quorate/backend';
+import { MemoryDisk, sleep } from '@quorate/base';
+import { kvService } from '@quorate/proto';
+import { expect, test } from 'vitest';
+import { type MemberConfig, memberDefaults } from '../config.ts';
+import { manualMember } from '../testing/manual-member.ts';
+
+const mebibyte = 1024 * 1024;
+const config: MemberConfig = {
+  ...memberDefaults,
+  name: 'm1',
+  initialCluster: [{ name: 'm1', peerUrls: ['http://m1'] }],
+  advertiseClientUrls: [],
+};
+
+test('writes wait while the store is far behind, and go on when its commit has finished', async () => {
+  let held: (() => void)[] | undefined;
+  const stores = new MemoryBackendFactory({ schedule: (_, run) => void (held?.push(run) ?? queueMicrotask(run)) });
+  const { clock, failures, start, until } = manualMember(config, stores, new MemoryDisk());
+  const member = await start();
+  await until(member.published());
+  held = [];
+  const value = Buffer.alloc(mebibyte);
+  let answered = 0;
+  const writing = (async () => {
+    for (; answered < 140; answered++) {
+      await member.local.unary(kvService.methods.put, { key: Buffer.from(`key ${answered}`), value });
+    }
+  })();
+  await until(sleep(clock, 2_000));
+  expect(Math.floor(member.state.backend.stagedBytes / mebibyte)).toBe(128);
+  expect(answered).toBeLessThan(140);
+  const waiting = held;
+  held = undefined;
+  for (const run of waiting) run();
+  await until(writing);
+  await until(member.stop());
+  expect(failures).toEqual([]);
+});

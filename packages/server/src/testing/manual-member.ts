@@ -1,0 +1,80 @@
+/** A member whose clock and peers are in the hands of a test. */
+import type { BackendFactory } from '@quorate/backend';
+import { type Disk, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
+import { ManualClock } from '@quorate/base/testing';
+import { crc32c } from '@quorate/wal';
+import type { MemberConfig } from '../config.ts';
+import { Member } from '../member.ts';
+import type { PeerHandler, PeerTransport, StateStream } from '../peers/peer-transport.ts';
+
+export interface ManualMember {
+  readonly clock: ManualClock;
+  /** What would have ended its process. */
+  readonly failures: readonly unknown[];
+  /** Lets time pass until `wanted` is there. */
+  readonly until: <T>(wanted: Promise<T>) => Promise<T>;
+  readonly start: () => Promise<Member>;
+  readonly clusterId: () => bigint;
+  readonly receive: (state: StateStream) => ReturnType<PeerHandler['receiveSnapshot']>;
+}
+
+export function manualMember(config: MemberConfig, stores: BackendFactory, disk: Disk): ManualMember {
+  const clock = new ManualClock();
+  const failures: unknown[] = [];
+  let handler: PeerHandler | undefined;
+  let clusterId = 0n;
+  const nobody = (): Promise<never> => Promise.reject(new Error('nobody there'));
+  const peers = {
+    start: (identity, ours) => {
+      clusterId = identity.clusterId;
+      handler = ours;
+      return Promise.resolve();
+    },
+    fetchInfo: nobody,
+    fetchState: nobody,
+    sendSnapshot: nobody,
+    askLease: nobody,
+    askPromote: nobody,
+    askHash: nobody,
+    setPeers: () => {},
+    send: () => {},
+    takesRequests: () => false,
+    stop: () => Promise.resolve(),
+    connectedSinceMs: () => undefined,
+    versionOf: () => undefined,
+    programOf: () => undefined,
+  } satisfies PeerTransport;
+  const runtime = {
+    clock,
+    peers,
+    backends: stores,
+    disk,
+    random: new SeededRandom(1),
+    checksum: crc32c,
+    logger: silentLogger,
+    meter: silentMeter,
+    crash: noCrashPoints,
+    passwords: { hash: nobody, matches: nobody },
+    onFatal: (error: unknown) => void failures.push(error),
+  };
+  const until = async <T>(wanted: Promise<T>): Promise<T> => {
+    let isThere = false;
+    const note = (): void => {
+      isThere = true;
+    };
+    wanted.then(note, note);
+    while (!isThere) {
+      clock.advance(1);
+      await new Promise(setImmediate);
+    }
+    return wanted;
+  };
+  return {
+    clock,
+    failures,
+    until,
+    start: () => until(Member.start(config, runtime)),
+    clusterId: () => clusterId,
+    receive: ({ message, chunks }) => handler!.receiveSnapshot(message, chunks),
+  };
+}
