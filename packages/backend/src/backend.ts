@@ -68,6 +68,17 @@ export interface RowVisitor {
   end(): void;
 }
 
+/** What is done with the rows of the key bucket while a store is opened. */
+export interface FirstReading {
+  /** Sees all of them. */
+  readonly visitor?: RowVisitor | undefined;
+  /**
+   * Those from this key on are brought into memory, since they are read next. Large values lie
+   * anywhere, and for each that lmdb misses, the kernel reads hundreds of kilobytes around it.
+   */
+  readonly wantedFrom?: Key | undefined;
+}
+
 /** A commit under way. */
 export interface Commit {
   /** The batch is in the store: a crash of the process keeps it. */
@@ -207,10 +218,9 @@ export interface Backend {
  */
 export interface BackendFactory {
   /**
-   * Opens or creates, and shows `visitor` the rows on the way. Rejects with StorageError when it is
-   * open already, or not a store.
+   * Opens or creates. Rejects with StorageError when it is open already, or not a store.
    */
-  open(name: string, visitor?: RowVisitor): Promise<Backend>;
+  open(name: string, reading?: FirstReading): Promise<Backend>;
   exists(name: string): Promise<boolean>;
   /**
    * Atomically puts the closed backend `from` in the place of the closed (or absent) backend `to`,

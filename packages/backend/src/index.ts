@@ -5,6 +5,7 @@ export type {
   ByteRange,
   Commit,
   Defragmentation,
+  FirstReading,
   LentFile,
   ManyPuts,
   Row,

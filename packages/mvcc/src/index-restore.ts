@@ -12,6 +12,7 @@ import { Reader } from '@quorate/proto';
 import { IndexImage } from './index/index-image.ts';
 import { IndexLoader, type LoadedIndex, type RowFacts } from './index/index-loader.ts';
 import { TreeIndex } from './index/tree-index.ts';
+import { rowKey } from './revision.ts';
 import { checksumBytes, RowReader, type SoundRow } from './row-checksum.ts';
 import type { RowStore } from './row-store.ts';
 import type { Checksum, LeaseBook } from './types.ts';
@@ -97,6 +98,11 @@ export class WrittenIndex {
   /** The revision it is of. */
   get revision(): number {
     return this.#image.through;
+  }
+
+  /** The key from which on rows are read when a store opens with it. */
+  get firstRowToRead(): Key {
+    return rowKey(this.revision, 0, false);
   }
 
   /** Versions that it had when it was written down. */

@@ -248,7 +248,7 @@ describe('files', () => {
     const factory = makeFactory();
     for (const expected of [{ rows, ends: 1 }, new SeenRows()]) {
       const seen = new SeenRows();
-      const again = await factory.open('db', seen);
+      const again = await factory.open('db', { visitor: seen });
       expect(seen).toEqual(expected);
       await again.close();
     }
@@ -256,7 +256,7 @@ describe('files', () => {
     whole[name] = 'z'.charCodeAt(0);
     writeFileSync(path, whole);
     const seen = new SeenRows();
-    await expect(makeFactory().open('db', seen)).rejects.toThrow(CorruptionError);
+    await expect(makeFactory().open('db', { visitor: seen })).rejects.toThrow(CorruptionError);
     expect(seen.ends).toBe(0);
   });
 

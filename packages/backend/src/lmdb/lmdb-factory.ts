@@ -21,7 +21,7 @@ import {
   noCrashPoints,
   StorageError,
 } from '@quorate/base';
-import type { Backend, BackendFactory, RowVisitor } from '../backend.ts';
+import type { Backend, BackendFactory, FirstReading } from '../backend.ts';
 import { BufferedBackend } from '../buffered-backend.ts';
 import { format, formatBucket, formatKey, isReadableFormat } from '../format.ts';
 import { ChangeSet } from '../write-buffer.ts';
@@ -105,12 +105,12 @@ class LmdbBackendFactory implements BackendFactory {
     );
   }
 
-  async open(name: string, visitor?: RowVisitor): Promise<Backend> {
+  async open(name: string, reading: FirstReading = {}): Promise<Backend> {
     const path = this.#path(name);
     this.#mustBeClosed(name);
     this.#open.add(name);
     try {
-      return await this.#openAt(name, path, visitor);
+      return await this.#openAt(name, path, reading);
     } catch (error) {
       this.#open.delete(name);
       throw error;
@@ -140,12 +140,12 @@ class LmdbBackendFactory implements BackendFactory {
     await this.#syncDirectory();
   }
 
-  async #openAt(name: string, path: string, visitor: RowVisitor | undefined): Promise<Backend> {
+  async #openAt(name: string, path: string, reading: FirstReading): Promise<Backend> {
     const { clock, logger, crash } = this.#options;
     await makeDirectory(resolve(this.#options.directory));
     const isThere = await fileExists(path);
     // First of all: of a store that is refused nothing is changed, not even beside it.
-    if (isThere) await this.#check(name, path, visitor);
+    if (isThere) await this.#check(name, path, reading);
     await this.#removeJunk(path);
     if (isThere) await attempt('open', path, () => prepareDataFile(path));
     else await this.#create(path);
@@ -186,11 +186,11 @@ class LmdbBackendFactory implements BackendFactory {
   }
 
   /** Once it is in lmdb's hands, damage can end the process without a word. */
-  async #check(name: string, path: string, visitor: RowVisitor | undefined): Promise<void> {
+  async #check(name: string, path: string, reading: FirstReading): Promise<void> {
     const { clock, logger } = this.#options;
     if (this.#checked.has(name)) return;
     const startedMs = clock.nowMs();
-    await attempt('open', path, () => checkDataFile(path, visitor));
+    await attempt('open', path, () => checkDataFile(path, reading));
     logger.debug('checked all pages of a store', { path, tookMs: Math.round(clock.nowMs() - startedMs) });
   }
 

@@ -8,7 +8,7 @@
  */
 import { type FileHandle, open } from 'node:fs/promises';
 import { CorruptionError } from '@quorate/base';
-import type { RowVisitor } from '../backend.ts';
+import type { FirstReading } from '../backend.ts';
 import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './lmdb-meta.ts';
 import { walkLmdbFile } from './lmdb-walk.ts';
 import { QuickFile } from './quick-file.ts';
@@ -18,15 +18,15 @@ const problemsMax = 3;
 
 /**
  * Looks at the pages of an existing data file, and changes nothing. Throws CorruptionError when
- * they are not as lmdb left them. Values are looked at by `visitor` alone.
+ * they are not as lmdb left them. Values are looked at by the visitor of `reading` alone.
  */
-export async function checkDataFile(path: string, visitor?: RowVisitor): Promise<void> {
+export async function checkDataFile(path: string, reading: FirstReading = {}): Promise<void> {
   const file = await open(path, 'r');
   try {
     const problems: string[] = [];
     let count = 0;
     await walkLmdbFile(new QuickFile(file.fd), {
-      visitor,
+      ...reading,
       onProblem: (offset, reason) => {
         if (count++ < problemsMax) problems.push(`${reason}, at offset ${offset}`);
       },
@@ -34,7 +34,7 @@ export async function checkDataFile(path: string, visitor?: RowVisitor): Promise
     const [first, ...more] = problems;
     if (first !== undefined)
       throw new CorruptionError('backend', first, { path, problems: count, more: more.join('; ') });
-    visitor?.end();
+    reading.visitor?.end();
   } finally {
     await file.close();
   }

@@ -7,8 +7,8 @@
  * says. Values, if requested, are checked against the checksum of rows without one of their own
  * (row-checksum.ts); package mvcc checks those of the key bucket.
  */
-import { type Key, keyFromBytes } from '@quorate/base';
-import type { ByteRange, RowVisitor } from '../backend.ts';
+import { type Key, keyFromBytes, keyToBytes } from '@quorate/base';
+import type { ByteRange, FirstReading } from '../backend.ts';
 import { buckets } from '../buckets.ts';
 import { valueIn } from '../row-checksum.ts';
 import { LeafNode } from './leaf-node.ts';
@@ -18,6 +18,7 @@ import {
   type CompareKeys,
   childAt,
   compareBytes,
+  compareKey,
   compareNumbers,
   findFault,
   headerBytes,
@@ -48,14 +49,13 @@ export interface WalkedRow {
 }
 
 /** Receives the results of the walk, rows in key order. */
-export interface WalkSink {
+export interface WalkSink extends FirstReading {
   /**
-   * Called for each row. Without this and {@link visitor} values are not read, nor the pages of
-   * large ones in the key bucket: those are looked at before lmdb frees them (removed-values.ts).
+   * Called for each row, unless there is a visitor. Without either, values are not read, nor the
+   * pages of large ones in the key bucket that are not wanted: those are looked at before lmdb
+   * frees them (removed-values.ts).
    */
   onRow?(row: WalkedRow): void;
-  /** Sees the rows of the key bucket as they stand in the file, in place of {@link onRow}. */
-  readonly visitor?: RowVisitor | undefined;
   /** Called for damage. Pages below a damaged one are skipped. */
   onProblem(offset: number, reason: string): void;
 }
@@ -150,6 +150,8 @@ class Walk {
   readonly #sink: WalkSink;
   readonly #node = new LeafNode();
   readonly #lastTransaction: number;
+  /** With the id of its bucket. */
+  readonly #wantedFrom: Buffer | undefined;
   /** For the leaves of a branch, and for those of the next one. */
   readonly #leafMemory = [new PlaceMemory(), new PlaceMemory()] as const;
   #leafReads = 0;
@@ -163,6 +165,8 @@ class Walk {
     this.#lastTransaction = Number(meta.transaction);
     this.#use = use;
     this.#sink = sink;
+    const { wantedFrom } = sink;
+    if (wantedFrom !== undefined) this.#wantedFrom = Buffer.concat([Buffer.of(buckets.key.id), keyToBytes(wantedFrom)]);
   }
 
   /** Walks one tree and holds what it found against what its meta page says. */
@@ -251,8 +255,7 @@ class Walk {
     for (let i = 0; i < count; i++) {
       const at = nodePlace(bytes, i);
       if (isLarge(bytes, at)) {
-        const isUnread = kind.onNode === undefined && bytes[at + nodeBytes] === buckets.key.id;
-        if (!isUnread) return this.#restOfLeaf(bytes, i, base, kind);
+        if (kind.onNode !== undefined || this.#isWanted(bytes, at)) return this.#restOfLeaf(bytes, i, base, kind);
         this.#takeUnread(bytes, at, base);
         continue;
       }
@@ -261,6 +264,12 @@ class Walk {
       kind.onNode(node);
     }
     return undefined;
+  }
+
+  /** Whether the pages of a large value are read although nobody is shown it. */
+  #isWanted(leaf: Buffer, node: number): boolean {
+    if (leaf[node + nodeBytes] !== buckets.key.id) return true;
+    return this.#wantedFrom !== undefined && compareKey(leaf, node, this.#wantedFrom) >= 0;
   }
 
   /** The nodes from `first` on. */
@@ -273,7 +282,7 @@ class Walk {
       const at = nodePlace(bytes, i);
       if (isLarge(bytes, at)) {
         if (taken === large.length) {
-          large = await this.#readLarge(bytes, i, onNode !== undefined);
+          large = await this.#readLarge(bytes, i, onNode !== undefined || this.#wantedFrom !== undefined);
           taken = 0;
         }
         const value = large[taken++]!;

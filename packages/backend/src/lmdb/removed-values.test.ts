@@ -77,3 +77,11 @@ test('the same is found of a value that was written since the start', async () =
   await expect(store.commit().durable).rejects.toThrow('the page of a large value is damaged');
   await store.close().catch(() => {});
 });
+
+test('a start reads the large values that are wanted, and no others', async () => {
+  await damageValue(1_000);
+  await (await quietFactory(directory).open('db', { wantedFrom: keyOf(1_001) })).close();
+  await expect(quietFactory(directory).open('db', { wantedFrom: keyOf(1_000) })).rejects.toThrow(
+    'a large value has other pages than its key says',
+  );
+});

@@ -6,7 +6,7 @@
  * Everything happens in an order that only depends on the calls and on `schedule`.
  */
 import { type Clock, type CrashPoints, type Histogram, noCrashPoints, StorageError, silentMeter } from '@quorate/base';
-import type { Backend, BackendFactory, ByteRange, RowVisitor } from '../backend.ts';
+import type { Backend, BackendFactory, ByteRange, FirstReading, RowVisitor } from '../backend.ts';
 import { buckets } from '../buckets.ts';
 import { BufferedBackend } from '../buffered-backend.ts';
 import { CopyCrashPoints } from '../copy-crash-points.ts';
@@ -51,15 +51,15 @@ export class MemoryBackendFactory implements BackendFactory {
   /** The factory as one process sees it: with its crash points and its time. */
   forProcess(options: MemoryProcessOptions): BackendFactory {
     return {
-      open: async (name, visitor) => this.#openStore(name, options, visitor),
+      open: async (name, reading) => this.#openStore(name, options, reading?.visitor),
       exists: async (name) => this.#stores.has(name),
       replace: async (from, to) => this.#replace(from, to),
       remove: async (name) => this.#remove(name),
     };
   }
 
-  open(name: string, visitor?: RowVisitor): Promise<Backend> {
-    return this.#defaultProcess.open(name, visitor);
+  open(name: string, reading?: FirstReading): Promise<Backend> {
+    return this.#defaultProcess.open(name, reading);
   }
 
   exists(name: string): Promise<boolean> {

@@ -420,7 +420,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
       await backend.commit().done;
       await backend.close();
       const seen = new SeenRows();
-      backend = await fixture.factory.open('db', seen);
+      backend = await fixture.factory.open('db', { visitor: seen });
       const all = backend.range(buckets.key, { from: '' });
       expect(all.length).toBe(333);
       expect(seen).toEqual(seen.ends === 0 ? new SeenRows() : { rows: all, ends: 1 });

@@ -82,7 +82,7 @@ export class Fixture {
   /** The store sees the rows while the backend is opened. */
   async openAsAtStart(): Promise<Store> {
     const indexRestore = new IndexRestore(crc32c);
-    this.backend = await this.#disk.open('db', indexRestore);
+    this.backend = await this.#disk.open('db', { visitor: indexRestore });
     return this.reopen(indexRestore);
   }
 

@@ -70,8 +70,8 @@ async function live(dataDir: string, updates: number, minutes: number): Promise<
   let backend: Backend | undefined;
   const db = await openUntil({ dataDir }, new AbortController().signal, (usual) => {
     const { backends } = usual;
-    const open: typeof backends.open = async (name, visitor) => {
-      backend = await backends.open(name, visitor);
+    const open: typeof backends.open = async (name, reading) => {
+      backend = await backends.open(name, reading);
       return backend;
     };
     const exists = (name: string): Promise<boolean> => backends.exists(name);

@@ -11,8 +11,8 @@ import { Snapshotter } from './snapshotter.ts';
 /** Bytes that each commit of a store took that was opened through the factory. */
 function watched(backends: BackendFactory, sizes: number[]): BackendFactory {
   return {
-    open: async (name, visitor) => {
-      const backend = await backends.open(name, visitor);
+    open: async (name, reading) => {
+      const backend = await backends.open(name, reading);
       const commit = backend.commit.bind(backend);
       backend.commit = () => {
         sizes.push(backend.stagedBytes);

@@ -11,7 +11,7 @@
  */
 
 import { MembershipStore, readConsistentIndex, release } from '@quorate/apply';
-import { type Backend, mustBeOfKnownFormat } from '@quorate/backend';
+import { type Backend, type FirstReading, mustBeOfKnownFormat } from '@quorate/backend';
 import { type ClusterId, CorruptionError, formatId, type MemberId, randomId } from '@quorate/base';
 import { IndexRestore, type WrittenIndex } from '@quorate/mvcc';
 import {
@@ -253,7 +253,8 @@ async function rebuild(config: MemberConfig, runtime: Runtime, walOptions: WalOp
 async function restartMember(config: MemberConfig, runtime: Runtime, walOptions: WalOptions): Promise<Booted> {
   const found = await takeIndexFile(runtime);
   const allRows = new IndexRestore(runtime.checksum);
-  const store = await openStore(runtime, found === undefined ? allRows : undefined);
+  const reading = found === undefined ? { visitor: allRows } : { wantedFrom: found.index.firstRowToRead };
+  const store = await openStore(runtime, reading);
   try {
     return await restartOn(store, found ?? allRows, { config, runtime, walOptions });
   } catch (error) {
@@ -262,9 +263,9 @@ async function restartMember(config: MemberConfig, runtime: Runtime, walOptions:
   }
 }
 
-/** The store, if there is one; `visitor` sees its rows on the way. */
-async function openStore({ backends }: Runtime, visitor: IndexRestore | undefined): Promise<Backend | undefined> {
-  return (await backends.exists(storeName)) ? backends.open(storeName, visitor) : undefined;
+/** The store, if there is one. */
+async function openStore({ backends }: Runtime, reading: FirstReading): Promise<Backend | undefined> {
+  return (await backends.exists(storeName)) ? backends.open(storeName, reading) : undefined;
 }
 
 /** Undefined for the index of another store, or of one that was compacted beyond it since. */

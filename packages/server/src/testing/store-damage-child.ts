@@ -50,7 +50,7 @@ interface Digests {
 }
 
 function openBackend(directory: string, indexRestore?: IndexRestore): Promise<Backend> {
-  return lmdbBackendFactory({ directory, ...tools }).open('db', indexRestore);
+  return lmdbBackendFactory({ directory, ...tools }).open('db', { visitor: indexRestore });
 }
 
 function openStore(backend: Backend, indexRestore?: IndexRestore): Promise<Store> {
