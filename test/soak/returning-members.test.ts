@@ -7,7 +7,6 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
-import { memberDefaults } from '@quorate/server';
 import { afterEach, expect, test } from 'vitest';
 import { EtcdProcess, installedEtcds, needsEtcd } from '../support/etcd-process.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
@@ -28,6 +27,11 @@ const busyProcessors = 2;
 const missedWrites = 1_200;
 /** Writes before the first fault: two minutes of them, in which memory reaches its usual size. */
 const firstWrites = 36_000;
+/**
+ * Node.js loads and compiles a program at each start, which etcd makes up for by reading all rows
+ * only from some 150,000 revisions on. Holds for all fifty restarts, not for the first ones alone.
+ */
+const startFactor = 1.5;
 
 const open: (() => unknown)[] = [];
 afterEach(async () => {
@@ -161,8 +165,8 @@ function linesOf(returns: Record<Away['fault'], Return[][]>, memoryGrowth: numbe
     ];
   };
   return [
-    ...ofFault('restart', 0, (etcdS) => etcdS),
-    ...ofFault('pause', 1, (etcdS) => etcdS + memberDefaults.electionMs / 1_000),
+    ...ofFault('restart', 0, (etcdS) => startFactor * etcdS),
+    ...ofFault('pause', 1, (etcdS) => etcdS),
     line('memory by usual memory, most', [memoryGrowth], 1.5),
   ];
 }
