@@ -124,6 +124,8 @@ describe.runIf(platform === 'linux')('long answers written by the thread pool', 
     await send(200_000);
     expect(sender.socketBytesMax).toBe(2 * h2Limits.socketBytesMax);
     const sent = send(20_000_000);
+    // The socket itself is written to only when it was full: a quick client would take it all.
+    while (ours.bytesWritten === 0) await new Promise((resolve) => setImmediate(resolve));
     client.resume();
     await sent;
     expect(sender.socketBytesMax).toBe(h2Limits.socketBytesMax);
