@@ -39,7 +39,7 @@ export const store: readonly Mutant[] = [
     {
       id: 'interrupted-compaction-forgotten',
       fault: 'A compaction that a crash interrupted is never finished.',
-      from: 'if (scheduled > finished) this.#compactor.schedule(scheduled);',
+      from: 'if (scheduled > finished || this.#parts.index.hasToCollect(finished)) this.#compactor.schedule(scheduled);',
       to: '',
       test: compactionTest,
     },
