@@ -55,7 +55,7 @@ export interface Fault {
 
 /**
  * Two bytes that lie within the page. A start reads some hundred thousand before V8 has compiled
- * anything, and Buffer's own methods take three times as long then.
+ * anything, and Buffer's own methods make several calls for each.
  */
 export function wordAt(page: Buffer, at: number): number {
   return page[at]! | (page[at + 1]! << 8);
