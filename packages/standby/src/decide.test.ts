@@ -74,6 +74,13 @@ describe('a group', () => {
     expect(model.roles).toBe('b');
   });
 
+  test('a group has one active member at a time when leases end that were renewed', () => {
+    const model = new Model([{}, {}, {}]).run(5_000);
+    model.thaw();
+    expect(model.run(30_000).roles).toMatch(/^[abc]$/);
+    expect(model.changes.map(({ roles }) => roles)).toContain('-');
+  });
+
   test('a group fills a free role without a change elsewhere when roles are taken back', () => {
     const spare = { spareFor: 'a' };
     const model = new Model([{ priority: 10 }, {}, spare], { actives: 2, takeBack: true, takeBackDelay: 1 });
@@ -230,7 +237,6 @@ const fault = fc.record({
     'restart',
     'cut',
     'blind',
-    'thaw',
     'fail',
     'drain',
     'resume',
@@ -275,7 +281,6 @@ function apply(model: Model, { name, what, ms, settings }: Fault): void {
   }
   if (what === 'cut') member.cutUntilMs = model.nowMs + ms;
   if (what === 'blind') member.blindUntilMs = model.nowMs + ms;
-  if (what === 'thaw') model.thaw();
   if (what === 'fail') member.fail(model.nowMs);
   if (what === 'drain') model.set({ drained: [...drained, name] });
   if (what === 'resume') model.set({ drained: drained.filter((one) => one !== name) });
