@@ -237,6 +237,7 @@ const fault = fc.record({
     'restart',
     'cut',
     'blind',
+    'thaw',
     'fail',
     'drain',
     'resume',
@@ -281,6 +282,7 @@ function apply(model: Model, { name, what, ms, settings }: Fault): void {
   }
   if (what === 'cut') member.cutUntilMs = model.nowMs + ms;
   if (what === 'blind') member.blindUntilMs = model.nowMs + ms;
+  if (what === 'thaw') model.thaw();
   if (what === 'fail') member.fail(model.nowMs);
   if (what === 'drain') model.set({ drained: [...drained, name] });
   if (what === 'resume') model.set({ drained: drained.filter((one) => one !== name) });

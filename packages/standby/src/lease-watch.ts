@@ -45,10 +45,9 @@ export async function watchLeases(space: Space, options: LeaseWatchOptions): Pro
 }
 
 async function ask({ clock, lease }: Space, { lease: id, seen }: HeldLease, signal: AbortSignal): Promise<void> {
-  const askedMs = clock.nowMs();
   try {
     const { ttl, grantedTTL } = await lease.timeToLive(id, {}, { timeoutMs: answerMaxMs, signal });
-    seen.answered({ askedMs, ttl, grantedTTL });
+    seen.answered({ answeredMs: clock.nowMs(), ttl, grantedTTL });
   } catch (error) {
     // What keeps this member from asking keeps it from taking over, too, and is told elsewhere.
     seen.nextMs = clock.nowMs() + retryDelayMs(error) / 2;

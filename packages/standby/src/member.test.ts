@@ -152,6 +152,24 @@ describe('a member', () => {
     expect(c.startedMs).toBeGreaterThanOrEqual(a.deadlineMs);
   });
 
+  test.each([
+    ['tells the others, who wait for its new deadline', undefined],
+    ['keeps its old deadline when it cannot tell the others', 'noSpace'],
+  ] as const)('a member that renews in the last second %s', async (_, refusal) => {
+    const { world, clock, machines, active } = await setup(2, [{ stopMs: 50 }]);
+    const [a, b] = machines as [Machine, Machine];
+    const oldMs = a.deadlineMs;
+    a.line.refuse(refusal);
+    world.holdRenewals(oldMs - 350);
+    await clock.run(oldMs - 340 - clock.nowMs());
+    expect(a.deadlineMs > oldMs).toBe(refusal === undefined);
+    a.line.cut();
+    world.endAllLeases();
+    await clock.run(30_000);
+    expect(active()).toBe('b');
+    expect(b.startedMs).toBeGreaterThanOrEqual(a.deadlineMs);
+  });
+
   test('a member that has just come does not take a role that may have been taken from an active one', async () => {
     const { world, clock, machines, active } = await setup(1);
     const [a] = machines as [Machine];

@@ -26,6 +26,7 @@ import { Problems } from './problems.ts';
 import { ProgramHealth } from './program-health.ts';
 import type { ActiveRecord, LastRecord } from './records.ts';
 import { NameTakenError, Registration } from './registration.ts';
+import { isInLastSecond } from './seen-lease.ts';
 import type { StandbySettings } from './settings.ts';
 import { type StandbyStatus, statusOf } from './status.ts';
 import type { OwnRecords } from './transactions.ts';
@@ -306,7 +307,7 @@ export class StandbyMember {
     this.#held = role;
     this.#health.started(clock.nowMs() + (view.settings?.takeBackDelay ?? 0) * 1_000);
     this.#become({ role: 'active', slot, token: role.token, why: reasonOf(last, this.name) });
-    this.#renewed();
+    this.#extend(registration, role, registration.deadlineMs);
     if (this.#taker === undefined) void role.release();
     else this.#taker.resolve(role);
     return clock.nowMs();
@@ -361,9 +362,23 @@ export class StandbyMember {
   /** The lease lives on, or is another one. */
   #renewed(): void {
     const registration = this.#registration;
-    if (registration === undefined || this.#held === undefined) return;
-    this.#held.extend(registration.deadlineMs, registration.ttl);
-    callListener(this.#options.onDeadline, registration.deadlineMs);
+    const held = this.#held;
+    if (registration === undefined || held === undefined) return;
+    const { deadlineMs } = registration;
+    if (deadlineMs <= held.deadlineMs || !isInLastSecond(held.deadlineMs, this.#space.clock.nowMs())) {
+      this.#extend(registration, held, deadlineMs);
+      return;
+    }
+    // Others may count on the end of the lease by now, until they see this write.
+    void registration.touchRole(held).then((isTold) => {
+      if (!isTold || this.#held !== held || deadlineMs <= held.deadlineMs) return;
+      this.#extend(registration, held, Math.min(deadlineMs, registration.deadlineMs));
+    });
+  }
+
+  #extend({ ttl }: Registration, held: Role, deadlineMs: number): void {
+    held.extend(deadlineMs, ttl);
+    callListener(this.#options.onDeadline, deadlineMs);
   }
 
   #become(change: StandbyChange): void {

@@ -19,6 +19,7 @@ import {
   type RoleRecord,
   releaseRole,
   takeRole,
+  touchRole,
   writeOwnRecords,
   writeRole,
 } from './transactions.ts';
@@ -143,6 +144,14 @@ export class Registration {
   /** Writes the record of the role that is held. */
   async writeRole(role: RoleRecord): Promise<void> {
     await this.#txn(writeRole(this.#author, role));
+  }
+
+  /** Whether the others are told that the role is still held. Never rejects. */
+  touchRole(role: Pick<RoleRecord, 'slot' | 'token'>): Promise<boolean> {
+    return this.#txn(touchRole(this.#author, role)).then(
+      ({ succeeded }) => succeeded,
+      () => false,
+    );
   }
 
   /** Only when the program has ended. Never rejects: {@link end} goes on trying. */

@@ -8,7 +8,7 @@ const times = {
   /** When the store is first asked, in parts of the first lease. */
   begin: fc.double({ min: 0, max: 1, noNaN: true }),
   /** How long answers take, and how late they are asked for. */
-  delaysMs: fc.array(fc.integer({ min: 0, max: 200 }), { minLength: 1 }),
+  delaysMs: fc.array(fc.integer({ min: 0, max: 100 }), { minLength: 1 }),
 };
 
 /** What is known at `untilMs` of a lease that was renewed each third of its time until `deadMs`. */
@@ -16,25 +16,27 @@ function seen(
   { ttl, begin, delaysMs }: { readonly ttl: number; readonly begin: number; readonly delaysMs: readonly number[] },
   { deadMs, untilMs }: { readonly deadMs: number; readonly untilMs: number },
 ): SeenLease {
-  const lease = new SeenLease();
   const ttlMs = ttl * 1_000;
+  const lease = new SeenLease(ttlMs);
   let nowMs = begin * ttlMs;
   for (let i = 0; nowMs < untilMs; i += 1) {
     const answeredMs = nowMs + delaysMs[i % delaysMs.length]!;
-    const renewedMs = Math.floor(Math.min(answeredMs, deadMs) / (ttlMs / 3)) * (ttlMs / 3);
+    const renewedMs = (Math.floor((3 * Math.min(answeredMs, deadMs)) / ttlMs) * ttlMs) / 3;
     const left = Math.floor((renewedMs + ttlMs - answeredMs) / 1_000);
-    if (answeredMs < untilMs) lease.answered({ askedMs: nowMs, ttl: left, grantedTTL: ttl });
+    if (answeredMs < untilMs) lease.answered({ answeredMs, ttl: left, grantedTTL: ttl });
     nowMs = Math.max(lease.nextMs, answeredMs) + delaysMs[(i + 1) % delaysMs.length]!;
   }
   return lease;
 }
 
-test('the keys of a member that died vanish when the time of its lease is up', () => {
-  const property = fc.property(fc.record(times), fc.integer({ min: 0, max: 1_000 }), (given, lateMs) => {
+test('a member that died is known to be gone soon after the end of its lease, and never before', () => {
+  const property = fc.property(fc.record(times), fc.integer({ min: -2_000, max: 1_000 }), (given, lateMs) => {
     const ttlMs = given.ttl * 1_000;
     const endMs = 6 * ttlMs;
     const vanishedMs = endMs + lateMs;
-    expect(seen(given, { deadMs: endMs - ttlMs, untilMs: vanishedMs }).graceMs(vanishedMs)).toBe(0);
+    const goneMs = vanishedMs + seen(given, { deadMs: endMs - ttlMs, untilMs: vanishedMs }).graceMs(vanishedMs);
+    expect(goneMs).toBeGreaterThanOrEqual(endMs);
+    if (lateMs >= 0) expect(goneMs).toBeLessThanOrEqual(Math.max(vanishedMs, endMs + 500));
   });
   fc.assert(property, { numRuns: 2_000 });
 });
@@ -48,11 +50,20 @@ test('the keys of a member that renews its lease vanish too early, whenever they
   fc.assert(property, { numRuns: 2_000 });
 });
 
-test('nothing is known of a lease before an answer, and a leader that stood still adds nothing', () => {
-  const lease = new SeenLease();
-  expect(lease.graceMs(0)).toBeUndefined();
-  lease.answered({ askedMs: 0, ttl: 8, grantedTTL: 10 });
-  lease.answered({ askedMs: 5_000, ttl: 0, grantedTTL: 10 });
-  lease.answered({ askedMs: 8_000, ttl: -2, grantedTTL: 10 });
+test('one answer of a leader that stood still, and those for a lease that has ended, are no news', () => {
+  const lease = new SeenLease(4_000);
+  expect(lease.graceMs(0)).toBe(4_000);
+  lease.answered({ answeredMs: 0, ttl: 8, grantedTTL: 10 });
+  lease.answered({ answeredMs: 5_000, ttl: 0, grantedTTL: 10 });
+  lease.answered({ answeredMs: 8_000, ttl: -1, grantedTTL: 0 });
   expect(lease.graceMs(9_000)).toBe(10_000);
+});
+
+test('a lease that a new leader has extended is not in its last second any more', () => {
+  const lease = new SeenLease(10_000);
+  lease.answered({ answeredMs: 0, ttl: 0, grantedTTL: 10 });
+  lease.answered({ answeredMs: 200, ttl: 0, grantedTTL: 10 });
+  expect(lease.graceMs(300)).toBe(700);
+  lease.answered({ answeredMs: 400, ttl: 10, grantedTTL: 10 });
+  expect(lease.graceMs(2_000)).toBe(10_000);
 });

@@ -54,6 +54,16 @@ export function writeRole({ keys, lease }: Author, { slot, token, ...record }: R
   };
 }
 
+/** Writes the key of a role that is held as it is, which tells the others that its holder is there. */
+export function touchRole({ keys }: Pick<Author, 'keys'>, { slot, token }: Pick<RoleRecord, 'slot' | 'token'>): Txn {
+  const key = keys.active(slot);
+  return {
+    compare: [compare.createRevision(key, '=', token)],
+    success: [op.put(key, '', { ignoreValue: true, ignoreLease: true })],
+    failure: [],
+  };
+}
+
 /** A member's records of itself. */
 export interface OwnRecords {
   readonly member: MemberRecord;

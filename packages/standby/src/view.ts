@@ -161,7 +161,7 @@ export class GroupView {
 
   #hold(slot: number, { value, lease, createRevision, modRevision }: KeyValue): void {
     const before = this.#slotOf(slot).holder;
-    const seen = before?.lease === lease ? before.seen : new SeenLease();
+    const seen = new SeenLease(before?.lease === lease ? before.seen.ttlMs : this.#delayMs);
     const holder = { ...readActive(value), lease, token: createRevision, seen };
     this.#change(slot, { holder, changedAt: modRevision });
   }

@@ -6,7 +6,8 @@ import { decide } from '../decide.ts';
 import type { GroupKeys } from '../keys.ts';
 import { ProgramHealth } from '../program-health.ts';
 import type { MemberRecord } from '../records.ts';
-import { endRole, type ReleasedRole, releaseRole, takeRole, writeOwnRecords } from '../transactions.ts';
+import { isInLastSecond } from '../seen-lease.ts';
+import { endRole, type ReleasedRole, releaseRole, takeRole, touchRole, writeOwnRecords } from '../transactions.ts';
 import { GroupView } from '../view.ts';
 import type { ModelStore } from './model-store.ts';
 
@@ -78,6 +79,8 @@ export class ModelMember {
         this.#end(nowMs);
         return;
       }
+      if (this.role !== undefined && isInLastSecond(lease.sentMs + lease.ttlMs, nowMs))
+        this.#store.txn(touchRole({ keys: this.#keys }, this.role));
       lease.sentMs = nowMs;
     }
     if (this.role === undefined) this.#ask(nowMs);

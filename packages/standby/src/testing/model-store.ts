@@ -33,7 +33,7 @@ export class ModelStore {
   /** What a member is told that asks for it. */
   timeToLive(id: bigint, nowMs: number): LeaseAnswer {
     const { ttlMs, untilMs } = this.#leases.get(id) ?? { ttlMs: 0, untilMs: nowMs - 1_000 };
-    return { askedMs: nowMs, ttl: Math.floor((untilMs - nowMs) / 1_000), grantedTTL: ttlMs / 1_000 };
+    return { answeredMs: nowMs, ttl: Math.floor((untilMs - nowMs) / 1_000), grantedTTL: ttlMs / 1_000 };
   }
 
   revoke(id: bigint): void {
@@ -60,7 +60,8 @@ export class ModelStore {
     if (leases.some((lease) => lease !== 0n && !this.#leases.has(lease))) return false;
     this.#write(() => {
       for (const { requestPut, requestDeleteRange } of ops) {
-        if (requestPut !== undefined) this.#put(requestPut.key, requestPut.value, requestPut.lease);
+        const put = requestPut?.ignoreValue === true ? this.kvs.get(requestPut.key.toString()) : requestPut;
+        if (put !== undefined) this.#put(put.key, put.value, put.lease);
         if (requestDeleteRange !== undefined) this.#delete(requestDeleteRange.key.toString());
       }
     });

@@ -33,6 +33,7 @@ export class World {
   /** As with a store that has no leader: all leases restart when it has one again. */
   isLeaderless = false;
   readonly #renewedMs = new Map<bigint, number>();
+  #heldUntilMs = 0;
 
   constructor() {
     this.cluster.leftOf = (id, ttl) => {
@@ -85,7 +86,10 @@ export class World {
       loseWrite: () => {
         isToLose = true;
       },
-      mend: () => set('serves'),
+      mend: () => {
+        isToCut = false;
+        set('serves');
+      },
       refuse: (code) => {
         refusal = code;
       },
@@ -106,6 +110,11 @@ export class World {
     return promise;
   }
 
+  /** Renewals take effect, and are answered, only at `untilMs`. */
+  holdRenewals(untilMs: number): void {
+    this.#heldUntilMs = untilMs;
+  }
+
   /** As an etcd does that led, stood still and goes on: their holders are there. */
   endAllLeases(): void {
     for (const id of [...this.cluster.leases.keys()]) this.cluster.endLease(id);
@@ -115,9 +124,14 @@ export class World {
     this.cluster.network.serveStream(stream);
     if (stream.path === watchService.methods.watch.path) return;
     const { onRequest } = stream;
-    stream.onRequest = (bytes) => {
+    const renew = (bytes: Buffer): void => {
       this.#renewedMs.set(LeaseKeepAliveRequest.decode(bytes).id, this.clock.nowMs());
       onRequest(bytes);
+    };
+    stream.onRequest = (bytes) => {
+      const heldMs = this.#heldUntilMs - this.clock.nowMs();
+      if (heldMs > 0) this.clock.after(heldMs, () => renew(bytes));
+      else renew(bytes);
     };
   }
 
