@@ -10,14 +10,22 @@ import { SocketWriter } from './socket-writer.ts';
 /** Keeps what it is given until it drains. */
 class SlowSocket extends EventEmitter {
   writableLength = 0;
+  readonly #written: (() => void)[] = [];
 
-  write(bytes: Buffer): boolean {
+  write(bytes: Buffer, written?: () => void): boolean {
     this.writableLength += bytes.length;
+    if (written !== undefined) this.#written.push(written);
     return false;
   }
 
-  drain(): void {
+  /** Has written all, and does not say 'drain': it was never full. */
+  finish(): void {
     this.writableLength = 0;
+    for (const written of this.#written.splice(0)) written();
+  }
+
+  drain(): void {
+    this.finish();
     this.emit('drain');
   }
 
@@ -51,6 +59,15 @@ test('memory is free when the socket has written it, and not while it still refe
   expect(taken()).toBe(1);
   writer.write();
   socket.drain();
+  expect(taken()).toBe(1);
+});
+
+test('memory is free after a short last write, too', () => {
+  const { socket, output, writer, taken } = open();
+  output.append(large.subarray(0, 5_000));
+  writer.write();
+  expect(taken()).toBe(0);
+  socket.finish();
   expect(taken()).toBe(1);
 });
 

@@ -22,6 +22,8 @@ export interface WriterParts {
   readonly bulkOf?: (socket: Socket) => BulkWriter | undefined;
 }
 
+const noBytes = Buffer.alloc(0);
+
 export class SocketWriter {
   private readonly parts: WriterParts;
   private bulk: BulkWriter | undefined;
@@ -46,7 +48,7 @@ export class SocketWriter {
     sender.congested = pendingBytes > limits.socketBytesMax;
     if (pendingBytes > limits.socketBytesStop) this.stopReading();
     if (sender.hasLine && !sender.congested && sender.window > 0) this.resumeSoon();
-    if (this.takenListeners.length > 0) this.tellIfTaken();
+    this.tellIfTaken();
     return hadOutput;
   }
 
@@ -132,10 +134,14 @@ export class SocketWriter {
   /** The memory of an answer is free when neither the output nor the socket refers to it. */
   private tellIfTaken(): void {
     const { socket, output } = this.parts;
-    if (this.closed || output.sizeBytes > 0 || socket.writableLength > 0 || this.bulk?.isBusy === true) return;
-    const listeners = this.takenListeners;
-    this.takenListeners = [];
-    for (const listener of listeners) listener();
+    if (this.closed || this.takenListeners.length === 0 || output.sizeBytes > 0 || this.bulk?.isBusy === true) return;
+    const listeners = this.takenListeners.splice(0);
+    const tell = (error?: Error | null): void => {
+      if (!error && !this.closed) for (const listener of listeners) listener();
+    };
+    // No 'drain' follows a short write that is still under way, as all are with TLS.
+    if (socket.writableLength > 0) socket.write(noBytes, tell);
+    else tell();
   }
 
   /**
