@@ -220,7 +220,7 @@ export class Sender {
   private sendQueued(stream: Stream): void {
     let quantum = quantumBytes;
     while (stream.queuedBytes > 0 && stream.sendWindow > 0) {
-      if (quantum <= 0 || this.window <= 0 || this.congested) {
+      if ((quantum <= 0 && this.hasLine) || this.window <= 0 || this.congested) {
         stream.inLine = true;
         this.line.push(stream);
         break;

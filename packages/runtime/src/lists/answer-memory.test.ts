@@ -31,7 +31,23 @@ test('memory from elsewhere is never handed out, though it may be as large', () 
 test('short slices, and such with a very large row, get none', () => {
   const memory = new AnswerMemory();
   expect(memory.take(100_000)).toBe(undefined);
-  expect(memory.take(3 * megabyte)).toBe(undefined);
+  expect(memory.take(9 * megabyte)).toBe(undefined);
+});
+
+test('memory fits its rows, and that of a size which nobody asks for makes room', () => {
+  const memory = new AnswerMemory();
+  const use = (rowBytes: number, count: number): ArrayBuffer[] => {
+    const pieces = Array.from({ length: count }, () => memory.take(rowBytes)!);
+    for (const piece of pieces) memory.returned(piece);
+    memory.giveBack(pieces.map((piece) => Buffer.from(piece)));
+    return pieces;
+  };
+  const [small] = use(megabyte, 1);
+  expect(small!.byteLength).toBeLessThan(2 * megabyte);
+  const large = use(8 * megabyte, 20);
+  expect(large[0]!.byteLength).toBeGreaterThan(8 * megabyte);
+  expect(memory.take(8 * megabyte)).toBe(large.at(-1));
+  expect(memory.take(megabyte)).not.toBe(small);
 });
 
 test('unused memory is kept for some seconds after the last list', () => {

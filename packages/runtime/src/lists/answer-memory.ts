@@ -5,15 +5,18 @@
  * MB, and puts wait meanwhile.
  */
 
-/** Holds a slice of a list (`long-list.ts` in the server) of rows that are not very large. */
-const pieceBytes = 2688 * 1024;
-/** For fewer bytes of rows than this, a piece would mostly be empty. */
-const rowBytesMin = 512 * 1024;
+const megabyte = 1024 * 1024;
+/** For the row with which a slice of a list reaches its limit (`long-list.ts` in the server). */
+const lastRowBytesMax = 64 * 1024;
 /** Beyond the rows themselves: what stands before each. */
 const headBytesMax = 64 * 1024;
+/** Of the pieces; the largest holds a whole slice. */
+const sizes = [1, 2, 4, 8].map((count) => count * megabyte + lastRowBytesMax + headBytesMax);
+/** For fewer bytes of rows than this, a piece would mostly be empty. */
+const rowBytesMin = 512 * 1024;
 /** Unused memory is kept for as long as that after the last list. */
 const keptMs = 10_000;
-const keptMax = 56;
+const keptBytesMax = 150 * megabyte;
 
 export class AnswerMemory {
   #unused: ArrayBuffer[] = [];
@@ -23,21 +26,24 @@ export class AnswerMemory {
 
   /** For `rowBytes` of rows; undefined when none of these pieces fits them. */
   take(rowBytes: number): ArrayBuffer | undefined {
-    if (rowBytes < rowBytesMin || rowBytes > pieceBytes - headBytesMax) return undefined;
-    return this.#unused.pop() ?? (Buffer.allocUnsafeSlow(pieceBytes).buffer as ArrayBuffer);
+    const size = sizes.find((one) => one >= rowBytes + headBytesMax);
+    if (rowBytes < rowBytesMin || size === undefined) return undefined;
+    const at = this.#unused.findLastIndex(({ byteLength }) => byteLength === size);
+    return at < 0 ? (Buffer.allocUnsafeSlow(size).buffer as ArrayBuffer) : this.#unused.splice(at, 1)[0];
   }
 
   /** Rows came back in `memory`, perhaps in such that was taken here. */
   returned(memory: ArrayBufferLike): void {
-    if (memory.byteLength === pieceBytes) this.#used.add(memory);
+    if (sizes.includes(memory.byteLength)) this.#used.add(memory);
   }
 
   /** Nobody reads these rows any more. Memory that is not from here is left alone. */
   giveBack(rows: readonly Buffer[]): void {
-    for (const { buffer } of rows) {
-      if (this.#used.delete(buffer) && this.#unused.length < keptMax) this.#unused.push(buffer as ArrayBuffer);
-    }
+    for (const { buffer } of rows) if (this.#used.delete(buffer)) this.#unused.push(buffer as ArrayBuffer);
     if (this.#unused.length === 0) return;
+    // The oldest go: they may be of a size that nobody asks for any more.
+    let keptBytes = this.#unused.reduce((sum, { byteLength }) => sum + byteLength, 0);
+    while (keptBytes > keptBytesMax) keptBytes -= this.#unused.shift()!.byteLength;
     this.#forgetting ??= setTimeout(() => this.#forget(), keptMs).unref();
     this.#forgetting.refresh();
   }

@@ -208,7 +208,7 @@ test('a defragmentation in between changes nothing', async () => {
     if (runs++ === 1) await backend.defragment(clock);
   };
   expect((await ask(beside, {})).equals(expected)).toBe(true);
-  expect(runs).toBeGreaterThan(2);
+  expect(runs).toBeGreaterThan(1);
 });
 
 test('a state that another replaces, or that closes, ends the list with an error', async () => {

@@ -24,9 +24,10 @@ export interface LongListOptions {
 }
 
 /**
- * What is read at once: up to ten milliseconds for the other thread, a fifth of one for the walk.
+ * What is read at once: up to twenty milliseconds for the other thread, a fifth of one for the walk.
+ * Handing a slice over costs this thread as much as the walk, so most lists are one slice.
  */
-const slice = { keysMax: 2_000, sizeBytesMax: 2560 * 1024 } as const;
+const slice = { keysMax: 2_000, sizeBytesMax: 8 * 1024 * 1024 } as const;
 /** What is not longer is read here, at once: it is not worth the way to another thread. */
 const short = { keysMax: 250, sizeBytesMax: 128 * 1024 } as const;
 
