@@ -14,6 +14,11 @@ test('eight cores help etcd, and kvd only as far as its busiest thread goes', ()
   expect(formatCores({ rows: [row] }).split('\n')[2]).toBe('| puts | 100 / 30 | 40 / 25 | 80,000 | 44,341 | 40,000 |');
 });
 
+test('work of other threads is limited by how many kvd has', () => {
+  const lists = { load: 'lists', figures: { kvd: { member: 0.01, thread: 0.001 } } };
+  expect(ceilings(lists).kvd).toBeCloseTo(500);
+});
+
 test('nothing is said of a server that was not measured', () => {
   const alone = { load: 'lists', figures: { kvd: row.figures.kvd } };
   expect(ceilings(alone).etcd).toBe(undefined);

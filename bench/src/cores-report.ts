@@ -24,16 +24,18 @@ export interface CoresFindings {
 }
 
 const cores = 8;
+/** The thread that serves, and those that read lists. */
+const busyThreadsOfKvd = 5;
 const documentation =
   'https://github.com/etcd-io/etcd/blob/29d42fa1d26cd322919fb95e03ab4ee4a52f6687/' +
   'Documentation/op-guide/performance.md';
 
 /**
  * The most that members with a machine of eight cores each can do: etcd spreads its work over all
- * of them, kvd can do no more than its busiest thread.
+ * of them, kvd can do no more than its busiest thread, and has few threads.
  */
 export function ceilings({ figures: { etcd, kvd } }: CoresRow): Readonly<Record<Kind, number | undefined>> {
-  return { etcd: etcd && cores / etcd.member, kvd: kvd && 1 / kvd.thread };
+  return { etcd: etcd && cores / etcd.member, kvd: kvd && Math.min(1 / kvd.thread, busyThreadsOfKvd / kvd.member) };
 }
 
 export function formatCores({ rows }: Pick<CoresFindings, 'rows'>): string {

@@ -36,19 +36,19 @@ const loads: readonly (Load & { readonly name: string; readonly documented: numb
   { ...usual, operation: 'range', over: 'all', name: 'linearizable reads, over all 3 members', documented: 141_578 },
 ];
 const listed = { name: 'list', count: 1_000, valueBytes: 5_000 } as const;
-const lists = 200;
+const listing = { lists: 1_000, clients: 20 } as const;
 
 async function measureLists(kinds: readonly Kind[]): Promise<CoresRow> {
   const figures: Partial<Record<Kind, Busiest>> = {};
   for (const kind of kinds) {
     const server = await startServer(kind, 1, join(values.directory, kind), basePorts[kind]);
     try {
-      figures[kind] = await costOfList(server, listed, lists);
+      figures[kind] = await costOfList(server, listed, listing);
     } finally {
       await server.stop();
     }
   }
-  return { load: 'lists of 1,000 keys of 5 KB, 1 member', figures };
+  return { load: 'lists of 1,000 keys of 5 KB, 20 clients, 1 member', figures };
 }
 
 function rowOf(row: Row): CoresRow {

@@ -14,7 +14,7 @@ export interface ListedKeys {
 }
 
 /** Not measured: the thread that reads lists starts with the first ones, and V8 compiles. */
-const warmUpLists = 50;
+const warmUpLists = 200;
 /** A member commits to its store within so long, and reads from there afterwards. */
 const commitMs = 1_000;
 
@@ -33,25 +33,36 @@ export async function fillKeys(server: Server, { name, count, valueBytes }: List
   await new Promise((resolve) => setTimeout(resolve, commitMs));
 }
 
+/** Lists that are measured, and how many clients ask for them at once, two on each connection. */
+export interface Listing {
+  readonly lists: number;
+  readonly clients: number;
+}
+
 /**
- * Writes the keys, lists them `lists` times, and returns the seconds of one list. Of kvd, the thread
- * is the main one: there are more of those that read lists where there are more processors.
+ * Writes the keys, lists them, and returns the seconds of one list. Of kvd, the thread is the main
+ * one: there are more of those that read lists where there are more processors.
  */
-export async function costOfList(server: Server, keys: ListedKeys, lists: number): Promise<Busiest> {
+export async function costOfList(server: Server, keys: ListedKeys, { lists, clients }: Listing): Promise<Busiest> {
   await fillKeys(server, keys);
-  const connection = await H2Connection.open(server.endpoints[0]!);
-  const list = async (times: number): Promise<void> => {
-    for (let i = 0; i < times; i++) {
-      const bytes = await connection.drain(services.kv.methods.range.path, listRequest(keys.name));
-      if (bytes < keys.count * keys.valueBytes) throw new Error('keys are missing');
-    }
+  const open = (): Promise<H2Connection> => H2Connection.open(server.endpoints[0]!);
+  const connections = await Promise.all(Array.from({ length: Math.ceil(clients / 2) }, open));
+  const list = async (count: number): Promise<void> => {
+    let left = count;
+    const client = async (connection: H2Connection): Promise<void> => {
+      while (left-- > 0) {
+        const bytes = await connection.drain(services.kv.methods.range.path, listRequest(keys.name));
+        if (bytes < keys.count * keys.valueBytes) throw new Error('keys are missing');
+      }
+    };
+    await Promise.all(Array.from({ length: clients }, (_, i) => client(connections[i >> 1]!)));
   };
   const times = new ThreadTimes(server.pids);
   await list(warmUpLists);
   times.begin();
   await list(lists);
   times.end();
-  connection.close();
+  for (const connection of connections) connection.close();
   const { member, thread: busiest } = times.busiest;
   const thread = server.kind === 'kvd' ? times.mainThread : busiest;
   return { thread: thread / lists, member: member / lists };

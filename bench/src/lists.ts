@@ -3,8 +3,8 @@
  * list without pause. kvd and, where installed, etcd take turns, with the same puts; a server that
  * waits is suspended. Medians over the rounds.
  *
- *   npm run bench:lists -- [--keys 1000] [--value-bytes 5000] [--lists 200] [--listers 10] [--listed-mb 100]
- *     [--seconds 5] [--rounds 3] [--only kvd]
+ *   npm run bench:lists -- [--keys 1000] [--value-bytes 5000] [--lists 1000] [--clients 20]
+ *     [--listers 10] [--listed-mb 100] [--seconds 5] [--rounds 3] [--only kvd]
  *
  * Linux only. `--listers 0` leaves out the second part.
  */
@@ -25,7 +25,8 @@ const { values } = parseArgs({
   options: {
     keys: { type: 'string', default: '1000' },
     'value-bytes': { type: 'string', default: '5000' },
-    lists: { type: 'string', default: '200' },
+    lists: { type: 'string', default: '1000' },
+    clients: { type: 'string', default: '20' },
     listers: { type: 'string', default: '10' },
     'listed-mb': { type: 'string', default: '100' },
     seconds: { type: 'string', default: '5' },
@@ -83,7 +84,8 @@ try {
     const server = await startServer(kind, 1, join(directory, kind), basePorts[kind]);
     servers.push(server);
     const keys = { name: 'list', count: Number(values.keys), valueBytes: Number(values['value-bytes']) };
-    found.set(server, { cost: await costOfList(server, keys, Number(values.lists)), rounds: [] });
+    const listing = { lists: Number(values.lists), clients: Number(values.clients) };
+    found.set(server, { cost: await costOfList(server, keys, listing), rounds: [] });
     if (Number(values.listers) > 0) {
       const count = (Number(values['listed-mb']) * 1e6) / largeValueBytes;
       await fillKeys(server, { name: 'large', count, valueBytes: largeValueBytes });
