@@ -116,6 +116,13 @@ export interface BackendView {
   close(): void;
 }
 
+/** Rows of the bucket of keys, from a key on: up to the one that reaches either limit. */
+export interface RowRun {
+  readonly from: Key;
+  readonly rowsMax: number;
+  readonly sizeBytes: number;
+}
+
 /**
  * The file of a store, for threads that read committed rows by themselves (`RowFinder`): as long as
  * it is lent, no page that holds one is used again.
@@ -124,6 +131,8 @@ export interface LentFile {
   readonly descriptor: number;
   /** Another for each file. */
   readonly id: number;
+  /** Brings committed rows into memory, so that reading them does not wait. Never rejects. */
+  prefetch(runs: readonly RowRun[]): Promise<void>;
   /**
    * Gives it back: soon, because pages that are not used again are space that is lost, and the
    * store waits for it to close. Idempotent.

@@ -17,6 +17,7 @@ import type {
   ManyPuts,
   Row,
   RowRange,
+  RowRun,
   RowSize,
   RowVisit,
 } from './backend.ts';
@@ -375,6 +376,10 @@ class Loan implements LentFile {
     this.id = file.id;
     this.#file = file;
     this.#onClose = onClose;
+  }
+
+  prefetch(runs: readonly RowRun[]): Promise<void> {
+    return this.#file.prefetch(runs);
   }
 
   close(): void {

@@ -10,6 +10,7 @@ export type {
   ManyPuts,
   Row,
   RowRange,
+  RowRun,
   RowSize,
   RowVisit,
   RowVisitor,

@@ -6,11 +6,12 @@
  * Rows of other buckets, which are read at a start alone, are read once, with the checksum that the
  * backend gives them. Slice by slice, while the store is written and compacted.
  */
-import { allBuckets, type Backend, buckets } from '@quorate/backend';
+import { allBuckets, type Backend, buckets, type RowRun } from '@quorate/backend';
 import { CorruptionError, type Key } from '@quorate/base';
 import { readKeyValueKey } from '@quorate/proto';
 import type { TreeIndex } from './index/tree-index.ts';
 import { none } from './index/version-table.ts';
+import { rowKey } from './revision.ts';
 import type { StoredRow } from './row-checksum.ts';
 import type { RowStore } from './row-store.ts';
 import type { ScrubSlice } from './types.ts';
@@ -50,16 +51,32 @@ export function* scrubOthers(backend: Backend): Generator<ScrubSlice> {
  * written.
  */
 export function* scrub(parts: ScrubParts): Generator<ScrubSlice> {
-  const visit = (row: StoredRow): void => mustBeIndexed(parts, row);
+  let last: Key = '';
+  const visit = (row: StoredRow): void => {
+    mustBeIndexed(parts, row);
+    last = row.rowKey;
+  };
   // Rows that come meanwhile are for the next pass: there are writers that outrun this one.
-  yield* parts.rows.scan(parts.currentRevision + 1, slice, visit);
+  for (const read of parts.rows.scan(parts.currentRevision + 1, slice, visit)) {
+    yield { ...read, next: () => [{ ...slice, from: `${last}\0` }] };
+  }
   // Behind the newest revision there are none, or they are not in the index.
   yield* parts.rows.scan(Number.POSITIVE_INFINITY, slice, visit, parts.currentRevision + 1);
   for (let place: Place | undefined = { key: '', at: undefined }; place !== undefined; ) {
-    const read = { rows: 0, sizeBytes: 0 };
-    place = readVersions(parts, place, read);
-    yield read;
+    const read: Read = { rows: 0, sizeBytes: 0, row: (main, sub) => parts.rows.read(main, sub) };
+    const next: Place | undefined = readVersions(parts, place, read);
+    place = next;
+    yield { rows: read.rows, sizeBytes: read.sizeBytes, next: () => (next === undefined ? [] : rowsAt(parts, next)) };
   }
+}
+
+/** The rows of the slice that begins at `place`. */
+function rowsAt(parts: ScrubParts, place: Place): RowRun[] {
+  const runs: RowRun[] = [];
+  const row = (main: number, sub: number): number =>
+    runs.push({ ...slice, from: rowKey(main, sub, false), rowsMax: 1 });
+  readVersions(parts, place, { rows: 0, sizeBytes: 0, row });
+  return runs;
 }
 
 /**
@@ -71,10 +88,11 @@ interface Place {
   readonly at: number | undefined;
 }
 
-/** The progress of a slice. */
+/** The progress of a slice, and what it does with each row. */
 interface Read {
   rows: number;
   sizeBytes: number;
+  readonly row: (main: number, sub: number) => unknown;
 }
 
 /** Compacted versions may be missing in the index while they are still in the store. */
@@ -114,7 +132,7 @@ function readVersions(parts: ScrubParts, { key, at }: Place, read: Read): Place 
  * the revision at which to go on when the slice is full, undefined when the key is done. Changes of
  * one revision are read together.
  */
-function readKey({ index, rows, compactRevision }: ScrubParts, newest: number, read: Read): number | undefined {
+function readKey({ index, compactRevision }: ScrubParts, newest: number, read: Read): number | undefined {
   const { versions } = index;
   let lastMain = Number.POSITIVE_INFINITY;
   for (let id = newest; id !== none; id = versions.older(id)) {
@@ -124,7 +142,8 @@ function readKey({ index, rows, compactRevision }: ScrubParts, newest: number, r
     lastMain = main;
     if (versions.isTombstone(id)) continue;
     read.rows++;
-    read.sizeBytes += rows.read(main, versions.sub(id)).length;
+    read.sizeBytes += versions.sizeBytes(id);
+    read.row(main, versions.sub(id));
   }
   return undefined;
 }

@@ -471,6 +471,29 @@ describe('damage', () => {
     expect(slices.reduce((sum, rows) => sum + rows, 0)).toBe(2 * (currentRevision - 1));
   });
 
+  test('each slice of a scrub says which rows the next one reads', async () => {
+    const f = await Fixture.open();
+    for (let i = 0; i < 400; i++) f.put(`key ${(i * 7) % 150}`, 'x'.repeat(i % 10 === 0 ? 20_000 : 10));
+    const all = f.backend.range(buckets.key, { from: '' }).map(({ key }) => key);
+    const told: string[] = [];
+    for (const { next } of f.store.scrub()) {
+      for (const { from, rowsMax, sizeBytes } of next?.() ?? []) {
+        const run = f.backend.range(buckets.key, { from, limit: rowsMax });
+        for (let i = 0, bytes = 0; i < run.length && bytes < sizeBytes; bytes += run[i++]!.value.length) {
+          told.push(run[i]!.key);
+        }
+      }
+    }
+    // All but the first slice of each half.
+    const [inOrder, byIndex] = [
+      told.slice(0, told.indexOf(all.at(-1)!) + 1),
+      told.slice(told.indexOf(all.at(-1)!) + 1),
+    ];
+    expect(inOrder).toEqual(all.slice(-inOrder.length));
+    expect(new Set(byIndex).size).toBe(byIndex.length);
+    for (const half of [inOrder, byIndex]) expect(half.length).toBeGreaterThanOrEqual(all.length - 64);
+  });
+
   test('met while hashing it is answered and reported', async () => {
     const f = await damaged(([a], { backend }) => backend.put(buckets.key, a!.key, Buffer.alloc(20)));
     await expect(f.clock.settle(f.store.hashKv(0))).rejects.toThrow(CorruptionError);

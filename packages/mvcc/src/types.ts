@@ -2,7 +2,7 @@
  * The interface of the store of keys: read and write transactions, changes, options. The classes
  * behind these live in store.ts, read-txn.ts and write-txn.ts.
  */
-import type { Backend } from '@quorate/backend';
+import type { Backend, RowRun } from '@quorate/backend';
 import type { Clock, CrashPoints, Key, LeaseId, Logger, Meter, Steps } from '@quorate/base';
 
 /**
@@ -211,6 +211,8 @@ export interface HashResult {
 export interface ScrubSlice {
   readonly rows: number;
   readonly sizeBytes: number;
+  /** Which rows the next step will read, as far as that can be said. */
+  readonly next?: () => RowRun[];
 }
 
 /** Options and dependencies of a store. */

@@ -33,6 +33,7 @@ import { keepFreedMemory } from './malloc-threshold.ts';
 import { countWrite } from './printed-errors.ts';
 import { type ReadAt, readerOf } from './read-at.ts';
 import { RemovedValues } from './removed-values.ts';
+import { prefetchRows } from './row-prefetch.ts';
 import { findTree, type RowTree, rowSizes } from './row-sizes.ts';
 
 export interface LmdbOptions {
@@ -193,7 +194,8 @@ export class LmdbEngine implements Engine {
   lendFile(): LentFile {
     // It keeps the pages of later commits, too.
     const transaction = this.#database.useReadTransaction();
-    return { ...this.#file, close: () => transaction.done() };
+    const { descriptor, id } = this.#file;
+    return { descriptor, id, prefetch: (runs) => prefetchRows(descriptor, runs), close: () => transaction.done() };
   }
 
   async close(): Promise<void> {

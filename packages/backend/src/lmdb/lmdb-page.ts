@@ -23,8 +23,9 @@
  * what is not free. The first key of a branch is empty, whatever its bytes are: everything below
  * the second one is there.
  */
-import { CorruptionError } from '@quorate/base';
+import { CorruptionError, type Key } from '@quorate/base';
 import type { ByteRange } from '../backend.ts';
+import { buckets } from '../buckets.ts';
 
 /** Bytes before the places of the nodes. */
 export const headerBytes = 24;
@@ -85,6 +86,14 @@ export function nodePlace(page: Buffer, i: number): number {
 export function keyAt(page: Buffer, node: number): ByteRange {
   const at = node + nodeBytes;
   return { bytes: page, at, end: at + wordAt(page, node + 6) };
+}
+
+/** A key of the bucket of keys, as a node has it. */
+export function storedRowKey(key: Key): Buffer {
+  const bytes = Buffer.allocUnsafe(1 + key.length);
+  bytes[0] = buckets.key.id;
+  bytes.write(key, 1, 'latin1');
+  return bytes;
 }
 
 /** The page that a branch's node leads to. */

@@ -7,7 +7,7 @@
  * says. Values, if requested, are checked against the checksum of rows without one of their own
  * (row-checksum.ts); package mvcc checks those of the key bucket.
  */
-import { type Key, keyFromBytes, keyToBytes } from '@quorate/base';
+import { type Key, keyFromBytes } from '@quorate/base';
 import type { ByteRange, FirstReading } from '../backend.ts';
 import { buckets } from '../buckets.ts';
 import { valueIn } from '../row-checksum.ts';
@@ -33,6 +33,7 @@ import {
   numberAt,
   PageKind,
   type Span,
+  storedRowKey,
   wordAt,
 } from './lmdb-page.ts';
 import { type Place, PlaceMemory, type ReadableFile, readPlaces } from './page-reader.ts';
@@ -166,7 +167,7 @@ class Walk {
     this.#use = use;
     this.#sink = sink;
     const { wantedFrom } = sink;
-    if (wantedFrom !== undefined) this.#wantedFrom = Buffer.concat([Buffer.of(buckets.key.id), keyToBytes(wantedFrom)]);
+    if (wantedFrom !== undefined) this.#wantedFrom = storedRowKey(wantedFrom);
   }
 
   /** Walks one tree and holds what it found against what its meta page says. */

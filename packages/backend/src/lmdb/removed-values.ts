@@ -22,6 +22,7 @@ import {
   lastUpTo,
   mustBeSound,
   PageKind,
+  storedRowKey,
 } from './lmdb-page.ts';
 import { type Place, readPlaces } from './page-reader.ts';
 import { QuickFile } from './quick-file.ts';
@@ -73,7 +74,7 @@ export class RemovedValues {
     // By code units, which for latin1 is the order of bytes.
     const sorted = [...keys].sort();
     for (let at = 0; at < sorted.length; at += rowsAtOnce) {
-      await this.#check(sorted.slice(at, at + rowsAtOnce).map(bytesOf));
+      await this.#check(sorted.slice(at, at + rowsAtOnce).map(storedRowKey));
     }
   }
 
@@ -115,13 +116,6 @@ export class RemovedValues {
     }
     return found;
   }
-}
-
-function bytesOf(key: Key): Buffer {
-  const bytes = Buffer.allocUnsafe(1 + key.length);
-  bytes[0] = buckets.key.id;
-  bytes.write(key, 1, 'latin1');
-  return bytes;
 }
 
 /** Divides ascending `keys` among the pages that a branch names. */

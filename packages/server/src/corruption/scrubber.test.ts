@@ -1,3 +1,4 @@
+import type { RowRun } from '@quorate/backend';
 import { type Facts, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import type { ScrubSlice } from '@quorate/mvcc';
@@ -17,7 +18,11 @@ function scrubberOf(slices: () => Iterable<ScrubSlice>, options: { readonly inte
       yield slice;
     }
   }
-  const stateOf = (): StateMachine => ({ store: { scrub: reading } }) as unknown as StateMachine;
+  const lendFile = () => ({
+    prefetch: async (runs: readonly RowRun[]) => void log.push(`prefetched ${runs.map(({ from }) => from)}`),
+    close: () => log.push('given back'),
+  });
+  const stateOf = (): StateMachine => ({ store: { scrub: reading, lendFile } }) as unknown as StateMachine;
   live.state = stateOf();
   const scrubber = new Scrubber({
     clock,
@@ -32,7 +37,7 @@ function scrubberOf(slices: () => Iterable<ScrubSlice>, options: { readonly inte
   const run = (ms: number): void => {
     for (let i = 0; i < ms; i++) clock.advance(1);
   };
-  return { run, log, live, stateOf, scrubber };
+  return { clock, run, log, live, stateOf, scrubber };
 }
 
 const slice = (rows: number, sizeBytes: number): ScrubSlice => ({ rows, sizeBytes });
@@ -53,6 +58,25 @@ test('tiny rows are not read faster than large ones', () => {
   const { run, log } = scrubberOf(() => [slice(1_000, 0), slice(1, 0)]);
   run(1_600);
   expect(log.slice(0, 2)).toEqual(['1000 rows at 1000', '1 rows at 1512']);
+});
+
+test('after a slice that waited for the disk, the rows of the others are brought into memory first', async () => {
+  const before = (from: string): ScrubSlice => ({
+    ...slice(1, 99_488),
+    next: () => [{ from, rowsMax: 1, sizeBytes: 1 }],
+  });
+  const { clock, log } = scrubberOf(function* () {
+    yield before('b');
+    clock.skip(20);
+    yield before('c');
+    yield before('d');
+  });
+  await clock.run(1_400);
+  expect(log).toEqual([
+    ...['1 rows at 1000', '1 rows at 1120'],
+    ...['prefetched c', 'given back', '1 rows at 1220'],
+    ...['prefetched d', 'given back', 'background scrub found no damage'],
+  ]);
 });
 
 test('damage is reported once, and nothing is read any more', () => {

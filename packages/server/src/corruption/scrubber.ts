@@ -5,6 +5,7 @@
  * store takes a moment, one over a large store minutes, with little effect on callers. Damage
  * ends the process (damage-marker.ts).
  */
+import type { RowRun } from '@quorate/backend';
 import type { Clock, Counter, Logger, Meter, Timer } from '@quorate/base';
 import type { ScrubSlice } from '@quorate/mvcc';
 import type { MemberCore } from '../core.ts';
@@ -15,6 +16,16 @@ import type { StateMachine } from '../state/state-machine.ts';
  * than one of large ones.
  */
 const rowCostBytes = 512;
+/** A slice that takes longer has waited for the disk: the store is not all in memory. */
+const coldSliceMs = 4;
+
+interface Pass {
+  readonly state: StateMachine;
+  readonly slices: Iterator<ScrubSlice>;
+  readonly startedMs: number;
+  /** From then on its rows are brought into memory first, which costs more than reading them. */
+  isCold: boolean;
+}
 
 export interface ScrubberOptions {
   readonly clock: Clock;
@@ -39,9 +50,7 @@ export class Scrubber {
   readonly #passes: Counter;
   #timer: Timer | undefined;
   #stopped = false;
-  #pass:
-    | { readonly state: StateMachine; readonly slices: Iterator<ScrubSlice>; readonly startedMs: number }
-    | undefined;
+  #pass: Pass | undefined;
   #finishedWallMs = 0;
 
   constructor(options: ScrubberOptions) {
@@ -69,8 +78,13 @@ export class Scrubber {
     this.#timer?.cancel();
   }
 
-  #later(delayMs: number): void {
-    if (!this.#stopped) this.#timer = this.#options.clock.after(delayMs, () => this.#step());
+  #later(delayMs: number, next?: ScrubSlice['next']): void {
+    if (this.#stopped) return;
+    this.#timer = this.#options.clock.after(delayMs, () => {
+      const pass = this.#pass;
+      if (next === undefined || pass?.isCold !== true || pass.state !== this.#options.state()) this.#step();
+      else prefetch(pass.state, next).then(() => this.#later(0), this.#options.onFatal);
+    });
   }
 
   /** One slice, then a pause as long as its bytes are worth. */
@@ -84,7 +98,7 @@ export class Scrubber {
       }
       this.#rows.add(read.rows);
       this.#bytes.add(read.sizeBytes);
-      this.#later(((read.sizeBytes + read.rows * rowCostBytes) * 1000) / bytesPerSecond);
+      this.#later(((read.sizeBytes + read.rows * rowCostBytes) * 1000) / bytesPerSecond, read.next);
     } catch (error) {
       onFatal(error);
     }
@@ -98,9 +112,11 @@ export class Scrubber {
       this.#pass = undefined;
       return undefined;
     }
-    this.#pass ??= { state: live, slices: live.store.scrub(), startedMs: clock.nowMs() };
+    this.#pass ??= { state: live, slices: live.store.scrub(), startedMs: clock.nowMs(), isCold: false };
     const pass = this.#pass;
+    const beganMs = clock.nowMs();
     const next = pass.state === live ? pass.slices.next() : undefined;
+    pass.isCold ||= clock.nowMs() - beganMs > coldSliceMs;
     if (next?.done === false) return next.value;
     this.#pass = undefined;
     if (next === undefined) return undefined;
@@ -108,6 +124,15 @@ export class Scrubber {
     this.#finishedWallMs = clock.wallMs();
     logger.debug('background scrub found no damage', { tookMs: clock.nowMs() - pass.startedMs });
     return undefined;
+  }
+}
+
+async function prefetch({ store }: StateMachine, rows: () => RowRun[]): Promise<void> {
+  const file = store.lendFile();
+  try {
+    await file?.prefetch(rows());
+  } finally {
+    file?.close();
   }
 }
 
