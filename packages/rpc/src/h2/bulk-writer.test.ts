@@ -1,10 +1,11 @@
 import { fstatSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
+import { availableParallelism } from 'node:os';
 import { platform } from 'node:process';
 import { SeededRandom } from '@quorate/base';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { ManualClock } from '../testing/served.ts';
-import { BulkWriter } from './bulk-writer.ts';
+import { BulkWriter, bulkBytesMax, noteShortWrite } from './bulk-writer.ts';
 import { h2Limits } from './connection-limits.ts';
 import { ChunkPool, Output } from './output.ts';
 import { Sender } from './sender.ts';
@@ -129,6 +130,15 @@ describe.runIf(platform === 'linux')('long answers written by the thread pool', 
     client.resume();
     await sent;
     expect(sender.socketBytesMax).toBe(h2Limits.socketBytesMax);
+  });
+
+  test('are shorter on two processors while other calls are answered, and long again afterwards', async () => {
+    const { ours } = await pair();
+    const bulk = BulkWriter.of(ours)!;
+    noteShortWrite();
+    expect(bulkBytesMax()).toBe(availableParallelism() <= 2 ? 512 * 1024 : 2560 * 1024);
+    for (let i = 0; i < 4; i++) await new Promise((resolve) => bulk.write([Buffer.alloc(100)], resolve));
+    expect(bulkBytesMax()).toBe(2560 * 1024);
   });
 
   test('are left to the socket where it is encrypted', async () => {

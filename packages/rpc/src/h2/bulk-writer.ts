@@ -8,16 +8,22 @@
  */
 import { writev } from 'node:fs';
 import type { Socket } from 'node:net';
+import { availableParallelism } from 'node:os';
 import { platform } from 'node:process';
 import { Fifo } from '@quorate/base';
 import { isEncrypted } from '@quorate/tls';
 
 /** Fewer bytes are written sooner than they are handed over. */
 export const bulkBytesMin: number = 128 * 1024;
-/** Most bytes that are handed over at once: other answers of the connection wait behind them. */
-export const bulkBytesMax: number = 2560 * 1024;
-/** The pool has four threads, and the log needs one. */
-const turnsMax = 2;
+/**
+ * Other answers of the connection wait behind the bytes that are handed over at once. The pool has
+ * four threads, and the log needs one.
+ */
+const roomy = { bytesMax: 2560 * 1024, turnsMax: 2 } as const;
+/** The same where other calls wait for the processor that a write keeps: see {@link isCrowded}. */
+const crowded = { bytesMax: 512 * 1024, turnsMax: 1 } as const;
+/** The last short write says for so many long ones that other calls are under way. */
+const crowdedTurns = 4;
 /** What a full socket gets first, to learn when it takes more. */
 const probeBytes = 16 * 1024;
 
@@ -31,7 +37,28 @@ interface Handle {
 }
 
 /** Whose turn it is to use the pool; process-wide, as the pool is. */
-const turns = { taken: 0, waiting: new Fifo<() => void>() };
+const turns = { taken: 0, waiting: new Fifo<() => void>(), sinceShortWrite: crowdedTurns };
+let processors: number | undefined;
+
+/** A connection has written short answers by itself. */
+export function noteShortWrite(): void {
+  turns.sinceShortWrite = 0;
+}
+
+/** Most bytes to hand over next. */
+export function bulkBytesMax(): number {
+  return (isCrowded() ? crowded : roomy).bytesMax;
+}
+
+/** Of two processors, the thread that reads lists has one, and all other threads share the second. */
+function isCrowded(): boolean {
+  processors ??= availableParallelism();
+  return processors <= 2 && turns.sinceShortWrite < crowdedTurns;
+}
+
+function hasFreeTurn(): boolean {
+  return turns.taken < (isCrowded() ? crowded : roomy).turnsMax;
+}
 
 export class BulkWriter {
   /** The socket is in use by the pool, or full: nothing else may be written to it. */
@@ -85,7 +112,7 @@ export class BulkWriter {
   }
 
   private hand(pieces: readonly Buffer[]): void {
-    if (turns.taken >= turnsMax) {
+    if (!hasFreeTurn()) {
       turns.waiting.push(() => this.hand(pieces));
       return;
     }
@@ -94,6 +121,7 @@ export class BulkWriter {
       return;
     }
     turns.taken++;
+    turns.sinceShortWrite++;
     this.isLent = true;
     writev(this.fd, pieces, (error, written) => {
       turns.taken--;
@@ -127,7 +155,7 @@ export class BulkWriter {
 }
 
 function passTurn(): void {
-  if (turns.waiting.length > 0 && turns.taken < turnsMax) turns.waiting.shift()!();
+  if (turns.waiting.length > 0 && hasFreeTurn()) turns.waiting.shift()!();
 }
 
 function restOf(pieces: readonly Buffer[], written: number): readonly Buffer[] {

@@ -5,7 +5,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Clock } from '@quorate/base';
-import { type BulkWriter, bulkBytesMax, bulkBytesMin } from './bulk-writer.ts';
+import { type BulkWriter, bulkBytesMax, bulkBytesMin, noteShortWrite } from './bulk-writer.ts';
 import type { H2Limits } from './connection-limits.ts';
 import type { Output } from './output.ts';
 import type { Sender } from './sender.ts';
@@ -43,6 +43,7 @@ export class SocketWriter {
     if (this.closed) return false;
     const hadOutput = output.sizeBytes > 0;
     if ((output.sizeBytes >= bulkBytesMin || this.bulk?.isBusy === true) && this.writesBulk()) return hadOutput;
+    if (hadOutput && this.bulk === undefined) noteShortWrite();
     output.flush(socket);
     const pendingBytes = socket.writableLength;
     sender.congested = pendingBytes > limits.socketBytesMax;
@@ -77,7 +78,7 @@ export class SocketWriter {
   private onBulkWritten(atOnce: boolean): void {
     if (this.closed) return;
     const { sender, limits } = this.parts;
-    sender.socketBytesMax = atOnce ? Math.min(2 * sender.socketBytesMax, bulkBytesMax) : limits.socketBytesMax;
+    sender.socketBytesMax = atOnce ? Math.min(2 * sender.socketBytesMax, bulkBytesMax()) : limits.socketBytesMax;
     this.onDrain();
     sender.resumeAll();
     this.parts.flush();

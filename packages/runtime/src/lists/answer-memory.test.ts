@@ -34,36 +34,32 @@ test('short slices, and such with a very large row, get none', () => {
   expect(memory.take(9 * megabyte)).toBe(undefined);
 });
 
-test('memory fits its rows, and that of a size which nobody asks for makes room', () => {
+/** Takes so many pieces at once, and gives them back. */
+function use(memory: AnswerMemory, rowBytes: number, count = 1): ArrayBuffer[] {
+  const pieces = Array.from({ length: count }, () => memory.take(rowBytes)!);
+  for (const piece of pieces) memory.returned(piece);
+  memory.giveBack(pieces.map((piece) => Buffer.from(piece)));
+  return pieces;
+}
+
+test('memory fits its rows, and all that was needed at once is used again', () => {
   const memory = new AnswerMemory();
-  const use = (rowBytes: number, count: number): ArrayBuffer[] => {
-    const pieces = Array.from({ length: count }, () => memory.take(rowBytes)!);
-    for (const piece of pieces) memory.returned(piece);
-    memory.giveBack(pieces.map((piece) => Buffer.from(piece)));
-    return pieces;
-  };
-  const [small] = use(megabyte, 1);
-  expect(small!.byteLength).toBeLessThan(2 * megabyte);
-  const large = use(8 * megabyte, 20);
-  expect(large[0]!.byteLength).toBeGreaterThan(8 * megabyte);
-  expect(memory.take(8 * megabyte)).toBe(large.at(-1));
-  expect(memory.take(megabyte)).not.toBe(small);
+  const large = new Set(use(memory, 8 * megabyte, 40));
+  for (const piece of large) expect(piece.byteLength).toBeGreaterThan(8 * megabyte);
+  expect(use(memory, megabyte)[0]!.byteLength).toBeLessThan(2 * megabyte);
+  expect(use(memory, 5 * megabyte, 40).every((piece) => large.has(piece))).toBe(true);
 });
 
-test('unused memory is kept for some seconds after the last list', () => {
+test('memory goes when it was not needed for some seconds, though lists go on', () => {
   const memory = new AnswerMemory();
-  const first = memory.take(megabyte)!;
-  memory.returned(first);
-  memory.giveBack([Buffer.from(first)]);
-  vi.advanceTimersByTime(9_000);
-  const again = memory.take(megabyte)!;
-  expect(again).toBe(first);
-  memory.returned(again);
-  memory.giveBack([Buffer.from(again)]);
-  vi.advanceTimersByTime(9_000);
-  expect(memory.take(megabyte)).toBe(first);
-  memory.returned(first);
-  memory.giveBack([Buffer.from(first)]);
+  const [unneeded, needed] = use(memory, megabyte, 2);
+  for (let i = 0; i < 3; i++) {
+    vi.advanceTimersByTime(4_000);
+    expect(use(memory, megabyte)[0]).toBe(needed);
+  }
+  expect(use(memory, megabyte, 2).includes(unneeded!)).toBe(false);
   vi.advanceTimersByTime(10_000);
-  expect(memory.take(megabyte)).not.toBe(first);
+  expect(use(memory, megabyte, 2).includes(needed!)).toBe(false);
+  vi.advanceTimersByTime(10_000);
+  expect(vi.getTimerCount()).toBe(0);
 });

@@ -14,12 +14,13 @@ const headBytesMax = 64 * 1024;
 const sizes = [1, 2, 4, 8].map((count) => count * megabyte + lastRowBytesMax + headBytesMax);
 /** For fewer bytes of rows than this, a piece would mostly be empty. */
 const rowBytesMin = 512 * 1024;
-/** Unused memory is kept for as long as that after the last list. */
-const keptMs = 10_000;
-const keptBytesMax = 150 * megabyte;
+/** Memory that was not used for so long goes, at the latest after twice as long. */
+const keptMs = 5_000;
 
 export class AnswerMemory {
-  #unused: ArrayBuffer[] = [];
+  /** Given back since the last look, and before it. */
+  #recent: ArrayBuffer[] = [];
+  #older: ArrayBuffer[] = [];
   /** With rows that are still needed. What is not given back is left to the garbage collector. */
   #used = new WeakSet<ArrayBufferLike>();
   #forgetting: NodeJS.Timeout | undefined;
@@ -28,8 +29,8 @@ export class AnswerMemory {
   take(rowBytes: number): ArrayBuffer | undefined {
     const size = sizes.find((one) => one >= rowBytes + headBytesMax);
     if (rowBytes < rowBytesMin || size === undefined) return undefined;
-    const at = this.#unused.findLastIndex(({ byteLength }) => byteLength === size);
-    return at < 0 ? (Buffer.allocUnsafeSlow(size).buffer as ArrayBuffer) : this.#unused.splice(at, 1)[0];
+    const unused = takeFrom(this.#recent, size) ?? takeFrom(this.#older, size);
+    return unused ?? (Buffer.allocUnsafeSlow(size).buffer as ArrayBuffer);
   }
 
   /** Rows came back in `memory`, perhaps in such that was taken here. */
@@ -39,17 +40,24 @@ export class AnswerMemory {
 
   /** Nobody reads these rows any more. Memory that is not from here is left alone. */
   giveBack(rows: readonly Buffer[]): void {
-    for (const { buffer } of rows) if (this.#used.delete(buffer)) this.#unused.push(buffer as ArrayBuffer);
-    if (this.#unused.length === 0) return;
-    // The oldest go: they may be of a size that nobody asks for any more.
-    let keptBytes = this.#unused.reduce((sum, { byteLength }) => sum + byteLength, 0);
-    while (keptBytes > keptBytesMax) keptBytes -= this.#unused.shift()!.byteLength;
-    this.#forgetting ??= setTimeout(() => this.#forget(), keptMs).unref();
-    this.#forgetting.refresh();
+    for (const { buffer } of rows) if (this.#used.delete(buffer)) this.#recent.push(buffer as ArrayBuffer);
+    if (this.#recent.length > 0) this.#lookLater();
   }
 
-  #forget(): void {
-    this.#forgetting = undefined;
-    this.#unused = [];
+  #lookLater(): void {
+    this.#forgetting ??= setTimeout(() => this.#forgetOlder(), keptMs).unref();
   }
+
+  #forgetOlder(): void {
+    this.#forgetting = undefined;
+    this.#older = this.#recent;
+    this.#recent = [];
+    if (this.#older.length > 0) this.#lookLater();
+  }
+}
+
+/** The one that was given back last, so that those which are not needed grow old. */
+function takeFrom(pieces: ArrayBuffer[], size: number): ArrayBuffer | undefined {
+  const at = pieces.findLastIndex(({ byteLength }) => byteLength === size);
+  return at < 0 ? undefined : pieces.splice(at, 1)[0];
 }
