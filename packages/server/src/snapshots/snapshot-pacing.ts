@@ -32,7 +32,7 @@ export interface SnapshotPacingOptions {
   readonly snapshotter: Pick<Snapshotter, 'prepare' | 'receive'>;
   /** Most bytes a second that one snapshot is sent with; 0 when {@link TransferRate} decides. */
   readonly bytesPerSecond: number;
-  readonly wal: Pick<Wal, 'syncStartedAtMs'>;
+  readonly wal: Pick<Wal, 'syncStartedAtMs'> & { readonly pace: Pick<Wal['pace'], 'recent'> };
 }
 
 /** Callbacks to the sender of a snapshot. */
@@ -152,7 +152,7 @@ export class SnapshotPacing {
   async *#paced(chunks: SnapshotChunks): AsyncGenerator<Buffer> {
     const { clock, bytesPerSecond: limit, wal } = this.#options;
     let dueMs = clock.nowMs();
-    const rate = new TransferRate(dueMs);
+    const rate = new TransferRate(dueMs, wal.pace.recent(dueMs));
     for await (const chunk of chunks) {
       const earlyMs = dueMs - burstMs - clock.nowMs();
       if (earlyMs > 0) await sleep(clock, earlyMs);

@@ -3,6 +3,7 @@
  * of this member is written as quickly as callers are used to. The receiver may share its disk, its
  * network or its processors with those who answer them.
  */
+import type { Pace } from '@quorate/wal';
 
 /**
  * The slowest rate, in bytes a second. A receiver must get ahead of the writes that go on, whatever
@@ -11,19 +12,25 @@
 export const slowestRate: number = 20 * 1024 * 1024;
 const fastestRate = 1024 * 1024 * 1024;
 /**
- * A write to the log that takes longer says that too much is asked of the disks, in milliseconds.
+ * A write to the log says that too much is asked of the disks when it takes so many times as long
+ * as those before the transfer did on average.
  */
-const slowSyncMs = 40;
+const slowSync = { timesUsual: 15, msMin: 5, msMax: 40 } as const;
 /** Time between two changes of the rate, in milliseconds. */
 const lookMs = 100;
 const change = { up: 1.15, down: 0.6 } as const;
 
 export class TransferRate {
+  readonly #slowSyncMs: number;
   #bytesPerSecond = slowestRate;
   #lookedMs: number;
   #isStrained = false;
 
-  constructor(nowMs: number) {
+  /** `usual`: the writes to the log until now. */
+  constructor(nowMs: number, usual: Pick<Pace, 'writes' | 'tookMs'>) {
+    const { timesUsual, msMin, msMax } = slowSync;
+    const slowMs = usual.writes === 0 ? msMax : (timesUsual * usual.tookMs) / usual.writes;
+    this.#slowSyncMs = Math.min(msMax, Math.max(msMin, slowMs));
     this.#lookedMs = nowMs;
   }
 
@@ -32,7 +39,7 @@ export class TransferRate {
    * for every chunk.
    */
   next(nowMs: number, syncingMs: number): number {
-    this.#isStrained ||= syncingMs > slowSyncMs;
+    this.#isStrained ||= syncingMs > this.#slowSyncMs;
     if (nowMs - this.#lookedMs >= lookMs) {
       const wanted = this.#bytesPerSecond * (this.#isStrained ? change.down : change.up);
       this.#bytesPerSecond = Math.min(fastestRate, Math.max(slowestRate, wanted));
