@@ -54,7 +54,7 @@ export function writeRole({ keys, lease }: Author, { slot, token, ...record }: R
   };
 }
 
-/** Writes the key of a role that is held as it is, which tells the others that its holder is there. */
+/** Writes a held role's key as it is, which tells the others that its holder is there. */
 export function touchRole({ keys }: Pick<Author, 'keys'>, { slot, token }: Pick<RoleRecord, 'slot' | 'token'>): Txn {
   const key = keys.active(slot);
   return {

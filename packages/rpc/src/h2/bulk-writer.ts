@@ -50,7 +50,7 @@ export function bulkBytesMax(): number {
   return (isCrowded() ? crowded : roomy).bytesMax;
 }
 
-/** Of two processors, the thread that reads lists has one, and all other threads share the second. */
+/** Of two processors, the thread that reads lists has one, and all others share the second. */
 function isCrowded(): boolean {
   processors ??= availableParallelism();
   return processors <= 2 && turns.sinceShortWrite < crowdedTurns;

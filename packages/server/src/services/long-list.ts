@@ -24,7 +24,7 @@ export interface LongListOptions {
 }
 
 /**
- * What is read at once: up to twenty milliseconds for the other thread, a fifth of one for the walk.
+ * What is read at once: up to 20 ms for the other thread, a fifth of one for the walk.
  * Handing a slice over costs this thread as much as the walk, so most lists are one slice.
  */
 const slice = { keysMax: 2_000, sizeBytesMax: 8 * 1024 * 1024 } as const;

@@ -470,8 +470,10 @@ describe('the connection', () => {
       expect([200_000, 200_000].map((size) => waiting.send(Buffer.alloc(size)))).toEqual([true, false]);
     });
     server.send(windowUpdateFrame(0, 1_000_000), settingsFrame([[Setting.initialWindowSize, 1_000_000]]));
+    expect(await Promise.race([drained, server.settle().then(() => 'waits')])).toBe('waits');
     call.cancel();
     await drained;
+    await server.settle();
     expect(server.dataBytes(3)).toBeGreaterThan(100_000);
   });
 
