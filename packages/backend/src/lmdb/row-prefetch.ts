@@ -5,8 +5,7 @@
  *
  * One read at a time: writes of the log wait behind them. Damage is left to whoever reads next.
  */
-import { read } from 'node:fs';
-import { promisify } from 'node:util';
+import { readByPool } from '@quorate/base/node';
 import type { RowRun } from '../backend.ts';
 import { type LmdbMeta, newestMetaOf } from './lmdb-meta.ts';
 import {
@@ -27,7 +26,6 @@ import { readerOf } from './read-at.ts';
 /** Fills `target` from that position of the file. */
 export type ReadLater = (target: Buffer, position: number) => Promise<unknown>;
 
-const readByPool = promisify(read);
 /** What is read goes here, and is never looked at. */
 const discarded = Buffer.allocUnsafeSlow(128 * 1024);
 
@@ -35,7 +33,7 @@ const discarded = Buffer.allocUnsafeSlow(128 * 1024);
 export async function prefetchRows(
   descriptor: number,
   runs: readonly RowRun[],
-  readLater: ReadLater = (target, position) => readByPool(descriptor, target, 0, target.length, position),
+  readLater: ReadLater = (target, position) => readByPool(descriptor, target, position),
 ): Promise<void> {
   try {
     const meta = newestMetaOf(readerOf(descriptor));
