@@ -8,7 +8,7 @@ const times = {
   /** When the store is first asked, in parts of the first lease. */
   begin: fc.double({ min: 0, max: 1, noNaN: true }),
   /** How long answers take, and how late they are asked for. */
-  delaysMs: fc.array(fc.integer({ min: 0, max: 100 }), { minLength: 1 }),
+  delaysMs: fc.array(fc.integer({ min: 0, max: 200 }), { minLength: 1 }),
 };
 
 /** What is known at `untilMs` of a lease that was renewed each third of its time until `deadMs`. */
@@ -36,7 +36,9 @@ test('a member that died is known to be gone soon after the end of its lease, an
     const vanishedMs = endMs + lateMs;
     const goneMs = vanishedMs + seen(given, { deadMs: endMs - ttlMs, untilMs: vanishedMs }).graceMs(vanishedMs);
     expect(goneMs).toBeGreaterThanOrEqual(endMs);
-    if (lateMs >= 0) expect(goneMs).toBeLessThanOrEqual(Math.max(vanishedMs, endMs + 500));
+    // Slower answers may show the last second only once, and then the whole time is waited for.
+    const isQuick = Math.max(...given.delaysMs) <= 100;
+    if (lateMs >= 0 && isQuick) expect(goneMs).toBeLessThanOrEqual(Math.max(vanishedMs, endMs + 500));
   });
   fc.assert(property, { numRuns: 2_000 });
 });
@@ -55,7 +57,8 @@ test('one answer of a leader that stood still, and those for a lease that has en
   expect(lease.graceMs(0)).toBe(4_000);
   lease.answered({ answeredMs: 0, ttl: 8, grantedTTL: 10 });
   lease.answered({ answeredMs: 5_000, ttl: 0, grantedTTL: 10 });
-  lease.answered({ answeredMs: 8_000, ttl: -1, grantedTTL: 0 });
+  lease.answered({ answeredMs: 8_000, ttl: -2, grantedTTL: 10 });
+  lease.answered({ answeredMs: 8_200, ttl: -1, grantedTTL: 0 });
   expect(lease.graceMs(9_000)).toBe(10_000);
 });
 

@@ -201,14 +201,14 @@ test('a compaction that overtakes a list: at its own revision it is refused, els
 });
 
 test('a defragmentation in between changes nothing', async () => {
-  await fill(5_000);
+  await fill(8_000);
   const expected = await ask(alone, {});
   let runs = 0;
   threads.before = async () => {
     if (runs++ === 1) await backend.defragment(clock);
   };
   expect((await ask(beside, {})).equals(expected)).toBe(true);
-  expect(runs).toBeGreaterThan(1);
+  expect(runs).toBeGreaterThan(2);
 });
 
 test('a state that another replaces, or that closes, ends the list with an error', async () => {
