@@ -38,7 +38,7 @@ const documents: readonly Document[] = [
   ...readdirSync(join(root, 'docs'), { recursive: true }).map((name) => `docs/${name}`),
 ]
   // Generated from comments, and compared with them by tests of their own.
-  .filter((path) => path.endsWith('.md') && !path.startsWith('docs/api/') && path !== 'docs/internals/files.md')
+  .filter((path) => path.endsWith('.md') && !path.startsWith('docs/api/'))
   .map((path) => ({ path, text: read(path) }));
 
 const sources: readonly Document[] = ['packages', 'test', 'bench', 'scripts', 'proto']
