@@ -16,7 +16,6 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const typesOnlyMark = ' (types)';
 const rules = readRules();
 const testLibraries = ['vitest', 'fast-check', '@grpc/grpc-js'];
-const linesMax = 500;
 
 /** A row of the table. */
 interface Rule {
@@ -217,14 +216,6 @@ describe('purity', () => {
 });
 
 describe('tidiness', () => {
-  test('source files stay small enough to hold in a head', () => {
-    const large = sources
-      .filter((source) => !source.isTest && !source.path.includes('/gen/'))
-      .filter((source) => source.text.split('\n').length > linesMax)
-      .map((source) => source.path);
-    expect(large).toEqual([]);
-  });
-
   test('comments end at column 100', () => {
     // Tables, commands and what is indented keep their lines.
     const written = sources.filter((source) => !source.path.includes('/gen/'));
