@@ -3,8 +3,18 @@
  * this repository's own history, libraries are those of the checkout. Built once, and kept where
  * git does not look.
  */
-import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, renameSync, rmSync } from 'node:fs';
+import { execFileSync, spawnSync } from 'node:child_process';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type * as quorate from 'quorate';
@@ -15,6 +25,8 @@ type Library = typeof quorate;
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 const cache = join(root, 'node_modules', '.cache', 'released');
+/** The build scripts treat every path below `node_modules` as a third-party library. */
+const buildCache = join(root, 'test', 'dist', 'released-builds');
 
 /**
  * The library as it was at `commit`; undefined when the history does not reach back to it, as in a
@@ -31,6 +43,61 @@ export async function releasedOpen(commit: string): Promise<Library['open'] | un
   return (await releasedLibrary(commit))?.open;
 }
 
+/** A complete build of an earlier commit. */
+export interface ReleasedBuild {
+  /** Scripts to run with Node.js. */
+  readonly kvd: string;
+  readonly kvctl: string;
+  /** Imports an entry point: `quorate`, `client`, or a recipe such as `parts/queue`. */
+  load<Module>(entry: string): Promise<Module>;
+}
+
+/**
+ * Builds the programs and recipes of `commit` with that commit's own build script, which takes about
+ * 15 seconds on first use. Returns undefined when git or the commit is missing.
+ */
+export function releasedBuild(commit: string): ReleasedBuild | undefined {
+  const directory = join(buildCache, commit);
+  if (!existsSync(directory) && !buildCheckout(commit, directory)) return undefined;
+  return {
+    kvd: join(directory, 'packages', 'kvd', 'bin', 'kvd.js'),
+    kvctl: join(directory, 'packages', 'kvctl', 'bin', 'kvctl.js'),
+    load: (entry) => import(join(directory, 'dist', `${entry}.js`)),
+  };
+}
+
+function buildCheckout(commit: string, directory: string): boolean {
+  mkdirSync(buildCache, { recursive: true });
+  const scratch = mkdtempSync(join(buildCache, 'making-'));
+  const checkout = join(scratch, 'checkout');
+  try {
+    if (!checkOut(commit, checkout)) return false;
+    // The build links its own packages here. Libraries resolve to those of the current checkout.
+    mkdirSync(join(checkout, 'node_modules', '@quorate'), { recursive: true });
+    symlinkSync(join(root, 'node_modules', 'typescript'), join(checkout, 'node_modules', 'typescript'), 'junction');
+    // Only the packages are needed, not that commit's tests and benchmarks.
+    const config = JSON.parse(readFileSync(join(checkout, 'tsconfig.json'), 'utf8'));
+    config.references = config.references.filter(({ path }: { path: string }) => path.startsWith('packages/'));
+    config.compilerOptions.noCheck = true;
+    writeFileSync(join(checkout, 'tsconfig.json'), JSON.stringify(config));
+    execFileSync(process.execPath, [join(checkout, 'scripts', 'build.mjs')], { encoding: 'utf8' });
+    publish(checkout, directory);
+    return true;
+  } finally {
+    rmSync(scratch, { recursive: true });
+  }
+}
+
+/** Moves a finished build into the cache, unless a concurrent test file got there first. */
+function publish(built: string, directory: string): void {
+  try {
+    renameSync(built, directory);
+  } catch (error) {
+    rmSync(built, { recursive: true });
+    if (!existsSync(directory)) throw error;
+  }
+}
+
 /** False when there is no such commit, or no git. */
 async function make(commit: string, directory: string): Promise<boolean> {
   mkdirSync(cache, { recursive: true });
@@ -41,13 +108,7 @@ async function make(commit: string, directory: string): Promise<boolean> {
     return false;
   }
   await bundle(packages, making);
-  try {
-    renameSync(making, directory);
-  } catch (error) {
-    // Another run was first.
-    rmSync(making, { recursive: true });
-    if (!existsSync(directory)) throw error;
-  }
+  publish(making, directory);
   return true;
 }
 
