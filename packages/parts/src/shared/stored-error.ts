@@ -1,0 +1,40 @@
+/** Converts any thrown value into a JSON record of bounded size. */
+import { inspect } from 'node:util';
+
+/** An error as it is stored. Long messages and stacks are truncated. */
+export interface StoredError {
+  readonly message: string;
+  readonly stack?: string | undefined;
+  /** The error's `cause`, without its stack. At most three levels are kept. */
+  readonly cause?: StoredError | undefined;
+}
+
+const messageLengthMax = 1_000;
+const stackLengthMax = 4_000;
+const causeDepthMax = 3;
+
+/** Never throws. The result holds at most about 8,000 characters. */
+export function storedError(error: unknown): StoredError {
+  try {
+    const record = withCauses(error, causeDepthMax);
+    if (!(error instanceof Error) || typeof error.stack !== 'string') return record;
+    // The stack starts with the whole message, which would push the frames past the limit.
+    const stack = error.stack.replace(error.message, () => record.message);
+    return { ...record, stack: truncate(stack, stackLengthMax) };
+  } catch {
+    return { message: 'the thrown value could not be converted to text' };
+  }
+}
+
+function withCauses(error: unknown, depth: number): StoredError {
+  const value = error instanceof Error ? error.message : error;
+  const message = truncate(typeof value === 'string' ? value : inspect(value), messageLengthMax);
+  if (!(error instanceof Error) || error.cause === undefined || depth === 0) return { message };
+  return { message, cause: withCauses(error.cause, depth - 1) };
+}
+
+function truncate(text: string, lengthMax: number): string {
+  if (text.length <= lengthMax) return text;
+  const kept = text.slice(0, lengthMax).replace(/[\ud800-\udbff]$/, '');
+  return `${kept}... (${text.length - kept.length} more characters)`;
+}
