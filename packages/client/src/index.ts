@@ -50,7 +50,7 @@ export type { Space } from './space.ts';
 export type { Stubs } from './stubs.ts';
 export type { Limits } from './time-limits.ts';
 export type { GrpcOptions, TlsOptions } from './transport-options.ts';
-export { type CompareOperator, compare, op } from './txn.ts';
+export { type CompareOperator, compare, op, type Transaction } from './txn.ts';
 export { InvalidValueError, type ValueCodec } from './value-codec.ts';
 export { ValueSpace } from './value-space.ts';
 export type { Change, UpdateOptions } from './value-updates.ts';

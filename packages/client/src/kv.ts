@@ -24,6 +24,7 @@ import {
   putRequest,
   rangeRequest,
 } from './ranges.ts';
+import type { Transaction } from './txn.ts';
 
 const { range, rangeStream, put, deleteRange, txn, compact } = kvService.methods;
 
@@ -101,8 +102,8 @@ export class Kv {
   /**
    * All comparisons true: `success`, otherwise `failure`; the parts come from `compare` and `op`.
    */
-  async txn(request: Partial<TxnRequest>, call?: CallOptions): Promise<Answer<TxnResponse>> {
-    return ask(this.#caller, txn, requestOf(txn.request, request), call);
+  async txn(request: Transaction, call?: CallOptions): Promise<Answer<TxnResponse>> {
+    return ask(this.#caller, txn, requestOf(txn.request, request as Partial<TxnRequest>), call);
   }
 
   /**

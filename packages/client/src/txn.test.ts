@@ -1,5 +1,6 @@
 import { TxnRequest } from '@quorate/proto';
 import { expect, test } from 'vitest';
+import { MiniCluster } from './testing/mini-cluster.ts';
 import { type CompareOperator, compare, op } from './txn.ts';
 
 test('comparisons set the one field of their target', () => {
@@ -30,4 +31,13 @@ test('operations carry their request, transactions nest', () => {
   expect(sent.success[0]!.requestPut).toMatchObject({ key: Buffer.from('k'), value: Buffer.from('v') });
   expect(sent.success[1]!.requestTxn!.success[0]!.requestDeleteRange).toMatchObject({ prevKv: true });
   expect(sent.success[1]!.requestTxn!.failure[0]!.requestRange!.key).toEqual(Buffer.from('b'));
+});
+
+test('accepts readonly arrays of comparisons and operations', async () => {
+  const cluster = new MiniCluster();
+  const isNew = Object.freeze([compare.version('a', '=', 0)]);
+  const nested = Object.freeze([op.put('b', '2')]);
+  const success = Object.freeze([op.put('a', '1'), op.txn({ success: nested })]);
+  await cluster.client().kv.txn({ compare: isNew, success, failure: nested });
+  expect(cluster.state).toEqual({ a: '1', b: '2' });
 });

@@ -16,6 +16,16 @@ import {
 /** How the stored number or value must relate to the one given. */
 export type CompareOperator = '=' | '!=' | '<' | '>';
 
+/** The comparisons and operations of a transaction, built with {@link compare} and {@link op}. */
+export interface Transaction {
+  /** Conditions that must all hold for `success` to run. */
+  readonly compare?: readonly Compare[];
+  /** Operations that run if all comparisons hold. */
+  readonly success?: readonly RequestOp[];
+  /** Operations that run otherwise. */
+  readonly failure?: readonly RequestOp[];
+}
+
 const results: Readonly<Record<string, number>> = {
   '=': CompareCompareResult.EQUAL,
   // Not for the compiler, but there are programs in JavaScript that have them.
@@ -70,12 +80,12 @@ export const op: {
   /** Deletes a key or a range of keys. */
   readonly delete: (key: Bytes, options?: DeleteOptions) => RequestOp;
   /** A transaction within the transaction. */
-  readonly txn: (txn: Partial<TxnRequest>) => RequestOp;
+  readonly txn: (txn: Transaction) => RequestOp;
 } = {
   get: (key, options) => RequestOp.create({ requestRange: rangeRequest(key, options) }),
   put: (key, value, options) => RequestOp.create({ requestPut: putRequest(key, value, options) }),
   delete: (key, options) => RequestOp.create({ requestDeleteRange: deleteRequest(key, options) }),
-  txn: (txn) => RequestOp.create({ requestTxn: TxnRequest.create(txn) }),
+  txn: (txn) => RequestOp.create({ requestTxn: TxnRequest.create(txn as Partial<TxnRequest>) }),
 };
 
 function make(key: Bytes, operator: CompareOperator, target: Partial<Compare>): Compare {
