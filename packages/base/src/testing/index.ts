@@ -1,5 +1,7 @@
 /** Helpers for the tests of all packages. Not part of the published package. */
+export { fuzz, fuzzing } from './fuzz.ts';
 export { ManualClock, settled } from './manual-clock.ts';
+export { applyEdits, type Edit, edits, type MutationOptions, mutated } from './mutations.ts';
 export { findProgram, findPrograms, type Needs, needs } from './programs.ts';
 export { randomRuns } from './random-runs.ts';
 export { realClock } from './real-clock.ts';

@@ -1,0 +1,45 @@
+/**
+ * Runs a parser on generated inputs under a cap on CPU time and memory. The caps count what the
+ * process uses, not elapsed time, so other load on the machine does not fail a test.
+ */
+import { createContext, Script } from 'node:vm';
+import fc, { type Arbitrary } from 'fast-check';
+
+/** Per input. A parser that trusts a length or a count in its input exceeds these by far. */
+const cpuMsMax = 2_000;
+const memoryBytesMax = 128 * 1024 * 1024;
+/** Interrupts a synchronous endless loop, which the test runner's timeout cannot do. */
+const hangTimeoutMs = 30_000;
+
+const scale = Number(process.env['QUORATE_FUZZ_SCALE'] ?? 1);
+const seed = Number(process.env['QUORATE_FUZZ_SEED'] ?? 1);
+
+/** Test options for a test that calls {@link fuzz}: the timeout grows with the number of runs. */
+export const fuzzing: { readonly timeout: number } = { timeout: Math.min(120_000 * Math.max(1, scale), 2 ** 31 - 1) };
+
+/**
+ * Calls `check` with `runs` inputs, and rejects with a minimal input for which it throws or exceeds
+ * a cap. `QUORATE_FUZZ_SCALE` multiplies `runs`, and `QUORATE_FUZZ_SEED` selects other inputs.
+ */
+export async function fuzz<T>(inputs: Arbitrary<T>, runs: number, check: (input: T) => unknown): Promise<void> {
+  const script = new Script('run()');
+  const context = createContext();
+  const property = fc.asyncProperty(inputs, async (input) => {
+    const before = usage();
+    context['run'] = () => check(input);
+    await script.runInContext(context, { timeout: hangTimeoutMs, displayErrors: false });
+    const after = usage();
+    const cpuMs = after.cpuMs - before.cpuMs;
+    if (cpuMs > cpuMsMax) throw new Error(`one input took ${Math.round(cpuMs)} ms of CPU time`);
+    // The first misses what was collected already, the second misses pages that were never touched.
+    const bytes = Math.max(after.allocatedBytes - before.allocatedBytes, after.peakBytes - before.peakBytes);
+    if (bytes > memoryBytesMax) throw new Error(`one input took ${bytes} bytes of memory`);
+  });
+  await fc.assert(property, { numRuns: Math.ceil(runs * scale), seed });
+}
+
+function usage(): { readonly cpuMs: number; readonly allocatedBytes: number; readonly peakBytes: number } {
+  const { userCPUTime, maxRSS } = process.resourceUsage();
+  const { heapUsed, arrayBuffers } = process.memoryUsage();
+  return { cpuMs: userCPUTime / 1000, allocatedBytes: heapUsed + arrayBuffers, peakBytes: maxRSS * 1024 };
+}
