@@ -14,6 +14,7 @@ import { platform } from 'node:os';
 import { join } from 'node:path';
 import { isStoreInUse } from '@quorate/backend';
 import { type Clock, StorageError, sleep } from '@quorate/base';
+import { DirectoryReplacedError, PinnedDirectory } from '@quorate/base/node';
 import { giveTo } from './chown.ts';
 import { makeDirectory, syncDirectory } from './durable-directory.ts';
 import { refuseEtcd } from './etcd-data.ts';
@@ -47,6 +48,8 @@ const retryMs = 100;
 export interface DataDir {
   /** Its real path: absolute, without symbolic links. */
   readonly path: string;
+  /** The directory that was locked, whatever `path` names later. Open until `release`. */
+  readonly pinned: PinnedDirectory;
   /** Others than the owner may read or write it (mode bits), which an operator should know. */
   readonly isOpenToOthers: boolean;
   /** Processes that ownership cannot keep out, because of the file system; undefined: none. */
@@ -126,39 +129,63 @@ async function makeUsable(path: string): Promise<string> {
 
 /** Undefined when another process owns it. */
 async function take(real: string, clock: Clock): Promise<DataDir | undefined> {
-  const stats = await stat(real);
-  const lock = join(real, lockFileName);
-  const sockets = join(real, socketsName);
-  let claimed: Claim | undefined;
+  let pinned: PinnedDirectory | undefined;
+  let owned: DataDir | undefined;
   try {
-    const claimant = await claimIn(real, clock);
-    claimed = claimant.claim;
-    if (claimed === undefined) return undefined;
-    if (await hasUnseenOwner(real, claimant.isForAll)) {
+    // Pinned before it is locked, so that the lock and all later operations refer to one directory.
+    const directory = new PinnedDirectory(real);
+    pinned = directory;
+    owned = await directory.use((root) => lock(directory, root, clock));
+    return owned;
+  } catch (error) {
+    throw new StorageError('data-dir', 'lock', reasonOf(error), { path: real }, error);
+  } finally {
+    if (owned === undefined) pinned?.close();
+  }
+}
+
+/** `root` stays valid for as long as `pinned` is open. */
+async function lock(pinned: PinnedDirectory, root: string, clock: Clock): Promise<DataDir | undefined> {
+  const stats = await stat(root);
+  const lockFile = join(root, lockFileName);
+  const { claim: claimed, isForAll } = await claimIn(root, clock);
+  if (claimed === undefined) return undefined;
+  try {
+    if (await hasUnseenOwner(root, isForAll)) {
       await claimed.release();
       return undefined;
     }
-    await writeOwner(lock);
-    await giveTo(stats, [lock, sockets]);
-    const { release } = claimed;
-    const giveBack = async (): Promise<void> => {
-      await rm(lock, { force: true });
-      await release();
+    await writeOwner(lockFile);
+    await giveTo(stats, [lockFile, join(root, socketsName)]);
+    const unlock = async (): Promise<void> => {
+      try {
+        await pinned.useWhereverItIs(async () => {
+          await rm(lockFile, { force: true });
+          await claimed.release();
+        });
+      } catch (error) {
+        // The lock files are out of reach, and those at the path belong to another directory.
+        if (!(error instanceof DirectoryReplacedError)) throw error;
+        await claimed.abandon();
+      } finally {
+        pinned.close();
+      }
     };
     let released: Promise<void> | undefined;
     return {
-      path: real,
+      path: pinned.path,
+      pinned,
       // Windows has no such bits, and Node.js makes some up.
       isOpenToOthers: platform() !== 'win32' && (stats.mode & 0o077) !== 0,
-      unseen: claimant.isForAll ? await unseenOn(real) : 'members in other containers',
+      unseen: isForAll ? await unseenOn(root) : 'members in other containers',
       release: () => {
-        released ??= giveBack();
+        released ??= unlock();
         return released;
       },
     };
   } catch (error) {
-    await claimed?.release();
-    throw new StorageError('data-dir', 'lock', reasonOf(error), { path: real }, error);
+    await claimed.release();
+    throw error;
   }
 }
 

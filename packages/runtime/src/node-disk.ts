@@ -44,7 +44,7 @@ import {
 import { platform } from 'node:os';
 import { dirname, resolve } from 'node:path';
 import { type Disk, type DiskFile, invariant } from '@quorate/base';
-import { nodeClock, QuickReads, readByPool, syncPath } from '@quorate/base/node';
+import { nodeClock, type PinnedDirectory, QuickReads, readByPool, syncPath } from '@quorate/base/node';
 import { sha256InThread } from './file-hash.ts';
 import { SyncWritePolicy } from './sync-write-policy.ts';
 
@@ -90,21 +90,22 @@ export const nodeFileCalls: FileCalls = {
 
 /**
  * Files under `root`, an existing directory. Files have mode 0600, directories 0700; symbolic links
- * are not followed.
+ * are not followed. Pass a pinned directory for long-running writers: operations then reject with
+ * DirectoryReplacedError once its path names another directory.
  */
 export class NodeDisk implements Disk {
-  readonly #root: string;
+  readonly #root: string | PinnedDirectory;
   readonly #calls: FileCalls;
   readonly #syncWrites: SyncWritePolicy;
   readonly #writesSync: boolean;
 
   constructor(
-    root: string,
+    root: string | PinnedDirectory,
     calls: FileCalls = nodeFileCalls,
     nowMs: () => number = nodeClock.nowMs,
     system: NodeJS.Platform = platform(),
   ) {
-    this.#root = resolve(root);
+    this.#root = typeof root === 'string' ? resolve(root) : root;
     this.#calls = calls;
     this.#syncWrites = new SyncWritePolicy(nowMs);
     this.#writesSync = system === 'linux';
@@ -119,57 +120,65 @@ export class NodeDisk implements Disk {
   }
 
   async exists(path: string): Promise<boolean> {
-    return (await unlessAbsent(call<unknown>((done) => lstat(this.#resolve(path), done)))) !== undefined;
+    const stats = this.#at(path, (real) => call<unknown>((done) => lstat(real, done)));
+    return (await unlessAbsent(stats)) !== undefined;
   }
 
   async list(directory: string): Promise<string[]> {
     const entries = await unlessAbsent(
-      call<Dirent[]>((done) => readdir(this.#resolve(directory), { withFileTypes: true }, done)),
+      this.#at(directory, (real) => call<Dirent[]>((done) => readdir(real, { withFileTypes: true }, done))),
     );
     return (entries ?? []).map((entry) => entry.name).sort();
   }
 
   /** Also makes the new directories durable in their parents. */
-  async makeDirectory(path: string): Promise<void> {
-    const made = this.#resolve(path);
-    const first = await call<string | undefined>((done) => mkdir(made, { recursive: true, mode: directoryMode }, done));
-    if (first === undefined) return;
-    for (let at = made; at.length >= first.length; at = dirname(at)) await syncPath(dirname(at));
+  makeDirectory(path: string): Promise<void> {
+    return this.#at(path, async (made) => {
+      const options = { recursive: true, mode: directoryMode };
+      const first = await call<string | undefined>((done) => mkdir(made, options, done));
+      if (first === undefined) return;
+      for (let at = made; at.length >= first.length; at = dirname(at)) await syncPath(dirname(at));
+    });
   }
 
-  async rename(from: string, to: string): Promise<void> {
-    await call<void>((done) => rename(this.#resolve(from), this.#resolve(to), done));
+  rename(from: string, to: string): Promise<void> {
+    return this.#inRoot((root) => call<void>((done) => rename(resolve(root, from), resolve(root, to), done)));
   }
 
   async remove(path: string): Promise<void> {
-    await unlessAbsent(call<void>((done) => unlink(this.#resolve(path), done)));
+    await unlessAbsent(this.#at(path, (real) => call<void>((done) => unlink(real, done))));
   }
 
   syncDirectory(path: string): Promise<void> {
-    return syncPath(this.#resolve(path));
+    return this.#at(path, syncPath);
   }
 
   async freeBytes(): Promise<number> {
-    const { bavail, bsize } = await call<StatsFs>((done) => statfs(this.#root, done));
+    const { bavail, bsize } = await this.#inRoot((root) => call<StatsFs>((done) => statfs(root, done)));
     return bavail * bsize;
   }
 
-  async #openFile(path: string, flags: number, writable: boolean): Promise<DiskFile> {
-    const real = this.#resolve(path);
-    const fd = await openDescriptor(real, flags);
-    const writesSync = this.#writesSync;
-    if (!writable) return new NodeFile(path, { fd, commitFd: undefined, writesSync }, this.#calls, this.#syncWrites);
-    try {
-      const commitFd = await openDescriptor(real, constants.O_WRONLY | (writesSync ? constants.O_DSYNC : 0));
-      return new NodeFile(path, { fd, commitFd, writesSync }, this.#calls, this.#syncWrites);
-    } catch (error) {
-      await closeDescriptor(fd);
-      throw error;
-    }
+  #openFile(path: string, flags: number, writable: boolean): Promise<DiskFile> {
+    return this.#at(path, async (real) => {
+      const fd = await openDescriptor(real, flags);
+      const writesSync = this.#writesSync;
+      if (!writable) return new NodeFile(path, { fd, commitFd: undefined, writesSync }, this.#calls, this.#syncWrites);
+      try {
+        const commitFd = await openDescriptor(real, constants.O_WRONLY | (writesSync ? constants.O_DSYNC : 0));
+        return new NodeFile(path, { fd, commitFd, writesSync }, this.#calls, this.#syncWrites);
+      } catch (error) {
+        await closeDescriptor(fd);
+        throw error;
+      }
+    });
   }
 
-  #resolve(path: string): string {
-    return resolve(this.#root, path);
+  #at<T>(path: string, operation: (real: string) => Promise<T>): Promise<T> {
+    return this.#inRoot((root) => operation(resolve(root, path)));
+  }
+
+  #inRoot<T>(operation: (root: string) => Promise<T>): Promise<T> {
+    return typeof this.#root === 'string' ? operation(this.#root) : this.#root.use(operation);
   }
 }
 

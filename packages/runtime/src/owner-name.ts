@@ -40,6 +40,6 @@ function listen(path: string): Promise<Claim | undefined> {
       else reject(error);
     });
     const release = (): Promise<void> => new Promise((closed) => server.close(() => closed()));
-    server.listen({ path, exclusive: true }, () => resolve({ release }));
+    server.listen({ path, exclusive: true }, () => resolve({ release, abandon: release }));
   });
 }

@@ -38,6 +38,8 @@ const unsupportedCodes = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EINVAL'];
 export interface Claim {
   /** Lets others have the directory. */
   release(): Promise<void>;
+  /** Releases the claim without deleting any file. */
+  abandon(): Promise<void>;
 }
 
 /** There are no socket files at this path. */
@@ -69,9 +71,12 @@ export async function claim(place: string, clock: Clock): Promise<Claim | undefi
 async function listen(place: string): Promise<(Claim & { readonly name: string }) | undefined> {
   const name = randomBytes(nameBytes / 2).toString('hex');
   const server = createServer((connection) => connection.destroy());
+  const abandon = async (): Promise<void> => {
+    if (server.listening) await new Promise((resolve) => server.close(resolve));
+  };
   const release = async (): Promise<void> => {
     await rm(join(place, name), { force: true });
-    if (server.listening) await new Promise((resolve) => server.close(resolve));
+    await abandon();
     await removeUnnamed(place);
     // Another process's socket may be in it.
     await rmdir(place).catch(() => {});
@@ -80,7 +85,7 @@ async function listen(place: string): Promise<(Claim & { readonly name: string }
     await mkdir(place, { recursive: true, mode: 0o700 });
     await withAddresses(place, (address) => listenAt(server, address(name + unnamedSuffix)));
     await rename(join(place, name + unnamedSuffix), join(place, name));
-    return { name, release };
+    return { name, release, abandon };
   } catch (error) {
     await release();
     if (await wasRemoved(place, error as NodeJS.ErrnoException)) return undefined;

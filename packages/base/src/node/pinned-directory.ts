@@ -1,0 +1,135 @@
+/**
+ * A directory identified by an open descriptor instead of its path. A path can come to name another
+ * directory while a process runs: a volume is mounted on it, or it is renamed and replaced. Files
+ * created, renamed or deleted by path would then corrupt data that the process does not own.
+ *
+ * Every operation first checks that the path still names the pinned directory. On Linux it then
+ * resolves names through the descriptor, like openat(2), so a replacement between the check and the
+ * operation is harmless too. Other systems have only the check.
+ */
+import { type BigIntStats, closeSync, constants, fstatSync, openSync, statSync } from 'node:fs';
+import { platform } from 'node:os';
+import { resolve } from 'node:path';
+import { invariant } from '../assert.ts';
+import { StorageError } from '../errors.ts';
+
+/** `replaced`: the directory still exists, but its path names another directory or nothing. */
+export type DirectoryStatus = 'intact' | 'deleted' | 'replaced';
+
+/** The path of a pinned directory no longer names that directory. */
+export class DirectoryReplacedError extends StorageError {
+  constructor(path: string) {
+    const reason =
+      'the directory was moved, replaced or mounted over while in use; nothing at that path was modified. ' +
+      'Make sure that the right volume is mounted, then restart';
+    super('data-dir', 'write', reason, { path });
+    this.name = 'DirectoryReplacedError';
+  }
+}
+
+export class PinnedDirectory {
+  /** Absolute path at the time of pinning, for messages. Access files only through {@link use}. */
+  readonly path: string;
+  readonly #fd: number;
+  /** Resolves through the descriptor where the system can; otherwise equal to `path`. */
+  readonly #root: string;
+  #operations = 0;
+  #isClosed = false;
+
+  /** Pins the directory that `path` names now. Throws the error of node:fs if there is none. */
+  constructor(path: string) {
+    this.path = resolve(path);
+    this.#fd = openSync(this.path, constants.O_RDONLY | constants.O_DIRECTORY);
+    this.#root = descriptorPath(this.#fd) ?? this.path;
+  }
+
+  status(): DirectoryStatus {
+    invariant(!this.#isClosed, 'pinned directory used after close', { path: this.path });
+    const pinned = fstatSync(this.#fd, { bigint: true });
+    if (names(this.path, pinned)) return 'intact';
+    return pinned.nlink === 0n ? 'deleted' : 'replaced';
+  }
+
+  /**
+   * Runs `operation` with a path to the pinned directory that is valid until it settles. Rejects
+   * with DirectoryReplacedError, without running it, if the directory was replaced.
+   */
+  async use<T>(operation: (root: string) => Promise<T>): Promise<T> {
+    this.#check();
+    return this.useWhereverItIs(operation);
+  }
+
+  /** Synchronous form of {@link use}. */
+  useSync<T>(operation: (root: string) => T): T {
+    this.#check();
+    try {
+      return operation(this.#root);
+    } catch (error) {
+      throw this.#withRealPaths(error);
+    }
+  }
+
+  /**
+   * Like {@link use}, but follows a replaced directory where the system can. For cleanup, such as
+   * removing a lock file.
+   */
+  async useWhereverItIs<T>(operation: (root: string) => Promise<T>): Promise<T> {
+    if (this.#isClosed || this.#root === this.path) this.#check();
+    this.#operations++;
+    try {
+      return await operation(this.#root);
+    } catch (error) {
+      throw this.#withRealPaths(error);
+    } finally {
+      if (--this.#operations === 0 && this.#isClosed) closeSync(this.#fd);
+    }
+  }
+
+  /** Closes the descriptor once running operations have settled. Idempotent. */
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    if (this.#operations === 0) closeSync(this.#fd);
+  }
+
+  #check(): void {
+    const status = this.status();
+    // Through its descriptor, a deleted directory is empty and rejects new files with ENOENT.
+    if (status === 'intact' || (status === 'deleted' && this.#root !== this.path)) return;
+    throw new DirectoryReplacedError(this.path);
+  }
+
+  /** Replaces the descriptor path, which means nothing to an operator, in an error of node:fs. */
+  #withRealPaths(error: unknown): unknown {
+    if (this.#root === this.path || typeof error !== 'object' || error === null) return error;
+    const fields = error as Record<string, unknown>;
+    const root = new RegExp(`${this.#root}(?!\\d)`, 'g');
+    for (const name of ['message', 'stack', 'path', 'dest']) {
+      const text = fields[name];
+      if (typeof text === 'string' && text.includes(this.#root)) fields[name] = text.replace(root, () => this.path);
+    }
+    return error;
+  }
+}
+
+/** Undefined without /proc, or when a permission model denies access to it. */
+function descriptorPath(fd: number): string | undefined {
+  if (platform() !== 'linux') return undefined;
+  const path = `/proc/self/fd/${fd}`;
+  try {
+    return names(path, fstatSync(fd, { bigint: true })) ? path : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function names(path: string, directory: BigIntStats): boolean {
+  try {
+    const { dev, ino } = statSync(path, { bigint: true });
+    return dev === directory.dev && ino === directory.ino;
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === 'ENOENT' || code === 'ENOTDIR') return false;
+    throw error;
+  }
+}
