@@ -11,9 +11,10 @@ const nothing = '\0nothing';
 
 /**
  * Most programs load none of them, and they would bring most of what npm installs: grpc-js 33
- * packages, prom-client 4 MB of tests.
+ * packages, prom-client 4 MB of tests. get-east-asian-width is an ES module, which Node.js 21 and
+ * early 22 cannot `require`.
  */
-export const librariesInside = ['@grpc/grpc-js', 'croner', 'jose', 'prom-client', 'yaml'];
+export const librariesInside = ['@grpc/grpc-js', 'croner', 'get-east-asian-width', 'jose', 'prom-client', 'yaml'];
 
 /** Its file in the package. */
 export function fileOf(library) {

@@ -4,6 +4,6 @@ if (major < 20 || (major === 20 && minor < 19)) {
   console.error(`kvctl needs Node.js 20.19 or newer, this is ${process.version}`);
   process.exit(1);
 }
-const { loadProgram } = require('../dist/run-program.cjs');
-const { exports: program, keepCompiled } = loadProgram(require.resolve('../dist/program.cjs'));
-program.main().then((isUsual) => isUsual && keepCompiled());
+// Node.js 22.8 and newer. Other users can write to the default location, so it is not used.
+require('node:module').enableCompileCache?.(require('node:path').join(__dirname, '../dist/.compile-cache'));
+require('../dist/program.cjs').main();

@@ -64,8 +64,6 @@ export interface Io {
   readonly version: string;
   /** Instead of the network. */
   readonly transport?: OpenChannel;
-  /** A command has done what it wanted of the cluster. */
-  readonly onMemberAsked?: () => void;
 }
 
 /** Output and input in byte strings. */

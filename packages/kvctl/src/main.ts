@@ -7,11 +7,10 @@ import { processIo, readHidden } from './process.ts';
 import { run } from './run.ts';
 import { type ByteString, fromBytes, fromText } from './text/bytes.ts';
 
-/** All that is left to do after a command, such as keeping compiled code, takes less. */
+/** How long the process may stay alive after its command has finished. */
 const lingerMs = 1_000;
 
-/** Resolves with whether a member was asked, which is what most runs do. */
-export async function main(): Promise<boolean> {
+export async function main(): Promise<void> {
   // A pipe that is closed early (`kvctl get … | head`) ends the program quietly, with the code a
   // shell gives for SIGPIPE.
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
@@ -24,7 +23,7 @@ export async function main(): Promise<boolean> {
   process.noDeprecation = true;
   process.env['GRPC_VERBOSITY'] ??= 'NONE';
 
-  let [isInputUsed, isMemberAsked] = [false, false];
+  let isInputUsed = false;
   // Node ends a process in which nothing is left to wait for, also in the middle of a command.
   process.exitCode = 1;
   process.exitCode = await run(argumentBytes(), {
@@ -45,14 +44,10 @@ export async function main(): Promise<boolean> {
     readHidden: isatty(0) ? readHidden : undefined,
     columns: Math.min(process.stdout.columns ?? 100, 120),
     version: ownVersion,
-    onMemberAsked: () => {
-      isMemberAsked = true;
-    },
   });
   // Unread input must not keep the program waiting.
   if (isInputUsed) process.stdin.destroy();
   endSoon();
-  return isMemberAsked;
 }
 
 /**

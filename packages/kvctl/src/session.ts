@@ -71,7 +71,6 @@ export async function withSession(
   try {
     if (logsIn) await logIn(client, { terminal, limits: waits ? {} : call });
     await body({ client, format, call, longCall, globals, terminal, tls: options.tls, open });
-    terminal.io.onMemberAsked?.();
   } finally {
     for (const one of clients) one.close();
   }

@@ -12,16 +12,10 @@ const { setFlagsFromString } = require('node:v8');
 // saves time, on cores that other members, clients and the kernel want too.
 setFlagsFromString('--no-parallel-scavenge');
 
-const { loadProgram } = require('../dist/run-program.cjs');
-const { exports: program, keepCompiled } = loadProgram(require.resolve('../dist/program.cjs'));
+// Node.js 22.8 and newer. Other users can write to the default location, so it is not used.
+require('node:module').enableCompileCache?.(require('node:path').join(__dirname, '../dist/.compile-cache'));
+const program = require('../dist/program.cjs');
 program.main(process.argv.slice(2), process.env).then((isServing) => {
-  // By then it has answered those who waited for it.
-  if (isServing) setTimeout(settle, 1_000).unref();
+  // Delayed until after startup: once a flag changes, V8 rejects all cached code.
+  if (isServing) setTimeout(program.leaveHeapRoom, 1_000).unref();
 });
-
-function settle() {
-  // A first start compiles nothing of what reads the data, catches up with others or answers clients.
-  keepCompiled({ grows: true });
-  // Last: it changes a flag of V8, which then refuses what was compiled before, Node's own modules included.
-  program.leaveHeapRoom();
-}
