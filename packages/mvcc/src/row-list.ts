@@ -50,13 +50,10 @@ export class RowListEncoder {
     this.#reader = new RowReader(checksum);
   }
 
-  /** Puts the rows into `memory`, if it is large enough. */
-  encode(rows: CommittedRows, { revisions, sizeBytes, keysOnly }: WantedRows, memory?: ArrayBuffer): RowList {
+  encode(rows: CommittedRows, { revisions, sizeBytes, keysOnly }: WantedRows): RowList {
     const count = revisions.length / 2;
     // The checksum of the first row may begin before its place.
-    const bytesMax = checksumBytes + sizeBytes + count * headBytesMax;
-    const isRoomy = memory !== undefined && memory.byteLength >= bytesMax;
-    const target = isRoomy ? Buffer.from(memory) : Buffer.allocUnsafeSlow(bytesMax);
+    const target = Buffer.allocUnsafeSlow(checksumBytes + sizeBytes + count * headBytesMax);
     const missing: number[] = [];
     let at = checksumBytes;
     for (let i = 0; i < count; i++) {

@@ -151,10 +151,10 @@ class ObservedReply implements Reply<unknown> {
     this.reply.encoded(bytes);
   }
 
-  pieces(pieces: readonly Buffer[], onTaken?: () => void): void {
+  pieces(pieces: readonly Buffer[]): void {
     this.stats.sent.add();
     this.stats.end(Status.OK, this.beganMs);
-    this.reply.pieces(pieces, onTaken);
+    this.reply.pieces(pieces);
   }
 
   fail(error: unknown): void {
@@ -250,10 +250,10 @@ class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown
     this.#close(Status.OK);
     this.#out.encoded(bytes);
   }
-  pieces(pieces: readonly Buffer[], onTaken?: () => void): void {
+  pieces(pieces: readonly Buffer[]): void {
     this.#around.stats.sent.add();
     this.#close(Status.OK);
-    this.#out.pieces(pieces, onTaken);
+    this.#out.pieces(pieces);
   }
   send(response: unknown): boolean {
     if (this.#over) return false;

@@ -65,10 +65,9 @@ export interface Reply<Res> {
   encoded(bytes: Buffer): void;
   /**
    * The same in pieces that are one message together, for answers too long to be put into one
-   * buffer in one turn. `onTaken` is called once nothing refers to their memory any more; it may
-   * never be, as when the client goes away.
+   * buffer in one turn.
    */
-  pieces(pieces: readonly Buffer[], onTaken?: () => void): void;
+  pieces(pieces: readonly Buffer[]): void;
   /**
    * KvError and StatusError keep their status and text; anything else becomes UNKNOWN with its
    * message and is logged. A FatalError is thrown on: it is no answer, it ends the process.

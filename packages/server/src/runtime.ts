@@ -49,8 +49,6 @@ export interface ListThreads {
    * gives none or the thread failed; it is called later, never at once.
    */
   read(wanted: WantedRows, lend: () => LentFile | undefined, done: (list: RowList | undefined) => void): void;
-  /** Nobody reads these rows any more: their memory may be used again. Others may be among them. */
-  giveBack(rows: readonly Buffer[]): void;
   /** Ends the threads; what they have not read is done with undefined. */
   close(): Promise<void>;
 }

@@ -48,8 +48,6 @@ export interface CallHost extends ReceivingHost {
   flushLater(): void;
   /** The call sent its last frame. */
   callEnded(call: Call): void;
-  /** Calls `fn` once the socket has taken all that was given to it. */
-  whenTaken(fn: () => void): void;
 }
 
 const ignore = (): void => {};
@@ -78,8 +76,6 @@ export class Call
   private messageListener: (request: unknown) => void = ignore;
   private endListener: () => void = ignore;
   private drainListener: () => void = ignore;
-  /** Told that the socket has the whole answer. */
-  private takenListener: (() => void) | undefined = undefined;
 
   /** `method` is the one that `head` names. */
   constructor(id: number, head: RequestHead, method: ServiceMethod, host: CallHost) {
@@ -166,7 +162,7 @@ export class Call
     this.host.flushLater();
   }
 
-  pieces(pieces: readonly Buffer[], onTaken?: () => void): void {
+  pieces(pieces: readonly Buffer[]): void {
     const sizeBytes = totalBytes(pieces);
     if (sizeBytes > messageBytesLimit) {
       this.fail(messageTooLong(sizeBytes));
@@ -174,7 +170,6 @@ export class Call
     }
     if (!this.mayAnswer()) return;
     this.host.options.bytesSent?.add(sizeBytes);
-    this.takenListener = onTaken;
     this.flushHeaders();
     this.host.sender.messageInPieces(this, pieces, sizeBytes);
     this.finish(okStatus);
@@ -269,7 +264,6 @@ export class Call
 
   sendingEnded(): void {
     this.localClosed = true;
-    if (this.takenListener !== undefined) this.host.whenTaken(this.takenListener);
     this.host.callEnded(this);
   }
 

@@ -14,7 +14,6 @@ import { IdTable, type Timer } from '@quorate/base';
 import { commonNameOf, isEncrypted } from '@quorate/tls';
 import { type HttpListener, peerOf } from '../http.ts';
 import type { ServeOptions } from '../server-options.ts';
-import { BulkWriter } from './bulk-writer.ts';
 import type { BusyPoll } from './busy-poll.ts';
 import type { H2Limits } from './connection-limits.ts';
 import { ControlFrames } from './control-writer.ts';
@@ -107,15 +106,7 @@ export class Connection implements ServerFrameHost {
     this.control = new ControlFrames(output);
     const flush = (): void => this.flush();
     const { sender } = this;
-    this.writer = new SocketWriter({
-      socket,
-      output,
-      sender,
-      limits,
-      clock: options.clock,
-      flush,
-      bulkOf: BulkWriter.of,
-    });
+    this.writer = new SocketWriter({ socket, output, sender, limits, clock: options.clock, flush });
     this.keepalive = new Keepalive(options, {
       sendPing: () => this.ping(keepalivePing),
       keepaliveFailed: () => this.fail('client does not answer pings'),
@@ -197,10 +188,6 @@ export class Connection implements ServerFrameHost {
   callEnded(call: ServedStream): void {
     if (call.remoteClosed) this.forget(call);
     else this.answeredEarly.push(call);
-  }
-
-  whenTaken(fn: () => void): void {
-    this.writer.whenTaken(fn);
   }
 
   remoteEnded(call: ServedStream): void {

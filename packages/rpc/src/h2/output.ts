@@ -88,15 +88,6 @@ export class Output {
     this.at = 0;
   }
 
-  /** Gives everything to another writer, which calls `written` when it needs it no more. */
-  takeAll(): { readonly pieces: Buffer[]; readonly written: () => void } {
-    this.seal();
-    const { chunk } = this;
-    const pieces = this.pieces.splice(0);
-    this.clear();
-    return { pieces, written: () => chunk !== noChunk && this.pool.give(chunk) };
-  }
-
   /** Forgets everything. */
   clear(): void {
     this.pieces.length = 0;

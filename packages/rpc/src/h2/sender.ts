@@ -54,7 +54,7 @@ export class Sender {
    */
   usefulFramesSent = 0;
   /** DATA waits while that much is on its way out. */
-  socketBytesMax: number;
+  private readonly socketBytesMax: number;
   private readonly output: Output;
   private readonly line = new Fifo<Stream>();
 

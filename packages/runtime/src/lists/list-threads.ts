@@ -11,7 +11,6 @@ import type { LentFile } from '@quorate/backend';
 import { Fifo, type Logger } from '@quorate/base';
 import type { RowList, WantedRows } from '@quorate/mvcc';
 import type { ListThreads } from '@quorate/server';
-import { AnswerMemory } from './answer-memory.ts';
 import type { ListAnswer, ListOrder } from './messages.ts';
 
 /** One core is left to the member's own thread, which can keep about so many busy. */
@@ -41,7 +40,6 @@ interface Thread {
 export class NodeListThreads implements ListThreads {
   readonly #logger: Logger;
   readonly #waiting = new Fifo<Job>();
-  readonly #memory = new AnswerMemory();
   #threads: Thread[] = [];
   /** One that is not ready yet; there is only one at a time. */
   #starting: Worker | undefined;
@@ -60,10 +58,6 @@ export class NodeListThreads implements ListThreads {
   read(wanted: WantedRows, lend: Job['lend'], done: Job['done']): void {
     this.#waiting.push({ wanted, lend, done });
     this.#giveOut();
-  }
-
-  giveBack(rows: readonly Buffer[]): void {
-    this.#memory.giveBack(rows);
   }
 
   async close(): Promise<void> {
@@ -95,9 +89,8 @@ export class NodeListThreads implements ListThreads {
     orders.push(order);
     const { descriptor, id: fileId } = order.file;
     const columns = Float64Array.from(revisions);
-    const memory = keysOnly ? undefined : this.#memory.take(sizeBytes);
-    const message: ListOrder = { descriptor, fileId, revisions: columns, sizeBytes, keysOnly, memory };
-    worker.postMessage(message, memory === undefined ? [columns.buffer] : [columns.buffer, memory]);
+    const message: ListOrder = { descriptor, fileId, revisions: columns, sizeBytes, keysOnly };
+    worker.postMessage(message, [columns.buffer]);
   }
 
   /** Starts another thread, if there may be one. */
@@ -129,7 +122,6 @@ export class NodeListThreads implements ListThreads {
     if (thread.orders.length === 0) thread.worker.unref();
     order.file.close();
     this.#giveOut();
-    if (answer !== undefined) this.#memory.returned(answer.bytes.buffer);
     order.done(answer === undefined ? undefined : { ...answer, bytes: bufferOf(answer.bytes) });
   }
 

@@ -8,8 +8,6 @@ export interface ListOrder {
   readonly revisions: Float64Array;
   readonly sizeBytes: number;
   readonly keysOnly: boolean;
-  /** Where the rows may be put. */
-  readonly memory: ArrayBuffer | undefined;
 }
 
 /** The answers come in the order of the orders; undefined when the file could not be read. */

@@ -22,7 +22,7 @@ function rowsOf({ descriptor, fileId }: ListOrder): RowFinder {
 
 function answer(order: ListOrder): RowList | undefined {
   try {
-    return encoder.encode(rowsOf(order), order, order.memory);
+    return encoder.encode(rowsOf(order), order);
   } catch {
     // The member's own thread reads these rows, and says what is wrong.
     return undefined;

@@ -53,8 +53,6 @@ class LaterThreads implements ListThreads {
     });
   }
 
-  giveBack(): void {}
-
   close(): Promise<void> {
     return Promise.resolve();
   }

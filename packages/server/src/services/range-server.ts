@@ -137,8 +137,7 @@ export class RangeServer {
       else reply.fail(error);
     };
     const finish = (): void => {
-      const all = [this.#head(scan), ...pieces, encodeRangeTail(scan.summary)];
-      reply.pieces(all, listThreads && (() => listThreads.giveBack(pieces)));
+      reply.pieces([this.#head(scan), ...pieces, encodeRangeTail(scan.summary)]);
       const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
       const tookMs = clock.nowMs() - (sinceMs ?? clock.nowMs());
       expensive.answered({ request, client, keys: scan.summary.count, bytes, tookMs });

@@ -121,9 +121,9 @@ export class TimedReply<Res> implements Reply<Res> {
     this.#reply.encoded(bytes);
   }
 
-  pieces(pieces: readonly Buffer[], onTaken?: () => void): void {
+  pieces(pieces: readonly Buffer[]): void {
     this.#reads.answered(this);
-    this.#reply.pieces(pieces, onTaken);
+    this.#reply.pieces(pieces);
   }
 
   fail(error: unknown): void {
