@@ -11,13 +11,17 @@ function failure(code: string): () => Promise<never> {
   return () => Promise.reject(Object.assign(new Error(`query ${code}`), { code }));
 }
 
-/** Knows `addresses`; the system itself knows `printer.local`. */
-function names(addresses: Readonly<Record<string, readonly string[]>>, others: Partial<NameSources['resolver']> = {}) {
+/** Has addresses or an error code for each name; the system itself knows `printer.local`. */
+function names(
+  addresses: Readonly<Record<string, readonly string[] | string>>,
+  others: Partial<NameSources['resolver']> = {},
+) {
   const asked: string[] = [];
   const resolver = {
     resolve4: async (name: string) => {
       asked.push(name);
-      return addresses[name] ?? failure('ENOTFOUND')();
+      const entry = addresses[name] ?? 'ENOTFOUND';
+      return typeof entry === 'string' ? failure(entry)() : entry;
     },
     resolve6: failure('ENODATA'),
     resolveSrv: failure('ENOTFOUND'),
@@ -52,6 +56,29 @@ describe('a host name', () => {
     await expect(names({}, silent).found.addresses('printer.local')).rejects.toThrow(
       'lookup printer.local: the name server does not answer',
     );
+  });
+
+  test.each(['ESERVFAIL', 'EREFUSED'])('is found after a search domain fails with %s', async (code) => {
+    const { found } = names({ 'kvd.store.svc': code, 'kvd.example': ['10.0.0.8'], 'printer.local.example': code });
+    expect(await found.addresses('kvd')).toEqual([{ address: '10.0.0.8', family: 4 }]);
+    expect(await found.addresses('printer.local')).toEqual([{ address: '10.0.0.9', family: 4 }]);
+  });
+
+  test('that is found nowhere is rejected with the failure of a search domain', async () => {
+    const { found } = names({ 'kvd.store.svc': 'ESERVFAIL' });
+    await expect(found.addresses('kvd')).rejects.toMatchObject({ code: 'ESERVFAIL', hostname: 'kvd' });
+  });
+
+  test('is tried only as given after a search domain times out', async () => {
+    const { asked, found } = names({ 'kvd.shop.store.svc': 'ETIMEOUT', 'kvd.shop': ['10.0.0.8'] });
+    expect(await found.addresses('kvd.shop')).toEqual([{ address: '10.0.0.8', family: 4 }]);
+    expect(asked).toEqual(['kvd.shop.store.svc', 'kvd.shop']);
+  });
+
+  test('is not tried further after the lookup is canceled', async () => {
+    const { asked, found } = names({ 'kvd.store.svc': 'ECANCELLED', kvd: ['10.0.0.8'] });
+    await expect(found.addresses('kvd')).rejects.toMatchObject({ code: 'ECANCELLED' });
+    expect(asked).toEqual(['kvd.store.svc']);
   });
 
   test('has the addresses of one family when the question for the other fails', async () => {

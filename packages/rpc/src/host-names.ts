@@ -34,6 +34,8 @@ export function unansweredText(name: string): string {
 
 /** Answers that say that there is no such name, or no server to ask. */
 const notFoundCodes: readonly unknown[] = ['ENOTFOUND', 'ENODATA', 'ECONNREFUSED'];
+/** Errors of queries that got no response. */
+const unansweredCodes: readonly unknown[] = ['ETIMEOUT', 'ECANCELLED'];
 
 /** The look-ups of one caller, who may give them up. */
 export class HostNames {
@@ -69,8 +71,15 @@ export class HostNames {
     if (platform() !== 'linux') return this.#sources.system(name);
     const listed = addressesInHosts(await this.#textOf('/etc/hosts'), name);
     if (listed.length > 0) return listed;
-    const found = await this.#firstOf(name, (candidate) => this.#ask(candidate));
-    return found === undefined ? this.#sources.system(name) : sortAddresses(found, hasPublicIpv6());
+    try {
+      const found = await this.#firstOf(name, (candidate) => this.#ask(candidate));
+      if (found !== undefined) return sortAddresses(found, hasPublicIpv6());
+    } catch (error) {
+      if (unansweredCodes.includes((error as NodeJS.ErrnoException).code)) throw error;
+      // The name server responds, so getaddrinfo will not hang, and it may have other sources.
+      return this.#sources.system(name).catch(() => Promise.reject(error));
+    }
+    return this.#sources.system(name);
   }
 
   /**
@@ -86,19 +95,26 @@ export class HostNames {
     this.#sources.resolver.cancel();
   }
 
-  /** The answer for the first full name that exists; undefined when none does. */
+  /**
+   * The response for the first candidate name that exists; undefined when none does. Like the C
+   * library, it continues after a failure such as SERVFAIL, and after a timeout tries only the name
+   * as given. Rejects with the last failure if no candidate exists.
+   */
   async #firstOf<Answer>(name: string, ask: (candidate: string) => Promise<Answer>): Promise<Answer | undefined> {
+    let failure: NodeJS.ErrnoException | undefined;
     for (const candidate of candidateNames(name, await this.#resolverFile())) {
+      if (failure?.code === 'ETIMEOUT' && candidate !== name) continue;
       try {
         return await ask(candidate);
       } catch (error) {
         const { code, message } = error as NodeJS.ErrnoException;
         if (notFoundCodes.includes(code)) continue;
         const text = code === 'ETIMEOUT' ? unansweredText(name) : `lookup ${name}: ${message}`;
-        const facts = { code, syscall: 'getaddrinfo', hostname: name };
-        throw Object.assign(new Error(text, { cause: error }), facts);
+        failure = Object.assign(new Error(text, { cause: error }), { code, syscall: 'getaddrinfo', hostname: name });
+        if (code === 'ECANCELLED') break;
       }
     }
+    if (failure !== undefined) throw failure;
     return undefined;
   }
 
@@ -107,7 +123,8 @@ export class HostNames {
     const [four, six] = await Promise.allSettled([resolver.resolve4(name), resolver.resolve6(name)]);
     if (four.status === 'rejected' && six.status === 'rejected') {
       // That there is no address of one kind says nothing when the other question was not answered.
-      throw notFoundCodes.includes(four.reason.code) ? six.reason : four.reason;
+      const isSixWorse = notFoundCodes.includes(four.reason.code) || unansweredCodes.includes(six.reason.code);
+      throw isSixWorse ? six.reason : four.reason;
     }
     const of = (answer: typeof four, family: number): HostAddress[] =>
       answer.status === 'rejected' ? [] : answer.value.map((address) => ({ address, family }));
