@@ -246,7 +246,8 @@ export class Port {
 
   async #tryToBind(place: ListenOptions): Promise<void> {
     const listening = once(this.#server, 'listening');
-    this.#server.listen({ ...place, backlog: acceptQueueMax });
+    // Otherwise node:cluster workers share the port, and clients alternate between their stores.
+    this.#server.listen({ ...place, backlog: acceptQueueMax, exclusive: true });
     await listening;
   }
 

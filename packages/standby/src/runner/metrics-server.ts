@@ -34,7 +34,7 @@ async function listen(
   server: Server,
   { address, host, port }: { readonly address: string; readonly host: string; readonly port: number },
 ): Promise<void> {
-  server.listen({ port, ...(host === '' ? {} : { host }) });
+  server.listen({ port, exclusive: true, ...(host === '' ? {} : { host }) });
   try {
     await once(server, 'listening');
   } catch (error) {

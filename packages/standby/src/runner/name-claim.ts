@@ -13,7 +13,7 @@ export function claimName(group: string, name: string): Promise<boolean> {
     const server = createServer((socket) => socket.destroy());
     server.once('error', () => resolve(false));
     // The zero makes it a name in the network namespace, without a file.
-    server.listen(`\0kvctl-standby/${group}/${name}`, () => resolve(true));
+    server.listen({ path: `\0kvctl-standby/${group}/${name}`, exclusive: true }, () => resolve(true));
     server.unref();
   });
 }
