@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import { connect as connectH2 } from 'node:http2';
 import { connect } from 'node:net';
+import { gzipSync } from 'node:zlib';
 import { Deferred } from '@quorate/base';
 import {
   KeyValue,
@@ -205,6 +206,18 @@ test('WebSockets carry a stream, a message for a line, and the token where brows
   await once(second, 'message');
   second.terminate();
   await ended.promise;
+});
+
+test('decompresses neither request bodies nor WebSocket messages', async () => {
+  served = await serveGateway(
+    serviceHandlers(services.kv, { put: (_put, _call, reply) => reply.ok(PutResponse.create()) }),
+  );
+  const init = { method: 'POST', headers: { 'content-encoding': 'gzip' }, body: gzipSync('{}') };
+  expect((await fetch(`http://${served.address}/v3/kv/put`, init)).status).toBe(400);
+  const socket = new WebSocket(`ws://${served.address}/v3/kv/put`, { perMessageDeflate: true });
+  await once(socket, 'open');
+  expect(socket.extensions).toBe('');
+  socket.terminate();
 });
 
 describe('a WebSocket to a method that takes one request', () => {

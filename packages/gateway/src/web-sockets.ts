@@ -17,6 +17,8 @@ export class WebSockets {
     this.#serve = serve;
     this.#server = new WebSocketServer({
       noServer: true,
+      // Compression would let an unauthenticated client spend the member's CPU and memory cheaply.
+      perMessageDeflate: false,
       maxPayload: jsonBytesMax(context),
       handleProtocols: (protocols) => (protocols.has('Bearer') ? 'Bearer' : false),
     });

@@ -17,8 +17,15 @@ export interface SecureOptions {
 export interface NewConnection {
   /** To tell connections apart; not to be read or written. */
   readonly socket: Socket;
-  /** A call that goes before those of the owner; see {@link RpcConnection.unary}. */
-  unary(path: string, request: Buffer, timeoutMs: number): Promise<Buffer>;
+  /**
+   * A call that goes before those of the owner; see {@link RpcConnection.unary}. It has its own
+   * limit on the response, because the server is not authenticated yet.
+   */
+  unary(
+    path: string,
+    request: Buffer,
+    limits: { readonly timeoutMs: number; readonly receiveBytesMax: number },
+  ): Promise<Buffer>;
 }
 
 export interface ConnectOptions {

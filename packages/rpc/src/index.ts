@@ -12,6 +12,8 @@ export { ListenError, Port, type PortOptions, type PortServices } from './port.t
 export { reflectionMethods } from './reflection.ts';
 export { RequestQueue } from './request-queue.ts';
 export {
+  type Admission,
+  type IncomingCall,
   type KeepaliveOptions,
   type RpcTransport,
   requestOverheadBytes,

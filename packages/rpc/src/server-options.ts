@@ -5,6 +5,7 @@
  */
 import type { Socket } from 'node:net';
 import type { Clock, Counter, Logger } from '@quorate/base';
+import type { RpcStatus } from './error-status.ts';
 import type { HttpListener } from './http.ts';
 
 /**
@@ -25,6 +26,24 @@ export interface KeepaliveOptions {
   readonly timeoutMs: number;
 }
 
+/** A call whose headers have arrived, before any of its body is read. */
+export interface IncomingCall {
+  readonly path: string;
+  /** Remote address as `host:port`. */
+  readonly peer: string;
+  /** Identifies the connection; not to be read or written. */
+  readonly socket: Socket;
+  /** Whether its messages may be compressed. */
+  readonly isCompressed: boolean;
+  /** Streams that are already open on the connection. */
+  readonly openStreams: number;
+}
+
+/** Rejects a call, or accepts it, optionally with its own limit on the size of messages. */
+export type Admission =
+  | { readonly rejection: RpcStatus }
+  | { readonly rejection?: undefined; readonly receiveBytesMax?: number };
+
 export interface ServeOptions {
   readonly clock: Clock;
   readonly logger: Logger;
@@ -33,6 +52,11 @@ export interface ServeOptions {
    * {@link requestOverheadBytes}.
    */
   readonly receiveBytesMax: number;
+  /**
+   * Decides on each call at its headers. The body of a rejected call is discarded without being
+   * buffered or decompressed. Default: accepts all.
+   */
+  readonly admit?: (call: IncomingCall) => Admission;
   /** `--max-concurrent-streams`, per connection. */
   readonly maxConcurrentStreams: number;
   readonly keepalive: KeepaliveOptions;

@@ -14,15 +14,11 @@ const turnBytesMax = 512 * 1024;
 
 export class Decompressor {
   private readonly clock: Clock;
-  private readonly messageBytesMax: number;
   private turnBytes = 0;
   private waiting: (() => void)[] = [];
 
-  /** `messageBytesMax`: no message may become larger than that. */
-  constructor(clock: Clock, messageBytesMax: number) {
+  constructor(clock: Clock) {
     this.clock = clock;
-    // What zlib takes as a limit.
-    this.messageBytesMax = Math.min(Math.max(1, messageBytesMax), constants.MAX_LENGTH);
   }
 
   /** Whether this turn may decompress one more message. */
@@ -35,16 +31,18 @@ export class Decompressor {
     this.waiting.push(fn);
   }
 
-  /** The content of a message compressed with gzip or deflate. Throws StatusError. */
-  decompress(message: Buffer): Buffer {
+  /** Decompresses gzip or deflate, and stops at `bytesMax` of output. Throws StatusError. */
+  decompress(message: Buffer, bytesMax: number): Buffer {
+    // zlib throws for a limit outside this range.
+    const maxOutputLength = Math.min(Math.max(1, bytesMax), constants.MAX_LENGTH);
     if (this.turnBytes === 0) this.clock.soon(() => this.nextTurn());
     try {
-      const content = unzipSync(message, { maxOutputLength: this.messageBytesMax });
+      const content = unzipSync(message, { maxOutputLength });
       this.turnBytes += content.length + message.length;
       return content;
     } catch (error) {
-      this.turnBytes += this.messageBytesMax;
-      throw statusOf(error, this.messageBytesMax);
+      this.turnBytes += maxOutputLength + message.length;
+      throw statusOf(error, maxOutputLength);
     }
   }
 

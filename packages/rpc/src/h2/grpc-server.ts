@@ -47,7 +47,7 @@ class H2Transport implements RpcTransport, ConnectionContext {
     this.routes = routesOf(methods);
     this.wheel = new DeadlineWheel(options.clock);
     this.busyPoll = new BusyPoll(options.clock, options.mayBusyPoll ?? never);
-    this.decompressor = new Decompressor(options.clock, options.receiveBytesMax);
+    this.decompressor = new Decompressor(options.clock);
     this.flushAll = () => {
       const connections = this.unflushed;
       this.unflushed = [];

@@ -5,6 +5,7 @@
  */
 import type { IdTable } from '@quorate/base';
 import type { HttpListener } from '../http.ts';
+import type { ServiceMethod } from '../service.ts';
 import { Call, type CallHost } from './call.ts';
 import { ErrorCode } from './frames.ts';
 import { StreamError } from './h2-errors.ts';
@@ -12,7 +13,7 @@ import { HeadCache } from './head-cache.ts';
 import { HpackDecoder } from './hpack-decoder.ts';
 import { HttpExchange, type HttpHost } from './http-exchange.ts';
 import { areTrailers, type RequestHead, type Routes, readRequestHead } from './request-head.ts';
-import { headersTooLargeBlock, refusalBlock } from './responses.ts';
+import { headersTooLargeBlock, refusalBlock, trailersOnlyBlock } from './responses.ts';
 
 /** A stream opened by a client: a gRPC call or a plain HTTP request. */
 export type ServedStream = Call | HttpExchange;
@@ -61,13 +62,7 @@ export class RequestOpener {
     if (head === 'too large') {
       this.answer(id, headersTooLargeBlock, endStream);
     } else if (head.method !== undefined) {
-      const call = new Call(id, head, head.method, host);
-      host.streams.add(call);
-      call.begin(host.nowMs);
-      if (endStream) {
-        call.onRemoteEnd();
-        host.remoteEnded(call);
-      }
+      this.openCall(id, head, head.method, endStream);
     } else if (head.refusal !== undefined) {
       this.answer(id, refusalBlock(head.refusal), endStream);
     } else {
@@ -84,6 +79,28 @@ export class RequestOpener {
   /** A block of a stream that is closed. */
   skip(bytes: Buffer, start: number, end: number): void {
     this.decoder.decode(bytes, start, end);
+  }
+
+  private openCall(id: number, head: RequestHead, method: ServiceMethod, endStream: boolean): void {
+    const host = this.host;
+    const admission = host.options.admit?.({
+      path: method.path,
+      peer: host.peer,
+      socket: host.socket,
+      isCompressed: head.isGzip,
+      openStreams: host.streams.count,
+    });
+    if (admission?.rejection !== undefined) {
+      this.answer(id, trailersOnlyBlock(admission.rejection, undefined, false), endStream);
+      return;
+    }
+    const call = new Call(id, head, method, host);
+    if (admission?.receiveBytesMax !== undefined) call.receiveBytesMax = admission.receiveBytesMax;
+    host.streams.add(call);
+    call.begin(host.nowMs);
+    if (!endStream) return;
+    call.onRemoteEnd();
+    host.remoteEnded(call);
   }
 
   private openHttp(exchange: HttpExchange, endStream: boolean): void {

@@ -26,6 +26,8 @@ export interface ReceivingHost {
 }
 
 export abstract class RequestStream extends Stream {
+  /** Largest message, as sent and after decompression. Set before the first DATA frame. */
+  receiveBytesMax: number;
   private readonly receivingHost: ReceivingHost;
   /** Messages may be compressed. */
   protected isGzip: boolean;
@@ -46,6 +48,7 @@ export abstract class RequestStream extends Stream {
 
   constructor(id: number, sendWindow: number, host: ReceivingHost, isGzip: boolean, contentBytes: number) {
     super(id, sendWindow);
+    this.receiveBytesMax = host.options.receiveBytesMax;
     this.receivingHost = host;
     this.isGzip = isGzip;
     this.contentBytes = contentBytes;
@@ -108,16 +111,13 @@ export abstract class RequestStream extends Stream {
   private isWholeMessage(bytes: Buffer, start: number, end: number): boolean {
     const length = end - start - messagePrefixBytes;
     return (
-      length >= 0 &&
-      bytes[start] === 0 &&
-      bytes.readUInt32BE(start + 1) === length &&
-      length <= this.receivingHost.options.receiveBytesMax
+      length >= 0 && bytes[start] === 0 && bytes.readUInt32BE(start + 1) === length && length <= this.receiveBytesMax
     );
   }
 
   private gather(data: Buffer): void {
     const host = this.receivingHost;
-    this.body ??= new RequestBody(host.options.receiveBytesMax, this.isGzip);
+    this.body ??= new RequestBody(this.receiveBytesMax, this.isGzip);
     const heldBefore = this.body.heldBytes;
     this.body.add(data);
     host.heldBytes += this.body.heldBytes - heldBefore;
@@ -177,7 +177,7 @@ export abstract class RequestStream extends Stream {
       return undefined;
     }
     body.drop(frame);
-    return isCompressed ? decompressor.decompress(message) : message;
+    return isCompressed ? decompressor.decompress(message, this.receiveBytesMax) : message;
   }
 
   /**

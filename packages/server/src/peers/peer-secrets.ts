@@ -40,6 +40,8 @@ export interface Challenge {
 }
 
 export const nonceBytes = 32;
+/** Largest `Prove` message. One with a proof for each of 16 secrets has about 600 bytes. */
+export const proofBytesMax = 4096;
 /** Whoever gets a proof can try secrets against it: short ones would be found. */
 const secretLengthMin = 32;
 const secretsMax = 16;

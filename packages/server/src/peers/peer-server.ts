@@ -20,8 +20,10 @@ import {
   services,
 } from '@quorate/proto';
 import {
+  type Admission,
   type BidiHandler,
   type ClientStreamHandler,
+  type IncomingCall,
   innerReserve,
   ListenError,
   Port,
@@ -104,11 +106,12 @@ export class PeerServer {
     const all = [raftMethod(this.#acceptRaft), ...methods];
     const memberId = (): MemberId | undefined => this.#party?.identity.memberId;
     const guard = secrets && new SecretGuard({ secrets, memberId, warnings: this.#warnings });
-    this.#transport = serveH2(guard?.guard(all) ?? all, {
+    this.#transport = serveH2([...all, ...(guard?.methods() ?? [])], {
       ...serveDefaults,
       clock,
       logger,
       receiveBytesMax: peerMessageBytesMax,
+      admit: (call) => admit(call, guard),
       // Members may ask as often as they like whether we are there.
       keepalive: { minTimeMs: 0, ...peerKeepalive },
     });
@@ -327,6 +330,13 @@ export class PeerServer {
     const id = formatId(from);
     this.#warnings.warn(id, message, { from: id, ...facts });
   }
+}
+
+/** Members never compress, and a small compressed message could expand to the 1 GiB limit. */
+function admit(call: IncomingCall, guard: SecretGuard | undefined): Admission {
+  const admission = guard?.admit(call) ?? {};
+  if (admission.rejection !== undefined || !call.isCompressed) return admission;
+  return { rejection: { code: Status.UNIMPLEMENTED, message: 'the peer port does not accept compressed requests' } };
 }
 
 /** Raft's batches arrive undecoded: their bytes are counted per peer. */

@@ -4,9 +4,9 @@ import type { MemberId } from '@quorate/base';
 import { SecretProof, Status, services } from '@quorate/proto';
 import { type NewConnection, StatusError } from '@quorate/rpc';
 import { channelBinding } from '@quorate/tls';
-import { nonceBytes, type PeerSecrets } from './peer-secrets.ts';
+import { nonceBytes, type PeerSecrets, proofBytesMax } from './peer-secrets.ts';
 
-const answerLimitMs = 5_000;
+const limits = { timeoutMs: 5_000, receiveBytesMax: proofBytesMax };
 const { path } = services.peer.methods.prove;
 
 /**
@@ -28,7 +28,7 @@ export async function proveSecret(connection: NewConnection, secrets: PeerSecret
 /** Resolves with whether the other end has a secret of ours. */
 async function exchange({ unary, socket }: NewConnection, secrets: PeerSecrets, to: MemberId): Promise<boolean> {
   const ask = async (question: Partial<SecretProof>): Promise<SecretProof> =>
-    SecretProof.decode(await unary(path, SecretProof.encode(SecretProof.create(question)), answerLimitMs));
+    SecretProof.decode(await unary(path, SecretProof.encode(SecretProof.create(question)), limits));
   const { nonce: theirs } = await ask({});
   const nonce = randomBytes(nonceBytes);
   const challenge = { nonces: [theirs, nonce], to, channel: channelBinding(socket) } as const;

@@ -1,18 +1,25 @@
 /**
- * Refuses calls at the peer port from those who have not proved the cluster's secret
- * (peer-secrets.ts). The exchange is described in peer-secrets.ts. While the secret is not
- * required, everybody is let in, and those without it are logged: when there are none any more, it
- * can be.
+ * Rejects calls at the peer port from connections that have not proved the cluster secret; the
+ * exchange is described in peer-secrets.ts. While the secret is optional, such calls are accepted
+ * and logged, so that an operator can tell when it is safe to require it.
  */
 import { randomBytes } from 'node:crypto';
 import type { Socket } from 'node:net';
 import type { MemberId } from '@quorate/base';
 import { noMember } from '@quorate/base';
 import { SecretProof, Status, services } from '@quorate/proto';
-import { type Reply, type ServerCall, type ServiceMethod, StatusError, serviceHandlers } from '@quorate/rpc';
+import {
+  type Admission,
+  type IncomingCall,
+  type Reply,
+  type ServerCall,
+  type ServiceMethod,
+  StatusError,
+  serviceHandlers,
+} from '@quorate/rpc';
 import { channelBinding } from '@quorate/tls';
 import type { PacedWarnings } from './paced-warnings.ts';
-import { nonceBytes, type PeerSecrets } from './peer-secrets.ts';
+import { nonceBytes, type PeerSecrets, proofBytesMax } from './peer-secrets.ts';
 
 export interface SecretGuardOptions {
   readonly secrets: PeerSecrets;
@@ -28,6 +35,11 @@ type Standing =
   | { readonly at: 'proven'; readonly to: MemberId };
 
 const infoPath = services.peer.methods.info.path;
+const provePath = services.peer.methods.prove.path;
+/** A member makes its `Prove` calls one at a time, before any other call on the connection. */
+const proveStreamsMax = 4;
+const unauthenticated = { code: Status.UNAUTHENTICATED, message: 'this member requires the secret of the cluster' };
+const tooManyProofs = { code: Status.RESOURCE_EXHAUSTED, message: 'too many concurrent Prove calls' };
 
 export class SecretGuard {
   readonly #options: SecretGuardOptions;
@@ -37,23 +49,21 @@ export class SecretGuard {
     this.#options = options;
   }
 
-  /** The methods for those who may call them, and the one that proves it. */
-  guard(methods: readonly ServiceMethod[]): ServiceMethod[] {
-    const prove = serviceHandlers(services.peer, { prove: (proof, call, reply) => this.#prove(proof, call, reply) });
-    return [...prove, ...methods.map((method) => this.#guarded(method))];
+  /** The `Prove` method. */
+  methods(): ServiceMethod[] {
+    return serviceHandlers(services.peer, { prove: (proof, call, reply) => this.#prove(proof, call, reply) });
   }
 
-  #guarded(method: ServiceMethod): ServiceMethod {
-    const handler = method.handler as AnyHandler;
-    const guarded: AnyHandler = (request, call, out) => {
-      if (this.#admits(call)) handler(request, call, out);
-      else out.fail(new StatusError(Status.UNAUTHENTICATED, 'this member requires the secret of the cluster'));
-    };
-    return { ...method, handler: guarded } as ServiceMethod;
+  /** Decides on a call at its headers, so that an unauthenticated peer costs almost no memory. */
+  admit(call: IncomingCall): Admission {
+    if (call.path === provePath) {
+      return call.openStreams < proveStreamsMax ? { receiveBytesMax: proofBytesMax } : { rejection: tooManyProofs };
+    }
+    return this.#isAllowed(call) ? {} : { rejection: unauthenticated };
   }
 
-  #admits({ socket, path, peer }: ServerCall): boolean {
-    const standing = this.#standings.get(socket!);
+  #isAllowed({ socket, path, peer }: IncomingCall): boolean {
+    const standing = this.#standings.get(socket);
     if (standing?.at === 'proven' && (standing.to !== noMember || path === infoPath)) return true;
     const { secrets, warnings } = this.#options;
     const remote = hostOf(peer);
@@ -107,6 +117,3 @@ export class SecretGuard {
 function hostOf(peer: string): string {
   return peer.replace(/:\d+$/, '');
 }
-
-/** Of any kind: what it is called with matters to the handler alone. */
-type AnyHandler = (request: unknown, call: ServerCall, out: { fail(error: unknown): void }) => void;

@@ -5,7 +5,15 @@
 import { isIP, type Socket } from 'node:net';
 import { IdTable, microtask, type Timer } from '@quorate/base';
 import { Status } from '@quorate/proto';
-import type { CallEnd, CallListener, CallTerms, ConnectOptions, RpcCall, RpcConnection } from '../../client-api.ts';
+import type {
+  CallEnd,
+  CallListener,
+  CallTerms,
+  ConnectOptions,
+  NewConnection,
+  RpcCall,
+  RpcConnection,
+} from '../../client-api.ts';
 import type { RpcStatus } from '../../error-status.ts';
 import { unansweredText } from '../../host-names.ts';
 import { type H2Limits, h2Limits } from '../connection-limits.ts';
@@ -76,7 +84,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.limits = limits;
     const { clock, host, port, keepalive, sleepsWhenIdle = false } = options;
     this.prepared = options.prepare === undefined;
-    this.decompressor = new Decompressor(clock, options.receiveBytesMax);
+    this.decompressor = new Decompressor(clock);
     const output = new Output(new ChunkPool());
     this.sender = new Sender(output, limits.socketBytesMax);
     this.control = new ControlFrames(output);
@@ -230,10 +238,12 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   }
 
   private prepare(): void {
-    const unary = (path: string, request: Buffer, timeoutMs: number): Promise<Buffer> =>
+    const unary: NewConnection['unary'] = (path, request, { timeoutMs, receiveBytesMax }) =>
       new Promise((resolve, reject) => {
         const answer = new UnaryAnswer(resolve, reject);
-        this.start(new ClientCall(this, answer, this.headers.block(path, noTerms), request), { timeoutMs }, true);
+        const call = new ClientCall(this, answer, this.headers.block(path, noTerms), request);
+        call.receiveBytesMax = receiveBytesMax;
+        this.start(call, { timeoutMs }, true);
       });
     this.options.prepare!({ socket: this.socket, unary }).then(
       () => {
