@@ -13,7 +13,14 @@ export {
 } from './check.ts';
 export { ConsistentIndex, consistentIndexRow, readConsistentIndex, type StoredIndex } from './consistent-index.ts';
 export { type Feature, firstVersion, isAtLeast, type Release, release, versionFor } from './features.ts';
-export { clusterVersionKey, MembershipStore, memberOf, neededVersionKey, withNeeded } from './membership-store.ts';
+export {
+  clusterVersionKey,
+  MembershipStore,
+  memberOf,
+  neededVersionKey,
+  withHistoryMark,
+  withNeeded,
+} from './membership-store.ts';
 export { RangeScan, rangeResponse, type ScanStep } from './range.ts';
 export { costOf, kindOf } from './request-kinds.ts';
 export { readonlyTxnResponse } from './txn.ts';

@@ -4,7 +4,7 @@ import { type Codec, KvError, type KvErrorCode, Member, MemberAttributesSet, Mem
 import fc from 'fast-check';
 import { beforeEach, describe, expect, test } from 'vitest';
 import type { MembershipChange } from './membership-change.ts';
-import { MembershipStore } from './membership-store.ts';
+import { MembershipStore, withHistoryMark } from './membership-store.ts';
 import { TestBackend } from './testing/test-backend.ts';
 
 const record = (id: bigint, more: Partial<MemberRecord> = {}): MemberRecord =>
@@ -116,6 +116,20 @@ test('the cluster version is kept', () => {
   expect(members.clusterVersion).toBeUndefined();
   members.setClusterVersion('3.6.0');
   expect(MembershipStore.open(backend).clusterVersion).toBe('3.6.0');
+});
+
+test.each([
+  [undefined, '3.7.0', false],
+  ['3.7.0', '3.8.0', false],
+  ['3.6.0', '3.7.0+history', true],
+  ['3.7.0+history+kvd.0.2.0', '3.8.0+history', true],
+  ['3.7.0+history', '3.6.0', true],
+])('carries legacy history from cluster version %s to %s', (from, to, hasLegacyHistory) => {
+  if (from !== undefined) members.setClusterVersion(from);
+  const clusterVersion = to.slice(0, 5);
+  expect(withHistoryMark(clusterVersion, members)).toBe(to);
+  members.setClusterVersion(to);
+  expect(MembershipStore.open(backend)).toMatchObject({ clusterVersion, hasLegacyHistory });
 });
 
 describe('the version of kvd that members must have', () => {

@@ -16,6 +16,9 @@
  * The version of kvd stands twice because members of 0.1.0 store the first row unread, and do not
  * know the second. Where the two differ, such a member was given entries that it passed over: its
  * store lacks what they changed, and is damaged.
+ *
+ * A cluster upgraded from a release before 0.5.0 has `+history` after its version: `3.7.0+history`.
+ * Every release replicates that as semver build metadata, so it needs no feature gate.
  */
 import { type Backend, type Bucket, buckets, type Row, refuseOldMembers } from '@quorate/backend';
 import { CorruptionError, formatId, type MemberId, parseId, UnsupportedError, unreachable } from '@quorate/base';
@@ -30,6 +33,9 @@ export const neededVersionKey = 'neededVersion';
  * versions are compared.
  */
 const neededMark = '+kvd.';
+const historyMark = '+history';
+/** Releases before 0.5.0 identify as etcd 3.6, so their clusters never reach this version. */
+const compactingVersion = '3.7.0';
 const downgradeKey = 'downgrade';
 const removedMark = Buffer.from('removed');
 
@@ -130,7 +136,16 @@ export class MembershipStore {
 
   /** As decided by the cluster, `3.6.0`; undefined before the first decision. */
   get clusterVersion(): string | undefined {
-    return this.#clusterVersion;
+    return this.#clusterVersion?.replace(historyMark, '');
+  }
+
+  /**
+   * Whether the cluster runs as, or was upgraded from, a release before 0.5.0. Those never
+   * compacted by default, so applications may depend on the full history.
+   */
+  get hasLegacyHistory(): boolean {
+    const version = this.#clusterVersion;
+    return version !== undefined && (version.endsWith(historyMark) || !isAtLeast(version, compactingVersion));
   }
 
   /** The version of kvd that members must have at least, for what the cluster uses. Never falls. */
@@ -277,6 +292,12 @@ export class MembershipStore {
 /** A version of the cluster that also says which version of kvd its members must have. */
 export function withNeeded(clusterVersion: string, needed: string): string {
   return needed === firstVersion ? clusterVersion : `${clusterVersion}${neededMark}${needed}`;
+}
+
+/** The cluster version to propose so that `hasLegacyHistory` of `members` is preserved. */
+export function withHistoryMark(clusterVersion: string, members: Pick<MembershipStore, 'hasLegacyHistory'>): string {
+  const needsMark = members.hasLegacyHistory && isAtLeast(clusterVersion, compactingVersion);
+  return needsMark ? `${clusterVersion}${historyMark}` : clusterVersion;
 }
 
 function splitVersion(text = ''): readonly [clusterVersion: string | undefined, needed: string | undefined] {

@@ -108,6 +108,11 @@ export interface MemberConfig {
   /** Undefined: history is compacted only on request. */
   readonly autoCompaction: AutoCompaction | undefined;
   /**
+   * Whether `autoCompaction` is only a default, which does not apply to a cluster that was upgraded
+   * from a release before 0.5.0.
+   */
+  readonly keepsLegacyHistory: boolean;
+  /**
    * `--auto-compaction-on-nospace`: whether history is forgotten, however much of it is to be kept,
    * before the quota refuses a write.
    */
@@ -217,6 +222,7 @@ export const memberDefaults: Omit<MemberConfig, 'name' | 'initialCluster' | 'adv
   compactionBatchLimit: 1_000,
   compactionSleepMs: 10,
   autoCompaction: undefined,
+  keepsLegacyHistory: false,
   compactOnNoSpace: false,
   disarmNoSpace: false,
   leaseCheckpoint: true,

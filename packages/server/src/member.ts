@@ -40,6 +40,7 @@ import { WatchServer } from './services/watch-server.ts';
 import { boot } from './start/bootstrap.ts';
 import { autoCompact } from './state/auto-compactor.ts';
 import { HistoryReaders } from './state/history-readers.ts';
+import { keepsAllHistory, LegacyHistoryWarning } from './state/legacy-history.ts';
 import { PastRevisions, type RevisionNote } from './state/past-revisions.ts';
 import type { SpaceGate } from './state/space-gate.ts';
 import { keepSpace } from './state/space-keeping.ts';
@@ -70,6 +71,7 @@ export class Member {
   readonly #checks: StoreChecks;
   readonly #past: PastRevisions;
   readonly #gate: SpaceGate;
+  readonly #legacyHistory: LegacyHistoryWarning;
   #promotion: SelfPromotion | undefined;
 
   /**
@@ -84,6 +86,7 @@ export class Member {
     const member = new Member(core, booted.identity);
     const joins = new JoinServer(core, member.cluster);
     await core.run({ promote: (id) => member.cluster.promoteHere(id), join: (ask) => joins.join(ask) });
+    member.#legacyHistory.check();
     try {
       await member.#checks.start();
       member.#promotion = await promoteWhenLevel(core, member.cluster);
@@ -136,6 +139,7 @@ export class Member {
     const { kv, maintenance, watch, leases } = this;
     watchProblems({ core, kv, maintenance, watch, leases, space: this.space });
     this.#stopAutoCompaction = startAutoCompaction(core, this.kv);
+    this.#legacyHistory = new LegacyHistoryWarning(core);
     this.#checks = new StoreChecks(core);
     this.#past = notePastRevisions(core);
   }
@@ -229,6 +233,7 @@ export class Member {
       onWait,
     });
     core.caughtUp();
+    this.#legacyHistory.check();
   }
 
   /**
@@ -277,7 +282,7 @@ function startAutoCompaction(core: MemberCore, kv: KvServer): () => void {
   return autoCompact(config.autoCompaction, {
     clock: runtime.clock,
     logger: runtime.logger,
-    isLeader: () => leadership.isLeader,
+    isLeader: () => leadership.isLeader && !keepsAllHistory(core),
     currentRevision: () => (core.isServing ? core.state.store.currentRevision : undefined),
     compact: (request, reply) => kv.compact(request, reply),
   });

@@ -4,6 +4,7 @@
  * `/version` and the metrics. It rises when the last member was upgraded, and falls only in a
  * downgrade (downgrade-server.ts).
  */
+import { withHistoryMark } from '@quorate/apply';
 import { type Gauge, noMember } from '@quorate/base';
 import { ClusterVersionSet, DowngradeInfoSet, InternalRaftRequest } from '@quorate/proto';
 import type { MemberCore } from '../core.ts';
@@ -15,6 +16,8 @@ const lookMs = 1_000;
 
 export class ClusterVersion {
   readonly #core: MemberCore;
+  /** Last index of the log that an earlier process wrote; 0 for a new member. */
+  readonly #recoveredIndex: number;
   #proposing = false;
   #lookedMs = Number.NEGATIVE_INFINITY;
   /** As last shown in the metrics. */
@@ -23,6 +26,9 @@ export class ClusterVersion {
 
   constructor(core: MemberCore) {
     this.#core = core;
+    const { term, lastIndex } = core.consensus.rawNode;
+    // Term 1 holds only the bootstrap configuration.
+    this.#recoveredIndex = term > 1 ? lastIndex : 0;
     core.leadership.onChange((leader) => {
       if (leader !== noMember) this.#look();
     });
@@ -37,12 +43,16 @@ export class ClusterVersion {
 
   #look(): void {
     const core = this.#core;
+    // After a crash, the current version may be in the part of the log that is not applied yet.
+    if (core.appliedIndex < Math.min(this.#recoveredIndex, core.consensus.rawNode.lastIndex)) return;
     this.#lookedMs = core.runtime.clock.nowMs();
     if (!core.isServing || this.#proposing || !core.leadership.isLeader) return;
     const facts = this.#facts();
     const version = decideClusterVersion(facts);
-    if (version !== undefined) this.#propose({ clusterVersionSet: ClusterVersionSet.create({ version }) }, version);
-    else if (isDowngraded(facts)) this.#propose({ downgradeInfoSet: DowngradeInfoSet.create() }, facts.cluster);
+    if (version !== undefined) {
+      const clusterVersionSet = ClusterVersionSet.create({ version: withHistoryMark(version, core.state.members) });
+      this.#propose({ clusterVersionSet }, version);
+    } else if (isDowngraded(facts)) this.#propose({ downgradeInfoSet: DowngradeInfoSet.create() }, facts.cluster);
   }
 
   #facts(): VersionFacts {

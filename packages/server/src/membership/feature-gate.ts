@@ -12,6 +12,7 @@ import {
   type Release,
   release,
   versionFor,
+  withHistoryMark,
   withNeeded,
 } from '@quorate/apply';
 import type { Caller } from '@quorate/auth';
@@ -93,8 +94,8 @@ export class FeatureGate {
         needed,
       },
     );
-    const clusterVersion = core.state().members.clusterVersion ?? commonVersion;
-    const version = withNeeded(clusterVersion, needed);
+    const { members } = core.state();
+    const version = withNeeded(withHistoryMark(members.clusterVersion ?? commonVersion, members), needed);
     const outcome = await this.propose(InternalRaftRequest.create({ clusterVersionSet: { version } }));
     if (outcome instanceof KvError) throw outcome;
     // An older kvd that is started on this directory must find the agreement before it finds what

@@ -7,7 +7,7 @@ import { type Bucket, buckets, type Row } from '@quorate/backend';
 import { CorruptionError, type Key } from '@quorate/base';
 import { compactionMarks, parseRowKey, sealRecord } from '@quorate/mvcc';
 import { slabForKept } from '@quorate/proto';
-import { commonVersion } from '../services/maintenance-server.ts';
+import { storageVersion } from '../services/maintenance-server.ts';
 import type { Checksum, SnapshotRow } from '../snapshots/snapshot-codec.ts';
 import { type EtcdMember, parseMember } from './etcd-members.ts';
 
@@ -68,7 +68,7 @@ export class EtcdImport implements EtcdFacts {
   rest(): SnapshotRow[] {
     const index = { bucket: buckets.meta, ...consistentIndexRow(this) };
     if (this.#neededVersion === undefined) return [index];
-    const clusterVersion = withNeeded(commonVersion, this.#neededVersion);
+    const clusterVersion = withNeeded(storageVersion, this.#neededVersion);
     return [
       index,
       { bucket: buckets.cluster, key: neededVersionKey, value: Buffer.from(this.#neededVersion) },

@@ -30,7 +30,7 @@ import { compactionMarks, encodeMark } from '@quorate/mvcc';
 import { ConfState, InternalRaftRequest, MemberRecord } from '@quorate/proto';
 import { Wal } from '@quorate/wal';
 import { computeClusterId, computeMemberId } from '../membership/member-ids.ts';
-import { commonVersion } from '../services/maintenance-server.ts';
+import { storageVersion } from '../services/maintenance-server.ts';
 import { BulkCommits } from '../snapshots/bulk-commits.ts';
 import type { Checksum, SnapshotRow } from '../snapshots/snapshot-codec.ts';
 import { storeName } from '../snapshots/snapshotter.ts';
@@ -171,7 +171,7 @@ function needVersionOfUsers(store: Backend, list: MembershipStore): void {
   if (store.range(buckets.authUsers, { from: '', limit: 1 }).length === 0) return;
   const needed = versionFor(InternalRaftRequest.create({ authEnable: {} }), release.features)!;
   if (isAtLeast(list.neededVersion, needed)) return;
-  list.setClusterVersion(withNeeded(list.clusterVersion ?? commonVersion, needed));
+  list.setClusterVersion(withNeeded(list.clusterVersion ?? storageVersion, needed));
 }
 
 /** A log that begins behind the store. */

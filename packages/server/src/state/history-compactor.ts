@@ -14,6 +14,7 @@ import { excessOf, type History, type HistoryLimit, multipleOf, type Quota } fro
 import type { MemberConfig } from '../config.ts';
 import type { MemberCore } from '../core.ts';
 import type { HistoryReaders } from './history-readers.ts';
+import { keepsAllHistory } from './legacy-history.ts';
 
 export interface HistoryCompactorOptions {
   readonly core: MemberCore;
@@ -57,11 +58,12 @@ export class HistoryCompactor {
     const { core, quota } = this.#options;
     if (!core.isServing) return;
     const { store, backend } = core.state;
-    const limit = this.#limit;
+    const keepsAll = keepsAllHistory(core);
+    const limit = keepsAll ? undefined : this.#limit;
     const history = historyOf(store);
     const isUrgent = core.runtime.clock.nowMs() < this.#urgentUntilMs;
     store.hurryCompaction(isUrgent || (limit !== undefined && excessOf(history, multipleOf(limit, haste)) > 0));
-    if (!core.leadership.isLeader || this.#isBusy(store)) return;
+    if (keepsAll || !core.leadership.isLeader || this.#isBusy(store)) return;
     const hasRoom = quota.hasRoom(backend.sizeInUseBytes());
     const count = this.#excess(history, hasRoom);
     if (count > 0) this.#compact(store, Math.min(store.revisionOfHistory(count), this.#keptFor(history, hasRoom)));
