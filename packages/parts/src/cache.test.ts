@@ -1,4 +1,5 @@
 import { Deferred } from '@quorate/base';
+import { RpcError, StatusCode } from '@quorate/client';
 import { MiniCluster } from '@quorate/client/testing';
 import { afterEach, describe, expect, test } from 'vitest';
 import { Cache, type CacheOptions } from './cache.ts';
@@ -26,7 +27,7 @@ async function setUp(options: Partial<CacheOptions> = {}) {
 }
 
 describe('a cache', () => {
-  test('has a value computed by one process, while all others wait for it', async () => {
+  test('loads a value in one process while the others wait', async () => {
     const { cluster, clock, here, there, value } = await setUp();
     const computed = new Deferred<string>();
     let count = 0;
@@ -43,7 +44,7 @@ describe('a cache', () => {
     expect(Object.keys(cluster.state)).toEqual(['cache/users/values/1']);
   });
 
-  test('asks the store for nothing that it has used before, until somebody changes it', async () => {
+  test('serves a value from memory until another process changes it', async () => {
     const { cluster, clock, here, there, value } = await setUp();
     await value(here.get('1', () => ({ name: 'Ada' })));
     await value(there.get('1'));
@@ -63,7 +64,7 @@ describe('a cache', () => {
     expect(cluster.state).toEqual({});
   });
 
-  test('uses a value no longer than its time, whatever becomes of the lease', async () => {
+  test('expires a value on time even if its lease lives on', async () => {
     const { clock, here, there, value } = await setUp({ ttl: 0.5 });
     expect(await value(here.get('1', () => 'old'))).toBe('old');
     clock.skip(499);
@@ -74,7 +75,7 @@ describe('a cache', () => {
     expect(await value(here.get('1'))).toBe('new');
   });
 
-  test('keeps nothing of a computation that fails; who waits makes an attempt of its own', async () => {
+  test('caches nothing when a loader throws, and lets a waiting process load', async () => {
     const { cluster, clock, here, there, value } = await setUp();
     const failing = new Deferred<string>();
     const failed = expect(here.get('1', () => failing.promise)).rejects.toThrow('no database');
@@ -87,7 +88,7 @@ describe('a cache', () => {
     expect(Object.keys(cluster.state)).toEqual(['cache/users/values/1']);
   });
 
-  test('does not keep what was computed from something older than a delete', async () => {
+  test('does not store a value whose load started before a delete', async () => {
     const { clock, here, there, value } = await setUp();
     const old = new Deferred<string>();
     const early = here.get('1', () => old.promise);
@@ -100,7 +101,7 @@ describe('a cache', () => {
     expect([await value(here.get('1')), await value(there.get('1'))]).toEqual(['new', 'new']);
   });
 
-  test('has another process compute when one dies', async () => {
+  test('lets another process load when the claim holder crashes', async () => {
     const { cluster, clock, here, there, value } = await setUp();
     void here.get('1', () => new Promise(() => {})).catch(() => {});
     await clock.run(10);
@@ -110,7 +111,7 @@ describe('a cache', () => {
     expect(await value(waiting)).toBe('Ada');
   });
 
-  test('keeps as much in memory as it may, those used last', async () => {
+  test('evicts the least recently used values from memory', async () => {
     const { cluster, here, value } = await setUp({ localBytesMax: 3_000 });
     const name = 'x'.repeat(1_000);
     for (const key of ['1', '2']) await value(here.get(key, () => name));
@@ -124,7 +125,7 @@ describe('a cache', () => {
     expect([await reads('1'), await reads('3'), await reads('2')]).toEqual([0, 0, 1]);
   });
 
-  test('forgets its copies when changes may have been missed', async () => {
+  test('drops its local copies when changes may have been missed', async () => {
     const { cluster, clock, here, value } = await setUp();
     await value(here.get('1', () => 'old'));
     cluster.wipe();
@@ -132,7 +133,7 @@ describe('a cache', () => {
     expect(await value(here.get('1', () => 'new'))).toBe('new');
   });
 
-  test('uses what it has and computes for itself while there is no member', async () => {
+  test('serves local copies and loads locally during an outage', async () => {
     const { cluster, clock, here, value } = await setUp();
     await value(here.get('1', () => 'Ada'));
     for (const endpoint of cluster.network.behaviour.keys()) cluster.network.behaviour.set(endpoint, 'refused');
@@ -146,7 +147,90 @@ describe('a cache', () => {
     expect(await here.get('1', () => 'other')).toBe('Ada again');
   });
 
-  test('refuses options that cannot be meant, and calls after it was closed', async () => {
+  test('does not keep a local copy of a value that was invalidated during its load', async () => {
+    const { clock, here, there, value } = await setUp();
+    const old = new Deferred<string>();
+    const early = here.get('1', () => old.promise);
+    await clock.run(10);
+    await value(there.delete('1'));
+    old.resolve('old');
+    expect(await value(early)).toBe('old');
+    expect(await value(here.get('1'))).toBeUndefined();
+  });
+
+  test('expires each entry after its own ttl', async () => {
+    const { clock, here, there, value } = await setUp();
+    await value(here.set('short', 1, { ttl: 5 }));
+    await value(here.get('long', () => 2, { ttl: 600 }));
+    await value(here.set('default', 3));
+    const read = () => value(Promise.all(['short', 'long', 'default'].map((key) => there.get(key))));
+    clock.skip(5_000);
+    expect(await read()).toEqual([undefined, 2, 3]);
+    clock.skip(60_000);
+    expect(await read()).toEqual([undefined, 2, undefined]);
+  });
+
+  test('aborts a loader that times out, and lets another process load', async () => {
+    const { clock, here, there, value } = await setUp();
+    const signals: AbortSignal[] = [];
+    const hang = ({ signal }: { signal: AbortSignal }) => new Promise(() => signals.push(signal));
+    const failed = here.get('1', hang, { loaderTimeoutMs: 500 }).catch((error) => error);
+    await clock.run(10);
+    expect(await value(there.get('1', () => 'Ada'))).toBe('Ada');
+    expect(await failed).toMatchObject({
+      name: 'TimeoutError',
+      message: "the loader of key '1' of cache 'users' timed out after 500 ms",
+    });
+    expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
+  });
+
+  test('a caller that times out does not cancel the load for the others', async () => {
+    const { here, value } = await setUp();
+    const loaded = new Deferred<string>();
+    const impatient = here.get('1', () => loaded.promise, { timeoutMs: 100 });
+    const patient = here.get('1', () => 'other');
+    await expect(value(impatient)).rejects.toThrow('context deadline exceeded');
+    loaded.resolve('Ada');
+    expect(await value(patient)).toBe('Ada');
+  });
+
+  test.each([
+    ['the claim', 1],
+    ['the value', 2],
+  ])('returns a loaded value and reports it when the cluster rejects %s', async (_, rejectedTxn) => {
+    const reports: unknown[] = [];
+    const onStoreError = (error: unknown, key: string) => reports.push([(error as Error).message, key]);
+    const { cluster, clock, here, value } = await setUp({ onStoreError });
+    const details = 'etcdserver: mvcc: database space exceeded';
+    let txnCount = 0;
+    cluster.beforeCall = (path) => {
+      if (path.endsWith('/Txn') && ++txnCount === rejectedTxn)
+        throw new RpcError({ status: StatusCode.RESOURCE_EXHAUSTED, details, endpoint: '', sent: true });
+    };
+    expect(await value(here.get('1', () => 'Ada'))).toBe('Ada');
+    await clock.run(10);
+    expect([reports, cluster.state]).toEqual([[[details, '1']], {}]);
+    expect(await value(here.get('1', () => 'Grace'))).toBe('Grace');
+  });
+
+  test('treats a numeric key as its text', async () => {
+    const { here, value } = await setUp();
+    const loaded = await value(here.get(7, () => ({ name: 'Ada' })));
+    expect(await value(here.get('7'))).toBe(loaded);
+    expect(await value(Promise.all([7, 8].map(here.delete, here)))).toEqual([true, false]);
+  });
+
+  test('rejects invalid keys, unknown options and extra arguments', async () => {
+    const { here } = await setUp();
+    await expect(here.get(undefined as never)).rejects.toThrow('a cache key must be a string or a number');
+    await expect(here.set({ id: 1 } as never, 1)).rejects.toThrow('a cache key must be a string or a number');
+    await expect(here.set('1', 1, { tll: 5 } as never)).rejects.toThrow('set has no option "tll"');
+    await expect(here.set('1', 1, 60 as never)).rejects.toThrow('set takes its options as an object, not 60');
+    await expect(here.get('1', { ttl: 5 } as never)).rejects.toThrow('get has no option "ttl"');
+    await expect(Reflect.apply(here.set, here, ['1', 1, {}, 'EX'])).rejects.toThrow("extra argument: 'EX'");
+  });
+
+  test('rejects invalid options, and calls after close', async () => {
     const client = new MiniCluster().client();
     expect(() => new Cache(Promise.resolve(client) as never, 'a', { ttl: 1 })).toThrow(
       'needs a client or an open member',

@@ -1,42 +1,79 @@
 /**
- * Values that are expensive to compute, kept for all processes.
+ * A read-through cache that all processes share.
  *
  * @module cache
  */
 
 import { inspect } from 'node:util';
-import { ClosedError, EventType, type ValueSpace, type WatchEvent } from '@quorate/client';
-import { checkOnly, type OptionTable } from '@quorate/client/internal';
+import { unlessAborted, withSignal } from '@quorate/base';
+import { ClosedError, EventType, type Limits, type ValueSpace, type WatchEvent } from '@quorate/client';
+import { callListener, checkOnly, errorText, type OptionTable, warn, within } from '@quorate/client/internal';
 import type { Found } from './cache/entry.ts';
 import { LocalCopies } from './cache/local-copies.ts';
 import { StoredEntries } from './cache/stored-entries.ts';
+import { checkArgumentCount } from './shared/arguments.ts';
 import { followChanges } from './shared/changes.ts';
 import { checkSpace } from './shared/check-space.ts';
 
-/** How long values are used, and how much of them a process keeps itself. */
+/** Options of a cache. */
 export interface CacheOptions {
-  /** Seconds for which a value is used. */
+  /** Seconds until an entry expires, unless the call that stores it has its own `ttl`. */
   readonly ttl: number;
   /**
-   * About how many bytes of values each process keeps in its own memory, those that it used last;
-   * default 16 MiB. With 0 it asks the store each time.
+   * Approximate size of the LRU cache in each process. Default: 16 MiB. With 0, every `get` reads
+   * from the cluster.
    */
   readonly localBytesMax?: number;
+  /**
+   * Milliseconds that a loader may run. After that, `get` rejects with a `TimeoutError` and another
+   * process can load the value. Default: no limit.
+   */
+  readonly loaderTimeoutMs?: number | undefined;
+  /**
+   * Called when a loaded value is returned but cannot be stored, for example because it is too
+   * large. Default: a process warning, at most once per minute.
+   */
+  readonly onStoreError?: ((error: unknown, key: string) => void) | undefined;
 }
 
-const optionNames: OptionTable<CacheOptions> = { ttl: 'number', localBytesMax: 'number' };
-const localBytesDefault = 16 * 1024 * 1024;
+/** Options of {@link Cache.set}. */
+export interface CacheSetOptions extends Limits {
+  /** Seconds until this entry expires. Default: the `ttl` of the cache. */
+  readonly ttl?: number | undefined;
+}
 
 /**
- * Values that one process computes and all use until their time is over.
+ * Options of {@link Cache.get} with a loader. `timeoutMs` and `signal` limit how long this caller
+ * waits; the load continues for the other callers.
+ */
+export interface CacheLoadOptions extends CacheSetOptions, Pick<CacheOptions, 'loaderTimeoutMs'> {}
+
+/** The key of an entry. A number is the same key as its decimal text. */
+export type CacheKey = string | number | bigint;
+
+type Loader<Value> = (context: { readonly signal: AbortSignal }) => Value | Promise<Value>;
+
+const optionNames: OptionTable<CacheOptions> = {
+  ttl: 'number',
+  localBytesMax: 'number',
+  loaderTimeoutMs: 'number',
+  onStoreError: true,
+};
+const limitNames: OptionTable<Limits> = { timeoutMs: 'number', signal: 'signal' };
+const setNames: OptionTable<CacheSetOptions> = { ...limitNames, ttl: 'number' };
+const loadNames: OptionTable<CacheLoadOptions> = { ...setNames, loaderTimeoutMs: 'number' };
+const localBytesDefault = 16 * 1024 * 1024;
+const warningIntervalMs = 60_000;
+
+/**
+ * Caches values that one process loads and all processes use until they expire.
  *
- * While a value is computed, other processes wait for it; when the first one fails or dies, another
- * one computes. What a process has used it keeps in its own memory, where changes arrive within
- * milliseconds. While the cluster cannot be reached, each process uses what it has and computes for
- * itself.
+ * While one process loads a value, the others wait for it. If that process fails or crashes,
+ * another one takes over. Each process also keeps recently used values in memory, where changes
+ * arrive within milliseconds. While the cluster is unreachable, each process loads values itself.
  *
- * A value is anything that JSON has; use null for what does not exist. Do not change values: all
- * callers in a process share them.
+ * Values are stored as JSON; use null for a missing record. Do not modify a value: all callers in a
+ * process share the same object.
  *
  * @example
  * ```ts
@@ -46,90 +83,151 @@ const localBytesDefault = 16 * 1024 * 1024;
  */
 export class Cache<Value = unknown> {
   readonly #db: ValueSpace;
+  readonly #name: string;
   readonly #prefix: string;
+  readonly #options: CacheOptions;
   readonly #stored: StoredEntries<Value>;
   readonly #copies: LocalCopies<Value>;
-  /** Of this process, for all of its callers. */
-  readonly #computing = new Map<string, Promise<Found<Value>>>();
+  /** Loads in flight, shared by all callers in this process. */
+  readonly #loads = new Map<string, Promise<Found<Value>>>();
   readonly #closed = new AbortController();
+  #warnedAtMs = Number.NEGATIVE_INFINITY;
 
-  /** Caches of the same name share their values; they must have the same `ttl`. */
+  /** Caches with the same name share their entries. */
   constructor(db: ValueSpace, name: string, options: CacheOptions) {
     checkSpace('a cache', db);
     checkOnly('a cache', options, optionNames);
-    const { ttl, localBytesMax = localBytesDefault } = options;
-    if (!(Number.isFinite(ttl) && ttl > 0))
-      throw new TypeError(`ttl must be a number of seconds above 0, not ${inspect(ttl)}`);
+    const { ttl, localBytesMax = localBytesDefault, loaderTimeoutMs, onStoreError } = options;
+    checkTtl(ttl);
+    checkLoaderTimeout(loaderTimeoutMs);
+    if (onStoreError !== undefined && typeof onStoreError !== 'function')
+      throw new TypeError(`onStoreError must be a function, not ${inspect(onStoreError)}`);
     this.#db = db;
+    this.#name = name;
     this.#prefix = `cache/${name}/`;
-    this.#stored = new StoredEntries(db, this.#prefix, ttl);
+    this.#options = { ...options };
+    this.#stored = new StoredEntries(db, this.#prefix, (error, key) => this.#reportStoreError(error, key));
     this.#copies = new LocalCopies(localBytesMax);
     if (localBytesMax > 0) void this.#follow();
   }
 
   /**
-   * The value of a key. When there is none, `compute` makes it, unless another process is about to.
-   * What `compute` throws is thrown here, and nothing is kept.
+   * Returns the value of a key. On a miss, calls `load`, unless another process is already loading
+   * it. If `load` throws, the call rejects and nothing is cached.
    */
-  get(key: string, compute: () => Value | Promise<Value>): Promise<Value>;
-  /** The value of a key; undefined when there is none. */
-  get(key: string): Promise<Value | undefined>;
-  async get(key: string, compute?: () => Value | Promise<Value>): Promise<Value | undefined> {
+  get(key: CacheKey, load: () => Value | Promise<Value>): Promise<Value>;
+  /** With options, `load` also receives a signal that aborts after `loaderTimeoutMs`. */
+  get(
+    key: CacheKey,
+    load: (context: { readonly signal: AbortSignal }) => Value | Promise<Value>,
+    options: CacheLoadOptions,
+  ): Promise<Value>;
+  /** Returns the value of a key, or undefined on a miss. */
+  get(key: CacheKey, limits?: Limits): Promise<Value | undefined>;
+  async get(
+    cacheKey: CacheKey,
+    loadOrLimits?: Loader<Value> | Limits,
+    options?: CacheLoadOptions,
+    ...extra: unknown[]
+  ): Promise<Value | undefined> {
+    checkArgumentCount('get(key, load, options)', extra);
+    const key = keyText(cacheKey);
+    const load = typeof loadOrLimits === 'function' ? loadOrLimits : undefined;
+    if (typeof loadOrLimits === 'object') checkArgumentCount('get(key, limits)', [options]);
+    const given = load === undefined ? (loadOrLimits ?? options) : options;
+    if (given !== undefined) checkOnly('get', given, load === undefined ? limitNames : loadNames);
+    const { timeoutMs, signal } = (given ?? {}) as Limits;
     this.#closed.signal.throwIfAborted();
+    signal?.throwIfAborted();
     const copy = this.#copies.use(key, (one) => this.#stored.isFresh(one));
     if (copy !== undefined) return copy.entry.value;
-    const found = await (compute === undefined
-      ? this.#copies.fill(key, () => this.#stored.read(key))
-      : this.#compute(key, compute));
-    return found?.entry.value;
+    if (load === undefined)
+      return (await this.#copies.fill(key, () => this.#stored.read(key, { timeoutMs, signal })))?.entry.value;
+    const loading = this.#loads.get(key) ?? this.#startLoad(key, load, options);
+    if (timeoutMs === undefined && signal === undefined) return (await loading).entry.value;
+    return (await within(this.#db, { timeoutMs, signal }, (limit) => unlessAborted(loading, limit))).entry.value;
   }
 
-  /** Replaces a value. */
-  async set(key: string, value: Value): Promise<void> {
-    this.#forget(key, await this.#stored.put(key, value));
+  /** Stores a value, replacing the current one. */
+  set(key: CacheKey, value: Value, options?: CacheSetOptions): Promise<void>;
+  async set(cacheKey: CacheKey, value: Value, options: CacheSetOptions = {}, ...extra: unknown[]): Promise<void> {
+    checkArgumentCount('set(key, value, options)', extra);
+    checkOnly('set', options, setNames);
+    const key = keyText(cacheKey);
+    const { ttl = this.#options.ttl, ...limits } = options;
+    checkTtl(ttl);
+    this.#invalidate(key, await this.#stored.put(key, value, ttl, limits));
   }
 
-  /**
-   * Deletes a value, because what it was made from has changed. One that is being computed is not
-   * kept. Returns whether there was one.
-   */
-  async delete(key: string): Promise<boolean> {
-    const { revision, isDeleted } = await this.#stored.delete(key);
-    this.#forget(key, revision);
+  /** Invalidates an entry, including one that is being loaded. Returns whether it existed. */
+  delete(key: CacheKey, limits?: Limits): Promise<boolean>;
+  /** Accepts the arguments of an array callback: `keys.map(cache.delete, cache)`. */
+  delete(key: CacheKey, index: number, keys: readonly CacheKey[]): Promise<boolean>;
+  async delete(cacheKey: CacheKey, given: Limits | number = {}, ...extra: unknown[]): Promise<boolean> {
+    checkArgumentCount('delete(key, limits)', extra);
+    const limits = Array.isArray(extra[0]) ? {} : given;
+    checkOnly('delete', limits, limitNames);
+    const key = keyText(cacheKey);
+    const { revision, isDeleted } = await this.#stored.delete(key, limits as Limits);
+    this.#invalidate(key, revision);
     return isDeleted;
   }
 
-  /** Deletes all values. */
-  async clear(): Promise<void> {
-    await this.#db.kv.delete(this.#prefix, { prefix: true });
-    this.#computing.clear();
+  /** Deletes all entries. */
+  async clear(limits: Limits = {}): Promise<void> {
+    checkOnly('clear', limits, limitNames);
+    await this.#db.kv.delete(this.#prefix, { prefix: true }, limits);
+    this.#loads.clear();
     this.#copies.clear();
   }
 
-  /** Stops following changes. The values stay in the store until their time is over. */
+  /** Stops watching for changes. Entries stay in the cluster until they expire. */
   close(): void {
     this.#closed.abort(new ClosedError({ details: 'the cache is closed' }));
   }
 
-  #compute(key: string, compute: () => Value | Promise<Value>): Promise<Found<Value>> {
-    const running = this.#computing.get(key);
-    if (running !== undefined) return running;
-    const computing = this.#copies.fill(key, () => this.#stored.readOrCompute(key, compute));
-    this.#computing.set(key, computing);
-    const over = (): void => {
-      if (this.#computing.get(key) === computing) this.#computing.delete(key);
+  #startLoad(key: string, load: Loader<Value>, options: CacheLoadOptions | undefined): Promise<Found<Value>> {
+    const { ttl = this.#options.ttl, loaderTimeoutMs: timeoutMs = this.#options.loaderTimeoutMs } = options ?? {};
+    checkTtl(ttl);
+    checkLoaderTimeout(timeoutMs);
+    const timeoutError = (): unknown =>
+      new DOMException(`the loader of ${this.#describe(key)} timed out after ${timeoutMs} ms`, 'TimeoutError');
+    // Without options, the loader may be a function whose optional parameters mean something else.
+    const call = async (signal: AbortSignal): Promise<Value> =>
+      options === undefined ? (load as () => Value)() : load({ signal });
+    const loadInTime = (): Promise<Value> =>
+      withSignal({ clock: this.#db.clock, signals: [], timeoutMs, timeoutError }, (signal) =>
+        unlessAborted(call(signal), signal),
+      );
+    const loading = this.#copies.fill(key, () => this.#stored.readOrLoad(key, ttl, loadInTime));
+    this.#loads.set(key, loading);
+    const finish = (): void => {
+      if (this.#loads.get(key) === loading) this.#loads.delete(key);
     };
-    computing.then(over, over);
-    return computing;
+    loading.then(finish, finish);
+    return loading;
   }
 
-  /** Whoever asks from now on gets nothing older than this revision. */
-  #forget(key: string, revision: number): void {
-    this.#computing.delete(key);
+  /** Ensures that later calls return nothing older than `revision`. */
+  #invalidate(key: string, revision: number): void {
+    this.#loads.delete(key);
     this.#copies.change(key, revision, () => undefined);
   }
 
-  /** Keeps the copies current until the cache or the client is closed. */
+  #reportStoreError(error: unknown, key: string): void {
+    const nowMs = this.#db.clock.nowMs();
+    if (this.#options.onStoreError !== undefined) callListener(this.#options.onStoreError, error, key);
+    else if (nowMs - this.#warnedAtMs >= warningIntervalMs) {
+      this.#warnedAtMs = nowMs;
+      warn(`cannot store ${this.#describe(key)}, so it is returned uncached: ${errorText(error)}`);
+    }
+  }
+
+  #describe(key: string): string {
+    return `key ${inspect(key, { maxStringLength: 100 })} of cache ${inspect(this.#name)}`;
+  }
+
+  /** Keeps the local copies current until the cache or the client is closed. */
   async #follow(): Promise<void> {
     await followChanges(this.#db, this.#prefix, this.#closed.signal, {
       begin: () => this.#copies.begin(),
@@ -145,7 +243,25 @@ export class Cache<Value = unknown> {
       this.#copies.change(name, kv.modRevision, () => (isDelete ? undefined : this.#stored.parse(kv)));
       return;
     }
-    // Somebody has taken the claim away: what is computed here is out of date.
-    if (isDelete && this.#stored.isClaimed(name)) this.#computing.delete(name);
+    // Another process revoked the claim, so the value that is being loaded here is stale.
+    if (isDelete && this.#stored.isClaimed(name)) this.#loads.delete(name);
   }
+}
+
+/** Throws TypeError for keys that would collide, such as undefined or plain objects. */
+function keyText(key: unknown): string {
+  if (typeof key === 'string') return key;
+  const text = key === undefined || key === null || typeof key === 'function' ? undefined : String(key);
+  if (text !== undefined && !text.startsWith('[object ')) return text;
+  throw new TypeError(`a cache key must be a string or a number, not ${inspect(key, { depth: 0 })}`);
+}
+
+function checkTtl(ttl: number): void {
+  if (!(Number.isFinite(ttl) && ttl > 0))
+    throw new TypeError(`ttl must be a number of seconds above 0, not ${inspect(ttl)}`);
+}
+
+function checkLoaderTimeout(timeoutMs: number | undefined): void {
+  if (timeoutMs !== undefined && !(typeof timeoutMs === 'number' && timeoutMs > 0))
+    throw new TypeError(`loaderTimeoutMs must be a number above 0, not ${inspect(timeoutMs)}`);
 }

@@ -1,11 +1,11 @@
 /**
- * Claims: the right of one process to compute a value while others wait. A claim is a key under a
- * lease of the process, and ends with it.
+ * A claim lets one process load a value while the others wait. It is a key under the lease of that
+ * process, so it disappears when the process crashes.
  */
 import { randomUUID } from 'node:crypto';
 import { CompactedError, compare, KvError, op, Session, type ValueSpace } from '@quorate/client';
+import { isTransient } from '../shared/errors.ts';
 
-/** A condition of a transaction. */
 type Condition = ReturnType<typeof compare.version>;
 
 export interface Claim {
@@ -14,14 +14,14 @@ export interface Claim {
   readonly session: Session;
 }
 
-/** Seconds after the death of a process until another one computes in its place. */
+/** Seconds from the crash of a process until another one can take over its loads. */
 const claimTtl = 10;
-/** One for all claims that are made through a client. */
+/** All claims of one client share a session. */
 const sessions = new WeakMap<ValueSpace, Promise<Session>>();
 
 /**
- * Takes the claim if it is free and the condition holds. Otherwise waits until the claim of another
- * has ended, and returns undefined.
+ * Acquires the claim if it is free and the condition holds. Otherwise waits until the current
+ * holder releases it, and returns undefined.
  */
 export async function takeClaim(
   db: ValueSpace,
@@ -36,26 +36,28 @@ export async function takeClaim(
     success: [op.put(key, id, { lease: session.lease })],
     failure: [op.get(key)],
   };
-  try {
-    const { succeeded, header, responses } = await db.kv.txn(request, { timeoutMs, retry: 'always' });
-    if (succeeded) return { key, revision: header.revision, session };
-    const present = responses[0]?.responseRange?.kvs[0];
-    // An attempt that was not answered took effect.
-    if (present?.value.toString() === id) return { key, revision: present.createRevision, session };
-    if (present !== undefined) await deleted(db, key, header.revision + 1);
-  } catch (error) {
-    if (!(error instanceof KvError && error.code === 'leaseNotFound')) throw error;
-    session.orphan();
-  }
+  const response = await db.kv.txn(request, { timeoutMs, retry: 'always' }).catch((error) => {
+    const isLeaseLost = error instanceof KvError && error.code === 'leaseNotFound';
+    // After a timeout the claim may exist, and would block other processes while the session lives.
+    if (isLeaseLost || isTransient(error)) session.orphan();
+    if (!isLeaseLost) throw error;
+  });
+  if (response === undefined) return undefined;
+  const { succeeded, header, responses } = response;
+  if (succeeded) return { key, revision: header.revision, session };
+  const present = responses[0]?.responseRange?.kvs[0];
+  // An earlier attempt took effect, but its response was lost.
+  if (present?.value.toString() === id) return { key, revision: present.createRevision, session };
+  if (present !== undefined) await deleted(db, key, header.revision + 1);
   return undefined;
 }
 
-/** True in a transaction as long as nobody has taken the claim away. */
+/** Returns a comparison that holds until the claim is revoked. */
 export function isHeld({ key, revision }: Claim): Condition {
   return compare.createRevision(key, '=', revision);
 }
 
-/** Lets others go on. A claim that cannot be deleted ends with its lease. */
+/** Releases a claim. If that fails, its lease is left to expire. */
 export async function releaseClaim({ kv }: ValueSpace, claim: Claim, timeoutMs: number): Promise<void> {
   try {
     await kv.txn({ compare: [isHeld(claim)], success: [op.delete(claim.key)] }, { timeoutMs, retry: 'always' });
@@ -71,7 +73,7 @@ async function sessionOf(db: ValueSpace, timeoutMs: number): Promise<Session> {
     const session = await opening.catch(() => undefined);
     if (session !== undefined && !session.done.aborted) return session;
     if (sessions.get(db) === opening) sessions.delete(db);
-    // Rejects with what it has failed with.
+    // Rethrows the error that `catch` swallowed above.
     if (session === undefined) return opening;
   }
 }

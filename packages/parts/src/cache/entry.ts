@@ -1,20 +1,22 @@
-/** What a cache keeps: a value, until when it is used, and the revision that wrote it. */
+/** The entries of a cache. */
 
-/** As it is stored. */
+/** The JSON value of an entry's key. */
 export interface Entry<Value> {
   readonly value: Value;
-  /**
-   * In milliseconds since 1970. The lease of the key may end later, and begins anew with another
-   * leader.
-   */
+  /** Unix time in milliseconds. The key's lease may expire later: a leader change restarts it. */
   readonly expires: number;
 }
 
-/** An entry that was read or written. */
+/** An entry that was read or loaded. */
 export interface Found<Value> {
   readonly entry: Entry<Value>;
-  /** The revision that wrote it; 0 when the store could not be reached. */
+  /** The revision that wrote it, `offlineRevision` or `unstoredRevision`. */
   readonly revision: number;
-  /** How long its text is. */
+  /** Length of its JSON text. */
   readonly length: number;
 }
+
+/** Marks a value that was loaded during an outage. It is kept in memory until it expires. */
+export const offlineRevision = 0;
+/** Marks a value that the cluster did not store. No event would invalidate it, so it is not kept. */
+export const unstoredRevision = -1;

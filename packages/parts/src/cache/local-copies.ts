@@ -1,34 +1,33 @@
 /**
- * The entries that a process keeps in its own memory, those that it used last, and what keeps them
- * current. Changes arrive in order, but an entry that is read meanwhile may be older or newer than
- * they are.
+ * The LRU cache of one process. Watch events arrive in order, but an entry that is read at the same
+ * time may be older or newer than they are, so revisions decide which one is kept.
  */
 import type { Found } from './entry.ts';
 
-/** What a copy takes beside its text, roughly. */
+/** Approximate memory of a copy in addition to its text. */
 const overheadBytes = 200;
 
-/** Finds of one key that are under way. */
+/** The lookups of one key that are in flight. */
 interface Finds {
   count: number;
-  /** The newest change of the key that was seen since they began. */
+  /** Revision of the newest change seen since they started. */
   changedAt: number;
 }
 
 export class LocalCopies<Value> {
   readonly #bytesMax: number;
-  /** Those used last are at the end. */
+  /** Ordered from least to most recently used. */
   readonly #copies = new Map<string, Found<Value>>();
   readonly #finds = new Map<string, Finds>();
   #bytes = 0;
-  /** Every change is seen. */
+  /** True while the watch delivers every change. */
   #isCurrent = false;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
 
-  /** A copy, which counts as used now. One that is not fresh is deleted. */
+  /** Returns a copy and marks it as recently used. Evicts an expired one. */
   use(key: string, isFresh: (copy: Found<Value>) => boolean): Found<Value> | undefined {
     const copy = this.#copies.get(key);
     if (copy === undefined) return undefined;
@@ -41,7 +40,7 @@ export class LocalCopies<Value> {
     return copy;
   }
 
-  /** Calls `find`, and keeps what it finds unless that has changed meanwhile. */
+  /** Calls `find`, and keeps the result unless the key changed during the lookup. */
   async fill<Result extends Found<Value> | undefined>(key: string, find: () => Promise<Result>): Promise<Result> {
     const finds = this.#finds.get(key) ?? { count: 0, changedAt: 0 };
     this.#finds.set(key, finds);
@@ -57,26 +56,26 @@ export class LocalCopies<Value> {
     }
   }
 
-  /** From now on, every change is told. */
+  /** Starts keeping copies: the watch is established. */
   begin(): void {
     this.clear();
     this.#isCurrent = true;
   }
 
-  /** Changes may have been missed, or will be. */
+  /** Stops keeping copies: changes may be missed. */
   end(): void {
     this.#isCurrent = false;
     this.clear();
   }
 
-  /** Forgets all copies, and what is being found. */
+  /** Drops all copies and the results of lookups in flight. */
   clear(): void {
     for (const finds of this.#finds.values()) finds.changedAt = Number.POSITIVE_INFINITY;
     this.#copies.clear();
     this.#bytes = 0;
   }
 
-  /** Tells of a change; `read` gives the new entry, undefined when it was deleted. */
+  /** Applies a change. `read` returns the new entry, or undefined after a delete. */
   change(key: string, revision: number, read: () => Found<Value> | undefined): void {
     const finds = this.#finds.get(key);
     if (finds !== undefined) finds.changedAt = Math.max(finds.changedAt, revision);
@@ -90,7 +89,7 @@ export class LocalCopies<Value> {
   #keep(key: string, copy: Found<Value>): void {
     this.#delete(key);
     const size = sizeOf(key, copy);
-    // It would take the place of all others.
+    // It would evict everything else.
     if (size > this.#bytesMax) return;
     this.#copies.set(key, copy);
     this.#bytes += size;

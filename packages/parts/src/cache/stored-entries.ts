@@ -1,36 +1,38 @@
 /**
- * The entries of a cache in the store: reads, computes and writes them. A computed value is written
- * only while its claim is there. Who changes or deletes an entry takes the claim away, so that
- * nothing older is written afterwards.
+ * Reads, loads and writes the entries of a cache in the cluster. A loaded value is written only
+ * while its claim is held. Every `set` and `delete` revokes the claim, so a slow loader cannot
+ * overwrite them with a stale value.
  */
-import { compare, KvError, op, RpcError, StatusCode, type ValueSpace } from '@quorate/client';
+import { ClosedError, compare, type Limits, op, type ValueSpace } from '@quorate/client';
 import { underLeases } from '@quorate/client/internal';
+import { isTransient } from '../shared/errors.ts';
 import { type Claim, isHeld, releaseClaim, takeClaim } from './claims.ts';
-import type { Entry, Found } from './entry.ts';
+import { type Entry, type Found, offlineRevision, unstoredRevision } from './entry.ts';
 
-/** How long the store may take to answer before a process goes on without it. */
-const answerMaxMs = 5_000;
+/** How long a process waits for the cluster before it loads a value without it. */
+const outageTimeoutMs = 5_000;
+
+/** The outcome of a miss: the claim, or the revision that marks a value loaded without one. */
+type Miss = { readonly claim: Claim } | { readonly claim?: undefined; readonly revision: number };
 
 export class StoredEntries<Value> {
   readonly #db: ValueSpace;
   readonly #prefix: string;
-  readonly #ttl: number;
-  /** Keys that are claimed here. */
+  readonly #onStoreError: (error: unknown, key: string) => void;
   readonly #claimed = new Set<string>();
 
-  /** `ttl`: seconds for which an entry is used. */
-  constructor(db: ValueSpace, prefix: string, ttl: number) {
+  constructor(db: ValueSpace, prefix: string, onStoreError: (error: unknown, key: string) => void) {
     this.#db = db;
     this.#prefix = prefix;
-    this.#ttl = ttl;
+    this.#onStoreError = onStoreError;
   }
 
-  /** The entry of a key, unless its time is over. */
-  async read(key: string): Promise<Found<Value> | undefined> {
-    return (await this.#read(key)).found;
+  /** Returns the entry of a key, unless it has expired. */
+  async read(key: string, limits: Limits): Promise<Found<Value> | undefined> {
+    return (await this.#read(key, limits)).found;
   }
 
-  /** Undefined when it is no entry, but something that others have written. */
+  /** Returns undefined for a value that is not a cache entry. */
   parse({ value, modRevision }: { readonly value: Buffer; readonly modRevision: number }): Found<Value> | undefined {
     try {
       const entry: Entry<Value> = JSON.parse(value.toString());
@@ -45,44 +47,46 @@ export class StoredEntries<Value> {
   }
 
   /**
-   * The entry of a key. When there is none, it is computed here, unless another process is about
-   * to. When the store does not answer, it is computed here, too.
+   * Returns the entry of a key. On a miss, calls `load` unless another process holds the claim. A
+   * loaded value is returned even if it cannot be stored.
    */
-  async readOrCompute(key: string, compute: () => Value | Promise<Value>): Promise<Found<Value>> {
-    const found = await this.#readOrClaim(key).catch(unlessOutage);
-    if (found !== undefined && 'entry' in found) return found;
-    const claim = found;
+  async readOrLoad(key: string, ttl: number, load: () => Promise<Value>): Promise<Found<Value>> {
+    const result = await this.#readOrClaim(key);
+    if ('entry' in result) return result;
+    const { claim } = result;
     if (claim !== undefined) this.#claimed.add(key);
-    let revision: number | undefined;
+    let revision = claim === undefined ? result.revision : unstoredRevision;
     try {
-      const text = this.#textOf(await compute());
-      if (claim !== undefined) revision = await this.#write(key, text, claim).catch(unlessOutage);
-      // As other processes get it: JSON has no dates, for example.
-      return { entry: JSON.parse(text), revision: revision ?? 0, length: text.length };
+      const text = this.#textOf(await load(), ttl);
+      if (claim !== undefined)
+        revision = await this.#write(key, text, ttl, { timeoutMs: outageTimeoutMs }, claim).catch((error) =>
+          this.#revisionAfter(error, key),
+        );
+      // Parsed again so that this process gets what the others get: JSON has no dates, for example.
+      return { entry: JSON.parse(text), revision, length: text.length };
     } finally {
       this.#claimed.delete(key);
-      if (claim !== undefined && revision === undefined) void releaseClaim(this.#db, claim, answerMaxMs);
+      if (claim !== undefined && revision <= 0) void releaseClaim(this.#db, claim, outageTimeoutMs);
     }
   }
 
-  /** True while the value of a key is computed here and nowhere else. */
+  /** Returns true while this process holds the claim of a key. */
   isClaimed(key: string): boolean {
     return this.#claimed.has(key);
   }
 
-  /** Returns the revision. */
-  async put(key: string, value: Value): Promise<number> {
-    return (await this.#write(key, this.#textOf(value)))!;
+  /** Returns the revision of the write. */
+  async put(key: string, value: Value, ttl: number, limits: Limits): Promise<number> {
+    return this.#write(key, this.#textOf(value, ttl), ttl, limits);
   }
 
-  /** Returns the revision, and whether there was an entry. */
-  async delete(key: string): Promise<{ readonly revision: number; readonly isDeleted: boolean }> {
+  async delete(key: string, limits: Limits): Promise<{ readonly revision: number; readonly isDeleted: boolean }> {
     const success = [op.delete(this.#valueKey(key)), op.delete(this.#claimKey(key))];
-    const { header, responses } = await this.#db.kv.txn({ success });
+    const { header, responses } = await this.#db.kv.txn({ success }, limits);
     return { revision: header.revision, isDeleted: responses[0]?.responseDeleteRange?.deleted === 1 };
   }
 
-  /** What a changed key of the store was: an entry or a claim, and of which key. */
+  /** Maps a key of the cluster back to its cache key, and tells claims from entries. */
   kindOf(key: string): { readonly isClaim: boolean; readonly name: string } {
     const isClaim = key.startsWith(this.#claimKey(''));
     return { isClaim, name: key.slice((isClaim ? this.#claimKey('') : this.#valueKey('')).length) };
@@ -96,48 +100,60 @@ export class StoredEntries<Value> {
     return `${this.#prefix}claims/${key}`;
   }
 
-  #textOf(value: Value): string {
-    const entry: Entry<Value> = { value, expires: this.#db.clock.wallMs() + this.#ttl * 1_000 };
+  #textOf(value: Value, ttl: number): string {
+    const entry: Entry<Value> = { value, expires: this.#db.clock.wallMs() + ttl * 1_000 };
     return JSON.stringify(entry);
   }
 
-  async #read(key: string): Promise<{ readonly found: Found<Value> | undefined; readonly revision: number }> {
-    const { kvs } = await this.#db.kv.get(this.#valueKey(key), {}, { timeoutMs: answerMaxMs });
+  async #read(
+    key: string,
+    { timeoutMs = outageTimeoutMs, signal }: Limits = {},
+  ): Promise<{ readonly found: Found<Value> | undefined; readonly revision: number }> {
+    const { kvs } = await this.#db.kv.get(this.#valueKey(key), {}, { timeoutMs, signal });
     if (kvs[0] === undefined) return { found: undefined, revision: 0 };
     const found = this.parse(kvs[0]);
     const isFresh = found !== undefined && this.isFresh(found);
     return { found: isFresh ? found : undefined, revision: kvs[0].modRevision };
   }
 
-  async #readOrClaim(key: string): Promise<Found<Value> | Claim> {
+  /** Repeats only after another process has released its claim without storing a value. */
+  async #readOrClaim(key: string): Promise<Found<Value> | Miss> {
     for (;;) {
-      const { found, revision } = await this.#read(key);
-      if (found !== undefined) return found;
-      const isUnchanged = compare.modRevision(this.#valueKey(key), '=', revision);
-      const claim = await takeClaim(this.#db, this.#claimKey(key), isUnchanged, answerMaxMs);
-      if (claim !== undefined) return claim;
+      const stored = await this.#read(key).catch((error) => {
+        if (!isTransient(error)) throw error;
+      });
+      if (stored === undefined) return { revision: offlineRevision };
+      if (stored.found !== undefined) return stored.found;
+      const isUnchanged = compare.modRevision(this.#valueKey(key), '=', stored.revision);
+      try {
+        const claim = await takeClaim(this.#db, this.#claimKey(key), isUnchanged, outageTimeoutMs);
+        if (claim !== undefined) return { claim };
+      } catch (error) {
+        return { revision: this.#revisionAfter(error, key) };
+      }
     }
   }
 
-  /** Returns the revision; undefined when the claim was gone. */
-  async #write(key: string, text: string, claim?: Claim): Promise<number | undefined> {
-    let revision: number | undefined;
-    await underLeases(this.#db, new Set([this.#ttl]), {}, async (leases) => {
-      const put = op.put(this.#valueKey(key), text, { lease: leases.get(this.#ttl)! });
-      const { succeeded, header } = await this.#db.kv.txn({
+  /** Returns the revision of the write, or `unstoredRevision` if the claim was revoked. */
+  async #write(key: string, text: string, ttl: number, limits: Limits, claim?: Claim): Promise<number> {
+    let revision = unstoredRevision;
+    await underLeases(this.#db, new Set([ttl]), limits, async (leases) => {
+      const request = {
         compare: claim === undefined ? [] : [isHeld(claim)],
-        success: [put, op.delete(this.#claimKey(key))],
-      });
+        success: [op.put(this.#valueKey(key), text, { lease: leases.get(ttl)! }), op.delete(this.#claimKey(key))],
+      };
+      const { succeeded, header } = await this.#db.kv.txn(request, limits);
       if (succeeded) revision = header.revision;
       return succeeded;
     });
     return revision;
   }
-}
 
-/** Undefined when the store cannot be reached; other errors are thrown. */
-function unlessOutage(error: unknown): undefined {
-  const status = error instanceof KvError || error instanceof RpcError ? error.status : undefined;
-  if (status !== StatusCode.UNAVAILABLE && status !== StatusCode.DEADLINE_EXCEEDED) throw error;
-  return undefined;
+  /** Reports a permanent write error, and returns the revision that marks the loaded value. */
+  #revisionAfter(error: unknown, key: string): number {
+    if (error instanceof ClosedError) throw error;
+    if (isTransient(error)) return offlineRevision;
+    this.#onStoreError(error, key);
+    return unstoredRevision;
+  }
 }
