@@ -4,17 +4,17 @@
  * @module express-session
  */
 
-import type { ValueSpace } from '@quorate/client';
+import type { Limits, ValueSpace } from '@quorate/client';
 import { type SessionData, Store } from 'express-session';
-import { answer, type Callback } from './sessions/callbacks.ts';
+import { type Callback, callBack } from './sessions/callbacks.ts';
 import { SessionRecords, type SessionStoreOptions } from './sessions/session-records.ts';
 
 export type { SessionStoreOptions };
 
 /**
- * Keeps the sessions of `express-session`, for all processes. A session ends when its cookie does,
- * or somewhat later; a request that does not change it writes nothing, unless a twentieth of its
- * time has passed.
+ * Stores the sessions of `express-session` for all processes. A session expires with its cookie, or
+ * up to 10% later. A request that does not change the session writes only after 5% of its TTL has
+ * passed.
  *
  * @example
  * ```ts
@@ -25,7 +25,7 @@ export type { SessionStoreOptions };
 export class SessionStore extends Store {
   readonly #sessions: SessionRecords;
 
-  /** Programs that share a cluster each need a namespace: `db.namespace('shop/')`. */
+  /** Applications that share a cluster each need a namespace: `db.namespace('shop/')`. */
   constructor(db: ValueSpace, options?: SessionStoreOptions) {
     super();
     this.#sessions = new SessionRecords(db, options);
@@ -33,45 +33,44 @@ export class SessionStore extends Store {
 
   /** Reads a session. */
   get(id: string, callback: Callback<SessionData | undefined>): void {
-    answer(this.#sessions.get<SessionData>(id), callback);
+    callBack(this.#sessions.get<SessionData>(id), callback);
   }
 
   /** Writes a session. */
   set(id: string, session: SessionData, callback?: Callback<void>): void {
-    answer(this.#sessions.set(id, session), callback);
+    callBack(this.#sessions.set(id, session), callback);
   }
 
-  /** Begins the time of a session anew. */
+  /** Resets the TTL of a session. */
   override touch(id: string, session: SessionData, callback?: Callback<void>): void {
-    answer(this.#sessions.touch(id, session), callback);
+    callBack(this.#sessions.touch(id, session), callback);
   }
 
-  /** Deletes a session. */
+  /** Destroys a session. Writes to its id, as from a request in flight, are ignored for 24 hours. */
   destroy(id: string, callback?: Callback<void>): void {
-    answer(this.#sessions.delete(id), callback);
+    callBack(this.#sessions.delete(id), callback);
   }
 
   /**
-   * Logs a user out everywhere: ends all sessions for which `userOf` returned `user` and that are
-   * stored when it is called. Returns their number. A request that is under way in one of them does
-   * not bring it back.
+   * Logs a user out everywhere: destroys every stored session for which `userOf` returned `user`, and
+   * returns their number. A request in flight cannot restore such a session.
    */
-  endSessionsOf(user: string | number): Promise<number> {
-    return this.#sessions.endSessionsOf(user);
+  endSessionsOf(user: string | number, limits?: Limits): Promise<number> {
+    return this.#sessions.endSessionsOf(user, limits);
   }
 
   /** Reads all sessions, by their ids. */
   override all(callback: Callback<Record<string, SessionData>>): void {
-    answer(this.#sessions.all<SessionData>().then(Object.fromEntries), callback);
+    callBack(this.#sessions.all<SessionData>().then(Object.fromEntries), callback);
   }
 
   /** Counts the sessions. */
   override length(callback: Callback<number>): void {
-    answer(this.#sessions.count(), callback);
+    callBack(this.#sessions.count(), callback);
   }
 
   /** Deletes all sessions. */
   override clear(callback?: Callback<void>): void {
-    answer(this.#sessions.clear(), callback);
+    callBack(this.#sessions.clear(), callback);
   }
 }

@@ -4,15 +4,15 @@
  * @module fastify-session
  */
 
-import type { ValueSpace } from '@quorate/client';
-import { answer, type Callback } from './sessions/callbacks.ts';
+import type { Limits, ValueSpace } from '@quorate/client';
+import { type Callback, callBack } from './sessions/callbacks.ts';
 import { SessionRecords, type SessionStoreOptions, type WithCookie } from './sessions/session-records.ts';
 
 export type { SessionStoreOptions };
 
 /**
- * Keeps the sessions of `@fastify/session`, for all processes. A session ends when its cookie does,
- * or somewhat later.
+ * Stores the sessions of `@fastify/session` for all processes. A session expires with its cookie,
+ * or up to 10% later.
  *
  * @example
  * ```ts
@@ -22,32 +22,31 @@ export type { SessionStoreOptions };
 export class SessionStore {
   readonly #sessions: SessionRecords;
 
-  /** Programs that share a cluster each need a namespace: `db.namespace('shop/')`. */
+  /** Applications that share a cluster each need a namespace: `db.namespace('shop/')`. */
   constructor(db: ValueSpace, options?: SessionStoreOptions) {
     this.#sessions = new SessionRecords(db, options);
   }
 
   /** Reads a session. */
   get<Session extends WithCookie>(id: string, callback: Callback<Session | null | undefined>): void {
-    answer(this.#sessions.get<Session>(id), callback);
+    callBack(this.#sessions.get<Session>(id), callback);
   }
 
   /** Writes a session. */
   set(id: string, session: WithCookie, callback: Callback<void>): void {
-    answer(this.#sessions.set(id, session), callback);
+    callBack(this.#sessions.set(id, session), callback);
   }
 
-  /** Deletes a session. */
+  /** Destroys a session. Writes to its id, as from a request in flight, are ignored for 24 hours. */
   destroy(id: string, callback: Callback<void>): void {
-    answer(this.#sessions.delete(id), callback);
+    callBack(this.#sessions.delete(id), callback);
   }
 
   /**
-   * Logs a user out everywhere: ends all sessions for which `userOf` returned `user` and that are
-   * stored when it is called. Returns their number. A request that is under way in one of them does
-   * not bring it back.
+   * Logs a user out everywhere: destroys every stored session for which `userOf` returned `user`, and
+   * returns their number. A request in flight cannot restore such a session.
    */
-  endSessionsOf(user: string | number): Promise<number> {
-    return this.#sessions.endSessionsOf(user);
+  endSessionsOf(user: string | number, limits?: Limits): Promise<number> {
+    return this.#sessions.endSessionsOf(user, limits);
   }
 }

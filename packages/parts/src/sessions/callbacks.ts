@@ -1,4 +1,4 @@
-/** Calls the functions that web frameworks pass to a session store, when its work is done. */
+/** Adapts promises to the callbacks that web frameworks pass to a session store. */
 import { callbackify } from 'node:util';
 import { warn } from '@quorate/client/internal';
 
@@ -6,10 +6,9 @@ import { warn } from '@quorate/client/internal';
 export type Callback<Result> = (error: unknown, result?: Result) => void;
 
 /**
- * Calls back once the work has ended. Without a function, an error becomes a warning: the request
- * that it belongs to is over.
+ * Calls back when `work` settles. Without a callback, an error becomes a process warning.
  */
-export function answer<Result>(work: Promise<Result>, callback: Callback<Result> = warnOfError): void {
+export function callBack<Result>(work: Promise<Result>, callback: Callback<Result> = warnOfError): void {
   // What the callback throws is an uncaught exception, not a rejection of the work.
   callbackify(() => work)(callback);
 }

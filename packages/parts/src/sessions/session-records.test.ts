@@ -9,7 +9,7 @@ function setUp(options?: SessionStoreOptions) {
 
 const endingIn = (seconds: number) => ({ cookie: { expires: new Date(Date.now() + seconds * 1_000) } });
 
-test('very many sessions share a few leases, which last as long as they may be used', async () => {
+test('many sessions share a few leases that outlive them', async () => {
   const { cluster, sessions } = setUp();
   await Promise.all(Array.from({ length: 500 }, (_, i) => sessions.set(`${i}`, endingIn(3_600))));
   expect(await sessions.count()).toBe(500);
@@ -17,7 +17,7 @@ test('very many sessions share a few leases, which last as long as they may be u
   expect(Math.min(...cluster.leases.values())).toBeGreaterThanOrEqual(3_600);
 });
 
-test('a session that is used is written again when a twentieth of its time is over, or its time is another one', async () => {
+test('touch writes only after 5% of the TTL has passed or when the TTL changes', async () => {
   const { cluster, sessions } = setUp();
   await sessions.set('a', endingIn(1_000));
   const { revision } = cluster;
@@ -34,17 +34,35 @@ test('a session that is used is written again when a twentieth of its time is ov
   expect(await sessions.get('a')).toBeDefined();
 });
 
-test('a session that was deleted does not come back by its use, and one that is over is deleted', async () => {
+test('a touch does not restore a destroyed session, and storing an expired one destroys it', async () => {
   const { cluster, sessions } = setUp();
   await sessions.set('a', endingIn(60));
   await sessions.delete('a');
   await sessions.touch('a', endingIn(60));
   await sessions.set('b', endingIn(60));
   await sessions.set('b', endingIn(-1));
-  expect([cluster.state, await sessions.all()]).toEqual([{}, new Map()]);
+  expect([cluster.state, await sessions.all()]).toEqual([{ 'session/a': 'null', 'session/b': 'null' }, new Map()]);
 });
 
-test('a session without an end of its own has that of the store', async () => {
+test.each([undefined, ({ user }: Login) => user])('a request in flight cannot undo a logout', async (userOf) => {
+  const { cluster, sessions } = setUp(userOf && { userOf });
+  const otherReplica = new SessionRecords(cluster.client(), userOf && { userOf });
+  await sessions.set('a', loginOf('ada'));
+  await otherReplica.delete('a');
+  await sessions.set('a', loginOf('ada'));
+  await sessions.touch('a', { ...loginOf('ada'), ...endingIn(10) });
+  expect([await sessions.get('a'), await sessions.count()]).toEqual([undefined, 0]);
+  const { lease } = (await cluster.client().kv.get('session/a')).kvs[0]!;
+  expect(cluster.leases.get(lease)).toBe(86_400);
+});
+
+test('destroying an unknown session leaves no key and no lease', async () => {
+  const { cluster, sessions } = setUp();
+  await sessions.delete('a');
+  expect([cluster.state, cluster.leases.size]).toEqual([{}, 0]);
+});
+
+test('uses the store ttl for a cookie without an expiry', async () => {
   const { cluster, sessions } = setUp({ ttl: 100 });
   await sessions.set('a', { cookie: { expires: null } });
   expect([...cluster.leases.values()]).toEqual([105]);
@@ -59,7 +77,7 @@ type Login = ReturnType<typeof endingIn> & { user?: string | number };
 const userOf = ({ user }: Login) => user;
 const loginOf = (user: string | number): Login => ({ ...endingIn(3_600), user });
 
-test('all sessions of a user end, and no others', async () => {
+test('endSessionsOf destroys the sessions of that user only', async () => {
   const { sessions } = setUp({ userOf });
   await Promise.all(Array.from({ length: 30 }, (_, i) => sessions.set(`ada-${i}`, loginOf('ada'))));
   await sessions.set('other', loginOf('ada/b'));
@@ -72,7 +90,7 @@ test('all sessions of a user end, and no others', async () => {
   expect(await sessions.get('new')).toBeDefined();
 });
 
-test('a request that is under way does not bring back a session that was ended', async () => {
+test('a request in flight cannot undo endSessionsOf', async () => {
   const { sessions } = setUp({ userOf });
   await sessions.set('a', loginOf(7));
   await sessions.endSessionsOf('7');
@@ -81,7 +99,7 @@ test('a request that is under way does not bring back a session that was ended',
   expect(await sessions.get('a')).toBeUndefined();
 });
 
-test('a session that was stored before userOf was set goes on, and is found once it was used', async () => {
+test('indexes a session stored without userOf on its next use', async () => {
   const { cluster, sessions } = setUp();
   await sessions.set('a', loginOf('ada'));
   const later = new SessionRecords(cluster.client(), { userOf });
@@ -95,14 +113,14 @@ test('a session that was stored before userOf was set goes on, and is found once
   expect(await sessions.get('a')).toBeUndefined();
 });
 
-test('what names no user is refused, for all would be one', async () => {
+test('rejects invalid user ids', async () => {
   const { sessions } = setUp({ userOf });
   await expect(sessions.set('a', { ...endingIn(60), user: { id: 1 } } as never)).rejects.toThrow('a user must be text');
   await expect(sessions.endSessionsOf(undefined as never)).rejects.toThrow('a user must be text or a number');
   await expect(setUp().sessions.endSessionsOf('ada')).rejects.toThrow('needs the option userOf');
 });
 
-test('a session is written again after a failure where the options say so', async () => {
+test('retries a failed write with retry: always', async () => {
   const { cluster, sessions } = setUp({ userOf, retry: 'always', timeoutMs: 10_000 });
   let failures = 0;
   cluster.fault = () => (failures++ % 2 === 0 ? 'before' : 'none');

@@ -1,31 +1,45 @@
 /**
- * Sessions of web programs as keys with a time to live, which share leases: a hundred thousand
- * sessions take about a hundred.
+ * Stores web sessions as keys with a TTL. They share leases: 100,000 sessions need about 100.
+ *
+ * | key | value |
+ * |---|---|
+ * | `session/ID` | the session as JSON, or the tombstone `null` after a logout |
+ * | `session-user/USER/ID` | empty, or `ended` after `endSessionsOf`; expires with the session |
+ *
+ * A request that started before a logout may store its session afterwards. Every write therefore
+ * checks for the tombstone and for `ended`. Earlier releases read the tombstone as no session.
  */
 import { inspect } from 'node:util';
-import type { CallOptions, ValueSpace } from '@quorate/client';
-import { callNames, checkOnly, type OptionTable } from '@quorate/client/internal';
+import { type CallOptions, compare, KvError, type Limits, op, type ValueSpace } from '@quorate/client';
+import { callNames, checkOnly, type OptionTable, putMany, underLeases, within } from '@quorate/client/internal';
 import { checkSpace } from '../shared/check-space.ts';
-import { type Owned, type UserId, UserSessions } from './user-sessions.ts';
 
-/** How long sessions are kept, and whose they are. */
-// biome-ignore lint/suspicious/noExplicitAny: programs declare what their sessions have.
+/** Identifies a user. A number is the same user as its decimal text. */
+export type UserId = string | number;
+
+/** Options of a session store. */
+// biome-ignore lint/suspicious/noExplicitAny: applications declare the fields of their sessions.
 export interface SessionStoreOptions<Session = any> extends Pick<CallOptions, 'retry' | 'timeoutMs'> {
-  /**
-   * Seconds after its last use until a session ends that has no time of its own, because its cookie
-   * has no `maxAge`; default 86,400, a day.
-   */
+  /** Idle timeout in seconds for sessions whose cookie has no `maxAge`. Default: 86,400 (one day). */
   readonly ttl?: number;
   /**
-   * The user who is logged in, so that `endSessionsOf` finds the session; undefined, null or '' for
-   * a visitor.
+   * Returns the logged-in user, so that `endSessionsOf` finds the session. Return undefined, null
+   * or '' for an anonymous visitor.
    */
   readonly userOf?: (session: Session) => UserId | null | undefined;
 }
 
-/** What both frameworks say of the end of a session. */
+/** The part of a session that Express and Fastify have in common. */
 export interface WithCookie {
   readonly cookie: { readonly expires?: Date | string | null | undefined };
+}
+
+type TxnRequest = Parameters<typeof op.txn>[0];
+
+/** When this process last wrote a session, and with which TTL. */
+interface LastWrite {
+  readonly ttl: number;
+  readonly atMs: number;
 }
 
 const optionNames: OptionTable<SessionStoreOptions> = {
@@ -35,28 +49,22 @@ const optionNames: OptionTable<SessionStoreOptions> = {
   timeoutMs: callNames.timeoutMs,
 };
 const prefix = 'session/';
+const userPrefix = 'session-user/';
+const tombstone = 'null';
+const tombstoneTtl = 86_400;
+const ended = 'ended';
 const ttlDefault = 86_400;
-/**
- * A session that is used again within this part of its time is not written again, and therefore
- * kept longer by as much.
- */
-const quietPart = 0.05;
-const knownMax = 10_000;
-
-/** When a session was last written here, and for how long. */
-interface Written {
-  readonly ttl: number;
-  readonly atMs: number;
-}
+/** `touch` skips the write within this fraction of the TTL, so sessions are kept that much longer. */
+const touchSlack = 0.05;
+const lastWritesMax = 10_000;
 
 export class SessionRecords {
   readonly #db: ValueSpace;
   readonly #ttl: number;
   readonly #call: CallOptions;
   readonly #userOf: SessionStoreOptions['userOf'];
-  readonly #users: UserSessions;
-  /** Those written last are at the end. */
-  readonly #written = new Map<string, Written>();
+  /** Ordered from oldest to newest. */
+  readonly #lastWrites = new Map<string, LastWrite>();
 
   constructor(db: ValueSpace, options: SessionStoreOptions = {}) {
     checkSpace('a session store', db);
@@ -70,87 +78,137 @@ export class SessionRecords {
     this.#ttl = ttl;
     this.#call = call;
     this.#userOf = userOf;
-    this.#users = new UserSessions(db, call);
   }
 
-  get<Session extends WithCookie>(id: string): Promise<Session | undefined> {
-    return this.#db.json.get<Session>(prefix + id, this.#call);
+  async get<Session extends WithCookie>(id: string): Promise<Session | undefined> {
+    return (await this.#db.json.get<Session | null>(prefix + id, this.#call)) ?? undefined;
   }
 
+  /** Stores a session, unless it was destroyed. */
   async set(id: string, session: WithCookie): Promise<void> {
     const ttl = this.#ttlOf(session);
-    if (ttl <= 0) {
-      await this.delete(id);
-      return;
-    }
-    const owned = this.#ownedBy(id, session);
-    const keptFor = ttl * (1 + quietPart);
-    if (owned === undefined) await this.#db.json.put(prefix + id, session, { ...this.#call, ttl: keptFor });
-    else await this.#users.put(owned, session, keptFor);
-    this.#remember(id, ttl);
+    if (ttl <= 0) return this.delete(id);
+    const key = prefix + id;
+    const userKey = this.#userKeyOf(id, session);
+    // Comparing the value of a missing key is false, so the write goes into the failure branch.
+    const isDestroyed = [compare.value(key, '=', tombstone)];
+    await this.#txn(ttl * (1 + touchSlack), false, (lease) => {
+      const put = op.put(key, JSON.stringify(session), { lease });
+      if (userKey === undefined) return { compare: isDestroyed, failure: [put] };
+      const isEnded = [compare.value(userKey, '=', ended)];
+      const puts = [put, op.put(userKey, '', { lease })];
+      return { compare: isDestroyed, failure: [op.txn({ compare: isEnded, failure: puts })] };
+    });
+    this.#recordWrite(id, ttl);
   }
 
-  /** Begins the time of a session anew. Nothing happens when there is none. */
+  /** Resets the TTL of a session, if it exists. */
   async touch(id: string, session: WithCookie): Promise<void> {
     const ttl = this.#ttlOf(session);
-    const written = this.#written.get(id);
-    const quietMs = written === undefined ? Number.POSITIVE_INFINITY : Math.abs(this.#db.clock.wallMs() - written.atMs);
-    if (written?.ttl === ttl && quietMs < ttl * quietPart * 1_000) return;
     if (ttl <= 0) return;
-    const owned = this.#ownedBy(id, session);
-    const keptFor = ttl * (1 + quietPart);
-    const touched =
-      owned === undefined
-        ? this.#db.json.touch(prefix + id, { ...this.#call, ttl: keptFor })
-        : this.#users.touch(owned, keptFor);
-    if (await touched) this.#remember(id, ttl);
+    const last = this.#lastWrites.get(id);
+    if (last?.ttl === ttl && Math.abs(this.#db.clock.wallMs() - last.atMs) < ttl * touchSlack * 1_000) return;
+    const key = prefix + id;
+    const userKey = this.#userKeyOf(id, session);
+    const isTouched = await this.#txn(ttl * (1 + touchSlack), true, (lease) => ({
+      compare: [compare.value(key, '!=', tombstone)],
+      success: [
+        op.put(key, '', { lease, ignoreValue: true }),
+        ...(userKey === undefined ? [] : [op.put(userKey, '', { lease })]),
+      ],
+    }));
+    if (isTouched) this.#recordWrite(id, ttl);
   }
 
+  /** Replaces a session with a tombstone. */
   async delete(id: string): Promise<void> {
-    this.#written.delete(id);
-    await this.#db.json.delete(prefix + id, this.#call);
+    this.#lastWrites.delete(id);
+    const key = prefix + id;
+    try {
+      await this.#txn(tombstoneTtl, true, (lease) => ({
+        compare: [compare.value(key, '!=', tombstone)],
+        success: [op.put(key, tombstone, { lease })],
+      }));
+    } catch (error) {
+      if (!(error instanceof KvError && error.code === 'noSpace')) throw error;
+      // A full store still accepts deletes, and it rejects the write of a request in flight too.
+      await this.#db.json.delete(key, this.#call);
+    }
   }
 
-  /** Ends the sessions of a user that are stored when it is called. Returns their number. */
-  async endSessionsOf(user: UserId): Promise<number> {
+  /** Destroys the stored sessions of a user. Returns their number. */
+  async endSessionsOf(user: UserId, limits: Limits = {}): Promise<number> {
     if (this.#userOf === undefined)
-      throw new TypeError('endSessionsOf needs the option userOf, which tells whose session it is');
-    return this.#users.end(user, (id) => prefix + id);
+      throw new TypeError('endSessionsOf needs the option userOf, which returns the user of a session');
+    const userKeys = userKeyPrefix(user);
+    let count = 0;
+    await within(this.#db, limits, (signal) => {
+      const call = { ...this.#call, signal };
+      return putMany(this.#db.text.scan(userKeys, call), async ([userKey, state]) => {
+        if (state === ended) return;
+        const key = prefix + userKey.slice(userKeys.length);
+        const deleteSession = op.txn({ compare: [compare.value(key, '!=', tombstone)], success: [op.delete(key)] });
+        const success = [deleteSession, op.put(userKey, ended, { ignoreLease: true })];
+        const { responses } = await this.#db.kv.txn({ compare: [compare.version(userKey, '>', 0)], success }, call);
+        if (responses[0]?.responseTxn?.succeeded) count += 1;
+      });
+    });
+    return count;
   }
 
   async all<Session extends WithCookie>(): Promise<Map<string, Session>> {
     const sessions = new Map<string, Session>();
-    for await (const [key, session] of this.#db.json.scan<Session>(prefix, this.#call))
-      sessions.set(key.slice(prefix.length), session);
+    for await (const [key, session] of this.#db.json.scan<Session | null>(prefix, this.#call))
+      if (session !== null) sessions.set(key.slice(prefix.length), session);
     return sessions;
   }
 
   async count(): Promise<number> {
-    return (await this.#db.kv.get(prefix, { prefix: true, countOnly: true }, this.#call)).count;
+    let count = 0;
+    for await (const [, text] of this.#db.text.scan(prefix, this.#call)) if (text !== tombstone) count += 1;
+    return count;
   }
 
   async clear(): Promise<void> {
-    this.#written.clear();
+    this.#lastWrites.clear();
     await this.#db.kv.delete(prefix, { prefix: true }, this.#call);
-    if (this.#userOf !== undefined) await this.#users.clear();
+    if (this.#userOf !== undefined) await this.#db.kv.delete(userPrefix, { prefix: true }, this.#call);
   }
 
-  /** Undefined for a session without a user. */
-  #ownedBy(id: string, session: WithCookie): Owned | undefined {
+  /**
+   * Runs a transaction under a lease of `ttl` seconds. `writesOn` is the outcome of the comparison
+   * whose branch uses the lease. Returns whether that branch ran.
+   */
+  #txn(ttl: number, writesOn: boolean, request: (lease: bigint) => TxnRequest): Promise<boolean> {
+    return underLeases(this.#db, new Set([ttl]), this.#call, async (leases) => {
+      const { succeeded } = await this.#db.kv.txn(request(leases.get(ttl)!), this.#call);
+      return succeeded === writesOn;
+    });
+  }
+
+  /** Returns undefined for an anonymous session. */
+  #userKeyOf(id: string, session: WithCookie): string | undefined {
     const user = this.#userOf?.(session) ?? '';
-    return user === '' ? undefined : { key: prefix + id, id, user };
+    return user === '' ? undefined : userKeyPrefix(user) + id;
   }
 
-  /** Whole seconds, so that sessions with the same `maxAge` have the same. */
+  /** Rounds to whole seconds, so that sessions with the same `maxAge` get the same TTL. */
   #ttlOf({ cookie: { expires } }: WithCookie): number {
     return expires ? Math.ceil((new Date(expires).getTime() - Date.now()) / 1_000) : this.#ttl;
   }
 
-  #remember(id: string, ttl: number): void {
-    this.#written.delete(id);
-    this.#written.set(id, { ttl, atMs: this.#db.clock.wallMs() });
-    if (this.#written.size <= knownMax) return;
-    const [oldest] = this.#written.keys();
-    this.#written.delete(oldest!);
+  #recordWrite(id: string, ttl: number): void {
+    this.#lastWrites.delete(id);
+    this.#lastWrites.set(id, { ttl, atMs: this.#db.clock.wallMs() });
+    if (this.#lastWrites.size <= lastWritesMax) return;
+    const [oldest] = this.#lastWrites.keys();
+    this.#lastWrites.delete(oldest!);
   }
+}
+
+/** Throws TypeError for an invalid user id: all objects, for example, would map to one user. */
+function userKeyPrefix(user: unknown): string {
+  if ((typeof user === 'string' && user !== '') || Number.isFinite(user))
+    return `${userPrefix}${encodeURIComponent(Buffer.from(String(user)).toString())}/`;
+  throw new TypeError(`a user must be text or a number, not ${inspect(user)}`);
 }
