@@ -50,6 +50,37 @@ describe('keyv', () => {
   keyvTestSuite(vitest, Keyv, store);
   keyvIteratorTests(vitest, Keyv, store);
 
+  test('keeps namespaces separate with useKeyPrefix: false', async () => {
+    const [a, b] = ['a', 'b'].map((namespace) => new Keyv(store(), { namespace, useKeyPrefix: false })) as [Keyv, Keyv];
+    await a.set('k', 'of a');
+    await b.set('k', 'of b');
+    const entries = [];
+    for await (const entry of a.iterator!('a')) entries.push(entry);
+    expect(entries).toEqual([['k', 'of a']]);
+    await a.clear();
+    expect([await a.get('k'), await b.get('k')]).toEqual([undefined, 'of b']);
+    expect([await b.delete('k'), await b.delete('k')]).toEqual([true, false]);
+  });
+
+  test('reads what 0.9.0 stored with useKeyPrefix: false, until the namespace is cleared', async () => {
+    await db.text.put('keyv/old', '{"value":1}');
+    const keyv = new Keyv(store(), { namespace: 'upgraded', useKeyPrefix: false });
+    expect(await keyv.get('old')).toBe(1);
+    await keyv.clear();
+    expect(await keyv.get('old')).toBeUndefined();
+  });
+
+  test('rejects clear() on a store that two namespaces share, and deletes nothing', async () => {
+    const shared = store();
+    const pages = new Keyv(shared, { namespace: 'pages', throwOnErrors: true });
+    const tokens = new Keyv(shared, { namespace: 'tokens' });
+    await pages.set('home', 'old page');
+    await tokens.set('ada', 'valid');
+    await expect(pages.clear()).rejects.toThrow('create one store per namespace');
+    expect([await pages.get('home'), await tokens.get('ada')]).toEqual(['old page', 'valid']);
+    expect(await db.text.get('keyv/pages:home')).toContain('old page');
+  });
+
   test('a value with a time to live has a lease, and one that was not serialized is refused', async () => {
     const keyv = new Keyv({ store: store(), throwOnErrors: true });
     expect(await keyv.setMany([{ key: 'a', value: 1, ttl: 60_000 }])).toEqual([true]);

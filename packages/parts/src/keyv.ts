@@ -6,10 +6,11 @@
 
 import { EventEmitter } from 'node:events';
 import { inspect } from 'node:util';
-import type { ValueSpace } from '@quorate/client';
+import { op, type ValueSpace } from '@quorate/client';
+import { warn } from '@quorate/client/internal';
 import { checkSpace } from './shared/check-space.ts';
 
-/** An entry that Keyv writes together with others. */
+/** One entry of a `setMany` call. */
 export interface KeyvEntry {
   readonly key: string;
   readonly value: unknown;
@@ -17,10 +18,11 @@ export interface KeyvEntry {
   readonly ttl?: number | undefined;
 }
 
+/** Holds the keys that carry their namespace, as Keyv passes them by default. */
 const prefix = 'keyv/';
 
 /**
- * Keeps the values of a `Keyv`, for all processes.
+ * Stores the values of a `Keyv` for all processes. With Keyv 5, use one store per namespace.
  *
  * @example
  * ```ts
@@ -29,21 +31,32 @@ const prefix = 'keyv/';
  * ```
  */
 export class KeyvStore extends EventEmitter {
-  /** Keyv 5 has iterators for the dialects that it knows. */
+  /** Keyv 5 offers `iterator` only for the dialects that it knows. */
   readonly opts: Readonly<Record<string, unknown>> = { dialect: 'etcd', url: '' };
-  /** Set by Keyv 5, which puts it before the keys. Keyv 6 does the same where there is none. */
+  /** Set by Keyv 5. Keyv 6 prefixes keys itself only as long as this property does not exist. */
   declare namespace?: string;
   readonly #db: ValueSpace;
+  /** Namespaces of the Keyv 5 instances that attached before the last one. */
+  readonly #earlierNamespaces = new Set<string>();
 
   constructor(db: ValueSpace) {
     super();
     checkSpace('a store', db);
     this.#db = db;
+    // Keyv 5 attaches to a store by subscribing to its errors and then assigning its namespace.
+    this.on('newListener', (event) => {
+      if (event === 'error' && this.namespace !== undefined) this.#earlierNamespaces.add(this.namespace);
+    });
   }
 
   /** Reads a value. */
   async get(key: string): Promise<string | undefined> {
-    return this.#db.text.get(prefix + key);
+    const scope = this.#scopeOf(key);
+    if (scope === undefined) return this.#db.text.get(prefix + key);
+    const success = [scope.values + key, scope.cleared, prefix + key].map((one) => op.get(one));
+    const { responses } = await this.#db.kv.txn({ success });
+    const [value, cleared, legacy] = responses.map(({ responseRange }) => responseRange?.kvs[0]?.value.toString());
+    return value ?? (cleared === undefined ? legacy : undefined);
   }
 
   /** Reads several values. */
@@ -51,14 +64,14 @@ export class KeyvStore extends EventEmitter {
     return Promise.all(keys.map((key) => this.get(key)));
   }
 
-  /**
-   * Writes a value, as text. `ttl` is in milliseconds; Keyv itself sees to it that nothing is used
-   * any longer.
-   */
+  /** Writes a serialized value. `ttl` is in milliseconds; Keyv itself enforces the exact expiry. */
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
     if (typeof value !== 'string')
       throw new TypeError(`a Keyv must serialize its values for this store, which got ${inspect(value)}`);
-    await this.#db.text.put(prefix + key, value, ttl === undefined ? {} : { ttl: ttl / 1_000 });
+    const scope = this.#scopeOf(key);
+    await this.#db.text.put((scope?.values ?? prefix) + key, value, ttl === undefined ? {} : { ttl: ttl / 1_000 });
+    // A legacy value would reappear when the new one expires.
+    if (scope !== undefined) await this.#db.text.delete(prefix + key);
     return true;
   }
 
@@ -67,23 +80,74 @@ export class KeyvStore extends EventEmitter {
     return Promise.all(entries.map(({ key, value, ttl }) => this.set(key, value, ttl)));
   }
 
-  /** Deletes a key, and returns whether there was one. */
+  /** Deletes a key. Returns whether it existed. */
   async delete(key: string): Promise<boolean> {
-    return this.#db.text.delete(prefix + key);
+    const scope = this.#scopeOf(key);
+    if (scope === undefined) return this.#db.text.delete(prefix + key);
+    const { responses } = await this.#db.kv.txn({ success: [op.delete(scope.values + key), op.delete(prefix + key)] });
+    return responses.some(({ responseDeleteRange }) => responseDeleteRange?.deleted === 1);
   }
 
-  /** Deletes all keys of the namespace. */
+  /**
+   * Deletes all keys of the namespace. Rejects if Keyv 5 instances with different namespaces share
+   * this store, because Keyv 5 does not say which of them is calling.
+   */
   async clear(): Promise<void> {
+    if (this.#isShared()) {
+      const message = 'cannot clear a KeyvStore that several namespaces share; create one store per namespace';
+      // By default, Keyv swallows the errors of its store.
+      warn(message);
+      throw new Error(message);
+    }
     await this.#db.kv.delete(prefixOf(this.namespace), { prefix: true });
+    if (!this.namespace) return;
+    const scope = unprefixedScope(this.namespace);
+    await this.#db.kv.delete(scope.values, { prefix: true });
+    const { kvs } = await this.#db.kv.get(prefix, { prefix: true, keysOnly: true, limit: 1 });
+    if (kvs.length === 0) return;
+    // What remains may include legacy values. A full store rejects the marker, but must
+    // still be clearable.
+    await this.#db.text.put(scope.cleared, '').catch((error) => {
+      if (error?.code !== 'noSpace') throw error;
+    });
   }
 
   /** Reads all keys of a namespace with their values. */
   async *iterator(namespace?: string): AsyncGenerator<[string, string], void, undefined> {
     for await (const [key, value] of this.#db.text.scan(prefixOf(namespace))) yield [key.slice(prefix.length), value];
+    if (!namespace) return;
+    const { values } = unprefixedScope(namespace);
+    for await (const [key, value] of this.#db.text.scan(values)) yield [key.slice(values.length), value];
+  }
+
+  #isShared(): boolean {
+    return [...this.#earlierNamespaces].some((earlier) => earlier !== this.namespace);
+  }
+
+  /** Returns undefined if the key already carries its namespace, or the namespace is unknown. */
+  #scopeOf(key: string): UnprefixedScope | undefined {
+    const { namespace } = this;
+    if (!namespace || String(key).startsWith(`${namespace}:`) || this.#isShared()) return undefined;
+    return unprefixedScope(namespace);
   }
 }
 
-/** Both versions put a colon behind a namespace. */
+/**
+ * The keys of a namespace whose Keyv has `useKeyPrefix: false`. Releases before 0.10.0 stored such
+ * values without a namespace. These legacy values stay readable until the namespace is cleared.
+ */
+interface UnprefixedScope {
+  readonly values: string;
+  /** Marker key that hides the legacy values. */
+  readonly cleared: string;
+}
+
+function unprefixedScope(namespace: string): UnprefixedScope {
+  const cleared = `${prefix}~${encodeURIComponent(namespace)}`;
+  return { values: `${cleared}/`, cleared };
+}
+
+/** Keyv 5 and 6 both put a colon after the namespace. */
 function prefixOf(namespace: string | undefined): string {
   return namespace ? `${prefix}${namespace}:` : prefix;
 }
