@@ -1,6 +1,6 @@
 /** Schedules of several processes, on a member whose clock is moved. */
 import { type Run, type ScheduleOptions, schedule } from '@quorate/parts/scheduler';
-import { open, TestClock } from 'quorate';
+import { op, open, TestClock } from 'quorate';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { waitFor } from '../support/kvd-process.ts';
 
@@ -82,7 +82,28 @@ describe('a schedule', () => {
   });
 });
 
-test('a schedule that cannot be meant is refused where it is made', () => {
+test('reports a last run in the future and keeps running', async () => {
+  await db.json.put('queue/schedule:report/last-run', { dueMs: Date.parse('2999-01-01T00:00Z') });
+  const runs: Run[] = [];
+  const problems: unknown[] = [];
+  const report = begin(runs, { onProblem: (problem) => problem && problems.push(problem) });
+  await pass(runs, 2);
+  await report.close();
+  expect(problems).toEqual([expect.objectContaining({ message: expect.stringContaining('future (2999-01-01') })]);
+});
+
+test('a run can finish in the same transaction as its effect', async () => {
+  const runs: Run[] = [];
+  const report = begin(runs, {}, async (run) => {
+    await db.kv.txn({ compare: [run.isOwner()], success: [op.put('report', 'written'), ...run.finishOps()] });
+    throw new Error('too late to fail');
+  });
+  await pass(runs, 1);
+  await report.close();
+  expect([await db.text.get('report'), runs.filter(({ attempt }) => attempt > 1)]).toEqual(['written', []]);
+});
+
+test('rejects invalid options', () => {
   const make = (options: object) => () => schedule(db, 'a', options as ScheduleOptions, () => {});
   expect(make({ cron: '0 3 * *' })).toThrow('exactly five, six, or seven');
   expect(make({ cron: '0 3 * * *', timeZone: 'Europe/Berlinn' })).toThrow('Europe/Berlinn');

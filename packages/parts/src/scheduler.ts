@@ -1,5 +1,5 @@
 /**
- * Work that is due at certain times, and done by one of many processes.
+ * A distributed cron scheduler: each scheduled time runs in one of many processes.
  *
  * @module scheduler
  */
@@ -13,46 +13,43 @@ import type { JobOptions } from './queue/stored-job.ts';
 import type { Worker } from './queue/worker.ts';
 import { Queue } from './queue.ts';
 import { DueTimes, type Missed } from './scheduler/due-times.ts';
+import { type LastRun, lastRunKey, scheduleQueuePrefix } from './scheduler/last-run.ts';
+import { Planner } from './scheduler/planner.ts';
+import { checkArgumentCount } from './shared/arguments.ts';
 import { checkSpace } from './shared/check-space.ts';
 import { checkPartName } from './shared/part-name.ts';
 
 export type { Missed } from './scheduler/due-times.ts';
 
-/** When work is due, and how it is done. */
+/** Options of a schedule. */
 export interface ScheduleOptions
   extends Pick<JobOptions, 'attempts' | 'backoffMs'>,
     Pick<WorkOptions<unknown>, 'ttl' | 'onProblem'> {
-  /** Minute, hour, day, month and weekday, with or without seconds before them: `0 3 * * *`. */
+  /** Cron expression: minute, hour, day, month and weekday, optionally preceded by seconds. */
   readonly cron: string;
-  /** Where the times are meant, such as `Europe/Berlin`; default `UTC`. */
+  /** IANA time zone of the expression, such as `Europe/Berlin`. Default: `UTC`. */
   readonly timeZone?: string;
-  /** What becomes of times that had no run; default `once`. */
+  /** What happens to scheduled times that were missed. Default: `once`. */
   readonly missed?: Missed;
-  /** Called after each attempt that failed. Default: a process warning for a run's last one. */
+  /** Called after each failed attempt. Default: a process warning after a run's last attempt. */
   readonly onFailed?: (failure: RunFailure) => void;
 }
 
-/** One run of scheduled work. */
-export interface Run extends Pick<Job<unknown>, 'attempt' | 'token' | 'signal' | 'isOwner'> {
-  /** The time of the schedule that it is for. */
+/** One attempt of a scheduled run. */
+export interface Run extends Pick<Job<unknown>, 'attempt' | 'token' | 'signal' | 'isOwner' | 'finishOps'> {
+  /** The scheduled time of this run. */
   readonly dueAt: Date;
 }
 
-/** An attempt that failed. */
+/** A failed attempt of a run. */
 export interface RunFailure extends Pick<JobFailure<unknown>, 'error' | 'isDead'> {
   readonly run: Run;
 }
 
 /** The data of a run's job. */
 interface DueTime {
-  /** Milliseconds since 1970. */
+  /** Unix time in milliseconds. */
   readonly dueMs: number;
-}
-
-/** The last run, by which all processes go. */
-interface LastRun extends DueTime {
-  /** The id of its job. */
-  readonly job?: string;
 }
 
 const optionNames: OptionTable<ScheduleOptions> = {
@@ -65,14 +62,14 @@ const optionNames: OptionTable<ScheduleOptions> = {
   onFailed: true,
   onProblem: true,
 };
-/** The clock of the machine may be put right meanwhile. */
+/** Bounds the effect of a clock adjustment during a sleep. */
 const sleepMsMax = 60_000;
-/** How often it is looked whether the run before is over. */
-const lookAgainMs = 1_000;
+/** Interval of checks whether the previous run has finished. */
+const pollMs = 1_000;
 
 /**
- * Calls `run` when it is due, in one of all the processes that have a schedule of this name. When
- * that process dies or `run` throws, it is called again, there or in another process.
+ * Calls `run` at each scheduled time, in one of the processes that have a schedule with this name.
+ * If `run` throws or its process crashes, the run is retried, possibly in another process.
  *
  * @example
  * ```ts
@@ -80,11 +77,19 @@ const lookAgainMs = 1_000;
  * const report = schedule(db, 'report', nightly, ({ dueAt }) => writeReport(dueAt));
  * ```
  */
-export function schedule(db: ValueSpace, name: string, options: ScheduleOptions, run: (run: Run) => unknown): Schedule {
+export function schedule(db: ValueSpace, name: string, options: ScheduleOptions, run: (run: Run) => unknown): Schedule;
+export function schedule(
+  db: ValueSpace,
+  name: string,
+  options: ScheduleOptions,
+  run: (run: Run) => unknown,
+  ...extra: unknown[]
+): Schedule {
+  checkArgumentCount('schedule(db, name, options, run)', extra);
   return new Schedule(db, name, options, run);
 }
 
-/** The part that this process has in a schedule; {@link schedule} returns it. */
+/** This process's participation in a schedule, as returned by {@link schedule}. */
 export class Schedule {
   readonly #db: ValueSpace;
   readonly #options: ScheduleOptions;
@@ -95,41 +100,39 @@ export class Schedule {
   readonly #problems: ProblemReports;
   readonly #stop = new AbortController();
   readonly #ended: Promise<void>;
-  /** With `skip`, times before this one are left out. */
-  #sinceMs: number;
+  readonly #planner: Planner;
 
   /** @internal */
   constructor(db: ValueSpace, name: string, options: ScheduleOptions, run: (run: Run) => unknown) {
     checkSpace('a schedule', db);
     checkOnly('schedule', options, optionNames);
-    if (typeof run !== 'function') throw new TypeError('schedule takes a function behind its options');
+    if (typeof run !== 'function') throw new TypeError('schedule takes a function after its options');
     const { cron, timeZone = 'UTC', missed = 'once', ttl, onProblem } = options;
     this.#times = new DueTimes(cron, timeZone, missed);
     this.#db = db;
     this.#options = options;
-    this.#sinceMs = db.clock.wallMs();
-    const queueName = `schedule:${checkPartName('a schedule', name)}`;
+    this.#planner = new Planner(this.#times, db.clock.wallMs());
+    const queueName = scheduleQueuePrefix + checkPartName('a schedule', name);
     this.#keys = new QueueKeys(queueName);
     this.#queue = new Queue(db, queueName);
-    this.#problems = new ProblemReports(`the schedule ${name} stands still`, onProblem);
+    this.#problems = new ProblemReports(`schedule ${name}`, onProblem);
     this.#worker = this.#queue.work((job) => run(runOf(job)), {
       ttl,
-      onFailed: (failure) => this.#tellFailed(name, failure),
+      onFailed: (failure) => this.#reportFailure(name, failure),
       onProblem,
     });
-    this.#ended = this.#handOut();
+    this.#ended = this.#dispatchLoop();
   }
 
-  /** When it is due next; undefined when it never is again. */
+  /** The next scheduled time, or undefined if there is none. */
   get next(): Date | undefined {
     const next = this.#times.next(this.#db.clock.wallMs());
     return next === undefined ? undefined : new Date(next);
   }
 
   /**
-   * Begins no more runs in this process, and resolves when the one that was begun is over. If that
-   * is not over within a limit, its signal is aborted, another process repeats it, and the call
-   * rejects.
+   * Stops starting runs in this process and waits for the current one. If a limit is reached first,
+   * the run's signal is aborted, another process retries the run, and the call rejects.
    */
   async close(limits: Limits = {}): Promise<void> {
     this.#stop.abort();
@@ -142,11 +145,11 @@ export class Schedule {
     return this.close();
   }
 
-  async #handOut(): Promise<void> {
+  async #dispatchLoop(): Promise<void> {
     const { signal } = this.#stop;
     while (!signal.aborted) {
       try {
-        const waitMs = await this.#handOutNext(signal);
+        const waitMs = await this.#dispatch(signal);
         this.#problems.report();
         await pause(this.#db.clock, waitMs, signal);
       } catch (error) {
@@ -157,45 +160,54 @@ export class Schedule {
     }
   }
 
-  /** Makes a job of the run that is due. Returns the milliseconds until there may be another. */
-  async #handOutNext(signal: AbortSignal): Promise<number> {
-    const { clock, json } = this.#db;
-    const key = `${this.#keys.prefix}last-run`;
+  /** Enqueues the run that is due, if any. Returns the milliseconds until the next check. */
+  async #dispatch(signal: AbortSignal): Promise<number> {
+    const { clock, json, kv } = this.#db;
+    const key = this.#keys.prefix + lastRunKey;
     const { value: last, revision } = await json.entry<LastRun>(key, { signal });
     const nowMs = clock.wallMs();
-    if (last === undefined) {
-      // Nothing was missed before the first process began.
-      await json.create<LastRun>(key, { dueMs: nowMs }, { signal });
+    const plan = this.#planner.plan(last, nowMs);
+    if (plan.action === 'wait')
+      return Math.min((this.#times.next(nowMs) ?? Number.POSITIVE_INFINITY) - nowMs, sleepMsMax);
+    if (plan.action === 'record') {
+      if (await json.put(key, plan.record, { ifRevision: revision, signal })) this.#planner.registered();
       return 0;
     }
-    const doneMs = this.#options.missed === 'skip' ? Math.max(last.dueMs, this.#sinceMs) : last.dueMs;
-    const dueMs = this.#times.due(doneMs, nowMs);
-    if (dueMs === undefined) return Math.min((this.#times.next(nowMs) ?? Number.POSITIVE_INFINITY) - nowMs, sleepMsMax);
+    const { dueMs, replacedMs } = plan.record;
     const { attempts, backoffMs } = this.#options;
     const { id, ops } = this.#queue.prepare({ dueMs }, { attempts, backoffMs });
-    const isOver = last.job === undefined ? [] : [compare.version(this.#keys.job(last.job), '=', 0)];
-    const { succeeded } = await this.#db.kv.txn(
+    const isFinished = last?.job === undefined ? [] : [compare.version(this.#keys.job(last.job), '=', 0)];
+    // Safe to retry: once this has taken effect, the revision no longer matches.
+    const { succeeded } = await kv.txn(
       {
-        compare: [compare.modRevision(key, '=', revision), ...isOver],
-        success: [op.put(key, JSON.stringify({ dueMs, job: id })), ...ops],
+        compare: [compare.modRevision(key, '=', revision), ...isFinished],
+        success: [op.put(key, JSON.stringify({ ...plan.record, job: id })), ...ops],
       },
       { signal, retry: 'always' },
     );
-    if (succeeded) return 0;
-    // Another process was faster, or the run before is not over.
-    this.#sinceMs = nowMs;
-    return lookAgainMs;
+    if (!succeeded) {
+      // Another process was faster, or the previous run has not finished.
+      this.#planner.blocked(nowMs);
+      return pollMs;
+    }
+    if (replacedMs !== undefined) this.#problems.report(clockError(replacedMs));
+    return 0;
   }
 
-  #tellFailed(name: string, { job, error, isDead }: JobFailure<DueTime>): void {
+  #reportFailure(name: string, { job, error, isDead }: JobFailure<DueTime>): void {
     const { onFailed } = this.#options;
     if (onFailed !== undefined) callListener(onFailed, { run: runOf(job), error, isDead });
-    else if (isDead) warn(`a run of the schedule ${name} has failed for the last time: ${error}`);
-    // The next run will do it: those that failed would only become more and more.
+    else if (isDead) warn(`a run of schedule ${name} failed its last attempt: ${error}`);
+    // The next run supersedes it, and dead runs would accumulate without bound.
     if (isDead) void this.#queue.remove(job.id).catch(() => undefined);
   }
 }
 
-function runOf({ data, attempt, token, signal, isOwner }: Job<DueTime>): Run {
-  return { dueAt: new Date(data.dueMs), attempt, token, signal, isOwner };
+function clockError(lastRunMs: number): Error {
+  const time = new Date(lastRunMs).toISOString();
+  return new Error(`ignored the last run, which is dated in the future (${time}); check the clocks of all hosts`);
+}
+
+function runOf({ data, attempt, token, signal, isOwner, finishOps }: Job<DueTime>): Run {
+  return { dueAt: new Date(data.dueMs), attempt, token, signal, isOwner, finishOps };
 }

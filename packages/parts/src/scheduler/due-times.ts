@@ -1,34 +1,38 @@
-/** The times of a schedule, and which of them is next to have a run. */
+/** Evaluates the cron expression of a schedule. */
 import { Cron } from 'croner';
 
 /**
- * What becomes of times at which no process ran, or the run before was not over. `once`: one run
- * makes up for all of them; `all`: each has its run, one after the other; `skip`: they are left
- * out.
+ * What happens to scheduled times that pass while no process is running or the previous run has
+ * not finished. `once`: a single run makes up for all of them. `all`: each gets its own run, in
+ * order. `skip`: they are dropped.
  */
 export type Missed = 'once' | 'all' | 'skip';
 
 export class DueTimes {
-  readonly #cron: Cron;
-  readonly #missed: Missed;
+  readonly cron: string;
+  readonly timeZone: string;
+  readonly missed: Missed;
+  readonly #parsed: Cron;
 
-  /** Throws for an expression that is none, and for an unknown time zone. */
+  /** Throws for an invalid expression or an unknown time zone. */
   constructor(cron: string, timeZone: string, missed: Missed) {
-    this.#cron = new Cron(cron, { timezone: timeZone });
-    this.#missed = missed;
+    this.cron = cron;
+    this.timeZone = timeZone;
+    this.missed = missed;
+    this.#parsed = new Cron(cron, { timezone: timeZone });
     this.next(0);
   }
 
-  /** The first time after `ms`; undefined when there is none any more. */
+  /** Returns the first scheduled time after `ms`, if there is one. */
   next(ms: number): number | undefined {
-    return this.#cron.nextRun(new Date(ms))?.getTime();
+    return this.#parsed.nextRun(new Date(ms))?.getTime();
   }
 
-  /** The time that is to have a run now, when the last run was for `doneMs`; undefined for none. */
-  due(doneMs: number, nowMs: number): number | undefined {
-    const first = this.next(doneMs);
+  /** Returns the scheduled time in (afterMs, nowMs] that should run now, if there is one. */
+  due(afterMs: number, nowMs: number): number | undefined {
+    const first = this.next(afterMs);
     if (first === undefined || first > nowMs) return undefined;
-    if (this.#missed === 'all') return first;
-    return this.#cron.previousRuns(1, new Date(nowMs + 1))[0]?.getTime() ?? first;
+    if (this.missed === 'all') return first;
+    return this.#parsed.previousRuns(1, new Date(nowMs + 1))[0]?.getTime() ?? first;
   }
 }
