@@ -20,6 +20,9 @@ x-member: &member
     KVD_REJOIN_AFTER_DATA_LOSS: "true"
     KVD_LISTEN_PEER_URLS: http://0.0.0.0:2380
     KVD_PEER_SECRET_FILE: /run/peer-secret/secret
+    # Keeps other web pages out of the published ports. Add any other name under which HTTP clients reach a member.
+    KVD_CORS: self
+    KVD_HOST_WHITELIST: localhost,127.0.0.1,m1,m2,m3
     # Not that of the image: clients are told the host name.
     KVD_ADVERTISE_CLIENT_URLS: ""
 

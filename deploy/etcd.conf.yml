@@ -6,6 +6,10 @@ data-dir: /var/lib/kvd
 listen-client-urls: http://127.0.0.1:2379,unix:///run/kvd/kvd.sock
 advertise-client-urls: http://127.0.0.1:2379
 
+# Keeps other web pages out of the JSON gateway.
+cors: self
+host-whitelist: auto
+
 listen-peer-urls: https://0.0.0.0:2380
 initial-advertise-peer-urls: https://m1.example:2380
 initial-cluster: m1=https://m1.example:2380,m2=https://m2.example:2380,m3=https://m3.example:2380

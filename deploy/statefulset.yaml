@@ -84,6 +84,9 @@ spec:
             - { name: KVD_INITIAL_ADVERTISE_PEER_URLS, value: "http://$(KVD_NAME).kvd-members:2380" }
             - { name: KVD_ADVERTISE_CLIENT_URLS, value: "http://$(KVD_NAME).kvd-members:2379" }
             - { name: KVD_PEER_SECRET_FILE, value: /run/peer-secret/secret }
+            # Keeps other web pages out of the JSON gateway, also during a "kubectl port-forward".
+            - { name: KVD_CORS, value: self }
+            - { name: KVD_HOST_WHITELIST, value: auto }
             # The members find each other by the name of their service, and form a cluster once there are three.
             - { name: KVD_JOIN, value: kvd-members }
             - { name: KVD_BOOTSTRAP_EXPECT, value: "3" }

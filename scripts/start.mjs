@@ -63,6 +63,8 @@ function launch(member) {
     ...['--listen-peer-urls', peerUrl, '--initial-advertise-peer-urls', peerUrl],
     ...['--initial-cluster', members.map((one) => `${one.name}=${one.peerUrl}`).join(',')],
     ...['--initial-cluster-token', 'quorate-start', '--log-outputs', log],
+    // The cluster has no users, so keep other web pages in the developer's browser out.
+    ...['--cors', 'self', '--host-whitelist', 'auto'],
   ];
   // In a group of its own: Ctrl-C reaches this process alone, which then ends the members in good
   // order.

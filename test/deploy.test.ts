@@ -128,3 +128,11 @@ test('every variable is a setting of kvd', () => {
     expect(used.length).toBeGreaterThan(0);
   }
 });
+
+test.each(['Dockerfile', 'compose.yaml', 'statefulset.yaml', 'kvd.service', 'etcd.conf.yml', '../scripts/start.mjs'])(
+  '%s keeps other web pages out',
+  (name) => {
+    expect(read(name)).toMatch(/cors\W+(?:value: )?self\b/i);
+    expect(read(name)).toMatch(/host.whitelist\W+(?:value: )?(?:auto|localhost)\b/i);
+  },
+);

@@ -69,6 +69,12 @@ describe('settings', () => {
   test('the dashboard needs a port', () => {
     expect(() => config('--dashboard=metrics')).toThrow('--dashboard=metrics needs --listen-metrics-urls');
     expect(config('--dashboard=off').dashboardAt).toBeUndefined();
+    expect(config('--enable-grpc-gateway=false').dashboardAt).toBeUndefined();
+  });
+
+  test('tells an explicit * from the default of --cors and --host-whitelist', () => {
+    expect(config().httpAccess).toEqual({ origins: [], hosts: [] });
+    expect(config('--cors=*', '--host-whitelist=*').httpAccess).toEqual({ origins: ['*'], hosts: ['*'] });
   });
 
   test('every flag of the member arrives at its field', () => {

@@ -119,8 +119,15 @@ export function daemonConfigOf(given: ParsedFlags, machine: string = hostname())
       values.discoverySrv === '' ? undefined : { domain: values.discoverySrv, serviceName: values.discoverySrvName },
     join: values.join,
     hasGateway: values.enableGrpcGateway,
-    dashboardAt: values.dashboard === 'off' ? undefined : values.dashboard,
-    httpAccess: { origins: values.cors, hosts: values.hostWhitelist },
+    dashboardAt:
+      values.dashboard === 'off' || (values.dashboard === 'client' && !values.enableGrpcGateway)
+        ? undefined
+        : values.dashboard,
+    // The dashboard's own gateway is open to all only with an explicit `*`.
+    httpAccess: {
+      origins: flags.given.has('cors') ? values.cors : [],
+      hosts: flags.given.has('hostWhitelist') ? values.hostWhitelist : [],
+    },
     jwt: values.authToken,
     audit:
       values.auditLogPath === ''

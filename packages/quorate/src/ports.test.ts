@@ -1,3 +1,4 @@
+import { request } from 'node:http';
 import { credentials, makeClientConstructor } from '@grpc/grpc-js';
 import { ServerReflectionRequest, ServerReflectionResponse, services } from '@quorate/proto';
 import { afterEach, describe, expect, test } from 'vitest';
@@ -21,6 +22,22 @@ async function get(
 ): Promise<[status: number, text: string]> {
   const answer = await fetch(`http://127.0.0.1:${port}${path}`, init);
   return [answer.status, await answer.text()];
+}
+
+/** The status of a request with headers that fetch does not send. */
+function statusOf(
+  port: number | undefined,
+  path: string,
+  headers: Record<string, string>,
+): Promise<number | undefined> {
+  const method = path.startsWith('/v3/') && headers['upgrade'] === undefined ? 'POST' : 'GET';
+  return new Promise((resolve, reject) => {
+    request({ host: '127.0.0.1', port, path, method, headers, agent: false }, (response) =>
+      resolve(response.resume().statusCode),
+    )
+      .on('error', reject)
+      .end(method === 'POST' ? range.body : undefined);
+  });
 }
 
 const range = { method: 'POST', body: '{"key":"aw=="}' };
@@ -59,6 +76,29 @@ describe('the client port of an embedded member', () => {
     expect((await get(port, '/dashboard/', { redirect: 'manual' }))[0]).toBe(308);
     expect((await get(port, '/v3/kv/range', range))[0]).toBe(200);
   });
+
+  test('the gateway of the dashboard serves only its own origin', async () => {
+    const db = await opening({ listenClientUrls, dashboard: true });
+    await db.kv.put('k', 'v');
+    const [port] = db.clientPorts;
+    const foreign = { origin: 'https://other.example' };
+    const rebound = { origin: 'http://other.example', host: 'other.example' };
+    expect(await statusOf(port, '/v3/kv/deleterange', foreign)).toBe(403);
+    expect(await statusOf(port, '/v3/kv/deleterange', rebound)).toBe(421);
+    expect(await statusOf(port, '/v3/watch', { ...foreign, connection: 'upgrade', upgrade: 'websocket' })).toBe(403);
+    expect(await statusOf(port, '/v3/kv/range', { origin: `http://127.0.0.1:${port}` })).toBe(200);
+    expect(await statusOf(port, '/health', { ...rebound, ...foreign })).toBe(200);
+    expect(await db.text.get('k')).toBe('v');
+  });
+
+  test.each([{ enableGrpcGateway: true }, { cors: ['*'], hostWhitelist: ['*'] }])(
+    'the gateway of the dashboard serves any origin with %j',
+    async (options) => {
+      const db = await opening({ listenClientUrls, dashboard: true, ...options });
+      const headers = { origin: 'https://other.example', host: 'kv.example' };
+      expect(await statusOf(db.clientPorts[0], '/v3/kv/range', headers)).toBe(200);
+    },
+  );
 
   test('a client port tells tools about its services', async () => {
     const db = await opening({ listenClientUrls });

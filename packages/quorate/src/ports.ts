@@ -35,12 +35,20 @@ export interface PortOptions {
   readonly enableGrpcGateway?: boolean;
   /**
    * Serve the [dashboard](../dashboard.md) at `/dashboard`, with the JSON gateway that it needs.
-   * Default false, other than kvd's.
+   * Without `enableGrpcGateway`, that gateway defaults to `cors: ['self']` and `hostWhitelist:
+   * ['auto']`. Default false, unlike in kvd.
    */
   readonly dashboard?: boolean;
-  /** Origins of web pages that may read answers. Default: all. */
+  /**
+   * Origins of web pages that may use the HTTP API; others get 403. `['self']` allows only the
+   * member's own pages. Default: all, but see `dashboard`.
+   */
   readonly cors?: readonly string[];
-  /** Names of this machine that requests without TLS may be for. Default: all. */
+  /**
+   * Accepted host names in requests without TLS. `'auto'` restricts only loopback connections, to
+   * IP addresses, `localhost` and the hosts of the member's URLs. Default: all, but see
+   * `dashboard`.
+   */
   readonly hostWhitelist?: readonly string[];
 }
 
@@ -149,7 +157,7 @@ export async function makeServer(
   const listenMetricsUrls = (options.listenMetricsUrls ?? []).map(hostUrlOf);
   const { cors: origins = [], hostWhitelist: hosts = [], enableGrpcGateway = false, dashboard = false } = options;
   const pages = {
-    hasGateway: enableGrpcGateway || dashboard,
+    hasGateway: enableGrpcGateway,
     dashboardAt: dashboard ? ('client' as const) : undefined,
     httpAccess: { origins, hosts },
   };

@@ -29,9 +29,10 @@ import { guardedMethods } from '../guarded-methods.ts';
 import { observeFileDescriptors } from '../process-metrics.ts';
 import { type HostUrl, isSecure } from './host-url.ts';
 import { HostWatch, type HostWatchOptions } from './host-watch.ts';
-import { type HttpAccess, withAccess, withWebSocketAccess } from './http/access.ts';
+import { dashboardAccess, type HttpAccess, withAccess, withWebSocketAccess } from './http/access.ts';
+import { isDashboardPath } from './http/dashboard.ts';
 import { memberHealth, waitingHealth } from './http/health-source.ts';
-import { lazyGateway } from './http/lazy-gateway.ts';
+import { isGatewayPath, lazyGateway } from './http/lazy-gateway.ts';
 import { type MetricsSource, makeRoutes } from './http/routes.ts';
 
 /**
@@ -47,11 +48,11 @@ export interface ServingConfig {
   readonly listenClientUrls: readonly HostUrl[];
   /** Health and metrics alone. */
   readonly listenMetricsUrls: readonly HostUrl[];
-  /** Whether the JSON gateway is served. */
+  /** Whether client ports serve the JSON gateway to any client, not just to the dashboard. */
   readonly hasGateway: boolean;
   /**
-   * Which ports serve the dashboard: client ports, if they have the gateway, or those for monitors,
-   * which then have a gateway, too. Undefined: none.
+   * Which ports serve the dashboard; undefined: none. Ports that have no gateway otherwise get one
+   * that is same-origin by default.
    */
   readonly dashboardAt: 'client' | 'metrics' | undefined;
   readonly httpAccess: HttpAccess;
@@ -141,23 +142,32 @@ export class MemberServer {
     const health = memberHealth(member, { problems, host: this.#host });
     const methods = this.#methods(member);
     const gateway = lazyGateway(methods, { clock, logger, receiveBytesMax: this.#receiveBytesMax });
+    const hasClientGateway = hasGateway || dashboardAt === 'client';
     const routes = makeRoutes({
       ...{ health, metrics, meter, logger },
       pastRevisions: () => member.pastRevisions,
-      gateway: hasGateway ? gateway.http : undefined,
-      dashboard:
-        dashboardAt === 'metrics' || (dashboardAt === 'client' && hasGateway)
-          ? { at: dashboardAt, gateway: gateway.http }
-          : undefined,
+      gateway: hasClientGateway ? gateway.http : undefined,
+      dashboard: dashboardAt && { at: dashboardAt, gateway: gateway.http },
     });
-    this.#forMonitors = dashboardAt === 'metrics' ? withAccess(routes.metrics, httpAccess, logger) : routes.metrics;
+    const access = { ...httpAccess, ownHosts: this.#ownHosts };
+    const guarded = (listener: HttpListener, isGatewayForDashboard: boolean): HttpListener => {
+      const general = withAccess(listener, access, logger);
+      if (!isGatewayForDashboard) return general;
+      // Health checks and scrapers on the same port keep the general rules.
+      const strict = withAccess(listener, dashboardAccess(access), logger);
+      return (request, response) =>
+        (isGatewayPath(request.url) || isDashboardPath(request.url) ? strict : general)(request, response);
+    };
+    this.#forMonitors = dashboardAt === 'metrics' ? guarded(routes.metrics, true) : routes.metrics;
     for (const { text } of listenMetricsUrls) logger.info('serving metrics', { address: text });
     await published;
     if (this.#isStopping) return;
     const rpc = this.#serveRpc(member, methods);
     this.#transport = rpc;
-    const http = withAccess(routes.client, httpAccess, logger);
-    const webSocket = hasGateway ? withWebSocketAccess(gateway.webSocket, httpAccess) : undefined;
+    const http = guarded(routes.client, hasClientGateway && !hasGateway);
+    const webSocket = hasClientGateway
+      ? withWebSocketAccess(gateway.webSocket, hasGateway ? access : dashboardAccess(access))
+      : undefined;
     for (const port of this.#clientPorts) port.serve({ rpc, http, webSocket });
     for (const url of listenClientUrls) {
       const how = isSecure(url) ? 'securely' : 'insecurely; this is strongly discouraged';
@@ -180,6 +190,14 @@ export class MemberServer {
     await member?.stop();
     this.#transport?.close();
     await Promise.all(portsClosed);
+  }
+
+  get #ownHosts(): readonly string[] {
+    const { listenClientUrls, listenMetricsUrls, member } = this.#config;
+    const urls = [...listenClientUrls, ...listenMetricsUrls].map(({ text }) => text);
+    return [...urls, ...member.advertiseClientUrls]
+      .filter((url) => URL.canParse(url))
+      .map((url) => new URL(url).hostname);
   }
 
   get #receiveBytesMax(): number {

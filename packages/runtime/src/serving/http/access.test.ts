@@ -3,7 +3,7 @@ import { connect } from 'node:net';
 import { silentLogger } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 import { Port } from '@quorate/rpc';
-import { afterEach, expect, test } from 'vitest';
+import { afterEach, expect, test, vi } from 'vitest';
 import { type HttpAccess, withAccess, withWebSocketAccess } from './access.ts';
 
 let port: Port | undefined;
@@ -53,6 +53,50 @@ test('only web pages of the listed origins may read answers of a member', async 
   ]);
 });
 
+test.each([
+  ['a listed origin', { origin: 'http://a.example', 'sec-fetch-site': 'cross-site' }, 200],
+  ['a listed browser extension', { origin: 'chrome-extension://listed' }, 200],
+  ['a client that is not a browser', {}, 200],
+  ['the own origin', { origin: 'http://kv.example:2379', host: 'kv.example:2379' }, 200],
+  ['the own origin behind a TLS proxy', { origin: 'https://kv.example', host: 'kv.example:443' }, 200],
+  [
+    'the own origin behind a proxy that rewrites Host',
+    { origin: 'https://kv.example', 'sec-fetch-site': 'same-origin' },
+    200,
+  ],
+  ['another origin', { origin: 'http://c.example' }, 403],
+  ['another port', { origin: 'http://kv.example:8080', host: 'kv.example:2379' }, 403],
+  ['another scheme', { origin: 'http://kv.example', host: 'kv.example', 'sec-fetch-site': 'cross-site' }, 403],
+  ['another browser extension', { origin: 'chrome-extension://other' }, 403],
+  ['a sandboxed page', { origin: 'null' }, 403],
+])('with a list of origins, a POST from %s', async (_name, headers, status) => {
+  const to = await listen({ origins: ['http://a.example', 'chrome-extension://listed'], hosts: [] });
+  const text = status === 200 ? 'served' : 'origin not allowed: add it to --cors\n';
+  expect(await ask(to, headers, 'POST')).toMatchObject({ status, text });
+  expect(await ask(to, headers, 'OPTIONS')).toMatchObject({ status });
+});
+
+test('on loopback, auto accepts only hosts that DNS rebinding cannot produce', async () => {
+  const to = await listen({ origins: [], hosts: ['auto', 'proxy.example'], ownHosts: ['kv.example'] });
+  for (const host of ['localhost:1', 'kv.localhost', '127.0.0.1:1', '[::1]:1', 'KV.example', 'proxy.example']) {
+    expect(await ask(to, { host }), host).toMatchObject(served);
+  }
+  for (const host of ['bad.example', 'localhost.bad.example', '127.0.0.1.bad.example', 'notlocalhost', 'auto']) {
+    expect(await ask(to, { host }), host).toEqual(refused);
+  }
+});
+
+test('auto accepts any host on a connection that is not loopback', () => {
+  const listener = vi.fn();
+  const request = { socket: { localAddress: '192.0.2.1' }, headers: { host: 'any.example' } };
+  withWebSocketAccess(listener, { origins: [], hosts: ['auto'] })(
+    request as never,
+    undefined as never,
+    Buffer.alloc(0),
+  );
+  expect(listener).toHaveBeenCalledOnce();
+});
+
 test('requests to other names than the listed ones are refused', async () => {
   const to = await listen({ origins: [], hosts: ['good.example', '::1'] });
   for (const host of ['good.example', 'good.example:2379', '[::1]:2379', '[::1]', '::1']) {
@@ -73,5 +117,6 @@ test('WebSockets are open to pages of listed origins, and to programs', async ()
   expect(await shake('Host: good.example')).toBe('taken');
   expect(await shake('Host: good.example\r\nOrigin: http://a.example')).toBe('taken');
   expect(await shake('Host: good.example\r\nOrigin: http://c.example')).toBe('HTTP/1.1 403 Forbidden');
+  expect(await shake('Host: good.example\r\nOrigin: http://good.example')).toBe('taken');
   expect(await shake('Host: bad.example')).toBe('HTTP/1.1 421 Misdirected Request');
 });

@@ -1,26 +1,45 @@
 /**
- * Enforces `--cors` and `--host-whitelist` for plain HTTP. Browsers let pages of other origins read
- * an answer only where its headers allow it. A page whose host name was made to lead to this member
- * counts as of the same origin, so requests to unknown names are refused; with TLS the certificate
- * sees to that.
+ * Enforces `--cors` and `--host-whitelist` for plain HTTP. Browsers send a simple POST or a
+ * WebSocket handshake to any origin without a preflight, so withholding CORS headers is not enough:
+ * the request is rejected before it has an effect. After DNS rebinding a foreign page counts as
+ * same-origin, so without TLS the Host header is checked, too.
  */
-import type { Logger } from '@quorate/base';
+import { isIP } from 'node:net';
+import { type Logger, plainAddress } from '@quorate/base';
 import type { HttpListener, HttpRequest, HttpResponse, WebSocketListener } from '@quorate/rpc';
 import { isEncrypted } from '@quorate/tls';
 import { errorText } from './respond.ts';
 
 export interface HttpAccess {
-  /** `http://example.com:8080`; `*` or none is all. */
+  /**
+   * Allowed origins, such as `http://example.com:8080`. The member's own origin is always allowed,
+   * so `self` allows no other. `*` or an empty list allows all.
+   */
   readonly origins: readonly string[];
-  /** Without port; `*` or none is all. */
+  /**
+   * Accepted host names, without port. `auto` accepts IP addresses, `localhost` and `ownHosts` on
+   * loopback connections, and any name on others. `*` or an empty list accepts all.
+   */
   readonly hosts: readonly string[];
+  /** Host names in the member's own URLs. */
+  readonly ownHosts?: readonly string[];
 }
 
-/** `listener` for those who may ask. */
+/** Access to a gateway that exists only for the dashboard: same-origin, unless configured. */
+export function dashboardAccess(access: HttpAccess): HttpAccess {
+  const { origins, hosts } = access;
+  return { ...access, origins: origins.length > 0 ? origins : ['self'], hosts: hosts.length > 0 ? hosts : ['auto'] };
+}
+
+/** Passes allowed requests to `listener`, responds to preflights, and rejects the rest. */
 export function withAccess(listener: HttpListener, access: HttpAccess, logger: Logger): HttpListener {
   return (request, response) => {
     if (isMisdirected(request, access)) {
-      refuse(request, response, logger);
+      rejectHost(request, response, logger);
+      return;
+    }
+    if (isForbiddenOrigin(request, access)) {
+      rejectOrigin(request, response, logger);
       return;
     }
     const origin = allowedOrigin(request, access);
@@ -34,25 +53,42 @@ export function withAccess(listener: HttpListener, access: HttpAccess, logger: L
   };
 }
 
-/**
- * The same for WebSockets. Browsers open them to any host and read them without asking, so here the
- * origin of a page is checked, too.
- */
+/** Applies the same rules to WebSocket handshakes. */
 export function withWebSocketAccess(listener: WebSocketListener, access: HttpAccess): WebSocketListener {
   return (request, socket, head) => {
-    const isFromPage = request.headers.origin !== undefined;
     if (isMisdirected(request, access)) socket.end('HTTP/1.1 421 Misdirected Request\r\n\r\n');
-    else if (isFromPage && allowedOrigin(request, access) === undefined) socket.end('HTTP/1.1 403 Forbidden\r\n\r\n');
+    else if (isForbiddenOrigin(request, access)) socket.end('HTTP/1.1 403 Forbidden\r\n\r\n');
     else listener(request, socket, head);
   };
 }
 
 /** Whether the request names a host that is not this member. */
-function isMisdirected({ socket, headers }: HttpRequest, { hosts }: HttpAccess): boolean {
-  return !(isEncrypted(socket) || isOpen(hosts) || hosts.includes(hostOf(headers.host)));
+function isMisdirected({ socket, headers }: HttpRequest, { hosts, ownHosts = [] }: HttpAccess): boolean {
+  const host = hostOf(headers.host);
+  if (isEncrypted(socket) || isOpen(hosts)) return false;
+  if (hosts.some((listed) => listed !== 'auto' && listed === host)) return false;
+  if (!hosts.includes('auto')) return true;
+  const isLoopback = /^(?:127\.|::1$)/.test(plainAddress(socket.localAddress));
+  const name = host.toLowerCase();
+  return isLoopback && !(isIP(name) !== 0 || /(?:^|\.)localhost$/.test(name) || ownHosts.includes(name));
 }
 
-/** The value of `Access-Control-Allow-Origin`; undefined when the origin has no access. */
+/** Whether the request comes from a web page that has no access. Other clients send no Origin. */
+function isForbiddenOrigin(request: HttpRequest, access: HttpAccess): boolean {
+  return request.headers.origin !== undefined && allowedOrigin(request, access) === undefined && !isSameOrigin(request);
+}
+
+/**
+ * Sec-Fetch-Site stays correct behind a proxy that rewrites Host, but browsers send it only over
+ * HTTPS and to loopback.
+ */
+function isSameOrigin({ headers }: HttpRequest): boolean {
+  const { origin = '', host = '', 'sec-fetch-site': site } = headers;
+  if (site !== undefined) return site === 'same-origin';
+  return ['http', 'https'].some((scheme) => originOf(`${scheme}://${host}`) === origin);
+}
+
+/** The value of `Access-Control-Allow-Origin`; undefined when the origin is not listed. */
 function allowedOrigin({ headers }: HttpRequest, { origins }: HttpAccess): string | undefined {
   if (isOpen(origins)) return '*';
   const { origin } = headers;
@@ -63,9 +99,12 @@ function isOpen(names: readonly string[]): boolean {
   return names.length === 0 || names.includes('*');
 }
 
-/** As browsers write it: without the port that the scheme has anyway. */
+/**
+ * Normalizes an HTTP origin as browsers do, without the default port. Other schemes stay as they
+ * are: URL turns them into `null`, which is the origin of every sandboxed page.
+ */
 function originOf(text: string): string {
-  return URL.canParse(text) ? new URL(text).origin : text;
+  return /^https?:/i.test(text) && URL.canParse(text) ? new URL(text).origin : text;
 }
 
 /** Without port and brackets. */
@@ -80,7 +119,14 @@ function allow(response: HttpResponse, origin: string): void {
   response.setHeader('Access-Control-Allow-Headers', 'accept, content-type, authorization');
 }
 
-function refuse(request: HttpRequest, response: HttpResponse, logger: Logger): void {
+function rejectOrigin(request: HttpRequest, response: HttpResponse, logger: Logger): void {
+  const origin = request.headers.origin?.slice(0, 300);
+  logger.warn('rejected HTTP request from an origin that --cors does not allow', { origin });
+  request.resume();
+  errorText(response, 403, 'origin not allowed: add it to --cors');
+}
+
+function rejectHost(request: HttpRequest, response: HttpResponse, logger: Logger): void {
   // No name of a host is longer. Anybody can ask, as often as they like.
   const host = hostOf(request.headers.host).slice(0, 255);
   logger.warn('rejecting HTTP request to prevent DNS rebinding attacks', { host });
