@@ -165,7 +165,8 @@ export class Supervisor {
   }
 
   async #stopSteps(): Promise<void> {
-    const checks = [this.#health?.stop()];
+    // Monitors stop first: that of a virtual IP must not restore it once the role may be lost.
+    const checks = [this.#health?.stop(), ...this.#begun.slice(this.#remaining).map(({ monitor }) => monitor?.stop())];
     while (this.#begun.length > this.#remaining!) {
       const { step, running, monitor, reminder } = this.#begun.at(-1)!;
       reminder?.cancel();

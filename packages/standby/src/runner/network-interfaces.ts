@@ -9,7 +9,7 @@ import type { Interfaces } from './address-step.ts';
 interface PrintedInterface {
   readonly ifname: string;
   readonly flags: readonly string[];
-  readonly addr_info: readonly { readonly local: string; readonly prefixlen: number }[];
+  readonly addr_info: readonly { readonly local: string; readonly prefixlen: number; readonly deprecated?: boolean }[];
 }
 
 export function allInterfaces(): Interfaces {
@@ -24,5 +24,12 @@ export function allInterfaces(): Interfaces {
 
 function entryOf({ ifname, flags, addr_info }: PrintedInterface): [string, Interfaces[string]] {
   const internal = flags.includes('LOOPBACK');
-  return [ifname, addr_info.map(({ local, prefixlen }) => ({ cidr: `${local}/${prefixlen}`, internal }))];
+  return [
+    ifname,
+    addr_info.map(({ local, prefixlen, deprecated = false }) => ({
+      cidr: `${local}/${prefixlen}`,
+      internal,
+      deprecated,
+    })),
+  ];
 }
