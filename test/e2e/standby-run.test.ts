@@ -47,12 +47,15 @@ describe('a program that runs once', needs('sleep'), () => {
     expect(code).toBe(7);
   });
 
-  test('does not get the login to the store, which its steps do', async () => {
+  test.each([
+    ["inherits kvctl's login", [], ' root:secret secret'],
+    ['has no login with --withhold-login, unlike its steps', ['--withhold-login'], ''],
+  ])('%s', async (_, flags, login) => {
     const show = (what: string): string => `echo ${what} $KVCTL_USER $ETCDCTL_PASSWORD`;
-    const line = ['standby', 'run', 'login', '--name', 'a', '--once', '--step', `step=${show('step')}`];
+    const line = ['standby', 'run', 'login', '--name', 'a', '--once', '--step', `step=${show('step')}`, ...flags];
     const env = { KVCTL_ENDPOINTS: cluster.endpoints[0]!, KVCTL_USER: 'root:secret', ETCDCTL_PASSWORD: 'secret' };
     const { stdout } = await runKvctl([...line, '--', 'sh', '-c', show('program $KVCTL_ENDPOINTS')], { env });
-    expect(stdout).toBe(`step root:secret secret\nprogram ${cluster.endpoints[0]}\n`);
+    expect(stdout).toBe(`step root:secret secret\nprogram ${cluster.endpoints[0]}${login}\n`);
   });
 
   test('goes on with the state that the last one left, wherever that was', async () => {

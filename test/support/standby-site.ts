@@ -184,7 +184,7 @@ export class StandbySite {
   #reset(host: string): void {
     this.resetCount++;
     this.#log += `${host} is reset\n`;
-    for (const group of this.#options.groups) this.#watchdogs.get(`${host}/${group}`)!.rest();
+    for (const group of this.#options.groups) this.#watchdogs.get(`${host}/${group}`)!.reboot();
     this.hosts.reset(host);
   }
 

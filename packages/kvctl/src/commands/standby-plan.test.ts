@@ -21,7 +21,7 @@ describe('a plan', () => {
       { name: 'disk', command: shell('mount -t nfs a=b'), stays: false, undo: shell('umount /data') },
       { name: 'db', command: shell('postgres -D /data'), stays: true },
       { name: 'wait', command: shell('a && b'), stays: false },
-      { name: 'program', command: ['serve', '-x'], stays: true, lacksLogin: true },
+      { name: 'program', command: ['serve', '-x'], stays: true, lacksLogin: false },
     ]);
   });
 
@@ -64,7 +64,8 @@ describe('a plan', () => {
 
   test.each([
     [{ virtualIp: ['10.0.0.100 dev eth0'] }, 'nothing to run'],
-    [{ step: ['a=b'], watchdog: '/tmp/none' }, '--watchdog: the kernel does not say when /tmp/none resets'],
+    [{ step: ['a=b'], watchdog: '/tmp/none' }, '--watchdog: no such device: /tmp/none'],
+    [{ step: ['a=b'], withholdLogin: true }, '--withhold-login needs a program after --'],
     [{ step: ['a=b'], watchdogTimeout: 1 }, '--watchdog-timeout needs --watchdog'],
     [{ virtualIp: ['10.0.0'] }, '--virtual-ip 10.0.0: expected an address such as'],
     [{}, 'nothing to run: give a program after --, or a --step'],

@@ -10,7 +10,7 @@ import {
   watchdogTimeout,
 } from '@quorate/standby/runner';
 import { Exit, ExitError } from '../exit.ts';
-import { durationFlag, numberFlag, repeatedFlag, stringFlag } from '../flags.ts';
+import { booleanFlag, durationFlag, numberFlag, repeatedFlag, stringFlag } from '../flags.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
 import { parseDurationMs } from '../text/duration.ts';
 
@@ -60,6 +60,9 @@ export const planFlags = {
     help: 'time after which the device resets the machine, where the kernel does not say',
   }),
   stopTimeout: durationFlag({ value: 10_000, help: 'time between SIGTERM and SIGKILL, for each step' }),
+  withholdLogin: booleanFlag({
+    help: "remove kvctl's user, password and token from the program's environment; steps and hooks keep them",
+  }),
 };
 
 /** The name of the program behind `--`. */
@@ -78,8 +81,8 @@ export function planOf(
   const steps = [...addresses, ...flags.step.map((text) => stepOf(namedText('step', text), undo))];
   const [first, ...args] = program.map(toText);
   if (first !== undefined) {
-    steps.push({ name: programName, command: [first, ...args], stays: true, lacksLogin: true });
-  }
+    steps.push({ name: programName, command: [first, ...args], stays: true, lacksLogin: flags.withholdLogin });
+  } else if (flags.withholdLogin) throw badArgs('--withhold-login needs a program after --');
   if (steps.length === addresses.length) throw badArgs('nothing to run: give a program after --, or a --step');
   for (const [i, { name }] of steps.entries()) {
     if (steps.findIndex((step) => step.name === name) !== i) throw badArgs(`two steps have the name ${name}`);

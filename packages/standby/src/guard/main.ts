@@ -11,7 +11,7 @@ import type { FromGuard, LeaseLimits, Plan, ToGuard, Words } from './protocol.ts
 import type { Launch } from './running-command.ts';
 import { Supervisor } from './supervisor.ts';
 import { guardText } from './text.ts';
-import { disarmCommand, Watchdog } from './watchdog.ts';
+import { Watchdog } from './watchdog.ts';
 
 /** The login of kvctl: programs print their environment, and pass it on. */
 const loginVariables = ['USER', 'PASSWORD', 'AUTH_JWT_TOKEN'].flatMap((name) => [`KVCTL_${name}`, `ETCDCTL_${name}`]);
@@ -52,8 +52,6 @@ process.stderr.on('error', () => {});
 tell({ kind: 'ready', ...(lastResort.session === undefined ? {} : { lastResort: lastResort.session }) });
 
 function begin(plan: Plan, limits: LeaseLimits): void {
-  const disarm = plan.watchdog === undefined ? [] : [disarmCommand(plan.watchdog)];
-  const owe = (undos: readonly Words[]): void => lastResort.owe([...undos, ...disarm]);
   try {
     if (plan.watchdog !== undefined) watchdog = new Watchdog(plan.watchdog, limits, machineClock);
   } catch (error) {
@@ -61,15 +59,20 @@ function begin(plan: Plan, limits: LeaseLimits): void {
     tell({ kind: 'stopped', reason: { why: 'ended', step: 'the watchdog', end } });
     return;
   }
+  const disarm = watchdog === undefined ? [] : [watchdog.disarmCommand];
+  const owe = (undos: readonly Words[]): void => lastResort.owe([...undos, ...disarm]);
   owe([]);
+  if (watchdog !== undefined) tell({ kind: 'armed', holder: watchdog.holderPid });
   supervisor = new Supervisor(plan, limits, { clock: machineClock, launch, tell, owe });
 }
 
 function tell(message: FromGuard): void {
   if (message.kind === 'stopped') {
-    watchdog?.disarm();
+    const disarmed = watchdog?.disarm();
     watchdog = undefined;
     lastResort.owe([]);
+    // The next run can open the device only after it is closed.
+    if (disarmed !== undefined) return void disarmed.then(() => tell(message));
   }
   if (message.kind === 'stopping') isAlone = message.reason.why === 'lease' || message.reason.why === 'orphan';
   const text = guardText(message);
@@ -94,8 +97,10 @@ function launch(...[command, onEnd]: Parameters<Launch>): ReturnType<Launch> {
   if (pid === undefined) return launched;
   const isAlive = (): boolean => {
     const is = launched.isAlive();
-    if (!is) lastResort.remove(pid);
-    return is;
+    if (is) return true;
+    lastResort.remove(pid);
+    tell({ kind: 'gone', session: pid });
+    return false;
   };
   return { ...launched, isAlive };
 }

@@ -119,6 +119,10 @@ type GuardEvent =
   | { readonly kind: 'heard'; readonly limits: LeaseLimits }
   /** A command is about to begin in this session. */
   | { readonly kind: 'launched'; readonly session: number }
+  /** The session has no processes left, so its ID may be reused. */
+  | { readonly kind: 'gone'; readonly session: number }
+  /** The watchdog is armed. SIGUSR1 to the process `holder` disarms it. */
+  | { readonly kind: 'armed'; readonly holder: number }
   | { readonly kind: 'started'; readonly step: string; readonly pid: number }
   /** A step has been running for a while, and the next one waits for its end, or its monitor. */
   | { readonly kind: 'waiting'; readonly step: string; readonly isMonitored?: boolean }

@@ -7,6 +7,8 @@ export function guardText(message: FromGuard): string | undefined {
     case 'ready':
     case 'heard':
     case 'launched':
+    case 'gone':
+    case 'armed':
       return undefined;
     case 'started':
       return `${message.step} started (process ${message.pid})`;

@@ -1,51 +1,109 @@
 /**
- * Has the machine reset itself when the program could not be stopped in time: the kernel does that
- * unless its watchdog device is written to, and that ends so early that the reset comes before
- * another member can be active.
+ * Resets the host if the program cannot be stopped in time. The guard stops pinging the watchdog
+ * device early enough that the reset happens before another member can become active.
+ *
+ * Linux treats both opening the device and closing it without the magic character as a ping, and
+ * some drivers stop the timer on any close. A holder process therefore shares the descriptor, so
+ * that the device stays open if the guard is killed.
  */
-import { closeSync, openSync, writeSync } from 'node:fs';
+import { type ChildProcess, spawn } from 'node:child_process';
+import { closeSync, constants, fstatSync, openSync, type Stats, writeSync } from 'node:fs';
 import type { Clock, Timer } from '@quorate/base';
 import type { LeaseLimits, WatchdogPlan, Words } from './protocol.ts';
 
-/** The last write must lie as near as possible to the latest moment for it. */
-const everyMs = 250;
-/** Tells the kernel that the device is closed on purpose. */
-const goodbye = 'V';
+/** Short, so that the last ping is close to the latest safe time. */
+const pingIntervalMs = 250;
+/** Tells the kernel to stop the timer when the device is closed. */
+const magicClose = 'V';
+
+/**
+ * Keeps descriptor 3 open, and disarms the device on SIGUSR1. Its input closes when the guard dies.
+ * It then waits for `$1` tenths of a second, by which time the host has been reset.
+ */
+const holderScript = `trap 'printf ${magicClose} >&3; exit' USR1
+trap '' TERM INT HUP
+read -r line
+left=$1
+while [ $((left -= 1)) -ge 0 ]; do sleep 0.1 3>&-; done`;
 
 export class Watchdog {
   readonly #plan: WatchdogPlan;
   readonly #clock: Pick<Clock, 'nowMs' | 'after'>;
   readonly #device: number;
+  readonly #holder: ChildProcess;
+  readonly #holderExited: Promise<unknown>;
+  /** Process and session ID of the holder. */
+  readonly holderPid: number;
   #limits: LeaseLimits;
   #timer: Timer | undefined;
 
-  /** From now on the machine is reset unless it is disarmed. Throws what node:fs throws. */
+  /** Arms the device. Throws if it cannot be opened, or if a reset would already be too late. */
   constructor(plan: WatchdogPlan, limits: LeaseLimits, clock: Pick<Clock, 'nowMs' | 'after'>) {
     this.#plan = plan;
     this.#clock = clock;
     this.#limits = limits;
-    this.#device = openSync(plan.device, 'a');
-    this.#feed();
+    if (!this.#mayPing()) throw new Error('the lease could expire before the watchdog resets the host');
+    this.#device = openWatchdog(plan.device);
+    try {
+      this.#holder = spawn('/bin/sh', ['-c', holderScript, 'sh', String(Math.ceil(plan.timeoutMs / 50))], {
+        stdio: ['pipe', 'ignore', 'ignore', this.#device],
+        detached: true,
+      }).on('error', () => {});
+      if (this.#holder.pid === undefined) throw new Error('cannot start the process that holds the device open');
+    } catch (error) {
+      closeWatchdog(this.#device);
+      throw error;
+    }
+    this.holderPid = this.#holder.pid;
+    this.#holderExited = new Promise((resolve) => this.#holder.once('exit', resolve));
+    this.#ping();
+  }
+
+  /** Disarms the device from another process after the guard was killed. */
+  get disarmCommand(): Words {
+    return ['/bin/sh', '-c', 'kill -USR1 "$1"', 'sh', String(this.holderPid)];
   }
 
   renewed(limits: LeaseLimits): void {
     this.#limits = limits;
   }
 
-  /** Nothing of the program is left. */
-  disarm(): void {
+  /** Call only after the program has exited. Resolves once the device can be opened again. */
+  async disarm(): Promise<void> {
     this.#timer?.cancel();
-    writeSync(this.#device, goodbye);
-    closeSync(this.#device);
+    closeWatchdog(this.#device);
+    this.#holder.kill('SIGKILL');
+    await this.#holderExited;
   }
 
-  #feed(): void {
-    if (this.#clock.nowMs() + this.#plan.timeoutMs <= this.#limits.endsAtMs) writeSync(this.#device, '.');
-    this.#timer = this.#clock.after(everyMs, () => this.#feed());
+  #ping(): void {
+    if (this.#mayPing()) writeSync(this.#device, '.');
+    this.#timer = this.#clock.after(pingIntervalMs, () => this.#ping());
+  }
+
+  #mayPing(): boolean {
+    return this.#clock.nowMs() + this.#plan.timeoutMs <= this.#limits.endsAtMs;
   }
 }
 
-/** The same from a shell, for when the guard was killed. */
-export function disarmCommand({ device }: WatchdogPlan): Words {
-  return ['/bin/sh', '-c', 'printf V >>"$1"', 'sh', device];
+/** Opens a watchdog device, which arms it. Never creates a file. */
+export function openWatchdog(path: string): number {
+  const device = openSync(path, constants.O_WRONLY | constants.O_NONBLOCK);
+  if (canBeWatchdog(fstatSync(device))) return device;
+  closeSync(device);
+  throw new Error(`${path} is not a watchdog device`);
+}
+
+/** Closes the descriptor so that the timer stops. */
+export function closeWatchdog(device: number): void {
+  try {
+    writeSync(device, magicClose);
+  } finally {
+    closeSync(device);
+  }
+}
+
+/** Accepts character devices, and named pipes for watchdogs that are implemented in user space. */
+export function canBeWatchdog(file: Stats): boolean {
+  return file.isCharacterDevice() || file.isFIFO();
 }

@@ -4,7 +4,7 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { machineClock } from '@quorate/base/node';
-import { isSessionAlive, signalSession } from '../guard/process-session.ts';
+import { isSessionAlive, signalProcess, signalSession } from '../guard/process-session.ts';
 import type { FromGuard, LeaseLimits, Plan, StopReason, ToGuard } from '../guard/protocol.ts';
 
 interface GuardTask {
@@ -20,7 +20,9 @@ interface Run {
   readonly task: GuardTask;
   readonly finish: (reason: StopReason) => void;
   /** Sessions in which the guard started commands. */
-  readonly sessions: number[];
+  readonly sessions: Set<number>;
+  /** The process that keeps the watchdog device open. */
+  watchdogHolder?: number;
   limits: LeaseLimits;
   /** The guard has received it. */
   hasBegun: boolean;
@@ -59,7 +61,7 @@ export class GuardProcess {
     return new Promise((finish) => {
       const { limits } = task;
       const fresh = { hasBegun: false, isOverdue: false, undoneByMs: undefined, watch: undefined };
-      this.#run = { task, finish, sessions: [], limits, ...fresh };
+      this.#run = { task, finish, sessions: new Set(), limits, ...fresh };
       this.#begin();
     });
   }
@@ -130,7 +132,9 @@ export class GuardProcess {
     const run = this.#run;
     if (run === undefined) return;
     if (message.kind === 'heard') this.#watchGuard(run, message.limits);
-    if (message.kind === 'launched') run.sessions.push(message.session);
+    if (message.kind === 'launched') run.sessions.add(message.session);
+    if (message.kind === 'gone') run.sessions.delete(message.session);
+    if (message.kind === 'armed') run.watchdogHolder = message.holder;
     run.task.onMessage(message);
     if (message.kind === 'stopped') this.#finish(message.reason);
   }
@@ -150,9 +154,10 @@ export class GuardProcess {
     const run = this.#run;
     if (run === undefined) return;
     run.watch?.cancel();
-    const left = run.sessions.filter(isSessionAlive);
+    const left = [...run.sessions].filter(isSessionAlive);
     for (const session of left) signalSession(session, 'SIGKILL');
-    if (left.length > 0 || this.#isUndoing(run)) machineClock.after(lookMs, () => this.#lost());
+    if (left.length > 0 || this.#isUndoing(run) || this.#isDisarming(run))
+      machineClock.after(lookMs, () => this.#lost());
     else this.#finish({ why: run.isOverdue ? 'lease' : 'guard' });
   }
 
@@ -163,6 +168,13 @@ export class GuardProcess {
     const undoCount = steps.filter(({ undo }) => undo !== undefined).length + (watchdog === undefined ? 0 : 1);
     run.undoneByMs ??= machineClock.nowMs() + undoCount * stopTimeoutMs;
     if (machineClock.nowMs() >= run.undoneByMs) signalSession(this.#lastResort, 'SIGKILL');
+    return true;
+  }
+
+  /** Disarms the watchdog if the dead man's switch was killed before it could. */
+  #isDisarming({ watchdogHolder }: Run): boolean {
+    if (watchdogHolder === undefined || !isSessionAlive(watchdogHolder)) return false;
+    signalProcess(watchdogHolder, 'SIGUSR1');
     return true;
   }
 

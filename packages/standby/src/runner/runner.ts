@@ -17,7 +17,7 @@ import type { RoleReports } from './role-reports.ts';
 import { runBriefly } from './run-briefly.ts';
 import type { RunnerOptions, RunnerWorld } from './run-member.ts';
 import { StateFile } from './state-file.ts';
-import { watchdogObstacle } from './watchdog-device.ts';
+import { disarmLeftoverWatchdog, watchdogObstacle } from './watchdog-device.ts';
 
 /** A signal that comes again so soon is an echo: a terminal's Ctrl-C may reach a process twice. */
 const echoMs = 1_000;
@@ -66,6 +66,7 @@ export class Runner {
       stop.abort();
     });
     try {
+      this.#disarmLeftoverWatchdog();
       const guard = new GuardProcess(findGuard());
       this.#guard = guard;
       const { group, member, plan } = this.#options;
@@ -147,6 +148,16 @@ export class Runner {
     return watchdog === undefined ? undefined : watchdogObstacle(watchdog.timeoutMs, failoverDelay);
   }
 
+  #disarmLeftoverWatchdog(): void {
+    const { watchdog } = this.#options.plan;
+    try {
+      if (watchdog !== undefined) disarmLeftoverWatchdog(watchdog.device);
+    } catch (error) {
+      // Not fatal: the previous run may still hold the device. This member cannot become active without it.
+      this.#reports.log(`cannot open the watchdog: ${errorText(error)}`);
+    }
+  }
+
   async #undoLeftovers(): Promise<void> {
     for (const { name, undo, undoesLeftovers } of this.#options.plan.steps) {
       if (undo === undefined || undoesLeftovers !== true) continue;
@@ -180,7 +191,7 @@ export class Runner {
   }
 
   #environment(role: HeldRole): Record<string, string> {
-    const { group, member, stateFile } = this.#options;
+    const { group, member, stateFile, plan } = this.#options;
     return {
       STANDBY_GROUP: group,
       STANDBY_MEMBER: member.name,
@@ -188,6 +199,8 @@ export class Runner {
       STANDBY_TOKEN: String(role.token),
       STANDBY_KEY: role.key,
       ...(stateFile === '' ? {} : { STANDBY_STATE_FILE: stateFile }),
+      // Lets the next runner find processes that outlive this one.
+      ...(plan.watchdog === undefined ? {} : { STANDBY_WATCHDOG: plan.watchdog.device }),
     };
   }
 }

@@ -1,4 +1,5 @@
-import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
@@ -13,18 +14,32 @@ function describe(name: string, files: Readonly<Record<string, string>>): void {
   for (const [file, text] of Object.entries(files)) writeFileSync(join(directory, name, file), `${text}\n`);
 }
 
-test('the kernel knows when a device resets the machine', () => {
+function fakeDevice(name: string): string {
+  const path = join(directory, 'dev', name);
+  mkdirSync(join(directory, 'dev'), { recursive: true });
+  execFileSync('mkfifo', [path]);
+  return path;
+}
+
+test('reads the timeout from sysfs, and falls back to the given one', () => {
   describe('watchdog0', { timeout: '5', nowayout: '0' });
   describe('watchdog1', { timeout: '60', nowayout: '1' });
-  expect(watchdogTimeout('/dev/watchdog', 0, directory)).toBe(5_000);
-  expect(() => watchdogTimeout('/dev/watchdog1', 0, directory)).toThrow('load its driver with nowayout=0');
-  expect(watchdogTimeout('/dev/other', 3_000, directory)).toBe(3_000);
-  expect(() => watchdogTimeout('/dev/other', 0, directory)).toThrow('give --watchdog-timeout');
+  const [first, other, link] = [fakeDevice('watchdog'), fakeDevice('other'), join(directory, 'link')];
+  symlinkSync(first, link);
+  expect([watchdogTimeout(first, 0, directory), watchdogTimeout(link, 1, directory)]).toEqual([5_000, 5_000]);
+  expect(() => watchdogTimeout(fakeDevice('watchdog1'), 0, directory)).toThrow('load its driver with nowayout=0');
+  expect(watchdogTimeout(other, 3_000, directory)).toBe(3_000);
+  expect(() => watchdogTimeout(other, 0, directory)).toThrow('set --watchdog-timeout');
+});
+
+test('rejects a missing device and a regular file, even with a timeout', () => {
+  const path = join(directory, 'file');
+  expect(() => watchdogTimeout(path, 3_000, directory)).toThrow(`no such device: ${path}`);
+  writeFileSync(path, '');
+  expect(() => watchdogTimeout(path, 3_000, directory)).toThrow(`${path} is not a watchdog device`);
 });
 
 test('a reset must come well before another machine takes over', () => {
   expect(watchdogObstacle(5_000, 10)).toBeUndefined();
-  expect(watchdogObstacle(6_000, 10)).toBe(
-    'it resets the machine after 6s, which is more than half the fail-over delay of 10s',
-  );
+  expect(watchdogObstacle(6_000, 10)).toBe('its timeout of 6s is more than half the failover delay of 10s');
 });

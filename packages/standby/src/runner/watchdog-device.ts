@@ -1,34 +1,47 @@
-/**
- * What the kernel says of a watchdog device: when it resets the machine, and whether it can be let
- * go.
- */
-import { existsSync, readFileSync } from 'node:fs';
+/** Validates a watchdog device at startup, and disarms one that a killed runner left armed. */
+import { existsSync, readFileSync, realpathSync, statSync } from 'node:fs';
 import { basename } from 'node:path';
+import { hasProcessWith } from '../guard/process-session.ts';
+import { canBeWatchdog, closeWatchdog, openWatchdog } from '../guard/watchdog.ts';
 
-/** Where the kernel describes its devices. */
-const kernelDevices = '/sys/class/watchdog';
+const sysfsDirectory = '/sys/class/watchdog';
 
 /**
- * Milliseconds after which `device` resets the machine; `givenMs` where the kernel does not say.
- * Throws TypeError for a device that cannot be used.
+ * Returns the timeout of `device` in milliseconds, or `givenMs` if the kernel does not report one.
+ * Throws TypeError if the device is missing or unsuitable. Does not open it.
  */
-export function watchdogTimeout(device: string, givenMs: number, directory: string = kernelDevices): number {
-  // /dev/watchdog is another name of the first one.
-  const name = basename(device) === 'watchdog' ? 'watchdog0' : basename(device);
-  const read = (file: string): string | undefined => {
-    const path = `${directory}/${name}/${file}`;
-    return existsSync(path) ? readFileSync(path, 'utf8').trim() : undefined;
-  };
-  if (read('nowayout') === '1')
-    throw new TypeError(`${device} would reset the machine at each planned stop: load its driver with nowayout=0`);
-  const seconds = Number(read('timeout'));
+export function watchdogTimeout(device: string, givenMs: number, directory: string = sysfsDirectory): number {
+  if (!existsSync(device))
+    throw new TypeError(`no such device: ${device}; load a watchdog driver, for example with modprobe softdog`);
+  if (!canBeWatchdog(statSync(device))) throw new TypeError(`${device} is not a watchdog device`);
+  if (attributeOf(device, 'nowayout', directory) === '1')
+    throw new TypeError(`${device} would reset the host after every planned stop: load its driver with nowayout=0`);
+  const seconds = Number(attributeOf(device, 'timeout', directory));
   if (seconds > 0) return seconds * 1_000;
   if (givenMs > 0) return givenMs;
-  throw new TypeError(`the kernel does not say when ${device} resets the machine: give --watchdog-timeout`);
+  throw new TypeError(`the kernel does not report the timeout of ${device}: set --watchdog-timeout`);
 }
 
-/** Why a watchdog does not fit a fail-over delay in seconds; undefined when it does. */
+/** Explains why the timeout is too long for a failover delay in seconds; undefined if it fits. */
 export function watchdogObstacle(timeoutMs: number, failoverDelay: number): string | undefined {
   if (timeoutMs * 2 <= failoverDelay * 1_000) return undefined;
-  return `it resets the machine after ${timeoutMs / 1_000}s, which is more than half the fail-over delay of ${failoverDelay}s`;
+  return `its timeout of ${timeoutMs / 1_000}s is more than half the failover delay of ${failoverDelay}s`;
+}
+
+/**
+ * Stops the timer that keeps running after a runner is killed together with its helper processes,
+ * as systemd does. Leaves it running if a process of the previous run survived. Throws if the
+ * device cannot be opened.
+ */
+export function disarmLeftoverWatchdog(device: string): void {
+  if (attributeOf(device, 'state', sysfsDirectory) === 'inactive') return;
+  if (hasProcessWith(`STANDBY_WATCHDOG=${device}`)) return;
+  closeWatchdog(openWatchdog(device));
+}
+
+function attributeOf(device: string, attribute: string, directory: string): string | undefined {
+  const name = basename(realpathSync(device));
+  // /dev/watchdog is the legacy name of the first device.
+  const path = `${directory}/${name === 'watchdog' ? 'watchdog0' : name}/${attribute}`;
+  return existsSync(path) ? readFileSync(path, 'utf8').trim() : undefined;
 }
