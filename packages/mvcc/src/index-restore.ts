@@ -7,11 +7,21 @@
  * only those behind them are read.
  */
 import type { ByteRange, Row, RowVisitor } from '@quorate/backend';
-import { type Clock, type Key, KeyMap, type LeaseId, type Logger, nextTurn, noLease } from '@quorate/base';
+import {
+  type Clock,
+  CorruptionError,
+  type Key,
+  KeyMap,
+  type LeaseId,
+  type Logger,
+  nextTurn,
+  noLease,
+} from '@quorate/base';
 import { Reader } from '@quorate/proto';
 import { IndexImage } from './index/index-image.ts';
 import { IndexLoader, type LoadedIndex, type RowFacts } from './index/index-loader.ts';
 import { TreeIndex } from './index/tree-index.ts';
+import { none } from './index/version-table.ts';
 import { rowKey } from './revision.ts';
 import { checksumBytes, RowReader, type SoundRow } from './row-checksum.ts';
 import type { RowStore } from './row-store.ts';
@@ -22,6 +32,9 @@ const Tag = { key: 0x0a, createRevision: 0x10, version: 0x20, lease: 0x30 } as c
 
 /** Rows per turn of the event loop. */
 const chunkLimits = { rowsMax: 1_000, sizeBytes: 4 * 1024 * 1024 } as const;
+
+/** Rows compared with a saved index at each sampled revision. */
+const sampleLimits = { rowsMax: 8, sizeBytes: 64 * 1024 } as const;
 
 /** Takes all rows in order of their revisions. For one opening of a store. */
 export class IndexRestore implements RowVisitor {
@@ -175,12 +188,13 @@ async function continueIndex(
   const { index, revision } = written;
   const leaseOf = new KeyMap<LeaseId>();
   await adopt(written, clock, (lease, key) => leaseOf.set(key, lease));
+  if (!matchesSamples(index, rows, revision)) return undefined;
   // The rows of its last revision show that the store has come as far.
   let isReached = revision === 0;
   let fits = true;
   const add = (row: SoundRow): void => {
-    if (row.main === revision) isReached = true;
-    else fits &&= addLater(index, row, leaseOf);
+    isReached ||= row.main === revision;
+    fits &&= row.main === revision ? isIndexed(index, row) : addLater(index, row, leaseOf);
   };
   for (const _ of rows.scan(Number.POSITIVE_INFINITY, chunkLimits, add, revision)) {
     if (!fits || !isReached) break;
@@ -190,6 +204,41 @@ async function continueIndex(
   for (const [key, lease] of leaseOf) leases.attach(lease, key);
   written.isOfStore = true;
   return index;
+}
+
+/**
+ * Compares the index with rows from 1, 2, 4, … revisions before its last one. Copies of a data
+ * directory share a prefix of their history, so recent revisions are the most likely to differ.
+ */
+function matchesSamples(index: TreeIndex, rows: RowStore, revision: number): boolean {
+  let matches = true;
+  const compare = (row: SoundRow): void => {
+    matches &&= isIndexed(index, row);
+  };
+  for (let distance = 1; matches && distance < revision; distance *= 2) {
+    try {
+      rows.scan(revision, sampleLimits, compare, revision - distance).next();
+    } catch (error) {
+      // A corrupt row says nothing about the index. The scrubber reports it, sampled or not.
+      if (!(error instanceof CorruptionError)) throw error;
+    }
+  }
+  return matches;
+}
+
+/** Whether the index has this row under the row's key. */
+function isIndexed(index: TreeIndex, row: SoundRow): boolean {
+  const { from, to, facts } = readRow(row);
+  const { main, sub, generation, sizeBytes } = facts;
+  const { versions } = index;
+  const id = index.findAny(row.record.toString('latin1', from, to), main);
+  if (id === none || versions.main(id) !== main) return false;
+  // A transaction can change one key twice, and the lookup finds the last change.
+  if (versions.sub(id) !== sub) return versions.sub(id) > sub;
+  if (generation === undefined) return versions.isTombstone(id);
+  return (
+    !versions.isTombstone(id) && versions.version(id) === generation.version && versions.sizeBytes(id) === sizeBytes
+  );
 }
 
 /** Adds a row as the write did that it is of. False when it cannot have followed what is there. */

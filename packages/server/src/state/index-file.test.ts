@@ -87,6 +87,33 @@ test('an index of another store is found out by the rows behind it, and all rows
   expect([...reopened.dumpIndex()]).toEqual([...store.dumpIndex()]);
 });
 
+test.each([
+  ['in its last revision', ['old'], ['new']],
+  ['before a common last revision', ['old', 'heartbeat'], ['new', 'heartbeat']],
+  [
+    'long before its last revision',
+    ...['old', 'new'].map((key) => [...Array(99).fill(key), ...Array(70).fill('same')]),
+  ],
+])('rejects the index of a copy that diverged %s', async (_name, original, copy) => {
+  const history = async (keys: readonly string[]): Promise<void> => {
+    backend = await new MemoryBackendFactory().open('db');
+    store = await openStore();
+    for (let i = 0; i < 500; i++) put(i);
+    for (const key of keys) {
+      const txn = store.write();
+      txn.put(key, Buffer.from('value'), 0n);
+      txn.end();
+    }
+  };
+  await history(original);
+  await writeDown();
+  await history([...copy, 'later']);
+  const found = await takeIndexFile(runtime());
+  const reopened = await openStore(found!.index);
+  expect(found!.index.isOfStore).toBe(false);
+  expect([...reopened.dumpIndex()]).toEqual([...store.dumpIndex()]);
+});
+
 test('the index belongs to what was applied in one data directory, and compacted no further', async () => {
   await writeDown();
   const found = (await takeIndexFile(runtime()))!;
