@@ -33,6 +33,7 @@ beforeEach(() => {
 
 /** Bytes from `index` to the end of what a compaction would drop. */
 const bytesFrom = (index: number): number => 1_000 - index;
+const sizes = { bytesFrom, diskBytesFrom: bytesFrom };
 
 function pass(seconds: number, entriesPerSecond = 0): void {
   for (let i = 0; i < seconds; i++) {
@@ -70,18 +71,18 @@ test('the log is kept from where a state stands until its receiver is level, how
   matches.set(2n, 10);
   kept.keep(2n, 500);
   pass(30, 3_000);
-  kept.bound(bytesFrom, { roomBytes: 600, awayBytes: 0 });
+  kept.bound(sizes, { roomBytes: 600, awayBytes: 0 });
   expect([kept.lastUnneeded, warnings]).toEqual([500, []]);
   kept.arrived(2n);
   matches.set(2n, 800);
   pass(1, 3_000);
-  kept.bound(bytesFrom, { roomBytes: 600, awayBytes: 0 });
+  kept.bound(sizes, { roomBytes: 600, awayBytes: 0 });
   expect([kept.lastUnneeded, warnings]).toEqual([800, []]);
   // As steady writes leave it: never at the end of the log, and never far from it.
   matches.set(2n, lastIndex);
   pass(1, 3_000);
   matches.set(2n, 900);
-  kept.bound(bytesFrom, { roomBytes: 600, awayBytes: 0 });
+  kept.bound(sizes, { roomBytes: 600, awayBytes: 0 });
   expect([kept.lastUnneeded, warnings.length]).toEqual([1_000, 1]);
 });
 
@@ -90,10 +91,10 @@ test('a member that goes soon after it took a state is kept no more than any tha
   kept.arrived(2n);
   matches.set(2n, 500);
   pass(31, 100);
-  kept.bound(bytesFrom, { roomBytes: 600, awayBytes: 0 });
+  kept.bound(sizes, { roomBytes: 600, awayBytes: 0 });
   expect([kept.lastUnneeded, warnings]).toEqual([500, []]);
   pass(1, 100);
-  kept.bound(bytesFrom, { roomBytes: 600, awayBytes: 0 });
+  kept.bound(sizes, { roomBytes: 600, awayBytes: 0 });
   expect([kept.lastUnneeded, warnings.length]).toEqual([1_000, 1]);
 });
 
@@ -101,14 +102,14 @@ test('what is kept is bounded by the disk, and by the size of a state for whom i
   matches.set(2n, 299);
   kept.keep(3n, 199);
   matches.set(3n, 50);
-  kept.bound(bytesFrom, { roomBytes: 800, awayBytes: 700 });
+  kept.bound(sizes, { roomBytes: 800, awayBytes: 700 });
   expect([kept.lastUnneeded, warnings]).toEqual([199, []]);
-  kept.bound(bytesFrom, { roomBytes: 799, awayBytes: 700 });
+  kept.bound(sizes, { roomBytes: 799, awayBytes: 700 });
   expect([kept.lastUnneeded, warnings.length]).toEqual([299, 1]);
-  kept.bound(bytesFrom, { roomBytes: 799, awayBytes: 699 });
+  kept.bound(sizes, { roomBytes: 799, awayBytes: 699 });
   expect([kept.lastUnneeded, warnings.length]).toEqual([Number.POSITIVE_INFINITY, 2]);
   // Given up once: not again before it has more.
-  kept.bound(bytesFrom, { roomBytes: 799, awayBytes: 699 });
+  kept.bound(sizes, { roomBytes: 799, awayBytes: 699 });
   matches.set(2n, 350);
   expect([kept.lastUnneeded, warnings.length]).toEqual([350, 2]);
 });
@@ -129,10 +130,21 @@ test('followers keep what the leader says, for a while after its last word', () 
 test('a follower keeps no more than its own disk has room for', () => {
   isLeader = false;
   kept.neededFrom(421);
-  kept.bound(bytesFrom, { roomBytes: 579, awayBytes: 0 });
+  kept.bound(sizes, { roomBytes: 579, awayBytes: 0 });
   expect(kept.lastUnneeded).toBe(420);
-  kept.bound(bytesFrom, { roomBytes: 578, awayBytes: 0 });
+  kept.bound(sizes, { roomBytes: 578, awayBytes: 0 });
   expect(kept.lastUnneeded).toBe(Number.POSITIVE_INFINITY);
+});
+
+test.each(['leader', 'follower'])('a %s counts the unneeded start of a file against its disk space', (role) => {
+  isLeader = role === 'leader';
+  matches.set(2n, 900);
+  kept.neededFrom(901);
+  const inOneFile = { bytesFrom, diskBytesFrom: (index: number) => (index < 1_000 ? 800 : 0) };
+  kept.bound(inOneFile, { roomBytes: 800, awayBytes: 100 });
+  expect(kept.lastUnneeded).toBe(900);
+  kept.bound(inOneFile, { roomBytes: 799, awayBytes: 100 });
+  expect(kept.lastUnneeded).toBeGreaterThanOrEqual(1_000);
 });
 
 test('the word of a leader outlives its office, and goes on with the heartbeats of the next', () => {

@@ -29,6 +29,14 @@ export interface KeptLogOptions {
   readonly lastIndex: () => number;
 }
 
+/** Size of the log from an index up to the last entry that could otherwise be dropped. */
+export interface KeptSizes {
+  /** What a member would be sent. */
+  readonly bytesFrom: (index: number) => number;
+  /** What it occupies on disk, including earlier entries that share a file with it. */
+  readonly diskBytesFrom: (index: number) => number;
+}
+
 /** Bytes that may be kept for one member. */
 export interface KeptLimits {
   readonly roomBytes: number;
@@ -113,20 +121,17 @@ export class KeptLog {
     this.#word = Number.isFinite(index) ? { index, atMs: nowMs } : undefined;
   }
 
-  /**
-   * Gives up members for whom too much is kept. `bytesFrom` tells the bytes of the log from an
-   * index on, up to the last one that would go if nobody needed it.
-   */
-  bound(bytesFrom: (index: number) => number, { roomBytes, awayBytes }: KeptLimits): void {
+  /** Stops retaining the log for members that need more than the limits allow. */
+  bound({ bytesFrom, diskBytesFrom }: KeptSizes, { roomBytes, awayBytes }: KeptLimits): void {
     if (!this.#options.isLeader()) {
       // The leader judges who is away for too long, but this disk is ours.
-      if (bytesFrom(this.firstNeeded) > roomBytes) this.#word = undefined;
+      if (diskBytesFrom(this.firstNeeded) > roomBytes) this.#word = undefined;
       return;
     }
     for (const [member, index] of this.#lacking()) {
-      const bytes = bytesFrom(index + 1);
-      if (bytes > roomBytes) this.#giveUp(member, 'the disk has no room for more');
-      else if (!this.#receivers.has(member) && bytes > awayBytes) this.#giveUp(member, 'it has been away for too long');
+      const isAway = !this.#receivers.has(member) && bytesFrom(index + 1) > awayBytes;
+      if (diskBytesFrom(index + 1) > roomBytes) this.#giveUp(member, 'the disk has no room for more');
+      else if (isAway) this.#giveUp(member, 'it has been away for too long');
     }
   }
 

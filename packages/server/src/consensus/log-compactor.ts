@@ -11,7 +11,7 @@ import { type MemoryStorage, snapshotIndex } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
 import type { MemberConfig } from '../config.ts';
 import type { StateMachine } from '../state/state-machine.ts';
-import type { KeptLog } from './kept-log.ts';
+import type { KeptLog, KeptSizes } from './kept-log.ts';
 import type { SpilledLog } from './spilled-log.ts';
 
 export interface LogCompactorOptions {
@@ -25,7 +25,7 @@ export interface LogCompactorOptions {
   readonly wal: Wal;
   readonly storage: MemoryStorage;
   readonly kept: Pick<KeptLog, 'bound' | 'lastUnneeded' | 'lost'>;
-  readonly spilled: Pick<SpilledLog, 'add' | 'bytesFrom' | 'entries' | 'release' | 'sizeBytes'>;
+  readonly spilled: Pick<SpilledLog, 'add' | 'bytesFrom' | 'diskBytesFrom' | 'entries' | 'release' | 'sizeBytes'>;
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -108,10 +108,11 @@ export class LogCompactor {
     crash.hit('snapshotBeforeRelease');
     storage.createSnapshot(index, confState, Buffer.alloc(0));
     this.#lastCompacted = index;
-    this.#boundKept(index, state.backend.sizeInUseBytes(), freeBytes);
+    const roomBytes = (freeBytes + this.#options.spilled.sizeBytes) / 2;
+    this.#boundKept(index, state.backend.sizeInUseBytes(), roomBytes);
     this.tick();
     await wal.release(index);
-    await this.#spill(index);
+    await this.#spill(index, roomBytes);
     logger.debug('compacted the log', { index });
   }
 
@@ -135,12 +136,16 @@ export class LogCompactor {
    * What is kept up to `last` may take half of the free disk. A member that is away is not sent
    * more of the log than a whole state has, unless that is little.
    */
-  #boundKept(last: number, stateBytes: number, freeBytes: number): void {
+  #boundKept(last: number, stateBytes: number, roomBytes: number): void {
     const { config, kept, spilled, storage } = this.#options;
-    const bytesFrom = (index: number): number =>
-      spilled.bytesFrom(index) + bytesOf(storage, Math.max(index, storage.firstInMemory()), last + 1);
-    kept.bound(bytesFrom, {
-      roomBytes: (freeBytes + spilled.sizeBytes) / 2,
+    const unspilledBytesFrom = (index: number): number =>
+      bytesOf(storage, Math.max(index, storage.firstInMemory()), last + 1);
+    const sizes: KeptSizes = {
+      bytesFrom: (index) => spilled.bytesFrom(index) + unspilledBytesFrom(index),
+      diskBytesFrom: (index) => spilled.diskBytesFrom(index) + unspilledBytesFrom(index),
+    };
+    kept.bound(sizes, {
+      roomBytes,
       awayBytes: config.keptLogBytes < 0 ? Math.max(stateBytes, config.logWindowBytesMax) : config.keptLogBytes,
     });
   }
@@ -149,13 +154,13 @@ export class LogCompactor {
    * Moves entries up to `last` out of memory if they are large: they are kept for members that lag
    * alone.
    */
-  async #spill(last: number): Promise<void> {
+  async #spill(last: number, roomBytes: number): Promise<void> {
     const { config, spilled, storage } = this.#options;
     const from = storage.firstInMemory();
     if (from > last) return;
     const entries = storage.entries(from, last + 1, Number.POSITIVE_INFINITY);
     const bytes = entries.reduce((sum, { data }) => sum + data.length + entryCostBytes, 0);
-    if (bytes <= config.logWindowBytesMax / 4 || !(await spilled.add(entries))) return;
+    if (bytes <= config.logWindowBytesMax / 4 || !(await spilled.add(entries, roomBytes))) return;
     // Another state may have been installed meanwhile, with a log of its own.
     if (storage.firstIndex() <= last && this.#lastCompacted === last) storage.moveOut(last, spilled.entries);
     this.tick();

@@ -3,6 +3,9 @@ import { Entry } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { SpilledLog } from './spilled-log.ts';
 
+/** Gives files of 5 MB. */
+const budgetBytes = 40_000_000;
+
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 function entries(from: number, to: number, bytes: number): Entry[] {
@@ -11,19 +14,19 @@ function entries(from: number, to: number, bytes: number): Entry[] {
   );
 }
 
-function logOn(disk: MemoryDisk, fileBytesMax?: number) {
+function logOn(disk: MemoryDisk) {
   const failures: string[] = [];
   const pause = (): Promise<void> => Promise.resolve();
   const onFailure = (): void => void failures.push('failed');
-  return { failures, log: new SpilledLog({ disk, logger: silentLogger, pause, fileBytesMax, onFailure }) };
+  return { failures, log: new SpilledLog({ disk, logger: silentLogger, pause, onFailure }) };
 }
 
 test('two receivers are given all entries in order, in pieces of the size they ask for, from a file without a name', async () => {
   const disk = new MemoryDisk();
   const { log, failures } = logOn(disk);
   const all = entries(10, 90, 100_000);
-  expect(await log.add(all.slice(0, 50))).toBe(true);
-  expect(await log.add(all.slice(50))).toBe(true);
+  expect(await log.add(all.slice(0, 50), budgetBytes)).toBe(true);
+  expect(await log.add(all.slice(50), budgetBytes)).toBe(true);
   expect(await disk.list('')).toEqual([]);
   const receivers = [{ next: 10 }, { next: 47 }];
   while (receivers.some(({ next }) => next < 90)) {
@@ -43,11 +46,12 @@ test('two receivers are given all entries in order, in pieces of the size they a
 });
 
 test('the room of entries that nobody needs any more is free again, file by file', async () => {
-  const { log } = logOn(new MemoryDisk(), 5_000_000);
+  const { log } = logOn(new MemoryDisk());
   const all = entries(1, 31, 1_000_000);
-  for (let at = 0; at < all.length; at += 5) expect(await log.add(all.slice(at, at + 5))).toBe(true);
+  for (let at = 0; at < all.length; at += 5) expect(await log.add(all.slice(at, at + 5), budgetBytes)).toBe(true);
   const megabytes = (bytes: number): number => Math.round(bytes / 1e6);
   expect([log.sizeBytes, log.bytesFrom(1), log.bytesFrom(21)].map(megabytes)).toEqual([30, 30, 10]);
+  expect([log.bytesFrom(24), log.diskBytesFrom(24), log.diskBytesFrom(31)].map(megabytes)).toEqual([7, 10, 0]);
   log.release(4);
   expect(megabytes(log.sizeBytes)).toBe(30);
   log.release(24);
@@ -62,13 +66,13 @@ test('a disk that takes nothing ends no member: what was kept is given up', asyn
   const disk = new MemoryDisk();
   disk.create = () => Promise.reject(new Error('no space left on device'));
   const { log, failures } = logOn(disk);
-  expect(await log.add(entries(1, 5, 10))).toBe(false);
+  expect(await log.add(entries(1, 5, 10), budgetBytes)).toBe(false);
   expect([log.sizeBytes, failures]).toEqual([0, ['failed']]);
 });
 
 test('a file that is being written stays, although all before it is released meanwhile', async () => {
   const { log } = logOn(new MemoryDisk());
-  const added = log.add(entries(5, 8, 10));
+  const added = log.add(entries(5, 8, 10), budgetBytes);
   for (let turn = 0; turn < 20; turn++) {
     log.release(4);
     await Promise.resolve();
@@ -87,7 +91,7 @@ test('a log that is cleared while its first file is made takes other entries aft
     log.clear();
     return file;
   };
-  expect(await log.add(entries(1, 5, 10))).toBe(false);
-  expect(await log.add(entries(50, 60, 10))).toBe(true);
+  expect(await log.add(entries(1, 5, 10), budgetBytes)).toBe(false);
+  expect(await log.add(entries(50, 60, 10), budgetBytes)).toBe(true);
   expect(failures).toEqual([]);
 });

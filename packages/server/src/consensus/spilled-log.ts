@@ -14,8 +14,9 @@ const fileName = 'log.kept';
 const pageBytes = 2 * 1024 * 1024;
 /** Pages in memory: two for each of two members. */
 const pagesMax = 4;
-/** Default of {@link SpilledLogOptions.fileBytesMax}. */
-const usualFileBytesMax = 256 * 1024 * 1024;
+/** Space is freed only file by file, so one file takes at most this part of the budget. */
+const fileBudgetFraction = 1 / 8;
+const fileBytesLimit = 256 * 1024 * 1024;
 /** Before each entry: its length. */
 const lengthBytes = 4;
 
@@ -24,8 +25,6 @@ export interface SpilledLogOptions {
   readonly logger: Logger;
   /** Lets other work run between two steps. */
   readonly pause: () => Promise<void>;
-  /** A longer file is followed by another one, so that the first can go before all are read. */
-  readonly fileBytesMax?: number | undefined;
   /** A file cannot be written or read: nothing that was kept can be had any more. */
   readonly onFailure: () => void;
 }
@@ -68,18 +67,24 @@ export class SpilledLog {
     return bytes;
   }
 
+  /** Disk space needed to retain the entries from `index` on: their files, in full. */
+  diskBytesFrom(index: number): number {
+    return this.#files.reduce((sum, { last, sizeBytes }) => (last >= index ? sum + sizeBytes : sum), 0);
+  }
+
   /**
-   * Adds entries behind those that are there. Resolves with false when the disk does not take them,
-   * or they are not needed any more.
+   * Appends entries, in files sized for a total of `budgetBytes`. Resolves with false if the write
+   * fails or the entries are no longer needed.
    */
-  async add(entries: readonly Entry[]): Promise<boolean> {
+  async add(entries: readonly Entry[], budgetBytes: number): Promise<boolean> {
+    const fileBytesMax = Math.min(fileBytesLimit, budgetBytes * fileBudgetFraction);
     const { pause } = this.#options;
     const files = this.#files;
     let kept: KeptFile | undefined;
     try {
       for (let at = 0; at < entries.length; ) {
         const from = entries[at]!.index;
-        kept = await this.#fileFor(from);
+        kept = await this.#fileFor(from, fileBytesMax);
         const page = encodePage(entries, at);
         await kept.file.write(kept.sizeBytes, page.bytes);
         if (!this.#holds(files, kept)) return false;
@@ -131,8 +136,8 @@ export class SpilledLog {
   }
 
   /** The file whose next entry is `index`. */
-  async #fileFor(index: number): Promise<KeptFile> {
-    const { disk, fileBytesMax = usualFileBytesMax } = this.#options;
+  async #fileFor(index: number, fileBytesMax: number): Promise<KeptFile> {
+    const { disk } = this.#options;
     const files = this.#files;
     const last = files.at(-1);
     invariant(last === undefined || index === last.last + 1, 'kept entries have a gap', { index, last: last?.last });
