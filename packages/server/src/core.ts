@@ -22,6 +22,7 @@ import type { Runtime } from './runtime.ts';
 import { type Access, accessOf } from './services/auth-access.ts';
 import { SliceQueue } from './slice-queue.ts';
 import type { Booted } from './start/bootstrap.ts';
+import { HistoryReaders } from './state/history-readers.ts';
 import { LiveState } from './state/live-state.ts';
 import type { StateMachine } from './state/state-machine.ts';
 
@@ -49,6 +50,7 @@ export class MemberCore {
   readonly leases: LeaseKeeper;
   /** Turns for work that reads or writes whole states, shared by all of it. */
   readonly slices: SliceQueue;
+  readonly historyReaders: HistoryReaders;
   readonly #booted: Booted;
   readonly #live: LiveState;
   readonly #admission: PeerAdmission;
@@ -66,6 +68,7 @@ export class MemberCore {
     this.wal = booted.wal;
     this.#booted = booted;
     this.problems = runtime.problems ?? new Problems({ clock, logger });
+    this.historyReaders = new HistoryReaders(clock, () => this.watches.oldestMissed());
     const consensus = new Consensus({
       config,
       runtime,
@@ -80,8 +83,11 @@ export class MemberCore {
         sendSnapshot: (message) => this.#live.send(message),
         firstNeeded: () => this.#live.firstNeeded,
         neededFrom: (index) => this.#live.neededFrom(index),
+        neededRevision: () => this.historyReaders.report,
+        onNeededRevision: (member, revision) => this.historyReaders.reported(member, revision),
         onTick: () => {
           this.#live.tick();
+          this.historyReaders.tick();
           for (const listener of this.#tickListeners) listener();
         },
       },

@@ -39,7 +39,6 @@ import { keyServices } from './services/services.ts';
 import { WatchServer } from './services/watch-server.ts';
 import { boot } from './start/bootstrap.ts';
 import { autoCompact } from './state/auto-compactor.ts';
-import { HistoryReaders } from './state/history-readers.ts';
 import { keepsAllHistory, LegacyHistoryWarning } from './state/legacy-history.ts';
 import { PastRevisions, type RevisionNote } from './state/past-revisions.ts';
 import type { SpaceGate } from './state/space-gate.ts';
@@ -98,7 +97,7 @@ export class Member {
   }
 
   private constructor(core: MemberCore, identity: PeerIdentity) {
-    const { config, runtime, headers, leadership, proposals, reads, access } = core;
+    const { config, runtime, headers, leadership, proposals, reads, access, historyReaders } = core;
     const { clock, logger, meter, peers, random, passwords, tokenSigner: signer, listThreads } = runtime;
     const { bcryptCost, electionMs, maxRequestBytes, maxTxnOps, warningApplyMs } = config;
     this.#core = core;
@@ -106,7 +105,6 @@ export class Member {
     this.config = config;
     this.access = access;
     const quota = new Quota({ limitBytes: config.quotaBackendBytes, logger, meter });
-    const historyReaders = new HistoryReaders(clock, () => core.watches.oldestMissed());
     const space = keepSpace(core, quota, historyReaders);
     this.#gate = space;
     const state = (): StateMachine => core.state;

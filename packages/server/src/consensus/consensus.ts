@@ -23,7 +23,15 @@ import { ReadIndex } from './read-index.ts';
 interface Replica
   extends Pick<
     RaftNodeHooks,
-    'apply' | 'afterApply' | 'installSnapshot' | 'sendSnapshot' | 'firstNeeded' | 'neededFrom' | 'onTick'
+    | 'apply'
+    | 'afterApply'
+    | 'installSnapshot'
+    | 'sendSnapshot'
+    | 'firstNeeded'
+    | 'neededFrom'
+    | 'neededRevision'
+    | 'onNeededRevision'
+    | 'onTick'
   > {
   /** Highest index whose effect a reader here sees. */
   appliedIndex(): number;

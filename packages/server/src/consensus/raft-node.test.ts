@@ -47,6 +47,8 @@ function started({ wal, hooks, ...parts }: NodeParts): RaftNode {
       sendSnapshot: () => {},
       firstNeeded: () => 0,
       neededFrom: () => {},
+      neededRevision: () => 0,
+      onNeededRevision: () => {},
       beforeReady: () => {},
       onReadState: () => {},
       onSoftState: () => {},

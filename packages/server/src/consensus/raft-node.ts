@@ -65,6 +65,10 @@ export interface RaftNodeHooks {
   firstNeeded(): number;
   /** The leader says that some member needs the log from `index` on. */
   neededFrom(index: number): void;
+  /** Oldest revision that readers here need; 0 for none. Heartbeat responses carry it. */
+  neededRevision(): number;
+  /** Receives {@link neededRevision} of a follower. Members before 0.10.0 always send 0. */
+  onNeededRevision(member: MemberId, revision: number): void;
   /** Called on every turn before the core is asked: starts read-index rounds. */
   beforeReady(): void;
   onReadState(context: Buffer, index: number): void;
@@ -278,6 +282,7 @@ export class RaftNode {
       // Members of 0.6.0 and before leave the index of a heartbeat at 0.
       const isFromLeader = message.type === MessageType.MSG_HEARTBEAT && message.term === rawNode.term;
       if (isFromLeader && message.index > 0) hooks.neededFrom(message.index);
+      if (message.type === MessageType.MSG_HEARTBEAT_RESP) hooks.onNeededRevision(message.from, message.index);
     }
   }
 
@@ -350,6 +355,7 @@ export class RaftNode {
     this.#heartbeats.sent(messages);
     for (const message of messages) {
       if (message.type === MessageType.MSG_HEARTBEAT) message.index = hooks.firstNeeded();
+      else if (message.type === MessageType.MSG_HEARTBEAT_RESP) message.index = hooks.neededRevision();
     }
     let bare = messages;
     if (messages.some((message) => message.snapshot !== undefined)) {

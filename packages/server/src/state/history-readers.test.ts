@@ -23,3 +23,30 @@ test('history that a watch still has to be given is needed', () => {
   readers.read(50);
   expect(readers.oldest()).toBe(40);
 });
+
+test('reports local reads and lagging watches, but not the reports of other members', () => {
+  let missed: number | undefined;
+  const readers = new HistoryReaders(new ManualClock(), () => missed);
+  readers.reported(2n, 10);
+  expect(readers.report).toBe(0);
+  readers.read(50);
+  expect(readers.report).toBe(50);
+  missed = 40;
+  readers.tick();
+  expect(readers.report).toBe(40);
+});
+
+test('honors the report of a member until it is withdrawn or expires', () => {
+  const clock = new ManualClock();
+  const readers = new HistoryReaders(clock, () => undefined);
+  readers.reported(2n, 10);
+  readers.reported(3n, 20);
+  expect(readers.oldest()).toBe(10);
+  readers.reported(2n, 0);
+  clock.advance(10_000);
+  readers.tick();
+  expect(readers.oldest()).toBe(20);
+  clock.advance(1);
+  readers.tick();
+  expect(readers.oldest()).toBe(undefined);
+});
