@@ -10,8 +10,8 @@
  * Rows of a key go oldest first, so that whatever prefix of the removals survives, a deleted key
  * cannot come back.
  *
- * A hash of the history needs versions that a later compaction forgets. While one is computed,
- * compactions beyond its compact revision wait.
+ * Hashes and pinned reads need versions that a later compaction removes. While one is in progress,
+ * compactions beyond its compact revision wait. Those that start later do not delay them further.
  */
 import { type Backend, buckets } from '@quorate/backend';
 import { type Clock, type CrashPoints, Deferred, Fifo, invariant, type Logger, type Timer } from '@quorate/base';
@@ -77,7 +77,7 @@ export class Compactor {
   readonly #waiting = new Fifo<Job>();
   #running: Job | undefined;
   #pause: Timer | undefined;
-  /** Compact revisions of the hashes under way. */
+  /** Compact revisions of the hashes and pinned reads in progress. */
   readonly #holds: number[] = [];
   #unfinished = 0;
   #stopped = false;

@@ -96,6 +96,20 @@ describe('the hash of the history', () => {
     expect(finished).toEqual(['hash', 'compaction']);
   });
 
+  test('a canceled hash stops at its next slice and lets compaction proceed', async () => {
+    const f = await Fixture.open();
+    for (let i = 0; i < 2500; i++) f.put(`k${i % 10}`, String(i));
+    let slices = 0;
+    const hashing = f.store.hashKv(0, () => {
+      slices++;
+      throw new KvError('requestCanceled');
+    });
+    const compacting = f.store.compact(2400).done;
+    await expect(f.clock.settle(hashing)).rejects.toThrow(new KvError('requestCanceled'));
+    await f.clock.settle(compacting);
+    expect([slices, f.fatals]).toEqual([1, []]);
+  });
+
   test('revision 0 means the current revision, and up to a negative one there is nothing', async () => {
     const f = await history();
     const current = await f.clock.settle(f.store.hashKv(8));

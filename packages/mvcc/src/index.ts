@@ -1,5 +1,6 @@
 export { compactionMarks, readCompactionMarks } from './compaction.ts';
 export { IndexRestore, WrittenIndex } from './index-restore.ts';
+export type { PinnedRead } from './pinned-read.ts';
 export { decodeMark, encodeMark, isTombstoneKey, parseRowKey, type Revision, rowKey } from './revision.ts';
 export { isSound, mustBeSound, recordBytesOf, recordOf, sealRecord } from './row-checksum.ts';
 export { type RowList, RowListEncoder, type WantedRows } from './row-list.ts';

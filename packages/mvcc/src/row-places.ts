@@ -1,10 +1,6 @@
-/**
- * Finds the rows of a range without reading them, for those who have another thread read them
- * (`row-list.ts`), and reads those that the thread did not find.
- */
+/** Locates the rows of a range without reading them, so that another thread can read them. */
 import type { Key } from '@quorate/base';
-import { KvError } from '@quorate/proto';
-import type { StoreParts } from './read-txn.ts';
+import type { TreeIndex } from './index/tree-index.ts';
 
 /** What is left of a range: rows of [key, end) as they were at revision `at`. */
 export interface RangeRest {
@@ -33,11 +29,8 @@ export interface RowPlaces {
   readonly rest: RangeRest | undefined;
 }
 
-/** Throws KvError `compacted`. */
-export function findPlaces(parts: StoreParts, range: RangeRest, { keysMax, sizeBytesMax }: PlaceLimits): RowPlaces {
+export function findPlaces(index: TreeIndex, range: RangeRest, { keysMax, sizeBytesMax }: PlaceLimits): RowPlaces {
   const { key, end, at, descending } = range;
-  mustBeKept(parts, at);
-  const { index } = parts;
   const { versions } = index;
   const revisions: number[] = [];
   const most = range.limit > 0 ? range.limit : Number.POSITIVE_INFINITY;
@@ -60,19 +53,4 @@ export function findPlaces(parts: StoreParts, range: RangeRest, { keysMax, sizeB
   const limit = range.limit > 0 ? most - count : 0;
   const rest = descending ? { ...range, end: `${goOn}\0`, limit } : { ...range, key: goOn, limit };
   return { revisions, sizeBytes, rest };
-}
-
-/**
- * The records of rows that {@link findPlaces} found at revision `at`. Throws KvError `compacted`,
- * and CorruptionError for one that is missing or damaged.
- */
-export function readPlaces(parts: StoreParts, revisions: readonly number[], at: number): Buffer[] {
-  mustBeKept(parts, at);
-  const records: Buffer[] = [];
-  for (let i = 0; i < revisions.length; i += 2) records.push(parts.rows.read(revisions[i]!, revisions[i + 1]!));
-  return records;
-}
-
-function mustBeKept({ compactRevision }: StoreParts, at: number): void {
-  if (at < compactRevision) throw new KvError('compacted');
 }

@@ -16,10 +16,10 @@ import type { TreeIndex } from './index/tree-index.ts';
 import { none } from './index/version-table.ts';
 import { type IndexRestore, restoreIndex, type WrittenIndex } from './index-restore.ts';
 import { StoreMetrics } from './metrics.ts';
+import { type PinnedRead, StorePinnedRead } from './pinned-read.ts';
 import { RangeCounts } from './range-counts.ts';
 import { type StoreParts, StoreReadTxn } from './read-txn.ts';
 import { encodeMark } from './revision.ts';
-import { findPlaces, type PlaceLimits, type RangeRest, type RowPlaces, readPlaces } from './row-places.ts';
 import { RowStore, type ScanLimits } from './row-store.ts';
 import { scrub, scrubOthers } from './scrub.ts';
 import type {
@@ -139,16 +139,10 @@ export class Store {
     return new StoreReadTxn(this.#parts);
   }
 
-  /** Finds rows that are to be read elsewhere. Throws KvError `compacted`. */
-  places(range: RangeRest, limits: PlaceLimits): RowPlaces {
+  /** A view at the current revision that no compaction can overtake. The caller must release it. */
+  pin(): PinnedRead {
     this.#checkOpen();
-    return findPlaces(this.#parts, range, limits);
-  }
-
-  /** The records of such rows. Throws KvError `compacted`, and CorruptionError. */
-  recordsAt(revisions: readonly number[], at: number): Buffer[] {
-    this.#checkOpen();
-    return readPlaces(this.#parts, revisions, at);
+    return new StorePinnedRead(this.#parts, this.#compactor);
   }
 
   /** Where the committed rows are, for other threads; undefined for a store that is in no file. */
@@ -196,9 +190,10 @@ export class Store {
    * Hashes the history up to `revision` (0: the current one; up to a negative one there is
    * nothing), in slices. Equal on members with equal revision and compact revision, however far
    * their compactors are. Rejects with KvError `compacted`, `futureRev`, or `stopped` when the
-   * store closes meanwhile; a damaged row also goes to onFatal.
+   * store closes meanwhile; a corrupt row also goes to onFatal. `checkCanceled` runs between slices
+   * and aborts the hash by throwing a KvError.
    */
-  async hashKv(revision: number): Promise<HashResult> {
+  async hashKv(revision: number, checkCanceled?: () => void): Promise<HashResult> {
     this.#checkOpen();
     const { compactRevision, currentRevision } = this;
     if (revision > 0 && revision < compactRevision) throw new KvError('compacted');
@@ -207,6 +202,7 @@ export class Store {
     const startedMs = clock.nowMs();
     const checkOpen = (): void => {
       if (this.#closed) throw new KvError('stopped');
+      checkCanceled?.();
     };
     const parts = { index: this.#parts.index, rows: this.#parts.rows, clock, checksum, checkOpen };
     this.#compactor.hold(compactRevision);

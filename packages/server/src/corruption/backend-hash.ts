@@ -30,9 +30,10 @@ export class BackendHash {
     );
   }
 
-  /** Hashes the present state, in slices. */
-  async run(backend: Backend): Promise<number> {
-    const { clock, checksum, pause } = this.#options;
+  /** Hashes the present state, in slices. `checkCanceled` aborts it by throwing. */
+  async run(backend: Backend, checkCanceled?: () => void): Promise<number> {
+    const { clock, checksum } = this.#options;
+    const pause = (): Promise<void> => this.#options.pause().then(checkCanceled);
     const startedMs = clock.nowMs();
     const view = await backend.openView();
     try {

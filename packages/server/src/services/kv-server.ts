@@ -38,7 +38,7 @@ import type { SpaceGate } from '../state/space-gate.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import type { Access, Credentials } from './auth-access.ts';
 import { ExpensiveReads } from './expensive-reads.ts';
-import { mustBeStreamable, RangeServer } from './range-server.ts';
+import { mustBeStreamable, RangeServer, type ReadCall } from './range-server.ts';
 import { ReadTimes, type TimedReply } from './read-times.ts';
 
 export interface KvServerOptions {
@@ -79,7 +79,7 @@ export class KvServer {
     return this.#expensive.problem;
   }
 
-  range(request: RangeRequest, reply: Reply<RangeResponse>, call?: Credentials): void {
+  range(request: RangeRequest, reply: Reply<RangeResponse>, call?: Credentials & ReadCall): void {
     try {
       checkRangeRequest(request);
     } catch (error) {
@@ -136,7 +136,7 @@ export class KvServer {
     }
   }
 
-  txn(request: TxnRequest, reply: Reply<TxnResponse>, call?: Credentials): void {
+  txn(request: TxnRequest, reply: Reply<TxnResponse>, call?: Credentials & ReadCall): void {
     try {
       const cost = txnCost(request);
       if (!this.#options.space.admits(cost)) {
@@ -192,7 +192,7 @@ export class KvServer {
     }
   }
 
-  #range(request: RangeRequest, reply: TimedReply<RangeResponse>, call: Credentials | undefined): void {
+  #range(request: RangeRequest, reply: TimedReply<RangeResponse>, call?: Credentials & ReadCall): void {
     try {
       this.#options.access.check(call, 'range', request);
     } catch (error) {
@@ -201,7 +201,7 @@ export class KvServer {
     }
     if (request.revision > 0) this.#options.historyReaders.read(request.revision);
     reply.begins();
-    this.#ranges.range(request, reply, call?.peer);
+    this.#ranges.range(request, reply, call);
   }
 
   #linearizable(reply: Reply<unknown>, run: () => void): void {
@@ -211,10 +211,10 @@ export class KvServer {
     });
   }
 
-  #readonlyTxn(request: TxnRequest, reply: Reply<TxnResponse>, call: Credentials | undefined): void {
+  #readonlyTxn(request: TxnRequest, reply: Reply<TxnResponse>, call?: Credentials & ReadCall): void {
     try {
       this.#options.access.check(call, 'txn', request);
-      this.#ranges.txn(request, reply);
+      this.#ranges.txn(request, reply, call);
     } catch (error) {
       reply.fail(error);
     }

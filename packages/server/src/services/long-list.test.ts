@@ -10,14 +10,20 @@ import { join } from 'node:path';
 import { type Backend, buckets, type LentFile, lmdbBackendFactory, RowFinder } from '@quorate/backend';
 import { type Clock, CorruptionError, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
 import { noLeases, type RowList, RowListEncoder, rowKey, Store, type WantedRows } from '@quorate/mvcc';
-import { KvError, RangeRequest, RangeRequestSortOrder, RangeRequestSortTarget, RangeResponse } from '@quorate/proto';
+import {
+  KvError,
+  RangeRequest,
+  RangeRequestSortOrder,
+  RangeRequestSortTarget,
+  type RangeResponse,
+} from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import { crc32c } from '@quorate/wal';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { HeaderSource } from '../response-header.ts';
 import type { ListThreads } from '../runtime.ts';
 import type { StateMachine } from '../state/state-machine.ts';
-import { RangeServer } from './range-server.ts';
+import { RangeServer, type ReadCall } from './range-server.ts';
 
 const clock: Clock = {
   nowMs: () => performance.now(),
@@ -118,14 +124,14 @@ async function fill(sizeBytes: number): Promise<void> {
 const all = { key: Buffer.from('key/'), rangeEnd: Buffer.from('key0') } as const;
 
 /** The bytes of the answer, or the error. */
-function ask(server: RangeServer, more: Partial<RangeRequest>): Promise<Buffer> {
+function ask(server: RangeServer, more: Partial<RangeRequest>, call?: ReadCall): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const reply = {
       encoded: resolve,
       pieces: (pieces: readonly Buffer[]) => resolve(Buffer.concat(pieces)),
       fail: reject,
     } as unknown as Reply<RangeResponse>;
-    server.range(RangeRequest.create({ ...all, ...more }), reply);
+    server.range(RangeRequest.create({ ...all, ...more }), reply, call);
   });
 }
 
@@ -172,30 +178,30 @@ test('short lists, and those that no thread is ready for, are read here', async 
   expect((await ask(beside, {})).equals(answer)).toBe(true);
 });
 
-test('a compaction that overtakes a list: at its own revision it is refused, else it begins again', async () => {
+test.each(['current', 'explicit'])('a list at the %s revision is unaffected by compactions', async (kind) => {
   await fill(5_000);
-  const old = store.currentRevision;
+  const revision = store.currentRevision;
+  const expected = await ask(alone, {});
+  const compactions: Promise<void>[] = [];
   threads.before = async () => {
-    if (store.compactRevision > old) return;
     for (let i = 0; i < keyCount; i += 50) put(i, 100, 50);
-    await store.compact(store.currentRevision).done;
+    compactions.push(store.compact(store.currentRevision).done);
+    await backend.commit().done;
   };
-  await expect(ask(beside, { revision: old })).rejects.toMatchObject({ code: 'compacted' });
-  const { kvs, header } = RangeResponse.decode(await ask(beside, {}));
-  expect(header!.revision).toBe(store.currentRevision);
-  expect(kvs.every((kv, i) => kv.value.equals(Buffer.alloc(100, i)))).toBe(true);
+  expect((await ask(beside, kind === 'current' ? {} : { revision })).equals(expected)).toBe(true);
+  await Promise.all(compactions);
+  expect(store.historyCount).toBe(0);
+  await expect(ask(beside, { revision })).rejects.toMatchObject({ code: 'compacted' });
+});
 
-  const at = store.currentRevision;
-  let compactions = 0;
-  threads.before = async () => {
-    if (compactions++ > 0) return;
-    for (let i = 0; i < keyCount; i += 50) put(i, 5_000, 50);
-    await store.compact(store.currentRevision).done;
+test('threads read nothing for a list that was canceled while it was queued', async () => {
+  await fill(5_000);
+  const call = { cancelled: false };
+  threads.before = () => {
+    call.cancelled = true;
   };
-  for (let i = 0; i < keyCount; i += 50) put(i, 5_000, 50);
-  const again = RangeResponse.decode(await ask(beside, {}));
-  expect(again.header!.revision).toBeGreaterThan(at);
-  expect(again.kvs).toHaveLength(keyCount);
+  await expect(ask(beside, {}, call)).rejects.toMatchObject({ code: 'requestCanceled' });
+  expect(threads.rowsRead).toBe(0);
 });
 
 test('a defragmentation in between changes nothing', async () => {

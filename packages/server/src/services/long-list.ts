@@ -1,22 +1,22 @@
 /**
  * Has another thread read the rows of a long list, and puts the pieces together. This thread only
  * walks through the index, a slice at a time, and reads what the other one does not find: rows that
- * are not committed yet, and damaged ones, of which it says so. A compaction that overtakes the
- * list ends it with `compacted`, as where this thread reads all.
+ * are not committed yet, and damaged ones, of which it says so.
  */
 import type { LentFile } from '@quorate/backend';
-import type { RangeRest, RowList, RowPlaces, Store } from '@quorate/mvcc';
+import type { PinnedRead, RangeRest, RowList, RowPlaces, Store } from '@quorate/mvcc';
 import { encodeRangePiece, keyValueWithoutValue } from '@quorate/proto';
 import type { ListThreads } from '../runtime.ts';
 
 export interface LongListOptions {
   readonly threads: ListThreads;
-  readonly store: Store;
+  readonly store: Pick<Store, 'lendFile'>;
+  readonly view: PinnedRead;
   readonly keysOnly: boolean;
   /** Runs a slice on a later turn that has no other. */
   readonly soon: (slice: () => void) => void;
-  /** Throws when the store is not to be read any more. */
-  readonly mustBeLive: () => void;
+  /** Throws once the call is canceled or the store is replaced. */
+  readonly checkActive: () => void;
   /** Gets the pieces in order: together they are the rows as they stand in a RangeResponse. */
   readonly onPiece: (piece: Buffer) => void;
   readonly onEnd: () => void;
@@ -36,32 +36,32 @@ const short = { keysMax: 250, sizeBytesMax: 128 * 1024 } as const;
  * read it. Throws KvError.
  */
 export function readLongList(rest: RangeRest, options: LongListOptions): boolean {
-  const { threads, store, onEnd } = options;
-  const places = store.places(rest, slice);
+  const { threads, view, onEnd } = options;
+  const places = view.places(rest, slice);
   const { revisions, sizeBytes } = places;
   if (places.rest === undefined && revisions.length <= 2 * short.keysMax && sizeBytes <= short.sizeBytesMax) {
-    readHere(places, rest.at, options);
+    readHere(places, options);
     onEnd();
     return true;
   }
   if (!threads.areReady()) return false;
-  readSlice(places, rest.at, options);
+  readSlice(places, options);
   return true;
 }
 
 /** Has the rows at `places` read, and then what is behind them. */
-function readSlice(places: RowPlaces, at: number, options: LongListOptions): void {
-  const { store, soon, mustBeLive, onEnd } = options;
+function readSlice(places: RowPlaces, options: LongListOptions): void {
+  const { view, soon, checkActive, onEnd } = options;
   const { rest } = places;
-  readElsewhere(places, at, options, () => {
+  readElsewhere(places, options, () => {
     if (rest === undefined) {
       onEnd();
       return;
     }
     soon(() => {
       attempt(options, () => {
-        mustBeLive();
-        readSlice(store.places(rest, slice), at, options);
+        checkActive();
+        readSlice(view.places(rest, slice), options);
       });
     });
   });
@@ -75,17 +75,17 @@ function attempt({ onError }: LongListOptions, action: () => void): void {
   }
 }
 
-function readHere({ revisions }: Pick<RowPlaces, 'revisions'>, at: number, options: LongListOptions): void {
+function readHere({ revisions }: Pick<RowPlaces, 'revisions'>, options: LongListOptions): void {
   if (revisions.length === 0) return;
-  const records = options.store.recordsAt(revisions, at);
+  const records = options.view.recordsAt(revisions);
   options.onPiece(encodeRangePiece(options.keysOnly ? records.map(keyValueWithoutValue) : records));
 }
 
-function readElsewhere(places: RowPlaces, at: number, options: LongListOptions, goOn: () => void): void {
-  const { threads, store, keysOnly, mustBeLive } = options;
+function readElsewhere(places: RowPlaces, options: LongListOptions, goOn: () => void): void {
+  const { threads, store, keysOnly, checkActive } = options;
   const lend = (): LentFile | undefined => {
     try {
-      mustBeLive();
+      checkActive();
       return store.lendFile();
     } catch {
       // Said when the list goes on.
@@ -94,16 +94,16 @@ function readElsewhere(places: RowPlaces, at: number, options: LongListOptions, 
   };
   threads.read({ ...places, keysOnly }, lend, (list) => {
     attempt(options, () => {
-      mustBeLive();
-      if (list === undefined) readHere(places, at, options);
-      else takeList(list, places, at, options);
+      checkActive();
+      if (list === undefined) readHere(places, options);
+      else takeList(list, places, options);
       goOn();
     });
   });
 }
 
 /** The rows that are missing come between the others. */
-function takeList({ bytes, missing }: RowList, { revisions }: RowPlaces, at: number, options: LongListOptions): void {
+function takeList({ bytes, missing }: RowList, { revisions }: RowPlaces, options: LongListOptions): void {
   let from = 0;
   for (let i = 0; i < missing.length; ) {
     const place = missing[i + 1]!;
@@ -113,7 +113,7 @@ function takeList({ bytes, missing }: RowList, { revisions }: RowPlaces, at: num
       here.push(revisions[row]!, revisions[row + 1]!);
     }
     if (place > from) options.onPiece(bytes.subarray(from, place));
-    readHere({ revisions: here }, at, options);
+    readHere({ revisions: here }, options);
     from = place;
   }
   if (bytes.length > from) options.onPiece(bytes.subarray(from));

@@ -128,14 +128,18 @@ export class MaintenanceServer {
   }
 
   /** A checksum over everything that is stored here. */
-  async hash(): Promise<HashResponse> {
-    const found = await this.#hashes.run('store', () => this.#hash.run(this.#core.state.backend));
+  async hash(call: ServerCall): Promise<HashResponse> {
+    const found = await this.#hashes.run('store', call, (checkCanceled) =>
+      this.#hash.run(this.#core.state.backend, checkCanceled),
+    );
     return HashResponse.create({ header: this.#header(), hash: found });
   }
 
   /** The hash of the history up to `revision`, 0 for all of it. */
-  async hashKv(revision: number): Promise<HashKVResponse> {
-    const found = await this.#hashes.run(`revision ${revision}`, () => this.#core.state.store.hashKv(revision));
+  async hashKv(revision: number, call: ServerCall): Promise<HashKVResponse> {
+    const found = await this.#hashes.run(`revision ${revision}`, call, (checkCanceled) =>
+      this.#core.state.store.hashKv(revision, checkCanceled),
+    );
     return HashKVResponse.create({ header: this.#header(), ...found });
   }
 
@@ -143,7 +147,7 @@ export class MaintenanceServer {
     return this.#core.headers.header(this.#core.state.store.currentRevision);
   }
 
-  /** Of this member alone; it serves meanwhile. */
+  /** Defragments this member while it serves. As in etcd, canceling the call does not stop it. */
   defragment(): Promise<DefragmentResponse> {
     return this.#defragmenter.run();
   }

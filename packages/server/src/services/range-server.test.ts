@@ -4,7 +4,7 @@
  */
 import { MemoryBackendFactory } from '@quorate/backend';
 import { type Clock, noCrashPoints, silentLogger, silentMeter } from '@quorate/base';
-import { noLeases, type ReadTxn, Store } from '@quorate/mvcc';
+import { noLeases, type PinnedRead, type ReadTxn, Store } from '@quorate/mvcc';
 import {
   RangeRequest,
   RangeRequestSortTarget,
@@ -26,6 +26,8 @@ const keyCount = 5_000;
 const rowsPerTurnMax = 1_000;
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) } as const;
 
+const call = { cancelled: false, onCancel: () => {} } as unknown as ServerCall;
+
 let store: Store;
 let soon: (() => void)[];
 /** Rows read in each turn so far; the last is the current one. */
@@ -37,10 +39,7 @@ const clock: Clock = {
   // A slice of a transaction ends by time: a thousand rows take four milliseconds here.
   nowMs: () => rowsRead.reduce((sum, rows) => sum + rows) / 250,
   wallMs: () => 0,
-  after: (_delayMs, fn) => {
-    soon.push(fn);
-    return { cancel: () => {} };
-  },
+  after: () => ({ cancel: () => {} }),
   soon: (fn) => {
     soon.push(fn);
   },
@@ -71,6 +70,11 @@ function counting(view: ReadTxn): ReadTxn {
   };
 }
 
+function pin(): Pick<PinnedRead, keyof ReadTxn | 'release'> {
+  const view = store.pin();
+  return Object.assign(counting(view), { release: () => view.release() });
+}
+
 beforeAll(async () => {
   soon = [];
   rowsRead = [0];
@@ -97,7 +101,7 @@ beforeAll(async () => {
 beforeEach(() => {
   soon = [];
   rowsRead = [0];
-  const state = { store: { read: () => counting(store.read()) } } as unknown as StateMachine;
+  const state = { store: { read: () => counting(store.read()), pin } } as unknown as StateMachine;
   answered = [];
   const expensive = { answered: (cost: ReadCost) => void answered.push(cost) };
   server = new RangeServer({ clock, headers: new HeaderSource(7n, 8n), state: () => state, expensive });
@@ -118,7 +122,7 @@ function ask(more: Partial<RangeRequest>): { bytes: Buffer | undefined } {
       throw error;
     },
   } as unknown as Reply<RangeResponse>;
-  server.range(RangeRequest.create({ ...all, ...more }), reply, '10.0.0.9:5123');
+  server.range(RangeRequest.create({ ...all, ...more }), reply, { peer: '10.0.0.9:5123' });
   return answer;
 }
 
@@ -179,7 +183,7 @@ test('a stream reads on only when the client has taken what it was sent', () => 
     },
   } as unknown as ServerStream<RangeStreamResponse>;
   takesMore = false;
-  server.stream(RangeRequest.create(all), { cancelled: false } as ServerCall, stream);
+  server.stream(RangeRequest.create(all), call, stream);
   while (turn());
   expect(sent).toHaveLength(1);
   expect(rowsRead.reduce((sum, rows) => sum + rows)).toBeLessThanOrEqual(rowsPerTurnMax);
@@ -224,7 +228,7 @@ test.each([
   } as unknown as ServerStream<RangeStreamResponse>;
   const request = RangeRequest.create({ ...all, ...more });
   mustBeStreamable(request);
-  server.stream(request, { cancelled: false } as ServerCall, stream);
+  server.stream(request, call, stream);
   while (turn());
   const answer = ask(more);
   while (turn());

@@ -1,11 +1,12 @@
 /**
  * Answers ranges of keys; sorting and filters: `apply/src/range.ts`. A range that fits into a slice
  * is answered on the spot; a longer one is read, sorted and encoded slice by slice, with other work
- * in between, at the revision it began with. The same slices are the messages of a RangeStream,
- * which takes the next one when the client has taken the last.
+ * in between, from a pinned view that compactions cannot overtake. A canceled call stops at its
+ * next slice. The same slices are the messages of a RangeStream, which is paced by its client.
  */
 import { RangeScan, rangeResponse, readonlyTxnResponse, type ScanStep } from '@quorate/apply';
-import type { Clock } from '@quorate/base';
+import type { Clock, Timer } from '@quorate/base';
+import type { PinnedRead, Store } from '@quorate/mvcc';
 import {
   encodeRangeHead,
   encodeRangePiece,
@@ -40,6 +41,9 @@ export interface RangeServerOptions {
   readonly listThreads?: ListThreads | undefined;
 }
 
+/** The call that a read serves. Reads from within the member have neither field. */
+export type ReadCall = Partial<Pick<ServerCall, 'cancelled' | 'peer'>>;
+
 /**
  * Limits for reading or sorting in one turn: a millisecond, for which each step of a put may wait.
  */
@@ -50,8 +54,8 @@ const firstSlice = { sizeBytesMax: 32 * 1024, keysMax: slice.keysMax } as const;
 const txnSliceMs = 4;
 /** Most keys in the first message of a stream, as in etcd: a short answer arrives soon. */
 const firstStreamedMax = 10;
-/** A range at the current revision that a compaction overtakes is repeated, at most so often. */
-const attemptsMax = 3;
+/** Total time that a stream may wait for its client before it stops delaying compaction. */
+const streamPinWaitMs = 10_000;
 
 export class RangeServer {
   readonly #options: RangeServerOptions;
@@ -62,50 +66,42 @@ export class RangeServer {
     this.#slices = new SliceQueue(options.clock);
   }
 
-  /**
-   * Reads now: for a linearizable answer the caller has confirmed the read index before. `client`:
-   * its address, for the log.
-   */
-  range(request: RangeRequest, reply: Reply<RangeResponse>, client?: string): void {
+  /** Reads immediately: for a linearizable response, the caller has confirmed the read index. */
+  range(request: RangeRequest, reply: Reply<RangeResponse>, call?: ReadCall): void {
     try {
       const { headers, state } = this.#options;
       if (request.rangeEnd.length === 0 || (request.countOnly && request.revision <= 0)) {
         reply.encoded(rangeResponse(state().store.read(), request, headers.prefix()));
       } else {
-        this.#scan(request, reply, client, 1);
+        this.#scan(request, reply, call);
       }
     } catch (error) {
       reply.fail(error);
     }
   }
 
-  /** Answers a transaction that only reads. */
-  txn(request: TxnRequest, reply: Reply<TxnResponse>): void {
-    this.#txn(request, reply, 1);
-  }
-
-  #txn(request: TxnRequest, reply: Reply<TxnResponse>, attempt: number): void {
+  /** Serves a read-only transaction. */
+  txn(request: TxnRequest, reply: Reply<TxnResponse>, call?: ReadCall): void {
     const { clock, headers, state } = this.#options;
     const { store } = state();
-    const steps = readonlyTxnResponse(store.read(), request, headers.prefix(), slice.keysMax);
-    let slices = 0;
+    const view = store.pin();
+    const steps = readonlyTxnResponse(view, request, headers.prefix(), slice.keysMax);
     const step = (): void => {
       const startedMs = clock.nowMs();
       try {
-        this.#mustBeLive(store);
+        this.#checkActive(store, call);
         do {
           const { done, value } = steps.next();
           if (done === true) {
+            view.release();
             reply.encoded(value);
             return;
           }
         } while (clock.nowMs() - startedMs < txnSliceMs);
-        slices++;
         this.#slices.add(step);
       } catch (error) {
-        const overtaken = error instanceof KvError && error.code === 'compacted' && slices > 0;
-        if (overtaken && attempt < attemptsMax) this.#retry(reply, () => this.#txn(request, reply, attempt + 1));
-        else reply.fail(error);
+        view.release();
+        reply.fail(error);
       }
     };
     step();
@@ -123,31 +119,32 @@ export class RangeServer {
     }
   }
 
-  #scan(request: RangeRequest, reply: Reply<RangeResponse>, client: string | undefined, attempt: number): void {
+  #scan(request: RangeRequest, reply: Reply<RangeResponse>, call: ReadCall | undefined): void {
     const { store } = this.#options.state();
-    const scan = new RangeScan(store.read(), request);
+    const { view, scan } = pinnedScan(store, request);
     const pieces: Buffer[] = [];
     const { clock, expensive, listThreads } = this.#options;
     let limits: ScanStep = listThreads === undefined ? slice : firstSlice;
     /** Since when it goes on beyond its first slice. */
     let sinceMs: number | undefined;
     const fail = (error: unknown): void => {
-      const overtaken = error instanceof KvError && error.code === 'compacted' && request.revision <= 0;
-      if (overtaken && attempt < attemptsMax) this.#retry(reply, () => this.#scan(request, reply, client, attempt + 1));
-      else reply.fail(error);
+      view.release();
+      reply.fail(error);
     };
     const finish = (): void => {
+      view.release();
       reply.pieces([this.#head(scan), ...pieces, encodeRangeTail(scan.summary)]);
       const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
       const tookMs = clock.nowMs() - (sinceMs ?? clock.nowMs());
-      expensive.answered({ request, client, keys: scan.summary.count, bytes, tookMs });
+      expensive.answered({ request, client: call?.peer, keys: scan.summary.count, bytes, tookMs });
     };
     const step = (): void => {
       try {
-        this.#mustBeLive(store);
+        this.#checkActive(store, call);
         const isRead = scan.step(limits);
         limits = slice;
         if (isRead && pieces.length === 0 && scan.readyCount <= slice.keysMax) {
+          view.release();
           const headerPrefix = this.#options.headers.prefix();
           reply.encoded(encodeRangeResponse({ headerPrefix, ...scan.parts() }));
           return;
@@ -164,9 +161,10 @@ export class RangeServer {
           readLongList(rest, {
             threads: listThreads!,
             store,
+            view,
             keysOnly: request.keysOnly,
             soon: (next) => this.#slices.add(next),
-            mustBeLive: () => this.#mustBeLive(store),
+            checkActive: () => this.#checkActive(store, call),
             onPiece: (piece) => pieces.push(piece),
             onEnd: finish,
             onError: fail,
@@ -179,25 +177,18 @@ export class RangeServer {
     step();
   }
 
-  #retry(reply: Reply<unknown>, read: () => void): void {
-    try {
-      read();
-    } catch (error) {
-      reply.fail(error);
-    }
-  }
-
   #stream(request: RangeRequest, call: ServerCall, stream: ServerStream<RangeStreamResponse>): void {
     const { store } = this.#options.state();
-    const scan = new RangeScan(store.read(), request);
+    const { view, scan } = pinnedScan(store, request);
+    const pin = new StreamPin(view, this.#options.clock);
     let isFirst = true;
     const step = (): void => {
-      if (call.cancelled) return;
       try {
-        this.#mustBeLive(store);
+        this.#checkActive(store, call);
         const isRead = scan.step(slice);
         const most = isFirst ? firstStreamedMax : slice.keysMax;
         if (isRead && scan.readyCount <= most) {
+          pin.release();
           const last = Buffer.concat([this.#head(scan), encodeRangePiece(scan.take()), encodeRangeTail(scan.summary)]);
           stream.sendEncoded(encodeRangeStreamResponse(last));
           stream.end();
@@ -206,16 +197,23 @@ export class RangeServer {
         isFirst &&= scan.readyCount === 0;
         const piece = scan.readyCount === 0 ? undefined : encodeRangePiece(scan.take(most));
         if (piece === undefined || stream.sendEncoded(encodeRangeStreamResponse(piece))) this.#slices.add(step);
+        else pin.blocked();
       } catch (error) {
+        pin.release();
         stream.fail(error);
       }
     };
-    stream.onDrain(() => this.#slices.add(step));
+    call.onCancel(() => pin.release());
+    stream.onDrain(() => {
+      pin.drained();
+      this.#slices.add(step);
+    });
     step();
   }
 
-  /** Throws KvError when the member stopped between two slices, or took over another state. */
-  #mustBeLive(store: StateMachine['store']): void {
+  /** Throws KvError if the call was canceled, or the member stopped or installed a snapshot. */
+  #checkActive(store: Store, call: ReadCall | undefined): void {
+    if (call?.cancelled === true) throw new KvError('requestCanceled');
     if (this.#options.state().store !== store) throw new KvError('leaderChanged');
   }
 
@@ -236,5 +234,49 @@ export function mustBeStreamable(request: RangeRequest): void {
   }
   if (minModRevision !== 0 || maxModRevision !== 0 || minCreateRevision !== 0 || maxCreateRevision !== 0) {
     throw new StatusError(Status.UNIMPLEMENTED, 'RangeStream does not support revision filters');
+  }
+}
+
+/** Throws KvError for an invalid request, leaving nothing pinned. */
+function pinnedScan(store: Store, request: RangeRequest): { readonly view: PinnedRead; readonly scan: RangeScan } {
+  const view = store.pin();
+  try {
+    return { view, scan: new RangeScan(view, request) };
+  } catch (error) {
+    view.release();
+    throw error;
+  }
+}
+
+/** Releases the pin of a stream whose client is too slow, which could otherwise fill the quota. */
+class StreamPin {
+  readonly #view: PinnedRead;
+  readonly #clock: Clock;
+  #remainingMs = streamPinWaitMs;
+  #wait: { readonly sinceMs: number; readonly timer: Timer } | undefined;
+
+  constructor(view: PinnedRead, clock: Clock) {
+    this.#view = view;
+    this.#clock = clock;
+  }
+
+  blocked(): void {
+    if (this.#remainingMs === 0) return;
+    this.#wait = { sinceMs: this.#clock.nowMs(), timer: this.#clock.after(this.#remainingMs, () => this.release()) };
+  }
+
+  drained(): void {
+    if (this.#wait === undefined) return;
+    this.#wait.timer.cancel();
+    this.#remainingMs -= this.#clock.nowMs() - this.#wait.sinceMs;
+    this.#wait = undefined;
+    if (this.#remainingMs <= 0) this.release();
+  }
+
+  release(): void {
+    this.#wait?.timer.cancel();
+    this.#wait = undefined;
+    this.#remainingMs = 0;
+    this.#view.release();
   }
 }

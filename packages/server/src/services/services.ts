@@ -94,9 +94,9 @@ function maintenanceMethods({ maintenance, downgrades, access }: Member): Servic
     moveLeader: (request, _call, reply) => answer(reply, () => maintenance.moveLeader(request)),
     downgrade: (request, _call, reply) => answer(reply, () => downgrades.downgrade(request)),
     defragment: (_request, _call, reply) => answer(reply, () => maintenance.defragment()),
-    hash: (_request, _call, reply) => answer(reply, () => maintenance.hash()),
+    hash: (_request, call, reply) => answer(reply, () => maintenance.hash(call)),
     snapshot: (_request, call, stream) => void maintenance.snapshot(call, stream),
-    hashKV: (request, _call, reply) => answer(reply, () => maintenance.hashKv(request.revision)),
+    hashKV: (request, call, reply) => answer(reply, () => maintenance.hashKv(request.revision, call)),
   });
 }
 

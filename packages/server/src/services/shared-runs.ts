@@ -1,36 +1,62 @@
 /**
- * Lets callers share long answers, such as hashes of the whole store. One is made at a time, and
- * those who ask for the same before it is begun share it. So fifty callers cost as much as two.
+ * Runs expensive computations, such as hashes of the whole store, one at a time. Equal requests
+ * that arrive before a run starts share it, so fifty callers cost as much as two. A run is dropped
+ * or aborted once all its callers have canceled.
  */
-import { Status } from '@quorate/proto';
-import { StatusError } from '@quorate/rpc';
+import { Deferred } from '@quorate/base';
+import { KvError, Status } from '@quorate/proto';
+import { type ServerCall, StatusError } from '@quorate/rpc';
 
-/** Different answers that may wait; the next one is refused. */
+/** Distinct runs that may wait; further ones are rejected. */
 export const waitingRunsMax = 32;
 
-export class SharedRuns {
-  readonly #waiting = new Map<string, Promise<unknown>>();
-  #last: Promise<unknown> = Promise.resolve();
+/** Must call `checkCanceled` between slices, which throws once no caller is left. */
+type Compute<T> = (checkCanceled: () => void) => Promise<T>;
 
-  /**
-   * Resolves with what `make` does, called after this call, for this one or for another that asked
-   * for `what`.
-   */
-  run<T>(what: string, make: () => Promise<T>): Promise<T> {
-    const waiting = this.#waiting.get(what);
-    if (waiting !== undefined) return waiting as Promise<T>;
-    if (this.#waiting.size >= waitingRunsMax) {
+interface SharedRun {
+  readonly compute: Compute<unknown>;
+  readonly result: Deferred<unknown>;
+  callers: number;
+}
+
+export class SharedRuns {
+  /** In order of arrival. */
+  readonly #waiting = new Map<string, SharedRun>();
+  #isRunning = false;
+
+  /** Resolves with the result of a computation for `key` that starts after this call. */
+  run<T>(key: string, call: Pick<ServerCall, 'onCancel'>, compute: Compute<T>): Promise<T> {
+    if (!this.#waiting.has(key) && this.#waiting.size >= waitingRunsMax) {
       const text = `etcdserver: too many hashes are asked for at once, at most ${waitingRunsMax} wait`;
       return Promise.reject(new StatusError(Status.RESOURCE_EXHAUSTED, text));
     }
-    const begun = this.#last.then(() => {
-      this.#waiting.delete(what);
-      return make();
+    const run = this.#waiting.get(key) ?? { compute, result: new Deferred<unknown>(), callers: 0 };
+    this.#waiting.set(key, run);
+    run.callers++;
+    call.onCancel(() => {
+      if (--run.callers > 0 || this.#waiting.get(key) !== run) return;
+      this.#waiting.delete(key);
+      run.result.reject(new KvError('requestCanceled'));
     });
-    this.#waiting.set(what, begun);
-    this.#last = begun.catch(() => {
-      // The callers get the error.
-    });
-    return begun;
+    if (!this.#isRunning) void this.#runAll();
+    return run.result.promise as Promise<T>;
+  }
+
+  async #runAll(): Promise<void> {
+    this.#isRunning = true;
+    // Lets requests from the same turn join the first run.
+    await Promise.resolve();
+    for (const [key, run] of this.#waiting) {
+      this.#waiting.delete(key);
+      const checkCanceled = (): void => {
+        if (run.callers === 0) throw new KvError('requestCanceled');
+      };
+      try {
+        run.result.resolve(await run.compute(checkCanceled));
+      } catch (error) {
+        run.result.reject(error);
+      }
+    }
+    this.#isRunning = false;
   }
 }

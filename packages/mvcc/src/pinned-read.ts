@@ -1,0 +1,56 @@
+/**
+ * A read transaction that spans turns of the event loop. Compactions still take effect for new
+ * reads, but the removal of their rows waits until the pin is released.
+ */
+import { invariant } from '@quorate/base';
+import type { Compactor } from './compaction.ts';
+import { type StoreParts, StoreReadTxn } from './read-txn.ts';
+import { findPlaces, type PlaceLimits, type RangeRest, type RowPlaces } from './row-places.ts';
+import type { ReadTxn } from './types.ts';
+
+/** A view in which every revision that was readable at its creation stays readable. */
+export interface PinnedRead extends ReadTxn {
+  /** Locates rows for another thread to read. Requires the pin. */
+  places(range: RangeRest, limits: PlaceLimits): RowPlaces;
+  /** Reads rows that {@link places} located. Requires the pin. Throws CorruptionError. */
+  recordsAt(revisions: readonly number[]): Buffer[];
+  /** Lets compaction proceed; the view continues as an ordinary {@link ReadTxn}. Idempotent. */
+  release(): void;
+}
+
+export class StorePinnedRead extends StoreReadTxn implements PinnedRead {
+  readonly #parts: StoreParts;
+  readonly #compactor: Compactor;
+  /** The compact revision at creation; undefined once released. */
+  #pinnedAt: number | undefined;
+
+  constructor(parts: StoreParts, compactor: Compactor) {
+    super(parts);
+    this.#parts = parts;
+    this.#compactor = compactor;
+    this.#pinnedAt = parts.compactRevision;
+    compactor.hold(this.#pinnedAt);
+  }
+
+  override get compactRevision(): number {
+    return this.#pinnedAt ?? this.#parts.compactRevision;
+  }
+
+  places(range: RangeRest, limits: PlaceLimits): RowPlaces {
+    invariant(this.#pinnedAt !== undefined && range.at >= this.#pinnedAt, 'rows located without a pin');
+    return findPlaces(this.index, range, limits);
+  }
+
+  recordsAt(revisions: readonly number[]): Buffer[] {
+    invariant(this.#pinnedAt !== undefined, 'rows read without a pin');
+    const records: Buffer[] = [];
+    for (let i = 0; i < revisions.length; i += 2) records.push(this.#parts.rows.read(revisions[i]!, revisions[i + 1]!));
+    return records;
+  }
+
+  release(): void {
+    if (this.#pinnedAt === undefined) return;
+    this.#compactor.release(this.#pinnedAt);
+    this.#pinnedAt = undefined;
+  }
+}
