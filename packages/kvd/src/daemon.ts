@@ -125,7 +125,7 @@ export class Daemon {
       note: path,
       advice: rebuildAdvice,
     });
-    writeDamageMarker(path, `${new Date(this.#clock.wallMs()).toISOString()} ${error.message}\n`);
+    writeDamageMarker(dataDir.pinned, damageNote, `${new Date(this.#clock.wallMs()).toISOString()} ${error.message}\n`);
   }
 
   /**
@@ -148,10 +148,11 @@ export class Daemon {
     this.#countFeatures();
     const dataDir = await this.#own(this.#config.dataDir);
     const walDir = this.#config.walDir === undefined ? undefined : await this.#own(this.#config.walDir);
-    const server = this.#makeServer(dataDir, walDir);
+    // Self-signed certificates are written into the data directory.
+    const server = dataDir.pinned.useSync(() => this.#makeServer(dataDir.path, walDir?.path));
     this.#server = server;
     await server.listen();
-    const peers = this.#peers(dataDir);
+    const peers = dataDir.pinned.useSync(() => this.#peers(dataDir.path));
     await peers.listen();
     const tokenSigner = await tokenSignerOf(this.#config.jwt, this.#clock);
     this.#audit = this.#openAudit();
@@ -196,7 +197,7 @@ export class Daemon {
   /**
    * Waits for an owner to end: a rolling update starts the new member before it stops the old one.
    */
-  async #own(given: string): Promise<string> {
+  async #own(given: string): Promise<DataDir> {
     const { logger } = this.#options;
     const directory = await acquireDataDir(resolvePath(given), this.#clock, {
       signal: this.#stopped.signal,
@@ -211,7 +212,7 @@ export class Daemon {
         { path, unseen },
       );
     }
-    return path;
+    return directory;
   }
 
   #makeServer(dataDir: string, walDir: string | undefined): MemberServer {
@@ -261,7 +262,7 @@ export class Daemon {
     });
   }
 
-  #runtime(dataDir: string, walDir: string | undefined, peers: GrpcPeerTransport): Runtime {
+  #runtime(dataDir: DataDir, walDir: DataDir | undefined, peers: GrpcPeerTransport): Runtime {
     const { logger, crash, onExpelled, onFatal } = this.#options;
     const telemetry = { logger, meter: this.#meter, problems: this.#problems };
     return nodeRuntime({ ...telemetry, dataDir, walDir, peers, crash, onExpelled, onFatal });

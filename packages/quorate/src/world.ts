@@ -77,7 +77,7 @@ async function removeEmpty(directories: readonly string[]): Promise<void> {
 async function onDisk(options: OpenOptions, world: WorldOptions, directory: DataDir): Promise<Omit<World, 'abandon'>> {
   const { logs, ...rest } = world;
   const peers = await peersOf(options, world);
-  const place = { dataDir: directory.path, walDir: undefined, crash: noCrashPoints };
+  const place = { dataDir: directory, walDir: undefined, crash: noCrashPoints };
   const runtime = nodeRuntime({ ...rest, ...place, logger: logs.logger, peers });
   return {
     runtime: { ...runtime, spaceNotices: noticesOf(logs) },

@@ -13,8 +13,8 @@ import { realpath, rm, stat } from 'node:fs/promises';
 import { platform } from 'node:os';
 import { join } from 'node:path';
 import { isStoreInUse } from '@quorate/backend';
-import { type Clock, StorageError, sleep } from '@quorate/base';
-import { DirectoryReplacedError, PinnedDirectory } from '@quorate/base/node';
+import { type Clock, StorageError, sleep, type Timer } from '@quorate/base';
+import { backgroundClock, DirectoryReplacedError, PinnedDirectory } from '@quorate/base/node';
 import { giveTo } from './chown.ts';
 import { makeDirectory, syncDirectory } from './durable-directory.ts';
 import { refuseEtcd } from './etcd-data.ts';
@@ -43,6 +43,8 @@ export const ownershipNames: ReadonlySet<string> = new Set([lockFileName, socket
  */
 const patienceMs = 1_000;
 const retryMs = 100;
+/** Open files never resolve their path again, so only polling detects a replacement promptly. */
+const replacementPollMs = 500;
 
 /** An owned data directory. */
 export interface DataDir {
@@ -54,6 +56,8 @@ export interface DataDir {
   readonly isOpenToOthers: boolean;
   /** Processes that ownership cannot keep out, because of the file system; undefined: none. */
   readonly unseen: string | undefined;
+  /** Polls the path until `release`, and calls the single `listener` once if it is replaced. */
+  onReplaced(listener: (error: DirectoryReplacedError) => void): void;
   /** Gives the directory back. Further calls do nothing: another process may own it by then. */
   release(): Promise<void>;
 }
@@ -157,7 +161,15 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock): Promis
     }
     await writeOwner(lockFile);
     await giveTo(stats, [lockFile, join(root, socketsName)]);
+    let timer: Timer | undefined;
+    const onReplaced: DataDir['onReplaced'] = (listener) => {
+      timer = backgroundClock.after(replacementPollMs, () => {
+        if (isReplaced(pinned)) listener(new DirectoryReplacedError(pinned.path));
+        else onReplaced(listener);
+      });
+    };
     const unlock = async (): Promise<void> => {
+      timer?.cancel();
       try {
         await pinned.useWhereverItIs(async () => {
           await rm(lockFile, { force: true });
@@ -178,6 +190,7 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock): Promis
       // Windows has no such bits, and Node.js makes some up.
       isOpenToOthers: platform() !== 'win32' && (stats.mode & 0o077) !== 0,
       unseen: isForAll ? await unseenOn(root) : 'members in other containers',
+      onReplaced,
       release: () => {
         released ??= unlock();
         return released;
@@ -186,6 +199,15 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock): Promis
   } catch (error) {
     await claimed.release();
     throw error;
+  }
+}
+
+/** A path that cannot be inspected is not evidence of a replacement; file operations report it. */
+function isReplaced(pinned: PinnedDirectory): boolean {
+  try {
+    return pinned.status() === 'replaced';
+  } catch {
+    return false;
   }
 }
 

@@ -35,7 +35,7 @@ export async function defragmentDataDir({ dataDir, logger }: DefragmentDataDirOp
   const owned = await acquireExistingDataDir(dataDir, nodeClock);
   try {
     const backends = lmdbBackendFactory({
-      directory: owned.path,
+      directory: owned.pinned,
       clock: nodeClock,
       logger,
       meter: silentMeter,
@@ -44,14 +44,13 @@ export async function defragmentDataDir({ dataDir, logger }: DefragmentDataDirOp
     if (!(await backends.exists(storeName))) {
       throw new StorageError('data-dir', 'open', 'there is no store in the directory', { path: owned.path });
     }
-    const path = join(owned.path, storeName);
-    const owner = await stat(path);
+    const owner = await owned.pinned.use((root) => stat(join(root, storeName)));
     const backend = await backends.open(storeName);
     try {
       return (await backend.defragment(eagerClock))!;
     } finally {
       await backend.close();
-      await giveTo(owner, [path, `${path}-lock`]);
+      await owned.pinned.use((root) => giveTo(owner, [join(root, storeName), join(root, `${storeName}-lock`)]));
     }
   } finally {
     await owned.release();

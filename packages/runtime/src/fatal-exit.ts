@@ -9,8 +9,9 @@
  *   anything else        log, then SIGKILL to self (status 137): a full disk, one that fails, a broken rule
  */
 import { closeSync, fsyncSync, openSync, writeFileSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { join } from 'node:path';
 import { CorruptionError, type Facts, FatalError, type Logger, UnsupportedError } from '@quorate/base';
+import type { PinnedDirectory } from '@quorate/base/node';
 import { hasCode } from './file-errors.ts';
 
 /** Exit code of a process that found its files damaged. */
@@ -50,15 +51,17 @@ export function die(error: unknown, logger: Logger, end: ProcessEnd = realEnd): 
 }
 
 /**
- * Writes `text` to a new file at `path`, durably; an older note stays as it is. A disk that refuses
+ * Writes `text` to the new file `name`, durably; an older note stays as it is. A disk that refuses
  * it only leaves the matter unsaid, to be found again: the process is ending anyway.
  */
-export function writeDamageMarker(path: string, text: string): void {
+export function writeDamageMarker(dataDir: PinnedDirectory, name: string, text: string): void {
   try {
-    writeFileSync(path, text, { flag: 'wx', mode: 0o600, flush: true });
-    const directory = openSync(dirname(path), 'r');
-    fsyncSync(directory);
-    closeSync(directory);
+    dataDir.useSync((root) => {
+      writeFileSync(join(root, name), text, { flag: 'wx', mode: 0o600, flush: true });
+      const directory = openSync(root, 'r');
+      fsyncSync(directory);
+      closeSync(directory);
+    });
   } catch {
     // There is one, or there cannot be one: see above.
   }

@@ -4,6 +4,7 @@ import type { CrashPoints, Logger, Meter, Problems } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 import { type PeerTransport, type Runtime, type StartError, walDirectory } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
+import type { DataDir } from './data-dir.ts';
 import { NodeListThreads } from './lists/list-threads.ts';
 import { NodeDisk } from './node-disk.ts';
 import { nodeRandom } from './node-random.ts';
@@ -12,10 +13,9 @@ import { pastRevisionsFile } from './past-revisions-file.ts';
 import { RelocatedDisk } from './relocated-disk.ts';
 
 export interface NodeRuntimeOptions {
-  /** An owned, existing directory. */
-  readonly dataDir: string;
-  /** `--wal-dir`, absolute; undefined: `wal` inside the data directory. */
-  readonly walDir: string | undefined;
+  readonly dataDir: DataDir;
+  /** `--wal-dir`; undefined: `wal` inside the data directory. */
+  readonly walDir: DataDir | undefined;
   readonly peers: PeerTransport;
   readonly logger: Logger;
   readonly meter: Meter;
@@ -23,24 +23,26 @@ export interface NodeRuntimeOptions {
   readonly crash: CrashPoints;
   /** See Runtime. */
   readonly onExpelled: (error: StartError) => void;
-  /** Must end the process. */
+  /** Must end the process. Also called when one of the directories is replaced. */
   readonly onFatal: (error: unknown) => void;
 }
 
 export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
   const { dataDir, walDir, peers, logger, meter, problems, crash, onExpelled, onFatal } = options;
+  if (walDir === undefined) dataDir.pinned.watchSubdirectory(walDirectory);
+  for (const directory of [dataDir, walDir]) directory?.onReplaced(onFatal);
   return {
     clock: nodeClock,
     random: nodeRandom,
     // Also at its usual place: `--wal-dir` may have named that, and a crash left who owned it.
-    disk: new RelocatedDisk(new NodeDisk(dataDir), walDirectory, walDir ?? walDirectory),
-    backends: lmdbBackendFactory({ directory: dataDir, clock: nodeClock, logger, meter, crash }),
+    disk: new RelocatedDisk(new NodeDisk(dataDir.pinned), walDirectory, walDir && new NodeDisk(walDir.pinned)),
+    backends: lmdbBackendFactory({ directory: dataDir.pinned, clock: nodeClock, logger, meter, crash }),
     peers,
     logger,
     meter,
     problems,
     crash,
-    pastRevisions: pastRevisionsFile(dataDir, logger),
+    pastRevisions: pastRevisionsFile(dataDir.pinned, logger),
     checksum: crc32c,
     passwords: new ThreadedPasswords(),
     listThreads: new NodeListThreads(logger),

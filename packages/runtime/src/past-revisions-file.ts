@@ -2,14 +2,16 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from '@quorate/base';
+import type { PinnedDirectory } from '@quorate/base/node';
 import type { NoteKeeper } from '@quorate/server';
 
-export function pastRevisionsFile(dataDir: string, logger: Pick<Logger, 'warn'>): NoteKeeper {
-  const path = join(dataDir, 'revisions');
+const fileName = 'revisions';
+
+export function pastRevisionsFile(dataDir: PinnedDirectory, logger: Pick<Logger, 'warn'>): NoteKeeper {
   return {
     load: () => {
       try {
-        return readFileSync(path, 'utf8');
+        return dataDir.useSync((root) => readFileSync(join(root, fileName), 'utf8'));
       } catch {
         // A new member has none, and nothing else depends on it.
         return undefined;
@@ -17,8 +19,11 @@ export function pastRevisionsFile(dataDir: string, logger: Pick<Logger, 'warn'>)
     },
     keep: (text) => {
       try {
-        writeFileSync(`${path}.tmp`, text, { mode: 0o600 });
-        renameSync(`${path}.tmp`, path);
+        dataDir.useSync((root) => {
+          const path = join(root, fileName);
+          writeFileSync(`${path}.tmp`, text, { mode: 0o600 });
+          renameSync(`${path}.tmp`, path);
+        });
       } catch (error) {
         logger.warn('could not note the times of revisions', { reason: (error as Error).message });
       }

@@ -13,7 +13,7 @@ beforeEach(async () => {
   base = await mkdtemp(join(tmpdir(), 'quorate-relocated-'));
   const inner = new NodeDisk(base);
   await inner.makeDirectory('data');
-  disk = new RelocatedDisk(new NodeDisk(join(base, 'data')), 'wal', join(base, 'fast/log'));
+  disk = new RelocatedDisk(new NodeDisk(join(base, 'data')), 'wal', new NodeDisk(join(base, 'fast/log')));
 });
 afterEach(() => rm(base, { recursive: true }));
 

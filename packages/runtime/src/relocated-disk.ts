@@ -1,57 +1,63 @@
 /**
  * A disk on which one directory lies elsewhere: `--wal-dir` puts the log on a device of its own.
  */
-import { type Disk, type DiskFile, joinPath } from '@quorate/base';
+import { type Disk, type DiskFile, invariant } from '@quorate/base';
 import { ownershipNames } from './data-dir.ts';
 
 /**
- * `disk` with everything under `directory` found under `elsewhere` instead, a path `disk`
- * understands. What says who owns that place is not listed: it is no part of the log.
+ * `disk` with the contents of `directory` stored in the root of `elsewhere`. The lock files of that
+ * root are not listed: they are not part of the log.
  */
 export class RelocatedDisk implements Disk {
   readonly #disk: Disk;
   readonly #directory: string;
-  readonly #elsewhere: string;
+  readonly #elsewhere: Disk | undefined;
 
-  constructor(disk: Disk, directory: string, elsewhere: string) {
+  /** Without `elsewhere`, the directory stays on `disk` and only its lock files are hidden. */
+  constructor(disk: Disk, directory: string, elsewhere: Disk | undefined) {
     this.#disk = disk;
     this.#directory = directory;
     this.#elsewhere = elsewhere;
   }
 
   open(path: string, options: { readonly write: boolean }): Promise<DiskFile> {
-    return this.#disk.open(this.#at(path), options);
+    return this.#route(path, (disk, at) => disk.open(at, options));
   }
   create(path: string): Promise<DiskFile> {
-    return this.#disk.create(this.#at(path));
+    return this.#route(path, (disk, at) => disk.create(at));
   }
   exists(path: string): Promise<boolean> {
-    return this.#disk.exists(this.#at(path));
+    return this.#route(path, (disk, at) => disk.exists(at));
   }
   async list(directory: string): Promise<string[]> {
-    const names = await this.#disk.list(this.#at(directory));
+    const names = await this.#route(directory, (disk, at) => disk.list(at));
     return directory === this.#directory ? names.filter((name) => !ownershipNames.has(name)) : names;
   }
   makeDirectory(path: string): Promise<void> {
-    return this.#disk.makeDirectory(this.#at(path));
+    return this.#route(path, (disk, at) => disk.makeDirectory(at));
   }
   rename(from: string, to: string): Promise<void> {
-    return this.#disk.rename(this.#at(from), this.#at(to));
+    return this.#route(from, (disk, source) =>
+      this.#route(to, (targetDisk, target) => {
+        invariant(disk === targetDisk, 'rename across disks', { from, to });
+        return disk.rename(source, target);
+      }),
+    );
   }
   remove(path: string): Promise<void> {
-    return this.#disk.remove(this.#at(path));
+    return this.#route(path, (disk, at) => disk.remove(at));
   }
   syncDirectory(path: string): Promise<void> {
-    return this.#disk.syncDirectory(this.#at(path));
+    return this.#route(path, (disk, at) => disk.syncDirectory(at));
   }
   /** Beside the store: the log elsewhere is short. */
   freeBytes(): Promise<number> {
     return this.#disk.freeBytes();
   }
 
-  #at(path: string): string {
-    if (path === this.#directory) return this.#elsewhere;
+  #route<T>(path: string, operation: (disk: Disk, path: string) => Promise<T>): Promise<T> {
     const prefix = `${this.#directory}/`;
-    return path.startsWith(prefix) ? joinPath(this.#elsewhere, path.slice(prefix.length)) : path;
+    if (this.#elsewhere === undefined || !`${path}/`.startsWith(prefix)) return operation(this.#disk, path);
+    return operation(this.#elsewhere, path.slice(prefix.length) || '.');
   }
 }

@@ -93,10 +93,10 @@ export async function diskFor(
   if (isBelow(around) || inside === '') {
     throw new StartError('wal-dir must not be, or hold, the data directory');
   }
-  if (isBelow(inside)) return new RelocatedDisk(disk, walDirectory, join(data.staging, inside));
+  if (isBelow(inside)) return new RelocatedDisk(disk, walDirectory, new NodeDisk(join(data.staging, inside)));
   const wal = await beginDirectory(options.walDir, 'wal-dir');
   begun.push(wal);
-  return new RelocatedDisk(disk, walDirectory, wal.staging);
+  return new RelocatedDisk(disk, walDirectory, new NodeDisk(wal.staging));
 }
 
 /** Whether a relative path leads down. */

@@ -30,7 +30,7 @@ export async function verifyDataDir({ dataDir, walDir, logger }: VerifyDataDirOp
     if (walDir !== undefined) held.push(await hold(walDir));
     const disk = new NodeDisk(resolve(dataDir));
     return await verifyMember({
-      disk: walDir === undefined ? disk : new RelocatedDisk(disk, walDirectory, resolve(walDir)),
+      disk: walDir === undefined ? disk : new RelocatedDisk(disk, walDirectory, new NodeDisk(walDir)),
       checksum: crc32c,
       logger,
     });

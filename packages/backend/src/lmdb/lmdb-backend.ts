@@ -39,6 +39,8 @@ import { findTree, type RowTree, rowSizes } from './row-sizes.ts';
 export interface LmdbOptions {
   /** The data file; its lock file is beside it, with `-lock` appended. */
   readonly path: string;
+  /** Names the file in errors of later commits. Default: `path`. */
+  readonly displayPath?: string;
   /**
    * Address space reserved for the file. It grows beyond when it must, at the price of mapping it
    * again.
@@ -106,7 +108,7 @@ export class LmdbEngine implements Engine {
 
   /** Opens or creates. Throws StorageError. */
   constructor(options: LmdbOptions) {
-    this.#path = options.path;
+    this.#path = options.displayPath ?? options.path;
     this.#crash = options.crash;
     this.#database = openDatabase(options, this.#codec, this.#values);
     // Now, while it has this name: a defragmentation gives it another.

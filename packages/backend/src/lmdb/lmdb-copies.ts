@@ -10,7 +10,7 @@ import { CopyCrashPoints } from '../copy-crash-points.ts';
 import type { Copies } from '../defragmenter.ts';
 import type { Engine } from '../engine.ts';
 import type { LmdbEngine } from './lmdb-backend.ts';
-import { attempt, freeBytesBeside, removeStore, renameStore } from './store-files.ts';
+import { attempt, freeBytesBeside, removeStore, renameStore, type StoreDirectory } from './store-files.ts';
 
 /**
  * Space that must stay free besides the copy: other files grow meanwhile, above all the write-ahead
@@ -24,6 +24,7 @@ const reserveBytes = 64 * 1024 * 1024;
 const reserveBytesMin = 32 * 1024 * 1024;
 
 export interface LmdbCopiesOptions {
+  readonly directory: StoreDirectory;
   /** The live store. */
   readonly path: string;
   readonly copyPath: string;
@@ -43,7 +44,11 @@ export class LmdbCopies implements Copies {
     this.#options = options;
   }
 
-  async create(bytes: number): Promise<Engine> {
+  create(bytes: number): Promise<Engine> {
+    return this.#options.directory.use(() => this.#create(bytes));
+  }
+
+  async #create(bytes: number): Promise<Engine> {
     const { path, copyPath, crash, openEngine } = this.#options;
     if (platform() === 'win32') {
       const reason = 'Windows gives no other file the name of one in use; save a backup and restore it instead';
@@ -58,7 +63,7 @@ export class LmdbCopies implements Copies {
   }
 
   mustHaveRoom(): Promise<void> {
-    return this.#mustHave(reserveBytesMin);
+    return this.#options.directory.use(() => this.#mustHave(reserveBytesMin));
   }
 
   async #mustHave(neededBytes: number): Promise<void> {
@@ -68,7 +73,11 @@ export class LmdbCopies implements Copies {
     throw new StorageError('backend', 'write', 'no room for a copy of the store', { path, freeBytes, neededBytes });
   }
 
-  async install(copy: Engine): Promise<() => Promise<void>> {
+  install(copy: Engine): Promise<() => Promise<void>> {
+    return this.#options.directory.use(() => this.#install(copy));
+  }
+
+  async #install(copy: Engine): Promise<() => Promise<void>> {
     const { path, copyPath, onInstalled } = this.#options;
     const made = this.#copy;
     invariant(made !== undefined && made.engine === copy, 'not the copy that was made');
@@ -85,6 +94,6 @@ export class LmdbCopies implements Copies {
   async discard(copy: Engine): Promise<void> {
     this.#copy = undefined;
     await copy.close();
-    await removeStore(this.#options.copyPath);
+    await this.#options.directory.use(() => removeStore(this.#options.copyPath));
   }
 }

@@ -10,7 +10,7 @@
  * | `NAME.creating`, `NAME.creating-lock` | a store that is not whole yet; junk after a crash, removed at the next open |
  * | `NAME.defrag`, `NAME.defrag-lock` | a copy of the store, to take its place (defragmenter.ts); junk after a crash, too |
  */
-import { join, resolve } from 'node:path';
+import { basename, join, resolve } from 'node:path';
 import {
   type Clock,
   type CrashPoints,
@@ -21,6 +21,7 @@ import {
   noCrashPoints,
   StorageError,
 } from '@quorate/base';
+import type { PinnedDirectory } from '@quorate/base/node';
 import type { Backend, BackendFactory, FirstReading } from '../backend.ts';
 import { BufferedBackend } from '../buffered-backend.ts';
 import { format, formatBucket, formatKey, isReadableFormat } from '../format.ts';
@@ -30,11 +31,22 @@ import { LmdbCopies } from './lmdb-copies.ts';
 import { checkDataFile, prepareDataFile } from './lmdb-header.ts';
 import { loadLmdb } from './load-lmdb.ts';
 import { prepareLockFile } from './lock-file.ts';
-import { attempt, fileExists, makeDirectory, removeStore, renameStore, syncPath } from './store-files.ts';
+import {
+  attempt,
+  fileExists,
+  makeDirectory,
+  removeStore,
+  renameStore,
+  type StoreDirectory,
+  syncPath,
+} from './store-files.ts';
 
 export interface LmdbFactoryOptions {
-  /** Where the stores are; created with mode 0700 when absent. */
-  readonly directory: string;
+  /**
+   * Where the stores are. A path is created with mode 0700 when absent. With a pinned directory,
+   * file operations reject with DirectoryReplacedError once it is replaced.
+   */
+  readonly directory: string | PinnedDirectory;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly meter: Meter;
@@ -64,6 +76,7 @@ export function lmdbBackendFactory(options: LmdbFactoryOptions): BackendFactory 
 
 class LmdbBackendFactory implements BackendFactory {
   readonly #options: LmdbFactoryOptions;
+  readonly #directory: StoreDirectory;
   readonly #commitSeconds: Histogram;
   /** Names of stores that are open, or being opened. */
   readonly #open = new Set<string>();
@@ -74,7 +87,8 @@ class LmdbBackendFactory implements BackendFactory {
 
   constructor(options: LmdbFactoryOptions) {
     this.#options = options;
-    const { meter } = options;
+    const { directory, meter } = options;
+    this.#directory = typeof directory === 'string' ? unpinned(directory) : directory;
     this.#commitSeconds = meter.histogram(
       {
         name: 'etcd_disk_backend_commit_duration_seconds',
@@ -106,46 +120,48 @@ class LmdbBackendFactory implements BackendFactory {
   }
 
   async open(name: string, reading: FirstReading = {}): Promise<Backend> {
-    const path = this.#path(name);
     this.#mustBeClosed(name);
     this.#open.add(name);
     try {
-      return await this.#openAt(name, path, reading);
+      const { directory } = this.#options;
+      if (typeof directory === 'string') await makeDirectory(resolve(directory));
+      return await this.#directory.use((root) => this.#openAt(name, storePath(root, name), reading));
     } catch (error) {
       this.#open.delete(name);
       throw error;
     }
   }
 
-  async exists(name: string): Promise<boolean> {
-    return fileExists(this.#path(name));
+  exists(name: string): Promise<boolean> {
+    return this.#directory.use(async (root) => fileExists(storePath(root, name)));
   }
 
   async replace(from: string, to: string): Promise<void> {
-    const fromPath = this.#path(from);
-    const toPath = this.#path(to);
     this.#mustBeClosed(from);
     this.#mustBeClosed(to);
-    await renameStore(fromPath, toPath);
+    await this.#directory.use((root) => renameStore(storePath(root, from), storePath(root, to)));
     if (this.#checked.delete(from)) this.#checked.add(to);
     else this.#checked.delete(to);
   }
 
   async remove(name: string): Promise<void> {
-    const path = this.#path(name);
     this.#mustBeClosed(name);
     this.#checked.delete(name);
-    await removeStore(path);
-    for (const suffix of junkSuffixes) await removeStore(path + suffix);
-    await this.#syncDirectory();
+    await this.#directory.use(async (root) => {
+      const path = storePath(root, name);
+      await removeStore(path);
+      for (const suffix of junkSuffixes) await removeStore(path + suffix);
+      await syncPath(root);
+    });
   }
 
   async #openAt(name: string, path: string, reading: FirstReading): Promise<Backend> {
     const { clock, logger, crash } = this.#options;
-    await makeDirectory(resolve(this.#options.directory));
     const isThere = await fileExists(path);
     // First of all: of a store that is refused nothing is changed, not even beside it.
     if (isThere) await this.#check(name, path, reading);
+    // Checking a large store takes long enough for a volume to be mounted.
+    this.#directory.check();
     await this.#removeJunk(path);
     if (isThere) await attempt('open', path, () => prepareDataFile(path));
     else await this.#create(path);
@@ -162,9 +178,11 @@ class LmdbBackendFactory implements BackendFactory {
     await syncPath(path);
     const isMetered = name === (this.#options.meteredName ?? 'db');
     if (isMetered) this.#metered = engine;
-    logger.info('opened backend', { path, sizeBytes: engine.sizeBytes(), sizeInUseBytes: engine.sizeInUseBytes() });
+    const sizes = { sizeBytes: engine.sizeBytes(), sizeInUseBytes: engine.sizeInUseBytes() };
+    logger.info('opened backend', { path: this.#displayPath(path), ...sizes });
     let live = engine;
     const copies = new LmdbCopies({
+      directory: this.#directory,
       path,
       copyPath: path + copySuffix,
       crash,
@@ -191,7 +209,10 @@ class LmdbBackendFactory implements BackendFactory {
     if (this.#checked.has(name)) return;
     const startedMs = clock.nowMs();
     await attempt('open', path, () => checkDataFile(path, reading));
-    logger.debug('checked all pages of a store', { path, tookMs: Math.round(clock.nowMs() - startedMs) });
+    logger.debug('checked all pages of a store', {
+      path: this.#displayPath(path),
+      tookMs: Math.round(clock.nowMs() - startedMs),
+    });
   }
 
   /**
@@ -218,30 +239,35 @@ class LmdbBackendFactory implements BackendFactory {
     const lmdb = await loadLmdb();
     const { mapSizeBytes = mapSizeBytesDefault } = this.#options;
     await prepareLockFile(path);
-    return new lmdb.LmdbEngine({ path, crash, mapSizeBytes });
+    return new lmdb.LmdbEngine({ path, displayPath: this.#displayPath(path), crash, mapSizeBytes });
   }
 
   async #removeJunk(path: string): Promise<void> {
     for (const suffix of junkSuffixes) {
       const junk = path + suffix;
-      if (await fileExists(junk)) this.#options.logger.warn('removing an incomplete store', { path: junk });
+      if (await fileExists(junk)) {
+        this.#options.logger.warn('removing an incomplete store', { path: this.#displayPath(junk) });
+      }
       await removeStore(junk);
     }
   }
 
-  #syncDirectory(): Promise<void> {
-    return syncPath(this.#options.directory);
-  }
-
-  #path(name: string): string {
-    if (!/^[a-z0-9][a-z0-9._-]*$/i.test(name))
-      throw new StorageError('backend', 'open', 'not a name of a store', { name });
-    return join(this.#options.directory, name);
+  #displayPath(path: string): string {
+    return join(this.#directory.path, basename(path));
   }
 
   #mustBeClosed(name: string): void {
     if (this.#open.has(name)) throw new StorageError('backend', 'lock', 'the store is open already', { name });
   }
+}
+
+function unpinned(path: string): StoreDirectory {
+  return { path, check: () => {}, use: (operation) => operation(path) };
+}
+
+function storePath(root: string, name: string): string {
+  if (/^[a-z0-9][a-z0-9._-]*$/i.test(name)) return join(root, name);
+  throw new StorageError('backend', 'open', 'not a name of a store', { name });
 }
 
 function checkFormat(engine: LmdbEngine, path: string): void {

@@ -2,7 +2,10 @@
 import { mkdir, rename, stat, statfs, unlink } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { FatalError, StorageError, type StorageVerb } from '@quorate/base';
-import { syncPath as syncNow } from '@quorate/base/node';
+import { type PinnedDirectory, syncPath as syncNow } from '@quorate/base/node';
+
+/** The directory of the stores. Every operation on a file name runs inside `use`. */
+export type StoreDirectory = Pick<PinnedDirectory, 'path' | 'check' | 'use'>;
 
 /** Of lmdb's lock file, behind the name of the store. */
 export const lockSuffix = '-lock';

@@ -9,9 +9,9 @@
  */
 import { type BigIntStats, closeSync, constants, fstatSync, openSync, statSync } from 'node:fs';
 import { platform } from 'node:os';
-import { resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { invariant } from '../assert.ts';
-import { StorageError } from '../errors.ts';
+import { FatalError, StorageError } from '../errors.ts';
 
 /** `replaced`: the directory still exists, but its path names another directory or nothing. */
 export type DirectoryStatus = 'intact' | 'deleted' | 'replaced';
@@ -33,6 +33,8 @@ export class PinnedDirectory {
   readonly #fd: number;
   /** Resolves through the descriptor where the system can; otherwise equal to `path`. */
   readonly #root: string;
+  /** Watched subdirectories by name; undefined until one exists. */
+  readonly #subdirectories = new Map<string, PinnedDirectory | undefined>();
   #operations = 0;
   #isClosed = false;
 
@@ -46,8 +48,24 @@ export class PinnedDirectory {
   status(): DirectoryStatus {
     invariant(!this.#isClosed, 'pinned directory used after close', { path: this.path });
     const pinned = fstatSync(this.#fd, { bigint: true });
-    if (names(this.path, pinned)) return 'intact';
-    return pinned.nlink === 0n ? 'deleted' : 'replaced';
+    if (!names(this.path, pinned)) return pinned.nlink === 0n ? 'deleted' : 'replaced';
+    return this.#hasReplacedSubdirectory() ? 'replaced' : 'intact';
+  }
+
+  /**
+   * Treats this directory as replaced when its subdirectory `name` is, which may be a mount point of
+   * its own. A subdirectory that does not exist yet is pinned by the first check that finds it.
+   */
+  watchSubdirectory(name: string): void {
+    if (!this.#subdirectories.has(name)) this.#subdirectories.set(name, this.#pinIfPresent(name));
+  }
+
+  /** Throws DirectoryReplacedError unless operations are still confined to the pinned directory. */
+  check(): void {
+    const status = this.status();
+    // Through its descriptor, a deleted directory is empty and rejects new files with ENOENT.
+    if (status === 'intact' || (status === 'deleted' && this.#root !== this.path)) return;
+    throw new DirectoryReplacedError(this.path);
   }
 
   /**
@@ -55,13 +73,13 @@ export class PinnedDirectory {
    * with DirectoryReplacedError, without running it, if the directory was replaced.
    */
   async use<T>(operation: (root: string) => Promise<T>): Promise<T> {
-    this.#check();
+    this.check();
     return this.useWhereverItIs(operation);
   }
 
   /** Synchronous form of {@link use}. */
   useSync<T>(operation: (root: string) => T): T {
-    this.#check();
+    this.check();
     try {
       return operation(this.#root);
     } catch (error) {
@@ -74,7 +92,7 @@ export class PinnedDirectory {
    * removing a lock file.
    */
   async useWhereverItIs<T>(operation: (root: string) => Promise<T>): Promise<T> {
-    if (this.#isClosed || this.#root === this.path) this.#check();
+    if (this.#isClosed || this.#root === this.path) this.check();
     this.#operations++;
     try {
       return await operation(this.#root);
@@ -89,25 +107,46 @@ export class PinnedDirectory {
   close(): void {
     if (this.#isClosed) return;
     this.#isClosed = true;
+    for (const subdirectory of this.#subdirectories.values()) subdirectory?.close();
     if (this.#operations === 0) closeSync(this.#fd);
   }
 
-  #check(): void {
-    const status = this.status();
-    // Through its descriptor, a deleted directory is empty and rejects new files with ENOENT.
-    if (status === 'intact' || (status === 'deleted' && this.#root !== this.path)) return;
-    throw new DirectoryReplacedError(this.path);
+  #hasReplacedSubdirectory(): boolean {
+    for (const [name, subdirectory] of this.#subdirectories) {
+      if (subdirectory === undefined) this.#subdirectories.set(name, this.#pinIfPresent(name));
+      const status = subdirectory?.status();
+      // After a deletion, only another directory at the same path is a danger.
+      if (status === 'replaced' || (status === 'deleted' && this.#has(name))) return true;
+    }
+    return false;
   }
 
-  /** Replaces the descriptor path, which means nothing to an operator, in an error of node:fs. */
+  #pinIfPresent(name: string): PinnedDirectory | undefined {
+    return this.#has(name) ? new PinnedDirectory(join(this.path, name)) : undefined;
+  }
+
+  #has(subdirectory: string): boolean {
+    return statSync(join(this.path, subdirectory), { throwIfNoEntry: false })?.isDirectory() === true;
+  }
+
+  /** Replaces the descriptor path, which means nothing to an operator, in the texts of an error. */
   #withRealPaths(error: unknown): unknown {
     if (this.#root === this.path || typeof error !== 'object' || error === null) return error;
-    const fields = error as Record<string, unknown>;
     const root = new RegExp(`${this.#root}(?!\\d)`, 'g');
-    for (const name of ['message', 'stack', 'path', 'dest']) {
-      const text = fields[name];
-      if (typeof text === 'string' && text.includes(this.#root)) fields[name] = text.replace(root, () => this.path);
-    }
+    const rewrite = (holder: object, fields: readonly string[]): void => {
+      for (const field of fields) {
+        const text: unknown = Reflect.get(holder, field);
+        if (typeof text === 'string')
+          Reflect.set(
+            holder,
+            field,
+            text.replace(root, () => this.path),
+          );
+      }
+    };
+    rewrite(error, ['message', 'stack', 'path', 'dest']);
+    if (error instanceof FatalError) rewrite(error.facts, Object.keys(error.facts));
+    this.#withRealPaths((error as Error).cause);
     return error;
   }
 }
