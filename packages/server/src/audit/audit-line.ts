@@ -3,7 +3,7 @@
  * or passwords. A member may write 50,000 such lines a second, so they are put together by hand.
  */
 import { isUtf8 } from 'node:buffer';
-import type { PutRequest } from '@quorate/proto';
+import type { PutRequest, RequestOp, TxnRequest } from '@quorate/proto';
 
 /** What is known of a write when it is over. */
 export interface AuditRecord {
@@ -41,6 +41,20 @@ export function subjectOfPut({ key, lease }: PutRequest): string {
   return `,"key":${keyJson(key)}${lease === 0n ? '' : `,"lease":"${lease}"`}`;
 }
 
+/** The keys and ranges that either branch of a rejected transaction would have written. */
+export function subjectOfRejectedTxn(request: TxnRequest): string {
+  const keys: Buffer[] = [];
+  const ranges: Buffer[][] = [];
+  const add = ({ requestPut: put, requestDeleteRange: del, requestTxn: txn }: RequestOp): void => {
+    if (put !== undefined) keys.push(put.key);
+    else if (txn !== undefined) [...txn.success, ...txn.failure].forEach(add);
+    else if (del?.rangeEnd.length === 0) keys.push(del.key);
+    else if (del !== undefined) ranges.push([del.key, del.rangeEnd]);
+  };
+  [...request.success, ...request.failure].forEach(add);
+  return (keys.length > 0 ? field('keys', keys) : '') + (ranges.length > 0 ? field('ranges', ranges) : '');
+}
+
 /** Fields of requests that say what is changed. Everything else stays out of the log. */
 const shownFields = [
   'key',
@@ -60,6 +74,12 @@ const shownFields = [
   'version',
 ] as const;
 
+/**
+ * Log names of request fields that would collide with the fields of every line. The other user
+ * RPCs already call their target `name`.
+ */
+const renamedFields: Readonly<Record<string, string>> = { user: 'name', revision: 'compactRevision' };
+
 type Fields = Readonly<Record<string, unknown>>;
 
 /** JSON of the fields of `request` that are shown and set, each behind a comma. */
@@ -69,7 +89,7 @@ export function subjectOf(request: unknown): string {
   for (const name of shownFields) {
     // A permission and the place of a leader are messages of their own within a request.
     const value = [own, own['perm'], own['leader']].map((fields) => (fields as Fields | undefined)?.[name]).find(isSet);
-    if (value !== undefined) subject += field(name, value);
+    if (value !== undefined) subject += field(renamedFields[name] ?? name, value);
   }
   return subject;
 }

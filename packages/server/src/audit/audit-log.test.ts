@@ -5,6 +5,7 @@ import {
   type AnyMethod,
   AuthUserAddRequest,
   AuthUserAddResponse,
+  CompactionResponse,
   DeleteRangeRequest,
   DeleteRangeResponse,
   KvError,
@@ -29,9 +30,11 @@ const key = (text: string): Buffer => Buffer.from(text);
 
 let lines: Record<string, unknown>[];
 let log: AuditLog;
+let validToken: string;
 
 beforeEach(() => {
   lines = [];
+  validToken = 'new';
   const changes = [
     { type: 'delete', key: keyFromBytes(key('app/a')) },
     { type: 'delete', key: keyFromBytes(key('app/b')) },
@@ -45,9 +48,11 @@ beforeEach(() => {
     write: (line) => {
       expect(line.endsWith('}\n')).toBe(true);
       lines.push(JSON.parse(line) as Record<string, unknown>);
+      // A duplicate field name would not survive the round trip.
+      expect(`${JSON.stringify(lines.at(-1))}\n`).toBe(line);
     },
     userOf: ({ metadata }) => {
-      if (metadata.get('token') === 'old') throw new KvError('invalidAuthToken');
+      if (metadata.get('token') !== validToken) throw new KvError('invalidAuthToken');
       return 'alice';
     },
     state: () => state as unknown as ReturnType<AuditOptions['state']>,
@@ -58,8 +63,9 @@ beforeEach(() => {
  * Calls `method`, which answers with `response` or fails with it. Resolves with what the caller
  * got.
  */
-function call(method: AnyMethod, request: object, response: object, token = 'new'): unknown {
+function call(method: AnyMethod, request: object, response: object, token = 'new', during = (): void => {}): unknown {
   const answer: UnaryHandler<unknown, unknown> = (_request, _call, reply) => {
+    during();
     if (response instanceof Error) reply.fail(response);
     else reply.encoded(method.response.encode(response));
   };
@@ -147,4 +153,46 @@ test('refused calls are told of with the error, and passwords never', () => {
 test('a key that is no text is told of in base64', () => {
   call(kv.methods.put, PutRequest.create({ key: Buffer.from([0xff, 0x00]) }), PutResponse.create({ header }));
   expect(lines).toMatchObject([{ key: { base64: '/wA=' } }]);
+});
+
+test('keeps the caller and the store revision apart from request fields of the same name', () => {
+  call(auth.methods.userGrantRole, { user: 'bob', role: 'root' }, AuthUserAddResponse.create({ header }));
+  call(kv.methods.compact, { revision: 5 }, CompactionResponse.create({ header }));
+  call(kv.methods.compact, { revision: 9 }, new KvError('compacted'));
+  expect(lines).toEqual([
+    { ...told, method: 'UserGrantRole', name: 'bob', role: 'root' },
+    { ...told, method: 'Compact', compactRevision: 5 },
+    { ...told, method: 'Compact', compactRevision: 9, revision: 9, result: new KvError('compacted').message },
+  ]);
+});
+
+test.each([
+  ['invalidates its own token', 'new', 'next'],
+  ['has a token that the member learns late', 'next', 'next'],
+])('names the caller of a request that %s', (_case, token, validAfter) => {
+  call(auth.methods.userDelete, { name: 'alice' }, AuthUserAddResponse.create({ header }), token, () => {
+    validToken = validAfter;
+  });
+  expect(lines).toEqual([{ ...told, method: 'UserDelete', name: 'alice' }]);
+});
+
+test('names the keys and ranges of a rejected transaction', () => {
+  const range = { requestDeleteRange: DeleteRangeRequest.create({ key: key('app/'), rangeEnd: key('app0') }) };
+  const one = { requestDeleteRange: DeleteRangeRequest.create({ key: key('old') }) };
+  const success = [{ requestPut: PutRequest.create({ key: key('new'), value: key('secret') }) }];
+  const failure = [{ requestTxn: TxnRequest.create({ success: [range, one] as never }) }];
+  call(kv.methods.txn, { success, failure }, new KvError('permissionDenied'));
+  const attempted = { keys: ['new', 'old'], ranges: [['app/', 'app0']] };
+  expect(lines).toEqual([
+    { ...told, method: 'Txn', ...attempted, revision: undefined, result: 'etcdserver: permission denied' },
+  ]);
+});
+
+test('logs a request that its handler rejects by throwing', () => {
+  const error = new KvError('tooManyRequests');
+  const reject = (): void => {
+    throw error;
+  };
+  expect(() => call(kv.methods.put, { key: key('a') }, {}, 'new', reject)).toThrow(error);
+  expect(lines).toMatchObject([{ method: 'Put', user: 'alice', key: 'a', result: error.message }]);
 });

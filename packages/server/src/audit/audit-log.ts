@@ -7,6 +7,7 @@ import { type Clock, type Key, keyToBytes, type LeaseId } from '@quorate/base';
 import { isRead } from '@quorate/client/internal';
 import {
   type AnyMethod,
+  type CompactionRequest,
   type DeleteRangeRequest,
   type DeleteRangeResponse,
   type LeaseRevokeRequest,
@@ -24,7 +25,7 @@ import type { Reply, ServerCall, ServiceMethod, UnaryHandler } from '@quorate/rp
 import type { Runtime } from '../runtime.ts';
 import type { Access } from '../services/auth-access.ts';
 import type { StateMachine } from '../state/state-machine.ts';
-import { type AuditRecord, auditLine, keysMax, subjectOf, subjectOfPut } from './audit-line.ts';
+import { type AuditRecord, auditLine, keysMax, subjectOf, subjectOfPut, subjectOfRejectedTxn } from './audit-line.ts';
 
 export interface AuditOptions {
   readonly clock: Pick<Clock, 'wallMs'>;
@@ -74,8 +75,19 @@ export class AuditLog {
       if (method.kind !== 'unary' || facts === undefined || facts.effect === 'read') return method;
       const inner = method.handler as UnaryHandler<unknown, unknown>;
       const handler: UnaryHandler<unknown, unknown> = (request, call, reply) => {
-        const out = isRead(facts, request) ? reply : new AuditedReply(this, { method: facts, request, call }, reply);
-        inner(request, call, out);
+        if (isRead(facts, request)) {
+          inner(request, call, reply);
+          return;
+        }
+        // Resolved on arrival: a password change or AuthDisable invalidates the caller's token.
+        const audited = new AuditedReply(this, { method: facts, request, call, user: this.#userOf(call) }, reply);
+        try {
+          audited.keys = this.#keysOfLease(facts, request);
+          inner(request, call, audited);
+        } catch (error) {
+          this.refused(audited, error);
+          throw error;
+        }
       };
       return { ...method, handler };
     });
@@ -93,7 +105,7 @@ export class AuditLog {
   }
 
   /** The keys that go with the lease that `request` ends; they are gone when it is answered. */
-  keysOfLease(method: AnyMethod, request: unknown): readonly Key[] {
+  #keysOfLease(method: AnyMethod, request: unknown): readonly Key[] {
     if (method !== services.lease.methods.leaseRevoke) return [];
     const { id } = request as LeaseRevokeRequest;
     const { leases } = this.#options.state();
@@ -101,12 +113,13 @@ export class AuditLog {
   }
 
   /** A put is answered with nothing but the header, mostly. */
-  putAnswered(request: PutRequest, call: ServerCall, bytes: Buffer): void {
+  putAnswered(call: AuditedCall, bytes: Buffer): void {
     const revision = revisionOf(bytes);
-    this.#tell(call, { method: 'Put', subject: subjectOfPut(request), revision, result: 'OK' });
+    this.#tell(call, { method: 'Put', subject: subjectOfPut(call.request as PutRequest), revision, result: 'OK' });
   }
 
-  answered({ method, request, call, keys }: AuditedCall, answer: Answer): void {
+  answered(call: AuditedCall, answer: Answer): void {
+    const { method, request, keys } = call;
     this.#tell(call, {
       method: method.name,
       subject: subjectOf(request),
@@ -116,17 +129,24 @@ export class AuditLog {
     });
   }
 
-  refused({ method, request, call }: AuditedCall, error: unknown): void {
+  refused(call: AuditedCall, error: unknown): void {
+    const { method, request } = call;
+    const { compact, txn } = services.kv.methods;
     const result = error instanceof Error ? error.message : String(error);
-    this.#tell(call, { method: method.name, subject: subjectOf(request), revision: undefined, result });
+    const subject = method === txn ? subjectOfRejectedTxn(request as TxnRequest) : subjectOf(request);
+    // On a rejected compaction, `revision` is a deprecated alias of `compactRevision`.
+    const revision = method === compact ? (request as CompactionRequest).revision : undefined;
+    this.#tell(call, { method: method.name, subject, revision, result });
   }
 
-  #tell(call: ServerCall | undefined, record: Omit<AuditRecord, 'ts' | 'user' | 'address'>): void {
+  #tell(audited: AuditedCall | undefined, record: Omit<AuditRecord, 'ts' | 'user' | 'address'>): void {
     const { clock, write } = this.#options;
     const ms = Math.floor(clock.wallMs());
     if (ms !== this.#ms) [this.#ms, this.#time] = [ms, new Date(ms).toISOString()];
     const { method, subject, put, deleted, revision, result } = record;
-    const [user, address] = call === undefined ? ['', ''] : [this.#userOf(call), call.peer];
+    // A lagging member may learn of a token only while it handles the call.
+    const user = audited === undefined ? '' : audited.user || this.#userOf(audited.call);
+    const address = audited?.call.peer ?? '';
     write(auditLine({ ts: this.#time, method, user, address, subject, put, deleted, revision, result }));
   }
 
@@ -202,6 +222,8 @@ interface AuditedCall {
   readonly method: AnyMethod;
   readonly request: unknown;
   readonly call: ServerCall;
+  /** The caller on arrival; empty if unknown. */
+  readonly user: string;
   readonly keys: readonly Key[];
 }
 
@@ -210,15 +232,16 @@ class AuditedReply implements Reply<unknown>, AuditedCall {
   readonly method: AnyMethod;
   readonly request: unknown;
   readonly call: ServerCall;
-  readonly keys: readonly Key[];
+  readonly user: string;
+  keys: readonly Key[] = [];
   readonly #log: AuditLog;
   readonly #reply: Reply<unknown>;
 
-  constructor(log: AuditLog, { method, request, call }: Omit<AuditedCall, 'keys'>, reply: Reply<unknown>) {
+  constructor(log: AuditLog, { method, request, call, user }: Omit<AuditedCall, 'keys'>, reply: Reply<unknown>) {
     this.method = method;
     this.request = request;
     this.call = call;
-    this.keys = log.keysOfLease(method, request);
+    this.user = user;
     this.#log = log;
     this.#reply = reply;
   }
@@ -233,7 +256,7 @@ class AuditedReply implements Reply<unknown>, AuditedCall {
   }
 
   encoded(bytes: Buffer): void {
-    if (this.method === services.kv.methods.put) this.#log.putAnswered(this.request as PutRequest, this.call, bytes);
+    if (this.method === services.kv.methods.put) this.#log.putAnswered(this, bytes);
     else this.#log.answered(this, this.method.response.decode(bytes) as Answer);
     this.#reply.encoded(bytes);
   }
