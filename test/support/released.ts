@@ -122,7 +122,16 @@ function checkOut(tree: string, directory: string): boolean {
 /** One module with the packages of that time in it: by name, those of today would be found. */
 async function bundle(packages: string, output: string): Promise<void> {
   const sourceOf = (name: string): string => join(packages, name, 'src', 'index.ts');
-  const own = readdirSync(packages).map((name) => [`@quorate/${name}`, sourceOf(name)]);
+  const own = readdirSync(packages).flatMap((name) => {
+    const { exports = {} } = JSON.parse(readFileSync(join(packages, name, 'package.json'), 'utf8'));
+    // Subpaths come first because an alias also matches as a prefix.
+    const subpaths = Object.entries<{ kvsource?: string }>(exports).flatMap(([path, { kvsource }]) =>
+      /^\.\/[\w-]+$/.test(path) && kvsource
+        ? [[`@quorate/${name}${path.slice(1)}`, join(packages, name, kvsource)]]
+        : [],
+    );
+    return [...subpaths, [`@quorate/${name}`, sourceOf(name)]];
+  });
   await build({
     input: { quorate: sourceOf('quorate') },
     platform: 'node',
