@@ -132,6 +132,14 @@ test('permissions', () => {
   expect(auth.roles.get('r')!.keyPermission).toEqual([perm('a'), perm('b', '\0')]);
 });
 
+test('keeps a replaced permission in its position, as etcd does', () => {
+  change('authRoleAdd', { name: 'r' });
+  for (const one of [perm('a', 'c'), perm('a', 'b'), perm('a'), perm('a', 'c', WRITE)]) {
+    change('authRoleGrantPermission', { name: 'r', perm: one });
+  }
+  expect(auth.roles.get('r')!.keyPermission).toEqual([perm('a', 'c', WRITE), perm('a', 'b'), perm('a')]);
+});
+
 test('rights follow every change at once', () => {
   const mayRead = (): boolean | undefined => auth.rightsOf('u')?.read.covers('a', '');
   expect(mayRead()).toBeUndefined();

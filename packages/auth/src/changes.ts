@@ -168,8 +168,12 @@ function grantPermission({ roles }: AuthTables, { name, perm }: AuthRoleGrantPer
   if (!isRange(key, rangeEnd)) throw new KvError('invalidAuthManagement');
   const role = mustFind(roles, name, 'roleNotFound');
   const others = role.keyPermission.filter((one) => !isSameRange(one, perm));
+  const replaced = role.keyPermission.findIndex((one) => isSameRange(one, perm));
   const granted = { ...perm, key: Buffer.from(key), rangeEnd: Buffer.from(rangeEnd) };
-  const keyPermission = [...others, granted].sort((a, b) => a.key.compare(b.key));
+  // As in etcd, a replaced permission keeps its position among those with the same start key.
+  const keyPermission = others
+    .toSpliced(replaced === -1 ? others.length : replaced, 0, granted)
+    .sort((a, b) => a.key.compare(b.key));
   return { ...toRole(name, { ...role, keyPermission }), narrows: others.length < role.keyPermission.length };
 }
 
