@@ -112,7 +112,8 @@ async function outcomes(run: Run, endpoint: string): Promise<string[]> {
     const [words, stdin = ''] = line.split(' < ', 2) as [string, string?];
     const args = words.split(' ').map((word) => (word === "''" ? '' : word));
     const { code, stdout, stderr } = masked(await run(args, stdin));
-    const text = `${code} ${stdout}${stderr.replace(/^stty: .*\n/gm, '')}`;
+    // Both truncate a piped password at whitespace, but only kvctl warns.
+    const text = `${code} ${stdout}${stderr.replace(/^(?:stty: |Warning: as in etcdctl, ).*\n/gm, '')}`;
     results.push(`${line}\n${leveled(text, args).replaceAll(endpoint, '<endpoint>')}`);
   }
   return results;

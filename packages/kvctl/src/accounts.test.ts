@@ -51,6 +51,17 @@ describe('a new password', () => {
     expect(await member().run('user add a', { stdin })).toMatchObject(expected);
   });
 
+  test.each([
+    ['two words\n', 'two', true],
+    ['two\u00a0words\n', 'two', true],
+    [' d\u00e9j\u00e0vu\r\n', 'd\u00e9j\u00e0vu', false],
+  ])('reads piped %j as %j, and warns if it dropped anything', async (piped, password, warns) => {
+    const stdin = Buffer.from(piped).toString('latin1');
+    const { code, asked, stderr } = await member().run('user add a --interactive=false', { stdin });
+    expect([code, AuthUserAddRequest.decode(asked[0]!.request).password]).toEqual([0, password]);
+    expect(stderr).toMatch(warns ? /^Warning: .* first whitespace/ : /^$/);
+  });
+
   test('a new password is kept as it was typed', async () => {
     const typed = Buffer.from('zwei W\u00f6rter').toString('latin1');
     const { asked } = await member().run('user add a', { stdin: `${typed}\n${typed}\n` });

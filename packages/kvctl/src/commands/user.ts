@@ -7,12 +7,12 @@ import { booleanFlag, stringFlag } from '../flags.ts';
 import type { Terminal } from '../io.ts';
 import { roleText } from '../print/permissions.ts';
 import { withSession } from '../session.ts';
-import { type ByteString, fromText, toText } from '../text/bytes.ts';
+import { type ByteString, fromText, toText, trimSpace, whiteSpace } from '../text/bytes.ts';
 import { changeAccounts, nameLines, onlyName } from './accounts.ts';
 
 const interactive = booleanFlag({
   value: true,
-  help: 'prompt for the password twice; if false, read it from standard input',
+  help: 'prompt for the password twice; if false, read one word from standard input',
 });
 
 const addCommand: Command = command({
@@ -149,7 +149,14 @@ async function readPassword(
 ): Promise<ByteString> {
   if (isInteractive) return newPassword(name, terminal);
   const input = (await terminal.readLine()) ?? (await terminal.readAll());
-  return /\S+/.exec(input)?.[0] ?? '';
+  // Scripts written for etcdctl rely on its reading only the first word.
+  const [password = '', ...rest] = trimSpace(input).split(new RegExp(whiteSpace));
+  if (rest.length > 0) {
+    terminal.err(
+      'Warning: as in etcdctl, the password ends at the first whitespace. To use the whole line, omit --interactive=false and pipe it twice.\n',
+    );
+  }
+  return password;
 }
 
 function userAndRole([user, role, ...more]: readonly ByteString[], problem: string): [ByteString, ByteString] {
