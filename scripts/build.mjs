@@ -9,7 +9,7 @@ import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
 import '../packages/proto/scripts/generate.mjs';
-import { bundleDashboard } from './dashboard.mjs';
+import { bundleDashboard, dashboardModule } from './dashboard.mjs';
 import { partNames } from './parts.mjs';
 import { bundlePrograms, inOneFile, isThirdParty, programInputs } from './programs.mjs';
 
@@ -65,7 +65,7 @@ async function bundle(directory) {
     return file === '*.ts' ? partNames().map((part) => `${part}.ts`) : [file];
   });
   const isPage = existsSync(join(source, 'index.html'));
-  const first = join(output, isPage ? 'page/index.html' : (exported[0]?.replace(/\.ts$/, '.js') ?? 'index.js'));
+  const first = join(output, isPage ? dashboardModule : (exported[0]?.replace(/\.ts$/, '.js') ?? 'index.js'));
   if (isNewer(first, [fileURLToPath(import.meta.url), ...files.map((file) => join(source, file))])) return;
   if (isPage) {
     await bundleDashboard(directory);
@@ -87,7 +87,8 @@ async function updateProgram(name) {
   const directory = join(packages, name, 'dist');
   const files = readdirSync(packages, { recursive: true }).map(withSlashes);
   const sources = files.filter((path) => /^[^/]+\/src\/.*\.ts$/.test(path));
-  const inputs = [...programInputs, ...sources.map((path) => join(packages, path))];
+  const dashboard = join(packages, 'dashboard', 'dist', dashboardModule);
+  const inputs = [...programInputs, dashboard, ...sources.map((path) => join(packages, path))];
   if (!isNewer(join(directory, 'program.cjs'), inputs)) {
     const input = { program: join(packages, name, 'src', 'main.ts') };
     // Profiles need to know where each line comes from.

@@ -1,26 +1,33 @@
 /**
- * Bundles the dashboard, which browsers load, into a few static files beside its sources. A member
- * finds them by the name `#dashboard-page` in the package.json of whatever it runs from.
+ * Builds the dashboard's static files and embeds them in one module, `@quorate/dashboard/page`.
+ * Unlike files on disk, a module survives the bundler of an application that embeds a member.
  */
-import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'rolldown';
 import { licencesOf } from './libraries.mjs';
 
-/** Files that are served as they are. */
-const asTheyAre = ['index.html', 'style.css', 'icon.svg'];
+/** Files that are served unchanged. */
+const staticFiles = ['index.html', 'style.css', 'icon.svg'];
+
+/** The generated module, in the package's `dist`. */
+export const dashboardModule = 'page-files.js';
 
 /** Builds the package in `directory`. */
 export async function bundleDashboard(directory) {
-  const [source, target] = [join(directory, 'src'), join(directory, 'dist', 'page')];
+  const [source, target] = [join(directory, 'src'), join(directory, 'dist')];
   const { output } = await build({
     input: join(source, 'main.tsx'),
     platform: 'browser',
-    output: { dir: target, format: 'es', minify: true, comments: false, entryFileNames: 'main.js' },
+    output: { format: 'es', minify: true, comments: false, entryFileNames: 'main.js' },
+    write: false,
     logLevel: 'warn',
   });
+  const files = Object.fromEntries([
+    ...staticFiles.map((name) => [name, readFileSync(join(source, name), 'utf8')]),
+    ...output.map(({ fileName, code }) => [fileName, code]),
+    ['LICENCES.txt', licencesOf(output.flatMap(({ moduleIds = [] }) => moduleIds))],
+  ]);
   mkdirSync(target, { recursive: true });
-  writeFileSync(join(target, 'LICENCES.txt'), licencesOf(output.flatMap(({ moduleIds = [] }) => moduleIds)));
-  // Last, since its time tells whether the page is up to date.
-  for (const file of asTheyAre.toReversed()) copyFileSync(join(source, file), join(target, file));
+  writeFileSync(join(target, dashboardModule), `export const pageFiles = ${JSON.stringify(files, undefined, 2)};\n`);
 }

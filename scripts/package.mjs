@@ -4,7 +4,7 @@
  * libraries (libraries.mjs); npm installs the others, the `dependencies` of package.json. `npm
  * pack`, `npm publish` and an installation from git run it, after setup.mjs.
  */
-import { chmodSync, cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
@@ -48,7 +48,6 @@ rmSync(output, { recursive: true, force: true });
 await writeModules();
 await writePrograms();
 await bundleLibraries(join(output, 'libraries'));
-cpSync(join(packages, 'dashboard', 'dist', 'page'), join(output, 'dashboard'), { recursive: true });
 copyDeclarations(
   Object.values(libraries).map(([owner, file]) => join(packages, owner, 'dist', `${file}.d.ts`)),
   join(output, 'types'),

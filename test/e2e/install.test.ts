@@ -278,6 +278,27 @@ describe('in a folder made as README says', needs('mkdir'), () => {
     expect(node(app, 'bundle.mjs')).toMatchObject({ status: 0, stderr: '', stdout: 'world\n' });
   });
 
+  test.each(['es', 'cjs'] as const)('passwords and the dashboard work in a standalone %s bundle', async (format) => {
+    const source = `import { open } from 'quorate';
+      open({ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'], dashboard: true }).then(async (db) => {
+        await db.auth.userAdd('ada', 'secret');
+        const page = await fetch('http://127.0.0.1:' + db.clientPorts[0] + '/dashboard');
+        console.log(page.status, (await db.auth.userList()).users.join());
+        await db.close();
+      });`;
+    writeFileSync(join(app, 'standalone.mjs'), source);
+    // Outside the application, where no node_modules can be found.
+    const output = { file: join(folder, format === 'es' ? 'bundle.mjs' : 'bundle.cjs'), format, codeSplitting: false };
+    await build({
+      input: join(app, 'standalone.mjs'),
+      platform: 'node',
+      external: ['lmdb'],
+      output,
+      logLevel: 'silent',
+    });
+    expect(node(folder, output.file)).toMatchObject({ status: 0, stderr: '', stdout: '200 ada\n' });
+  });
+
   test('every program of examples/ does what it says', async () => {
     cpSync(join(root, 'examples'), app, { recursive: true });
     const programs = readdirSync(join(root, 'examples')).filter((name) => name.endsWith('.mjs'));

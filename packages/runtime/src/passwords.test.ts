@@ -1,24 +1,32 @@
-import { expect, test } from 'vitest';
+import { describe, expect, test } from 'vitest';
 import { ThreadedPasswords } from './passwords.ts';
 
-test('a password matches its own hash, also one that etcd made, and no other', async () => {
-  const passwords = new ThreadedPasswords();
-  const hash = await passwords.hash('secret', 4);
-  expect(hash).toMatch(/^\$2b\$04\$.{53}$/);
-  // The second time it is remembered.
-  expect(await Promise.all([1, 2].map(() => passwords.matches('secret', hash)))).toEqual([true, true]);
-  expect(await passwords.matches('secret', hash)).toBe(true);
-  expect(await passwords.matches('other', hash)).toBe(false);
-  expect(await passwords.matches('', '')).toBe(false);
-  // Of Go's golang.org/x/crypto/bcrypt, for "allmine".
-  expect(await passwords.matches('allmine', '$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga')).toBe(true);
-});
+describe.each<[string, (() => string) | undefined]>([
+  ['in a worker thread', undefined],
+  ['when bcryptjs cannot be resolved', () => expect.fail('not found')],
+  ['when the thread cannot load bcryptjs', () => '/missing/bcryptjs'],
+])('%s', (_where, findLibrary) => {
+  test('a password matches its own hash, also one that etcd made, and no other', async () => {
+    const passwords = new ThreadedPasswords(findLibrary);
+    const hash = await passwords.hash('secret', 4);
+    expect(hash).toMatch(/^\$2b\$04\$.{53}$/);
+    // The second time it is remembered.
+    expect(await Promise.all([1, 2].map(() => passwords.matches('secret', hash)))).toEqual([true, true]);
+    expect(await passwords.matches('secret', hash)).toBe(true);
+    expect(await passwords.matches('other', hash)).toBe(false);
+    expect(await passwords.matches('', '')).toBe(false);
+    // Of Go's golang.org/x/crypto/bcrypt, for "allmine".
+    expect(await passwords.matches('allmine', '$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga')).toBe(
+      true,
+    );
+  });
 
-test('whatever is stored as a hash, logins with others go on, and any version of bcrypt counts', async () => {
-  const passwords = new ThreadedPasswords();
-  const hash = await passwords.hash('secret', 4);
-  const stored = ['$2x', '$2', '$2a'].map((version) => hash.replace('$2b', version));
-  const wrong = ['', 'no hash', '$2b$04$', hash.replace('$04$', '$99$'), `$3${hash.slice(2)}`, '\u0000'.repeat(60)];
-  const answers = await Promise.all([...stored, ...wrong, hash].map((one) => passwords.matches('secret', one)));
-  expect(answers).toEqual([...stored.map(() => true), ...wrong.map(() => false), true]);
+  test('whatever is stored as a hash, logins with others go on, and any version of bcrypt counts', async () => {
+    const passwords = new ThreadedPasswords(findLibrary);
+    const hash = await passwords.hash('secret', 4);
+    const stored = ['$2x', '$2', '$2a'].map((version) => hash.replace('$2b', version));
+    const wrong = ['', 'no hash', '$2b$04$', hash.replace('$04$', '$99$'), `$3${hash.slice(2)}`, '\u0000'.repeat(60)];
+    const answers = await Promise.all([...stored, ...wrong, hash].map((one) => passwords.matches('secret', one)));
+    expect(answers).toEqual([...stored.map(() => true), ...wrong.map(() => false), true]);
+  });
 });

@@ -2,12 +2,14 @@
  * Hashes and checks passwords with bcrypt, in a thread of its own. A hash takes a tenth of a second
  * of processor time, and neither the thread that serves nor the pool that writes the log may wait
  * for that. One at a time, at a low priority: a burst of logins delays only logins.
+ * In a bundle, where the thread cannot load bcrypt, the main thread hashes instead.
  *
  * Clients log in again all at once when a member was restarted, so a password that was right is
  * remembered by a keyed digest, until the member ends or the password is another one.
  */
 import { createHmac, randomBytes } from 'node:crypto';
 import { createRequire } from 'node:module';
+import { platform } from 'node:os';
 import { Worker } from 'node:worker_threads';
 import { KvError } from '@quorate/proto';
 import type { PasswordHasher } from '@quorate/server';
@@ -17,7 +19,7 @@ const program = `
 const { parentPort, workerData } = require('node:worker_threads');
 const os = require('node:os');
 const bcrypt = require(workerData.library);
-try { os.setPriority(0, workerData.niceness); } catch {}
+try { if (workerData.niceness !== undefined) os.setPriority(0, workerData.niceness); } catch {}
 parentPort.on('message', ({ password, hash, cost }) => {
   parentPort.postMessage(hash === undefined ? bcrypt.hashSync(password, cost) : matches(password, hash));
 });
@@ -29,8 +31,8 @@ function matches(password, hash) {
     return false;
   }
 }`;
-/** Of the thread alone: on Linux, 0 means the calling thread. */
-const niceness = 10;
+/** Only Linux has per-thread priorities; elsewhere the call would slow down the whole process. */
+const niceness = platform() === 'linux' ? 10 : undefined;
 /** Questions that may wait; later ones are refused. */
 const waitingMax = 1_000;
 /** Right passwords that are remembered; the oldest go first. */
@@ -39,19 +41,29 @@ const rememberedMax = 10_000;
 type Question = { readonly password: string } & ({ readonly hash: string } | { readonly cost: number });
 
 interface Waiting {
+  readonly question: Question;
   readonly resolve: (answer: string | boolean) => void;
   readonly reject: (error: unknown) => void;
 }
+
+const findBcrypt = (): string => createRequire(import.meta.url).resolve('bcryptjs');
 
 export class ThreadedPasswords implements PasswordHasher {
   /** In the order of the questions, which is that of the answers. */
   #waiting: Waiting[] = [];
   #worker: Worker | undefined;
+  #isOnMainThread = false;
+  readonly #findLibrary: () => string;
   readonly #digestKey = randomBytes(32);
   /** By hash, the digest of the password that it is of. */
   readonly #remembered = new Map<string, string>();
   /** Comparisons under way, by hash and digest. */
   readonly #comparing = new Map<string, Promise<boolean>>();
+
+  /** `findLibrary` returns the path of bcryptjs for the thread; an argument for tests. */
+  constructor(findLibrary: () => string = findBcrypt) {
+    this.#findLibrary = findLibrary;
+  }
 
   async hash(password: string, cost: number): Promise<string> {
     return (await this.#ask({ password, cost })) as string;
@@ -81,23 +93,57 @@ export class ThreadedPasswords implements PasswordHasher {
 
   #ask(question: Question): Promise<string | boolean> {
     if (this.#waiting.length >= waitingMax) return Promise.reject(new KvError('tooManyRequests'));
-    this.#worker ??= this.#startWorker();
-    this.#worker.postMessage(question);
-    return new Promise((resolve, reject) => this.#waiting.push({ resolve, reject }));
+    return new Promise((resolve, reject) => {
+      this.#waiting.push({ question, resolve, reject });
+      if (!this.#isOnMainThread) this.#post(question);
+      else if (this.#waiting.length === 1) void this.#runOnMainThread();
+    });
   }
 
-  /** Started for the first question; does not keep the process alive. */
+  #post(question: Question): void {
+    try {
+      this.#worker ??= this.#startWorker();
+      this.#worker.postMessage(question);
+    } catch {
+      this.#fallBack();
+    }
+  }
+
+  /** Started for the first request; does not keep the process alive. */
   #startWorker(): Worker {
-    const library = createRequire(import.meta.url).resolve('bcryptjs');
-    const worker = new Worker(program, { eval: true, execArgv: [], workerData: { library, niceness } });
-    worker.on('message', (answer: string | boolean) => this.#waiting.shift()!.resolve(answer));
+    const workerData = { library: this.#findLibrary(), niceness };
+    const worker = new Worker(program, { eval: true, execArgv: [], workerData });
+    let hasWorked = false;
+    worker.on('message', (answer: string | boolean) => {
+      hasWorked = true;
+      this.#waiting.shift()!.resolve(answer);
+    });
     worker.on('error', (error) => {
-      const waiting = this.#waiting;
-      this.#waiting = [];
       this.#worker = undefined;
-      for (const { reject } of waiting) reject(error);
+      if (hasWorked) for (const { reject } of this.#waiting.splice(0)) reject(error);
+      else this.#fallBack();
     });
     worker.unref();
     return worker;
   }
+
+  #fallBack(): void {
+    this.#isOnMainThread = true;
+    void this.#runOnMainThread();
+  }
+
+  /** Drains the queue one request at a time. bcryptjs yields to the event loop every 100 ms. */
+  async #runOnMainThread(): Promise<void> {
+    for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
+      await compute(next.question).then(next.resolve, next.reject);
+      this.#waiting.shift();
+    }
+  }
+}
+
+/** The equivalent of {@link program}, with an import that bundlers follow. */
+async function compute(question: Question): Promise<string | boolean> {
+  const bcrypt = await import('bcryptjs');
+  if ('cost' in question) return bcrypt.hash(question.password, question.cost);
+  return bcrypt.compare(question.password, question.hash).catch(() => false);
 }

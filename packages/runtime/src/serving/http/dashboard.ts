@@ -1,11 +1,9 @@
 /**
- * Serves the dashboard: static files, read when somebody first asks for them. What the page shows
- * it gets from the JSON gateway and /metrics; its sources are in `packages/dashboard`.
+ * Serves the dashboard: static files, loaded on the first request. The page gets its data from the
+ * JSON gateway and /metrics; its sources are in `packages/dashboard`.
  */
 import { createHash } from 'node:crypto';
-import { readdir, readFile } from 'node:fs/promises';
-import { createRequire } from 'node:module';
-import { dirname, extname, join } from 'node:path';
+import { extname } from 'node:path';
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
 import type { Logger } from '@quorate/base';
@@ -64,8 +62,8 @@ export function isDashboardPath(url = ''): boolean {
 export function serveDashboard(logger: Logger): HttpListener {
   let loading: Promise<PageFiles> | undefined;
   const load = (): Promise<PageFiles> => {
-    loading ??= readFiles().catch((error: unknown) => {
-      logger.warn('the dashboard is not there: its files cannot be read', { reason: String(error) });
+    loading ??= loadFiles().catch((error: unknown) => {
+      logger.warn('cannot load the dashboard', { reason: String(error) });
       return new Map<string, PageFile>();
     });
     return loading;
@@ -104,12 +102,11 @@ function send({ type, etag, plain, packed }: PageFile, request: HttpRequest, res
   response.end(body);
 }
 
-/** The package.json of a checkout's programs, and that of the published package, name the place. */
-async function readFiles(): Promise<PageFiles> {
-  const directory = dirname(createRequire(import.meta.url).resolve('#dashboard-page'));
-  const names = await readdir(directory);
-  const files = names.map(async (name): Promise<[string, PageFile]> => {
-    const plain = await readFile(join(directory, name));
+/** The files are compiled into a module, so that bundlers include them like any other code. */
+async function loadFiles(): Promise<PageFiles> {
+  const { pageFiles } = await import('@quorate/dashboard/page');
+  const files = Object.entries(pageFiles).map(async ([name, text]): Promise<[string, PageFile]> => {
+    const plain = Buffer.from(text);
     const file = {
       type: types[extname(name)] ?? 'application/octet-stream',
       etag: `"${createHash('sha256').update(plain).digest('base64url')}"`,
