@@ -2,31 +2,44 @@ import { execFileSync } from 'node:child_process';
 import {
   closeSync,
   constants,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   openSync,
   readdirSync,
   readFileSync,
   readSync,
+  renameSync,
   rmSync,
+  symlinkSync,
+  truncateSync,
+  writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Logger, silentLogger } from '@quorate/base';
+import { type Logger, Problems, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { AuditFile } from './audit-file.ts';
 
 let directory: string;
 let clock: ManualClock;
+let problems: Problems;
+let lostLines: number;
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'kvd-audit-'));
   clock = new ManualClock();
+  problems = new Problems({ clock, logger: silentLogger });
+  lostLines = 0;
 });
 afterEach(() => rmSync(directory, { recursive: true }));
 
+const countLost = (count = 1): void => {
+  lostLines += count;
+};
+const meter = { ...silentMeter, counter: () => ({ add: countLost }) };
 const open = (limits: { sizeMax: number; filesMax: number }, logger: Logger = silentLogger): AuditFile =>
-  new AuditFile({ path: join(directory, 'audit.log'), clock, logger, ...limits });
+  new AuditFile({ path: join(directory, 'audit.log'), clock, logger, meter, problems, ...limits });
 const textOf = (name: string): string => readFileSync(join(directory, name), 'utf8');
 
 test('lines are in the file a tenth of a second later, and after those of an earlier run', () => {
@@ -72,14 +85,53 @@ test('a pipe stays where its reader is, however much went through it', () => {
   expect(readdirSync(directory)).toEqual(['audit.log']);
 });
 
-test('a file that somebody deleted is begun anew when it would be full', () => {
+function writeNow(file: AuditFile, text: string): void {
+  file.write(text);
+  file.flush();
+}
+
+test.each<[string, (path: string) => void]>([
+  ['deleted', (path) => rmSync(path)],
+  ['renamed', (path) => renameSync(path, `${path}.1`)],
+  ['truncated', (path) => truncateSync(path)],
+  [
+    'replaced',
+    (path) => {
+      renameSync(path, `${path}.1`);
+      writeFileSync(path, '');
+    },
+  ],
+])('writes the next line to the configured path after the file was %s', (_how, change) => {
   const file = open({ sizeMax: 10, filesMax: 2 });
+  writeNow(file, 'before\n');
+  change(join(directory, 'audit.log'));
+  writeNow(file, 'after\n');
+  expect([textOf('audit.log'), lostLines]).toEqual(['after\n', 0]);
+});
+
+test.skipIf(!existsSync('/dev/full'))('reports a full disk from the first lost line until writes succeed', () => {
+  symlinkSync('/dev/full', join(directory, 'audit.log'));
+  const errors: unknown[] = [];
+  const file = open({ sizeMax: 0, filesMax: 0 }, { ...silentLogger, error: (_, facts) => void errors.push(facts) });
+  writeNow(file, 'one\ntwo\n');
+  expect(lostLines).toBe(2);
+  expect(problems.current).toMatchObject([{ level: 'error', facts: { error: expect.stringContaining('ENOSPC') } }]);
   rmSync(join(directory, 'audit.log'));
-  for (const line of ['into nothing', 'there again']) {
-    file.write(line);
-    file.flush();
-  }
-  expect(readdirSync(directory).map(textOf)).toContain('there again');
+  writeNow(file, 'three\n');
+  expect([textOf('audit.log'), lostLines, problems.current]).toEqual(['three\n', 2, []]);
+  expect(errors).toMatchObject([{ lines: 2 }]);
+});
+
+test('keeps writing to a renamed file that cannot be replaced, and counts lines as lost once it is deleted', () => {
+  const path = join(directory, 'audit.log');
+  const file = open({ sizeMax: 0, filesMax: 0 });
+  renameSync(path, `${path}.1`);
+  mkdirSync(path);
+  writeNow(file, 'one\n');
+  expect([textOf('audit.log.1'), lostLines]).toEqual(['one\n', 0]);
+  rmSync(`${path}.1`);
+  writeNow(file, 'two\n');
+  expect([lostLines, problems.current.length]).toEqual([1, 1]);
 });
 
 test('a full file that cannot be renamed goes on, with a warning a minute', () => {

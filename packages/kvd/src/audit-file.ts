@@ -1,12 +1,6 @@
-/**
- * Writes the file of the audit log, and begins a new one when it is full; what a line contains:
- * `server/src/audit/audit-line.ts`. Lines are written in batches; a file that is full gets the time
- * in its name, and a new one is begun, as Kubernetes' API server does it with its own.
- */
-import { existsSync, readdirSync, renameSync, rmSync, statSync } from 'node:fs';
-import { basename, dirname, extname, join } from 'node:path';
-import type { Clock, Logger, Timer } from '@quorate/base';
-import { FileSink } from './log-sink.ts';
+/** Writes the audit log in batches, and reports every line that could not be written. */
+import type { Clock, Counter, Logger, Meter, Problems, Timer } from '@quorate/base';
+import { LogFile } from './log-file.ts';
 
 export interface AuditFileOptions {
   /** `-`: standard output. */
@@ -17,29 +11,38 @@ export interface AuditFileOptions {
   readonly filesMax: number;
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly meter: Meter;
+  readonly problems: Problems;
 }
 
-/** What a crash may cost; milliseconds. */
+/** Longest time that a line is buffered, and so the most that a crash loses. */
 const batchMs = 100;
 const batchLength = 256 * 1024;
-/** Pause before another try to begin a new file; milliseconds. */
-const againMs = 60_000;
 
 export class AuditFile {
   readonly #options: AuditFileOptions;
-  #sink: FileSink;
-  #sizeBytes = 0;
-  /** False for standard output, pipes and devices: others read there, and would lose the rest. */
-  #canBeginAnew = false;
-  /** After a failure to begin a new file. */
-  #notBeforeMs = 0;
+  readonly #file: LogFile;
+  readonly #lostTotal: Counter;
+  /** Failed writes since the last successful one, and the lines in them. */
+  #lost = { batches: 0, lines: 0 };
   #lines = '';
   #timer: Timer | undefined;
 
   /** Throws the error of node:fs when the file cannot be opened. */
   constructor(options: AuditFileOptions) {
+    const { path, sizeMax, filesMax, clock, logger, meter } = options;
     this.#options = options;
-    this.#sink = this.#open();
+    this.#file = new LogFile({
+      output: path === '-' ? 'stdout' : path,
+      rotation: { sizeBytesMax: sizeMax, filesMax, ageMsMax: 0, isLocalTime: false, isCompressed: false },
+      clock,
+      warn: (message, facts) => logger.warn(message, facts),
+      onDropped: (unwritten, error) => this.#onDropped(unwritten, error),
+    });
+    this.#lostTotal = meter.counter({
+      name: 'quorate_audit_lines_lost_total',
+      help: 'Audit log lines that could not be written.',
+    });
   }
 
   write(line: string): void {
@@ -48,66 +51,35 @@ export class AuditFile {
     else this.#timer ??= this.#options.clock.after(batchMs, () => this.flush());
   }
 
-  /** Writes what waits; also when the member stops. */
+  /** Writes the buffered lines. */
   flush(): void {
     this.#timer?.cancel();
     this.#timer = undefined;
     if (this.#lines === '') return;
-    this.#sizeBytes += Buffer.byteLength(this.#lines);
-    this.#sink.write(this.#lines);
+    const { batches } = this.#lost;
+    this.#file.write(this.#lines);
     this.#lines = '';
-    const { sizeMax } = this.#options;
-    if (this.#canBeginAnew && sizeMax > 0 && this.#sizeBytes >= sizeMax) this.#beginAnew();
+    if (this.#lost.batches === batches) this.#onWritten();
   }
 
-  #open(): FileSink {
-    const { logger, path } = this.#options;
-    const output = path === '-' ? 'stdout' : path;
-    const onResumed = (batches: number): void =>
-      logger.error('lines of the audit log were lost: its file cannot be written', { path, batches });
-    const sink = new FileSink({ output, onResumed });
-    const file = path === '-' ? undefined : statSync(path);
-    this.#canBeginAnew = file?.isFile() === true;
-    this.#sizeBytes = file?.size ?? 0;
-    return sink;
+  #onDropped(unwritten: Buffer, error: Error): void {
+    const { path, problems } = this.#options;
+    const lines = unwritten.toString('latin1').split('\n').length - 1;
+    this.#lostTotal.add(lines);
+    this.#lost.batches++;
+    this.#lost.lines += lines;
+    problems.report('audit', {
+      level: 'error',
+      message: 'cannot write the audit log; requests are served without being audited',
+      facts: { path, error: error.message, lines: this.#lost.lines },
+    });
   }
 
-  #beginAnew(): void {
-    const { clock, logger, path } = this.#options;
-    if (clock.nowMs() < this.#notBeforeMs) return;
-    const time = new Date(clock.wallMs()).toISOString().replaceAll(':', '-').replace('Z', '');
-    try {
-      // Somebody may have moved or deleted it.
-      if (existsSync(path)) renameSync(path, join(dirname(path), `${stemOf(path)}-${time}${extname(path)}`));
-      const full = this.#sink;
-      this.#sink = this.#open();
-      full.close();
-      this.#removeOldest();
-    } catch (error) {
-      // The present file goes on.
-      this.#notBeforeMs = clock.nowMs() + againMs;
-      logger.warn('could not begin a new file of the audit log', { path, error: (error as Error).message });
-    }
+  #onWritten(): void {
+    const { logger, path, problems } = this.#options;
+    problems.report('audit', undefined);
+    if (this.#lost.batches === 0) return;
+    logger.error('lines of the audit log were lost', { path, ...this.#lost });
+    this.#lost = { batches: 0, lines: 0 };
   }
-
-  #removeOldest(): void {
-    const { filesMax, path } = this.#options;
-    if (filesMax === 0) return;
-    const full = readdirSync(dirname(path)).filter((name) => isFullFile(path, name));
-    // Their names sort by time.
-    for (const name of full.sort().slice(0, -filesMax)) rmSync(join(dirname(path), name));
-  }
-}
-
-const timePattern = /^-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}$/;
-
-function stemOf(path: string): string {
-  return basename(path, extname(path));
-}
-
-function isFullFile(path: string, name: string): boolean {
-  const stem = stemOf(path);
-  const extension = extname(path);
-  if (!name.startsWith(stem) || !name.endsWith(extension)) return false;
-  return timePattern.test(name.slice(stem.length, name.length - extension.length));
 }

@@ -153,6 +153,7 @@ describe('settings', () => {
     });
     expect(rest).toEqual({
       featureGates: expect.objectContaining({ LeaseCheckpoint: true }),
+      listenClientHttpUrls: [],
       dataDir: '/d',
       walDir: '/w',
       advertisePeerUrls: ['http://p:1'],

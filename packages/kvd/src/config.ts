@@ -16,10 +16,12 @@ import type { JwtSettings } from './flags/auth-flags.ts';
 import type { FeatureGates } from './flags/feature-gates.ts';
 import type { FlagValues, LogLevel } from './flags/flag-table.ts';
 import { FlagValueError, parseDurationMs } from './flags/go-values.ts';
+import { rotationOf } from './flags/log-rotation-flags.ts';
 import type { ParsedFlags } from './flags/parse.ts';
 import { fields, specOf } from './flags/settings.ts';
 import { formingOf, formingProblemsOf, withMachine } from './forming-flags.ts';
 import { ConfigError, parseInitialCluster } from './initial-cluster.ts';
+import type { Rotation } from './log-file.ts';
 import { clientTlsOf, type PortTls, peerTlsOf } from './tls-config.ts';
 
 /** All settings of the daemon. */
@@ -52,6 +54,7 @@ export interface LogConfig {
   readonly level: LogLevel;
   readonly format: 'json' | 'console';
   readonly outputs: readonly string[];
+  readonly rotation?: Rotation | undefined;
 }
 
 const hourMs = 3_600_000;
@@ -62,8 +65,9 @@ const watchProgressMsMin = 100;
 /** A segment must have room for its own header, a few groups and its seal. */
 const walSegmentBytesMin = 64 * 1024;
 
+/** Throws FlagError. */
 export function logConfigOf({ values }: ParsedFlags): LogConfig {
-  return { level: values.logLevel, format: values.logFormat, outputs: values.logOutputs };
+  return { level: values.logLevel, format: values.logFormat, outputs: values.logOutputs, rotation: rotationOf(values) };
 }
 
 /** Throws ConfigError, which names all that is wrong. */
@@ -102,6 +106,7 @@ export function daemonConfigOf(given: ParsedFlags, machine: string = hostname())
       LeaseCheckpoint: member.leaseCheckpoint,
     },
     listenClientUrls: values.listenClientUrls,
+    listenClientHttpUrls: values.listenClientHttpUrls,
     listenMetricsUrls: values.listenMetricsUrls,
     maxConcurrentStreams: values.maxConcurrentStreams === 0 ? 0xffff_ffff : values.maxConcurrentStreams,
     keepalive: {
@@ -216,7 +221,7 @@ function retentionMs(text: string): number {
 /** Yields conflicts between flags, which no flag can detect by itself. */
 function* problemsOf(flags: ParsedFlags): Generator<ConfigError> {
   const { values, given } = flags;
-  for (const flag of ['listenPeerUrls', 'listenClientUrls', 'listenMetricsUrls'] as const) {
+  for (const flag of ['listenPeerUrls', 'listenClientUrls', 'listenClientHttpUrls', 'listenMetricsUrls'] as const) {
     for (const { host, text, path } of values[flag]) {
       if (path === undefined && !isAddress(host))
         yield new ConfigError(`expected IP in URL for binding (${text})`, flag);

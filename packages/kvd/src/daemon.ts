@@ -170,9 +170,10 @@ export class Daemon {
 
   #openAudit(): AuditFile | undefined {
     const { audit } = this.#config;
+    const { logger } = this.#options;
     if (audit === undefined) return undefined;
     try {
-      return new AuditFile({ ...audit, clock: this.#clock, logger: this.#options.logger });
+      return new AuditFile({ ...audit, clock: this.#clock, logger, meter: this.#meter, problems: this.#problems });
     } catch (error) {
       throw new ConfigError(`cannot write the audit log: ${(error as Error).message}`, 'auditLogPath');
     }

@@ -19,7 +19,9 @@ export interface FileSinkOptions {
   /** `stdout`, `stderr`, or the path of a file, which is appended to and made with mode 0600. */
   readonly output: string;
   /** Lines are written again after `dropped` of them were not. */
-  readonly onResumed: (dropped: number) => void;
+  readonly onResumed?: (dropped: number) => void;
+  /** Reports a failed write with the bytes that were not written. */
+  readonly onDropped?: (unwritten: Buffer, error: Error) => void;
   /** Whether another writer may have left a line there without an end. Default: never. */
   readonly mayBeTorn?: () => boolean;
   /** The call of node:fs; an argument for tests. */
@@ -27,8 +29,9 @@ export interface FileSinkOptions {
 }
 
 export class FileSink implements LogSink {
-  readonly #fd: number;
-  readonly #onResumed: (dropped: number) => void;
+  readonly fd: number;
+  readonly #onResumed: FileSinkOptions['onResumed'];
+  readonly #onDropped: FileSinkOptions['onDropped'];
   readonly #write: (fd: number, bytes: Buffer) => number;
   readonly #mayBeTorn: () => boolean;
   #dropped = 0;
@@ -36,41 +39,47 @@ export class FileSink implements LogSink {
   #isTorn = false;
 
   /** Throws the error of node:fs when the file cannot be opened. */
-  constructor({ output, onResumed, write = writeSync, mayBeTorn = () => false }: FileSinkOptions) {
-    this.#fd = openOutput(output);
+  constructor({ output, onResumed, onDropped, write = writeSync, mayBeTorn = () => false }: FileSinkOptions) {
+    this.fd = openOutput(output);
     this.#onResumed = onResumed;
+    this.#onDropped = onDropped;
     this.#write = write;
     this.#mayBeTorn = mayBeTorn;
   }
 
   write(line: string): void {
-    if (!this.#writeWhole(Buffer.from(this.#isTorn || this.#mayBeTorn() ? `\n${line}` : line))) {
+    const separator = this.#isTorn || this.#mayBeTorn() ? '\n' : '';
+    const bytes = Buffer.from(separator + line);
+    const failure = this.#writeWhole(bytes);
+    if (failure !== undefined) {
       this.#dropped++;
+      this.#onDropped?.(bytes.subarray(Math.max(failure.written, separator.length)), failure.error);
       return;
     }
     const dropped = this.#dropped;
     this.#dropped = 0;
-    if (dropped > 0) this.#onResumed(dropped);
+    if (dropped > 0) this.#onResumed?.(dropped);
   }
 
   /** Nothing is written any more; standard output stays open for others. */
   close(): void {
-    if (this.#fd > 2) closeSync(this.#fd);
+    if (this.fd > 2) closeSync(this.fd);
   }
 
-  #writeWhole(bytes: Buffer): boolean {
+  #writeWhole(bytes: Buffer): { readonly written: number; readonly error: Error } | undefined {
     // After one line has timed out, the next is not waited for: waiting blocks the event loop.
     let retries = this.#dropped > 0 ? 0 : pipePatienceMs / pipeRetryMs;
     for (let done = 0; done < bytes.length; ) {
       try {
-        done += this.#write(this.#fd, bytes.subarray(done));
+        done += this.#write(this.fd, bytes.subarray(done));
         this.#isTorn = done < bytes.length;
       } catch (error) {
-        if ((error as NodeJS.ErrnoException).code !== 'EAGAIN' || retries-- <= 0) return false;
+        if ((error as NodeJS.ErrnoException).code !== 'EAGAIN' || retries-- <= 0)
+          return { written: done, error: error as Error };
         Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, pipeRetryMs);
       }
     }
-    return true;
+    return undefined;
   }
 }
 

@@ -4,10 +4,12 @@
  * lost.
  */
 import { type Facts, formatId, type Logger } from '@quorate/base';
+import { nodeClock } from '@quorate/runtime';
 import type { LogConfig } from './config.ts';
 import { type LogLevel, logLevels } from './flags/flag-table.ts';
 import { FlagError } from './flags/parse.ts';
-import { FileSink, type FileSinkOptions, type LogSink } from './log-sink.ts';
+import { isStandardStream, LogFile, type LogFileOptions } from './log-file.ts';
+import type { LogSink } from './log-sink.ts';
 
 /**
  * A logger that writes as configured; files are appended to, mode 0600. `isStderrTorn`: whether
@@ -18,7 +20,14 @@ export function openLog(config: LogConfig, isStderrTorn?: () => boolean): Logger
   const sinks = config.outputs.map((output) => {
     const onResumed = (lines: number): void =>
       logger.warn('log lines were lost: the log output cannot be written', { output, lines });
-    return openSink({ output, onResumed, ...(output === 'stderr' && isStderrTorn ? { mayBeTorn: isStderrTorn } : {}) });
+    return openSink({
+      output,
+      rotation: config.rotation,
+      clock: nodeClock,
+      warn: (message, facts) => logger.warn(message, facts),
+      onResumed,
+      ...(output === 'stderr' && isStderrTorn ? { mayBeTorn: isStderrTorn } : {}),
+    });
   });
   const all: LogSink = {
     write: (line) => {
@@ -26,6 +35,10 @@ export function openLog(config: LogConfig, isStderrTorn?: () => boolean): Logger
     },
   };
   const logger = logTo(all, config);
+  if (config.rotation !== undefined && config.outputs.every(isStandardStream)) {
+    logger.warn('--enable-log-rotation has no effect without a file in --log-outputs');
+  }
+  for (const sink of sinks) void sink.cleanUp();
   return logger;
 }
 
@@ -89,9 +102,9 @@ function toJson(value: unknown): string {
   return JSON.stringify(value).replace(/[\u007f-\u009f]/g, escaped);
 }
 
-function openSink(options: FileSinkOptions): LogSink {
+function openSink(options: LogFileOptions): LogFile {
   try {
-    return new FileSink(options);
+    return new LogFile(options);
   } catch (error) {
     throw new FlagError(`cannot write the log (--log-outputs): ${(error as Error).message}`, false);
   }

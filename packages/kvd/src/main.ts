@@ -58,6 +58,9 @@ async function runMember(flags: ParsedFlags, environment: NodeJS.ProcessEnv): Pr
   process.on('uncaughtException', onFatal);
   process.on('unhandledRejection', onFatal);
   for (const { level, message, facts } of flags.notes) logger[level](message, facts);
+  if (flags.given.has('logRotationConfigJson') && !flags.values.enableLogRotation) {
+    logger.warn('--log-rotation-config-json has no effect without --enable-log-rotation');
+  }
   logger.info('starting kvd', { version: ownVersion, etcd: etcdVersion, node: process.version, pid: process.pid });
   // The cause is the last line of the log, where people look first.
   const giveUp = async (message: string, error: Error): Promise<never> => {

@@ -15,7 +15,8 @@ export function clientPortTls(
   dataDir: string,
   { clock, logger }: { readonly clock: Clock; readonly logger: Logger },
 ): TlsSettings {
-  const { clientTls: tls, listenClientUrls, selfSignedYears } = config;
+  const { clientTls: tls, listenClientHttpUrls = [], selfSignedYears } = config;
+  const listenClientUrls = [...config.listenClientUrls, ...listenClientHttpUrls];
   for (const url of listenClientUrls) {
     const { scheme, text } = url;
     if (isSecure(url)) continue;

@@ -17,7 +17,9 @@ const suitesOfHttp2 = ['TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256', 'TLS_ECDHE_ECDSA
 export function clientTlsOf(values: FlagValues): PortTls {
   const { certFile, keyFile } = values;
   const isAuto = values.autoTls && certFile === '' && keyFile === '';
-  const secure = [...values.listenClientUrls, ...values.listenMetricsUrls].find(isSecure);
+  const secure = [...values.listenClientUrls, ...values.listenClientHttpUrls, ...values.listenMetricsUrls].find(
+    isSecure,
+  );
   if (secure !== undefined && !isAuto && certFile === '' && keyFile === '') {
     throw new ConfigError(
       `TLS key/cert (--cert-file, --key-file) must be provided for client url ${secure.text} with HTTPS scheme`,

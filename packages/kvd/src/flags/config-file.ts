@@ -1,6 +1,6 @@
 /**
  * Settings from a config file: etcd's YAML, of which JSON is a part. Keys are names of flags, in
- * any case as etcd takes them; those of TLS may stand in sections. Only the first document counts.
+ * any case as etcd takes them; some may be in etcd's sections. Only the first document counts.
  */
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -29,6 +29,10 @@ const sections: Readonly<
       'allowed-hostnames': 'peer-cert-allowed-hostname',
     },
   },
+  'socket-options': { prefix: 'socket-', names: {} },
+  'discovery-config': { prefix: 'discovery-', names: {} },
+  'discovery-config.secure': { prefix: 'discovery-', names: {} },
+  'discovery-config.auth': { prefix: 'discovery-', names: { username: 'discovery-user' } },
 };
 
 /** Adds what the file at `path` says to `settings`; what is wrong is named with its line. */
@@ -128,8 +132,9 @@ class FileReader {
     const written = isScalar(key) ? (key.source ?? String(key.value)) : String(key);
     const node = isAlias(value) ? value.resolve(document) : value;
     const lower = written.toLowerCase();
-    if (section === undefined && Object.hasOwn(sections, lower)) {
-      if (isMap(node)) this.#readMap(document, node, lower);
+    const inner = section === undefined ? lower : `${section}.${lower}`;
+    if (Object.hasOwn(sections, inner)) {
+      if (isMap(node)) this.#readMap(document, node, inner);
       else if (!this.#isNull(node)) this.#mistake(offset, `${written} must hold settings`);
       return;
     }

@@ -82,6 +82,11 @@ export const flagTable = {
     'http://localhost:2379',
     'List of URLs to listen on for client traffic, gRPC and HTTP; unix:///path is a Unix socket, unixs:///path one with TLS.',
   ),
+  listenClientHttpUrls: urls(
+    'Member',
+    '',
+    'List of URLs to listen on for HTTP client traffic. When set, --listen-client-urls serves only gRPC.',
+  ),
   quotaBackendBytes: ofMember(
     'quotaBackendBytes',
     int64,
@@ -245,6 +250,12 @@ export const flagTable = {
     default: 'default',
     parse: parseOutputs,
   },
+  enableLogRotation: bool('Logging', false, 'Rotate the files of --log-outputs by size.'),
+  logRotationConfigJson: text(
+    'Logging',
+    '',
+    'Log rotation settings as JSON: maxsize (MiB, default 100), maxage (days), maxbackups, localtime and compress. By default, all rotated files are kept.',
+  ),
   leaseCheckpoint: ofMember(
     'leaseCheckpoint',
     bool,

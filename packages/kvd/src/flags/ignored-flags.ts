@@ -53,15 +53,12 @@ const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   'downgrade-check-time': idle,
   'enable-distributed-tracing': onlyOff(noTracing),
   'enable-lease-checkpoint-persist': { isBoolean: true },
-  'enable-log-rotation': onlyOff('use logrotate with copytruncate'),
   // A feature of Go; etcd's sample of a config file turns it on.
   'enable-pprof': { isBoolean: true },
   // Set from old habit, by those who use the API v3.
   'enable-v2': { isBoolean: true },
   'enable-v2v3': onlyEmpty('there is only the API v3'),
-  'listen-client-http-urls': onlyEmpty('gRPC and HTTP share the ports of --listen-client-urls'),
   'log-package-levels': idle,
-  'log-rotation-config-json': idle,
   logger: { values: ['zap'], why: 'log lines look like those of zap' },
   'max-snapshots': idle,
   'max-wals': idle,
@@ -77,7 +74,8 @@ const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   // Clients are served in one way; 0.1.0 had two.
   'rpc-transport': { values: ['h2', 'grpc-js'], why: 'the choices are h2 and grpc-js, and neither has an effect' },
   'socket-reuse-address': { isBoolean: true },
-  'socket-reuse-port': onlyOff('a port belongs to one process'),
+  // k3s always sets it. Ports stay exclusive, so a second listener fails visibly.
+  'socket-reuse-port': { isBoolean: true },
   'stop-grpc-service-on-defrag': { isBoolean: true },
   'txn-mode-write-with-shared-buffer': { isBoolean: true },
   // Every write is synced, whatever is asked for.

@@ -163,6 +163,12 @@ describe('the command line', () => {
     ]);
   });
 
+  test('does not log the value of an ignored password', () => {
+    expect(member(['--discovery-password=secret']).notes).toMatchObject([
+      { facts: { settings: '--discovery-password=***' } },
+    ]);
+  });
+
   test('--rpc-transport is accepted from every source and has no effect, with one warning', () => {
     const warning = (settings: string) => [
       { level: 'warn', message: 'settings that have no effect', facts: { settings } },
@@ -282,12 +288,12 @@ describe('variables of etcd', () => {
   });
 
   test('variables of etcd with mistakes are all named at once', () => {
-    const environment = { ETCD_INITIAL_CLUSTER_STATE: 'old', ETCD_SNAPSHOT_COUNT: 'x', ETCD_SOCKET_REUSE_PORT: 'true' };
+    const environment = { ETCD_INITIAL_CLUSTER_STATE: 'old', ETCD_SNAPSHOT_COUNT: 'x', ETCD_MEMORY_MLOCK: 'true' };
     const lines = refusal([], environment).message.split('\n');
     expect(lines.map((line) => /^invalid value ".*" for (\w+): /.exec(line)?.[1])).toEqual([
       'ETCD_SNAPSHOT_COUNT',
       'ETCD_INITIAL_CLUSTER_STATE',
-      'ETCD_SOCKET_REUSE_PORT',
+      'ETCD_MEMORY_MLOCK',
     ]);
   });
 

@@ -121,7 +121,7 @@ export class Settings {
       return false;
     }
     if (field === undefined) {
-      this.#ignored.push(written);
+      this.#ignored.push(name.endsWith('password') ? written.replace(/=.*/s, '=***') : written);
       return false;
     }
     if (name in oldNames) this.note('warn', 'deprecated flag name', { name, use: flagName(field) });

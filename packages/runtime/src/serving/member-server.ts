@@ -46,6 +46,8 @@ const recommendedRequestBytes = 10 * 1024 * 1024;
 export interface ServingConfig {
   readonly member: MemberConfig;
   readonly listenClientUrls: readonly HostUrl[];
+  /** HTTP only. If there are any, `listenClientUrls` serve only gRPC. */
+  readonly listenClientHttpUrls?: readonly HostUrl[];
   /** Health and metrics alone. */
   readonly listenMetricsUrls: readonly HostUrl[];
   /** Whether client ports serve the JSON gateway to any client, not just to the dashboard. */
@@ -75,6 +77,7 @@ export class MemberServer {
   readonly #options: ServingOptions;
   readonly #host: HostWatch;
   readonly #clientPorts: Port[] = [];
+  readonly #httpPorts: Port[] = [];
   readonly #metricsPorts: Port[] = [];
   /** What monitors are answered: before there is a member, that it waits. */
   #forMonitors: HttpListener;
@@ -124,6 +127,7 @@ export class MemberServer {
       }
     };
     await bind(this.#config.listenClientUrls, this.#clientPorts, clientReserve);
+    await bind(this.#config.listenClientHttpUrls ?? [], this.#httpPorts, clientReserve);
     // A monitor must not take a member for dead that has many clients.
     await bind(this.#config.listenMetricsUrls, this.#metricsPorts, innerReserve);
     for (const port of this.#metricsPorts) {
@@ -168,8 +172,9 @@ export class MemberServer {
     const webSocket = hasClientGateway
       ? withWebSocketAccess(gateway.webSocket, hasGateway ? access : dashboardAccess(access))
       : undefined;
-    for (const port of this.#clientPorts) port.serve({ rpc, http, webSocket });
-    for (const url of listenClientUrls) {
+    for (const port of this.#clientPorts) port.serve(this.#httpPorts.length > 0 ? { rpc } : { rpc, http, webSocket });
+    for (const port of this.#httpPorts) port.serve({ http, webSocket });
+    for (const url of [...listenClientUrls, ...(this.#config.listenClientHttpUrls ?? [])]) {
       const how = isSecure(url) ? 'securely' : 'insecurely; this is strongly discouraged';
       logger.info(`serving client traffic ${how}`, { address: url.text });
     }
@@ -183,7 +188,9 @@ export class MemberServer {
     this.#isStopping = true;
     this.#stopGuards?.();
     this.#host.stop();
-    const portsClosed = [...this.#clientPorts, ...this.#metricsPorts].map((port) => port.close(limitMs));
+    const portsClosed = [...this.#clientPorts, ...this.#httpPorts, ...this.#metricsPorts].map((port) =>
+      port.close(limitMs),
+    );
     const draining = this.#transport?.drain(limitMs);
     member?.endStreams();
     if ((await draining) === false) this.#options.logger.info('closing streams that are still open');
@@ -193,8 +200,8 @@ export class MemberServer {
   }
 
   get #ownHosts(): readonly string[] {
-    const { listenClientUrls, listenMetricsUrls, member } = this.#config;
-    const urls = [...listenClientUrls, ...listenMetricsUrls].map(({ text }) => text);
+    const { listenClientUrls, listenClientHttpUrls = [], listenMetricsUrls, member } = this.#config;
+    const urls = [...listenClientUrls, ...listenClientHttpUrls, ...listenMetricsUrls].map(({ text }) => text);
     return [...urls, ...member.advertiseClientUrls]
       .filter((url) => URL.canParse(url))
       .map((url) => new URL(url).hostname);

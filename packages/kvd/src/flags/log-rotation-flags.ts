@@ -1,0 +1,46 @@
+/** Converts `--enable-log-rotation` and `--log-rotation-config-json`, which has etcd's format. */
+import type { Rotation } from '../log-file.ts';
+import type { FlagValues } from './flag-table.ts';
+import { FlagError } from './settings.ts';
+
+const defaults = { maxsize: 100, maxage: 0, maxbackups: 0, localtime: false, compress: false };
+
+/** Undefined when rotation is off; like etcd, it then leaves the JSON unparsed. Throws FlagError. */
+export function rotationOf({ enableLogRotation, logRotationConfigJson }: FlagValues): Rotation | undefined {
+  if (!enableLogRotation) return undefined;
+  const { maxsize, maxage, maxbackups, localtime, compress } = parseSettings(logRotationConfigJson || '{}');
+  return {
+    sizeBytesMax: (maxsize || defaults.maxsize) * 1024 * 1024,
+    filesMax: maxbackups,
+    ageMsMax: maxage * 86_400_000,
+    isLocalTime: localtime,
+    isCompressed: compress,
+  };
+}
+
+function parseSettings(json: string): typeof defaults {
+  let given: unknown;
+  try {
+    given = JSON.parse(json);
+  } catch (error) {
+    throw invalid((error as Error).message);
+  }
+  if (typeof given !== 'object' || given === null || Array.isArray(given)) throw invalid('must be a JSON object');
+  const settings: Record<string, unknown> = { ...defaults };
+  for (const [written, value] of Object.entries(given)) {
+    // Go matches JSON keys case-insensitively.
+    const key = written.toLowerCase();
+    if (!Object.hasOwn(defaults, key)) {
+      throw invalid(`unknown key ${JSON.stringify(written)}; use ${Object.keys(defaults).join(', ')}`);
+    }
+    if (typeof settings[key] === 'boolean') {
+      if (typeof value !== 'boolean') throw invalid(`${key} must be true or false`);
+    } else if (!Number.isSafeInteger(value) || value < 0) throw invalid(`${key} must be a non-negative integer`);
+    settings[key] = value;
+  }
+  return settings as typeof defaults;
+}
+
+function invalid(reason: string): FlagError {
+  return new FlagError(`invalid --log-rotation-config-json: ${reason}`, false);
+}
