@@ -39,8 +39,8 @@ export type Tuning = Partial<
   /**
    * What to keep of the values that were replaced or deleted, for reads of old revisions and
    * watches that start in the past. `false`: all, until somebody compacts. Default: an hour, and
-   * less as soon as that is more than 50,000 values or 64 MiB. A store upgraded from a release before
-   * 0.5.0 defaults to keeping everything until the quota is reached.
+   * less as soon as that is more than 50,000 values or 64 MiB. A store upgraded from a release
+   * before 0.5.0 defaults to keeping everything until the quota is reached.
    */
   readonly autoCompaction?: AutoCompaction | false | undefined;
 };

@@ -5,7 +5,7 @@ import { FlagError } from './settings.ts';
 
 const defaults = { maxsize: 100, maxage: 0, maxbackups: 0, localtime: false, compress: false };
 
-/** Undefined when rotation is off; like etcd, it then leaves the JSON unparsed. Throws FlagError. */
+/** Undefined when rotation is off; as in etcd, the JSON is then not parsed. Throws FlagError. */
 export function rotationOf({ enableLogRotation, logRotationConfigJson }: FlagValues): Rotation | undefined {
   if (!enableLogRotation) return undefined;
   const { maxsize, maxage, maxbackups, localtime, compress } = parseSettings(logRotationConfigJson || '{}');

@@ -8,11 +8,12 @@ import type { MemberCore } from '../core.ts';
 import { ClusterVersion } from './cluster-version.ts';
 
 /** Member 1 of 1, 2 and 3; what it proposes waits in `proposed`. */
-function setUp() {
+function setUp({ lastIndex = 0 } = {}) {
   const clock = new ManualClock();
   const members = {
     clusterVersion: undefined as string | undefined,
     downgrade: DowngradeInfo.create(),
+    hasLegacyHistory: false,
     records: () => [{ id: 1n }, { id: 2n }, { id: 3n }],
   };
   const versions = new Map<MemberId, string>();
@@ -27,7 +28,8 @@ function setUp() {
       return { set: (value: number) => void shown.set(label, value) };
     },
   };
-  const version = new ClusterVersion({
+  const core = {
+    appliedIndex: 0,
     memberId: 1n,
     runtime: { clock, logger: silentLogger, meter, peers: { versionOf: (id: MemberId) => versions.get(id) } },
     leadership,
@@ -35,10 +37,11 @@ function setUp() {
       propose: (request: InternalRaftRequest, done: ProposalDone, term: number) =>
         proposed.push({ request, done, term }),
     },
-    consensus: { rawNode: { term: 7 } },
+    consensus: { rawNode: { term: 7, lastIndex } },
     isServing: true,
     state: { members },
-  } as unknown as MemberCore);
+  };
+  const version = new ClusterVersion(core as unknown as MemberCore);
   const tick = (): void => {
     clock.advance(1_000);
     version.tick();
@@ -51,7 +54,7 @@ function setUp() {
       done({} as never, Buffer.alloc(0));
       return `${request.clusterVersionSet?.version ?? 'downgrade over'} in term ${term}`;
     });
-  return { leadership, listeners, members, versions, proposed, shown, tick, applied };
+  return { core, leadership, listeners, members, versions, proposed, shown, tick, applied };
 }
 
 test('a new leader decides the version of the cluster at once, once, and in its own term only', () => {
@@ -62,6 +65,17 @@ test('a new leader decides the version of the cluster at once, once, and in its 
   expect(applied()).toEqual(['3.7.0 in term 7']);
   tick();
   expect(proposed).toEqual([]);
+});
+
+test('marks legacy history that is found only by replaying the log after a crash', () => {
+  const { core, members, versions, tick, applied } = setUp({ lastIndex: 5 });
+  versions.set(2n, '3.7.4').set(3n, '3.7.4');
+  tick();
+  expect(applied()).toEqual([]);
+  Object.assign(members, { clusterVersion: '3.6.0', hasLegacyHistory: true });
+  core.appliedIndex = 5;
+  tick();
+  expect(applied()).toEqual(['3.7.0+history in term 7']);
 });
 
 test('only the leader decides the version of the cluster', () => {
