@@ -128,7 +128,7 @@ describe('a removed member', () => {
     expect(performance.now() - startMs).toBeLessThan(soonMs);
     expect(await leader.exited()).toBe(1);
     expect(leader.log()).toContain('the member has been permanently removed from the cluster');
-    expect(leader.log()).toContain('the data-dir used by this member must be removed');
+    expect(leader.log()).toContain('Keep its data directory until you have checked');
     await keepsTerm(cluster, [leader], async () => {
       const again = await endOf(leader);
       expect(again).toMatchObject({ code: 1 });

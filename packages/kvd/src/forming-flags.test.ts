@@ -35,7 +35,11 @@ test('names and URLs that are given are kept when a cluster forms by itself', ()
 test('a cluster with a list of members takes the flag for lost data beside it', () => {
   const list = ['--name=a', '--initial-advertise-peer-urls=http://a:1', '--initial-cluster=a=http://a:1,b=http://b:1'];
   expect(config(...list).member.forming).toBeUndefined();
-  expect(config(...list, '--rejoin-after-data-loss').member.forming).toEqual({ expected: 2, rejoins: true });
+  expect(config(...list, '--rejoin-after-data-loss').member.forming).toEqual({
+    expected: 2,
+    rejoins: true,
+    isStatic: true,
+  });
   const joining = config(...list, '--rejoin-after-data-loss', '--initial-cluster-state=existing');
   expect(joining.member.forming).toEqual({ expected: 0, rejoins: true });
 });

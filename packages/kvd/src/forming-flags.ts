@@ -43,7 +43,8 @@ export function formingOf(values: FlagValues): FormingSettings | undefined {
   if (!formsByItself(values)) return undefined;
   const { bootstrapExpect, initialCluster, initialClusterState, rejoinAfterDataLoss: rejoins } = values;
   const listed = initialCluster === '' ? 0 : parseInitialCluster(initialCluster).length;
-  return { expected: initialClusterState === 'existing' ? 0 : bootstrapExpect || listed, rejoins };
+  if (initialClusterState === 'existing') return { expected: 0, rejoins };
+  return listed > 0 ? { expected: listed, rejoins, isStatic: true } : { expected: bootstrapExpect, rejoins };
 }
 
 /** Yields contradictions between these flags and others. */

@@ -63,7 +63,7 @@ test('opening ends at the time limit while members are missing, and says who is 
   const opening = open({ name: 'm1', inMemory: true, timeoutMs: 4_000, logger, cluster });
   await expect(opening).rejects.toThrow('no majority of the cluster was available within 4000 ms');
   expect(warn).toHaveBeenCalledWith('waiting for the cluster', {
-    reason: `1 of 2 members found: m1; no answer from ${missing}`,
+    reason: expect.stringMatching(`^1 of 2 members found: m1; cannot reach ${missing}: .*ECONNREFUSED`),
   });
 });
 

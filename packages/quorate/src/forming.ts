@@ -76,7 +76,8 @@ export function withOwnMember<Options extends OpenOptions>(options: Options): Op
 export function formingOf(cluster: ClusterPlace | undefined): FormingSettings | undefined {
   const { join, members = {}, bootstrapExpect = 0, rejoinAfterDataLoss: rejoins = false, state } = cluster ?? {};
   if (join !== undefined) return { expected: bootstrapExpect, rejoins };
-  return rejoins ? { expected: state === 'existing' ? 0 : Object.keys(members).length, rejoins } : undefined;
+  if (!rejoins) return undefined;
+  return { expected: state === 'existing' ? 0 : Object.keys(members).length, rejoins, isStatic: true };
 }
 
 /** Where the other members may be found. */

@@ -20,6 +20,8 @@ export interface FormingSettings {
   readonly expected: number;
   /** `--rejoin-after-data-loss`: whether it takes the place of its former self. */
   readonly rejoins: boolean;
+  /** The initial members are listed in `--initial-cluster`, so the cluster ID follows etcd's rule. */
+  readonly isStatic?: boolean;
 }
 
 /** `--auto-compaction-mode` and `--auto-compaction-retention`: how much history stays. */

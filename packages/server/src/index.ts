@@ -22,6 +22,7 @@ export { GrpcPeerTransport, type GrpcPeerTransportOptions } from './peers/grpc-p
 export type { PeerSecretOptions } from './peers/peer-secrets.ts';
 export type {
   Encounter,
+  FormingParty,
   FormingPeers,
   HashQuestion,
   JoinQuestion,

@@ -4,6 +4,10 @@
  * through crashes, power failures, pauses and partitions. At most a minority is without its data at
  * a time. In the end all faults are over, and there is one cluster of exactly these machines, all
  * of them voters, with everything that was acknowledged; no id ever had two data directories.
+ *
+ * Each seed then starts a quorum, or all, of the hosts without their volumes. They must not
+ * bootstrap while the rest calls them, and a cluster that they do bootstrap must have another ID
+ * and leave the returning members alone.
  */
 import { formatId, type Logger, SeededRandom, silentLogger } from '@quorate/base';
 import { MessageType } from '@quorate/proto';
@@ -53,7 +57,10 @@ class Machines {
   readonly #urls: readonly string[];
   /** Disks that were lost and their machines, the last one last. */
   readonly #former: SimMember[] = [];
-  readonly #incarnations = new Map<bigint, bigint>();
+  /** By cluster and member ID. */
+  readonly #incarnations = new Map<string, bigint>();
+  /** `--bootstrap-expect` of replacements; in a cluster that has grown, it is below the size. */
+  #expected: number;
   #isDisturbed = true;
   lostCount = 0;
   returnedCount = 0;
@@ -64,6 +71,7 @@ class Machines {
     const cluster = new SimCluster({ seed, size, config: drawConfig(random) });
     this.cluster = cluster;
     this.#random = random;
+    this.#expected = size;
     this.#urls = cluster.members.map(({ url }) => url);
     const forming = cluster.members.map(({ config }) => this.#machine(formingConfig(config, size)));
     cluster.members.splice(0, size, ...forming);
@@ -88,6 +96,7 @@ class Machines {
     this.#isDisturbed = false;
     endFaults(cluster);
     await this.#whole('the cluster formed');
+    if (this.#random.below(2) === 0) this.#expected = 0;
     this.#isDisturbed = true;
     const clients = Array.from({ length: clientCount }, (_, i) => {
       return new Client(`c${i}`, { scheduler, random: cluster.random, history, members, keyCount: 5, pauseMs: 100 });
@@ -104,6 +113,47 @@ class Machines {
     for (const client of clients) client.stop();
     await cluster.run(10_000);
     await cluster.runUntil('all members equal', () => cluster.converged(), limitMs);
+    await (this.#random.below(2) === 0 ? this.#unmountAll() : this.#unmountQuorum());
+    await this.#whole('the volumes are back');
+    await cluster.runUntil('all members equal again', () => cluster.converged(), limitMs);
+  }
+
+  /** All hosts start without their volumes, which then return one at a time. */
+  async #unmountAll(): Promise<void> {
+    const { cluster } = this;
+    const { clusterId } = cluster.members[0]!.running!.identity;
+    const empty = this.#startWithoutVolumes(cluster.members);
+    const hasLeader = (): boolean => empty.every(({ running }) => (running?.leadership.leader ?? 0n) !== 0n);
+    await cluster.runUntil('an empty cluster formed', hasLeader, limitMs);
+    if (empty[0]!.running!.identity.clusterId === clusterId) throw new Error('two clusters have the same ID');
+    for (const [i, member] of cluster.members.entries()) {
+      empty[i]!.crash('process');
+      member.start();
+      await cluster.run(this.#random.below(3_000));
+    }
+  }
+
+  /** A quorum starts without its volumes, and its `--join` names none of the other members. */
+  async #unmountQuorum(): Promise<void> {
+    const { cluster } = this;
+    const quorum = cluster.members.slice(0, (cluster.members.length + 1) / 2);
+    const empty = this.#startWithoutVolumes(quorum);
+    await cluster.run(15_000);
+    if (empty.some(({ running, alive }) => running !== undefined || !alive)) {
+      throw new Error('empty members did not wait while a running cluster called them');
+    }
+    for (const member of empty) member.crash('process');
+    for (const member of quorum) member.start();
+  }
+
+  #startWithoutVolumes(members: readonly SimMember[]): SimMember[] {
+    for (const member of members) member.crash('process');
+    const urls = members.map(({ url }) => url);
+    const empty = members.map(({ config }) =>
+      this.#machine(formingConfig(config, members.length), () => Promise.resolve(urls)),
+    );
+    for (const member of empty) member.start();
+    return empty;
   }
 
   /** A disk is lost, perhaps the new one, too, and the old one may come back. */
@@ -147,16 +197,15 @@ class Machines {
     trace.add(`${victim.name} loses its disk`);
     this.#former.push(victim);
     this.lostCount++;
-    members[at] = this.#machine(victim.config);
+    members[at] = this.#machine(formingConfig(victim.config, this.#expected));
   }
 
   #current(member: SimMember): SimMember {
     return this.cluster.members.find(({ name }) => name === member.name)!;
   }
 
-  #machine(config: MemberConfig): SimMember {
+  #machine(config: MemberConfig, findPeers = (): Promise<readonly string[]> => this.#findPeers()): SimMember {
     const { scheduler, random, network, trace, truth } = this.cluster;
-    const findPeers = (): Promise<readonly string[]> => this.#findPeers();
     const warn: Logger['warn'] = (message, { reason } = {}) => {
       if (message === 'waiting for the cluster') trace.add(`${config.name} waits: ${reason}`);
     };
@@ -195,10 +244,11 @@ class Machines {
   }
 
   /** Votes and acknowledgements under one id are all of one data directory. */
-  #checkIdentity({ memberId, incarnation }: PeerIdentity, type: number): void {
+  #checkIdentity({ clusterId, memberId, incarnation }: PeerIdentity, type: number): void {
     if (type !== MessageType.MSG_APP_RESP && type !== MessageType.MSG_VOTE_RESP) return;
-    const known = this.#incarnations.get(memberId) ?? incarnation;
-    this.#incarnations.set(memberId, known);
+    const key = `${clusterId}/${memberId}`;
+    const known = this.#incarnations.get(key) ?? incarnation;
+    this.#incarnations.set(key, known);
     if (known === incarnation) return;
     this.cluster.scheduler.fail(new Error(`two data directories answered as member ${formatId(memberId)}`));
   }

@@ -1,54 +1,53 @@
-/** A data directory that was missing while the cluster was formed, and comes back too early. */
-import { SeededRandom } from '@quorate/base';
-import { memberDefaults } from '@quorate/server';
+/** Crashes and missing data directories while a cluster bootstraps. */
+import { computeClusterId, memberDefaults } from '@quorate/server';
 import { expect, test } from 'vitest';
 import { SimCluster } from './sim-cluster.ts';
 import { SimMember } from './sim-member.ts';
 
 const limitMs = 30_000;
 
-/** Members without data, the first of which dies as soon as it has founded the cluster. */
-async function begun(seed: number) {
+/** Three members without data, not yet started. */
+function formingCluster(seed: number, isStatic = false) {
   const cluster = new SimCluster({ seed, size: 3, config: memberDefaults });
   const { scheduler, random, network, trace, truth, members } = cluster;
   const urls = members.map(({ url }) => url);
   const findPeers = (): Promise<readonly string[]> => Promise.resolve(urls);
   const machine = ({ config }: SimMember): SimMember => {
     const initialCluster = config.initialCluster.filter(({ name }) => name === config.name);
-    const forming = { expected: 3, rejoins: true };
+    const forming = { expected: 3, rejoins: true, isStatic };
     const own = { ...config, initialCluster, forming };
     return new SimMember({ config: own, scheduler, random, network, trace, truth, findPeers });
   };
   members.splice(0, 3, ...members.map(machine));
-  const [first, second, third] = members as [SimMember, SimMember, SimMember];
-  const delays = new SeededRandom(seed);
-  first.start();
-  first.arm('bootstrapAfterWal', 1);
-  for (const member of [second, third]) {
-    await cluster.run(delays.below(300));
-    member.start();
-  }
-  await cluster.runUntil('the first one founded', () => !first.alive, limitMs);
-  await cluster.run(1_000);
-  return { cluster, machine, first, others: [second, third] };
+  return { cluster, machine };
 }
 
-test('a founder that the others did without leads no second cluster when its data is back', async () => {
-  let tried = 0;
-  for (let seed = 1; seed <= 10 && tried < 3; seed++) {
-    const { cluster, machine, first, others } = await begun(seed);
-    if (others.some(({ running }) => running !== undefined)) continue;
-    const withoutData = machine(first);
-    withoutData.start();
-    await cluster.runUntil('another one founded', () => others.some(({ running }) => running !== undefined), limitMs);
-    const founder = others.find(({ running }) => running !== undefined)!;
-    const undecided = others.find((member) => member !== founder)!;
-    if (undecided.running !== undefined || withoutData.running !== undefined) continue;
-    tried++;
+/** Runs until `isDone`, while `held` take part in the agreement but crash before they write a WAL. */
+async function holdBack(cluster: SimCluster, held: readonly SimMember[], isDone: () => boolean): Promise<void> {
+  const step = (): boolean => {
+    for (const member of held.filter(({ alive }) => !alive)) {
+      member.start();
+      member.arm('bootstrapBeforeWal', 1);
+    }
+    return isDone();
+  };
+  await cluster.runUntil('one member bootstrapped', step, limitMs);
+  for (const member of held) member.crash('process');
+}
+
+test.each([1, 2, 3])(
+  'a founder that the others did without leads no second cluster when its data is back (seed %i)',
+  async (seed) => {
+    const { cluster, machine } = formingCluster(seed);
+    const [first, founder, undecided] = cluster.members as [SimMember, SimMember, SimMember];
+    first.start();
+    first.arm('bootstrapAfterWal', 1);
+    await holdBack(cluster, [founder, undecided], () => !first.alive);
+    founder.start();
+    await holdBack(cluster, [machine(first), undecided], () => founder.running !== undefined);
     // The undecided one now sees only the founder of the former cluster.
-    withoutData.crash('process');
     cluster.network.part([founder.url]);
-    first.disarm();
+    undecided.start();
     first.start();
     await cluster.run(limitMs);
     expect(first.running?.leadership.leader).toBe(0n);
@@ -61,6 +60,42 @@ test('a founder that the others did without leads no second cluster when its dat
     const lists = [founder, undecided].map(({ running }) => running!.state.members.records());
     expect(lists[0]).toHaveLength(3);
     expect(lists[1]).toEqual(lists[0]);
-  }
-  expect(tried).toBe(3);
+  },
+);
+
+/** Restarts crashed members until the cluster converges, and returns their distinct cluster IDs. */
+async function clusterIdsOnceConverged(cluster: SimCluster): Promise<bigint[]> {
+  const isConverged = (): boolean => {
+    cluster.start();
+    return cluster.converged();
+  };
+  await cluster.runUntil('the cluster converged', isConverged, limitMs);
+  return [...new Set(cluster.members.map(({ running }) => running!.identity.clusterId))];
+}
+
+test.each(['bootstrapBeforeWal', 'walAfterDirectorySync', 'bootstrapAfterWal', 'bootstrapAfterBackend'] as const)(
+  'a power loss at %s leaves the initial members with one cluster ID that no other bootstrap has',
+  async (point) => {
+    const ids: bigint[] = [];
+    for (const crashCount of [1, 2, 3]) {
+      const { cluster } = formingCluster(crashCount);
+      cluster.start();
+      const victims = cluster.members.slice(-crashCount);
+      for (const victim of victims) {
+        victim.armKind('power');
+        victim.arm(point, 1);
+      }
+      const own = await clusterIdsOnceConverged(cluster);
+      expect(own).toHaveLength(1);
+      expect(victims.map((victim) => victim.crashCount)).toEqual(Array(crashCount).fill(1));
+      ids.push(...own);
+      if (crashCount === 3) ids.push(computeClusterId(cluster.ids));
+    }
+    expect(new Set(ids).size).toBe(4);
+  },
+);
+
+test("a static initial cluster keeps etcd's cluster ID with --rejoin-after-data-loss", async () => {
+  const { cluster } = formingCluster(1, true);
+  expect(await clusterIdsOnceConverged(cluster)).toEqual([computeClusterId(cluster.ids)]);
 });

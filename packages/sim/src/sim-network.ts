@@ -18,9 +18,11 @@ import {
 } from '@quorate/proto';
 import type {
   Encounter,
+  FormingParty,
   HashQuestion,
   JoinQuestion,
   LeaseQuestion,
+  PeerAddress,
   PeerHandler,
   PeerIdentity,
   RemoteInfo,
@@ -76,10 +78,8 @@ interface Endpoint {
 }
 
 /** A member without data, before it has an id. */
-interface Newcomer {
+interface Newcomer extends FormingParty {
   readonly process: SimProcess;
-  readonly state: () => FormingState;
-  readonly calledFrom: (urls: readonly string[]) => void;
 }
 
 /** The asking process, and its time-out. */
@@ -109,7 +109,8 @@ export class SimNetwork {
   /** When the last message in order arrives, by direction. */
   readonly #arrivalsMs = new Map<string, number>();
   readonly sentEntries: SentEntries = new SentEntries();
-  readonly #leaders = new Map<number, MemberId>();
+  /** By cluster and term. */
+  readonly #leaders = new Map<string, MemberId>();
   /** Called with each message that is listened to, and who sent it. */
   onHeard: ((sender: PeerIdentity, type: number) => void) | undefined;
 
@@ -174,6 +175,7 @@ export class SimNetwork {
 
   #isCut(from: MemberId, to: MemberId): boolean {
     if (this.#cut.has(linkName(from, to))) return true;
+    if (areOfTwoClusters(this.#endpoints.get(from), this.#endpoints.get(to))) return true;
     if (this.#apart.size === 0) return false;
     const homes = [from, to].map((id) => this.#endpoints.get(id)?.home ?? '');
     return this.#isApart(homes[0]!, homes[1]!);
@@ -420,8 +422,13 @@ export class SimNetwork {
   }
 
   /** A member tries its stream to another, as it does again and again. */
-  greet(from: MemberId, to: MemberId): void {
+  greet(from: MemberId, { id: to, urls }: PeerAddress): void {
     const own = this.#endpoints.get(from);
+    for (const url of urls) {
+      const newcomer = this.#newcomers.get(url);
+      if (own !== undefined && newcomer?.process.alive === true && !this.#isApart(own.home, url))
+        newcomer.calledByCluster(own.home);
+    }
     const target = this.#endpoints.get(to);
     if (target !== undefined && this.reaches(from, to)) this.#isRefused(own, target);
   }
@@ -429,6 +436,7 @@ export class SimNetwork {
   /** Whether one of two peers refuses the other when a stream opens; the refused one is told so. */
   #isRefused(sender: Endpoint | undefined, target: Endpoint): boolean {
     if (sender === undefined) return false;
+    if (areOfTwoClusters(sender, target)) return true;
     return this.#refuses(target, sender) || this.#refuses(sender, target);
   }
 
@@ -456,9 +464,10 @@ export class SimNetwork {
   /** Election safety (R1): only the leader of a term sends appends or heartbeats. */
   #checkLeader(message: RaftMessage): void {
     if (message.type !== MessageType.MSG_APP && message.type !== MessageType.MSG_HEARTBEAT) return;
-    const known = this.#leaders.get(message.term);
+    const term = `${this.#endpoints.get(message.from)?.identity.clusterId}/${message.term}`;
+    const known = this.#leaders.get(term);
     if (known === undefined) {
-      this.#leaders.set(message.term, message.from);
+      this.#leaders.set(term, message.from);
       this.#trace.add(`leader ${formatId(message.from)} term ${message.term}`);
     } else if (known !== message.from) {
       const both = `${formatId(known)} and ${formatId(message.from)}`;
@@ -470,6 +479,10 @@ export class SimNetwork {
 /** All members of a simulation run the version of this source. */
 function speakerOf({ memberId, incarnation }: PeerIdentity): Speaker {
   return { from: memberId, incarnation, program: release.version };
+}
+
+function areOfTwoClusters(one: Endpoint | undefined, other: Endpoint | undefined): boolean {
+  return one !== undefined && other !== undefined && one.identity.clusterId !== other.identity.clusterId;
 }
 
 function linkName(from: MemberId, to: MemberId): string {

@@ -27,7 +27,7 @@ export class SimPeers implements PeerTransport {
   readonly forming: FormingPeers;
   #identity: PeerIdentity | undefined;
   #handler: PeerHandler | undefined;
-  #listed: readonly MemberId[] = [];
+  #listed: readonly PeerAddress[] = [];
 
   /** `home`: the URL of the machine. */
   constructor(network: SimNetwork, process: SimProcess, home: string) {
@@ -35,7 +35,7 @@ export class SimPeers implements PeerTransport {
     this.#process = process;
     this.#home = home;
     this.forming = {
-      answer: (state, calledFrom) => network.expect(home, { process, state, calledFrom }),
+      answer: (party) => network.expect(home, { ...party, process }),
       meet: (url, _own, timeoutMs) => network.meet(home, url, { asker: process, timeoutMs }),
       join: (url, { memberId: to }, ask, timeoutMs) => network.join(home, url, { to, ask, asker: process, timeoutMs }),
     };
@@ -49,13 +49,13 @@ export class SimPeers implements PeerTransport {
     return Promise.resolve();
   }
 
-  /** Members are found by id: addresses have no meaning here. */
+  /** Members are found by ID. Addresses only lead to members that have no ID yet. */
   setPeers(peers: readonly PeerAddress[]): void {
-    this.#listed = peers.map(({ id }) => id);
+    this.#listed = peers;
   }
 
   #greetAgain(): void {
-    for (const id of this.#listed) this.#network.greet(this.#identity!.memberId, id);
+    for (const peer of this.#listed) this.#network.greet(this.#identity!.memberId, peer);
     this.#network.scheduleGreeting(this.#process.guard(() => this.#greetAgain()));
   }
 

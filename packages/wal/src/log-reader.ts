@@ -59,7 +59,7 @@ export interface LogReading {
 }
 
 const advice =
-  'nothing was changed; remove this member from the cluster and add it again with an empty data directory, or restore a snapshot';
+  'nothing was changed. Keep this directory; if the other members are healthy, replace this member using a new data directory, otherwise restore a snapshot';
 
 /**
  * Throws CorruptionError naming file and offset when the log cannot be believed, UnsupportedError

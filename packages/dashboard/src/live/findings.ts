@@ -104,7 +104,9 @@ function alarms(snapshot: Snapshot, machines: readonly Machine[]): readonly Find
       title: `Requests are refused: the data of ${listed(corrupt)} differ from those of the other members`,
       reason: 'The alarm CORRUPT was raised by a comparison of the members.',
       steps: [
-        { text: 'Stop that member, start it with an empty data directory as a new one, and let it copy the data.' },
+        {
+          text: 'Check that the other members have the right data. Then stop that member, keep its data directory, and add it as a new member with a new one.',
+        },
         { text: 'Then lift the alarm.', command: 'kvctl alarm disarm', action: 'disarm' },
       ],
     });

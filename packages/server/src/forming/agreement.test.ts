@@ -5,6 +5,8 @@ import { type FormingStep, nextStep, type Promised } from './agreement.ts';
 interface Machine {
   readonly own: Founder;
   promised?: Promised | undefined;
+  /** Runs a version before 0.10.0, which drops the fields about the cluster ID. */
+  isOld?: boolean;
 }
 
 function machine(name: string, incarnation: bigint): Machine {
@@ -12,9 +14,14 @@ function machine(name: string, incarnation: bigint): Machine {
 }
 
 /** What each member says when all of `group` reach each other. */
-function stateOf({ own, promised }: Machine, group: readonly Machine[], expected = 3): FormingState & { own: Founder } {
+function stateOf(
+  { own, promised, isOld = false }: Machine,
+  group: readonly Machine[],
+  expected = 3,
+): FormingState & { own: Founder } {
   const seen = group.map((one) => one.own.incarnation);
-  return { own, expected, token: 't', seen, promise: promised?.founding };
+  const promise = promised && { ...promised.founding, uniqueClusterId: promised.founding.uniqueClusterId && !isOld };
+  return { own, expected, token: 't', seen, promise, acceptsUniqueClusterId: !isOld };
 }
 
 function stepOf(self: Machine, group: readonly Machine[], doubts: readonly string[] = []): FormingStep {
@@ -32,7 +39,8 @@ function settle(group: readonly Machine[]): string[] {
     });
     if (steps.some(({ at }) => at === 'promise') && round < 10) continue;
     return steps.map((step) => {
-      if (step.at === 'found') return step.founders.map(({ name, incarnation }) => `${name}@${incarnation}`).join(' ');
+      if (step.at === 'found')
+        return step.founding.founders.map(({ name, incarnation }) => `${name}@${incarnation}`).join(' ');
       return step.at === 'wait' ? step.reason : 'promises without end';
     });
   }
@@ -53,8 +61,8 @@ test.each<[string, (group: Machine[]) => FormingStep]>([
   ['2 of 3 members found: a, b', ([b, a]) => stepOf(a!, [b!, a!])],
   ['4 of 3 members found: a, b, c, d: more than expected', (all) => stepOf(all[1]!, [...all, machine('d', 4n)])],
   [
-    '3 of 3 members found: a, b, c; no answer from http://old:2380',
-    (all) => stepOf(all[1]!, all, ['no answer from http://old:2380']),
+    '3 of 3 members found: a, b, c; cannot reach http://old:2380',
+    (all) => stepOf(all[1]!, all, ['cannot reach http://old:2380']),
   ],
   [
     '3 of 3 members found: a, a, b; two members have the name a: give each its own --name',
@@ -90,10 +98,10 @@ test('a member that lost its disk before the cluster was founded is taken in aga
   expect(a.promised).toMatchObject({ founding: { round: 2 }, givenUp: [3n] });
   // The disk that was given up stays out, and so does a second lost one: the two could have founded
   // without the others.
-  expect(stepOf(a, [b, a, c])).toMatchObject({ at: 'wait', reason: expect.stringContaining('keeps to that') });
+  expect(stepOf(a, [b, a, c])).toMatchObject({ at: 'wait', reason: expect.stringContaining('already agreed') });
   expect(stepOf(a, [machine('b', 22n), a, again])).toMatchObject({
     at: 'wait',
-    reason: expect.stringContaining('keeps to that'),
+    reason: expect.stringContaining('already agreed'),
   });
 });
 
@@ -101,13 +109,42 @@ test('a member that promised never founds a cluster with members of other names'
   const [b, a, c] = three();
   settle([b, a, c]);
   const others = [a, machine('d', 4n), machine('e', 5n)];
-  expect(settle(others)).toEqual([expect.stringContaining('keeps to that'), ...Array(2).fill(expect.any(String))]);
+  expect(settle(others)).toEqual([expect.stringContaining('already agreed'), ...Array(2).fill(expect.any(String))]);
   expect(a.promised?.founding.founders.map(({ name }) => name)).toEqual(['a', 'b', 'c']);
 });
 
 test('who has seen all promises founds, also when the others are gone by then', () => {
   const [b, a, c] = three();
   settle([b, a, c]);
-  expect(stepOf(b, [b, a, c], ['no answer from http://d:2380'])).toMatchObject({ at: 'found' });
+  expect(stepOf(b, [b, a, c], ['cannot reach http://d:2380'])).toMatchObject({ at: 'found' });
   expect(stepOf(b, [b, a])).toMatchObject({ at: 'wait' });
+});
+
+test.each([
+  { old: '', uniqueClusterId: true },
+  { old: 'a', uniqueClusterId: false },
+  { old: 'c', uniqueClusterId: false },
+])('the cluster ID is unique only if all members support it (old member: $old)', ({ old, uniqueClusterId }) => {
+  const group = three().map((one) => ({ ...one, isOld: one.own.name === old }));
+  settle(group);
+  for (const one of group) expect(stepOf(one, group)).toMatchObject({ at: 'found', founding: { uniqueClusterId } });
+});
+
+test('a downgrade during the agreement starts a new round without the unique cluster ID', () => {
+  const group = three();
+  settle(group);
+  group[2].isOld = true;
+  expect(stepOf(group[0], group).at).toBe('wait');
+  settle(group);
+  const founding = { round: 2, uniqueClusterId: false };
+  for (const one of group) expect(stepOf(one, group)).toMatchObject({ at: 'found', founding });
+});
+
+test('an upgrade during the agreement keeps the promised rule, which another member may have used', () => {
+  const group = three();
+  group[2].isOld = true;
+  settle(group);
+  group[2].isOld = false;
+  const founding = { round: 1, uniqueClusterId: false };
+  for (const one of group) expect(stepOf(one, group)).toMatchObject({ at: 'found', founding });
 });

@@ -15,6 +15,10 @@
  * back into a list, and stay a minority. If some of them did found with the former list, they
  * cannot lead a majority: those who went on refuse them, as the log they begin with names the
  * incarnation of each member.
+ *
+ * The promise also says how the cluster ID is derived. A unique ID is proposed only if every member
+ * accepts it. Versions before 0.10.0 drop that field, so their copy of such a promise never counts
+ * as agreement, and the proposer starts another round without it.
  */
 import { type FormingState, type Founder, Founding } from '@quorate/proto';
 
@@ -38,7 +42,7 @@ export interface Surroundings {
 }
 
 export type FormingStep =
-  | { readonly at: 'found'; readonly founders: readonly Founder[] }
+  | { readonly at: 'found'; readonly founding: Founding }
   /** To be on the disk before anybody is told. */
   | { readonly at: 'promise'; readonly promised: Promised }
   /** `reason` is for the operator. */
@@ -48,7 +52,7 @@ export type FormingStep =
 export function nextStep(around: Surroundings): FormingStep {
   const { promised, others, own } = around;
   if (promised !== undefined && isAgreed(promised.founding, own.own, others)) {
-    return { at: 'found', founders: promised.founding.founders };
+    return { at: 'found', founding: promised.founding };
   }
   const problem = problemOf(around);
   if (problem !== undefined) return wait(problem);
@@ -62,7 +66,8 @@ export function nextStep(around: Surroundings): FormingStep {
     isCurrent && current.some((other) => other.round >= promised.founding.round && !same(other, promised.founding));
   if (group[0] !== own.own || (isCurrent && !isBehind))
     return wait(`all ${group.length} members found; waiting until they agree`);
-  return promise(Founding.create({ round: Math.max(...rounds) + 1, founders: group }), promised);
+  const uniqueClusterId = [own, ...others].every(({ acceptsUniqueClusterId }) => acceptsUniqueClusterId);
+  return promise(Founding.create({ round: Math.max(...rounds) + 1, founders: group, uniqueClusterId }), promised);
 }
 
 /** Whether two lists name the same members, with the same data directories. */
@@ -125,13 +130,13 @@ function promise(founding: Founding, former: Promised | undefined): FormingStep 
   }
   const places = founders.map(({ name, peerUrls }) => `${name}=${peerUrls.join()}`).join(',');
   return wait(
-    `this member agreed to found a cluster with other members, ${places}, and keeps to that: start them, or, if that cluster ` +
-      'was never formed, delete the data directory of this member',
+    `this member already agreed to bootstrap a cluster with ${places}: start those members with their data directories. ` +
+      'If that cluster never formed, move the data directory of this member aside',
   );
 }
 
 function same(a: Founding, b: Founding): boolean {
-  return a.round === b.round && sameFounders(a.founders, b.founders);
+  return a.round === b.round && a.uniqueClusterId === b.uniqueClusterId && sameFounders(a.founders, b.founders);
 }
 
 function samePlaces(a: readonly Founder[], b: readonly Founder[]): boolean {

@@ -1,20 +1,22 @@
 /**
  * The first start of a member that finds its cluster by itself (`--bootstrap-expect`, `--join`):
  * founds one with the others (agreement.ts), or joins one that runs (join-rules.ts). It asks around
- * until it can. It never founds while it knows of a running cluster, and writes nothing but its
- * note (forming-note.ts).
+ * until it can. It never bootstraps while it finds a running cluster or is called by one, and
+ * writes nothing but its note (forming-note.ts).
  */
 import { isAtLeast, release } from '@quorate/apply';
 import { formatId, noMember, randomId, sleep, unlessAborted } from '@quorate/base';
-import { FormingState, Founder, type JoinAnswer, Status } from '@quorate/proto';
+import { FormingState, Founder, type Founding, type JoinAnswer, Status } from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
 import type { FormingSettings, InitialMember, MemberConfig } from '../config.ts';
-import { computeClusterId, computeMemberId } from '../membership/member-ids.ts';
+import { computeMemberId, initialClusterId, isBootstrappedBy, isVoterReplacementId } from '../membership/member-ids.ts';
 import type { FormingPeers, PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { StartError } from '../start/start-error.ts';
 import { nextStep, type Promised } from './agreement.ts';
+import { ClusterCalls } from './cluster-calls.ts';
 import { type FormingNote, readNote, writeNote } from './forming-note.ts';
+import { isReplacedBy, type Joiner } from './join-rules.ts';
 import { PeerSearch, type Sighting } from './peer-search.ts';
 import { WaitingLog } from './waiting-log.ts';
 
@@ -46,11 +48,6 @@ export async function form(config: MemberConfig, runtime: Runtime): Promise<Firs
   return new Forming(config, config.forming, runtime, peers.forming, note).run();
 }
 
-/** The ids of members that found a cluster. */
-function idsOf(founders: readonly InitialMember[], token: string): bigint[] {
-  return founders.map(({ peerUrls }) => computeMemberId(peerUrls, token));
-}
-
 class Forming {
   readonly #config: MemberConfig;
   readonly #settings: FormingSettings;
@@ -58,6 +55,7 @@ class Forming {
   readonly #peers: FormingPeers;
   readonly #own: Founder;
   readonly #search: PeerSearch;
+  readonly #calls: ClusterCalls;
   readonly #log: WaitingLog;
   #note: FormingNote;
   #seen: bigint[] = [];
@@ -80,15 +78,17 @@ class Forming {
     this.#note = note;
     this.#own = Founder.create({ name, peerUrls: [...peerUrls].sort(), incarnation: note.incarnation });
     this.#search = new PeerSearch({ own: this.#own, peers, findPeers: runtime.findPeers });
+    this.#calls = new ClusterCalls(runtime.clock);
     this.#log = new WaitingLog(runtime);
   }
 
   async run(): Promise<FirstStart> {
     const { clock, startSignal } = this.#runtime;
-    this.#peers.answer(
-      () => this.#state(),
-      (urls) => this.#search.calledFrom(urls),
-    );
+    this.#peers.answer({
+      state: () => this.#state(),
+      calledFrom: (urls) => this.#search.calledFrom(urls),
+      calledByCluster: (caller) => this.#calls.record(caller),
+    });
     for (;;) {
       startSignal?.throwIfAborted();
       const sighting = await this.#search.look(this.#note.promised?.founding.founders ?? []);
@@ -109,13 +109,23 @@ class Forming {
 
   #state(): FormingState {
     const { initialClusterToken: token } = this.#config;
+    const { expected, isStatic = false } = this.#settings;
     const promise = this.#note.promised?.founding;
-    return FormingState.create({ own: this.#own, expected: this.#settings.expected, token, seen: this.#seen, promise });
+    const acceptsUniqueClusterId = !isStatic;
+    return FormingState.create({ own: this.#own, expected, token, seen: this.#seen, promise, acceptsUniqueClusterId });
   }
 
   /** One step towards a new cluster; undefined: not there yet. */
   async #found({ others, doubts }: Sighting): Promise<FirstStart | undefined> {
     this.#seen = [this.#own, ...others.map((other) => other.own!)].map(({ incarnation }) => incarnation);
+    const caller = this.#calls.recentCaller;
+    if (caller !== undefined) {
+      this.#waits(
+        `a member of an existing cluster calls this address from ${caller}, so no new cluster is bootstrapped. To join it, add ` +
+          'one of its members to --join; if it has lost quorum, recover it first. If it is obsolete, stop its members',
+      );
+      return undefined;
+    }
     if (this.#settings.expected === 0) {
       this.#waits(`no running member of the cluster found; ${doubts.join('; ')}`);
       return undefined;
@@ -123,16 +133,18 @@ class Forming {
     const { promised } = this.#note;
     const step = nextStep({ own: { ...this.#state(), own: this.#own }, promised, others, doubts });
     if (step.at === 'wait') this.#waits(step.reason);
+    else if (!this.#calls.hasListenedLongEnough) this.#pauseMs = pauseMs.first;
     else if (step.at === 'promise') await this.#write({ ...this.#note, promised: step.promised });
-    else return this.#founding(step.founders);
+    else return this.#founding(step.founding);
     return undefined;
   }
 
-  #founding(founders: readonly InitialMember[]): FirstStart {
+  #founding({ founders, uniqueClusterId }: Founding): FirstStart {
     const { initialClusterToken: token } = this.#config;
     const names = founders.map(({ name }) => name).join();
-    this.#runtime.logger.info('all members agreed: founding a new cluster', { members: names });
-    const clusterId = computeClusterId(idsOf(founders, token));
+    const clusterId = initialClusterId(founders, token, uniqueClusterId);
+    const facts = { members: names, cluster: formatId(clusterId), uniqueClusterId };
+    this.#runtime.logger.info('all members agreed: founding a new cluster', facts);
     const { peerUrls, incarnation } = this.#own;
     return { identity: { clusterId, memberId: computeMemberId(peerUrls, token), incarnation }, founders };
   }
@@ -143,7 +155,7 @@ class Forming {
     if (running.length === 0) {
       this.#log.waits(
         'a member runs with a data directory that was missing when the others agreed to found the cluster without it: start it ' +
-          'with its later one, or, if the cluster was never formed, delete the data directories of all members',
+          'with its later one. If the cluster never formed, move the data directories of all members aside',
       );
       return undefined;
     }
@@ -151,7 +163,9 @@ class Forming {
     const stranger = running.find(({ clusterId }) => clusterId !== newest.clusterId);
     if (stranger !== undefined) {
       const ids = [newest, stranger].map(({ clusterId }) => formatId(clusterId)).join(' and ');
-      this.#waits(`the addresses lead to members of different clusters, ${ids}`);
+      this.#waits(
+        `the addresses lead to members of different clusters, ${ids}: stop the unwanted one, and keep all data directories`,
+      );
       return undefined;
     }
     this.#mustBeNewEnough(newest);
@@ -194,11 +208,10 @@ class Forming {
     const urls = members.find(({ id }) => id === leader)?.peerUrls;
     if (urls === undefined) return 'the cluster has no leader: a majority of its members must run';
     const { name, peerUrls, incarnation } = this.#own;
+    const joiner: Joiner = { name, peerUrls, incarnation, replaces: this.#settings.rejoins };
     const voters = members.filter(({ isLearner }) => !isLearner);
-    // One that loses its disk again before it was promoted is still missing among the voters.
-    const wasVoter =
-      voters.length < this.#settings.expected ||
-      voters.some((member) => member.name === name || member.peerUrls.some((url) => peerUrls.includes(url)));
+    // Leaders before 0.10.0 do not tag the ID of a voter's replacement, so infer it here too.
+    const wasVoter = voters.length < this.#settings.expected || voters.some((voter) => isReplacedBy(voter, joiner));
     if (wasVoter && this.#note.wasVoter !== true) await this.#write({ ...this.#note, wasVoter });
     const ask = { name, peerUrls, incarnation, replace: this.#settings.rejoins };
     const reasons: string[] = [];
@@ -224,11 +237,12 @@ class Forming {
     const founders = this.#note.promised?.founding.founders;
     const isFounded = founders?.every((one) => members.some((member) => member.incarnation === one.incarnation));
     const { initialClusterToken: token } = this.#config;
-    if (founders !== undefined && isFounded && computeClusterId(idsOf(founders, token)) === clusterId) {
+    if (founders !== undefined && isFounded && isBootstrappedBy(clusterId, founders, token)) {
       return { identity, founders };
     }
     // The log that it begins with must not be taken for one that was being founded.
-    await this.#write({ ...this.#note, promised: undefined });
+    const wasVoter = this.#note.wasVoter === true || isVoterReplacementId(memberId);
+    await this.#write({ ...this.#note, promised: undefined, wasVoter });
     this.#runtime.logger.info('joining the cluster', { cluster: formatId(clusterId), member: formatId(memberId) });
     return { identity, founders: undefined };
   }

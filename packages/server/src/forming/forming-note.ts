@@ -72,7 +72,11 @@ function format({ incarnation, promised, wasVoter = false }: FormingNote): strin
     ...founder,
     incarnation: formatId(founder.incarnation),
   }));
-  const promise = promised && { round: promised.founding.round, founders, givenUp: promised.givenUp.map(formatId) };
+  const promise = promised && {
+    ...promised.founding,
+    founders,
+    givenUp: promised.givenUp.map(formatId),
+  };
   return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter }, undefined, 2)}\n`;
 }
 
@@ -82,6 +86,7 @@ interface Written {
     readonly round: number;
     readonly founders: readonly { readonly name: string; readonly peerUrls: string[]; readonly incarnation: string }[];
     readonly givenUp: readonly string[];
+    readonly uniqueClusterId?: boolean;
   };
   readonly wasVoter: boolean;
 }
@@ -91,11 +96,13 @@ function parse(text: string): FormingNote {
     const { incarnation, promise, wasVoter } = JSON.parse(text) as Written;
     if (promise === undefined) return { incarnation: mustBeId(incarnation), wasVoter };
     const founders = promise.founders.map((one) => Founder.create({ ...one, incarnation: mustBeId(one.incarnation) }));
-    const founding = Founding.create({ round: promise.round, founders });
+    const { round, uniqueClusterId = false } = promise;
+    const founding = Founding.create({ round, founders, uniqueClusterId });
     const promised = { founding, givenUp: promise.givenUp.map(mustBeId) };
     return { incarnation: mustBeId(incarnation), promised, wasVoter };
   } catch (error) {
-    const advice = 'this member has no other data yet: delete its data directory';
+    const advice =
+      'it is written before a member first starts: move the data directory aside and start with an empty one';
     throw new CorruptionError('data-dir', `the file ${fileName} cannot be read; ${advice}`, { reason: String(error) });
   }
 }

@@ -1,6 +1,7 @@
 import { MemberRecord } from '@quorate/proto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { isVoterReplacementId, voterReplacementId } from '../membership/member-ids.ts';
 import { type Joiner, type JoinView, nextJoinStep } from './join-rules.ts';
 
 function record(id: number, fields: Partial<MemberRecord> = {}): MemberRecord {
@@ -31,7 +32,8 @@ function take(members: readonly MemberRecord[], joiner: Joiner, nextId: number):
       expect(members.filter(({ isLearner }) => isLearner).length).toBeLessThan(step.learnersMax);
       expect(members.flatMap(({ peerUrls }) => peerUrls)).not.toContain(joiner.peerUrls[0]);
       const added = { name: '', peerUrls: [...joiner.peerUrls], incarnation: 0n, isLearner: true };
-      return [...members, record(nextId, added)];
+      const id = BigInt(nextId) << 32n;
+      return [...members, record(nextId, { ...added, id: step.replacesVoter ? voterReplacementId(id) : id })];
     }
     case 'bind':
       return members.map((one) =>
@@ -63,6 +65,7 @@ test('a member that lost its disk gets a new id, and its former one goes, whatev
       expect(members.map(({ name }) => name)).toEqual(['m1', 'm2', 'm3']);
       expect(members[2]).toMatchObject({ incarnation: joiner.incarnation, isLearner: true, peerUrls: joiner.peerUrls });
       expect(members[2]!.id).not.toBe(3n);
+      expect(isVoterReplacementId(members[2]!.id)).toBe(true);
     }),
   );
 });
@@ -107,4 +110,26 @@ test('a learner that an operator added is taken by the member it was added for, 
   const bound = { ...added, name: 'm4', incarnation: 500n };
   expect(nextJoinStep(joiner, viewOf([...all, bound]))).toEqual({ at: 'joined', id: 4n });
   expect(nextJoinStep({ ...joiner, incarnation: 501n }, viewOf([...all, bound]))).toMatchObject({ final: true });
+});
+
+test('a joiner with the name of an absent voter removes it only with --rejoin-after-data-loss', () => {
+  const joiner = { name: 'm3', peerUrls: ['http://m4:2380'], incarnation: 500n };
+  const view = viewOf([...all, record(4, { name: 'm3', incarnation: 500n, isLearner: true })]);
+  expect(nextJoinStep({ ...joiner, replaces: false }, view)).toEqual({ at: 'joined', id: 4n });
+  expect(nextJoinStep({ ...joiner, replaces: true }, view)).toEqual({ at: 'remove', id: 3n });
+});
+
+test('a joiner replaces a voter that never started without the flag', () => {
+  const neverStarted = record(3, { name: '', incarnation: 0n, peerUrls: ['http://m3:2380/replaced-3'] });
+  const bound = record(4, { name: 'm3', peerUrls: ['http://m3:2380'], incarnation: 500n, isLearner: true });
+  const view = viewOf([record(1), record(2), neverStarted, bound]);
+  expect(nextJoinStep({ ...lost, replaces: false }, view)).toEqual({ at: 'remove', id: 3n });
+});
+
+test('the replacement of a permanent learner is not tagged for promotion', () => {
+  const learner = record(3, { isLearner: true, peerUrls: ['http://m3:2380/replaced-3'] });
+  expect(nextJoinStep(lost, viewOf([record(1), record(2), learner]))).toMatchObject({
+    at: 'add',
+    replacesVoter: false,
+  });
 });

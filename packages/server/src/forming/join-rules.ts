@@ -15,6 +15,8 @@
  */
 import { formatId, type MemberId } from '@quorate/base';
 import type { MemberRecord } from '@quorate/proto';
+import { isVoterReplacementId } from '../membership/member-ids.ts';
+import { rejoinSetting } from '../membership/peer-admission.ts';
 
 /** Who asks. */
 export interface Joiner {
@@ -40,7 +42,7 @@ export type JoinStep =
   | { readonly at: 'joined'; readonly id: MemberId }
   | { readonly at: 'mark'; readonly id: MemberId; readonly peerUrls: readonly string[] }
   /** `learnersMax`: how many there may be until the former ones are removed. */
-  | { readonly at: 'add'; readonly learnersMax: number }
+  | { readonly at: 'add'; readonly learnersMax: number; readonly replacesVoter: boolean }
   | { readonly at: 'bind'; readonly id: MemberId }
   | { readonly at: 'remove'; readonly id: MemberId }
   /** Not now, or never if it is `final`. */
@@ -56,8 +58,22 @@ export function nextJoinStep(joiner: Joiner, view: JoinView): JoinStep {
   const added = members.find((member) => isUnused(member, joiner, view));
   const formers = members.filter((member) => member !== own && member !== added && isFormer(member, joiner));
   if (own === undefined) return added === undefined ? makeRoom(formers, joiner, view) : { at: 'bind', id: added.id };
-  const former = formers.find((member) => isMarked(member) || !view.isInContact(member.id));
+  const former = formers.find(
+    (member) => isReplacedBy(member, joiner) && (isMarked(member) || !view.isInContact(member.id)),
+  );
   return former === undefined ? { at: 'joined', id: own.id } : { at: 'remove', id: former.id };
+}
+
+/** What a member record and a peer's description of a member have in common. */
+type Listed = Pick<MemberRecord, 'name' | 'peerUrls' | 'incarnation'>;
+
+/** Whether `joiner` may take the place of `member`. Replacing one that has data needs the flag. */
+export function isReplacedBy(member: Listed, joiner: Joiner): boolean {
+  return isFormer(member, joiner) && (joiner.replaces || !hasStarted(member));
+}
+
+function hasStarted({ incarnation, name }: Listed): boolean {
+  return incarnation !== 0n || name !== '';
 }
 
 /** A learner that was added for the joiner and never ran. */
@@ -65,7 +81,7 @@ function isUnused({ id, isLearner, incarnation, peerUrls }: MemberRecord, joiner
   return isLearner && incarnation === 0n && [...peerUrls].sort().join() === joiner.peerUrls.join() && !view.hasLog(id);
 }
 
-function isFormer({ name, peerUrls }: MemberRecord, joiner: Joiner): boolean {
+function isFormer({ name, peerUrls }: Listed, joiner: Joiner): boolean {
   const addresses = joiner.peerUrls.map(addressOf);
   return (name === joiner.name && name !== defaultName) || peerUrls.some((url) => addresses.includes(addressOf(url)));
 }
@@ -77,11 +93,11 @@ function makeRoom(formers: readonly MemberRecord[], joiner: Joiner, view: JoinVi
     return wait(`the cluster does not know this member; to add it: ${command}`);
   }
   const [first, second] = formers.filter((member) => !isMarked(member));
-  const lost = formers.find(({ incarnation, name }) => incarnation !== 0n || name !== '');
+  const lost = formers.find(hasStarted);
   if (lost !== undefined && !joiner.replaces) {
     return wait(
-      `member ${nameOf(lost)} has already been bootstrapped from another data directory. Put that directory back as it was, or, ` +
-        'if it is lost, start this member with --rejoin-after-data-loss, so that it takes the place of the former one',
+      `member ${nameOf(lost)} has already been bootstrapped from another data directory. Put that directory back, or, if it is ` +
+        `lost, replace the member by starting this one with ${rejoinSetting}`,
       true,
     );
   }
@@ -97,7 +113,10 @@ function makeRoom(formers: readonly MemberRecord[], joiner: Joiner, view: JoinVi
     return wait(`another member, ${nameOf(others[0] ?? formers[0]!)}, is a learner; there may be ${view.maxLearners}`);
   }
   const clashing = formers.find(({ peerUrls }) => peerUrls.some((url) => joiner.peerUrls.includes(url)));
-  if (clashing === undefined) return { at: 'add', learnersMax: Math.max(view.maxLearners, learners.length + 1) };
+  if (clashing === undefined) {
+    const replacesVoter = formers.some(({ id, isLearner }) => !isLearner || isVoterReplacementId(id));
+    return { at: 'add', learnersMax: Math.max(view.maxLearners, learners.length + 1), replacesVoter };
+  }
   const { id, peerUrls } = clashing;
   return { at: 'mark', id, peerUrls: peerUrls.map((url) => `${originOf(url)}${mark}${formatId(id)}`) };
 }

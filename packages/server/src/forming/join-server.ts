@@ -2,7 +2,7 @@
  * The leader's side when a member without data joins: carries out the steps of join-rules.ts one
  * after the other, for one member at a time.
  */
-import { formatId, type MemberId } from '@quorate/base';
+import { formatId, type MemberId, randomId } from '@quorate/base';
 import {
   ConfChangeType,
   InternalRaftRequest,
@@ -14,6 +14,7 @@ import {
 import { caughtUp } from '../consensus/read-index.ts';
 import type { MemberCore } from '../core.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
+import { voterReplacementId } from '../membership/member-ids.ts';
 import type { JoinQuestion } from '../peers/peer-transport.ts';
 import { type Joiner, type JoinStep, nextJoinStep } from './join-rules.ts';
 
@@ -88,7 +89,8 @@ export class JoinServer {
     } else if (step.at === 'remove') {
       await cluster.memberRemove(MemberRemoveRequest.create({ id: step.id }));
     } else if (step.at === 'add') {
-      const learner = { id: cluster.newId(peerUrls), peerUrls: [...peerUrls], isLearner: true };
+      const id = step.replacesVoter ? voterReplacementId(randomId(this.#core.runtime.random)) : cluster.newId(peerUrls);
+      const learner = { id, peerUrls: [...peerUrls], isLearner: true };
       const { learnersMax } = step;
       await cluster.change(ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, { ...learner, learnersMax });
     } else {

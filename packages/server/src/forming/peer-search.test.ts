@@ -12,7 +12,7 @@ test('a member that is too busy to answer itself does not miss itself, at whatev
     isBusy || url === 'http://m2:2380' ? Promise.reject(new Error('late')) : Promise.resolve(itself);
   const findPeers = () => Promise.resolve(['http://m1:2380', 'http://10.0.0.1:2380', 'http://m2:2380']);
   const search = new PeerSearch({ own, peers: { meet }, findPeers });
-  const missing = ['no answer from http://m2:2380'];
+  const missing = ['cannot reach http://m2:2380: late'];
   expect((await search.look([])).doubts).toEqual(missing);
   isBusy = true;
   expect((await search.look([])).doubts).toEqual(missing);

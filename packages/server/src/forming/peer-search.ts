@@ -47,14 +47,18 @@ export class PeerSearch {
     const doubts: string[] = [];
     const listed = await this.#listed(doubts);
     const first = [...new Set([...listed, ...this.#callers, ...promised.flatMap(({ peerUrls }) => peerUrls)])];
-    const answers = await this.#ask(first);
+    const failures = new Map<string, string>();
+    const answers = await this.#ask(first, failures);
     const given = [...answers.values()].flatMap((answer) =>
       answer.at === 'forming' ? answer.state.own!.peerUrls : [],
     );
-    for (const [url, answer] of await this.#ask(given.filter((url) => !first.includes(url)))) answers.set(url, answer);
+    const further = given.filter((url) => !first.includes(url));
+    for (const [url, answer] of await this.#ask(further, failures)) answers.set(url, answer);
     for (const [url, answer] of answers) if (isAt(answer, this.#options.own.incarnation)) this.#own.add(url);
     // A busy process may be late to answer itself.
-    for (const url of listed) if (!answers.has(url) && !this.#own.has(url)) doubts.push(`no answer from ${url}`);
+    for (const url of listed) {
+      if (!answers.has(url) && !this.#own.has(url)) doubts.push(`cannot reach ${url}: ${failures.get(url)}`);
+    }
     return { ...this.#sort(answers, doubts), doubts };
   }
 
@@ -62,19 +66,22 @@ export class PeerSearch {
     try {
       return [...new Set(await this.#options.findPeers?.())];
     } catch (error) {
-      doubts.push(error instanceof Error ? error.message : String(error));
+      doubts.push(messageOf(error));
       return [];
     }
   }
 
-  /** The answers by URL; without those who give none. */
-  async #ask(urls: readonly string[]): Promise<Map<string, Encounter>> {
+  /** Returns the responses by URL, and adds the reason for each missing one to `failures`. */
+  async #ask(urls: readonly string[], failures: Map<string, string>): Promise<Map<string, Encounter>> {
     const { peers, own } = this.#options;
     const answers = await Promise.all(
       urls.map((url) =>
         peers.meet(url, own.peerUrls, answerLimitMs).then(
           (answer) => [[url, answer] as const],
-          () => [],
+          (error: unknown) => {
+            failures.set(url, messageOf(error));
+            return [];
+          },
         ),
       ),
     );
@@ -98,6 +105,10 @@ export class PeerSearch {
     }
     return { running, others: [...others.values()] };
   }
+}
+
+function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error);
 }
 
 function isAt(answer: Encounter | undefined, incarnation: bigint): boolean {

@@ -139,19 +139,28 @@ export class PeerAdmission {
   }
 }
 
-/** The error for the operator of a member that the cluster refuses. */
+/** Names both forms, because flags are ignored when a config file is given. */
+export const rejoinSetting = '--rejoin-after-data-loss (in a config file: "rejoin-after-data-loss: true")';
+
+/**
+ * The error for the operator of a member that the cluster rejects. The peer may itself belong to a
+ * cluster that was bootstrapped by accident with the same IDs, so this directory may hold the only
+ * copy of the data.
+ */
 export function expulsion(memberId: MemberId, refusal: Refusal): StartError {
   const id = formatId(memberId);
   if (refusal === Refusal.removed) {
     return new StartError(
-      `the member has been permanently removed from the cluster (member ${id}); the data-dir used by this member must be ` +
-        'removed. To run a member here again, add it with "kvctl member add" and start it with an empty data directory and ' +
-        '--initial-cluster-state=existing',
+      `the member has been permanently removed from the cluster (member ${id}). Keep its data directory until you have checked ` +
+        'that the running cluster has your data. To run a member here again, add it with "kvctl member add" and start it on ' +
+        'a new data directory with --initial-cluster-state=existing',
     );
   }
   return new StartError(
-    `member ${id} has already been bootstrapped from another data directory; without it, its votes and log are lost. Put that ` +
-      'directory back as it was, or start the member with an empty data directory and --rejoin-after-data-loss, or replace it by ' +
-      `hand: "kvctl member remove ${id}", "kvctl member add", and start it with --initial-cluster-state=existing`,
+    `member ${id} has already been bootstrapped from another data directory. Do not delete either directory: if the other ` +
+      'members were started without their data, they formed a new, empty cluster; stop them and put their directories back. ' +
+      'If the running cluster has your data, put back the directory that this member last used. If that is lost, start it ' +
+      `on a new data directory with ${rejoinSetting}, or replace it manually: "kvctl member remove ${id}", "kvctl member add", ` +
+      'and start it with --initial-cluster-state=existing',
   );
 }

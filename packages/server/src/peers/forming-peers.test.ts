@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { silentLogger, silentMeter } from '@quorate/base';
 import { realClock as clock } from '@quorate/base/testing';
 import { FormingState, Founder, JoinAnswer, PeerMember } from '@quorate/proto';
-import { afterEach, expect, test } from 'vitest';
+import { afterAll, afterEach, expect, test } from 'vitest';
 import { GrpcPeerTransport } from './grpc-peer-transport.ts';
 import type { JoinQuestion, PeerHandler } from './peer-transport.ts';
 
@@ -17,8 +17,8 @@ writeFileSync(secretFile, 'the secret of this cluster, which is long enough');
 const open: GrpcPeerTransport[] = [];
 afterEach(async () => {
   for (const transport of open.splice(0)) await transport.stop();
-  rmSync(directory, { recursive: true, force: true });
 });
+afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
 async function listening(hasSecret = true): Promise<{ url: string; transport: GrpcPeerTransport }> {
   const server = createServer();
@@ -40,10 +40,11 @@ test('members without data tell each other what they are, and one that runs give
   const state = FormingState.create({ own, expected: 3, token: 't', seen: [1n, 2n] });
   // Before it is ready to say something, it is starting like any other member.
   await expect(b.transport.forming.meet(a.url, [b.url], limitMs)).rejects.toThrow('the member is starting');
-  a.transport.forming.answer(
-    () => state,
-    (urls) => calls.push(...urls),
-  );
+  a.transport.forming.answer({
+    state: () => state,
+    calledFrom: (urls) => calls.push(...urls),
+    calledByCluster: (caller) => calls.push(`cluster at ${caller}`),
+  });
   expect(await b.transport.forming.meet(a.url, [b.url], limitMs)).toEqual({ at: 'forming', state });
   expect(calls).toEqual([b.url]);
   // Members that know nothing of this are told that it has no cluster.
@@ -72,4 +73,16 @@ test('members without data tell each other what they are, and one that runs give
   await expect(other).rejects.toThrow('cluster ID mismatch');
   const without = stranger.transport.forming.join(a.url, { clusterId: 7n, memberId: 5n }, ask, limitMs);
   await expect(without).rejects.toThrow('requires the secret');
+});
+
+test.each([true, false])('a member without data learns that a cluster calls it (secret: %s)', async (hasSecret) => {
+  const [empty, running] = [await listening(hasSecret), await listening(hasSecret)];
+  const caller = new Promise<string>((calledByCluster) => {
+    empty.transport.forming.answer({ state: () => FormingState.create(), calledFrom: () => {}, calledByCluster });
+  });
+  const handler: Partial<PeerHandler> = { peerUrls: () => [running.url], unreachable: () => {} };
+  await running.transport.start({ clusterId: 7n, memberId: 5n, incarnation: 1n }, handler as PeerHandler);
+  running.transport.setPeers([{ id: 6n, urls: [empty.url] }]);
+  // With a secret, the call ends before the caller sends its URLs.
+  expect(await caller).toBe(hasSecret ? '127.0.0.1' : running.url);
 });

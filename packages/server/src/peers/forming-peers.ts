@@ -13,7 +13,7 @@ interface FormingPeersOptions extends PeerParts {
 
 export function formingPeers(server: PeerServer, options: FormingPeersOptions): FormingPeers {
   return {
-    answer: (state, calledFrom) => server.form({ state, calledFrom }),
+    answer: (party) => server.form(party),
     meet: (url, own, timeoutMs) => meet(url, { ...options, formingUrls: own, timeoutMs }),
     join: async (url, { clusterId, memberId }, { incarnation, ...ask }, timeoutMs) => {
       const connection = connectPeer(url, options, memberId);

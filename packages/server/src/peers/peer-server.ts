@@ -7,7 +7,6 @@ import type { SnapshotChunk } from '@quorate/proto';
 import {
   Batch,
   DecodeError,
-  type FormingState,
   type Hello,
   type InfoRequest,
   InfoResponse,
@@ -44,7 +43,7 @@ import { IncomingChunks } from './incoming-chunks.ts';
 import { PacedWarnings } from './paced-warnings.ts';
 import type { PeerHandles, PeerMetrics } from './peer-metrics.ts';
 import type { PeerSecrets } from './peer-secrets.ts';
-import type { PeerHandler, PeerIdentity } from './peer-transport.ts';
+import type { FormingParty, PeerHandler, PeerIdentity } from './peer-transport.ts';
 import { addressOf, peerKeepalive, peerMessageBytesMax, refusalError } from './peer-wire.ts';
 import { SecretGuard } from './secret-guard.ts';
 import { sendState } from './state-stream.ts';
@@ -60,13 +59,6 @@ export interface PeerServerParty {
   readonly heardFrom: (hello: Hello) => void;
 }
 
-/** A member that has no data, and so no identity yet. */
-export interface FormingParty {
-  readonly state: () => FormingState;
-  /** Gets the URLs of others of that kind. */
-  readonly calledFrom: (urls: readonly string[]) => void;
-}
-
 export interface PeerServerOptions {
   readonly clock: Clock;
   readonly logger: Logger;
@@ -75,6 +67,10 @@ export interface PeerServerOptions {
   /** Callers have to prove one of them. */
   readonly secrets?: PeerSecrets | undefined;
 }
+
+const twoClustersAdvice =
+  'two clusters use these peer addresses, for example because members were started without their volumes. Do not delete ' +
+  'any data directory; find out which cluster has your data, and stop the members of the other';
 
 export class PeerServer {
   readonly #clock: Clock;
@@ -105,7 +101,8 @@ export class PeerServer {
     });
     const all = [raftMethod(this.#acceptRaft), ...methods];
     const memberId = (): MemberId | undefined => this.#party?.identity.memberId;
-    const guard = secrets && new SecretGuard({ secrets, memberId, warnings: this.#warnings });
+    const calledEarly = (host: string): void => this.#forming?.calledByCluster(host);
+    const guard = secrets && new SecretGuard({ secrets, memberId, calledEarly, warnings: this.#warnings });
     this.#transport = serveH2([...all, ...(guard?.methods() ?? [])], {
       ...serveDefaults,
       clock,
@@ -185,6 +182,7 @@ export class PeerServer {
   /** Returns whether the sender of this hello is accepted; if not, tells it why. */
   #greet(hello: Hello, stream: ServerStream<Batch>): boolean {
     const party = this.#party;
+    if (party === undefined) this.#forming?.calledByCluster(hello.peerUrls.join() || `member ${formatId(hello.from)}`);
     const refusal = this.#refusal(hello);
     if (refusal !== undefined || party === undefined) {
       this.#streams.delete(stream);
@@ -314,6 +312,7 @@ export class PeerServer {
       this.#warn(hello.from, 'rejected stream from a member of another cluster', {
         theirs: formatId(hello.clusterId),
         ours: formatId(identity.clusterId),
+        advice: twoClustersAdvice,
       });
       return new StatusError(Status.FAILED_PRECONDITION, 'cluster ID mismatch');
     }

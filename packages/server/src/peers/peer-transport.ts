@@ -130,13 +130,20 @@ export type Encounter =
   | { readonly at: 'running'; readonly info: RemoteInfo }
   | { readonly at: 'forming'; readonly state: FormingState };
 
+/** A member that has no data, and so no identity yet, as the transport sees it. */
+export interface FormingParty {
+  /** The response to other members without data. */
+  readonly state: () => FormingState;
+  /** Receives the URLs of a member without data that called. */
+  readonly calledFrom: (urls: readonly string[]) => void;
+  /** Receives the URLs or the host of a running cluster's member that expects a peer here. */
+  readonly calledByCluster: (caller: string) => void;
+}
+
 /** What members without data say to others, before {@link PeerTransport.start}. */
 export interface FormingPeers {
-  /**
-   * From now on, tells who asks what this member without data says of itself. `calledFrom` gets the
-   * URLs of members without data that ask.
-   */
-  answer(state: () => FormingState, calledFrom: (urls: readonly string[]) => void): void;
+  /** Passes incoming calls to `party` until the transport starts. */
+  answer(party: FormingParty): void;
   /**
    * Asks who is at `url`, and says that the asker is at `own`. Rejects when there is no answer in
    * time.

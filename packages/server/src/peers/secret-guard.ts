@@ -25,6 +25,8 @@ export interface SecretGuardOptions {
   readonly secrets: PeerSecrets;
   /** Undefined while this member does not know its own id. */
   readonly memberId: () => MemberId | undefined;
+  /** Called when a host with the secret expects a member here before this one has an ID. */
+  readonly calledEarly: (host: string) => void;
   readonly warnings: PacedWarnings;
 }
 
@@ -78,7 +80,7 @@ export class SecretGuard {
   }
 
   #prove({ nonce, to, proofs }: SecretProof, { socket, peer }: ServerCall, reply: Reply<SecretProof>): void {
-    const { secrets, memberId, warnings } = this.#options;
+    const { secrets, memberId, calledEarly, warnings } = this.#options;
     const standing = this.#standings.get(socket!);
     if (nonce.length === 0) {
       const own = randomBytes(nonceBytes);
@@ -92,12 +94,16 @@ export class SecretGuard {
       throw new StatusError(Status.INVALID_ARGUMENT, 'a proof without a question before it');
     }
     const own = memberId();
-    if (to !== noMember && own === undefined) throw new StatusError(Status.UNAVAILABLE, 'the member is starting');
+    const challenge = { nonces: [standing.nonce, nonce], to, channel: channelBinding(socket!) } as const;
+    const isProven = secrets.accept('connects', challenge, proofs);
+    if (to !== noMember && own === undefined) {
+      if (isProven) calledEarly(hostOf(peer));
+      throw new StatusError(Status.UNAVAILABLE, 'the member is starting');
+    }
     if (to !== noMember && to !== own) {
       throw new StatusError(Status.FAILED_PRECONDITION, 'not the member this connection is for');
     }
-    const challenge = { nonces: [standing.nonce, nonce], to, channel: channelBinding(socket!) } as const;
-    if (secrets.accept('connects', challenge, proofs)) {
+    if (isProven) {
       this.#standings.set(socket!, { at: 'proven', to });
       reply.ok(SecretProof.create({ proofs: secrets.prove('reached', challenge) }));
       return;

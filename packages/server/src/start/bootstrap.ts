@@ -30,7 +30,7 @@ import type { InitialMember, MemberConfig } from '../config.ts';
 import { damageNote, isNoted, rebuildAdvice } from '../corruption/damage-marker.ts';
 import { type FirstStart, form } from '../forming/form.ts';
 import { dropNote, readNote } from '../forming/forming-note.ts';
-import { computeClusterId, computeMemberId } from '../membership/member-ids.ts';
+import { computeClusterId, computeMemberId, isBootstrappedBy } from '../membership/member-ids.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
@@ -308,7 +308,7 @@ async function restartOn(
   }
   const clusterId: ClusterId = metadata.clusterId;
   // Flags that fit the data need no second opinion.
-  if (computeClusterId([...foundingIds(config).values()]) !== clusterId) {
+  if (!isBootstrappedBy(clusterId, config.initialCluster, config.initialClusterToken)) {
     await checkOthersBeforeRestart(config, runtime, metadata);
   }
   const logStart = { index: snapshot?.index ?? 0, term: snapshot?.term ?? 0 };
@@ -361,9 +361,10 @@ async function completeFounding(
   clusterId: ClusterId,
 ): Promise<{ entries: Entry[]; hardState: HardState } | undefined> {
   if (recovery.entries.length > 0 || recovery.hardState.term > 0 || recovery.snapshot !== undefined) return undefined;
-  const ids = foundingIds(config);
-  if (config.initialClusterState === 'existing' || computeClusterId([...ids.values()]) !== clusterId) return undefined;
-  const log = foundingLog(config.initialCluster, ids);
+  const { initialCluster, initialClusterState, initialClusterToken } = config;
+  if (initialClusterState === 'existing' || !isBootstrappedBy(clusterId, initialCluster, initialClusterToken))
+    return undefined;
+  const log = foundingLog(initialCluster, foundingIds(config));
   wal.append(log.hardState, log.entries);
   await wal.sync();
   return log;
