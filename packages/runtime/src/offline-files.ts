@@ -67,6 +67,7 @@ export async function beginDirectory(path: string, flag: string): Promise<NewDir
     throw error;
   }
   const publish = async (last?: string): Promise<void> => {
+    owned?.pinned.check();
     if (exists) await giveTreeTo(await stat(target), staging);
     await syncDirectory(staging);
     if (!exists) {
