@@ -9,7 +9,7 @@ import { type Logger, silentLogger } from '@quorate/base';
 import { type KeyValue, type OpenOptions, op, open, type Quorate } from 'quorate';
 import { expect } from 'vitest';
 import { runKvctlHere } from './kvctl.ts';
-import { releasedOpen } from './released.ts';
+import { releasedBuild, releasedOpen } from './released.ts';
 
 /** A released version of kvd, built from this repository's history. */
 export interface Earlier {
@@ -18,6 +18,8 @@ export interface Earlier {
   readonly open: typeof open | undefined;
   /** In which members are replaced, there and back. */
   readonly orders: readonly string[];
+  /** Whether it supports users. Otherwise newer members reject the first one. */
+  readonly hasUsers?: boolean;
 }
 
 export const first: Earlier = {
@@ -26,6 +28,15 @@ export const first: Earlier = {
   orders: ['012', '021', '102', '120', '201', '210'],
 };
 export const second: Earlier = { version: '0.2.0', open: await releasedOpen('6679145'), orders: ['012', '210'] };
+
+/** Version 0.9.0. Built on demand, because that takes 15 seconds on first use. */
+export async function lastRelease(): Promise<Earlier> {
+  const library = await releasedBuild('514571d9')?.load<{ open: typeof open }>('quorate');
+  return { version: '0.9.0', open: library?.open, orders: ['012'], hasUsers: true };
+}
+
+/** `static`: every member lists all initial members. `self`: they find each other with `join`. */
+export type Bootstrap = 'static' | 'self';
 
 /** How the first user is refused while a member is missing, before the list of those. */
 export const capable = 'etcdserver: not capable: all members must have kvd 0.3.0 or later;';
@@ -52,14 +63,14 @@ export class MixedCluster {
   readonly #earlier: Earlier;
   readonly #directory: string;
   readonly #optionsOf: (at: number) => OpenOptions;
-  readonly #versions: Version[] = ['old', 'old', 'old'];
+  #versions: Version[] = [];
   /** How often the directory of a member changed. */
   readonly #moves = [0, 0, 0];
   #members: Quorate[] = [];
   #writes = 0;
 
   /** In `directory`, which is there; `ports` are for the peers. */
-  constructor(earlier: Earlier, directory: string, ports: readonly number[]) {
+  constructor(earlier: Earlier, directory: string, ports: readonly number[], bootstrap: Bootstrap = 'static') {
     this.#earlier = earlier;
     this.#directory = directory;
     const members = Object.fromEntries(ports.map((port, at) => [`m${at}`, `http://127.0.0.1:${port}`]));
@@ -77,18 +88,34 @@ export class MixedCluster {
       // others' does not start.
       initialCorruptCheck: true,
     };
+    const urls = Object.values(members);
     this.#optionsOf = (at) => ({
       name: `m${at}`,
       dataDir: this.#directoryOf(at),
-      cluster: { members },
+      cluster: bootstrap === 'static' ? { members } : { join: urls, bootstrapExpect: 3, listenPeerUrls: [urls[at]!] },
       tuning,
       listenClientUrls: ['http://127.0.0.1:0'],
       logger: this.#loggerOf(at),
     });
   }
 
-  async start(): Promise<void> {
-    this.#members = await Promise.all([0, 1, 2].map((at) => this.#earlier.open!(this.#optionsOf(at))));
+  async start(versions: readonly Version[] = ['old', 'old', 'old']): Promise<void> {
+    this.#versions = [...versions];
+    this.#members = await Promise.all(versions.map((_, at) => this.#open(at)));
+  }
+
+  #open(at: number): Promise<Quorate> {
+    return (this.#versions[at] === 'old' ? this.#earlier.open! : open)(this.#optionsOf(at));
+  }
+
+  /** The cluster ID and member ID that each member reports. */
+  identities(): Promise<{ clusterId: bigint; memberId: bigint }[]> {
+    return Promise.all(
+      this.#members.map(async (member) => {
+        const { clusterId, memberId } = (await member.kv.get('k')).header!;
+        return { clusterId, memberId };
+      }),
+    );
   }
 
   /** Stops a member and starts it in another version. */
@@ -99,14 +126,14 @@ export class MixedCluster {
     await Promise.all(Array.from({ length: missed }, () => this.#put((at + 1) % 3)));
     await this.#expectNoUsers([0, 1, 2].filter((other) => other !== at));
     this.#versions[at] = version;
-    this.#members[at] = await (version === 'old' ? this.#earlier.open! : open)(this.#optionsOf(at));
+    this.#members[at] = await this.#open(at);
     await tryAll(this.#members[at]!);
     await this.#expectNoUsers([0, 1, 2]);
   }
 
   /** While a member is old, running or not, the others refuse the first user. */
   async #expectNoUsers(running: readonly number[]): Promise<void> {
-    if (!this.#versions.includes('old')) return;
+    if (this.#earlier.hasUsers === true || !this.#versions.includes('old')) return;
     const missing = `m\\d (has ${this.#earlier.version}|is not connected)`;
     const refusal = new RegExp(`^${capable} ${missing}(, ${missing})*$`);
     for (const at of running.filter((one) => this.#versions[one] === 'new')) {
