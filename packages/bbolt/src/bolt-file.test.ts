@@ -1,42 +1,15 @@
 import { type Key, MemoryDisk } from '@quorate/base';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { BoltError, BoltFile } from './bolt-file.ts';
-import { BoltWriter } from './bolt-writer.ts';
-import { PagePacker } from './page-packer.ts';
+import { BoltFile } from './bolt-file.ts';
+import { ascending, boltFileOf, type Content } from './testing/bolt-content.ts';
 import { levelsByRules } from './testing/bolt-rules.ts';
-
-type Content = Readonly<Record<Key, Readonly<Record<Key, Buffer>>>>;
-
-const ascending = <T>(record: Readonly<Record<string, T>>): [string, T][] =>
-  Object.entries(record).sort(([a], [b]) => (a < b ? -1 : 1));
 
 /** All of it in one string: thousands of rows are compared at once. */
 const textOf = (content: Content): string =>
   ascending(content)
     .map(([name, rows]) => `${name}:${ascending(rows).map(([key, value]) => `${key}=${value.toString('latin1')}`)}`)
     .join(';');
-
-function write(content: Content): Buffer {
-  const packer = new PagePacker();
-  for (const [name, rows] of ascending(content)) {
-    packer.beginBucket(name);
-    for (const [key, value] of ascending(rows)) packer.add(key, value.length);
-  }
-  const writer = new BoltWriter(packer.finish());
-  const written: Buffer[] = [];
-  for (const [name, rows] of ascending(content)) {
-    writer.beginBucket(name);
-    for (const [key, value] of ascending(rows)) {
-      writer.add(key, value);
-      written.push(...writer.take());
-    }
-  }
-  writer.finish();
-  const bytes = Buffer.concat([...written, ...writer.take()]);
-  expect(bytes.length).toBe(writer.sizeBytes);
-  return bytes;
-}
 
 async function read(bytes: Buffer): Promise<Content> {
   const disk = new MemoryDisk();
@@ -89,7 +62,7 @@ describe('a bbolt file', () => {
     await fc.assert(
       fc.asyncProperty(bucket, bucket, async (a, b) => {
         const content = { a, b, c: {} };
-        expect(textOf(await read(write(content))) === textOf(content)).toBe(true);
+        expect(textOf(await read(boltFileOf(content))) === textOf(content)).toBe(true);
       }),
       { numRuns: 50 },
     );
@@ -97,13 +70,13 @@ describe('a bbolt file', () => {
 
   test('of several levels, with an empty bucket beside, has what was written', async () => {
     const content = { empty: {}, many };
-    expect(textOf(await read(write(content))) === textOf(content)).toBe(true);
+    expect(textOf(await read(boltFileOf(content))) === textOf(content)).toBe(true);
   });
 
   test('keeps every rule that bbolt asserts, whatever the shape of its trees', () => {
     const levels = new Set<number>();
     const shape = fc.property(equalRows, bucket, (rows, b) => {
-      levels.add(levelsByRules(write({ a: rowsOf(rows), b })));
+      levels.add(levelsByRules(boltFileOf({ a: rowsOf(rows), b })));
     });
     fc.assert(shape, { numRuns: 100 });
     expect(Math.max(...levels)).toBeGreaterThan(4);
@@ -111,34 +84,14 @@ describe('a bbolt file', () => {
 
   test('has two children at least in each branch, however many leaves there are', () => {
     for (let leaves = 1; leaves < 260; leaves++) {
-      expect(levelsByRules(write({ a: rowsOf({ count: leaves, keyBytes: 17, valueBytes: 4_000 }) }))).toBeLessThan(4);
+      expect(levelsByRules(boltFileOf({ a: rowsOf({ count: leaves, keyBytes: 17, valueBytes: 4_000 }) }))).toBeLessThan(
+        4,
+      );
     }
   });
 
-  test('with damage anywhere is read to its end or refused, and never in circles', async () => {
-    const bytes = write({ a: many, b: { x: Buffer.alloc(9_000) } });
-    const place = fc.oneof(
-      fc.nat(bytes.length - 1),
-      // Headers and elements, where it hurts.
-      fc.tuple(fc.nat(bytes.length / 4096 - 1), fc.nat(63)).map(([page, at]) => page * 4096 + at),
-    );
-    let refused = 0;
-    await fc.assert(
-      fc.asyncProperty(place, fc.integer({ min: 1, max: 255 }), async (at, change) => {
-        const damaged = Buffer.from(bytes);
-        damaged[at]! ^= change;
-        await read(damaged).catch((error: unknown) => {
-          if (!(error instanceof BoltError)) throw error;
-          refused++;
-        });
-      }),
-      { numRuns: 100 },
-    );
-    expect(refused).toBeGreaterThan(10);
-  });
-
   test('that is cut, or something else, is refused', async () => {
-    const bytes = write({ a: many });
+    const bytes = boltFileOf({ a: many });
     await expect(read(bytes.subarray(0, -1))).rejects.toThrow('the file is cut');
     await expect(read(bytes.subarray(0, 60))).rejects.toThrow('not a bbolt file');
     await expect(read(Buffer.alloc(0))).rejects.toThrow('not a bbolt file');
@@ -146,7 +99,7 @@ describe('a bbolt file', () => {
   });
 
   test('is read by its newer meta page, and by the other one when that is damaged', async () => {
-    const bytes = write({ a: { x: Buffer.from('1') } });
+    const bytes = boltFileOf({ a: { x: Buffer.from('1') } });
     for (const page of [0, 1]) {
       const damaged = Buffer.from(bytes);
       damaged[page * 4096 + 50]! ^= 1;

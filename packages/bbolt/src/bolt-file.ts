@@ -168,11 +168,14 @@ async function newestMeta(file: DiskFile): Promise<Meta | undefined> {
 }
 
 function leafElements(page: Buffer, id: number): Element[] {
+  let rowsBytes = 0;
   return elementsOf(page, id, (at) => {
     const keyAt = at + page.readUInt32LE(at + 4);
     const valueAt = keyAt + page.readUInt32LE(at + 8);
     const end = valueAt + page.readUInt32LE(at + 12);
     if (end > page.length) throw damaged(id, 'a row does not fit into it');
+    rowsBytes += end - keyAt;
+    if (rowsBytes > page.length) throw damaged(id, 'its rows overlap');
     return {
       key: page.toString('latin1', keyAt, valueAt),
       value: page.subarray(valueAt, end),
@@ -182,10 +185,13 @@ function leafElements(page: Buffer, id: number): Element[] {
 }
 
 function branchElements(page: Buffer, id: number): { key: Key; page: number }[] {
+  let keysBytes = 0;
   const children = elementsOf(page, id, (at) => {
     const keyAt = at + page.readUInt32LE(at);
     const end = keyAt + page.readUInt32LE(at + 4);
     if (end > page.length) throw damaged(id, 'a key does not fit into it');
+    keysBytes += end - keyAt;
+    if (keysBytes > page.length) throw damaged(id, 'its rows overlap');
     return { key: page.toString('latin1', keyAt, end), page: readUint64(page, at + 8) };
   });
   if (children.length === 0) throw damaged(id, 'a branch without children');
