@@ -5,6 +5,8 @@
 import type { X509Certificate } from 'node:crypto';
 import { DerError, DerTag, type DerValue, derValues } from './der.ts';
 
+const extensionsTag = 0xa0;
+
 /**
  * Serial numbers in hexadecimal capitals without zeros in front. `file` is DER or PEM. Throws
  * DerError.
@@ -14,11 +16,13 @@ export function revokedSerials(file: Buffer): ReadonlySet<string> {
   const body = list === undefined ? undefined : derValues(list.content)[0];
   if (body === undefined) throw new DerError('an empty revocation list');
   // version?, signature, issuer, thisUpdate, nextUpdate?, revokedCertificates?, extensions?
-  const entries = derValues(body.content)
-    .filter((value) => value.tag !== DerTag.integer && !isTime(value))
-    .slice(2)
-    .find((value) => value.tag === DerTag.sequence);
+  const [, issuer, entries] = derValues(body.content).filter(
+    (value) => value.tag !== DerTag.integer && value.tag !== extensionsTag && !isTime(value),
+  );
+  // A corrupt list must not pass for one that revokes nothing.
+  if (issuer?.tag !== DerTag.sequence) throw new DerError('a revocation list without an issuer');
   if (entries === undefined) return new Set();
+  if (entries.tag !== DerTag.sequence) throw new DerError('an unexpected field in a revocation list');
   return new Set(derValues(entries.content).map((entry) => serialOf(derValues(entry.content)[0])));
 }
 
@@ -42,7 +46,8 @@ function isTime({ tag }: DerValue): boolean {
 }
 
 function serialOf(value: DerValue | undefined): string {
-  if (value?.tag !== DerTag.integer) throw new DerError('a revoked certificate without a serial number');
+  if (value?.tag !== DerTag.integer || value.content.length === 0)
+    throw new DerError('a revoked certificate without a serial number');
   return value.content
     .toString('hex')
     .replace(/^0+(?=.)/, '')
