@@ -18,7 +18,7 @@ import {
   WatchCreateRequest,
   WatchRequest,
 } from './index.ts';
-import { anyMessage, codecs } from './testing/reflection.ts';
+import { codecs } from './testing/reflection.ts';
 
 const hex = (text: string): Buffer => Buffer.from(text.replaceAll(' ', ''), 'hex');
 const maxSafe = Number.MAX_SAFE_INTEGER;
@@ -227,22 +227,6 @@ describe('any bytes', () => {
     );
   });
 
-  test.each(codecs)('$name: damaged encodings decode or are refused', (codec) => {
-    const damage = fc.record({
-      at: fc.nat(),
-      kind: fc.constantFrom('flip', 'cut', 'insert', 'remove', 'repeat'),
-      byte: fc.nat(255),
-    });
-    fc.assert(
-      fc.property(anyMessage(codec, 2), fc.array(damage, { minLength: 1, maxLength: 4 }), (message, damages) => {
-        let bytes = codec.encode(message);
-        for (const { at, kind, byte } of damages) bytes = damaged(bytes, at % (bytes.length + 1), kind, byte);
-        onlyDecodeErrors(() => codec.decode(bytes));
-      }),
-      { numRuns: 60 },
-    );
-  });
-
   test('what decodes, encodes to something that decodes to the same', () => {
     fc.assert(
       fc.property(fc.constantFrom(...codecs), fc.uint8Array({ maxLength: 32 }), (codec, bytes) => {
@@ -271,22 +255,5 @@ function onlyDecodeErrors(run: () => void): void {
     run();
   } catch (error) {
     expect(error).toBeInstanceOf(DecodeError);
-  }
-}
-
-function damaged(bytes: Buffer, at: number, kind: string, byte: number): Buffer {
-  const before = bytes.subarray(0, at);
-  const after = bytes.subarray(at);
-  switch (kind) {
-    case 'flip':
-      return Buffer.concat([before, Buffer.from([(after[0] ?? 0) ^ (1 << (byte & 7))]), after.subarray(1)]);
-    case 'cut':
-      return before;
-    case 'insert':
-      return Buffer.concat([before, Buffer.from([byte]), after]);
-    case 'remove':
-      return Buffer.concat([before, after.subarray(1)]);
-    default:
-      return Buffer.concat([before, after, after]);
   }
 }

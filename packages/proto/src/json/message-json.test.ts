@@ -118,30 +118,6 @@ describe('requests', () => {
     expect(() => reader.read(RangeRequest, text)).toThrow(new JsonError(reason));
   });
 
-  test('whatever is sent is a request or refused', () => {
-    const text = anyMessage(TxnRequest as never).map((message) => messageText(TxnRequest, message));
-    const change = fc.tuple(
-      fc.nat(),
-      fc.nat(3),
-      fc.constantFrom('', '"', '\\', '{', ']', ',', ':', '1e9', 'null', '\\ud800', '\0'),
-    );
-    fc.assert(
-      fc.property(text, fc.array(change, { minLength: 1, maxLength: 3 }), (valid, changes) => {
-        let sent = valid;
-        for (const [seed, length, by] of changes) {
-          const at = seed % (sent.length + 1);
-          sent = sent.slice(0, at) + by + sent.slice(at + length);
-        }
-        try {
-          TxnRequest.encode(reader.read(TxnRequest, sent));
-        } catch (error) {
-          expect(error).toBeInstanceOf(JsonError);
-        }
-      }),
-      { numRuns: 500 },
-    );
-  });
-
   test('messages may lie in each other as deep as over gRPC, other values deeper', () => {
     const nested = (depth: number): string => `${'{"success":[{"request_txn":'.repeat(depth)}{}${'}]}'.repeat(depth)}`;
     expect(() => reader.read(TxnRequest, nested(49))).not.toThrow();

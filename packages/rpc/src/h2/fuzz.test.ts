@@ -1,9 +1,10 @@
 /**
  * Random clients. Hostile ones send random and mutated frames: the server must neither crash nor
  * hang, must let go of every call, and must serve others meanwhile. Decent ones send valid frames
- * in every order, cut and padded at random: everything must be answered, and rightly. FUZZ_RUNS in
- * the environment makes the search longer.
+ * in every order, cut and padded at random: everything must be answered, and rightly.
  */
+import { gzipSync } from 'node:zlib';
+import { applyEdits, edits, fuzz, fuzzing } from '@quorate/base/testing';
 import { PutRequest, PutResponse } from '@quorate/proto';
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
@@ -25,9 +26,6 @@ import {
   settingsFrame,
   windowUpdateFrame,
 } from './testing/raw-client.ts';
-
-const numRuns = Number(process.env['FUZZ_RUNS'] ?? 100);
-const timeoutMs = 60_000 + numRuns * 100;
 
 let probe: Probe;
 let canary: RawClient;
@@ -99,10 +97,29 @@ const sequence = fc
     ),
   )
   .map(([opened, frames]) => [...opened, ...frames]);
-/** Bytes to overwrite, by their place modulo the length of the whole; mostly none. */
-const mutations = fc.oneof(
-  { weight: 2, arbitrary: fc.constant([]) },
-  { weight: 1, arbitrary: fc.array(fc.tuple(fc.nat({ max: 100_000 }), fc.nat({ max: 255 })), { maxLength: 3 }) },
+/** A valid connection: a put with trailers, a compressed put, a watch and a plain HTTP request. */
+const validFrames = [
+  headersFrame(1, grpcFields(putPath, ['grpc-timeout', '10S'], ['content-length', String(emptyPut.length)])),
+  dataFrame(1, emptyPut),
+  headersFrame(1, [['x-a', 'b']], Flag.endHeaders | Flag.endStream),
+  headersFrame(3, grpcFields(putPath, ['grpc-encoding', 'gzip'])),
+  dataFrame(3, grpcMessage(gzipSync(emptyPut.subarray(5)), 1), Flag.endStream),
+  headersFrame(5, grpcFields(watchPath)),
+  dataFrame(5, grpcMessage(Buffer.alloc(0))),
+  windowUpdateFrame(5, 1_000),
+  headersFrame(7, [
+    [':method', 'POST'],
+    [':scheme', 'http'],
+    [':path', '/health'],
+  ]),
+  dataFrame(7, Buffer.from('{}'), Flag.endStream),
+  rstFrame(5),
+];
+/** Frames with the edits that corrupt them. */
+const input = fc.oneof(
+  fc.tuple(sequence, fc.constant([])),
+  fc.tuple(sequence, edits()),
+  fc.tuple(fc.constant(validFrames), edits()),
 );
 /** Whether the client begins as it should. */
 const greeting = fc.oneof({ weight: 9, arbitrary: fc.constant(true) }, { weight: 1, arbitrary: fc.constant(false) });
@@ -114,29 +131,28 @@ const cuts = fc.array(fc.integer({ min: 1, max: 200 }), { maxLength: 20 });
  */
 const poison = Buffer.alloc(3 * (16_384 + frameHeaderBytes));
 
-test('hostile frames end at most their own connection', { timeout: timeoutMs }, async () => {
-  await fc.assert(
-    fc.asyncProperty(sequence, mutations, cuts, greeting, async (frames, changes, sizes, greet) => {
-      probe.held.length = probe.watches.length = probe.watched.length = probe.snapshots.length = 0;
-      const client = await probe.connect();
-      const all = Buffer.concat([...(greet ? [preface, settingsFrame()] : [preface]), ...frames]);
-      for (const [place, value] of changes) all[preface.length + (place % (all.length - preface.length))] = value;
-      let at = 0;
-      for (const size of sizes) {
-        client.send(all.subarray(at, at + size));
-        at += size;
-        await new Promise((resolve) => setImmediate(resolve));
-      }
-      client.send(all.subarray(at), poison);
-      await client.closed;
-      await canary.put(canaryStream);
-      canaryStream += 2;
-      for (const { call } of [...probe.held, ...probe.watches]) expect(call.cancelled).toBe(true);
-      for (const stream of probe.snapshots) expect(stream.queuedBytes).toBe(0);
-      canary.frames.length = 0;
-    }),
-    { numRuns, timeout: 10_000 },
-  );
+test('hostile frames end at most their own connection', fuzzing, async () => {
+  await fuzz(fc.tuple(input, cuts, greeting), 300, async ([[frames, changes], sizes, greet]) => {
+    probe.held.length = probe.watches.length = probe.watched.length = probe.snapshots.length = 0;
+    const client = await probe.connect();
+    const all = Buffer.concat([
+      preface,
+      applyEdits(Buffer.concat(greet ? [settingsFrame(), ...frames] : frames), changes),
+    ]);
+    let at = 0;
+    for (const size of sizes) {
+      client.send(all.subarray(at, at + size));
+      at += size;
+      await new Promise((resolve) => setImmediate(resolve));
+    }
+    client.send(all.subarray(at), poison);
+    await client.closed;
+    await canary.put(canaryStream);
+    canaryStream += 2;
+    for (const { call } of [...probe.held, ...probe.watches]) expect(call.cancelled).toBe(true);
+    for (const stream of probe.snapshots) expect(stream.queuedBytes).toBe(0);
+    canary.frames.length = 0;
+  });
   expect(probe.served.logger.lines.filter(({ level }) => level === 'error')).toEqual([]);
 });
 
@@ -190,52 +206,44 @@ function pieces(whole: Buffer, count: number): Buffer[] {
   return parts;
 }
 
-test('valid frames are answered rightly, however they are cut, padded and interleaved', {
-  timeout: timeoutMs,
-}, async () => {
-  await fc.assert(
-    fc.asyncProperty(
-      fc.array(plannedCall, { minLength: 1, maxLength: 8 }),
-      fc.infiniteStream(fc.nat()),
-      fc.array(fc.integer({ min: 1, max: 30_000 }), { maxLength: 30 }),
-      fc.constantFrom(1, 1_000, 65_535, 1 << 20),
-      async (calls, choices, sizes, window) => {
-        const client = await RawClient.connect(probe.served.port);
-        const waiting = calls.map((call, i) => framesOf(2 * i + 1, call));
-        const sent: Buffer[] = [preface, settingsFrame([[4, window]])];
-        // Streams open in order; after that, any order.
-        for (const frames of waiting) sent.push(...(frames.shift() ?? []));
-        while (waiting.some((frames) => frames.length > 0)) {
-          const open = waiting.filter((frames) => frames.length > 0);
-          sent.push(...(open[(choices.next().value as number) % open.length]?.shift() ?? []));
-        }
-        sent.push(
-          settingsFrame([[4, 0x7fff_ffff]]),
-          rawFrame(FrameType.windowUpdate, 0, 0, Buffer.from([0x7f, 0, 0, 0])),
-        );
-        const all = Buffer.concat(sent);
-        let at = 0;
-        for (const size of sizes) {
-          client.send(all.subarray(at, at + size));
-          at += size;
-          await new Promise((resolve) => setImmediate(resolve));
-        }
-        client.send(all.subarray(at));
-        for (const [i, { valueBytes }] of calls.entries()) {
-          const id = 2 * i + 1;
-          expect(await client.trailers(id)).toEqual({ 'grpc-status': '0' });
-          const answer = PutResponse.decode(client.body(id).subarray(5));
-          expect(answer.prevKv?.key.toString()).toBe(`key${id}`);
-          expect(answer.prevKv?.value.equals(Buffer.alloc(valueBytes, id))).toBe(true);
-        }
-        // An answer may overtake trailers, which are then not waited for.
-        for (const { type, streamId: id, payload } of client.frames) {
-          if (type !== FrameType.rstStream) continue;
-          expect([calls[(id - 1) / 2]?.trailers, payload.readUInt32BE()]).toEqual([true, ErrorCode.noError]);
-        }
-        client.close();
-      },
-    ),
-    { numRuns, timeout: 10_000 },
+test('valid frames are answered rightly, however they are cut, padded and interleaved', fuzzing, async () => {
+  const inputs = fc.tuple(
+    fc.array(plannedCall, { minLength: 1, maxLength: 8 }),
+    fc.infiniteStream(fc.nat()),
+    fc.array(fc.integer({ min: 1, max: 30_000 }), { maxLength: 30 }),
+    fc.constantFrom(1, 1_000, 65_535, 1 << 20),
   );
+  await fuzz(inputs, 100, async ([calls, choices, sizes, window]) => {
+    const client = await RawClient.connect(probe.served.port);
+    const waiting = calls.map((call, i) => framesOf(2 * i + 1, call));
+    const sent: Buffer[] = [preface, settingsFrame([[4, window]])];
+    // Streams open in order; after that, any order.
+    for (const frames of waiting) sent.push(...(frames.shift() ?? []));
+    while (waiting.some((frames) => frames.length > 0)) {
+      const open = waiting.filter((frames) => frames.length > 0);
+      sent.push(...(open[(choices.next().value as number) % open.length]?.shift() ?? []));
+    }
+    sent.push(settingsFrame([[4, 0x7fff_ffff]]), rawFrame(FrameType.windowUpdate, 0, 0, Buffer.from([0x7f, 0, 0, 0])));
+    const all = Buffer.concat(sent);
+    let at = 0;
+    for (const size of sizes) {
+      client.send(all.subarray(at, at + size));
+      at += size;
+      await new Promise((resolve) => setImmediate(resolve));
+    }
+    client.send(all.subarray(at));
+    for (const [i, { valueBytes }] of calls.entries()) {
+      const id = 2 * i + 1;
+      expect(await client.trailers(id)).toEqual({ 'grpc-status': '0' });
+      const answer = PutResponse.decode(client.body(id).subarray(5));
+      expect(answer.prevKv?.key.toString()).toBe(`key${id}`);
+      expect(answer.prevKv?.value.equals(Buffer.alloc(valueBytes, id))).toBe(true);
+    }
+    // An answer may overtake trailers, which are then not waited for.
+    for (const { type, streamId: id, payload } of client.frames) {
+      if (type !== FrameType.rstStream) continue;
+      expect([calls[(id - 1) / 2]?.trailers, payload.readUInt32BE()]).toEqual([true, ErrorCode.noError]);
+    }
+    client.close();
+  });
 });

@@ -1,8 +1,9 @@
 /**
  * Random servers: whatever they send, the client neither throws nor hangs, every call ends exactly
- * once, and the connection ends or still works. FUZZ_RUNS in the environment makes the search
- * longer.
+ * once, and the connection ends or still works.
  */
+import { gzipSync } from 'node:zlib';
+import { applyEdits, edits, fuzz, fuzzing } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { expect, test, vi } from 'vitest';
 import { Flag, FrameType } from '../frames.ts';
@@ -18,8 +19,6 @@ import {
   windowUpdateFrame,
 } from '../testing/raw-client.ts';
 import { Heard, headFields, lastFlags, okTrailers, RawServer } from '../testing/raw-server.ts';
-
-const numRuns = Number(process.env['FUZZ_RUNS'] ?? 100);
 
 const streamId = fc.oneof(
   { weight: 30, arbitrary: fc.constantFrom(1, 3, 5) },
@@ -83,30 +82,37 @@ const frame = fc.oneof(
       .map(([type, flag, id, part]) => rawFrame(type, flag, id, part)),
   },
 );
-const mutations = fc.oneof(
-  { weight: 2, arbitrary: fc.constant([]) },
-  { weight: 1, arbitrary: fc.array(fc.tuple(fc.nat({ max: 100_000 }), fc.nat({ max: 255 })), { maxLength: 3 }) },
+/** Valid responses to the three calls: plain, compressed, and an error without a body. */
+const validFrames = [
+  headersFrame(1, headFields),
+  dataFrame(1, grpcMessage(Buffer.from('plain'))),
+  headersFrame(1, okTrailers, lastFlags),
+  headersFrame(3, [...headFields, ['grpc-encoding', 'gzip']]),
+  dataFrame(3, grpcMessage(gzipSync(Buffer.alloc(1_000)), 1)),
+  headersFrame(3, okTrailers, lastFlags),
+  headersFrame(5, [...headFields, ['grpc-status', '14'], ['grpc-message', 'no%20leader%E2%80%A6']], lastFlags),
+];
+const randomFrames = fc.array(frame, { maxLength: 40 });
+/** Frames with the edits that corrupt them. */
+const input = fc.oneof(
+  fc.tuple(randomFrames, fc.constant([])),
+  fc.tuple(randomFrames, edits()),
+  fc.tuple(fc.constant(validFrames), edits()),
 );
 
-test('hostile servers end at most their own connection, and every call ends once', {
-  timeout: 60_000 + numRuns * 100,
-}, async () => {
-  await fc.assert(
-    fc.asyncProperty(fc.array(frame, { maxLength: 40 }), mutations, async (frames, changes) => {
-      const server = await RawServer.open();
-      const heard = [new Heard(), new Heard(), new Heard()];
-      const calls = heard.map((listener) => server.connection.open('/a/b', listener));
-      calls[0]!.send(Buffer.alloc(100_000));
-      const all = Buffer.concat([settingsFrame(), ...frames]);
-      for (const [place, value] of changes) all[place % all.length] = value;
-      server.send(all, pingFrame('the end!'));
-      // A frame that announced more than it has swallows the ping: what is left is that the owner
-      // gives up.
-      server.hangUpSoon();
-      for (const { ended } of heard) await ended;
-      await vi.waitFor(() => expect(server.connection.isClosed).toBe(true), 30_000);
-      await server.close();
-    }),
-    { numRuns },
-  );
+test('hostile servers end at most their own connection, and every call ends once', fuzzing, async () => {
+  await fuzz(input, 200, async ([frames, changes]) => {
+    const server = await RawServer.open();
+    const heard = [new Heard(), new Heard(), new Heard()];
+    const calls = heard.map((listener) => server.connection.open('/a/b', listener));
+    calls[0]!.send(Buffer.alloc(100_000));
+    const all = applyEdits(Buffer.concat([settingsFrame(), ...frames]), changes);
+    server.send(all, pingFrame('the end!'));
+    // A frame that announced more than it has swallows the ping: what is left is that the owner
+    // gives up.
+    server.hangUpSoon();
+    for (const { ended } of heard) await ended;
+    await vi.waitFor(() => expect(server.connection.isClosed).toBe(true), 30_000);
+    await server.close();
+  });
 });
