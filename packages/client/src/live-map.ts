@@ -104,7 +104,7 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
     signal?.addEventListener('abort', close, { once: true });
     map.done.addEventListener('abort', () => signal?.removeEventListener('abort', close), { once: true });
     try {
-      await map.#range.read({ signal: map.done, ...(timeoutMs === undefined ? {} : { timeoutMs }) });
+      await map.#range.load({ signal: map.done, ...(timeoutMs === undefined ? {} : { timeoutMs }) });
     } catch (error) {
       map.close();
       throw error;
