@@ -5,6 +5,8 @@
  * when it commits, whatever else runs.
  */
 import { type Clock, Deferred, type Key, unlessAborted } from '@quorate/base';
+import type { Space } from './space.ts';
+import { type GuardedWrite, StarvationGuard } from './starvation-guard.ts';
 
 /**
  * Milliseconds after which the next one goes, although this one is not through. It may be waiting
@@ -25,15 +27,26 @@ export class Turns {
   /** For each key with a queue, resolves when its last transaction has finished. */
   readonly #queues: Map<Key, Promise<void>>;
   readonly #prefix: Key;
+  readonly #guard: StarvationGuard;
 
-  constructor(queues: Map<Key, Promise<void>> = new Map(), prefix: Key = '') {
+  constructor(
+    queues: Map<Key, Promise<void>> = new Map(),
+    prefix: Key = '',
+    guard: StarvationGuard = new StarvationGuard(),
+  ) {
     this.#queues = queues;
     this.#prefix = prefix;
+    this.#guard = guard;
   }
 
   /** The same queues for callers whose keys lack `prefix`. */
   under(prefix: Key): Turns {
-    return new Turns(this.#queues, this.#prefix + prefix);
+    return new Turns(this.#queues, this.#prefix + prefix, this.#guard);
+  }
+
+  /** Starts a write of `key` that takes turns with the writers in other processes. */
+  guard(space: Space, key: Key): GuardedWrite {
+    return this.#guard.begin(space, this.#prefix + key);
   }
 
   /** Waits behind all that are queued for one of the keys. Rejects with the signal's reason. */

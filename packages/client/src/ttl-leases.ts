@@ -16,7 +16,7 @@ import { within } from './time-limits.ts';
 
 /** The part of its time by which a key may end later. */
 const laterMax = 0.05;
-/** So many leases with one key each, before keys that end with them share. */
+/** Keys get a lease each until this many expire at about the same time. */
 const ownMax = 10;
 /** All keys of a lease are deleted at once. */
 const keysMax = 1_000;
@@ -61,17 +61,17 @@ export class SharedLeases {
     const laterSeconds = Math.floor(seconds * laterMax);
     const laterMs = laterSeconds * 1_000;
     const terms = sharedTerms(call);
-    let ownCount = 0;
+    let keyCount = 0;
     for (const known of this.#known) {
       const overMs = this.#leftMs(known) - seconds * 1_000;
       if (Math.abs(overMs) > laterMs) continue;
-      if (known.keysMax === 1) ownCount += 1;
-      else if (overMs >= 0 && known.keyCount < keysMax && isSame(known.asked ?? terms, terms)) {
+      if (overMs >= 0 && known.keyCount < known.keysMax && isSame(known.asked ?? terms, terms)) {
         known.keyCount += 1;
         return known;
       }
+      keyCount += known.keyCount;
     }
-    const isShared = laterMs > 0 && ownCount >= ownMax;
+    const isShared = laterMs > 0 && keyCount >= ownMax;
     const made = isShared
       ? this.#grant(lease, seconds + laterSeconds, terms, keysMax)
       : this.#grant(lease, seconds, call, 1);
@@ -143,7 +143,8 @@ export async function underLeases(
       isUsed = await write(leases);
       return isUsed;
     } catch (error) {
-      if (isRefusal(error)) isUsed = false;
+      // After a retry, a rejection says nothing about the earlier attempts.
+      if (isRefusal(error) && call.retry !== 'always') isUsed = false;
       // One that was shared may have been revoked by somebody else, or lost with its store.
       const old = [...taken.values()].filter(({ keyCount }) => keyCount > 1);
       if (old.length === 0 || !(error instanceof KvError && error.code === 'leaseNotFound')) throw error;
@@ -163,10 +164,12 @@ async function idOf({ clock }: Leased, { granted }: SharedLease, { timeoutMs, si
   }
 }
 
-/** A lease without a key only takes room until it ends by itself. */
+/**
+ * Revokes an unused lease. A shared one is kept for the next write, such as a retry after a
+ * conflict.
+ */
 async function giveBack({ lease }: Leased, taken: SharedLease, call: CallOptions): Promise<void> {
-  taken.keyCount -= 1;
-  if (taken.keyCount > 0) return;
+  if (taken.keysMax > 1) return;
   lease.shared.forget(taken);
   await taken.granted.then((id) => lease.revoke(id, call)).catch(() => undefined);
 }

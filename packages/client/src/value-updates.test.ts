@@ -1,11 +1,22 @@
 import { SeededRandom, sleep } from '@quorate/base';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import type { Client } from './client.ts';
 import { MiniCluster } from './testing/mini-cluster.ts';
 
 function setUp() {
   const cluster = new MiniCluster();
   return { cluster, client: cluster.client() };
+}
+
+/** Delays each request and each response of a client. */
+function withLatency({ clock }: MiniCluster, client: Client, oneWayMs: number): Client {
+  const unary = client.unary.bind(client);
+  client.unary = async (method, request, call) => {
+    await sleep(clock, oneWayMs);
+    return unary(method, request, call).finally(() => sleep(clock, oneWayMs));
+  };
+  return client;
 }
 
 const plusOne = (count = 0): number => count + 1;
@@ -31,6 +42,66 @@ describe('updates of a value', () => {
     await client.json.update('n', plusOne, { timeoutMs: 60_000, ttl: 60 });
     // The value, the lease, and the transaction.
     expect(given).toEqual([60_000, 60_000, 60_000]);
+  });
+
+  test('a short timeout of one update does not apply to the others in its batch', async () => {
+    const { cluster, client } = setUp();
+    const slow = withLatency(cluster, client, 10);
+    const updates = [{}, { timeoutMs: 1 }, {}].map((options) => slow.json.update<number>('n', plusOne, options));
+    const outcomes = await cluster.clock.settle(Promise.allSettled(updates));
+    expect(outcomes).toMatchObject([{ value: 1 }, { status: 'rejected' }, { value: 2 }]);
+    expect(cluster.network.seen.filter(({ attempt }) => attempt.timeoutMs === 1)).toEqual([]);
+  });
+
+  test.each([
+    { latenciesMs: [1, 2, 2], options: {} },
+    { latenciesMs: [1, 2, 2], options: { ttl: 60 } },
+    { latenciesMs: [1, 1, 2, 3, 20], options: {} },
+  ])('no writer of a hot key starves: %o', async ({ latenciesMs, options }) => {
+    const cluster = new MiniCluster();
+    const { clock } = cluster;
+    const slowestRoundTripMs = 2 * Math.max(...latenciesMs);
+    const untilMs = 80 * slowestRoundTripMs;
+    const results: number[] = [];
+    const writers = latenciesMs.map(async (latencyMs) => {
+      const { json } = withLatency(cluster, cluster.client(), latencyMs).namespace('app/');
+      let longestMs = 0;
+      const caller = async (): Promise<void> => {
+        for (let startMs = 0; startMs < untilMs; startMs = clock.nowMs()) {
+          results.push(await json.update<number>('n', plusOne, options));
+          longestMs = Math.max(longestMs, clock.nowMs() - startMs);
+        }
+      };
+      await Promise.all([caller(), caller()]);
+      return longestMs;
+    });
+    const longestMs = await clock.settle(Promise.all(writers));
+    expect(Math.max(...longestMs)).toBeLessThan(40 * slowestRoundTripMs);
+    expect(new Set(results).size).toBe(results.length);
+    expect(cluster.state).toEqual({ 'app/n': String(results.length) });
+    // Watchers see nothing but the updates, and every claim was released.
+    expect((await cluster.client().kv.get('app/n')).kvs[0]!.version).toBe(cluster.revision - 1);
+    await clock.run(1_000);
+    expect([...cluster.leases.values()].filter((ttl) => ttl < 60)).toEqual([]);
+  });
+
+  test('a claim that is never released delays one update by a second, and is then ignored', async () => {
+    const { cluster, client } = setUp();
+    const { clock } = cluster;
+    const crashing = cluster.client();
+    let runs = 0;
+    void crashing.json.update<number>('n', () => {
+      if (++runs > 2) return new Promise<never>(() => {});
+      cluster.put('n', '0');
+      return 1;
+    });
+    await clock.run(0);
+    const tookMs: number[] = [];
+    for (let i = 0; i < 20; i++) {
+      const startMs = clock.nowMs();
+      await clock.settle(client.json.update<number>('n', plusOne).then(() => tookMs.push(clock.nowMs() - startMs)));
+    }
+    expect([tookMs.filter((ms) => ms > 0), cluster.state]).toEqual([[1_000], { n: '20' }]);
   });
 
   test('an update runs again on what somebody else has written meanwhile', async () => {

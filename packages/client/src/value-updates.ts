@@ -1,7 +1,7 @@
 /**
- * Updates values that depend on what is there, such as counters. Those of one key that meet in a
- * program are merged into one write: while it is under way, the next ones gather. Written one by
- * one, each would wait for the one before, and most would have to be made again.
+ * Read-modify-write of single values, such as counters, by compare-and-swap. Each process batches
+ * concurrent updates of a key into one write; `starvation-guard.ts` shares the key fairly between
+ * processes.
  */
 import { Deferred, type Key, keyFromBytes, keyToBytes, unlessAborted } from '@quorate/base';
 import type { KeyValue, TxnResponse } from '@quorate/proto';
@@ -47,6 +47,22 @@ interface Write {
   readonly ttl: number | undefined;
 }
 
+/** Updates of one key that are written together. */
+interface Batch<Base> {
+  readonly key: Key;
+  readonly ttl: number | undefined;
+  /** Updates of the key that are not in the batch yet. */
+  readonly queue: Waiting<Base>[];
+  changes: Waiting<Base>[];
+}
+
+/**
+ * A retry takes in newer updates only below this size, because each retry runs all of them again.
+ */
+const refillBelow = 1_000;
+/** How long an update without a timeout may take in a batch whose other updates have one. */
+const defaultTimeoutMs = 10_000;
+
 type Outcome<Base> = { readonly value: Base } | { readonly error: unknown };
 
 /** The changes of one client. */
@@ -63,6 +79,7 @@ export class ValueUpdates<Base> {
 
   /** Resolves with the value that `change` made, once it is stored. */
   async update(key: Bytes, change: Change<Base>, { ttl, ...limits }: UpdateOptions): Promise<Base> {
+    limits.signal?.throwIfAborted();
     const waiting: Waiting<Base> = { change, ttl, timeoutMs: limits.timeoutMs, done: new Deferred(), isLeft: false };
     const { promise } = waiting.done;
     this.#add(keyFromBytes(toBuffer(key)), waiting);
@@ -89,47 +106,55 @@ export class ValueUpdates<Base> {
     let present: Present | undefined;
     while (queue.length > 0) {
       const [{ ttl }] = queue as [Waiting<Base>];
-      const others = queue.findIndex((waiting) => waiting.ttl !== ttl);
-      const together = queue.splice(0, others < 0 ? queue.length : others).filter(({ isLeft }) => !isLeft);
-      if (together.length === 0) continue;
+      const batch: Batch<Base> = { key, ttl, queue, changes: [] };
       try {
-        present = await this.#makeAll(keyToBytes(key), together, ttl, present);
+        present = await this.#makeAll(batch, present);
       } catch (error) {
         present = undefined;
-        for (const { done } of together) done.reject(error);
+        for (const { done } of batch.changes) done.reject(error);
       }
     }
     this.#queues.delete(key);
   }
 
   /**
-   * Makes changes one after the other, and stores the last value. Returns what is there then.
-   * Rejects when it is not known whether that was stored.
+   * Applies the changes in order and stores the last value. Returns the key's state afterward, if
+   * known. Rejects without a retry when a request fails, because the write may have taken effect.
    */
-  async #makeAll(
-    key: Buffer,
-    changes: readonly Waiting<Base>[],
-    ttl: number | undefined,
-    known: Present | undefined,
-  ): Promise<Present> {
-    const call = patienceOf(changes);
-    for (let present = known ?? (await this.#read(key, call)); ; ) {
-      const { outcomes, value } = await this.#apply(key, changes, present.value);
-      if (value === undefined) {
-        // All have thrown, perhaps for a reason that is gone meanwhile.
-        if (!present.isFresh) {
-          present = await this.#read(key, call);
-          continue;
+  async #makeAll(batch: Batch<Base>, known: Present | undefined): Promise<Present | undefined> {
+    const key = keyToBytes(batch.key);
+    const guard = this.#space.kv.turns.guard(this.#space, batch.key);
+    refill(batch);
+    try {
+      const hasWaited = await guard.yieldToStarving();
+      if (hasWaited) refill(batch);
+      for (let present = hasWaited ? undefined : known; ; ) {
+        const call = limitsOf(batch.changes);
+        present ??= await this.#read(key, call);
+        batch.changes = batch.changes.filter(({ isLeft }) => !isLeft);
+        const { changes, ttl } = batch;
+        if (changes.length === 0) return undefined;
+        const { outcomes, value } = await this.#apply(key, changes, present.value);
+        if (value === undefined) {
+          // All changes threw, possibly because of a value that is out of date.
+          if (!present.isFresh) {
+            present = undefined;
+            continue;
+          }
+          settle(changes, outcomes);
+          return { ...present, isFresh: false };
         }
-        settle(changes, outcomes);
-        return { ...present, isFresh: false };
+        const response = await this.#store({ key, value, ttl }, present, call);
+        if (response.succeeded) {
+          settle(changes, outcomes);
+          return { value, revision: response.header!.revision, isFresh: false };
+        }
+        guard.conflict();
+        // The response may be older than the updates that join now.
+        present = { ...presentOf(response.responses[0]!.responseRange!.kvs), isFresh: !refill(batch) };
       }
-      const response = await this.#store({ key, value, ttl }, present, call);
-      if (response.succeeded) {
-        settle(changes, outcomes);
-        return { value, revision: response.header!.revision, isFresh: false };
-      }
-      present = presentOf(response.responses[0]!.responseRange!.kvs);
+    } finally {
+      guard.end();
     }
   }
 
@@ -180,10 +205,19 @@ export class ValueUpdates<Base> {
   }
 }
 
-/** Changes that are made together are given the time of the one that may take longest. */
-function patienceOf(changes: readonly Pick<Waiting<never>, 'timeoutMs'>[]): CallOptions {
-  const limits = changes.flatMap(({ timeoutMs }) => timeoutMs ?? []);
-  return limits.length === 0 ? {} : { timeoutMs: limits.reduce((a, b) => Math.max(a, b)) };
+/** Takes in the next queued updates that have the batch's TTL. Returns whether there were any. */
+function refill<Base>(batch: Batch<Base>): boolean {
+  const { queue, changes, ttl } = batch;
+  const end = changes.length >= refillBelow ? 0 : queue.findIndex((waiting) => waiting.ttl !== ttl);
+  const added = queue.splice(0, end < 0 ? queue.length : end);
+  batch.changes = changes.concat(added);
+  return added.length > 0;
+}
+
+/** Gives a batch the longest timeout of its updates; each caller enforces its own. */
+function limitsOf(changes: readonly Pick<Waiting<never>, 'timeoutMs'>[]): CallOptions {
+  if (changes.every(({ timeoutMs }) => timeoutMs === undefined)) return {};
+  return { timeoutMs: changes.reduce((longest, { timeoutMs }) => Math.max(longest, timeoutMs ?? defaultTimeoutMs), 0) };
 }
 
 function presentOf([kv]: readonly KeyValue[]): Present {

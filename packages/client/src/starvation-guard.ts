@@ -1,0 +1,137 @@
+/**
+ * Keeps compare-and-swap loops on a hot key from starving. A writer that is close to the leader
+ * always has its next write in the log before a distant writer's retry arrives, and never sees a
+ * conflict. So a writer that keeps losing claims priority, and the others wait until it has won.
+ *
+ * The claim is a lease without keys whose id is a hash of the key. Unlike a lock key, it needs no
+ * extra permission, is invisible to reads and watches, and works on etcd. It is only advisory:
+ * every write still compares the key's revision, so errors here are ignored.
+ */
+import { createHash } from 'node:crypto';
+import { type Key, keyToBytes } from '@quorate/base';
+import { pause } from './pause.ts';
+import type { Space } from './space.ts';
+import { within } from './time-limits.ts';
+
+/** Consecutive conflicts after which a writer claims priority. */
+const conflictsMax = 2;
+/** Seconds after which the claim of a crashed writer expires. */
+const claimTtl = 2;
+/** Longest time that one write waits for claims. */
+const waitMaxMs = 1_000;
+/**
+ * How long claims are ignored after a wait has timed out. The holder has crashed, or loses to a
+ * writer that never yields, such as an older client.
+ */
+const ignoreMs = 5_000;
+/** A writer checks for a claim, in the background, once per this many writes of a key. */
+const writesPerCheck = 8;
+/** After a writer has seen a claim, it checks on each of this many writes. */
+const contendedWrites = 32;
+/** When this many keys are tracked, all are forgotten. */
+const keysMax = 10_000;
+
+/** What one client knows about contention for a key. */
+interface Contention {
+  writes: number;
+  /** Value of `writes` up to which every write checks for a claim. */
+  contendedUntil: number;
+  /** Whether the last check found a claim. */
+  isClaimed: boolean;
+  ignoreUntilMs: number;
+}
+
+/** Tracks the keys that one client writes with compare-and-swap. */
+export class StarvationGuard {
+  readonly #byClaimId = new Map<bigint, Contention>();
+
+  /** Starts a write of `key`, which includes the prefix of any namespace. */
+  begin(space: Space, key: Key): GuardedWrite {
+    const hash = createHash('sha256').update('quorate/update-priority/').update(keyToBytes(key)).digest();
+    const claimId = BigInt.asUintN(63, hash.readBigUInt64BE()) || 1n;
+    let contention = this.#byClaimId.get(claimId);
+    if (contention === undefined) {
+      if (this.#byClaimId.size >= keysMax) this.#byClaimId.clear();
+      contention = { writes: 0, contendedUntil: 0, isClaimed: false, ignoreUntilMs: Number.NEGATIVE_INFINITY };
+      this.#byClaimId.set(claimId, contention);
+    }
+    return new GuardedWrite(space, claimId, contention);
+  }
+}
+
+/** One write, from its first attempt to its last. */
+export class GuardedWrite {
+  readonly #space: Space;
+  readonly #claimId: bigint;
+  readonly #contention: Contention;
+  #conflicts = 0;
+  /** Resolves with whether this write holds the claim. */
+  #holdsClaim: Promise<boolean> | undefined;
+
+  constructor(space: Space, claimId: bigint, contention: Contention) {
+    this.#space = space;
+    this.#claimId = claimId;
+    this.#contention = contention;
+  }
+
+  /**
+   * Waits before the first attempt while another writer has priority. Returns whether it waited.
+   */
+  async yieldToStarving(): Promise<boolean> {
+    const contention = this.#contention;
+    if (this.#space.clock.nowMs() < contention.ignoreUntilMs) return false;
+    const { isClaimed } = contention;
+    if (isClaimed) await this.#waitForRelease();
+    contention.writes += 1;
+    if (contention.writes <= contention.contendedUntil || contention.writes % writesPerCheck === 0) void this.#check();
+    return isClaimed;
+  }
+
+  /** Records a failed attempt. */
+  conflict(): void {
+    this.#conflicts += 1;
+    if (this.#conflicts < conflictsMax) return;
+    // The claim is requested after every conflict: it may have expired, or been released by its
+    // holder.
+    const granted = this.#space.lease.grant(claimTtl, { id: this.#claimId }).then(
+      () => true,
+      () => false,
+    );
+    this.#holdsClaim = Promise.all([this.#holdsClaim, granted]).then((results) => results.includes(true));
+  }
+
+  /** Releases the claim, if this write holds it. */
+  end(): void {
+    if (this.#holdsClaim === undefined) return;
+    // Other starving writers go before this client's next write.
+    this.#record(true);
+    this.#holdsClaim
+      .then((holds) => (holds ? this.#space.lease.revoke(this.#claimId) : undefined))
+      .catch(() => undefined);
+  }
+
+  async #waitForRelease(): Promise<void> {
+    const { clock } = this.#space;
+    const startMs = clock.nowMs();
+    await within(this.#space, { timeoutMs: waitMaxMs }, async (signal) => {
+      while (!signal.aborted && (await this.#check(signal)))
+        await pause(clock, 1 + (clock.nowMs() - startMs) / 8, signal);
+      if (signal.aborted) this.#contention.ignoreUntilMs = clock.nowMs() + ignoreMs;
+    });
+  }
+
+  async #check(signal?: AbortSignal): Promise<boolean> {
+    const isClaimed = await this.#space.lease.timeToLive(this.#claimId, {}, { signal, retry: 'never' }).then(
+      ({ grantedTTL }) => grantedTTL > 0,
+      () => false,
+    );
+    this.#record(isClaimed);
+    return isClaimed;
+  }
+
+  #record(isClaimed: boolean): void {
+    const contention = this.#contention;
+    contention.isClaimed = isClaimed;
+    if (isClaimed) contention.contendedUntil = contention.writes + contendedWrites;
+  }
+}
