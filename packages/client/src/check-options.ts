@@ -49,6 +49,19 @@ export function checkOnly(what: string, options: unknown, known: AnyOptions): vo
   checkNames(what, options, known, options as AnyOptions);
 }
 
+/**
+ * Throws TypeError when a call has arguments beyond its parameters. `signature` names the method
+ * and its parameters, and `extra` is its rest parameter. Accepts the index and array that `map` and
+ * `forEach` pass to a callback.
+ */
+export function checkArgumentCount(signature: string, extra: readonly unknown[]): void {
+  if (Array.isArray(extra.at(-1))) return;
+  const unexpected = extra.find((argument) => argument !== undefined);
+  if (unexpected === undefined) return;
+  const shown = inspect(unexpected, { depth: 0, maxStringLength: 100, breakLength: Number.POSITIVE_INFINITY });
+  throw new TypeError(`${signature} got an unexpected extra argument: ${shown}`);
+}
+
 /** Throws TypeError for what cannot be sent as a number. Absent is fine. */
 export function checkNumber(name: string, value: unknown): void {
   if (!isNumber(value)) throw new TypeError(`${name} must be a number, not ${inspect(value)}`);

@@ -79,7 +79,10 @@ describe('an election', () => {
     const { cluster, clock, elections } = await setup(2);
     await elections[0]!.campaign('a');
     const result = await clock.outcome(elections[1]!.campaign('b', { timeoutMs: 1_000 }));
-    expect(result).toMatchObject({ status: 'rejected', reason: { message: 'context deadline exceeded' } });
+    expect(result).toMatchObject({
+      status: 'rejected',
+      reason: { message: expect.stringMatching(/^context deadline exceeded: the election '.+' was not won$/) },
+    });
     expect(Object.values(cluster.state)).toEqual(['a']);
     expect(cluster.watches.watchCount).toBe(0);
   });

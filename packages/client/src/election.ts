@@ -2,7 +2,15 @@
  * Elections: one of several sessions leads, as clientv3/concurrency has it; the order of
  * candidates: `lock-queue.ts`.
  */
-import { type Compare, EventEventType, type KeyValue, KvError, type ResponseHeader } from '@quorate/proto';
+import { inspect } from 'node:util';
+import {
+  type Compare,
+  EventEventType,
+  type KeyValue,
+  KvError,
+  type RequestOp,
+  type ResponseHeader,
+} from '@quorate/proto';
 import type { Bytes } from './bytes.ts';
 import { toBuffer } from './bytes.ts';
 import type { CallOptions } from './call.ts';
@@ -10,8 +18,8 @@ import { withStack } from './caller-stack.ts';
 import { ClosedError, CompactedError } from './errors.ts';
 import { isHeld, patiently, Queue, type QueuePosition } from './lock-queue.ts';
 import type { Contender } from './session.ts';
-import { type Limits, within } from './time-limits.ts';
-import { op } from './txn.ts';
+import { type Limits, withDefaultTimeout, within } from './time-limits.ts';
+import { compare, op } from './txn.ts';
 import type { WatchOptions } from './watch.ts';
 
 /** The current leader of an election, as {@link Election.observe} reports it. */
@@ -80,11 +88,16 @@ export class Election {
    */
   async campaign(value: Bytes, limits: Limits = {}): Promise<void> {
     const { space, done } = this.#session;
-    await within({ clock: space.clock, others: [done] }, limits, async (signal) => {
+    const explanation = `the election ${inspect(this.#queue.name)} was not won`;
+    await within({ clock: space.clock, others: [done], explanation }, limits, async (signal) => {
       try {
         const position = await this.#queue.take(value, patiently(signal));
-        const isStale = position.oldValue !== undefined && !position.oldValue.equals(toBuffer(value));
-        if (isStale) await this.#write(position, value, { ...patiently(signal), retry: 'always' });
+        const { key, oldValue } = position;
+        if (oldValue !== undefined && !oldValue.equals(toBuffer(value))) {
+          // The comparison keeps a delayed attempt from overwriting a later proclamation.
+          const replace = op.txn({ compare: [compare.value(key, '=', oldValue)], success: [this.#put(key, value)] });
+          await this.#write(position, replace, { ...patiently(signal), retry: 'always' });
+        }
         if (!position.isFirst) {
           await this.#queue.waitForTurn(position, signal);
           await this.#queue.mustStand(position, signal);
@@ -116,7 +129,9 @@ export class Election {
   async proclaim(value: Bytes, limits: Limits = {}): Promise<void> {
     const position = this.#position;
     if (position === undefined) throw withStack(new KvError('electionNotLeader'));
-    await within(this.#session.space, limits, (signal) => this.#write(position, value, { signal }));
+    await within(this.#session.space, limits, (signal) =>
+      this.#write(position, this.#put(position.key, value), { signal }),
+    );
   }
 
   /** Lets another be elected; nothing when this session is not elected. */
@@ -124,7 +139,9 @@ export class Election {
     const position = this.#position;
     if (position === undefined) return;
     this.#isLeaving = true;
-    this.#header = await within(this.#session.space, limits, (signal) => this.#queue.give(position, { signal }));
+    this.#header = await within(this.#session.space, withDefaultTimeout(limits), (signal) =>
+      this.#queue.give(position, { signal }),
+    );
     this.#position = undefined;
   }
 
@@ -166,10 +183,13 @@ export class Election {
     }
   }
 
-  async #write(position: QueuePosition, value: Bytes, call: CallOptions): Promise<void> {
-    const { space, lease } = this.#session;
-    const { succeeded, header } = await space.kv.txn(
-      { compare: [isHeld(position)], success: [op.put(position.key, value, { lease })] },
+  #put(key: Buffer, value: Bytes): RequestOp {
+    return op.put(key, value, { lease: this.#session.lease });
+  }
+
+  async #write(position: QueuePosition, write: RequestOp, call: CallOptions): Promise<void> {
+    const { succeeded, header } = await this.#session.space.kv.txn(
+      { compare: [isHeld(position)], success: [write] },
       call,
     );
     this.#header = header;

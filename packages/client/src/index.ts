@@ -36,7 +36,7 @@ export type { KeepAlive, KeepAliveOptions } from './keep-alive.ts';
 export { Kv } from './kv.ts';
 export { Lease } from './lease.ts';
 export { LiveMap, type LiveMapOptions, type MapChange } from './live-map.ts';
-export type { QueuePosition } from './lock-queue.ts';
+export { LockNameConflictError, type QueuePosition } from './lock-queue.ts';
 export type { UserOptions } from './login.ts';
 export type { AsyncReader } from './mailbox.ts';
 export { Maintenance } from './maintenance.ts';
@@ -52,7 +52,7 @@ export type { Limits } from './time-limits.ts';
 export type { GrpcOptions, TlsOptions } from './transport-options.ts';
 export { type CompareOperator, compare, op, type Transaction } from './txn.ts';
 export { InvalidValueError, type ValueCodec } from './value-codec.ts';
-export { ValueSpace } from './value-space.ts';
+export { type ClosableSpace, ValueSpace } from './value-space.ts';
 export type { Change, UpdateOptions } from './value-updates.ts';
 export { type ValueChange, ValueWatcher, type ValueWatchOptions } from './value-watcher.ts';
 export {
@@ -64,4 +64,4 @@ export {
   Values,
 } from './values.ts';
 export type { Watcher, WatchOptions, WatchUpdate } from './watch.ts';
-export { type HeldLock, type LockOptions, withLock } from './with-lock.ts';
+export { type HeldLock, type LockOptions, type TryLockResult, tryWithLock, withLock } from './with-lock.ts';

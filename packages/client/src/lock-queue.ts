@@ -3,11 +3,13 @@
  * its session's lease, and the key that was created first is at the front. Each watches only the
  * key before its own, so that the end of one wakes one other.
  */
-import type { Compare, ResponseHeader } from '@quorate/proto';
+import { inspect } from 'node:util';
+import type { Compare, KeyValue, ResponseHeader } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
 import type { CallOptions } from './call.ts';
 import { withStack } from './caller-stack.ts';
 import { CompactedError } from './errors.ts';
+import type { GetOptions } from './ranges.ts';
 import { type Contender, SessionExpiredError } from './session.ts';
 import type { Space } from './space.ts';
 import { compare, op } from './txn.ts';
@@ -26,6 +28,27 @@ export interface Taken extends QueuePosition {
   readonly isFirst: boolean;
   readonly header: ResponseHeader;
 }
+
+/**
+ * An ordinary key exists under the name of a lock or an election. Every key under `<name>/` counts
+ * as a holder or a waiter, so the lock could not be acquired until that key is deleted.
+ */
+export class LockNameConflictError extends Error {
+  /** The ordinary key. */
+  readonly key: string;
+
+  constructor(name: string, key: string) {
+    super(
+      `cannot use ${inspect(name)} as the name of a lock or an election: the ordinary key ${inspect(key)} is under it; ` +
+        `choose a name that holds no data, such as ${inspect(`locks/${name}`)}`,
+    );
+    this.name = 'LockNameConflictError';
+    this.key = key;
+  }
+}
+
+// Not `keysOnly`: etcd may leave the lease out of such a response.
+const oldest: GetOptions = { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1 };
 
 /** How long taking a key back may take after its owner gave up. */
 const giveUpMs = 5_000;
@@ -49,6 +72,11 @@ export class Queue {
     this.key = Buffer.concat([this.#prefix, Buffer.from(BigInt.asIntN(64, session.lease).toString(16))]);
   }
 
+  /** The name, for messages. */
+  get name(): string {
+    return this.#prefix.subarray(0, -1).toString();
+  }
+
   get prefix(): Buffer {
     return this.#prefix;
   }
@@ -63,7 +91,7 @@ export class Queue {
     const { key } = this;
     const { kv } = this.#session.space;
     this.#taken = undefined;
-    const first = op.get(this.#prefix, { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1, keysOnly: true });
+    const first = op.get(this.#prefix, oldest);
     const response = await kv.txn(
       {
         compare: [compare.createRevision(key, '=', 0)],
@@ -76,6 +104,7 @@ export class Queue {
     const revision = mine?.createRevision ?? response.header.revision;
     this.#taken = { key, revision };
     const owner = response.responses[1]?.responseRange?.kvs[0];
+    if (owner !== undefined) this.#mustBeContender(owner);
     return {
       key,
       revision,
@@ -91,11 +120,19 @@ export class Queue {
     for (;;) {
       const { kvs, header } = await space.kv.get(
         this.#prefix,
-        { prefix: true, sortBy: 'CREATE', order: 'DESCEND', limit: 1, keysOnly: true, maxCreateRevision: revision - 1 },
+        { ...oldest, order: 'DESCEND', maxCreateRevision: revision - 1 },
         patiently(signal),
       );
-      const before = kvs[0];
+      let before = kvs[0];
       if (before === undefined) return;
+      if (!this.#isContender(before)) {
+        // The holder may delete the key before it releases the lock, so it is an error only at the
+        // front.
+        const ahead = { ...oldest, maxCreateRevision: revision - 1 };
+        [before] = (await space.kv.get(this.#prefix, ahead, patiently(signal))).kvs;
+        if (before === undefined) return;
+        this.#mustBeContender(before);
+      }
       await deleted(space, { key: before.key, since: header.revision + 1 }, signal);
     }
   }
@@ -123,11 +160,40 @@ export class Queue {
   async withdraw(): Promise<void> {
     const limit: CallOptions = { timeoutMs: giveUpMs };
     try {
-      if (this.#taken === undefined) await this.#session.space.kv.delete(this.key, {}, { ...limit, retry: 'always' });
-      else await this.give(this.#taken, limit);
+      const position = this.#taken ?? (await this.#find(limit));
+      if (position !== undefined) await this.give(position, limit);
     } catch {
       // The caller gets the reason for giving up, not this error; the key is bound to the lease.
     }
+  }
+
+  /**
+   * Looks up the session's position after a `take` whose outcome is unknown. Deleting the key
+   * unconditionally instead would let a delayed attempt release a lock that was acquired later.
+   */
+  async #find(call: CallOptions): Promise<QueuePosition | undefined> {
+    const { key } = this;
+    // The branch that never runs makes this a write, which cannot overtake the `take` as a read
+    // could.
+    const { responses } = await this.#session.space.kv.txn(
+      { compare: [compare.createRevision(key, '<', 0)], success: [op.delete(key)], failure: [op.get(key)] },
+      { ...call, retry: 'always' },
+    );
+    const mine = responses[0]?.responseRange?.kvs[0];
+    return mine === undefined ? undefined : { key, revision: mine.createRevision };
+  }
+
+  /** etcd's clients name a contender's key after its lease, in hexadecimal or decimal. */
+  #isContender({ key, lease }: KeyValue): boolean {
+    if (this.#session.waitsForAnyKey === true) return true;
+    if (lease === 0n) return false;
+    const name = key.toString('latin1').toLowerCase();
+    const ids = [BigInt.asIntN(64, lease), BigInt.asUintN(64, lease)];
+    return ids.some((id) => name.endsWith(id.toString(16)) || name.endsWith(id.toString()));
+  }
+
+  #mustBeContender(kv: KeyValue): void {
+    if (!this.#isContender(kv)) throw withStack(new LockNameConflictError(this.name, kv.key.toString()));
   }
 }
 

@@ -116,7 +116,7 @@ describe('a lock', () => {
     await clock.run(1);
     expect(second.state).toBe('enough');
     await clock.run(500);
-    expect(third.state).toBe('context deadline exceeded');
+    expect(third.state).toBe("context deadline exceeded: the lock 'lock' was not acquired");
     expect(Object.keys(cluster.state)).toEqual([mutexes[0]!.key.toString()]);
     expect(cluster.watches.watchCount).toBe(0);
   });

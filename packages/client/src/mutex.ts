@@ -2,11 +2,13 @@
  * Locks: taking, trying and releasing one; who is next: `lock-queue.ts`; how a loss is noticed:
  * `session.ts`, `keep-alive.ts`.
  */
+import { inspect } from 'node:util';
 import type { Compare, ResponseHeader } from '@quorate/proto';
 import type { Bytes } from './bytes.ts';
+import { deadlineError } from './errors.ts';
 import { isHeld, patiently, Queue, type QueuePosition } from './lock-queue.ts';
 import type { Contender } from './session.ts';
-import { type Limits, within } from './time-limits.ts';
+import { type Limits, withDefaultTimeout, within } from './time-limits.ts';
 
 /**
  * A lock that one session at a time holds. {@link withLock} is the simpler form. A holder that was
@@ -41,6 +43,14 @@ export class Mutex {
     return this.#header;
   }
 
+  /**
+   * The fencing token: higher for each later holder of the lock. Pass it to other systems so that
+   * they can reject a former holder. Undefined while the lock is not held.
+   */
+  get token(): number | undefined {
+    return this.#position?.revision;
+  }
+
   /** True while this object holds the lock and its session lives for sure. */
   get isHeld(): boolean {
     return this.#position !== undefined && !this.#isLeaving && this.#session.isAlive;
@@ -49,9 +59,13 @@ export class Mutex {
   /**
    * Resolves when the lock is held, first come, first served. Rejects with the signal's reason, a
    * deadline error, what ended the session, or what a call failed with; by then the position in
-   * the queue is given up.
+   * the queue is given up. With `timeoutMs: 0`, it acquires a free lock and rejects for a held one.
    */
   async lock(limits: Limits = {}): Promise<void> {
+    if (limits?.timeoutMs === 0) {
+      if (await this.tryLock({ signal: limits.signal })) return;
+      throw deadlineError({ endpoint: '', sent: true, explanation: notAcquired(this.#queue.name) });
+    }
     await this.#giveUpUnless(limits, async (signal) => {
       const position = await this.#queue.take(this.#session.owner ?? '', patiently(signal));
       // An earlier position that is not this one was lost.
@@ -61,10 +75,9 @@ export class Mutex {
     });
   }
 
-  /** Takes the lock if it is free; returns false otherwise. */
+  /** Takes the lock if it is free; returns false otherwise. Rejects without a quorum. */
   async tryLock(limits: Limits = {}): Promise<boolean> {
-    return this.#giveUpUnless(limits, async (signal) => {
-      // Who tries does not wait for the end of an outage.
+    return this.#giveUpUnless(withDefaultTimeout(limits), async (signal) => {
       const position = await this.#queue.take(this.#session.owner ?? '', { signal });
       if (position.isFirst) this.#hold(position, position.header);
       else await this.#queue.give(position, { signal });
@@ -79,7 +92,7 @@ export class Mutex {
   async unlock(limits: Limits = {}): Promise<void> {
     const position = this.#mustHold();
     this.#isLeaving = true;
-    await within(this.#session.space, limits, (signal) => this.#queue.give(position, { signal }));
+    await within(this.#session.space, withDefaultTimeout(limits), (signal) => this.#queue.give(position, { signal }));
     this.#position = undefined;
   }
 
@@ -93,7 +106,8 @@ export class Mutex {
 
   async #giveUpUnless<T>(limits: Limits, body: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const { space, done } = this.#session;
-    return within({ clock: space.clock, others: [done] }, limits, async (signal) => {
+    const explanation = notAcquired(this.#queue.name);
+    return within({ clock: space.clock, others: [done], explanation }, limits, async (signal) => {
       try {
         return await body(signal);
       } catch (error) {
@@ -113,4 +127,9 @@ export class Mutex {
     if (this.#position === undefined) throw new Error('the lock is not held');
     return this.#position;
   }
+}
+
+/** Explains a timeout while waiting for the lock `name`. */
+export function notAcquired(name: string): string {
+  return `the lock ${inspect(name)} was not acquired`;
 }

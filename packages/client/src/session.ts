@@ -7,7 +7,7 @@ import { checkNames, type OptionTable } from './check-options.ts';
 import type { KeepAlive } from './keep-alive.ts';
 import type { Space } from './space.ts';
 import { newLeaseId, programName } from './system.ts';
-import { type Limits, limitNames, within } from './time-limits.ts';
+import { type Limits, limitNames, withDefaultTimeout, within } from './time-limits.ts';
 
 /** How to open a session; the limits are for opening it. */
 export interface SessionOptions extends Limits {
@@ -29,6 +29,10 @@ export interface Contender {
   readonly done: AbortSignal;
   /** False when the lease may have ended, for all that is known here. */
   readonly isAlive: boolean;
+  /**
+   * Waits behind ordinary keys under a lock's name instead of failing, as etcd's Lock service does.
+   */
+  readonly waitsForAnyKey?: boolean;
 }
 
 /** The lease ended while its owner waited for a lock or an election; a `leaseNotFound`. */
@@ -48,11 +52,6 @@ export class SessionClosedError extends Error {
 }
 
 const ttlDefault = 60;
-/**
- * How long closing may take without a limit: what is left behind ends with the lease. Longer than a
- * client looks for a member, so that it can say why it found none.
- */
-const closeMaxMs = 15_000;
 const sessionNames: OptionTable<SessionOptions> = { ...limitNames, ttl: 'number', lease: true };
 
 /**
@@ -133,7 +132,7 @@ export class Session implements Contender {
       const revoke = (call: Limits) => this.space.lease.revoke(this.lease, { ...call, retry: 'always' });
       // Not as the limit of the call: that would take the place of the client's own.
       if (limits.timeoutMs !== undefined) await revoke(limits);
-      else await within(this.space, { ...limits, timeoutMs: closeMaxMs }, (signal) => revoke({ signal }));
+      else await within(this.space, withDefaultTimeout(limits), (signal) => revoke({ signal }));
     } catch (error) {
       if (!hasCode(error, 'leaseNotFound')) throw error;
     }

@@ -10,7 +10,7 @@ import type { Space } from './space.ts';
 import { bytesCodec, jsonCodec, textCodec } from './value-codec.ts';
 import { Values } from './values.ts';
 import type { Watcher, WatchOptions } from './watch.ts';
-import { type HeldLock, type LockOptions, withLock } from './with-lock.ts';
+import { type HeldLock, type LockOptions, type TryLockResult, tryWithLock, withLock } from './with-lock.ts';
 
 /** What clients, embedded members and namespaces have in common. */
 export abstract class ValueSpace implements Space {
@@ -35,7 +35,24 @@ export abstract class ValueSpace implements Space {
     name: Bytes,
     body: (lock: HeldLock) => Result | Promise<Result>,
     options?: LockOptions,
+    ...extra: never[]
   ): Promise<Result> {
-    return withLock(this, name, body, options);
+    return withLock(this, name, body, options, ...extra);
   }
+
+  /** Runs `body` only if the lock `name` is free; see the function {@link tryWithLock}. */
+  tryWithLock<Result>(
+    name: Bytes,
+    body: (lock: HeldLock) => Result | Promise<Result>,
+    options?: LockOptions,
+    ...extra: never[]
+  ): Promise<TryLockResult<Result>> {
+    return tryWithLock(this, name, body, options, ...extra);
+  }
+}
+
+/** A client or an embedded member. Unlike a namespace, it can be closed. */
+export interface ClosableSpace extends ValueSpace {
+  /** Closes the client or the member. */
+  close(): void | Promise<void>;
 }

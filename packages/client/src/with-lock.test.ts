@@ -1,6 +1,8 @@
 import { once } from 'node:events';
 import { expect, test } from 'vitest';
+import { Election } from './election.ts';
 import { ClosedError, LeaseLostError } from './errors.ts';
+import { LockNameConflictError } from './lock-queue.ts';
 import { Mutex } from './mutex.ts';
 import { Session } from './session.ts';
 import { MiniCluster } from './testing/mini-cluster.ts';
@@ -54,7 +56,10 @@ test('one time limit holds for opening the session and for the lock', async () =
     if (path.endsWith('LeaseGrant')) clock.skip(700);
   };
   const late = await clock.outcome(withLock(client, 'lock', () => 'held', { timeoutMs: 1_000 }));
-  expect(late).toMatchObject({ status: 'rejected', reason: { message: 'context deadline exceeded' } });
+  expect(late).toMatchObject({
+    status: 'rejected',
+    reason: { message: "context deadline exceeded: the lock 'lock' was not acquired" },
+  });
   expect(clock.nowMs() - startMs).toBe(1_000);
   expect(cluster.leases.size).toBe(1);
 });
@@ -88,6 +93,100 @@ test('waiting for a lock outlasts an outage of an hour', async () => {
   await clock.run(3_600_000);
   all('serves');
   expect(await clock.outcome(waiting)).toEqual({ status: 'fulfilled', value: 'held' });
+});
+
+test('tryWithLock and a timeout of 0 acquire a free lock and do not wait for a held one', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const mutex = new Mutex(await Session.open(client), 'lock');
+  await mutex.lock({ timeoutMs: 0 });
+  expect(await client.tryWithLock('lock', () => 'held')).toEqual({ isAcquired: false });
+  await expect(client.withLock('lock', () => 'held', { timeoutMs: 0 })).rejects.toThrow("the lock 'lock' was not");
+  await mutex.unlock();
+  expect(await client.tryWithLock('lock', () => 'held')).toEqual({ isAcquired: true, value: 'held' });
+  expect(await client.withLock('lock', () => 'held', { timeoutMs: 0 })).toBe('held');
+  expect([cluster.state, cluster.leases.size]).toEqual([{}, 1]);
+});
+
+test('each holder gets a higher fencing token than the one before', async () => {
+  const cluster = new MiniCluster();
+  const tokens: number[] = [];
+  const all = [1, 2, 3].map(() => cluster.client().withLock('lock', ({ token }) => tokens.push(token)));
+  await cluster.clock.settle(Promise.all(all));
+  expect(new Set(tokens).size).toBe(3);
+  expect(tokens).toEqual(tokens.toSorted((a, b) => a - b));
+});
+
+test('withLock honors its timeout when the members stop responding', async () => {
+  const cluster = new MiniCluster();
+  const { clock, network } = cluster;
+  network.isUnanswered = (path) => !path.endsWith('LeaseGrant');
+  const late = await clock.outcome(cluster.client().withLock('lock', () => 'held', { timeoutMs: 1_000 }));
+  expect(late).toMatchObject({ reason: { details: 'context deadline exceeded' } });
+  expect(clock.nowMs()).toBe(1_250);
+});
+
+test('calls that do not wait for a lock fail by default when the members stop responding', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const session = await Session.open(client);
+  const [mutex, election] = [new Mutex(session, 'held'), new Election(session, 'won')];
+  await Promise.all([mutex.lock(), election.campaign('me')]);
+  cluster.network.isUnanswered = () => true;
+  const outcomes = Promise.allSettled([
+    client.tryWithLock('free', () => 'held'),
+    new Mutex(session, 'free').tryLock(),
+    mutex.unlock(),
+    election.resign(),
+  ]);
+  await cluster.clock.run(21_000);
+  expect(await outcomes).toMatchObject(Array(4).fill({ reason: { details: 'context deadline exceeded' } }));
+});
+
+test.each([{}, { ttl: 600 }])('rejects a name that has an ordinary key under it: %o', async (options) => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  await client.text.put('user/1/profile', 'Ada', options);
+  const session = await Session.open(client);
+  for (const acquire of [
+    () => client.withLock('user/1', () => 'held'),
+    () => client.tryWithLock('user/1', () => 'held'),
+    () => new Election(session, 'user/1').campaign('me'),
+  ]) {
+    const error = await acquire().catch((failure: unknown) => failure);
+    expect(error).toBeInstanceOf(LockNameConflictError);
+    expect(error).toMatchObject({ key: 'user/1/profile', message: expect.stringContaining("'locks/user/1'") });
+  }
+  expect(cluster.state).toEqual({ 'user/1/profile': 'Ada' });
+});
+
+test.each([
+  ['deletes', { status: 'fulfilled', value: 'held' }],
+  ['leaves', { status: 'rejected', reason: { key: 'job/progress' } }],
+])('a waiter finds out after the release that the holder %s its key under the lock', async (what, expected) => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const holder = new Mutex(await Session.open(client), 'job');
+  await holder.lock();
+  await client.text.put('job/progress', '1');
+  const waiting = Promise.allSettled([client.withLock('job', () => 'held')]);
+  await cluster.clock.run(100);
+  if (what === 'deletes') await client.text.delete('job/progress');
+  await holder.unlock();
+  expect(await cluster.clock.settle(waiting)).toMatchObject([expected]);
+});
+
+test('a delayed cleanup of a failed attempt does not release a lock that was acquired later', async () => {
+  const cluster = new MiniCluster();
+  const { clock, network } = cluster;
+  const mutex = new Mutex(await Session.open(cluster.client()), 'lock');
+  network.isUnanswered = () => true;
+  await clock.outcome(mutex.lock({ timeoutMs: 100 }));
+  const delayed = network.seen.filter(({ path }) => path.includes('KV/'));
+  network.isUnanswered = () => false;
+  await clock.settle(mutex.lock());
+  for (const { endpoint, path, request } of delayed) network.serveUnary(endpoint, path, request);
+  expect([delayed.length, Object.keys(cluster.state)]).toEqual([2, [mutex.key.toString()]]);
 });
 
 const own = new Error('the disk of the reports is full');

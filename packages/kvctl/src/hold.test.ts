@@ -27,7 +27,7 @@ const mine = KeyValue.create({
   value: Buffer.from('v'),
   lease: id,
 });
-const before = KeyValue.create({ key: Buffer.from('name/1'), createRevision: 3 });
+const before = KeyValue.create({ key: Buffer.from('name/1'), createRevision: 3, lease: 1n });
 
 type Renew = (request: LeaseKeepAliveRequest, answering: Answering<{ id: bigint; ttl: number }>) => void;
 const renew: Renew = (_, answering) => answering.send({ id, ttl: 10 });

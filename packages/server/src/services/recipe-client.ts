@@ -38,7 +38,7 @@ export class RecipeClient {
       if (caller === undefined) this.#shared.add(end);
       const session = lease === undefined ? noLease : await sessionLease(space, lease);
       // The caller is another program, and etcd's locks have no value.
-      return await body({ space, lease: session, done: end.signal, isAlive: true });
+      return await body({ space, lease: session, done: end.signal, isAlive: true, waitsForAnyKey: true });
     } finally {
       this.#running.delete(end);
       this.#shared.delete(end);
