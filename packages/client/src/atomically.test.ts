@@ -347,3 +347,12 @@ describe('isolation', () => {
     },
   );
 });
+
+test('does not retry a compacted error that comes from the function itself', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  for (const value of ['1', '2']) cluster.put('k', value);
+  cluster.compact();
+  const failed = atomically(client, () => client.kv.get('k', { revision: 2 }));
+  await expect(failed).rejects.toMatchObject({ code: 'compacted' });
+});

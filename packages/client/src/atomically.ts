@@ -4,12 +4,13 @@
  * transaction that checks what it read.
  */
 import { type Key, keyFromBytes, keyToBytes, unlessAborted } from '@quorate/base';
-import { type Compare, type KeyValue, KvError, PutRequest, RequestOp, type TxnResponse } from '@quorate/proto';
+import { type Compare, type KeyValue, PutRequest, RequestOp, type TxnResponse } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
 import { type CallOptions, callNames } from './call.ts';
 import type { RetryMode } from './call-retry.ts';
 import { checkNames, type OptionTable } from './check-options.ts';
 import type { Turn } from './conflict-turns.ts';
+import { isCompacted } from './range-follower.ts';
 import type { PutOptions } from './ranges.ts';
 import type { Space } from './space.ts';
 import { type Limits, limitNames, within } from './time-limits.ts';
@@ -185,6 +186,10 @@ class Run implements Atomic {
   #first: Promise<unknown> | undefined;
   /** The function has returned. */
   #isOver = false;
+  /**
+   * One of this run's reads hit a compaction. The function's own `compacted` errors are permanent.
+   */
+  #wasCompacted = false;
 
   constructor(space: Space, options: { isolation: Isolation; known: Snapshot; reading: CallOptions }) {
     this.#space = space;
@@ -207,7 +212,7 @@ class Run implements Atomic {
     try {
       return { returned: await body(this) };
     } catch (error) {
-      if (this.#isOfOneRevision && error instanceof KvError && error.code === 'compacted') return 'stale';
+      if (this.#wasCompacted && isCompacted(error)) return 'stale';
       throw error;
     }
   }
@@ -311,7 +316,10 @@ class Run implements Atomic {
 
   async #ask(key: Key): Promise<KeyValue | undefined> {
     const at = this.#isOfOneRevision ? { revision: this.#revision } : {};
-    const { kvs, header } = await this.#space.kv.get(keyToBytes(key), at, this.#reading);
+    const { kvs, header } = await this.#space.kv.get(keyToBytes(key), at, this.#reading).catch((error: unknown) => {
+      this.#wasCompacted ||= isCompacted(error);
+      throw error;
+    });
     if (this.#revision === 0) this.#revision = header?.revision ?? 0;
     return kvs[0];
   }

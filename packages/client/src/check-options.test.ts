@@ -215,3 +215,14 @@ test('a session, a lock and TLS say what they need', async () => {
   expect(() => new Mutex(wrong as unknown as Session, 'x')).toThrow('a lock or an election needs a session');
   expect(() => grpcTransport({ tls: { ca: 'ca.pem' } })).toThrow('tls.ca must be PEM text, what the file holds');
 });
+
+test('rejects extra arguments by the name of the method', async () => {
+  const client = new MiniCluster().client();
+  const extra = { timeoutMs: 5 } as never;
+  await expect(client.json.get('k', {}, extra)).rejects.toThrow(
+    'get(key, options) got an unexpected extra argument: { timeoutMs: 5 }',
+  );
+  await expect(client.json.create('k', 1, {}, extra)).rejects.toThrow('create(key, value, options) got an');
+  await expect(client.kv.txn({}, {}, extra)).rejects.toThrow('txn(request, options) got an');
+  await expect(client.withLock('k', () => 1, {}, extra)).rejects.toThrow('withLock(name, body, options) got an');
+});

@@ -14,7 +14,7 @@ import {
 import { type Answer, ask } from './api.ts';
 import type { Bytes } from './bytes.ts';
 import { type Caller, type CallOptions, callAmong } from './call.ts';
-import { checkNames, checkNumber, requestOf } from './check-options.ts';
+import { checkArgumentCount, checkNames, checkNumber, requestOf } from './check-options.ts';
 import { Turns } from './conflict-turns.ts';
 import {
   type DeleteOptions,
@@ -102,7 +102,8 @@ export class Kv {
   /**
    * All comparisons true: `success`, otherwise `failure`; the parts come from `compare` and `op`.
    */
-  async txn(request: Transaction, call?: CallOptions): Promise<Answer<TxnResponse>> {
+  async txn(request: Transaction, call?: CallOptions, ...extra: never[]): Promise<Answer<TxnResponse>> {
+    checkArgumentCount('txn(request, options)', extra);
     return ask(this.#caller, txn, requestOf(txn.request, request as Partial<TxnRequest>), call);
   }
 

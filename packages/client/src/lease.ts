@@ -11,9 +11,10 @@ import {
 import { type Answer, ask } from './api.ts';
 import { type Caller, type CallOptions, callAmong } from './call.ts';
 import { withStack } from './caller-stack.ts';
-import { checkNames, checkNumber, type Id, idOf, type OptionTable } from './check-options.ts';
+import { checkArgumentCount, checkNames, checkNumber, type Id, idOf, type OptionTable } from './check-options.ts';
 import type { KeepAlive, KeepAliveOptions } from './keep-alive.ts';
 import { LeaseRenewals } from './lease-renewals.ts';
+import { withDefaultTimeout, within } from './time-limits.ts';
 import { SharedLeases } from './ttl-leases.ts';
 
 const { leaseGrant, leaseRevoke, leaseTimeToLive, leaseLeases, leaseKeepAlive } = leaseService.methods;
@@ -64,7 +65,8 @@ export class Lease {
   }
 
   /** Ends a lease now, which deletes its keys. */
-  async revoke(id: Id, call?: CallOptions): Promise<Answer<LeaseRevokeResponse>> {
+  async revoke(id: Id, call?: CallOptions, ...extra: never[]): Promise<Answer<LeaseRevokeResponse>> {
+    checkArgumentCount('revoke(id, options)', extra);
     return ask(this.#caller, leaseRevoke, { id: idOf('id', id) }, call);
   }
 
@@ -92,7 +94,11 @@ export class Lease {
    */
   async keepAliveOnce(id: Id, call?: CallOptions): Promise<LeaseKeepAliveResponse> {
     const retry = call?.retry === 'never' ? 'never' : 'always';
-    const response = await this.#caller.unary(leaseKeepAlive, { id: idOf('id', id) }, { ...call, retry });
+    const renew = (signal: AbortSignal | undefined): Promise<LeaseKeepAliveResponse> =>
+      this.#caller.unary(leaseKeepAlive, { id: idOf('id', id) }, { ...call, signal, retry });
+    const response = await (call?.timeoutMs !== undefined || retry === 'never'
+      ? renew(call?.signal)
+      : within(this.#caller, withDefaultTimeout({ signal: call?.signal }), renew));
     if (response.ttl <= 0) throw withStack(new KvError('leaseNotFound'));
     return response;
   }

@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { MiniCluster } from './testing/mini-cluster.ts';
+import { type Fault, MiniCluster } from './testing/mini-cluster.ts';
 
 /** When each lease ends, by its id. */
 function endsOf(cluster: MiniCluster): Map<bigint, number> {
@@ -81,4 +81,23 @@ test('a call that is to be repeated is, also while it waits for a lease that man
   await cluster.clock.settle(outcomes);
   const failed = (await outcomes).map((all) => all.filter(({ status }) => status === 'rejected').length);
   expect(failed).toEqual([100, 0]);
+});
+
+test('a retried conditional write keeps the lease that its first attempt used', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  const ifRevision = (await client.text.save('k', 'old'))!;
+  const faults: Fault[] = ['none', 'after'];
+  cluster.fault = () => faults.shift() ?? 'none';
+  await cluster.clock.settle(client.text.save('k', 'new', { ifRevision, ttl: 60, retry: 'always' }));
+  expect(cluster.state).toEqual({ k: 'new' });
+});
+
+test('a put that waits for a shared lease honors its timeout', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  for (let i = 0; i < 10; i += 1) await client.text.put(`k/${i}`, 'v', { ttl: 600 });
+  cluster.network.isUnanswered = () => true;
+  const late = await cluster.clock.outcome(client.text.put('late', 'v', { ttl: 600, timeoutMs: 500 }));
+  expect([late.status, cluster.clock.nowMs()]).toEqual(['rejected', 500]);
 });

@@ -6,7 +6,7 @@ import { inspect } from 'node:util';
 import type { Compare, KeyValue } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
 import { type CallOptions, callNames } from './call.ts';
-import { checkOnly, type OptionTable } from './check-options.ts';
+import { checkArgumentCount, checkOnly, type OptionTable } from './check-options.ts';
 import { callListener } from './listener.ts';
 import { LiveMap, type LiveMapOptions } from './live-map.ts';
 import { putMany } from './many-puts.ts';
@@ -128,7 +128,8 @@ export class Values<Base> {
   }
 
   /** The value of a key; undefined when there is none. */
-  async get<Value extends Base = Base>(key: Bytes, call?: CallOptions): Promise<Value | undefined> {
+  async get<Value extends Base = Base>(key: Bytes, call?: CallOptions, ...extra: never[]): Promise<Value | undefined> {
+    checkArgumentCount('get(key, options)', extra);
     if (call !== undefined) checkOnly('get', call, callNames);
     const { kvs } = await this.#space.kv.get(key, {}, call);
     return kvs[0] === undefined ? undefined : this.#read<Value>(kvs[0]);
@@ -144,7 +145,8 @@ export class Values<Base> {
    * const saved = await client.json.save('page/1', edit(value), { ifRevision: revision });
    * ```
    */
-  async entry<Value extends Base = Base>(key: Bytes, call?: CallOptions): Promise<Entry<Value>> {
+  async entry<Value extends Base = Base>(key: Bytes, call?: CallOptions, ...extra: never[]): Promise<Entry<Value>> {
+    checkArgumentCount('entry(key, options)', extra);
     if (call !== undefined) checkOnly('entry', call, callNames);
     const { kvs } = await this.#space.kv.get(key, {}, call);
     return kvs[0] === undefined
@@ -162,7 +164,13 @@ export class Values<Base> {
     value: Value,
     options: PutValueOptions & Partial<IfRevision>,
   ): Promise<boolean | undefined>;
-  async put(key: Bytes, value: Base, options: PutValueOptions & Partial<IfRevision> = {}): Promise<unknown> {
+  async put(
+    key: Bytes,
+    value: Base,
+    options: PutValueOptions & Partial<IfRevision> = {},
+    ...extra: never[]
+  ): Promise<unknown> {
+    checkArgumentCount('put(key, value, options)', extra);
     const revision = await this.save(key, value, options);
     return Object.hasOwn(options, 'ifRevision') ? revision !== undefined : undefined;
   }
@@ -180,7 +188,9 @@ export class Values<Base> {
     key: Bytes,
     value: Value,
     options: PutValueOptions & Partial<IfRevision> = {},
+    ...extra: never[]
   ): Promise<number | undefined> {
+    checkArgumentCount('save(key, value, options)', extra);
     const bytes = this.#codec.encode(value);
     const ifRevision = revisionOf(options);
     if (ifRevision === undefined) {
@@ -205,7 +215,9 @@ export class Values<Base> {
   async putAll<Value extends Base = Base>(
     entries: Iterable<readonly [Bytes, Value]> | AsyncIterable<readonly [Bytes, Value]>,
     options: PutValueOptions = {},
+    ...extra: never[]
   ): Promise<void> {
+    checkArgumentCount('putAll(entries, options)', extra);
     await putMany(entries, ([key, value]) => this.put(key, value, options));
   }
 
@@ -224,7 +236,9 @@ export class Values<Base> {
     key: Bytes,
     change: Change<Value>,
     options: UpdateOptions = {},
+    ...extra: never[]
   ): Promise<Value> {
+    checkArgumentCount('update(key, change, options)', extra);
     checkOnly('update', options, updateNames);
     if (typeof change !== 'function') throw new TypeError('update takes a function that makes the new value');
     if (options.ttl !== undefined) checkTtl(options.ttl);
@@ -235,7 +249,12 @@ export class Values<Base> {
   /**
    * Gives a key another time to live, with the value it has. Returns whether there is such a key.
    */
-  async touch(key: Bytes, options: PutValueOptions & Required<Pick<PutValueOptions, 'ttl'>>): Promise<boolean> {
+  async touch(
+    key: Bytes,
+    options: PutValueOptions & Required<Pick<PutValueOptions, 'ttl'>>,
+    ...extra: never[]
+  ): Promise<boolean> {
+    checkArgumentCount('touch(key, options)', extra);
     checkTtl(options?.ttl);
     return (await this.#putIf(compare.version(key, '>', 0), key, '', options, { ignoreValue: true })) !== undefined;
   }
@@ -244,12 +263,19 @@ export class Values<Base> {
    * Puts the key if it does not exist, and returns whether it did. An existing key keeps its value
    * and time to live.
    */
-  async create<Value extends Base = Base>(key: Bytes, value: Value, options: PutValueOptions = {}): Promise<boolean> {
+  async create<Value extends Base = Base>(
+    key: Bytes,
+    value: Value,
+    options: PutValueOptions = {},
+    ...extra: never[]
+  ): Promise<boolean> {
+    checkArgumentCount('create(key, value, options)', extra);
     return (await this.#putIf(compare.version(key, '=', 0), key, this.#codec.encode(value), options)) !== undefined;
   }
 
   /** Deletes a key, with `ifRevision` only under that condition. Returns whether it did. */
-  async delete(key: Bytes, options: CallOptions & Partial<IfRevision> = {}): Promise<boolean> {
+  async delete(key: Bytes, options: CallOptions & Partial<IfRevision> = {}, ...extra: never[]): Promise<boolean> {
+    checkArgumentCount('delete(key, options)', extra);
     checkOnly('delete', options, ifRevisionNames);
     const { ifRevision: _, ...call } = options;
     const ifRevision = revisionOf(options);
@@ -259,7 +285,12 @@ export class Values<Base> {
   }
 
   /** Reads all keys that begin with `prefix`, at one revision. */
-  async map<Value extends Base = Base>(prefix: Bytes, options: ScanOptions = {}): Promise<Map<string, Value>> {
+  async map<Value extends Base = Base>(
+    prefix: Bytes,
+    options: ScanOptions = {},
+    ...extra: never[]
+  ): Promise<Map<string, Value>> {
+    checkArgumentCount('map(prefix, options)', extra);
     const found = new Map<string, Value>();
     for await (const [key, value] of this.scan<Value>(prefix, options)) found.set(key, value);
     return found;
@@ -272,7 +303,9 @@ export class Values<Base> {
   async *scan<Value extends Base = Base>(
     prefix: Bytes,
     options: ScanOptions = {},
+    ...extra: never[]
   ): AsyncGenerator<[string, Value], void, undefined> {
+    checkArgumentCount('scan(prefix, options)', extra);
     checkOnly('scan', options, scanNames);
     const { revision = 0, pageKeys = 1_000, after = '', limit = 0, onInvalid, ...call } = options;
     const range = { prefix: toBuffer(prefix), revision, pageKeys, after: toBuffer(after, 'after'), limit };
@@ -309,7 +342,9 @@ export class Values<Base> {
   async *pages<Value extends Base = Base>(
     prefix: Bytes,
     { limit: pageKeys = 1_000, ...options }: PagesOptions = {},
+    ...extra: never[]
   ): AsyncGenerator<Map<string, Value>, void, undefined> {
+    checkArgumentCount('pages(prefix, options)', extra);
     let page = new Map<string, Value>();
     for await (const [key, value] of this.scan<Value>(prefix, { ...options, pageKeys })) {
       page.set(key, value);
@@ -331,7 +366,12 @@ export class Values<Base> {
    * }
    * ```
    */
-  watch<Value extends Base = Base>(prefix: Bytes, options: ValueWatchOptions = {}): ValueWatcher<Value> {
+  watch<Value extends Base = Base>(
+    prefix: Bytes,
+    options: ValueWatchOptions = {},
+    ...extra: never[]
+  ): ValueWatcher<Value> {
+    checkArgumentCount('watch(prefix, options)', extra);
     checkOnly('watch', options, watchNames);
     const { onInvalid, exact = false, ...rest } = options;
     const watcher = this.#space.watch(prefix, { ...rest, prefix: !exact });
@@ -351,7 +391,8 @@ export class Values<Base> {
     options: LiveMapOptions<Value> & Required<Pick<LiveMapOptions<Value>, 'parse'>>,
   ): Promise<LiveMap<Value>>;
   follow<Value extends Base = Base>(prefix: Bytes, options?: LiveMapOptions<Value>): Promise<LiveMap<Value>>;
-  async follow(prefix: Bytes, options: LiveMapOptions<unknown> = {}): Promise<LiveMap<unknown>> {
+  async follow(prefix: Bytes, options: LiveMapOptions<unknown> = {}, ...extra: never[]): Promise<LiveMap<unknown>> {
+    checkArgumentCount('follow(prefix, options)', extra);
     checkOnly('follow', options, followNames);
     const { parse } = options;
     const codec = this.#codec;
@@ -386,7 +427,8 @@ export class Values<Base> {
     let revision: number | undefined;
     await underLeases(this.#space, new Set([ttl]), call, async (leases) => {
       revision = await write({ lease: leases.get(ttl)! }, call);
-      return revision !== undefined;
+      // A retry's condition may have failed on its own first attempt, whose key needs the lease.
+      return revision !== undefined || call.retry === 'always';
     });
     return revision;
   }
