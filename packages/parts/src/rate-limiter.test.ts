@@ -42,6 +42,41 @@ describe('a rate limiter', () => {
     expect(await one.consume('ada')).toMatchObject({ isAllowed: true, remaining: 4 });
   });
 
+  test('peek reports the limit without consuming', async () => {
+    const { cluster, limiter } = setUp();
+    const one = limiter();
+    expect(await one.peek('ada')).toEqual({ isAllowed: true, remaining: 5, retryAfterMs: 0 });
+    await one.consume('ada', 4);
+    const { revision } = cluster;
+    expect(await one.peek('ada')).toEqual({ isAllowed: true, remaining: 1, retryAfterMs: 0 });
+    expect(await one.peek('ada', 2)).toEqual({ isAllowed: false, remaining: 1, retryAfterMs: 12_000 });
+    expect(cluster.revision).toBe(revision);
+  });
+
+  test('every call honors its timeout and its signal', async () => {
+    const { cluster, limiter } = setUp();
+    const one = limiter();
+    cluster.network.isUnanswered = () => true;
+    const callAll = (limits: object) =>
+      Promise.allSettled([one.consume('ada', 1, limits), one.peek('ada', 1, limits), one.reset('ada', limits)]);
+    const late = await cluster.clock.settle(callAll({ timeoutMs: 100 }));
+    expect(late).toMatchObject(Array(3).fill({ reason: { details: 'context deadline exceeded' } }));
+    expect(await callAll({ signal: AbortSignal.abort('enough') })).toMatchObject(Array(3).fill({ reason: 'enough' }));
+  });
+
+  test('rejects a missing key and extra arguments, but accepts numeric ids and use as a callback', async () => {
+    const { cluster, limiter } = setUp();
+    const one = limiter();
+    for (const key of [undefined, null, Number.NaN, { id: 7 }])
+      await expect(one.consume(key as never)).rejects.toThrow('the key of a rate limiter must be a string');
+    await expect(one.consume('ada', 1, {}, 5 as never)).rejects.toThrow('consume(key, points, options) got an');
+    await expect(one.consume('ada', 1, { timeout: 5 } as never)).rejects.toThrow('it is called timeoutMs');
+    await one.consume(7 as never);
+    expect(Object.keys(cluster.state)).toEqual(['rate-limiter/logins/7']);
+    await Promise.all(['7'].map(one.reset.bind(one)));
+    expect(cluster.state).toEqual({});
+  });
+
   test('refuses options and points that cannot be meant', async () => {
     const { cluster, limiter } = setUp();
     const make = (options: object) => () => new RateLimiter(cluster.client(), 'a', options as never);

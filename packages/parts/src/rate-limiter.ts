@@ -5,8 +5,8 @@
  */
 
 import { inspect } from 'node:util';
-import type { ValueSpace } from '@quorate/client';
-import { checkOnly, type OptionTable } from '@quorate/client/internal';
+import type { Limits, ValueSpace } from '@quorate/client';
+import { checkArgumentCount, checkOnly, limitNames, type OptionTable } from '@quorate/client/internal';
 import { checkSpace } from './shared/check-space.ts';
 import { checkPartName } from './shared/part-name.ts';
 
@@ -18,7 +18,7 @@ export interface RateLimiterOptions {
   readonly duration: number;
 }
 
-/** The answer to one call of {@link RateLimiter.consume}. */
+/** The result of {@link RateLimiter.consume} or {@link RateLimiter.peek}. */
 export interface RateLimit {
   readonly isAllowed: boolean;
   /** What the key may use now. */
@@ -76,11 +76,15 @@ export class RateLimiter {
     this.#durationMs = aboveZero('duration', options.duration) * 1_000;
   }
 
-  /** Takes points from a key, if it has so many. */
-  async consume(key: string, points = 1): Promise<RateLimit> {
-    if (aboveZero('points', points) > this.#points)
-      throw new RangeError(`a key never has ${points} points: the limit is ${this.#points}`);
-    const known = this.#refused.get(key);
+  /**
+   * Takes points from a key, if it has that many. After a timeout or an abort, the points may have
+   * been taken.
+   */
+  async consume(key: string, points = 1, options: Limits = {}, ...extra: never[]): Promise<RateLimit> {
+    checkArgumentCount('consume(key, points, options)', extra);
+    this.#check('consume', points, options);
+    const stored = this.#storedKey(key);
+    const known = this.#refused.get(stored);
     if (known !== undefined && this.#db.clock.nowMs() < known.untilMs) {
       const limit = this.#limitOf(known.fullAtMs, points);
       if (!limit.isAllowed) return limit;
@@ -92,19 +96,53 @@ export class RateLimiter {
       return this.#within(before) + this.#timeOf(points);
     };
     try {
-      await this.#db.json.update<number>(this.#prefix + key, take, { ttl: Math.max(ttlMin, this.#durationMs / 1_000) });
-      this.#refused.delete(key);
+      await this.#db.json.update<number>(stored, take, { ...options, ttl: Math.max(ttlMin, this.#durationMs / 1_000) });
+      this.#refused.delete(stored);
     } catch (error) {
       if (!(error instanceof Refusal)) throw error;
-      this.#remember(key, error.fullAtMs);
+      this.#remember(stored, error.fullAtMs);
     }
     return limit!;
   }
 
-  /** Gives a key all its points back. Other processes may refuse it for another second. */
-  async reset(key: string): Promise<void> {
-    this.#refused.delete(key);
-    await this.#db.json.delete(this.#prefix + key);
+  /**
+   * Reads a key's limit without consuming: `remaining` is what the key has now, and `isAllowed` and
+   * `retryAfterMs` are what {@link consume} would return for `points`.
+   */
+  async peek(key: string, points = 1, options: Limits = {}, ...extra: never[]): Promise<RateLimit> {
+    checkArgumentCount('peek(key, points, options)', extra);
+    this.#check('peek', points, options);
+    const fullAtMs = (await this.#db.json.get<number>(this.#storedKey(key), options)) ?? 0;
+    return { ...this.#limitOf(fullAtMs, points), remaining: this.#limitOf(fullAtMs, 0).remaining };
+  }
+
+  /** Gives a key all its points back. Other processes may reject it for another second. */
+  reset(key: string, options?: Limits): Promise<void>;
+  /** The form for callbacks: `keys.map(limiter.reset, limiter)`. */
+  reset(key: string): Promise<void>;
+  async reset(key: string, options: Limits = {}, ...extra: unknown[]): Promise<void> {
+    checkArgumentCount('reset(key, options)', extra);
+    // `map` and `forEach` pass an index and the array.
+    const limits = Array.isArray(extra[0]) ? {} : options;
+    checkOnly('reset', limits, limitNames);
+    const stored = this.#storedKey(key);
+    this.#refused.delete(stored);
+    await this.#db.json.delete(stored, limits);
+  }
+
+  #check(method: string, points: number, options: Limits): void {
+    if (aboveZero('points', points) > this.#points)
+      throw new RangeError(`a key never has ${points} points: the limit is ${this.#points}`);
+    checkOnly(method, options, limitNames);
+    options.signal?.throwIfAborted();
+  }
+
+  /** Accepts ids such as numbers, but no value that would put unrelated callers under one key. */
+  #storedKey(key: unknown): string {
+    const isMissing = key === undefined || key === null || Number.isNaN(key) || typeof key === 'function';
+    if (isMissing || (typeof key === 'object' && String(key).startsWith('[object ')))
+      throw new TypeError(`the key of a rate limiter must be a string, not ${inspect(key, { depth: 0 })}`);
+    return this.#prefix + key;
   }
 
   /** The answer to a call for a key whose bucket is full at that time, before the call. */
