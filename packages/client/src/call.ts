@@ -79,6 +79,8 @@ export interface Caller {
   readonly turns?: Turns;
   /** Of keys with a time to live. Default: its own for each {@link Lease}. */
   readonly sharedLeases?: SharedLeases;
+  /** True if responses are known to have no size limit below that of gRPC. Default false. */
+  readonly acceptsLargeResponses?: boolean;
   /**
    * Makes a call with one request and one answer: of a method with streams, the first one. Rejects
    * with KvError, RpcError or the signal's reason; see {@link CallOptions.retry} for repeats.

@@ -20,6 +20,7 @@ import { explainOutage, statusPath } from './outage.ts';
 import { systemClock, systemRandom } from './system.ts';
 import type { Limits } from './time-limits.ts';
 import { defaultTransport } from './transport.ts';
+import { grpcBytesMax } from './transport-options.ts';
 import { SharedLeases } from './ttl-leases.ts';
 
 const attemptsMax = 100;
@@ -48,6 +49,7 @@ export class Calls implements Caller {
   readonly clock: Clock;
   readonly turns: Turns = new Turns();
   readonly sharedLeases: SharedLeases;
+  readonly acceptsLargeResponses: boolean;
   readonly #pool: EndpointPool;
   readonly #identity: Identity;
   readonly #streams: BidiStreams;
@@ -60,6 +62,8 @@ export class Calls implements Caller {
   constructor(options: ClientOptions) {
     this.clock = options.clock ?? systemClock;
     this.sharedLeases = new SharedLeases(this.clock);
+    // A custom transport has its own limit, which is unknown here.
+    this.acceptsLargeResponses = !options.transport && (options.responseBytesMax ?? grpcBytesMax) >= grpcBytesMax;
     this.#logger = options.logger;
     // A program in JavaScript may pass null for none.
     this.#timeoutMs = options.timeoutMs ?? undefined;

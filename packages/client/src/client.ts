@@ -25,12 +25,13 @@ export class Client extends Services implements Caller {
    */
   constructor(options: Omit<ClientOptions, 'endpoints'> & Partial<Pick<ClientOptions, 'endpoints'>> = {}) {
     const calls = new Calls(checkedOptions(options));
-    const { clock, endpoints, turns, sharedLeases } = calls;
+    const { clock, endpoints, turns, sharedLeases, acceptsLargeResponses } = calls;
     super({
       clock,
       endpoints,
       turns,
       sharedLeases,
+      acceptsLargeResponses,
       // Programs may replace these methods, to trace calls for example.
       unary: (method, request, call) => this.unary(method, request, call),
       serverStream: (method, request, call) => this.serverStream(method, request, call),
@@ -42,6 +43,11 @@ export class Client extends Services implements Caller {
   /** As given to the constructor. */
   get endpoints(): readonly string[] {
     return this.#calls.endpoints;
+  }
+
+  /** @internal */
+  get acceptsLargeResponses(): boolean {
+    return this.#calls.acceptsLargeResponses;
   }
 
   /**

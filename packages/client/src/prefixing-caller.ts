@@ -27,6 +27,10 @@ export class PrefixingCaller implements Caller {
     return this.#caller.clock;
   }
 
+  get acceptsLargeResponses(): boolean {
+    return this.#caller.acceptsLargeResponses === true;
+  }
+
   get endpoints(): readonly string[] {
     return this.#caller.endpoints;
   }

@@ -35,6 +35,9 @@ export interface GrpcOptions {
   readonly responseBytesMax?: number;
 }
 
+/** Size of the largest gRPC message. */
+export const grpcBytesMax: number = 2 ** 31 - 1;
+
 const keepaliveTimeMinMs = 10_000;
 
 /** The options of a transport with all defaults filled in. */
@@ -52,7 +55,7 @@ export function settingsOf(options: GrpcOptions): TransportSettings {
     tls: options.tls,
     keepaliveTimeMs: Math.max(options.keepaliveTimeMs ?? keepaliveTimeMinMs, keepaliveTimeMinMs),
     keepaliveTimeoutMs: options.keepaliveTimeoutMs ?? 6_000,
-    responseBytesMax: options.responseBytesMax ?? 2 ** 31 - 1,
+    responseBytesMax: options.responseBytesMax ?? grpcBytesMax,
   };
 }
 

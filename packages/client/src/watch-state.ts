@@ -16,6 +16,7 @@ import { type Watcher, type WatchOptions, type WatchUpdate, watchRequest } from 
 
 /** The stream of a watch, as the watch sees it. */
 export interface WatchHost {
+  readonly fragmentByDefault: boolean;
   /** Too much waits for the reader: ask for nothing until {@link drained}. */
   full(watch: WatchState): void;
   drained(watch: WatchState): void;
@@ -53,7 +54,7 @@ export class WatchState implements Watcher {
   constructor(key: Bytes, options: WatchOptions, host: WatchHost) {
     this.#options = options;
     this.#host = host;
-    this.#request = watchRequest(key, options);
+    this.#request = watchRequest(key, options, host.fragmentByDefault);
     this.#nextRevision = options.startRevision ?? 0;
     this.#bufferBytesMax = options.bufferBytesMax ?? bufferBytesDefault;
     this.#updates = new Mailbox({ onTake: (update) => this.#taken(update), onLeave: () => this.#left() });
@@ -117,6 +118,16 @@ export class WatchState implements Watcher {
   /** The stream it was on is no more. */
   detach(): void {
     this.#partial = [];
+  }
+
+  /** Returns what ends the watch now that its stream broke, or undefined if it may resume. */
+  reasonNotToResume(): { readonly error: unknown } | undefined {
+    try {
+      const resumes = !this.#wasCreated || this.#options.shouldResume?.() !== false;
+      return resumes ? undefined : { error: new ClosedError() };
+    } catch (error) {
+      return { error };
+    }
   }
 
   /**

@@ -86,6 +86,10 @@ class SharedStream implements WatchHost {
     this.#check = new StoreCheck(caller, (...found) => this.#replaced(...found));
   }
 
+  get fragmentByDefault(): boolean {
+    return this.#caller.acceptsLargeResponses !== true;
+  }
+
   add(watch: WatchState): void {
     this.#watches.add(watch);
     this.#create(watch);
@@ -117,7 +121,12 @@ class SharedStream implements WatchHost {
       this.#attempt = new AbortController();
       const failure = await this.#serve();
       this.#forget();
-      if (failure !== undefined && !this.#mayGoOn(failure)) this.#failAll(failure);
+      const isFatal = failure !== undefined && !this.#mayGoOn(failure);
+      for (const watch of [...this.#watches]) {
+        const reason = watch.reasonNotToResume();
+        if (reason !== undefined && !isFatal && this.#watches.delete(watch)) watch.fail(reason.error);
+      }
+      if (isFatal) this.#failAll(failure);
     }
     this.#isRunning = false;
   }

@@ -239,6 +239,50 @@ describe('a break', () => {
     expect(reader.events).toEqual(['k@3']);
   });
 
+  test('shouldResume ends a watch at a broken stream, after the updates already received', async () => {
+    const { clock, members, client } = setup();
+    let breaks = 0;
+    const ended = new Reader(client.watch('k', { shouldResume: () => ++breaks < 0 }), 0);
+    const resumed = new Reader(client.watch('k', { shouldResume: () => true }));
+    const error = new Error('thrown by the callback');
+    const failed = new Reader(
+      client.watch('k', {
+        shouldResume: () => {
+          throw error;
+        },
+      }),
+    );
+    await clock.run(1);
+    members.commit('k');
+    await clock.run(1);
+    members.cut();
+    members.commit('k');
+    await clock.run(1_000);
+    expect(breaks).toBe(1);
+    await ended.read(Number.POSITIVE_INFINITY);
+    expect([ended, resumed, failed].map(({ events, outcome }) => [events, outcome])).toEqual([
+      [['k@2'], 'ended'],
+      [['k@2', 'k@3'], 'reading'],
+      [['k@2'], { error }],
+    ]);
+  });
+
+  test.each([
+    [{}, {}, false],
+    [{}, { fragment: true }, true],
+    [{ responseBytesMax: 4_000_000 }, {}, true],
+    [{ responseBytesMax: 4_000_000 }, { fragment: false }, false],
+  ])('a client with %j and a watch with %j asks for fragments: %s', async (clientOptions, options, fragment) => {
+    const { clock, members, client: connected } = setup();
+    // The default transport is configured, but the fake network carries the stream.
+    const client = new Client({ endpoints: ['a:1'], clock, ...clientOptions });
+    client.bidiStream = (method, call) => connected.bidiStream(method, call);
+    client.watch('k', options);
+    client.namespace('app/').watch('k', options);
+    await clock.run(1);
+    expect(members.creates.map(({ request }) => request.fragment)).toEqual([fragment, fragment]);
+  });
+
   test('a watch gives nothing twice at a member that is behind', async () => {
     const { clock, members, client } = setup();
     const reader = new Reader(client.watch('k', { startRevision: 1 }));

@@ -34,8 +34,18 @@ export interface WatchOptions extends KeyRange {
    * and is silent meanwhile, as etcd's is.
    */
   readonly requireLeader?: boolean;
-  /** Members split large responses, which are put together here; default true. */
+  /**
+   * Asks members to split large responses, which the client reassembles. By default this happens
+   * only where a response could exceed the client's limit: with a lower `responseBytesMax` or a
+   * custom `transport`. etcd takes minutes to split a revision with tens of thousands of events.
+   */
   readonly fragment?: boolean;
+  /**
+   * Called as soon as the stream of an accepted watch breaks. If it returns false, the watch ends
+   * after the updates already received, instead of resuming on a new stream. For readers that must
+   * validate the cluster after every reconnect.
+   */
+  readonly shouldResume?: () => boolean;
   /**
    * About how many bytes may wait for the reader before events are left with the members; default 8
    * MiB.
@@ -81,9 +91,10 @@ export interface Watcher extends AsyncReader<WatchUpdate> {
   cancel(): void;
 }
 
-/** The request, but for where to start. */
-export function watchRequest(key: Bytes, options: WatchOptions): WatchCreateRequest {
+/** Builds the create request, without its start revision. */
+export function watchRequest(key: Bytes, options: WatchOptions, fragmentByDefault = true): WatchCreateRequest {
   checkNames('watch', options, watchNames, operationNames);
+  if (typeof (options.shouldResume ?? Boolean) !== 'function') throw new TypeError('shouldResume must be a function');
   const { prefix = false, fromKey = false, end } = options;
   const range = rangeRequest(key, { prefix, fromKey, ...(end === undefined ? {} : { end: toBuffer(end) }) });
   const filters: number[] = [];
@@ -95,7 +106,7 @@ export function watchRequest(key: Bytes, options: WatchOptions): WatchCreateRequ
     filters,
     prevKv: options.prevKv === true,
     progressNotify: options.progressNotify === true,
-    fragment: options.fragment !== false,
+    fragment: (options.fragment ?? fragmentByDefault) !== false,
   });
 }
 
@@ -109,6 +120,7 @@ const watchNames: OptionTable<WatchOptions> = {
   createdNotify: true,
   requireLeader: true,
   fragment: true,
+  shouldResume: true,
   bufferBytesMax: 'number',
   signal: 'signal',
 };
