@@ -2,17 +2,19 @@
  * `kvctl backup`: a cluster of kvd is lost as a whole and comes back, and an etcd becomes what it
  * was.
  */
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import { afterAll, describe, expect, test } from 'vitest';
-import { History, kvctl, putLeased, Writers } from '../support/backup-story.ts';
+import { History, kvctl, putLeased, restoreCluster, Writers } from '../support/backup-story.ts';
 import { restoredEtcd } from '../support/etcd-after-restore.ts';
 import { EtcdProcess, etcdsToCompare, needsEtcd } from '../support/etcd-process.ts';
 import { calm, KvdCluster, kvctlProgram, waitFor } from '../support/kvd-process.ts';
 import { RawClient } from '../support/raw-client.ts';
+import { releasedBuild } from '../support/released.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'kvd-continuous-'));
 const open: (() => unknown)[] = [() => rmSync(directory, { recursive: true })];
@@ -26,16 +28,28 @@ function clientOf(endpoint: string): RawClient {
   return client;
 }
 
-/** What it has said so far is in `output`. */
+/** `output` returns its standard output and standard error so far. */
 function startBackup(path: string, endpoints: readonly string[]): { child: ChildProcess; output: () => string } {
   const args = [kvctlProgram, '--endpoints', endpoints.join(','), 'backup', 'run', path];
-  const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'inherit'] });
+  const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
   open.push(() => child.kill('SIGKILL'));
   let output = '';
-  child.stdout.on('data', (text) => {
-    output += text;
-  });
+  for (const stream of [child.stdout, child.stderr]) {
+    stream.on('data', (text) => {
+      output += text;
+    });
+  }
   return { child, output: () => output };
+}
+
+function waitForOutput(output: () => string, text: string): Promise<true> {
+  return waitFor(text, 60_000, async () => (output().includes(text) ? true : undefined));
+}
+
+async function startMember(): Promise<{ cluster: KvdCluster; endpoint: string }> {
+  const cluster = await KvdCluster.start(1);
+  open.push(() => cluster.close());
+  return { cluster, endpoint: cluster.endpoints[0]! };
 }
 
 test('a cluster that is gone comes back as it was at most a second before', async () => {
@@ -45,7 +59,7 @@ test('a cluster that is gone comes back as it was at most a second before', asyn
   const history = new History();
   const clients = cluster.endpoints.slice(0, 2).map(clientOf);
   const { child, output } = startBackup(backup, cluster.endpoints.toReversed());
-  await waitFor('a full backup', 60_000, async () => (output().includes('Full backup') ? true : undefined));
+  await waitForOutput(output, 'Full backup');
   const lease = /lease (\w+) granted/.exec(await kvctl(['lease', 'grant', '3600'], cluster.endpoints[0]))![1]!;
   await putLeased(clients[0]!, history, 'leased', BigInt(`0x${lease}`));
   const load = new Writers(clients, history, 'w');
@@ -63,7 +77,7 @@ test('a cluster that is gone comes back as it was at most a second before', asyn
   await Promise.all(cluster.members.map((member) => member.kill('SIGKILL')));
   child.kill('SIGTERM');
   await once(child, 'close');
-  const revision = Number(/Backed up to revision (\d+)\n$/.exec(output())?.[1]);
+  const revision = Number(/^Backed up to revision (\d+)$/m.exec(output())?.[1]);
   expect(child.exitCode).toBe(0);
   expect(revision).toBeGreaterThanOrEqual(lastRevision);
 
@@ -81,6 +95,92 @@ test('a cluster that is gone comes back as it was at most a second before', asyn
   for (const endpoint of restored.endpoints) {
     expect(await clientOf(endpoint).everything(lastRevision)).toEqual(expected);
     expect(await kvctl(['lease', 'timetolive', lease], endpoint)).toContain('granted with TTL(3600s)');
+  }
+});
+
+test('a paused recorder starts a new series if the cluster was restored and has passed its revision', async () => {
+  const backup = join(directory, 'restored');
+  const file = join(directory, 'before-mistake.db');
+  const { cluster, endpoint } = await startMember();
+  await kvctl(['put', 'config', 'good'], endpoint);
+  const { child, output } = startBackup(backup, [endpoint]);
+  await waitForOutput(output, 'Full backup at revision 2');
+  await kvctl(['del', 'config'], endpoint);
+  await kvctl(['put', 'other', '1'], endpoint);
+  await waitForOutput(
+    () =>
+      readdirSync(backup)
+        .filter((name) => name.endsWith('.changes'))
+        .map((name) => readFileSync(join(backup, name), 'latin1'))
+        .join(),
+    'other',
+  );
+  child.kill('SIGSTOP');
+  await cluster.members[0]!.kill('SIGKILL');
+  rmSync(cluster.members[0]!.options.directory, { recursive: true });
+  expect(await kvctl(['backup', 'export', backup, file, '--rev', '2'])).toMatch(
+    /\nState: series 1, revision 2, as of \S+Z, 1 key\n$/,
+  );
+  await restoreCluster(file, cluster);
+  // Revision 4 is the same change in both histories.
+  for (const key of ['a', 'other', 'b']) await kvctl(['put', key, '1'], endpoint);
+  child.kill('SIGCONT');
+  await waitForOutput(output, 'Full backup at revision 5');
+  child.kill('SIGTERM');
+  await once(child, 'close');
+  expect(await kvctl(['backup', 'verify', backup, '--running'], endpoint)).toContain('same at revision 5; keys: 4');
+  expect(await kvctl(['backup', 'changes', backup])).toMatch(/^3 \S+ DELETE config \(series 1\)\n/);
+  const exportRevision3 = ['backup', 'export', backup, `${file}.3`, '--rev', '3'];
+  await expect(kvctl(exportRevision3)).rejects.toThrow('choose with --series 1 or --series 2');
+  expect(await kvctl([...exportRevision3, '--series', '1'])).toMatch(/State: series 1, revision 3, .* 0 keys/);
+});
+
+test('the recorder exits when its directory is replaced, and leaves the new one alone', async () => {
+  const backup = join(directory, 'replaced');
+  const { endpoint } = await startMember();
+  const { child, output } = startBackup(backup, [endpoint]);
+  const closed = once(child, 'close');
+  await waitForOutput(output, 'Full backup');
+  renameSync(backup, `${backup}.moved`);
+  mkdirSync(backup);
+  await kvctl(['put', 'k', '1'], endpoint);
+  await closed;
+  expect(output()).toContain('the directory was moved, replaced or mounted over while in use');
+  expect([child.exitCode, readdirSync(backup)]).toEqual([1, []]);
+});
+
+test('a backup written by 0.9.0 is listed, verified, exported and continued', async ({ skip }) => {
+  const released = releasedBuild('514571d9') ?? skip('the git history does not contain 514571d9');
+  const backup = join(directory, 'released');
+  const { endpoint } = await startMember();
+  const client = clientOf(endpoint);
+  const run = (...args: string[]): Promise<string> => kvctl(['backup', ...args], endpoint);
+  const runReleased = async (...args: string[]): Promise<string> =>
+    (await promisify(execFile)(process.execPath, [released.kvctl, '--endpoints', endpoint, 'backup', ...args])).stdout;
+  await client.put('a', '1');
+  await client.put('b', '1');
+  await runReleased('run', backup, '--once');
+  const lease = /lease (\w+) granted/.exec(await kvctl(['lease', 'grant', '3600'], endpoint))![1]!;
+  await kvctl(['put', 'leased', '1', '--lease', lease], endpoint);
+  await client.delete('a');
+  await client.put('b', '2');
+  await runReleased('run', backup, '--once', '--full-every', '1ms');
+
+  expect(await run('list', backup, '-w', 'json')).toBe(await runReleased('list', backup, '-w', 'json'));
+  expect(await run('verify', backup, '--running')).toContain(
+    'series 1: revisions 3 to 6 are intact; keys at the end: 2',
+  );
+  const [oldFile, newFile] = [join(directory, 'by-old.db'), join(directory, 'by-new.db')];
+  await runReleased('export', backup, oldFile, '--rev', '5');
+  await run('export', backup, newFile, '--rev', '5');
+  expect(readFileSync(newFile).equals(readFileSync(oldFile))).toBe(true);
+
+  await client.put('c', '1');
+  expect(await run('run', backup, '--once')).toBe('Continuing after revision 6\nBacked up to revision 7\n');
+  for (const verify of [run, runReleased]) {
+    expect(await verify('verify', backup, '--running')).toContain(
+      'the running cluster is the same at revision 7; keys: 3',
+    );
   }
 });
 

@@ -1,7 +1,17 @@
-/** A backup that cannot do what it is asked for: damaged, incomplete, or of another time. */
+/** The backup cannot provide what was requested: it is corrupt, incomplete or ambiguous. */
 export class BackupError extends Error {
   constructor(message: string, options?: ErrorOptions) {
     super(message, options);
     this.name = 'BackupError';
+  }
+}
+
+/** Resolves to the BackupError that `promise` rejects with. Other errors still reject. */
+export async function orBackupError<T>(promise: Promise<T>): Promise<T | BackupError> {
+  try {
+    return await promise;
+  } catch (error) {
+    if (error instanceof BackupError) return error;
+    throw error;
   }
 }

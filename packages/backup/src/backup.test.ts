@@ -3,8 +3,9 @@ import { randomRuns } from '@quorate/base/testing';
 import { SnapshotResponse } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { findState, listSeries, type Moment, newestOf } from './catalog.ts';
+import { endOfSeries, listSeries } from './catalog.ts';
 import type { BackupFile } from './file-names.ts';
+import type { StateSelector } from './select-state.ts';
 import { BackedUp, copyOf, replaceChange, restoredFrom } from './testing/backed-up.ts';
 import type { FakeCluster, Write } from './testing/fake-cluster.ts';
 import { lostLeaseTtl } from './write-snapshot.ts';
@@ -19,7 +20,8 @@ async function revisionsOf(disk: Parameters<typeof listSeries>[0]): Promise<numb
   const revisions = new Set<number>();
   for (const series of await listSeries(disk)) {
     const first = series.fulls[0]?.revision ?? Number.POSITIVE_INFINITY;
-    for (let revision = first; revision <= (await newestOf(disk, series)).revision; revision++) revisions.add(revision);
+    for (let revision = first; revision <= (await endOfSeries(disk, series)).revision; revision++)
+      revisions.add(revision);
   }
   return [...revisions];
 }
@@ -139,7 +141,7 @@ describe('a day of a cluster that compacts every five minutes, as Kubernetes has
     for (let i = 0; i < 20; i++) {
       const timeMs = begunMs + random.below(24 * hourMs);
       const { revision } = seen.findLast(({ atMs }) => atMs <= timeMs)!;
-      expect(await findState(disk, { timeMs })).toMatchObject({ revision });
+      expect(await backup.restored({ timeMs })).toMatchObject({ revision });
     }
   });
 });
@@ -163,7 +165,9 @@ describe('an interruption', () => {
         await clock.run(100);
       }
       backup.crash(new SeededRandom(seed));
-      const { revision, kvs } = await backup.restored();
+      // A partly synced tail cannot be told from corruption, so the revision may have to be named.
+      const { revision } = await endOfSeries(backup.disk, (await listSeries(backup.disk))[0]!);
+      const { kvs } = await backup.restored({ revision });
       expect(revision).toBeGreaterThan(cluster.revision - 10);
       expect(kvs).toEqual(cluster.stateAt(revision));
       expect(await backup.once()).toBe(cluster.revision);
@@ -199,7 +203,7 @@ describe('an interruption', () => {
     expect(backup.turns).toEqual(['begun 2', 'compacted', 'begun 5']);
     for (const revision of [2, 5]) await mustBeAsItWas(backup.disk, cluster, revision);
     await expect(backup.restored({ revision: 3 })).rejects.toThrow(
-      'revision 3 is not in this backup, which has 2 to 2 and 5 to 5',
+      'revision 3 is not in this backup, which has 2 to 2 (series 1) and 5 to 5 (series 2)',
     );
   });
 
@@ -214,9 +218,15 @@ describe('an interruption', () => {
     for (const value of ['other', 'values']) cluster.write([{ key: 'a', value }]);
     await backup.once();
     expect(backup.turns).toEqual(['begun 4', 'replaced', 'begun 5']);
-    const valueAt = async (moment?: Moment) => (await backup.restored(moment)).kvs[0]!.value.toString();
+    const valueAt = async (selector?: StateSelector) => (await backup.restored(selector)).kvs[0]!.value.toString();
     expect(await valueAt()).toBe('values');
-    expect(await valueAt({ revision: 4 })).toBe('other');
+    await expect(valueAt({ revision: 4 })).rejects.toThrow(
+      'revision 4 is ambiguous, because several series have it; choose with --series 1 or --series 2',
+    );
+    expect(await valueAt({ revision: 4, series: 1 })).toBe('3');
+    expect(await valueAt({ revision: 4, series: 2 })).toBe('other');
+    // Both series have the same state here.
+    expect(await valueAt({ revision: 3 })).toBe('2');
     expect(await valueAt({ timeMs })).toBe('3');
   });
 });
@@ -224,16 +234,17 @@ describe('an interruption', () => {
 test('a cluster that does not answer is told of once, and when it is back', async () => {
   const backup = new BackedUp();
   const { cluster, clock, events } = backup;
-  const told = (): string[] => events.map(({ kind }) => kind).filter((kind) => kind === 'silent' || kind === 'heard');
+  const told = (): string[] =>
+    events.map(({ kind }) => kind).filter((kind) => kind === 'stalled' || kind === 'recovered');
   backup.start();
   await clock.run(10 * 60_000);
   expect(told()).toEqual([]);
   cluster.dead.add('');
   await clock.run(10 * 60_000);
-  expect(told()).toEqual(['silent']);
+  expect(told()).toEqual(['stalled']);
   cluster.dead.clear();
   await clock.run(60_000);
-  expect(told()).toEqual(['silent', 'heard']);
+  expect(told()).toEqual(['stalled', 'recovered']);
   await backup.stop();
 });
 
@@ -274,7 +285,7 @@ test('a time before the first full backup has its state if the cluster still had
     await clock.run(120_000);
     await backup.stop();
     const restored = backup.restored({ timeMs });
-    if (isCompacted) await expect(restored).rejects.toThrow('revision 2, the state of 2023-');
+    if (isCompacted) await expect(restored).rejects.toThrow('revision 2 was already compacted when 0001-');
     else expect(String((await restored).kvs[0]!.value)).toBe('then');
   }
 });
@@ -339,11 +350,11 @@ describe('damage', () => {
     await replaceChange(disk, cluster.stateAt(4)[0]!, Buffer.alloc(30, 'x'));
     await mustBeAsItWas(disk, cluster, 3);
     await expect(backup.restored({ revision: 5 })).rejects.toThrow(
-      'the changes between revisions 3 and 4 are missing: a file before',
+      /^the changes between revisions 3 and 4 are missing: 0001-\S+changes is corrupt at byte \d+$/,
     );
     const full = await disk.open(fulls[0]!.name, { write: true });
     await full.write(5_000, Buffer.from('x'));
-    await expect(backup.restored({ revision: 2 })).rejects.toThrow('does not fit its SHA-256');
+    await expect(backup.restored({ revision: 2 })).rejects.toThrow('does not match its SHA-256');
   });
 
   test('of the newest file is stepped over when the backup goes on', async () => {

@@ -1,10 +1,8 @@
-/** Lists the files of a backup directory, and finds those that a revision or a time needs. */
-import type { Disk } from '@quorate/base';
-import { BackupError } from './backup-error.ts';
+/** Lists the series in a backup directory, and finds where each one ends. */
+import type { ClusterId, Disk } from '@quorate/base';
+import { BackupError, orBackupError } from './backup-error.ts';
 import { type BackupFile, compareFiles, parseName } from './file-names.ts';
-import { FullBackup } from './full-backup.ts';
-import { endOf, revisionAt, type SeriesEnd } from './recorded-changes.ts';
-import type { StateFiles } from './state-at.ts';
+import { endOf, type TimedRevision } from './recorded-changes.ts';
 
 /** The files of one series, each kind in order. */
 export interface Series {
@@ -13,19 +11,17 @@ export interface Series {
   readonly changes: readonly BackupFile[];
 }
 
-/** Which state is meant; without either, the newest. */
-export interface Moment {
-  readonly revision?: number | undefined;
-  readonly timeMs?: number | undefined;
+/** The newest readable state of a series. */
+export interface SeriesEnd extends TimedRevision {
+  /** Undefined if no change file is readable. */
+  readonly clusterId: ClusterId | undefined;
+  /** Describes corruption in the newest change file, which may hide later revisions. */
+  readonly corruption: string | undefined;
+  /** Size of an interrupted write at the end of the newest change file. */
+  readonly tornBytes: number;
 }
 
-/** The files of a state. */
-export interface FoundState extends StateFiles {
-  /** The last time when the cluster is known to have been so; undefined for an earlier revision. */
-  readonly knownMs: number | undefined;
-}
-
-/** All series, the oldest first. Other files in the directory do not matter. */
+/** Returns all series, oldest first. Ignores unrelated files. */
 export async function listSeries(disk: Disk): Promise<Series[]> {
   const files = (await disk.list('')).flatMap((name) => parseName(name) ?? []).sort(compareFiles);
   return [...new Set(files.map(({ series }) => series))].map((number) => {
@@ -38,84 +34,33 @@ export async function listSeries(disk: Disk): Promise<Series[]> {
   });
 }
 
-/**
- * The files for a moment: of the newest series that has it, as a cluster that was restored has some
- * revisions again. Rejects with BackupError, which names what there is instead.
- */
-export async function findState(disk: Disk, moment: Moment = {}): Promise<FoundState> {
-  const series = (await listSeries(disk)).filter(({ fulls }) => fulls.length > 0);
-  if (series.length === 0) throw new BackupError('there is no full backup in this directory');
-  if (moment.timeMs !== undefined) return findTime(disk, series, moment.timeMs);
-  const ranges: string[] = [];
-  for (const one of series.toReversed()) {
-    const newest = await newestOf(disk, one);
-    const revision = moment.revision ?? newest.revision;
-    const full = revision <= newest.revision ? await fullFor(disk, one, revision) : undefined;
-    const knownMs = revision === newest.revision ? newest.timeMs : undefined;
-    if (full !== undefined) return { full, changes: one.changes, revision, knownMs };
-    ranges.unshift(`${one.fulls[0]!.revision} to ${newest.revision}`);
-  }
-  throw new BackupError(`revision ${moment.revision} is not in this backup, which has ${ranges.join(' and ')}`);
-}
-
-/** The newest one before a revision, or the first one if that still has the history from there. */
-async function fullFor(disk: Disk, { fulls }: Series, revision: number): Promise<BackupFile | undefined> {
-  const before = fulls.findLast((file) => file.revision <= revision);
-  const [first] = fulls;
-  if (before !== undefined || first === undefined) return before;
-  const full = await FullBackup.open(disk, first.name);
-  try {
-    return (await full.compactRevision()) <= revision ? first : undefined;
-  } finally {
-    await full.close();
-  }
-}
-
-/** The newest state: behind the last change, or in a full backup that is newer than all changes. */
-export async function newestOf(
-  disk: Disk,
-  series: Series,
-): Promise<{ readonly revision: number; readonly timeMs: number }> {
-  const end = await endOfSeries(disk, series);
-  const full = series.fulls.at(-1);
-  return end === undefined || (full !== undefined && full.revision > end.revision) ? full! : end;
-}
-
-/** Of the last file that can be read; undefined for a series without one. */
-export async function endOfSeries(disk: Disk, { changes }: Series): Promise<SeriesEnd | undefined> {
+/** Finds the last readable change, or the last full backup if that is newer. */
+export async function endOfSeries(disk: Disk, { fulls, changes }: Series): Promise<SeriesEnd> {
+  const full = fulls.at(-1);
+  let corruption: string | undefined;
   for (const file of changes.toReversed()) {
+    const end = await orBackupError(endOf(disk, file));
+    corruption ??= end instanceof BackupError ? end.message : end.corruption;
+    if (end instanceof BackupError) continue;
+    const { revision, timeMs } = full !== undefined && full.revision > end.revision ? full : end;
+    const tornBytes = corruption === undefined ? end.unreadableBytes : 0;
+    return { revision, timeMs, clusterId: end.clusterId, corruption, tornBytes };
+  }
+  const { revision, timeMs } = full ?? { revision: changes[0]!.revision - 1, timeMs: changes[0]!.timeMs };
+  return { revision, timeMs, clusterId: undefined, corruption, tornBytes: 0 };
+}
+
+export async function totalBytes(disk: Disk, files: readonly BackupFile[]): Promise<number> {
+  let sizeBytes = 0;
+  for (const { name } of files) {
+    const file = await disk.open(name, { write: false });
     try {
-      return await endOf(disk, file);
-    } catch (error) {
-      if (!(error instanceof BackupError)) throw error;
+      sizeBytes += await file.size();
+    } finally {
+      await file.close();
     }
   }
-  return undefined;
-}
-
-async function findTime(disk: Disk, series: readonly Series[], timeMs: number): Promise<FoundState> {
-  const one = series.findLast(({ changes }) => changes.some((file) => file.timeMs <= timeMs));
-  if (one === undefined) {
-    const first = series[0]!.fulls[0]!;
-    throw new BackupError(`the backup begins at ${timeText(first.timeMs)}, with revision ${first.revision}`);
-  }
-  const newest = await newestOf(disk, one);
-  if (one === series.at(-1) && timeMs > newest.timeMs) {
-    throw new BackupError(`the backup ends at ${timeText(newest.timeMs)}, with revision ${newest.revision}`);
-  }
-  const file = one.changes.findLast((changes) => changes.timeMs <= timeMs)!;
-  const { revision, timeMs: knownMs } = await revisionAt(disk, file, timeMs);
-  const fulls = one.fulls.filter((candidate) => candidate.revision <= revision);
-  // While nothing changed, later ones have the same revision, but maybe other users.
-  const full =
-    fulls.findLast((candidate) => candidate.timeMs <= timeMs) ?? fulls[0] ?? (await fullFor(disk, one, revision));
-  if (full === undefined) {
-    throw new BackupError(
-      `revision ${revision}, the state of ${timeText(timeMs)}, is not in this backup: when the next full backup was taken, the ` +
-        'cluster had compacted it',
-    );
-  }
-  return { full, changes: one.changes, revision, knownMs };
+  return sizeBytes;
 }
 
 export function timeText(timeMs: number): string {

@@ -1,17 +1,33 @@
-/** Reads a file of changes from its first frame to the last whole one. */
-import type { Disk, DiskFile } from '@quorate/base';
+/** Reads a change file from its first frame to its last valid one. */
+import type { Disk, DiskFile, LeaseId } from '@quorate/base';
+import { DecodeError } from '@quorate/proto';
+import { BackupError } from './backup-error.ts';
 import {
+  type Change,
   type ChangeFileHeader,
   decodeFrame,
   decodeHeader,
   type Frame,
+  FrameType,
   frameHeaderBytes,
   frameSize,
-  textBytesMax,
+  headerBytesMax,
+  isTornWrite,
+  readChanges,
+  readLease,
 } from './change-format.ts';
 import type { BackupFile } from './file-names.ts';
 
-/** Read in one go, if it is there. */
+/** The decoded content of one frame. With neither changes nor a lease, it is a heartbeat. */
+export interface ChangeRecord {
+  /** When the recorder wrote it. */
+  readonly timeMs: number;
+  /** Complete revisions. Keys and values are views of a read buffer: copy what is kept. */
+  readonly changes: readonly Change[];
+  readonly lease: { readonly id: LeaseId; readonly ttl: number } | undefined;
+}
+
+/** Read-ahead size. */
 const windowBytes = 256 * 1024;
 
 export class ChangeFile {
@@ -19,8 +35,8 @@ export class ChangeFile {
   readonly header: ChangeFileHeader;
   readonly sizeBytes: number;
   readonly #file: DiskFile;
-  #wholeBytes: number;
-  #isDamaged = false;
+  #validBytes: number;
+  #isCorrupt = false;
   #window: Buffer = Buffer.alloc(0);
   #windowAt = 0;
 
@@ -29,49 +45,54 @@ export class ChangeFile {
     this.name = name;
     this.header = header;
     this.sizeBytes = sizeBytes;
-    this.#wholeBytes = header.sizeBytes;
+    this.#validBytes = header.sizeBytes;
   }
 
-  /** Rejects with BackupError when the header is damaged or of a later version. */
-  static async open(disk: Disk, { name }: Pick<BackupFile, 'name'>): Promise<ChangeFile> {
+  /** Rejects with BackupError if the header is corrupt, and UnsupportedError for a later format. */
+  static async open(disk: Disk, { name, revision }: BackupFile): Promise<ChangeFile> {
     const file = await disk.open(name, { write: false });
     try {
       const sizeBytes = await file.size();
-      return new ChangeFile(file, name, decodeHeader(await file.read(0, textBytesMax), name), sizeBytes);
+      const header = decodeHeader(await file.read(0, headerBytesMax), name);
+      if (header.after + 1 !== revision) {
+        throw new BackupError(`${name} does not match its name: it starts at revision ${header.after + 1}`);
+      }
+      return new ChangeFile(file, name, header, sizeBytes);
     } catch (error) {
       await file.close();
       throw error;
     }
   }
 
-  /** Where the last whole frame ends that was read. What follows is of no use. */
-  get wholeBytes(): number {
-    return this.#wholeBytes;
+  /** End offset of the last valid frame read so far. */
+  get validBytes(): number {
+    return this.#validBytes;
   }
 
-  /**
-   * Whether the last frame that was read is all there, but not as it was written. One that ends too
-   * early is an interrupted write.
-   */
-  get isDamaged(): boolean {
-    return this.#isDamaged;
+  /** Whether {@link records} stopped at corruption, as opposed to the end or an interrupted write. */
+  get isCorrupt(): boolean {
+    return this.#isCorrupt;
   }
 
-  /**
-   * The frames in order, up to the first that is not whole. Payloads are views: copy what is kept.
-   */
-  async *frames(): AsyncGenerator<Frame, void, undefined> {
-    for (;;) {
-      const at = this.#wholeBytes;
+  /** Yields the records in order, up to the first frame that is incomplete or corrupt. */
+  async *records(): AsyncGenerator<ChangeRecord, void, undefined> {
+    while (this.#validBytes + frameHeaderBytes <= this.sizeBytes) {
+      const at = this.#validBytes;
       const header = await this.#read(at, frameHeaderBytes);
-      if (header.length < frameHeaderBytes) return;
       const sizeBytes = frameSize(header);
-      if (at + sizeBytes > this.sizeBytes) return;
-      const frame = decodeFrame(await this.#read(at, sizeBytes));
-      this.#isDamaged = frame === undefined;
-      if (frame === undefined) return;
-      this.#wholeBytes = at + sizeBytes;
-      yield frame;
+      const bytes = await this.#read(at, sizeBytes);
+      if (bytes.length < sizeBytes) {
+        this.#isCorrupt = !isTornWrite(bytes);
+        return;
+      }
+      const frame = decodeFrame(bytes);
+      const record = frame === undefined ? undefined : decodeRecord(frame);
+      if (record === undefined) {
+        this.#isCorrupt = true;
+        return;
+      }
+      this.#validBytes = at + sizeBytes;
+      yield record;
     }
   }
 
@@ -79,13 +100,25 @@ export class ChangeFile {
     await this.#file.close();
   }
 
-  /** Up to the size that the file had when it was opened. */
+  /** Reads no further than the size that the file had when it was opened. */
   async #read(at: number, length: number): Promise<Buffer> {
     const wanted = Math.min(length, this.sizeBytes - at);
     const from = at - this.#windowAt;
     if (from >= 0 && from + wanted <= this.#window.length) return this.#window.subarray(from, from + wanted);
     this.#window = await this.#file.read(at, Math.min(Math.max(wanted, windowBytes), this.sizeBytes - at));
     this.#windowAt = at;
+    if (this.#window.length < wanted) throw new BackupError(`${this.name} was truncated while it was being read`);
     return this.#window.subarray(0, wanted);
+  }
+}
+
+/** Returns undefined for an unknown type or an invalid payload. */
+function decodeRecord({ type, timeMs, payload }: Frame): ChangeRecord | undefined {
+  try {
+    if (type === FrameType.changes) return { timeMs, changes: readChanges(payload), lease: undefined };
+    return type === FrameType.lease ? { timeMs, changes: [], lease: readLease(payload) } : undefined;
+  } catch (error) {
+    if (error instanceof DecodeError) return undefined;
+    throw error;
   }
 }

@@ -1,6 +1,7 @@
 /** Lists the recorded changes with their times, for `backup changes`. */
 import type { Disk, Key } from '@quorate/base';
-import { endOfSeries, listSeries } from './catalog.ts';
+import { BackupError, orBackupError } from './backup-error.ts';
+import { endOfSeries, type Series } from './catalog.ts';
 import { isDelete } from './change-format.ts';
 import { recordedChanges } from './recorded-changes.ts';
 
@@ -9,23 +10,36 @@ export interface LoggedChange {
   readonly timeMs: number;
   readonly type: 'PUT' | 'DELETE';
   readonly key: Key;
+  readonly series: number;
 }
 
-/** All changes of keys that begin with `prefix`, from the oldest on, in small batches. */
-export async function* loggedChanges(
+/**
+ * Passes the changes to keys with `prefix` to `onChanges`, oldest first and in small batches.
+ * Continues with the next series after corruption, and rejects with BackupError at the end.
+ */
+export async function listChanges(
   disk: Disk,
-  prefix: Key,
-): AsyncGenerator<readonly LoggedChange[], void, undefined> {
-  for (const series of await listSeries(disk)) {
-    const end = await endOfSeries(disk, series);
-    if (end === undefined) continue;
-    const range = { after: series.changes[0]!.revision - 1, upTo: end.revision };
-    for await (const { timeMs, changes } of recordedChanges(disk, series.changes, range)) {
+  { series, prefix }: { readonly series: readonly Series[]; readonly prefix: Key },
+  onChanges: (changes: readonly LoggedChange[]) => void,
+): Promise<void> {
+  const listOne = async (one: Series): Promise<void> => {
+    const [first] = one.changes;
+    if (first === undefined) return;
+    const { revision: upTo, corruption } = await endOfSeries(disk, { ...one, fulls: [] });
+    for await (const { timeMs, changes } of recordedChanges(disk, one.changes, { after: first.revision - 1, upTo })) {
       const logged = changes.map((change): LoggedChange => {
         const { key, modRevision: revision } = change.kv;
-        return { revision, timeMs, type: isDelete(change) ? 'DELETE' : 'PUT', key: key.toString('latin1') };
+        const type = isDelete(change) ? 'DELETE' : 'PUT';
+        return { revision, timeMs, type, key: key.toString('latin1'), series: one.number };
       });
-      yield logged.filter(({ key }) => key.startsWith(prefix));
+      onChanges(logged.filter(({ key }) => key.startsWith(prefix)));
     }
+    if (corruption !== undefined) throw new BackupError(`${corruption}; changes after revision ${upTo} are unreadable`);
+  };
+  const problems: string[] = [];
+  for (const one of series) {
+    const outcome = await orBackupError(listOne(one));
+    if (outcome instanceof BackupError) problems.push(outcome.message);
   }
+  if (problems.length > 0) throw new BackupError(problems.join('; '));
 }

@@ -1,9 +1,9 @@
 /**
- * Appends changes, which `change-format.ts` encodes, to the newest file of a series, and begins the
- * next one when it is large or old. What was appended is durable a moment later; a file has its
- * name only when it begins well.
+ * Appends to the newest change file of a series, and rotates it when it is large or old. Appended
+ * data is synced shortly afterward. A new file gets its name only once its header is durable.
  */
 import type { Clock, ClusterId, Disk, DiskFile, LeaseId, Timer } from '@quorate/base';
+import { BackupError } from './backup-error.ts';
 import {
   type Change,
   changePayload,
@@ -14,9 +14,9 @@ import {
   leasePayload,
 } from './change-format.ts';
 import { syncNames } from './durable-names.ts';
-import { nameOf } from './file-names.ts';
+import { type BackupFile, nameOf } from './file-names.ts';
 
-/** Longest time that a change waits to be durable. */
+/** Longest time that a change waits to be synced. */
 const syncDelayMs = 200;
 const partName = 'changes.part';
 
@@ -31,135 +31,138 @@ export interface WriterOptions {
   readonly limits: FileLimits;
   readonly series: number;
   readonly clusterId: ClusterId;
-  /** Called when the disk fails; nothing more is written then. */
-  readonly onFailure: (error: unknown) => void;
-}
-
-/** Where a writer goes on. */
-export interface WriterStart {
+  /** The last revision before the first change to be written. */
   readonly revision: number;
-  /** The last change, by which the cluster is known again. */
-  readonly last: Change | undefined;
+  /** A file to continue, which ends with a valid frame. Without it, a new file is created. */
+  readonly appendTo: BackupFile | undefined;
+  /** Called when the disk fails. Nothing is written after that. */
+  readonly onFailure: (error: unknown) => void;
 }
 
 interface OpenFile {
   readonly file: DiskFile;
+  readonly name: string;
   readonly begunMs: number;
   sizeBytes: number;
 }
 
 export class ChangeWriter {
   readonly #options: WriterOptions;
-  #open: OpenFile;
+  #current: OpenFile | undefined;
   #revision: number;
-  #last: Change | undefined;
-  /**
-   * Everything that is to be done to the files, in order; rejected for good by the first failure.
-   */
-  #work: Promise<unknown> = Promise.resolve();
-  #sync: Timer | undefined;
+  /** Serializes file operations. Stays rejected after the first failure. */
+  #queue: Promise<unknown> = Promise.resolve();
+  #syncTimer: Timer | undefined;
 
-  private constructor(options: WriterOptions, open: OpenFile, { revision, last }: WriterStart) {
+  /** Does not touch the disk until {@link open}. */
+  constructor(options: WriterOptions) {
     this.#options = options;
-    this.#open = open;
-    this.#revision = revision;
-    this.#last = last;
+    this.#revision = options.revision;
   }
 
-  /** Begins a file. */
-  static async begin(options: WriterOptions, start: WriterStart): Promise<ChangeWriter> {
-    return new ChangeWriter(options, await beginFile(options, start), start);
+  /** The last revision that has been written. */
+  get revision(): number {
+    return this.#revision;
   }
 
-  /** Goes on in the file `name`, which is whole and ends at `sizeBytes`. */
-  static async continue(
-    options: WriterOptions,
-    start: WriterStart,
-    { name, timeMs, sizeBytes }: { readonly name: string; readonly timeMs: number; readonly sizeBytes: number },
-  ): Promise<ChangeWriter> {
-    const file = await options.disk.open(name, { write: true });
-    return new ChangeWriter(options, { file, begunMs: timeMs, sizeBytes }, start);
-  }
-
-  /** Resolves when they are written: changes of whole revisions, which follow what is there. */
-  async changes(changes: readonly Change[]): Promise<void> {
-    await this.#do(async () => {
-      if (this.#isFull()) await this.#next();
-      for (const payload of changePayloads(changes)) await this.#append(FrameType.changes, payload);
-      const last = changes.at(-1)!;
-      this.#last = last;
-      this.#revision = last.kv.modRevision;
+  /** Must precede any write. Idempotent. */
+  async open(): Promise<void> {
+    const { disk, appendTo } = this.#options;
+    await this.#enqueue(async () => {
+      this.#current ??= await (appendTo === undefined ? this.#create() : reopen(disk, appendTo));
     });
   }
 
-  /** Writes that there were no changes until now. */
-  async noChanges(): Promise<void> {
-    await this.#do(() => this.#append(FrameType.changes, changePayload([])));
+  /** Appends the changes of the next complete revisions. */
+  async changes(changes: readonly Change[]): Promise<void> {
+    await this.#enqueue(async () => {
+      if (this.#isFull()) {
+        await this.#closeFile();
+        this.#current = await this.#create();
+      }
+      for (const payload of changePayloads(changes)) await this.#append(FrameType.changes, payload);
+      this.#revision = changes.at(-1)!.kv.modRevision;
+    });
+  }
+
+  /** Records that nothing has changed up to now. */
+  async heartbeat(): Promise<void> {
+    await this.#enqueue(() => this.#append(FrameType.changes, changePayload([])));
   }
 
   async lease(id: LeaseId, ttl: number): Promise<void> {
-    await this.#do(() => this.#append(FrameType.lease, leasePayload(id, ttl)));
+    await this.#enqueue(() => this.#append(FrameType.lease, leasePayload(id, ttl)));
   }
 
-  /** Everything that was written is durable when it resolves. */
+  /** Resolves when everything written is durable. */
   async close(): Promise<void> {
-    this.#sync?.cancel();
-    await this.#do(async () => {
-      await this.#open.file.sync();
-      await this.#open.file.close();
-    });
+    try {
+      await this.#enqueue(() => this.#closeFile());
+    } finally {
+      this.#syncTimer?.cancel();
+    }
   }
 
   async #append(type: FrameType, payload: Buffer): Promise<void> {
+    const current = this.#current!;
     const frame = encodeFrame({ type, timeMs: this.#options.clock.wallMs(), payload });
-    await this.#open.file.write(this.#open.sizeBytes, frame);
-    this.#open.sizeBytes += frame.length;
-    this.#sync ??= this.#options.clock.after(syncDelayMs, () => {
-      this.#sync = undefined;
-      // The failure was told.
-      this.#do(() => this.#open.file.sync()).catch(() => undefined);
+    await current.file.write(current.sizeBytes, frame);
+    current.sizeBytes += frame.length;
+    this.#syncTimer ??= this.#options.clock.after(syncDelayMs, () => {
+      this.#syncTimer = undefined;
+      // onFailure reports the error.
+      this.#enqueue(() => this.#sync()).catch(() => undefined);
     });
+  }
+
+  async #sync(): Promise<void> {
+    if (this.#current === undefined) return;
+    const { file, name } = this.#current;
+    await file.sync();
+    // Writes to an open file keep succeeding after it was deleted, or its directory was replaced.
+    if (!(await this.#options.disk.exists(name))) throw new BackupError(`${name} was deleted while it was in use`);
   }
 
   #isFull(): boolean {
     const { limits, clock } = this.#options;
-    return this.#open.sizeBytes >= limits.sizeBytes || clock.wallMs() - this.#open.begunMs >= limits.ageMs;
+    const { sizeBytes, begunMs } = this.#current!;
+    return sizeBytes >= limits.sizeBytes || clock.wallMs() - begunMs >= limits.ageMs;
   }
 
-  async #next(): Promise<void> {
-    await this.#open.file.sync();
-    await this.#open.file.close();
-    this.#open = await beginFile(this.#options, { revision: this.#revision, last: this.#last });
+  async #closeFile(): Promise<void> {
+    await this.#sync();
+    await this.#current?.file.close();
+    this.#current = undefined;
   }
 
-  #do(work: () => Promise<unknown>): Promise<unknown> {
-    this.#work = this.#work.then(work);
-    this.#work.catch(this.#options.onFailure);
-    return this.#work;
+  async #create(): Promise<OpenFile> {
+    const { disk, clock, series, clusterId } = this.#options;
+    const begunMs = clock.wallMs();
+    const header = encodeHeader({ clusterId, after: this.#revision, begunMs });
+    await disk.remove(partName);
+    const file = await disk.create(partName);
+    await file.write(0, header);
+    await file.sync();
+    const name = await unusedName(disk, { kind: 'changes', series, revision: this.#revision + 1, timeMs: begunMs });
+    await disk.rename(partName, name);
+    await syncNames(disk);
+    return { file, name, begunMs, sizeBytes: header.length };
+  }
+
+  #enqueue(operation: () => Promise<unknown>): Promise<unknown> {
+    this.#queue = this.#queue.then(operation);
+    this.#queue.catch(this.#options.onFailure);
+    return this.#queue;
   }
 }
 
-async function beginFile(
-  { disk, clock, series, clusterId }: WriterOptions,
-  { revision, last }: WriterStart,
-): Promise<OpenFile> {
-  const begunMs = clock.wallMs();
-  const header = encodeHeader({ clusterId, after: revision, begunMs });
-  const repeated = last === undefined ? [] : [changePayload([last])];
-  const frames = repeated.map((payload) => encodeFrame({ type: FrameType.changes, timeMs: begunMs, payload }));
-  const bytes = Buffer.concat([header, ...frames]);
-  await disk.remove(partName);
-  const file = await disk.create(partName);
-  await file.write(0, bytes);
-  await file.sync();
-  const name = await freeName(disk, { kind: 'changes', series, revision: revision + 1, timeMs: begunMs });
-  await disk.rename(partName, name);
-  await syncNames(disk);
-  return { file, begunMs, sizeBytes: bytes.length };
+async function reopen(disk: Disk, { name, timeMs }: BackupFile): Promise<OpenFile> {
+  const file = await disk.open(name, { write: true });
+  return { file, name, begunMs: timeMs, sizeBytes: await file.size() };
 }
 
-/** Nothing is overwritten: what was begun in the same second keeps its name. */
-async function freeName(disk: Disk, wanted: Parameters<typeof nameOf>[0]): Promise<string> {
+/** Avoids overwriting a file that was created for the same revision in the same second. */
+async function unusedName(disk: Disk, wanted: Omit<BackupFile, 'name'>): Promise<string> {
   const name = nameOf(wanted);
-  return (await disk.exists(name)) ? freeName(disk, { ...wanted, timeMs: wanted.timeMs + 1_000 }) : name;
+  return (await disk.exists(name)) ? unusedName(disk, { ...wanted, timeMs: wanted.timeMs + 1_000 }) : name;
 }

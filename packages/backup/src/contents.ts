@@ -1,12 +1,9 @@
-/** What `backup list` shows of a backup directory: one part for each full backup. */
+/** Summarizes a backup directory for `backup list`, with one part per full backup. */
 import type { Disk } from '@quorate/base';
-import { listSeries, newestOf, type Series } from './catalog.ts';
+import { endOfSeries, listSeries, type Series, totalBytes } from './catalog.ts';
 import type { BackupFile } from './file-names.ts';
 
-/**
- * A full backup, and the changes from there to the next one. Every revision in between can be
- * restored.
- */
+/** A full backup and the changes up to the next one. Every revision in between can be restored. */
 export interface BackupPart {
   readonly series: number;
   readonly firstRevision: number;
@@ -17,40 +14,42 @@ export interface BackupPart {
   readonly changesBytes: number;
 }
 
-/** In the order of history. */
-export async function listParts(disk: Disk): Promise<BackupPart[]> {
+export interface BackupContents {
+  /** Oldest first. */
+  readonly parts: readonly BackupPart[];
+  /** Reasons why the parts cover less than what was recorded. */
+  readonly warnings: readonly string[];
+}
+
+export async function listContents(disk: Disk): Promise<BackupContents> {
   const parts: BackupPart[] = [];
+  const warnings: string[] = [];
   for (const series of await listSeries(disk)) {
+    const last = await endOfSeries(disk, series);
+    if (series.fulls.length === 0) warnings.push(`series ${series.number} has no full backup, and cannot be restored`);
+    if (last.corruption !== undefined) {
+      warnings.push(`${last.corruption}; series ${series.number} is readable up to revision ${last.revision}`);
+    }
     for (const [i, full] of series.fulls.entries()) {
       const next = series.fulls[i + 1];
-      const end = next ?? (await newestOf(disk, series));
+      const end = next ?? last;
       parts.push({
         series: series.number,
         firstRevision: full.revision,
         lastRevision: end.revision,
         fromMs: full.timeMs,
         toMs: end.timeMs,
-        fullBytes: await sizeOf(disk, [full]),
-        changesBytes: await sizeOf(disk, changesBetween(series, full, next)),
+        fullBytes: await totalBytes(disk, [full]),
+        changesBytes: await totalBytes(disk, changesBetween(series, full, next)),
       });
     }
   }
-  return parts;
+  return { parts, warnings };
 }
 
-/** A file that was begun before a full backup counts for the one before. */
+/** A change file that starts before a full backup counts toward the previous one. */
 function changesBetween({ changes }: Series, { revision }: BackupFile, next: BackupFile | undefined): BackupFile[] {
   return changes.filter(
     (file) => file.revision > revision && file.revision <= (next?.revision ?? Number.POSITIVE_INFINITY),
   );
-}
-
-async function sizeOf(disk: Disk, files: readonly BackupFile[]): Promise<number> {
-  let sizeBytes = 0;
-  for (const { name } of files) {
-    const file = await disk.open(name, { write: false });
-    sizeBytes += await file.size();
-    await file.close();
-  }
-  return sizeBytes;
 }

@@ -3,10 +3,10 @@
  * with the SHA-256 of everything before it. Only this file knows what is where in it.
  */
 import { createHash } from 'node:crypto';
-import type { Disk, DiskFile, Key } from '@quorate/base';
+import { CorruptionError, type Disk, type DiskFile, type Key } from '@quorate/base';
 import { type BoltBucket, BoltError, BoltFile, type BoltRow } from '@quorate/bbolt';
 import { compactionMarks, decodeMark, isTombstoneKey, parseRowKey } from '@quorate/mvcc';
-import { readKeyValueKey } from '@quorate/proto';
+import { DecodeError, readKeyValueKey } from '@quorate/proto';
 import { BackupError } from './backup-error.ts';
 import type { Version } from './version.ts';
 
@@ -62,7 +62,7 @@ export class FullBackup {
   async *versions(upTo: number): AsyncGenerator<readonly Version[], void, undefined> {
     for await (const rows of this.rows(bucketNames.keys)) {
       // `etcdutl snapshot restore --bump-revision` leaves a row without a record.
-      const versions = rows.filter(({ value }) => value.length > 0).map(versionOf);
+      const versions = this.decode(() => rows.filter(({ value }) => value.length > 0).map(versionOf));
       yield versions.filter(({ main }) => main <= upTo);
     }
   }
@@ -71,7 +71,11 @@ export class FullBackup {
   async revision(): Promise<number> {
     let revision = await this.compactRevision();
     for await (const rows of this.rows(bucketNames.keys)) {
-      if (rows.length > 0) revision = Math.max(revision, parseRowKey(rows.at(-1)!.key).main);
+      if (rows.length > 0)
+        revision = Math.max(
+          revision,
+          this.decode(() => parseRowKey(rows.at(-1)!.key).main),
+        );
     }
     return revision;
   }
@@ -81,13 +85,22 @@ export class FullBackup {
     let revision = 1;
     for await (const rows of this.rows(bucketNames.meta)) {
       const marks = rows.filter(({ key }) => Object.values<string>(compactionMarks).includes(key));
-      revision = Math.max(revision, ...marks.map(({ value }) => decodeMark(value)));
+      revision = Math.max(revision, ...this.decode(() => marks.map(({ value }) => decodeMark(value))));
     }
     return revision;
   }
 
   async close(): Promise<void> {
     await this.#file.close();
+  }
+
+  /** Runs a decoder on rows of this file. Throws BackupError if they are malformed. */
+  decode<T>(decode: () => T): T {
+    try {
+      return decode();
+    } catch (error) {
+      throw damageIn(this.name, error);
+    }
   }
 }
 
@@ -103,9 +116,10 @@ async function mustFitHash(file: DiskFile, name: string): Promise<void> {
     hash.update(await file.read(at, Math.min(pieceBytes, sizeBytes - at)));
   }
   if (sizeBytes > 0 && hash.digest().equals(await file.read(sizeBytes, hashBytes))) return;
-  throw new BackupError(`${name} does not fit its SHA-256: it is damaged or incomplete`);
+  throw new BackupError(`${name} does not match its SHA-256: it is corrupt or truncated`);
 }
 
 function damageIn(name: string, error: unknown): unknown {
-  return error instanceof BoltError ? new BackupError(`${name}: ${error.message}`, { cause: error }) : error;
+  const isCorruption = error instanceof BoltError || error instanceof CorruptionError || error instanceof DecodeError;
+  return isCorruption ? new BackupError(`${name}: ${error.message}`, { cause: error }) : error;
 }

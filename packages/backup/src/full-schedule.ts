@@ -1,63 +1,61 @@
-/** Takes a full backup of a series whenever one is due, and removes what is too old then. */
-import { BackupError } from './backup-error.ts';
-import { removeBefore, takeFull } from './full-backups.ts';
+/** Takes a full backup of a series whenever one is due, and applies retention around it. */
 import type { RecorderOptions } from './recorder.ts';
+import { applyRetention } from './retention.ts';
+import { type TakeOptions, takeFull } from './take-full.ts';
+
+/** The watch connection under which a full backup is taken. Its signal aborts the backup. */
+export type FullSource = Pick<TakeOptions, 'series' | 'clusterId' | 'confirm' | 'signal'>;
 
 const retryMs = 60_000;
 
 export class FullSchedule {
   readonly #options: RecorderOptions;
-  readonly #series: number;
-  readonly #over = new AbortController();
   #lastMs: number | undefined;
-  /** After a failure. */
-  #notBeforeMs = 0;
+  #retryAtMs = 0;
   #running: Promise<void> | undefined;
 
-  /** `lastMs`: when the newest one of the series was taken; undefined when there is none. */
-  constructor(options: RecorderOptions, series: number, lastMs: number | undefined) {
+  /** `lastMs` is the time of the newest full backup in the series, if there is one. */
+  constructor(options: RecorderOptions, lastMs: number | undefined) {
     this.#options = options;
-    this.#series = series;
     this.#lastMs = lastMs;
   }
 
-  /** Begins one in the background if it is due; a failure is told, and it is tried again later. */
-  beginIfDue(): void {
+  /** Starts a backup in the background if one is due. A failure is reported and retried later. */
+  startIfDue(source: FullSource): void {
     const { clock, onEvent } = this.#options;
-    this.#running ??= this.takeIfDue()
+    this.#running ??= this.takeIfDue(source)
       .catch((error: unknown) => {
-        this.#notBeforeMs = clock.nowMs() + retryMs;
-        if (!this.#over.signal.aborted && !this.#options.signal.aborted) onEvent({ kind: 'fullFailed', error });
+        if (source.signal.aborted) return;
+        this.#retryAtMs = clock.nowMs() + retryMs;
+        onEvent({ kind: 'fullFailed', error });
       })
       .finally(() => {
         this.#running = undefined;
       });
   }
 
-  /** Rejects when the cluster or the disk does not let it. */
-  async takeIfDue(): Promise<void> {
-    const { disk, cluster, clock, keepMs, onEvent } = this.#options;
+  /** Rejects if the cluster or the disk fails. */
+  async takeIfDue(source: FullSource): Promise<void> {
+    const { disk, cluster, clock, onEvent } = this.#options;
     const startedMs = clock.wallMs();
     if (!this.#isDue(startedMs)) return;
-    const signal = AbortSignal.any([this.#over.signal, this.#options.signal]);
-    onEvent({ kind: 'full', ...(await takeFull({ disk, cluster, clock, series: this.#series, signal })) });
+    // Expired files may occupy the space that the new backup needs.
+    await applyRetention(this.#options);
+    onEvent({ kind: 'full', ...(await takeFull({ disk, cluster, clock, ...source })) });
     this.#lastMs = startedMs;
-    if (keepMs === 0) return;
-    const names = await removeBefore(disk, clock.wallMs() - keepMs);
-    if (names.length > 0) onEvent({ kind: 'removed', names });
+    await applyRetention(this.#options);
+  }
+
+  /** Resolves when no background backup is running. */
+  async settled(): Promise<void> {
+    await this.#running;
   }
 
   #isDue(wallMs: number): boolean {
     const { clock, fullEveryMs } = this.#options;
-    if (clock.nowMs() < this.#notBeforeMs) return false;
+    if (clock.nowMs() < this.#retryAtMs) return false;
     const sinceMs = wallMs - (this.#lastMs ?? Number.NEGATIVE_INFINITY);
-    // A clock that was ahead for a while must not put off all further ones.
+    // A backup taken while the clock was ahead must not postpone all later ones.
     return sinceMs >= fullEveryMs || sinceMs < 0;
-  }
-
-  /** Resolves when nothing of it runs any more. */
-  async close(): Promise<void> {
-    this.#over.abort(new BackupError('the backup ended'));
-    await this.#running;
   }
 }

@@ -1,10 +1,12 @@
 export { BackupError } from './backup-error.ts';
-export { type FoundState, findState, type Moment, timeText } from './catalog.ts';
-export { type LoggedChange, loggedChanges } from './change-log.ts';
-export { type BackupPart, listParts } from './contents.ts';
+export { timeText } from './catalog.ts';
+export { type LoggedChange, listChanges } from './change-log.ts';
+export { type BackupPart, listContents } from './contents.ts';
 export { type RecorderEvent, type RecorderOptions, record } from './recorder.ts';
 export { type KeyGroup, type RestoredKeys, restoreKeys } from './restore-keys.ts';
+export { openState, type SelectedState, type StateSelector, selectSeries } from './select-state.ts';
 export type { SourceCluster } from './source-cluster.ts';
-export { StateAt } from './state-at.ts';
+export type { StateAt } from './state-at.ts';
+export { isDiskFull } from './take-full.ts';
 export { type BackupReport, verifyBackup } from './verify.ts';
 export { snapshotPieces, writeSnapshot } from './write-snapshot.ts';

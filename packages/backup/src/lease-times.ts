@@ -27,7 +27,7 @@ export class LeaseTimes {
   }
 
   /** Asks for what is new in these changes, in the background. */
-  see(changes: readonly Change[]): void {
+  fetchFor(changes: readonly Change[]): void {
     for (const { kv } of changes) {
       if (kv.lease === 0n || this.#known.has(kv.lease) || this.#waiting.size >= waitingMax) continue;
       if (this.#known.size >= knownMax) this.#known.clear();

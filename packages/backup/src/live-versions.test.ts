@@ -10,7 +10,7 @@ test('the last version of each of many keys is told from all before it', () => {
     const key = `${random.below(10) === 0 ? 'other' : 'k'}${random.below(5_000)}`;
     return { key, main: place, sub: 0, isDelete: random.below(4) === 0, record: Buffer.alloc(0) };
   });
-  for (let at = 0; at < versions.length; at += 7) live.see(versions.slice(at, at + 7));
+  for (let at = 0; at < versions.length; at += 7) live.add(versions.slice(at, at + 7));
   for (const [place, { key, isDelete }] of versions.entries()) {
     if (!key.startsWith('k')) continue;
     if (isDelete) last.delete(key);

@@ -24,7 +24,7 @@ export class LiveVersions {
     return this.#count;
   }
 
-  see(versions: readonly Version[]): void {
+  add(versions: readonly Version[]): void {
     for (const { key, isDelete } of versions) {
       const place = this.#seen++;
       if (!key.startsWith(this.#prefix)) continue;

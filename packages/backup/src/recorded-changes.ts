@@ -1,126 +1,138 @@
-/** Reads the changes of a series across its files, and where they end. */
-import type { ClusterId, Disk, LeaseId } from '@quorate/base';
+/** Reads the changes of a series across its files. */
+import { type ClusterId, type Disk, formatId } from '@quorate/base';
 import { BackupError } from './backup-error.ts';
-import { ChangeFile } from './change-file.ts';
-import { type Change, FrameType, readChanges, readLease } from './change-format.ts';
+import { ChangeFile, type ChangeRecord } from './change-file.ts';
 import type { BackupFile } from './file-names.ts';
 import { GapError, Position } from './position.ts';
 
-/** What one frame says. */
-export interface Recorded {
-  /** When it was written: when the changes were known. */
-  readonly timeMs: number;
-  /** Whole revisions. */
-  readonly changes: readonly Change[];
-  readonly lease: { readonly id: LeaseId; readonly ttl: number } | undefined;
-}
-
+/** The revisions (after, upTo]. */
 export interface RecordedRange {
-  /** What follows this revision. */
   readonly after: number;
-  /**
-   * The last revision. Leases are given to the end of its file: their TTL is written a little later
-   * than the change that names them.
-   */
   readonly upTo: number;
 }
 
+/** A revision that the recorder knew to be current at a time. */
+export interface TimedRevision {
+  readonly revision: number;
+  readonly timeMs: number;
+}
+
+/** The last readable revision and time of a change file. */
+export interface FileEnd extends TimedRevision {
+  readonly clusterId: ClusterId;
+  readonly validBytes: number;
+  /** Size of what follows the last valid frame: an interrupted write, or corruption. */
+  readonly unreadableBytes: number;
+  /** Describes the corruption; undefined if there is none. */
+  readonly corruption: string | undefined;
+}
+
+/** The recorded revisions on both sides of a time. */
+export interface TimeBracket {
+  readonly before: TimedRevision;
+  /** Undefined if nothing was recorded later. */
+  readonly after: TimedRevision | undefined;
+  /** Whether corruption hides records between the two. */
+  readonly spansCorruption: boolean;
+}
+
 /**
- * The changes of a range from `files`, which are those of one series in their order. Rejects with
- * GapError where one is missing, and with BackupError when the files end before the range.
+ * Yields the changes in a range, from the ordered `files` of one series. Leases are yielded to the
+ * end of the last file, because a TTL is written shortly after the change that uses the lease.
+ * Rejects with BackupError if a revision is missing or unreadable.
  */
 export async function* recordedChanges(
   disk: Disk,
   files: readonly BackupFile[],
   { after, upTo }: RecordedRange,
-): AsyncGenerator<Recorded, void, undefined> {
+): AsyncGenerator<ChangeRecord, void, undefined> {
+  if (after >= upTo) return;
   const position = new Position(after);
-  const first = Math.max(
-    files.findLastIndex(({ revision }) => revision <= after + 1),
-    0,
-  );
-  for (const file of files.slice(first)) {
-    if (position.revision >= upTo) return;
-    const opened = await ChangeFile.open(disk, file);
-    try {
-      mustFollow(opened, position);
-      yield* newIn(opened, position, upTo);
-    } finally {
-      await opened.close();
+  const first = files.findLastIndex(({ revision }) => revision <= after + 1);
+  let corruption = '';
+  for await (const file of openInOrder(disk, files.slice(Math.max(first, 0)), position)) {
+    for await (const record of file.records()) {
+      if (record.lease !== undefined) yield record;
+      else if (position.revision < upTo) yield { ...record, changes: position.take(record.changes, upTo) };
     }
+    if (position.revision >= upTo) return;
+    corruption = file.isCorrupt ? `: ${corruptionText(file)}` : '';
   }
-  if (position.revision < upTo) throw new BackupError(`the backup ends at revision ${position.revision}`);
+  throw new BackupError(`the readable changes end at revision ${position.revision}${corruption}`);
 }
 
-/** Where the files of a series end, and what is needed to go on there. */
-export interface SeriesEnd {
-  readonly clusterId: ClusterId;
-  /** The last one that is known. */
-  readonly revision: number;
-  readonly timeMs: number;
-  /** The last change, or a key as it was when the series began; undefined for an empty store. */
-  readonly last: Change | undefined;
-  /** Where the last file ends. */
-  readonly wholeBytes: number;
-  /** What follows there: an interrupted write, or damage. */
-  readonly uselessBytes: number;
-  readonly isDamaged: boolean;
-}
-
-/** Reads the last file of a series. */
-export async function endOf(disk: Disk, file: BackupFile): Promise<SeriesEnd> {
+/** Reads a change file to its end. Rejects with BackupError if its header is corrupt. */
+export async function endOf(disk: Disk, file: BackupFile): Promise<FileEnd> {
   const opened = await ChangeFile.open(disk, file);
   try {
     const { clusterId, after, begunMs } = opened.header;
     const position = new Position(after);
     let timeMs = begunMs;
-    let last: Change | undefined;
-    for await (const { type, timeMs: writtenMs, payload } of opened.frames()) {
-      timeMs = writtenMs;
-      if (type !== FrameType.changes) continue;
-      const changes = readChanges(payload);
-      position.take(changes);
-      last = changes.at(-1) ?? last;
+    for await (const record of opened.records()) {
+      timeMs = record.timeMs;
+      position.take(record.changes);
     }
-    const { wholeBytes, sizeBytes, isDamaged } = opened;
-    const uselessBytes = sizeBytes - wholeBytes;
-    return { clusterId, revision: position.revision, timeMs, last, wholeBytes, uselessBytes, isDamaged };
+    const { validBytes, sizeBytes } = opened;
+    const corruption = opened.isCorrupt ? corruptionText(opened) : undefined;
+    const unreadableBytes = sizeBytes - validBytes;
+    return { clusterId, revision: position.revision, timeMs, validBytes, unreadableBytes, corruption };
   } finally {
     await opened.close();
   }
 }
 
-/** The last revision known at `timeMs`, and since when, from the file that covers that time. */
-export async function revisionAt(
+/** Finds the records around `timeMs` in the ordered `files` of one series, which must have one. */
+export async function bracketTime(disk: Disk, files: readonly BackupFile[], timeMs: number): Promise<TimeBracket> {
+  // File names have whole seconds, so a file may have been started up to a second later.
+  const first = files.findLastIndex((file) => file.timeMs + 1_000 <= timeMs);
+  const candidates = files.slice(Math.max(first, 0));
+  const position = new Position(candidates[0]!.revision - 1);
+  let before: TimedRevision | undefined;
+  let after: TimedRevision | undefined;
+  let spansCorruption = false;
+  for await (const file of openInOrder(disk, candidates, position)) {
+    before ??= { revision: position.revision, timeMs: file.header.begunMs };
+    for await (const record of file.records()) {
+      const isHeartbeat = record.changes.length === 0 && record.lease === undefined;
+      if (!isHeartbeat && position.take(record.changes).length === 0) continue;
+      const recorded = { revision: position.revision, timeMs: record.timeMs };
+      if (record.timeMs <= timeMs) [before, after, spansCorruption] = [recorded, undefined, false];
+      else after ??= recorded;
+    }
+    if (after !== undefined) break;
+    spansCorruption ||= file.isCorrupt;
+  }
+  return { before: before!, after, spansCorruption };
+}
+
+/** Opens one file at a time, and checks that each continues from `position` for the same cluster. */
+async function* openInOrder(
   disk: Disk,
-  file: BackupFile,
-  timeMs: number,
-): Promise<{ readonly revision: number; readonly timeMs: number }> {
-  const opened = await ChangeFile.open(disk, file);
-  try {
-    const position = new Position(opened.header.after);
-    let found = { revision: position.revision, timeMs: opened.header.begunMs };
-    for await (const frame of opened.frames()) {
-      if (frame.type === FrameType.changes) position.take(readChanges(frame.payload));
-      if (frame.timeMs <= timeMs) found = { revision: position.revision, timeMs: frame.timeMs };
+  files: readonly BackupFile[],
+  position: Position,
+): AsyncGenerator<ChangeFile, void, undefined> {
+  let previous: ChangeFile | undefined;
+  for (const file of files) {
+    const opened = await ChangeFile.open(disk, file);
+    try {
+      assertContinues(opened, previous, position.revision);
+      yield opened;
+    } finally {
+      await opened.close();
     }
-    return found;
-  } finally {
-    await opened.close();
+    previous = opened;
   }
 }
 
-function mustFollow({ name, header }: ChangeFile, { revision }: Position): void {
+function assertContinues({ name, header }: ChangeFile, previous: ChangeFile | undefined, revision: number): void {
+  if (previous !== undefined && previous.header.clusterId !== header.clusterId) {
+    throw new BackupError(`${name} belongs to cluster ${formatId(header.clusterId)}, unlike ${previous.name}`);
+  }
   if (header.after <= revision) return;
-  throw new GapError(
-    `the changes between revisions ${revision} and ${header.after} are missing: a file before ${name} is damaged, cut or not there`,
-  );
+  const cause = previous?.isCorrupt ? corruptionText(previous) : `a file before ${name} is truncated or missing`;
+  throw new GapError(`the changes between revisions ${revision} and ${header.after} are missing: ${cause}`);
 }
 
-async function* newIn(file: ChangeFile, position: Position, upTo: number): AsyncGenerator<Recorded, void, undefined> {
-  for await (const { type, timeMs, payload } of file.frames()) {
-    if (type === FrameType.lease) yield { timeMs, changes: [], lease: readLease(payload) };
-    if (type !== FrameType.changes || position.revision >= upTo) continue;
-    yield { timeMs, changes: position.take(readChanges(payload), upTo), lease: undefined };
-  }
+function corruptionText({ name, validBytes }: ChangeFile): string {
+  return `${name} is corrupt at byte ${validBytes}`;
 }

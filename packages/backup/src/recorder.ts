@@ -1,143 +1,84 @@
 /**
- * Keeps a backup directory up to date (`backup run`): begins and resumes a series, whose changes
- * `series-recorder.ts` writes. A series goes on after a restart if the cluster still has the
- * changes that follow, and still knows the last one as it was recorded. Otherwise the next series
- * begins, with a full backup of its own: after a compaction, and when the cluster was restored or
- * is another one.
+ * Keeps a backup directory up to date (`backup run`). It continues the newest series for as long
+ * as the cluster continues that history. Otherwise it starts the next series, with its own full
+ * backup: after a compaction, a restore, or a switch to another cluster.
  */
-import type { Clock, Disk } from '@quorate/base';
-import { KeyValue, KvError } from '@quorate/proto';
-import { BackupError } from './backup-error.ts';
-import { listSeries, type Series } from './catalog.ts';
-import { type Change, isDelete, putOf } from './change-format.ts';
-import { ChangeWriter, type FileLimits, type WriterOptions } from './change-writer.ts';
-import type { TakenFull } from './full-backups.ts';
-import { endOf, type SeriesEnd } from './recorded-changes.ts';
-import { SeriesRecorder } from './series-recorder.ts';
-import type { SourceCluster } from './source-cluster.ts';
+import type { Clock } from '@quorate/base';
+import { BackupError, orBackupError } from './backup-error.ts';
+import { listSeries } from './catalog.ts';
+import type { FileLimits } from './change-writer.ts';
+import type { BreakReason, ContinuityOptions } from './continuity.ts';
+import { unfinishedName } from './file-names.ts';
+import { endOf } from './recorded-changes.ts';
+import { applyRetention } from './retention.ts';
+import { SeriesRecorder, type SeriesStart } from './series-recorder.ts';
+import type { TakenFull } from './take-full.ts';
 
-/**
- * Why a series ended: the cluster has forgotten what follows, is not the same, or left something
- * out.
- */
-export type BreakReason = 'compacted' | 'replaced' | 'gap' | 'damaged';
-
-/** What people should know of a backup that runs. */
+/** Progress and problems of a running recorder. */
 export type RecorderEvent =
   | { readonly kind: 'begun' | 'continued'; readonly revision: number }
   | { readonly kind: 'broken'; readonly reason: BreakReason }
   | ({ readonly kind: 'full' } & TakenFull)
   | { readonly kind: 'fullFailed'; readonly error: unknown }
   | { readonly kind: 'removed'; readonly names: readonly string[] }
-  /** Nothing is known of the cluster since `sinceMs`, as it does not answer or sends no changes. */
-  | { readonly kind: 'silent'; readonly sinceMs: number }
-  | { readonly kind: 'heard' };
+  /** Since `sinceMs`, the cluster has neither sent changes nor confirmed that there are none. */
+  | { readonly kind: 'stalled'; readonly sinceMs: number }
+  | { readonly kind: 'recovered' };
 
-export interface RecorderOptions {
-  /** The backup directory, which nobody else writes to. */
-  readonly disk: Disk;
-  readonly cluster: SourceCluster;
+/** `disk` is the backup directory, which has no other writer. `signal` stops the recorder cleanly. */
+export interface RecorderOptions extends ContinuityOptions {
   readonly clock: Clock;
   readonly fullEveryMs: number;
-  /** How far back every moment can be restored; 0: to the beginning. */
+  /** Retention period within which every revision can be restored. 0 keeps everything. */
   readonly keepMs: number;
-  /** Ends when everything is recorded that the cluster had at the start. */
+  /** Stops once everything that the cluster had at startup is recorded. */
   readonly isOnce: boolean;
   readonly onEvent: (event: RecorderEvent) => void;
   readonly limits?: FileLimits;
-  /** Ends the backup in order. */
-  readonly signal: AbortSignal;
 }
-
-const limitsDefault: FileLimits = { sizeBytes: 64 * 1024 * 1024, ageMs: 3_600_000 };
 
 /**
- * Records until `signal` is aborted, or once. Resolves to the last revision, when everything is
- * durable. Rejects when the disk fails or the cluster refuses.
+ * Records until `signal` is aborted, or once. Resolves to the last revision when everything is
+ * durable. Rejects if the disk fails or the cluster rejects a request.
  */
 export async function record(options: RecorderOptions): Promise<number> {
-  const { cluster, isOnce, onEvent, signal } = options;
-  const { header } = await cluster.kv.get('', { prefix: true, limit: 1, keysOnly: true }, { signal });
-  const target = isOnce ? header.revision : Number.POSITIVE_INFINITY;
-  const failure = new AbortController();
-  const fail = (error: unknown): void => failure.abort(error);
-  let recorder = await resume(options, fail);
+  // If the disk is full, nothing can be written before space is freed.
+  await options.disk.remove(unfinishedName);
+  await applyRetention(options);
+  let start = await resumeSeries(options);
   for (;;) {
-    recorder ??= await begin(options, fail);
-    const end = await recorder.follow(target, failure.signal);
-    if (end.reason === undefined) return end.revision;
-    onEvent({ kind: 'broken', reason: end.reason });
-    recorder = undefined;
+    start ??= await nextSeries(options);
+    const { revision, reason } = await new SeriesRecorder(options, start).run();
+    if (reason === undefined) return revision;
+    options.onEvent({ kind: 'broken', reason });
+    start = undefined;
   }
 }
 
-type OnFailure = WriterOptions['onFailure'];
-
-/** Begins the next series where the cluster is. */
-async function begin(options: RecorderOptions, onFailure: OnFailure): Promise<SeriesRecorder> {
-  const { disk, clock, cluster, limits = limitsDefault, signal, onEvent } = options;
-  const { header, kvs } = await cluster.kv.get('', { prefix: true, limit: 1 }, { signal });
-  const { clusterId, revision } = header;
-  const series = ((await listSeries(disk)).at(-1)?.number ?? 0) + 1;
-  const start = { revision, last: kvs.map(putOf).at(0) };
-  const writer = await ChangeWriter.begin({ disk, clock, limits, series, clusterId, onFailure }, start);
-  onEvent({ kind: 'begun', revision });
-  return new SeriesRecorder(options, { series, revision, writer, lastFullMs: undefined });
-}
-
-/** Undefined when there is no series that can go on. */
-async function resume(options: RecorderOptions, onFailure: OnFailure): Promise<SeriesRecorder | undefined> {
-  const { disk, clock, limits = limitsDefault, onEvent } = options;
-  const newest = (await listSeries(disk)).at(-1);
-  const file = newest?.changes.at(-1);
-  if (newest === undefined || file === undefined) return undefined;
-  const end = await endOrDamage(disk, newest);
-  const reason = end === 'damaged' ? end : await breakAfter(end, options);
-  if (end === 'damaged' || reason !== undefined) {
-    onEvent({ kind: 'broken', reason: reason ?? 'damaged' });
+/** Finds the end of the newest series. Undefined if there is none that could continue. */
+async function resumeSeries({ disk, onEvent }: RecorderOptions): Promise<SeriesStart | undefined> {
+  const series = (await listSeries(disk)).at(-1);
+  const file = series?.changes.at(-1);
+  if (series === undefined || file === undefined) return undefined;
+  const end = await orBackupError(endOf(disk, file));
+  if (end instanceof BackupError) {
+    onEvent({ kind: 'broken', reason: 'corrupt' });
     return undefined;
   }
-  const { clusterId, revision, wholeBytes } = end;
-  const writing = { disk, clock, limits, series: newest.number, clusterId, onFailure };
-  // Whatever stands behind the last whole frame stays as it is.
-  const writer =
-    end.uselessBytes > 0
-      ? await ChangeWriter.begin(writing, end)
-      : await ChangeWriter.continue(writing, end, { name: file.name, timeMs: file.timeMs, sizeBytes: wholeBytes });
-  onEvent({ kind: 'continued', revision });
-  return new SeriesRecorder(options, {
-    series: newest.number,
-    revision,
-    writer,
-    lastFullMs: newest.fulls.at(-1)?.timeMs,
-  });
+  return {
+    series: series.number,
+    clusterId: end.clusterId,
+    revision: end.revision,
+    isNew: false,
+    // A file with an unreadable tail is left as it is.
+    appendTo: end.unreadableBytes > 0 ? undefined : file,
+    lastFullMs: series.fulls.at(-1)?.timeMs,
+  };
 }
 
-async function endOrDamage(disk: Disk, { changes }: Series): Promise<SeriesEnd | 'damaged'> {
-  try {
-    return await endOf(disk, changes.at(-1)!);
-  } catch (error) {
-    if (error instanceof BackupError) return 'damaged';
-    throw error;
-  }
-}
-
-/** Why the cluster does not go on where the series ends; undefined when it does. */
-async function breakAfter(
-  { clusterId, revision, last }: SeriesEnd,
-  { cluster, signal }: RecorderOptions,
-): Promise<BreakReason | undefined> {
-  try {
-    const { header, kvs } = await cluster.kv.get(last?.kv.key ?? '\0', { revision }, { signal });
-    return header.clusterId === clusterId && isAsRecorded(last, kvs[0]) ? undefined : 'replaced';
-  } catch (error) {
-    if (error instanceof KvError && error.code === 'compacted') return 'compacted';
-    if (error instanceof KvError && error.code === 'futureRev') return 'replaced';
-    throw error;
-  }
-}
-
-function isAsRecorded(last: Change | undefined, now: KeyValue | undefined): boolean {
-  if (last === undefined || isDelete(last)) return now === undefined;
-  return now !== undefined && KeyValue.encode(now).equals(KeyValue.encode(last.kv));
+/** Starts the next series at the current revision of the cluster. */
+async function nextSeries({ disk, cluster, signal }: RecorderOptions): Promise<SeriesStart> {
+  const { clusterId, revision } = (await cluster.kv.get('\0', { keysOnly: true }, { signal })).header;
+  const series = ((await listSeries(disk)).at(-1)?.number ?? 0) + 1;
+  return { series, clusterId, revision, isNew: true, appendTo: undefined, lastFullMs: undefined };
 }

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { findState } from './catalog.ts';
 import { type RestoredKeys, restoreKeys } from './restore-keys.ts';
+import { openState } from './select-state.ts';
 import { BackedUp } from './testing/backed-up.ts';
 
 const put = (key: string, value: string, lease = 0n) => ({ key, value, lease });
@@ -19,11 +19,10 @@ async function afterMistake() {
   cluster.write([put('app/b', 'again'), put('app/c', '3'), put('app/new', '7')]);
   await backup.once();
   const restore = async (options: { readonly writes?: boolean; readonly overwrites?: boolean } = {}) => {
-    const files = await findState(backup.disk, { revision });
+    const { state } = await openState(backup.disk, { revision }, 'app/');
     return restoreKeys({
-      disk: backup.disk,
       cluster,
-      files,
+      state,
       prefix: 'app/',
       overwrites: false,
       writes: true,

@@ -3,19 +3,18 @@
  * Nobody's later work is lost by that: keys that were written since are left alone unless they are
  * to be overwritten, and each write has the condition that its key is still as it was found.
  */
-import type { Disk, Key, LeaseId } from '@quorate/base';
+import type { Key, LeaseId } from '@quorate/base';
 import { type Client, compare, op } from '@quorate/client';
 import { KeyValue, type RequestOp, type TxnRequest } from '@quorate/proto';
-import type { FoundState } from './catalog.ts';
 import { clusterKeys } from './cluster-keys.ts';
 import { hashOf, KeyTable } from './key-table.ts';
-import { StateAt } from './state-at.ts';
+import type { StateAt } from './state-at.ts';
 import type { Version } from './version.ts';
 
 export interface RestoreKeysOptions {
-  readonly disk: Disk;
   readonly cluster: RestoredCluster;
-  readonly files: FoundState;
+  /** Opened with `prefix`. */
+  readonly state: StateAt;
   readonly prefix: Key;
   /** Also keys that were written since, and deletes those that are new. */
   readonly overwrites: boolean;
@@ -69,12 +68,7 @@ class Group implements KeyGroup {
  * when the backup is damaged, and as calls do; what was written by then stays.
  */
 export async function restoreKeys(options: RestoreKeysOptions): Promise<RestoredKeys> {
-  const state = await StateAt.open(options.disk, options.files, options.prefix);
-  try {
-    return await new KeyRestore(options, state).run();
-  } finally {
-    await state.close();
-  }
+  return new KeyRestore(options).run();
 }
 
 class KeyRestore {
@@ -91,16 +85,16 @@ class KeyRestore {
   readonly #expired = new Group();
   #unchanged = 0;
 
-  constructor(options: RestoreKeysOptions, state: StateAt) {
+  constructor(options: RestoreKeysOptions) {
     this.#options = options;
-    this.#state = state;
+    this.#state = options.state;
     this.#writer = new ConditionalWriter(options);
     this.#leases = new LiveLeases(options.cluster);
   }
 
   async run(): Promise<RestoredKeys> {
     const { cluster, prefix } = this.#options;
-    const range = { prefix: Buffer.from(prefix, 'latin1'), revision: 0, keysOnly: false };
+    const range = { prefix: Buffer.from(prefix, 'latin1'), revision: 0 };
     for await (const kvs of clusterKeys(cluster, range)) for (const kv of kvs) await this.#seeCurrent(kv);
     for await (const versions of this.#state.versions()) for (const version of versions) await this.#restore(version);
     await this.#writer.flush();

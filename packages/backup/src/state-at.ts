@@ -1,9 +1,9 @@
 /**
- * The keys of a cluster at one revision of the past, from a full backup and the changes after it.
- * They are read from the files each time, and only which version of each key counts is kept in
- * memory.
+ * The keys of a cluster at one past revision, built from a full backup and the changes after it.
+ * Memory holds only which version of each key is live; the versions are reread from the files.
  */
 import type { Disk, Key, LeaseId } from '@quorate/base';
+import { BackupError } from './backup-error.ts';
 import type { BackupFile } from './file-names.ts';
 import { FullBackup } from './full-backup.ts';
 import { LiveVersions } from './live-versions.ts';
@@ -13,52 +13,40 @@ import { type Version, versionsOf } from './version.ts';
 /** The files that hold a state. */
 export interface StateFiles {
   readonly full: BackupFile;
-  /** All files of changes of the same series, in order. */
+  /** All change files of the same series, in order. */
   readonly changes: readonly BackupFile[];
-  /** That of the full backup, a later one, or an earlier one of which it has the history. */
+  /** May precede the full backup, if that still contains the history. */
   readonly revision: number;
 }
 
 export class StateAt {
   readonly full: FullBackup;
   readonly revision: number;
-  /** Seconds that leases were granted for, as far as they were asked for. */
-  readonly leaseTtls: ReadonlyMap<LeaseId, number>;
   readonly #disk: Disk;
   readonly #files: StateFiles;
   readonly #live: LiveVersions;
+  readonly #leaseTtls = new Map<LeaseId, number>();
+  #recordedMs: number | undefined;
 
-  private constructor(
-    disk: Disk,
-    files: StateFiles,
-    full: FullBackup,
-    found: Pick<StateAt, 'leaseTtls'> & { readonly live: LiveVersions },
-  ) {
+  private constructor(disk: Disk, files: StateFiles, full: FullBackup, prefix: Key) {
     this.#disk = disk;
     this.#files = files;
     this.full = full;
     this.revision = files.revision;
-    this.leaseTtls = found.leaseTtls;
-    this.#live = found.live;
+    this.#live = new LiveVersions(prefix);
   }
 
   /**
-   * Reads all of the files once. With `prefix` only keys that begin so count. Rejects with
-   * BackupError when something is damaged or missing.
+   * Reads the files once, keeping only keys with `prefix`. Rejects with BackupError if anything
+   * that the state needs is corrupt or missing.
    */
   static async open(disk: Disk, files: StateFiles, prefix: Key = ''): Promise<StateAt> {
-    const full = await FullBackup.open(disk, files.full.name);
+    const state = new StateAt(disk, files, await FullBackup.open(disk, files.full.name), prefix);
     try {
-      const live = new LiveVersions(prefix);
-      const leaseTtls = new Map<LeaseId, number>();
-      for await (const versions of full.versions(files.revision)) live.see(versions);
-      for await (const { changes, lease } of changesOf(disk, files)) {
-        live.see(versionsOf(changes));
-        if (lease !== undefined) leaseTtls.set(lease.id, lease.ttl);
-      }
-      return new StateAt(disk, files, full, { leaseTtls, live });
+      await state.#load();
+      return state;
     } catch (error) {
-      await full.close();
+      await state.close();
       throw error;
     }
   }
@@ -67,23 +55,58 @@ export class StateAt {
     return this.#live.count;
   }
 
+  /** Granted TTLs in seconds, for the leases whose TTL was recorded. */
+  get leaseTtls(): ReadonlyMap<LeaseId, number> {
+    return this.#leaseTtls;
+  }
+
+  /** When the revision was recorded. Undefined if it precedes the full backup. */
+  get recordedMs(): number | undefined {
+    return this.#recordedMs;
+  }
+
   has(key: Key): boolean {
     return this.#live.has(key);
   }
 
-  /** The version of every key, by revision, in small batches. */
+  /** Yields the live version of every key, ordered by revision, in small batches. */
   async *versions(): AsyncGenerator<readonly Version[], void, undefined> {
-    let place = 0;
-    const isLive = (): boolean => this.#live.isLive(place++);
+    let index = 0;
+    const isLive = (): boolean => this.#live.isLive(index++);
     for await (const versions of this.full.versions(this.revision)) yield versions.filter(isLive);
-    for await (const { changes } of changesOf(this.#disk, this.#files)) yield versionsOf(changes).filter(isLive);
+    for await (const { changes } of this.#changes()) yield versionsOf(changes).filter(isLive);
   }
 
   async close(): Promise<void> {
     await this.full.close();
   }
+
+  async #load(): Promise<void> {
+    const { full, revision } = this.#files;
+    if (revision < full.revision && revision < (await this.full.compactRevision())) {
+      throw new BackupError(`revision ${revision} was already compacted when ${full.name} was taken`);
+    }
+    if (revision === full.revision) this.#recordedMs = full.timeMs;
+    for await (const versions of this.full.versions(revision)) this.#live.add(versions);
+    for await (const { timeMs, changes, lease } of this.#changes()) {
+      this.#live.add(versionsOf(changes));
+      if (changes.length > 0) this.#recordedMs = timeMs;
+      if (lease !== undefined) this.#leaseTtls.set(lease.id, lease.ttl);
+    }
+  }
+
+  #changes(): ReturnType<typeof recordedChanges> {
+    const { full, changes, revision } = this.#files;
+    return recordedChanges(this.#disk, changes, { after: full.revision, upTo: revision });
+  }
 }
 
-function changesOf(disk: Disk, { full, changes, revision }: StateFiles): ReturnType<typeof recordedChanges> {
-  return recordedChanges(disk, changes, { after: full.revision, upTo: revision });
+/** Opens a state for the duration of `work`. */
+export async function withState<T>(disk: Disk, files: StateFiles, work: (state: StateAt) => Promise<T>): Promise<T> {
+  const state = await StateAt.open(disk, files);
+  try {
+    return await work(state);
+  } finally {
+    await state.close();
+  }
 }

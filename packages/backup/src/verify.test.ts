@@ -23,7 +23,7 @@ test('a sound backup is that of its cluster', async () => {
   const { disk, cluster } = await backedUp();
   expect(await verifyBackup(disk, cluster)).toEqual({
     notes: [
-      'series 1: revisions 2 to 4 are whole; keys at the end: 1',
+      'series 1: revisions 2 to 4 are intact; keys at the end: 1, as of 2023-11-14T23:37:21.000Z',
       'the running cluster is the same at revision 4; keys: 1',
     ],
     problems: [],
@@ -67,7 +67,7 @@ test('damage of the newest changes is named, a write that was cut is not', async
     Buffer.concat([bytes.subarray(0, at), Buffer.from('~'), bytes.subarray(at + 1)]);
   expect(await reasonFor(bytes.subarray(0, frameAt + 30))).toBeUndefined();
   expect(await reasonFor(changed(frameAt + 30))).toBe(
-    `is damaged at byte ${frameAt}: the changes after revision 3, ${bytes.length - frameAt} bytes, cannot be read`,
+    `is corrupt at byte ${frameAt}: ${bytes.length - frameAt} bytes of changes after revision 3 are unreadable`,
   );
-  expect(await reasonFor(changed(20))).toBe('does not begin as a file of changes does: it is damaged');
+  expect(await reasonFor(changed(20))).toBe('has a corrupt header');
 });

@@ -66,7 +66,8 @@ async function* exportRows(state: StateAt, target: RowTarget): AsyncGenerator<vo
       for await (const versions of state.versions()) {
         for (const { main, sub, record } of versions) {
           target.add(rowKey(main, sub, false), record);
-          addLease(leases, readKeyValueLease(record), state);
+          const lease = full.decode(() => readKeyValueLease(record));
+          addLease(leases, lease, state);
         }
         yield;
       }

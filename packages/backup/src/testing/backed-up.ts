@@ -1,18 +1,17 @@
 /** A backup under test: its directory, its cluster, and what can be restored from it. */
 import { type Disk, MemoryDisk, type Random } from '@quorate/base';
-import { ManualClock } from '@quorate/base/testing';
+import { ManualClock, settled } from '@quorate/base/testing';
 import { KeyValue, LeaseRecord } from '@quorate/proto';
-import { findState, type Moment } from '../catalog.ts';
 import { changePayload, frameHeaderBytes, putOf } from '../change-format.ts';
 import { FullBackup } from '../full-backup.ts';
 import { type RecorderEvent, type RecorderOptions, record } from '../recorder.ts';
-import { StateAt } from '../state-at.ts';
+import { openState, type SelectedState, type StateSelector } from '../select-state.ts';
 import { writeSnapshot } from '../write-snapshot.ts';
 import { FakeCluster } from './fake-cluster.ts';
 import { type MortalDisk, mortalDisk } from './mortal-disk.ts';
 
 /** What a restored cluster begins with. */
-export interface Restored {
+export interface Restored extends Omit<SelectedState, 'state'> {
   readonly revision: number;
   /** By name. */
   readonly kvs: readonly KeyValue[];
@@ -54,23 +53,30 @@ export class BackedUp {
   crash(random: Random): void {
     this.#life!.kill();
     this.clock.forget();
+    this.cluster.dropWatches();
     this.disk.crash(random);
   }
 
   async once(): Promise<number> {
     this.#life = mortalDisk(this.disk);
-    return this.clock.settle(record(this.#recorderOptions(true, new AbortController().signal)));
+    return this.#settle(record(this.#recorderOptions(true, new AbortController().signal)));
   }
 
   /** Rejects when it had ended with an error. */
   async stop(): Promise<number> {
     this.#stop.abort(new Error('stopped'));
-    return this.clock.settle(this.#run!);
+    return this.#settle(this.#run!);
   }
 
   /** As after a restore from the file that is made for this moment. */
-  restored(moment?: Moment): Promise<Restored> {
-    return restoredFrom(this.disk, moment);
+  restored(selector?: StateSelector): Promise<Restored> {
+    return restoredFrom(this.disk, selector);
+  }
+
+  /** Moves the clock only when the recorder is waiting for it. */
+  async #settle(run: Promise<number>): Promise<number> {
+    await Promise.race([run.catch(() => undefined), settled()]);
+    return this.clock.settle(run);
   }
 
   #recorderOptions(isOnce: boolean, signal: AbortSignal): RecorderOptions {
@@ -79,6 +85,14 @@ export class BackedUp {
     const onEvent = (event: RecorderEvent): void => void this.events.push(event);
     return { disk, clock, cluster, fullEveryMs: 3_600_000, keepMs: 0, isOnce, onEvent, signal, ...this.#options };
   }
+}
+
+/** Replaces the content of a file, or creates it. */
+export async function writeFile(disk: Disk, name: string, bytes: Buffer): Promise<void> {
+  const file = await ((await disk.exists(name)) ? disk.open(name, { write: true }) : disk.create(name));
+  await file.truncate(0);
+  await file.writeAndSync(0, [bytes]);
+  await file.close();
 }
 
 /** Puts another frame in the place of the one with this change, which is alone in it. */
@@ -112,8 +126,8 @@ function headerBytes(bytes: Buffer): number {
   return bytes.indexOf('\n\n') + 2;
 }
 
-export async function restoredFrom(disk: Disk, moment?: Moment): Promise<Restored> {
-  const state = await StateAt.open(disk, await findState(disk, moment));
+export async function restoredFrom(disk: Disk, selector?: StateSelector): Promise<Restored> {
+  const { state, ...selected } = await openState(disk, selector);
   const name = 'restored.db';
   const file = await disk.create(name);
   await writeSnapshot(state, file);
@@ -133,5 +147,5 @@ export async function restoredFrom(disk: Disk, moment?: Moment): Promise<Restore
   const revision = await full.revision();
   await full.close();
   await disk.remove(name);
-  return { revision, kvs: kvs.sort((a, b) => Buffer.compare(a.key, b.key)), leases, users };
+  return { ...selected, revision, kvs: kvs.sort((a, b) => Buffer.compare(a.key, b.key)), leases, users };
 }

@@ -8,7 +8,6 @@ import {
   type Answer,
   CompactedError,
   type GetOptions,
-  StoreReplacedError,
   type Watcher,
   type WatchOptions,
   type WatchUpdate,
@@ -29,7 +28,7 @@ import {
   SnapshotResponse,
   TxnResponse,
 } from '@quorate/proto';
-import type { Change } from '../change-format.ts';
+import { type Change, isDelete } from '../change-format.ts';
 import type { RestoredCluster } from '../restore-keys.ts';
 import type { SourceCluster } from '../source-cluster.ts';
 
@@ -42,7 +41,10 @@ export interface Write {
 
 interface OpenWatch {
   readonly mailbox: Mailbox<WatchUpdate>;
-  readonly startRevision: number;
+  readonly shouldResume: (() => boolean) | undefined;
+  nextRevision: number;
+  /** Its stream broke, and the client has not noticed yet. */
+  isCut: boolean;
 }
 
 type State = ReadonlyMap<string, KeyValue>;
@@ -64,6 +66,7 @@ export class FakeCluster implements SourceCluster {
   #states: State[] = [new Map(), new Map()];
   #changes: Change[][] = [[], []];
   readonly #watches = new Set<OpenWatch>();
+  #holdsEvents = false;
 
   get revision(): number {
     return this.#states.length - 1;
@@ -99,7 +102,7 @@ export class FakeCluster implements SourceCluster {
     if (changes.length === 0) return;
     this.#states.push(state);
     this.#changes.push(changes);
-    for (const watch of this.#watches) this.#send(watch, changes);
+    this.#deliver();
   }
 
   /** Ends a lease with its keys. */
@@ -113,19 +116,51 @@ export class FakeCluster implements SourceCluster {
     this.compactRevision = Math.max(this.compactRevision, revision);
   }
 
-  /** The cluster is what it was, and forgets what it was before. */
-  restore(revision: number): void {
-    const seen = this.revision;
+  /**
+   * Rolls back to `revision` and keeps the cluster ID; 1 is a wipe. Open watches go silent until
+   * {@link reconnect}. Unless `keepsHistory`, earlier revisions are compacted.
+   */
+  restore(revision: number, keepsHistory = false): void {
     this.#states = this.#states.slice(0, revision + 1);
     this.#changes = this.#changes.slice(0, revision + 1);
-    this.compactRevision = revision;
-    for (const { mailbox } of this.#watches) mailbox.fail(new StoreReplacedError(this.#header(), seen));
+    this.compactRevision = keepsHistory ? Math.min(this.compactRevision, revision) : revision;
+    this.cutStreams();
+  }
+
+  /** Breaks the streams of all watches without telling the client. */
+  cutStreams(): void {
+    for (const watch of this.#watches) watch.isCut = true;
+  }
+
+  /** The client notices its broken streams, and resumes each watch that allows it. */
+  reconnect(): void {
+    for (const watch of this.#watches) {
+      if (!watch.isCut) continue;
+      watch.isCut = false;
+      if (watch.shouldResume?.() !== false) continue;
+      this.#watches.delete(watch);
+      watch.mailbox.end();
+    }
+    this.#deliver();
+  }
+
+  /** Forgets the watches of a client that has died. */
+  dropWatches(): void {
     this.#watches.clear();
   }
 
-  /** No member sees a leader for a moment, which ends all watches. */
+  /** Makes watches lag behind while their streams stay intact. */
+  holdEvents(holds: boolean): void {
+    this.#holdsEvents = holds;
+    this.#deliver();
+  }
+
+  /** No member sees a leader for a moment, which fails all watches. */
   loseLeader(): void {
-    for (const { mailbox } of this.#watches) mailbox.fail(new KvError('noLeader'));
+    for (const { mailbox, shouldResume } of this.#watches) {
+      shouldResume?.();
+      mailbox.fail(new KvError('noLeader'));
+    }
     this.#watches.clear();
   }
 
@@ -166,24 +201,41 @@ export class FakeCluster implements SourceCluster {
     snapshot: () => this.#snapshot(),
   };
 
-  readonly watch: SourceCluster['watch'] = (_key, { startRevision = 0, signal }: WatchOptions = {}) => {
+  readonly watch: SourceCluster['watch'] = (key, { startRevision, shouldResume, signal }: WatchOptions = {}) => {
     signal?.throwIfAborted();
+    // All watches share one stream, so the create request reveals that it is broken.
+    this.reconnect();
     const mailbox: Mailbox<WatchUpdate> = new Mailbox({ onLeave: () => this.#watches.delete(watch) });
-    const watch = { mailbox, startRevision };
-    signal?.addEventListener('abort', () => mailbox.abort(signal.reason), { once: true });
-    if (startRevision < this.compactRevision) mailbox.fail(new CompactedError(this.compactRevision));
-    else this.#watches.add(watch);
-    for (const changes of this.#changes.slice(startRevision)) this.#send(watch, changes);
+    const watch = { mailbox, shouldResume, nextRevision: startRevision ?? this.revision + 1, isCut: false };
+    const abort = (): void => {
+      this.#watches.delete(watch);
+      mailbox.abort(signal?.reason);
+    };
+    signal?.addEventListener('abort', abort, { once: true });
+    // Only a watch of all keys gets events.
+    if (key === '') this.#watches.add(watch);
+    this.#deliver();
     return Object.assign(mailbox, {
       created: Promise.resolve(this.#header()),
       requestProgress: () => mailbox.push({ kind: 'progress', header: this.#header() }),
-      cancel: () => mailbox.drop(),
+      cancel: () => {
+        signal?.removeEventListener('abort', abort);
+        void mailbox.return();
+      },
     }) satisfies Watcher;
   };
 
-  #send({ mailbox, startRevision }: OpenWatch, changes: readonly Change[]): void {
-    if ((changes[0]?.kv.modRevision ?? 0) < startRevision) return;
-    mailbox.push({ kind: 'events', header: this.#header(), events: changes });
+  #deliver(): void {
+    for (const watch of this.#watches) {
+      if (watch.isCut || this.#holdsEvents) continue;
+      if (watch.nextRevision < this.compactRevision) watch.mailbox.fail(new CompactedError(this.compactRevision));
+      for (; watch.nextRevision <= this.revision; watch.nextRevision++) {
+        // Like etcd before 3.4.34 and 3.5.16, it loses the deletes of the compacted revision.
+        const keepsDeletes = watch.nextRevision > this.compactRevision;
+        const events = this.#changes[watch.nextRevision]!.filter((change) => keepsDeletes || !isDelete(change));
+        if (events.length > 0) watch.mailbox.push({ kind: 'events', header: this.#header(), events });
+      }
+    }
   }
 
   #header(): ResponseHeader {

@@ -1,19 +1,27 @@
-/** `backup changes`: finds the moment before a mistake. */
+/** `backup changes`: lists recorded changes, to find the revision before a mistake. */
 import { type Command, command } from '../command.ts';
 import { stringFlag } from '../flags.ts';
 import { chosenFormat } from '../session.ts';
-import { directoryOf, openDirectory } from './backup-directory.ts';
+import { directoryOf, openDirectory, stateFlags } from './backup-directory.ts';
 
 export const changesCommand: Command = command({
   name: 'changes',
   usage: '<directory>',
-  summary: 'Lists changes with their revision and time, the oldest first',
-  flags: { prefix: stringFlag({ argument: 'prefix', help: 'only keys that begin so' }) },
-  more: 'Use it to find the revision before a mistake.\n',
+  summary: 'Lists changes with their revision and time, oldest first',
+  flags: {
+    prefix: stringFlag({ argument: 'prefix', help: 'list only keys with this prefix' }),
+    series: stateFlags.series,
+  },
+  more: `Use it to find the revision before a mistake. If several series are listed, each line ends with its series, because a restored
+cluster reuses revisions.
+`,
   run: async ({ args, flags, line, terminal }) => {
     const path = directoryOf(args, 'changes');
     const show = chosenFormat({ terminal, line }).show('backupChanges');
-    const { loggedChanges } = await import('@quorate/backup');
-    for await (const changes of loggedChanges(await openDirectory(path), flags.prefix)) show(changes);
+    const disk = await openDirectory(path);
+    const { listChanges, selectSeries } = await import('@quorate/backup');
+    const series = await selectSeries(disk, line.given.has(stateFlags.series) ? flags.series : undefined);
+    const showsSeries = series.length > 1;
+    await listChanges(disk, { series, prefix: flags.prefix }, (changes) => show(changes, { showsSeries }));
   },
 });

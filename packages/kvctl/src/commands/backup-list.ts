@@ -1,19 +1,21 @@
-/** `backup list`: which moments a backup has, and how large it is. */
+/** `backup list`: shows the revisions and times that a backup covers, and its size. */
 import { type Command, command } from '../command.ts';
 import { chosenFormat } from '../session.ts';
-import { directoryOf, openDirectory } from './backup-directory.ts';
+import { directoryOf, openDirectory, printWarnings } from './backup-directory.ts';
 
 export const listCommand: Command = command({
   name: 'list',
   usage: '<directory>',
-  summary: 'Lists the full backups, and up to which moment there are changes',
-  more: `Every revision of a line can be restored. A new series begins where changes are missing, or when the cluster was restored: of the
-same revisions, those of the newest series are used.
+  summary: 'Lists the full backups, and the revisions and times that each one covers',
+  more: `Every revision in a row can be restored. A new series starts where changes are missing, or when the cluster was wiped or restored.
+If several series have different states at a revision, select one with --series.
 `,
   run: async ({ args, line, terminal }) => {
     const path = directoryOf(args, 'list');
     const show = chosenFormat({ terminal, line }).show('backupParts');
-    const { listParts } = await import('@quorate/backup');
-    show(await listParts(await openDirectory(path)));
+    const { listContents } = await import('@quorate/backup');
+    const { parts, warnings } = await listContents(await openDirectory(path));
+    show(parts);
+    printWarnings(terminal, warnings);
   },
 });

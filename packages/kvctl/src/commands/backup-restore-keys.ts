@@ -1,23 +1,23 @@
 /** `backup restore-keys`: undoes what happened to the keys of a prefix, in the running cluster. */
-import type { FoundState, KeyGroup, RestoredKeys } from '@quorate/backup';
+import type { KeyGroup, RestoredKeys } from '@quorate/backup';
 import { type Command, command } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
 import { booleanFlag, stringFlag } from '../flags.ts';
 import type { Terminal } from '../io.ts';
 import { withSession } from '../session.ts';
 import { quote } from '../text/quote.ts';
-import { directoryOf, momentFlags, momentOf, openDirectory } from './backup-directory.ts';
+import { directoryOf, selectorOf, stateFlags, stateSummary, withSelectedState } from './backup-directory.ts';
 
 const prefixFlag = stringFlag({ argument: 'prefix', help: 'the keys to restore; required' });
 
 export const restoreKeysCommand: Command = command({
   name: 'restore-keys',
   isLong: true,
-  usage: '<directory> --prefix <prefix> (--rev <revision> | --time <time>)',
+  usage: '<directory> --prefix <prefix> (--rev <revision> | --time <time>) [--series <number>]',
   summary: 'Puts the keys of a prefix back to what they were, in the running cluster',
   flags: {
     prefix: prefixFlag,
-    ...momentFlags,
+    ...stateFlags,
     overwrite: booleanFlag({ help: 'also restore keys that were written since, and delete those that are new' }),
     yes: booleanFlag({ help: 'write; without it, only what would change is shown' }),
   },
@@ -31,31 +31,34 @@ Example:
     const path = directoryOf(args, 'restore-keys');
     const { prefix, overwrite: overwrites, yes: writes } = flags;
     if (!line.given.has(prefixFlag)) throw new ExitError(Exit.badArgs, "--prefix is required; '' means all keys");
-    const moment = momentOf(flags);
-    if (moment.revision === undefined && moment.timeMs === undefined) {
+    const selector = selectorOf({ flags, line });
+    if (selector.revision === undefined && selector.timeMs === undefined) {
       throw new ExitError(Exit.badArgs, '--rev or --time is required');
     }
-    const disk = await openDirectory(path);
-    const { findState, restoreKeys } = await import('@quorate/backup');
-    const files = await findState(disk, moment);
-    await withSession({ terminal, line }, async ({ client: cluster }) => {
-      const restored = await restoreKeys({ disk, cluster, files, prefix, overwrites, writes });
-      tell(terminal, { files, restored, overwrites, writes });
-    });
+    const { restoreKeys } = await import('@quorate/backup');
+    await withSelectedState(terminal, { path, selector, prefix }, (selected) =>
+      withSession({ terminal, line }, async ({ client: cluster }) => {
+        const { state } = selected;
+        // Standard output has one `label: count` line per group of keys, which scripts read.
+        terminal.err(`${stateSummary(selected)} with the prefix\n`);
+        const restored = await restoreKeys({ cluster, state, prefix, overwrites, writes });
+        tell(terminal, { revision: state.revision, restored, overwrites, writes });
+      }),
+    );
   },
 });
 
 interface Outcome {
-  readonly files: FoundState;
+  readonly revision: number;
   readonly restored: RestoredKeys;
   readonly overwrites: boolean;
   readonly writes: boolean;
 }
 
-function tell(terminal: Terminal, { files, restored, overwrites, writes }: Outcome): void {
+function tell(terminal: Terminal, { revision, restored, overwrites, writes }: Outcome): void {
   const { deleted, changed, added, expired, unchanged, missed } = restored;
   const done = writes ? '' : 'would be ';
-  terminal.out(`same value as at revision ${files.revision}: ${unchanged}\n`);
+  terminal.out(`same value as at revision ${revision}: ${unchanged}\n`);
   const groups: readonly (readonly [string, KeyGroup])[] = [
     [`deleted since, ${done}restored`, deleted],
     [overwrites ? `written since, ${done}restored` : 'written since, left alone', changed],

@@ -38,9 +38,9 @@ Example:
     if (flags.fullEvery <= 0) throw new ExitError(Exit.badArgs, '--full-every must be more than 0');
     if (flags.keep < 0) throw new ExitError(Exit.badArgs, '--keep must not be negative');
     await withSession({ terminal, line, waits: !flags.once }, async ({ client }) => {
+      const { isDiskFull, record } = await import('@quorate/backup');
       const { disk, release } = await ownDirectory(path, terminal);
       try {
-        const { record } = await import('@quorate/backup');
         const revision = await untilInterrupted(terminal, (signal) =>
           record({
             disk,
@@ -54,6 +54,10 @@ Example:
           }),
         );
         terminal.out(`Backed up to revision ${revision}\n`);
+      } catch (error) {
+        if (!isDiskFull(error)) throw error;
+        const advice = 'free some space, or restart with a shorter --keep';
+        throw new ExitError(Exit.error, fromText(`cannot write to ${path}: ${errorText(error)}; ${advice}`));
       } finally {
         await release();
       }
@@ -69,14 +73,14 @@ async function ownDirectory(path: string, { io }: Terminal) {
     signal: taken.signal,
     onWait: (owner) => taken.abort(new ExitError(Exit.error, fromText(`${path} is in use by ${owner}`))),
   });
-  return { disk: new NodeDisk(owned.path), release: () => owned.release() };
+  return { disk: new NodeDisk(owned.pinned), release: () => owned.release() };
 }
 
 const reasons = {
   compacted: 'the cluster has compacted changes that are not in the backup',
   replaced: 'the cluster is another one, or was restored from an older state',
   gap: 'the cluster left out changes',
-  damaged: 'the newest file of changes is damaged',
+  corrupt: 'a file that the newest state needs is corrupt or missing',
 } as const;
 
 /** What people should know goes to the output, what they should look at to the errors. */
@@ -86,7 +90,7 @@ function tell(terminal: Terminal, event: RecorderEvent): void {
   } else if (event.kind === 'fullFailed') {
     const reason = fromText(errorText(event.error));
     terminal.err(`Warning: no full backup (${reason}); changes are recorded, and it is tried again in a minute\n`);
-  } else if (event.kind === 'silent') {
+  } else if (event.kind === 'stalled') {
     const since = new Date(event.sinceMs).toISOString();
     terminal.err(`Warning: nothing was heard from the cluster since ${since}; changes are fetched once it answers\n`);
   } else {
@@ -94,7 +98,7 @@ function tell(terminal: Terminal, event: RecorderEvent): void {
   }
 }
 
-function progressText(event: Exclude<RecorderEvent, { readonly kind: 'broken' | 'fullFailed' | 'silent' }>): string {
+function progressText(event: Exclude<RecorderEvent, { readonly kind: 'broken' | 'fullFailed' | 'stalled' }>): string {
   switch (event.kind) {
     case 'begun':
       return `Recording every change after revision ${event.revision}`;
@@ -104,7 +108,7 @@ function progressText(event: Exclude<RecorderEvent, { readonly kind: 'broken' | 
       return `Full backup at revision ${event.revision}, ${formatSize(event.sizeBytes)}`;
     case 'removed':
       return `Old files deleted: ${event.names.length}`;
-    case 'heard':
+    case 'recovered':
       return 'The cluster answers again';
     default:
       return unreachable(event);

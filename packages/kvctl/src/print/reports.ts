@@ -98,7 +98,7 @@ export interface Reports {
   readonly verify: (report: FilesReport) => void;
   readonly consistency: (report: ConsistencyReport) => void;
   readonly backupParts: (parts: readonly BackupPart[]) => void;
-  readonly backupChanges: (changes: readonly LoggedChange[]) => void;
+  readonly backupChanges: (changes: readonly LoggedChange[], options: { readonly showsSeries: boolean }) => void;
   readonly standbyStatus: (status: StandbyStatus, options: { readonly nowMs: number }) => void;
   readonly standbyOverview: (overview: StandbyOverview, options: { readonly nowMs: number }) => void;
   readonly standbyMove: (move: StandbyMove) => void;

@@ -41,7 +41,8 @@ export function simplePrinter(output: Output): Printer {
     },
     consistency: (report) => output.out(fromText(consistencyText(report))),
     snapshotStatus: (status) => output.out(lines(snapshotRows(status))),
-    backupChanges: (changes) => output.out(changes.map(changeLine).join('')),
+    backupChanges: (changes, { showsSeries }) =>
+      output.out(changes.map((change) => changeLine(change, showsSeries)).join('')),
     backupParts: (parts) => output.out(columns(backupRows(parts))),
     standbyStatus: (status, { nowMs }) =>
       output.out(fromText(`${standbySummary(status)}\n`) + columns(standbyRows(status, nowMs))),
@@ -58,8 +59,8 @@ export function simplePrinter(output: Output): Printer {
   };
 }
 
-function changeLine({ revision, timeMs, type, key }: LoggedChange): ByteString {
-  return `${revision} ${new Date(timeMs).toISOString()} ${type} ${key}\n`;
+function changeLine({ revision, timeMs, type, key, series }: LoggedChange, showsSeries: boolean): ByteString {
+  return `${revision} ${new Date(timeMs).toISOString()} ${type} ${key}${showsSeries ? ` (series ${series})` : ''}\n`;
 }
 
 function problemLine({ file, offset, key, reason }: FilesReport['problems'][number]): string {
