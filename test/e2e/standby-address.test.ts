@@ -1,6 +1,6 @@
 /**
- * `kvctl standby run --virtual-ip` on hosts with a network between them: clients reach the active
- * member under one address, and no host keeps it that should not, whatever happens to its processes.
+ * `kvctl standby run --virtual-ip` on networked hosts. Clients reach the active member at one
+ * address, and no other host keeps that address, however its processes fail.
  */
 import type { ChildProcess } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -13,7 +13,7 @@ import { NetworkHosts, needsNetworkHosts } from '../support/network-hosts.ts';
 
 const addresses = ['10.0.0.100', 'fd00::100'];
 const server = `require('http').createServer((_, response) => response.end(process.env.STANDBY_MEMBER)).listen(80, '::')`;
-/** Asks again and again, as a client with a full neighbour cache; prints who answers where. */
+/** Polls both addresses with a warm neighbor cache, and prints which host responds. */
 const client = `const ask = async (host) => {
   for (;;) {
     const signal = AbortSignal.timeout(200);
@@ -58,7 +58,9 @@ describe.skipIf(setup.skip === true || findProgram('arping') === undefined)(
       for (const stream of [child.stdout!, child.stderr!]) stream.setEncoding('utf8').on('data', take);
     }
 
-    /** Runs `kvctl standby` on the switch until it succeeds: the store may just have been started. */
+    /**
+     * Retries `kvctl standby` on the switch until it succeeds, because kvd may still be starting.
+     */
     async function kvctl(...words: string[]): Promise<void> {
       await waitFor(`kvctl standby ${words.join(' ')}`, 60_000, async () => {
         const line = [kvctlProgram, '--endpoints', `${hosts.switchAddresses[0]}:2379`, 'standby', ...words];
@@ -76,7 +78,7 @@ describe.skipIf(setup.skip === true || findProgram('arping') === undefined)(
       });
     }
 
-    /** This host has the addresses, and no other has one. */
+    /** Waits until only this host has the addresses. */
     function isAt(name: string): Promise<true> {
       return waitFor(`the addresses are at ${name} alone; ${JSON.stringify(logs)}`, 60_000, async () => {
         const owners = addresses.flatMap((address) => ['a', 'b'].filter((host) => hosts.has(host, address)));
@@ -84,7 +86,7 @@ describe.skipIf(setup.skip === true || findProgram('arping') === undefined)(
       });
     }
 
-    /** Milliseconds until `name` answers under both addresses. */
+    /** Returns the milliseconds until `name` responds at both addresses. */
     async function isServedBy(name: string, sinceMs: number): Promise<number> {
       return waitFor(`answers of ${name}`, 60_000, async () => {
         const found = answers.split('\n').map((line) => line.split(' ') as [string, string, string]);
@@ -95,14 +97,14 @@ describe.skipIf(setup.skip === true || findProgram('arping') === undefined)(
       });
     }
 
-    test('moves with a switch, and clients follow within two seconds of its arrival', async () => {
+    test('moves on a switchover, and clients follow within two seconds', async () => {
       await kvctl('switch', 'web', 'b');
       const movedMs = performance.timeOrigin + performance.now();
       await isAt('b');
       expect(await isServedBy('b', movedMs)).toBeLessThan(2_000);
     });
 
-    test('is given up by a machine on which runner and guard were killed', async () => {
+    test('is removed when the runner and the guard are killed', async () => {
       const [runner, guard] = hosts.processes('b');
       for (const pid of [runner!, guard!]) process.kill(pid, 'SIGKILL');
       await isAt('a');
@@ -110,7 +112,7 @@ describe.skipIf(setup.skip === true || findProgram('arping') === undefined)(
       start('b');
     });
 
-    test('is given up by a machine that stood still, as soon as it goes on', async () => {
+    test('is removed as soon as a paused host resumes', async () => {
       await kvctl('switch', 'web', 'b');
       await isAt('b');
       hosts.signalAll('b', 'SIGSTOP');
@@ -119,7 +121,7 @@ describe.skipIf(setup.skip === true || findProgram('arping') === undefined)(
       await isAt('a');
     });
 
-    test('that was left behind when all was killed is removed by the next start, even without a network', async () => {
+    test('is removed at the next startup after all processes were killed, even without a network', async () => {
       hosts.plug('a', false);
       hosts.signalAll('a', 'SIGKILL');
       await waitFor('the address at the next machine', 60_000, async () => hosts.has('b', addresses[1]!) || undefined);

@@ -1,7 +1,4 @@
-/**
- * docs/standby.md: its commands, run one after the other on one machine, do what the page says. The
- * addresses on the page become ports of this machine.
- */
+/** Runs the examples in docs/standby.md in order, with their addresses mapped to loopback ports. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -23,14 +20,14 @@ function sectionOf(heading: string): string {
   return page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
 }
 
-/** The blocks of code in a section, of one language. */
+/** Returns a section's code blocks in the given language. */
 function blocks(heading: string, language: string): string[] {
   return [...sectionOf(heading).matchAll(/^```(\w*)\n([\s\S]*?)^```$/gm)]
     .filter((match) => match[1] === language)
     .map((match) => match[2]!);
 }
 
-/** The words in backticks in the first column of a section's table. */
+/** Returns the code spans in the first column of a section's tables. */
 function firstColumn(heading: string): string[] {
   return [...sectionOf(heading).matchAll(/^\| `([^`]+)`/gm)].map((match) => match[1]!);
 }
@@ -48,7 +45,7 @@ beforeAll(async () => {
   admin = new StandbyAdmin(client, 'reports');
   ports = await freePorts(4);
   path = commandPath(join(directory, 'bin'));
-  // The program of the groups on the page: a server that answers with its name.
+  // The example program is an HTTP server that responds with its member name.
   const server = `require('http').createServer((_, response) => response.end('served by ' + process.env.STANDBY_MEMBER))`;
   const listen = `.listen({ a: ${ports[0]}, b: ${ports[1]} }[process.env.STANDBY_MEMBER], '127.0.0.1')`;
   program('reports', `exec '${process.execPath}' -e "${server}${listen}"`);
@@ -66,7 +63,7 @@ function program(name: string, script: string): void {
   chmodSync(join(directory, name), 0o755);
 }
 
-/** Text of the page with places that are on this machine. */
+/** Maps the addresses in an example to local ones. */
 function here(text: string): string {
   return text
     .replace(/10\.0\.0\.(\d):8080/g, (_, machine) => `127.0.0.1:${ports[Number(machine) - 1]}`)
@@ -79,7 +76,7 @@ function environment(): NodeJS.ProcessEnv {
   return { ...process.env, PATH: path, KVCTL_ENDPOINTS: cluster.endpoints[0]! };
 }
 
-/** Runs a command of the page to its end; what it prints. */
+/** Runs an example to completion and returns its output. */
 function run(command: string, more: NodeJS.ProcessEnv = {}): string {
   const env = { ...environment(), ...more };
   const { stdout, stderr, status } = spawnSync('/bin/sh', ['-c', here(command)], {
@@ -91,7 +88,7 @@ function run(command: string, more: NodeJS.ProcessEnv = {}): string {
   return stdout;
 }
 
-/** Starts a command of the page that goes on. */
+/** Starts a long-running example. */
 function start(words: readonly string[], cwd = directory): void {
   started.push(spawn(words[0]!, words.slice(1), { cwd, env: environment(), stdio: 'ignore' }));
 }
@@ -103,7 +100,7 @@ async function becomes(member: string, condition: string): Promise<void> {
   });
 }
 
-/** Without what differs from run to run, and the width of columns that comes with it. */
+/** Masks ages, tokens and column widths, which vary between runs. */
 function steady(text: string): string {
   return here(text)
     .replace(/\b\d+[smhd]\b(?! *$)/gm, '…')
@@ -111,7 +108,7 @@ function steady(text: string): string {
     .replace(/ +/g, ' ');
 }
 
-test('three commands make a standby group', async () => {
+test('the quickstart creates a standby group', async () => {
   const [block] = blocks('Get started', 'console');
   const [first, second, third, ...output] = block!
     .trimEnd()
@@ -124,26 +121,26 @@ test('three commands make a standby group', async () => {
   expect(steady(run(third!)).trimEnd()).toBe(steady(output.join('\n')));
 });
 
-test('all groups and machines are shown as on the page', () => {
+test('the overview matches the documented output', () => {
   const [, command, output] = /^\$ (.*)\n([\s\S]*)$/.exec(blocks('All groups at one glance', 'console')[0]!)!;
   expect(steady(run(command!))).toBe(steady(output!));
 });
 
-test('a machine is taken out of its groups, and let in again', async () => {
+test('drains and resumes a host', async () => {
   const [drain, resume] = blocks('Take a machine out', 'sh')[0]!.split('\n');
   expect(run(drain!)).toBe('reports: b is active\n');
   expect(run(resume!)).toBe('reports: a may be active again\n');
   await admin.switch('a');
 });
 
-test('scripts get the address of the active machine', () => {
+test('prints the address of the active host', () => {
   const [, command, output] = /^\$ (.*)\n(.*)\n$/.exec(
     blocks('HAProxy in front of the active machine', 'console')[0]!,
   )!;
   expect(run(command!)).toBe(`${here(output!)}\n`);
 });
 
-/** The answer at a port; undefined while it is closed. */
+/** Returns the response body from a port, or undefined if the request fails. */
 async function ask(port: number): Promise<string | undefined> {
   try {
     const response = await fetch(`http://127.0.0.1:${port}/`, { signal: AbortSignal.timeout(5_000) });
@@ -153,7 +150,7 @@ async function ask(port: number): Promise<string | undefined> {
   }
 }
 
-test('HAProxy finds the active machine of a standby group, and the next one', needs('haproxy'), async () => {
+test('HAProxy routes to the active host before and after a switchover', needs('haproxy'), async () => {
   const [config] = blocks('HAProxy in front of the active machine', 'haproxy');
   writeFileSync(join(directory, 'haproxy.cfg'), here(config!));
   start(['haproxy', '-db', '-f', 'haproxy.cfg']);
@@ -164,13 +161,13 @@ test('HAProxy finds the active machine of a standby group, and the next one', ne
   await served('served by b');
 });
 
-test('a Node.js service belongs to a standby group without kvctl', async () => {
+test('a Node.js service joins a group without kvctl', async () => {
   const [code] = blocks('A Node.js service', 'js');
   start([process.execPath, '--input-type=module', '-e', here(code!)], root);
   await becomes('c', 'standby');
   await admin.switch('c');
   await waitFor('its answer', 60_000, async () => ((await ask(ports[2]!)) === 'served by c\n' ? true : undefined));
-  // It leaves the group, so that another takes over at once, and ends without an error.
+  // It leaves the group, which allows an immediate failover, and exits cleanly.
   const service = started.pop()!;
   const exit = once(service, 'exit');
   service.kill('SIGTERM');
@@ -178,7 +175,7 @@ test('a Node.js service belongs to a standby group without kvctl', async () => {
   expect(await exit).toEqual([0, null]);
 });
 
-test('the commands for daily work with a standby group do their work', async () => {
+test('the administration commands have the documented effects', async () => {
   const commands = firstColumn('Daily work');
   expect(commands.length).toBeGreaterThanOrEqual(5);
   await waitFor('an active member', 60_000, async () => (await admin.active()).find(({ active }) => active));
@@ -188,7 +185,7 @@ test('the commands for daily work with a standby group do their work', async () 
   expect(members.map(({ name }) => name)).toEqual(['a', 'b']);
 });
 
-test('a write with the token of an earlier active machine is refused', async () => {
+test('the fencing example rejects a stale token', async () => {
   const [script] = blocks('Fencing', 'sh');
   const [role] = (await admin.active()).filter(({ active }) => active !== undefined);
   const write = (token: number): string =>
@@ -198,7 +195,7 @@ test('a write with the token of an earlier active machine is refused', async () 
   expect(String((await client.kv.get('reports/last')).kvs[0]!.value)).toBe('done');
 });
 
-test('docs/standby.md has every setting with its default, and every metric', () => {
+test('documents every setting with its default, and every metric', () => {
   const rows = [...sectionOf('Settings').matchAll(/^\| `(\w+)` \|([^|]*)\|/gm)];
   expect(rows.map((row) => [row[1]!, row[2]!.trim()])).toEqual(
     Object.entries(standbyDefaults).map(([name, value]) => [name, String(value)]),

@@ -1,6 +1,6 @@
 /**
- * `kvctl standby drain --machine` as operators use it before they restart a machine: each group moves
- * as soon as its program has stopped, and the next one after it. On kvd and on a real etcd.
+ * `kvctl standby drain --host` on kvd and etcd: groups move one at a time, each as soon as its
+ * program has stopped.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -16,9 +16,9 @@ import { calm, KvdCluster, kvctlProgram, waitFor } from '../support/kvd-process.
 const directory = mkdtempSync(join(tmpdir(), 'quorate-drain-'));
 const notes = join(directory, 'notes');
 const groups = ['db', 'api', 'web', 'mail', 'jobs'];
-/** Seconds. Nobody waits for it where a program stops in good order. */
+/** In seconds. A graceful stop does not wait for it. */
 const failoverDelay = 60;
-/** Takes a moment to stop, and writes down when it does what. */
+/** A program that takes a moment to stop, and logs its events with timestamps. */
 const program = `note() { echo "$STANDBY_GROUP $STANDBY_MEMBER $1 $(date +%s%3N)" >>"${notes}"; }
 trap 'note stopping; sleep 0.3; note stopped; exit' TERM
 note started
@@ -30,7 +30,7 @@ afterEach(async () => {
 });
 afterAll(() => rmSync(directory, { recursive: true }));
 
-/** Milliseconds of the clock by `group machine what`. */
+/** Event times in milliseconds, keyed by `group host event`. */
 function noted(): ReadonlyMap<string, number> {
   const lines = readFileSync(notes, 'utf8').trim().split('\n');
   return new Map(
@@ -72,7 +72,7 @@ async function drainOn(endpoint: string): Promise<void> {
     return JSON.parse(stdout).groups.every((one: { standby: string[] }) => one.standby.includes('b')) || undefined;
   });
   expect(await runKvctl([...standby, 'drain', '--machine', 'a'])).toMatchObject({ code: 0 });
-  // Moved is who has the role: its program starts a moment later.
+  // The command returns when the role has moved, slightly before the program starts.
   const at = await waitFor('all run at b', 60_000, async () => {
     const all = noted();
     return groups.every((group) => all.has(`${group} b started`)) ? all : undefined;
@@ -80,7 +80,7 @@ async function drainOn(endpoint: string): Promise<void> {
   const moves = groups
     .map((group) => ['a stopping', 'a stopped', 'b started'].map((what) => at.get(`${group} ${what}`)!))
     .sort(([one], [other]) => one! - other!);
-  // One after the other: no group stops before the one ahead of it has.
+  // No group stops before the previous one has.
   const stops = moves.flatMap(([stopping, stopped]) => [stopping!, stopped!]);
   expect(stops).toEqual(stops.toSorted((one, other) => one - other));
   for (const [stopping, , started] of moves) expect(started! - stopping!).toBeLessThan((failoverDelay * 1_000) / 2);

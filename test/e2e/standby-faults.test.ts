@@ -1,6 +1,6 @@
 /**
- * A standby group of three runners on a cluster of three members, with one fault after the other:
- * never do two programs run at once, and another takes over in time. On kvd and on a real etcd.
+ * Injects faults one at a time into a group of three runners on a three-member cluster of kvd or
+ * etcd. Two programs must never run concurrently, and failover must happen in time.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,15 +16,15 @@ import { KvdCluster, waitFor } from '../support/kvd-process.ts';
 import { ownersIn, type ProgramStart, RunnerProcess, startsIn, uptime } from '../support/standby-runners.ts';
 import { leaderOf } from '../support/storm.ts';
 
-/** Of each kind of fault in turn. */
+/** Number of faults to inject, cycling through the kinds. */
 const rounds = Number(env['QUORATE_STANDBY_ROUNDS'] ?? 9);
 const isLong = rounds > 9;
-/** Seconds. */
+/** In seconds. */
 const failoverDelay = 3;
-/** A machine that runs other tests beside this one starts programs late. */
+/** Allows for slow process startup while other tests are running. */
 const takeOverMax = failoverDelay + (isLong ? 2 : 12);
 
-/** A cluster of three members that can each be killed and started again. */
+/** A three-member cluster whose members can be killed and restarted. */
 interface Store {
   readonly members: readonly StoreMember[];
   close(): Promise<void>;
@@ -66,7 +66,7 @@ async function startEtcd(): Promise<Store> {
   };
 }
 
-/** A group with its runners, each behind a cable of its own. */
+/** A group whose runners each connect through their own proxy. */
 class Group {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'quorate-standby-'));
   readonly store: Store;
@@ -91,13 +91,13 @@ class Group {
     this.runners.set(name, runner);
   }
 
-  /** The program that began last, as long as it runs. */
+  /** The most recently started program, if it is still running. */
   get running(): ProgramStart | undefined {
     const last = startsIn(this.directory).at(-1);
     return last !== undefined && signalTo(last.pid, 0) ? last : undefined;
   }
 
-  /** Seconds until a program runs that began after `token`. */
+  /** Returns the seconds until a program with a token after `token` is running. */
   async takenOver(token: number, sinceUptime: number): Promise<number> {
     const next = await waitFor('another program', 180_000, async () =>
       startsIn(this.directory).find((start) => start.token > token),
@@ -105,7 +105,9 @@ class Group {
     return next.at - sinceUptime;
   }
 
-  /** All members are there, and the preferred one is active; resolves to its program. */
+  /**
+   * Waits until all members are present and the preferred one is active, and returns its program.
+   */
   settled(): Promise<ProgramStart> {
     return waitFor('the preferred member is active', 180_000, async () => {
       const { running } = this;
@@ -132,7 +134,7 @@ class Group {
   }
 }
 
-/** Whether there was such a process: a program may end by itself at any moment. */
+/** Returns false if the process has already exited, which can happen at any time. */
 function signalTo(pid: number, signal: NodeJS.Signals | 0): boolean {
   try {
     return process.kill(pid, signal);
@@ -141,12 +143,12 @@ function signalTo(pid: number, signal: NodeJS.Signals | 0): boolean {
   }
 }
 
-/** Something that breaks, and how it is mended. */
+/** A fault and its repair. */
 interface Fault {
   readonly name: string;
-  /** The role may stay where it is. */
+  /** True if the fault need not cause a failover. */
   readonly isHarmless?: boolean;
-  /** Nothing on a machine that stands still can stop the program there. */
+  /** True if the host is paused, so that nothing on it can stop the program. */
   readonly mayOverlap?: boolean;
   readonly strike: (group: Group, active: ProgramStart) => Promise<() => unknown>;
 }
@@ -239,9 +241,9 @@ async function play(group: Group): Promise<void> {
   for (const [name, priority] of Object.entries({ preferred: 10, stubborn: 5, plain: 0 }))
     await group.add(name, priority);
   const takeOvers: { readonly fault: string; readonly seconds: number }[] = [];
-  /** Which fault was struck while a token was the newest. */
+  /** The fault that was injected while each token was current. */
   const struck: { readonly fault: string; readonly token: number }[] = [];
-  /** Tokens of programs that began beside a frozen one. */
+  /** Tokens of programs that started while their predecessor was frozen. */
   const besideFrozen = new Set<number>();
   for (let round = 0; round < rounds; round++) {
     const active = await group.settled();
@@ -276,7 +278,7 @@ const stores = [
   { server: 'etcd', start: startEtcd, isThere: installedEtcds().length > 0 },
 ];
 
-describe.concurrent('a program runs on one machine at a time, and soon on another', () => {
+describe.concurrent('runs the program on one host at a time, and fails over promptly', () => {
   for (const { server, start, isThere } of stores) {
     test(`with ${server}`, { timeout: rounds * 60_000, ...needs('flock'), ...needs(server, isThere) }, async () => {
       const group = new Group(await start());

@@ -1,8 +1,8 @@
 /**
- * An etcd that led, stood still for longer than a lease lives and goes on, ends leases that were
- * renewed with its successor: the first sixteen are lost with its leadership, and after seven
- * seconds it has the new leader end the rest (seen with 3.7.4). Members of standby groups whose
- * role vanishes in this way are still active: no other program may start before theirs has ended.
+ * An etcd leader that is paused for longer than a lease TTL revokes, on resuming, leases that were
+ * renewed with its successor. With 3.7.4, the first 16 revocations are lost with its leadership,
+ * and the rest reach the new leader after seven seconds. Members that lose their role this way are
+ * still active, so no successor may start until their program has stopped.
  */
 import { env } from 'node:process';
 import { Client } from '@quorate/client';
@@ -13,17 +13,17 @@ import { waitFor } from '../support/kvd-process.ts';
 import { leaderOf } from '../support/storm.ts';
 
 const freezes = Number(env['QUORATE_FROZEN_LEADERS'] ?? 2);
-/** Each with a lease for each member. */
+/** Number of groups. Each member has its own lease. */
 const groups = Array.from({ length: 40 }, (_, i) => `group-${i}`);
-/** Seconds. */
+/** In seconds. */
 const failoverDelay = 5;
-/** A program does not end at once. */
+/** Time that a program takes to stop. */
 const stopMs = 200;
 const revokedAfterMs = 7_000;
 
 const pause = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
 
-/** The programs of all groups, and which of them began while another one of the group ran. */
+/** Tracks the programs of all groups, and records any that overlap within a group. */
 class Programs {
   readonly running: Map<string, readonly string[]> = new Map(groups.map((group) => [group, []]));
   readonly overlaps: string[] = [];
@@ -49,7 +49,7 @@ class Programs {
 
 const options = { timeout: 120_000 + freezes * 60_000, ...needsEtcd };
 
-test('no program runs twice when a leader of etcd stood still and ends leases that live', options, async () => {
+test('never runs a program twice when a paused etcd leader revokes live leases', options, async () => {
   const cluster = await EtcdProcess.startCluster(3, installedEtcds().at(-1)!);
   const endpoints = cluster.map(({ endpoint }) => endpoint);
   const clients = new Map(['a', 'b'].map((machine) => [machine, new Client({ endpoints })]));
@@ -67,7 +67,7 @@ test('no program runs twice when a leader of etcd stood still and ends leases th
     }
     for (let i = 0; i < freezes; i += 1) {
       await programs.allRun();
-      // Until every lease was renewed.
+      // Waits until every lease has been renewed.
       await pause(failoverDelay * 500);
       const leader = await leaderOf({ members: cluster });
       leader.signal('SIGSTOP');

@@ -1,7 +1,6 @@
 /**
- * Standby groups of the client library with real processes and users, on kvd and on etcd: the
- * active one is killed, the next one is stopped for longer than its lease lives and finds its
- * writes refused.
+ * The standby group API with real processes and authentication, on kvd and etcd. The active process
+ * is killed; its successor is then paused beyond its lease, and its writes must be fenced.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -18,7 +17,7 @@ import { KvdCluster, waitFor } from '../support/kvd-process.ts';
 const here = dirname(fileURLToPath(import.meta.url));
 const oracle = installedEtcds().at(-1);
 
-/** Writes its token to a key as long as it may, and says when it becomes active or is refused. */
+/** Writes its token to a key while it is active, and prints when it becomes active or is fenced. */
 const program = `
 import { Client, op } from '@quorate/client';
 import { StandbyGroup } from '@quorate/standby';
@@ -43,7 +42,7 @@ await group.run(async ({ token, signal, isActive }) => {
 });
 `;
 
-/** From now on everybody has to log in; the reporter may only do what the group and the program need. */
+/** Enables authentication, with only the permissions that the group and the program need. */
 async function turnUsersOn(endpoints: readonly string[]): Promise<void> {
   const client = new Client({ endpoints });
   const { auth } = client;
@@ -117,7 +116,7 @@ for (const { name, isThere, start } of stores) {
       await store?.stop();
     });
 
-    test('one process at a time is active, and one that was active before can write nothing', async () => {
+    test('keeps one process active at a time, and fences writes from earlier ones', async () => {
       const admin = new StandbyAdmin(client, 'reports');
       await admin.set({ failoverDelay: 5 });
       for (const one of ['a', 'b', 'c']) runners.set(one, new Runner(store.endpoints, one));
@@ -131,7 +130,7 @@ for (const { name, isThere, start } of stores) {
           const [role] = await admin.active();
           const line = `active ${role?.token}`;
           const isNew = role !== undefined && role.token! > before && runners.get(role.active!)!.lines.includes(line);
-          // It has written, too.
+          // Waits for its first write.
           const { kvs } = await client.kv.get('writer');
           if (!isNew || String(kvs[0]?.value) !== String(role.token)) return undefined;
           return { name: role.active!, token: role.token! };
@@ -150,7 +149,7 @@ for (const { name, isThere, start } of stores) {
       const refusal = `refused ${second.token}`;
       await until('a refused write', async () => (stopped.lines.includes(refusal) ? true : undefined));
 
-      // The last write is that of the newest role, without an older one in between.
+      // The newest holder wrote last, and no stale write came in between.
       const { kvs, header } = await client.kv.get('writer');
       expect(String(kvs[0]!.value)).toBe(String(third.token));
       const tokens: number[] = [];

@@ -1,6 +1,6 @@
 /**
- * Members of a standby group that the store refuses, on kvd and on a real etcd: the status does not
- * take them for dead, although none of them can write what has happened to it.
+ * The status distinguishes members that lost access from dead ones, on kvd and etcd, although such
+ * members cannot report it themselves.
  */
 import { readFileSync } from 'node:fs';
 import { needs } from '@quorate/base/testing';
@@ -18,15 +18,15 @@ const authority = new TestAuthority();
 const server = authority.issue('server');
 const flags = ['--cert-file', server.cert, '--key-file', server.key];
 flags.push('--client-cert-auth', '--trusted-ca-file', authority.cert);
-/** For which the certificate of a member is good: long enough to join the group with it. */
+/** Lifetime of a member's certificate: long enough to join the group. */
 const certificateSeconds = 20;
 const password = 'secret';
-/** Each is the user of one member. */
+/** One user per member. */
 const users = ['changed', 'deleted', 'expired', 'revoked'];
 
 interface Store {
   readonly plain: string;
-  /** With TLS, for who has a certificate. */
+  /** The TLS endpoint, which requires a client certificate. */
   readonly secure: string;
   readonly stop: () => Promise<void>;
 }
@@ -67,9 +67,9 @@ class Group {
   readonly #cable: CuttableProxy;
   readonly #admin: StandbyAdmin;
   readonly #clients: Client[] = [];
-  /** Of the member whose certificate expires. */
+  /** Problems reported by the member whose certificate expires. */
   readonly problems: (string | undefined)[] = [];
-  /** Certificates have whole seconds. */
+  /** Certificate times have a resolution of one second. */
   readonly #certificateEndsAt: Date = new Date((Math.floor(Date.now() / 1_000) + certificateSeconds) * 1_000);
 
   constructor(store: Store, cable: CuttableProxy) {
@@ -94,18 +94,18 @@ class Group {
     }
   }
 
-  /** Waits until the certificate has expired, and has it checked again. */
+  /** Waits until the certificate has expired, then forces a new TLS handshake. */
   async expire(): Promise<void> {
     const endMs = this.#certificateEndsAt.getTime() + 1_000;
     await waitFor('the end of the certificate', 60_000, async () => (Date.now() > endMs ? true : undefined));
     this.#cable.mend();
   }
 
-  /** Resolves when the status shows these conditions, in alphabetical order of the members. */
+  /** Waits until the status shows these conditions, ordered by member name. */
   async shows(wanted: readonly string[]): Promise<void> {
     let shown: string[] = [];
     const attempt = waitFor('the status', 60_000, async () => {
-      // A call may fail on a busy machine, and is then repeated.
+      // A call may time out under load, and is then retried.
       const { members } = await this.#admin.status().catch(() => ({ members: [] }));
       shown = members.map(({ condition, reason }) => (reason === undefined ? condition : `${condition}: ${reason}`));
       return shown.join('\n') === wanted.join('\n') ? true : undefined;
@@ -141,7 +141,7 @@ async function play(group: Group, store: Store): Promise<void> {
     ...lost,
     'cannot write: its user revoked may not write standby/reports/',
   ]);
-  // On the machines of the members, with their logins, the command says why.
+  // Run with the members' own logins, the command reports the cause.
   const status = ['standby', 'status', 'reports'];
   expect(await runKvctlHere({ args: ['--user', `changed:${password}`, ...status] }, store.plain)).toMatchObject({
     code: 2,
@@ -169,7 +169,7 @@ const stores = [
 
 afterAll(() => authority.close());
 
-describe.concurrent('the status says whose login is refused, and why', () => {
+describe.concurrent('the status reports which logins are rejected, and why', () => {
   for (const { server, start, isThere } of stores) {
     test(`with ${server}`, needs(server, isThere), async () => {
       const store = await start();

@@ -1,7 +1,4 @@
-/**
- * The pages with whole arrangements of standby groups: their commands, as they are there, run on
- * hosts with the addresses of the page. The programs stand for the real ones.
- */
+/** Runs the commands in examples/standby verbatim on networked hosts, with stub programs. */
 import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,10 +10,10 @@ import { kvdProgram, waitFor } from '../support/kvd-process.ts';
 import { NetworkHosts, needsNetworkHosts } from '../support/network-hosts.ts';
 
 const docs = fileURLToPath(new URL('../../docs/', import.meta.url));
-/** Answers with the name of its host. */
+/** An HTTP server that responds with its hostname. */
 const server = `exec '${process.execPath}' -e "require('http').createServer((_, answer) => answer.end(os.hostname())).listen(80, '::')"`;
 
-/** A page, its hosts, and a store that all of them reach. */
+/** An example, its hosts, and a cluster that they share. */
 class Site {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'quorate-pages-'));
   readonly hosts: NetworkHosts;
@@ -39,13 +36,13 @@ class Site {
     this.hosts.spawn('switch', [process.execPath, kvdProgram, ...flags, '--advertise-client-urls', urls]);
   }
 
-  /** The commands below a heading. */
+  /** Returns the first shell block under a heading. */
   commands(heading: string): string {
     const section = this.#page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`))!;
     return /^```sh\n([\s\S]*?)^```$/m.exec(section)![1]!;
   }
 
-  /** Starts a command on a host, which goes on. */
+  /** Starts a long-running command on a host. */
   start(host: string, command: string): void {
     const own = join(this.directory, host);
     mkdirSync(own, { recursive: true });
@@ -56,7 +53,7 @@ class Site {
       });
   }
 
-  /** What a command prints that ends; undefined when it fails. */
+  /** Returns the output of a command, or undefined if it fails. */
   async run(host: string, command: string): Promise<string | undefined> {
     const child = this.#spawn(host, command);
     let output = '';
@@ -67,7 +64,7 @@ class Site {
     return code === 0 ? output : undefined;
   }
 
-  /** Runs a command again and again until it prints this. */
+  /** Retries a command until it prints the expected output. */
   async shows(host: string, command: string, expected: string): Promise<void> {
     let last: string | undefined;
     try {
@@ -100,14 +97,14 @@ class Site {
 
 const missing = ['arping', 'curl'].some((program) => findProgram(program) === undefined);
 const setup = needsNetworkHosts();
-/** A busy machine starts programs late. */
+/** Allows for slow process startup under load. */
 const timeout = 600_000;
 
 describe.skipIf(missing || setup.skip === true)('a page to copy', { ...setup, timeout }, () => {
   let site: Site;
   afterEach(() => site?.close());
 
-  test('has a monitoring server that moves with its address, when a machine loses the database', async () => {
+  test('the monitoring server fails over with its virtual IP when a host loses the database', async () => {
     const programs = { 'monitoring-server': server, pg_isready: '! [ -e "$PLACE/lost-by-$(hostname)" ]' };
     site = new Site('standby-monitoring.md', ['a', 'b'], programs);
     const ask = 'curl -s --max-time 1 http://10.0.0.100/';
@@ -119,7 +116,7 @@ describe.skipIf(missing || setup.skip === true)('a page to copy', { ...setup, ti
     await site.shows('client', ask, 'b');
   });
 
-  test('has a scheduler on two of five machines, each with half of the jobs', async () => {
+  test('the scheduler runs on two of five hosts, each with half of the jobs', async () => {
     const names = ['a', 'b', 'c', 'd', 'e'];
     const begin =
       'echo "$STANDBY_SLOT $STANDBY_MEMBER" >>"$PLACE/begun"; echo done >"$STANDBY_STATE_FILE"; exec sleep 1000000';
@@ -142,7 +139,7 @@ describe.skipIf(missing || setup.skip === true)('a page to copy', { ...setup, ti
     expect(await site.run('client', job)).toMatch(/^FAILURE\n/);
   });
 
-  test('has services that start in order, stay together, and leave a machine', async () => {
+  test('the controller services start in order, stay colocated, and move off a drained host', async () => {
     const note = (name: string): string => `echo "${name} $STANDBY_MEMBER" >>"$PLACE/begun"; exec sleep 1000000`;
     const programs = { database: note('database'), api: note('api'), scheduler: note('scheduler'), pg_isready: 'true' };
     site = new Site('standby-controller.md', ['a', 'b', 'c'], programs);
@@ -150,7 +147,7 @@ describe.skipIf(missing || setup.skip === true)('a page to copy', { ...setup, ti
     const active = 'for group in database api scheduler; do kvctl standby active $group || exit; done | tr "\\n" " "';
     for (const line of [database, api, scheduler]) site.start('a', `exec ${line}`);
     await site.shows('client', active, 'a a a ');
-    // One spare for each is enough here, and leaves other tests some of the processor.
+    // One standby per group is enough, and leaves CPU for other tests.
     site.start('b', `exec ${database}`);
     for (const line of [api, scheduler]) site.start('c', `exec ${line}`);
     await site.shows('client', 'kvctl standby status >&2 && echo well', 'well\n');

@@ -1,4 +1,4 @@
-/** `kvctl standby run` as a process: what the program gets, and what happens to it. */
+/** `kvctl standby run` as a process: the program's environment and lifecycle. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -24,15 +24,15 @@ afterAll(async () => {
   rmSync(directory, { recursive: true });
 });
 
-/** Runs a program once, to its end. */
+/** Runs a program with `--once` until it exits. */
 async function once(group: string, ...args: string[]): Promise<{ code: number | null; stdout: string; log: string }> {
   const line = ['--endpoints', cluster.endpoints[0]!, 'standby', 'run', group, '--name', 'a', '--once', ...args];
   const { code, stdout, stderr } = await runKvctl(line);
   return { code, stdout, log: stderr };
 }
 
-describe('a program that runs once', needs('sleep'), () => {
-  test('knows its role, and its exit code is that of the runner', async () => {
+describe('a program run with --once', needs('sleep'), () => {
+  test('receives its role in the environment, and determines the exit code', async () => {
     const { code, stdout } = await once('code', '--', 'sh', '-c', 'env | grep ^STANDBY_ | sort; exit 7');
     const { token } = (await new StandbyAdmin(client, 'code').status()).slots[0]!;
     expect(token).toBeUndefined();
@@ -58,7 +58,7 @@ describe('a program that runs once', needs('sleep'), () => {
     expect(stdout).toBe(`step root:secret secret\nprogram ${cluster.endpoints[0]}${login}\n`);
   });
 
-  test('goes on with the state that the last one left, wherever that was', async () => {
+  test('starts with the state saved by the previous run, from any path', async () => {
     const count = 'echo $(($(cat $STANDBY_STATE_FILE 2>/dev/null) + 1)) >$STANDBY_STATE_FILE; cat $STANDBY_STATE_FILE';
     const outputs: string[] = [];
     for (const file of ['here', 'there', 'here']) {
@@ -67,7 +67,7 @@ describe('a program that runs once', needs('sleep'), () => {
     expect(outputs).toEqual(['1\n', '2\n', '3\n']);
   });
 
-  test('begins after the steps, which are undone when it is not well', async () => {
+  test('starts after the steps, which are undone when it is unhealthy', async () => {
     const steps = ['--step', 'disk=echo mount', '--undo', 'disk=echo unmount', '--step', 'db=echo db; sleep 100 &'];
     const health = [
       '--health',
@@ -85,14 +85,14 @@ describe('a program that runs once', needs('sleep'), () => {
     expect(code).toBe(1);
   });
 
-  test('that is not there is named', async () => {
+  test('is named in the error if it does not exist', async () => {
     const { code, log } = await once('none', '--', 'no-such-program');
     expect(log).toContain('no-such-program: not found\n');
     expect(code).toBe(127);
   });
 });
 
-/** A runner whose program tells the process ids of itself and of its guard, and goes on. */
+/** A runner with a long-running program that prints its own PID and that of its guard. */
 class Running {
   readonly #child: ChildProcess;
   readonly #exit: Promise<number | string>;
@@ -116,7 +116,7 @@ class Running {
     return this.#child.pid!;
   }
 
-  /** Of the start of that number, when the guard knows of it. */
+  /** Returns the PIDs of the nth start, once the guard has reported it. */
   started(count = 1): Promise<{ readonly program: number; readonly guard: number }> {
     return waitFor('a program that runs', 30_000, async () => {
       const match = [...this.output.matchAll(/^runs (\d+) (\d+)$/gm)][count - 1];
@@ -131,25 +131,25 @@ class Running {
   }
 }
 
-/** Seconds until a process is gone. */
+/** Returns the seconds until a process has exited. */
 async function gone(pid: number): Promise<number> {
   const beganMs = performance.now();
   await waitFor('the end of the program', 30_000, async () => {
     const path = `/proc/${pid}/stat`;
-    // One that has ended may wait for its parent to take notice.
+    // A zombie counts as exited.
     return !existsSync(path) || / Z /.test(readFileSync(path, 'utf8')) ? true : undefined;
   });
   return (performance.now() - beganMs) / 1_000;
 }
 
-describe('a program that goes on', needs('sleep'), () => {
+describe('a long-running program', needs('sleep'), () => {
   let running: Running | undefined;
   afterEach(async () => {
     await running?.signal('SIGTERM');
     running = undefined;
   });
 
-  test('ends with its runner; changes of role are told, to a command and as metrics', async () => {
+  test('stops with its runner, and role changes reach the hook and the metrics', async () => {
     const [port] = await freePorts(1);
     const hook = ['--on-change', `echo $STANDBY_ROLE >>${directory}/roles`];
     running = new Running('changes', ...hook, '--listen-metrics', `127.0.0.1:${port}`);
@@ -162,7 +162,7 @@ describe('a program that goes on', needs('sleep'), () => {
     expect(readFileSync(join(directory, 'roles'), 'utf8')).toBe('standby\nactive\nstandby\nstopped\n');
   });
 
-  test('dies with its guard, and begins again', async () => {
+  test('is killed with its guard, and restarts', async () => {
     running = new Running('guard');
     const { program, guard } = await running.started();
     process.kill(guard, 'SIGKILL');
@@ -171,7 +171,7 @@ describe('a program that goes on', needs('sleep'), () => {
     expect(running.output).toContain('its program failed: the guard was killed\n');
   });
 
-  test('dies when runner and guard are killed together', async () => {
+  test('is killed when the runner and the guard are killed together', async () => {
     running = new Running('both');
     const { program, guard } = await running.started();
     process.kill(guard, 'SIGKILL');
@@ -179,21 +179,21 @@ describe('a program that goes on', needs('sleep'), () => {
     await gone(program);
   });
 
-  describe('and a disk that only the active member may have', () => {
+  describe('with a disk that only the active member may mount', () => {
     const mounted = join(directory, 'mounted');
-    // Cannot be had twice: a second start shows that it was given up.
+    // Mounting twice fails, so a second start proves that the disk was released.
     const disk = ['--step', `disk=mkdir ${mounted}`, '--undo', `disk=rmdir ${mounted}`];
     const undone = (): Promise<true> =>
       waitFor('the undo command', 30_000, async () => !existsSync(mounted) || undefined);
 
-    test('gives it up when the guard is killed, before it begins again', async () => {
+    test('releases the disk before restarting when the guard is killed', async () => {
       running = new Running('disk-guard', ...disk);
       const { guard } = await running.started();
       process.kill(guard, 'SIGKILL');
       await running.started(2);
     });
 
-    test('gives it up when runner and guard are killed together', async () => {
+    test('releases the disk when the runner and the guard are killed together', async () => {
       running = new Running('disk-both', ...disk);
       const { guard } = await running.started();
       process.kill(guard, 'SIGKILL');
@@ -201,7 +201,7 @@ describe('a program that goes on', needs('sleep'), () => {
       await undone();
     });
 
-    test('gives it up when everything stood still for longer than the lease', async () => {
+    test('releases the disk after a pause longer than the lease', async () => {
       await new StandbyAdmin(client, 'disk-frozen').set({ failoverDelay: 2 });
       running = new Running('disk-frozen', ...disk);
       const { program, guard } = await running.started();
@@ -215,7 +215,7 @@ describe('a program that goes on', needs('sleep'), () => {
   });
 
   test.skipIf(!existsSync('/bin/bash'))(
-    'dies with all its process groups when runner and guard are killed',
+    'is killed with all of its process groups when the runner and the guard are killed',
     async () => {
       const program = 'set -m; sleep 1000 & echo "runs $! $PPID"; echo "program started (process $!)"; wait';
       running = new Running('groups', '--', '/bin/bash', '-c', program);
@@ -226,7 +226,7 @@ describe('a program that goes on', needs('sleep'), () => {
     },
   );
 
-  test('is stopped before the lease can end when the guard is frozen', async () => {
+  test('is stopped before the lease can expire when the guard is frozen', async () => {
     await new StandbyAdmin(client, 'frozen').set({ failoverDelay: 2 });
     running = new Running('frozen');
     const { program, guard } = await running.started();

@@ -1,8 +1,7 @@
 /**
- * Groups that belong together, each with an address of its own, on hosts that fail in two ways at a
- * time: no program runs twice, no address is on two hosts for longer than a second, and all comes
- * back without a hand. On kvd and on a real etcd. Where a watchdog resets a machine that stands
- * still, no program runs twice after that either.
+ * Groups with placement constraints and virtual IPs, under two concurrent faults, on kvd and etcd.
+ * No program may run twice, no address may be on two hosts for more than a second, and everything
+ * must recover automatically. With watchdogs, that also holds after a host freezes.
  */
 import { env } from 'node:process';
 import { SeededRandom } from '@quorate/base';
@@ -14,23 +13,23 @@ import { needsNetworkHosts } from '../support/network-hosts.ts';
 import { siteFaults } from '../support/site-faults.ts';
 import { StandbySite } from '../support/standby-site.ts';
 
-/** Of two faults each. */
+/** Each round injects two faults. */
 const rounds = Number(env['QUORATE_STANDBY_SITE_ROUNDS'] ?? 1);
 const isLong = rounds > 1;
 const seed = Number(env['QUORATE_STANDBY_SITE_SEED'] ?? 1);
 const hosts = isLong ? ['a', 'b', 'c', 'd', 'e', 'f'] : ['a', 'b', 'c'];
-/** By group: its settings. */
+/** Settings by group. */
 const arrangement: Readonly<Record<string, readonly string[]>> = {
   db: [],
   ...(isLong ? { api: ['after=db', 'fewest=db'], queue: ['apart=db'], jobs: ['fewest=db,api,queue'] } : {}),
   web: [`beside=${isLong ? 'api' : 'db'}`],
 };
 const groups = Object.keys(arrangement);
-/** Seconds; the default where sixty processes share the machine. */
+/** In seconds. The long run uses the default, because 60 processes share the host. */
 const failoverDelay = isLong ? 10 : 3;
-/** Less than half of the delay, as a group asks for. */
+/** Must not exceed half the failover delay. */
 const watchdogMs = isLong ? 4_000 : 1_000;
-/** A machine that runs other tests beside this one starts programs late. */
+/** Allows for slow process startup while other tests are running. */
 const doubleMaxMs = isLong ? 1_000 : 5_000;
 
 function isRight(active: ReadonlyMap<string, string>): boolean {
@@ -78,7 +77,7 @@ async function play(site: StandbySite, isWatched: boolean): Promise<void> {
 
 const etcd = installedEtcds().at(-1)?.etcd;
 const all = { kvd: [process.execPath, kvdProgram], ...(etcd === undefined ? {} : { etcd: [etcd] }) };
-/** A short run is a sample: the pages to copy are run on kvd. */
+/** The short run uses only one server, because the examples already run on kvd. */
 const servers = Object.entries(all).slice(isLong ? 0 : -1);
 const runs = servers.flatMap(([name, server]) => [
   ...(isLong ? [{ name, server, isWatched: false }] : []),

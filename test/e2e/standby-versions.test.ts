@@ -1,4 +1,4 @@
-/** Members of version 0.5.0 and of today in one standby group: all that the older one had works. */
+/** A standby group with members of version 0.5.0 and the current version. */
 import { needs } from '@quorate/base/testing';
 import { Client } from '@quorate/client';
 import { StandbyAdmin, StandbyGroup } from '@quorate/standby';
@@ -10,7 +10,7 @@ const earlier = await releasedLibrary('6e508719');
 
 const options = { ...needs('git history', earlier !== undefined), timeout: 300_000 };
 
-test('members of 0.5.0 and of today share a standby group', options, async () => {
+test('members of 0.5.0 and the current version share a standby group', options, async () => {
   const cluster = await KvdCluster.start(1, calm);
   const { endpoints } = cluster;
   const clients = { old: new earlier!.Client({ endpoints }), today: new Client({ endpoints }) };
@@ -19,7 +19,7 @@ test('members of 0.5.0 and of today share a standby group', options, async () =>
     today: new StandbyAdmin(clients.today, 'reports'),
   };
   const stop = { old: new AbortController(), today: new AbortController() };
-  /** Whose program runs, and the most that ever ran at once. */
+  /** The members whose program is running, and the peak number of them. */
   const running = new Set<string>();
   let most = 0;
   const work =
@@ -50,7 +50,7 @@ test('members of 0.5.0 and of today share a standby group', options, async () =>
       ['old', 'standby'],
       ['today', 'active'],
     ]);
-    // The older one would not obey.
+    // The older member would ignore the constraint.
     await clients.today.kv.put('standby/db/known/x', '{}');
     await expect(admins.today.set({ after: ['db'] })).rejects.toThrow('old runs an older kvctl');
     await admins.old.drain('today');

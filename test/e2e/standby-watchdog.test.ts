@@ -1,6 +1,6 @@
 /**
- * `kvctl standby run --watchdog`, with a named pipe for the device: what reads it resets the machine
- * as the kernel would, by ending all that runs there.
+ * `kvctl standby run --watchdog` with a fake device, which simulates a reset by killing the host's
+ * processes.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -86,15 +86,15 @@ function reset(): void {
   onReset();
 }
 
-/** A busy machine starts programs late. */
+/** Allows for slow process startup under load. */
 const options = { ...needs('flock'), timeout: 300_000 };
 const flags = (): string[] => ['--watchdog', device.path, '--watchdog-timeout', `${timeoutMs}ms`];
 
-test('a machine on which nothing can stop the program is reset before another takes over', options, async () => {
+test('resets a host that cannot stop its program before a successor starts', options, async () => {
   start('a', ...flags());
   const { guard } = await begun(1);
   start('b');
-  // The program goes on without them.
+  // The program keeps running while they are frozen.
   for (const pid of [runners.get('a')!.pid!, guard]) process.kill(pid, 'SIGSTOP');
   const next = await begun(2);
   expect({ ...next, resets }).toMatchObject({ member: 'b', isAlone: true, resets: 1 });
@@ -125,7 +125,7 @@ test('disarms the watchdog at startup after all processes were killed', options,
   await waitFor('the timer to stop', 30_000, async () => (device.isArmed ? undefined : true));
 });
 
-test('a machine is not reset when its guard is killed, nor when all ends', options, async () => {
+test('does not reset the host when the guard is killed or after a graceful stop', options, async () => {
   start('a', ...flags());
   const { guard } = await begun(1);
   process.kill(guard, 'SIGKILL');

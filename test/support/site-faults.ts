@@ -1,14 +1,14 @@
-/** What happens to hosts, programs, networks and the store of a {@link StandbySite}. */
+/** Faults for the hosts, programs, network and cluster of a {@link StandbySite}. */
 import { rmSync, writeFileSync } from 'node:fs';
 import { type StandbySite, send } from './standby-site.ts';
 
-/** An active program. */
+/** The active program that a fault targets. */
 interface Place {
   readonly host: string;
   readonly group: string;
 }
 
-/** Strikes `at`, or the store, and resolves when the fault itself is over. */
+/** Injects the fault at `at` or into the cluster, and resolves once it has been removed. */
 export type Fault = (site: StandbySite, at: Place, delaySeconds: number) => Promise<unknown>;
 
 const pause = (seconds: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, seconds * 1_000));
@@ -62,7 +62,7 @@ export const siteFaults: Readonly<Record<string, Fault>> = {
   fullDisks: async ({ store }, _at, delay) => fillDisks(store, [0, 1, 2], delay),
 };
 
-/** One of three, by chance the leader. */
+/** Picks one of the three members, which may be the leader. */
 function memberFor({ host, group }: Place): number {
   return (host.charCodeAt(0) + group.length) % 3;
 }

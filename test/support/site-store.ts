@@ -1,6 +1,6 @@
 /**
- * The store that the standby groups of a site use: three members of `kvd` or etcd on its switch,
- * each with a small disk of its own, started again whenever they end.
+ * The cluster of a test site: three members of `kvd` or etcd on the switch, each with its own small
+ * disk. Members are restarted whenever they exit.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -9,14 +9,14 @@ import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { NetworkHosts } from './network-hosts.ts';
 
-/** Mounts a file system in memory at $1 until standard input ends, which it also does with the test. */
+/** Mounts a tmpfs at $1 until standard input closes, which also happens if the test dies. */
 const mountScript = `trap 'umount -l "$1"' EXIT
 mount -t tmpfs -o size=320m store "$1" && echo mounted && cat`;
-/** As a service manager does. */
+/** Delay before a restart, as with a service manager. */
 const restartMs = 500;
 
 export class SiteStore {
-  /** Where clients find it. */
+  /** Client endpoints. */
   readonly endpoints: readonly string[];
   readonly #hosts: NetworkHosts;
   readonly #words: readonly string[];
@@ -25,7 +25,7 @@ export class SiteStore {
   readonly #members: ChildProcess[] = [];
   #isOpen = true;
 
-  /** `words` start a member, but for its flags. */
+  /** `words` is the server command, without flags. */
   constructor(hosts: NetworkHosts, words: readonly string[], directory: string) {
     this.#hosts = hosts;
     this.#words = words;
@@ -47,7 +47,7 @@ export class SiteStore {
     this.#members[member]!.kill(signal);
   }
 
-  /** Fills the disk of a member; resolves when there is no room. */
+  /** Fills a member's disk, and resolves once it is full. */
   async fill(member: number): Promise<void> {
     const megabyte = Buffer.alloc(2 ** 20);
     for (;;) {

@@ -1,6 +1,6 @@
 /**
- * Runners of a standby group as processes on this machine, and a program for them that shows when
- * two of it run at once: it holds a lock of the kernel while it lives.
+ * Runs standby group members as local processes. Their program holds a file lock while it runs,
+ * which reveals any overlap.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, existsSync, openSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -11,19 +11,16 @@ import { kvctlProgram } from './kvd-process.ts';
 export interface ProgramStart {
   readonly member: string;
   readonly token: number;
-  /** Seconds since the machine was started, which no change of its clock touches. */
+  /** System uptime in seconds, which clock changes do not affect. */
   readonly at: number;
   readonly pid: number;
-  /** The guard that started it. */
+  /** PID of the guard that started it. */
   readonly guard: number;
-  /** The one before had ended, and its address was given up. */
+  /** True if the previous program had exited and released its address. */
   readonly isAlone: boolean;
 }
 
-/**
- * Becomes `sleep` in the end, which keeps the lock. A member called stubborn has one that does not
- * listen to SIGTERM.
- */
+/** Finally execs `sleep`, which keeps the lock. For the member `stubborn`, it ignores SIGTERM. */
 const script = `
 exec 9>>"$DIRECTORY/lock"
 flock --nonblock 9 && [ "$(ls -d "$DIRECTORY"/address-*)" = "$DIRECTORY/address-$STANDBY_MEMBER" ] && alone=true || alone=false
@@ -33,23 +30,23 @@ echo "{\\"member\\":\\"$STANDBY_MEMBER\\",\\"token\\":$STANDBY_TOKEN,\\"at\\":$n
 exec sleep 1000000
 `;
 
-/** Stands for an address or a disk that one machine may have. It cannot be taken twice. */
+/** Simulates an exclusive resource such as an address or a disk. Acquiring it twice fails. */
 const address = [
   ...['--step', 'address=mkdir "$DIRECTORY/address-$STANDBY_MEMBER"'],
   ...['--undo', 'address=rmdir "$DIRECTORY/address-$STANDBY_MEMBER"'],
 ];
 
-/** The members that have the address now. */
+/** Lists the members that currently hold the address. */
 export function ownersIn(directory: string): string[] {
   return readdirSync(directory).flatMap((name) => /^address-(.*)/.exec(name)?.[1] ?? []);
 }
 
-/** Seconds since the machine was started. */
+/** Returns the system uptime in seconds. */
 export function uptime(): number {
   return Number(readFileSync('/proc/uptime', 'latin1').split(' ')[0]);
 }
 
-/** The records of the programs in a directory, oldest first. */
+/** Lists the program starts recorded in a directory, oldest first. */
 export function startsIn(directory: string): ProgramStart[] {
   const path = join(directory, 'starts');
   if (!existsSync(path)) return [];
@@ -66,7 +63,7 @@ export interface RunnerOptions {
   readonly flags?: readonly string[];
 }
 
-/** One `kvctl standby run`, which may be started again. */
+/** A restartable `kvctl standby run` process. */
 export class RunnerProcess {
   readonly options: RunnerOptions;
   #child: ChildProcess | undefined;
@@ -100,12 +97,12 @@ export class RunnerProcess {
     this.#child?.kill(name);
   }
 
-  /** Moves the clock of this process by an hour. */
+  /** Advances the wall clock of this process by an hour. */
   moveClock(): void {
     this.signal('SIGUSR2');
   }
 
-  /** Resolves when the process is gone, to its exit code or the signal that ended it. */
+  /** Resolves to the exit code or terminating signal. */
   exited(): Promise<number | string> {
     return this.#exit;
   }
@@ -115,7 +112,7 @@ export class RunnerProcess {
   }
 }
 
-/** A module that puts the clock of the wall forward at each SIGUSR2, for one process. */
+/** Writes a preload module that advances the process's wall clock on each SIGUSR2. */
 function clockShift(directory: string): string {
   const path = join(directory, 'clock-shift.mjs');
   const code = `

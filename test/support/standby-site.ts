@@ -1,6 +1,6 @@
 /**
- * Hosts with a network between them, a store on their switch, and on each host all groups of the
- * test: who is active where is read from what their programs write down.
+ * Networked hosts that each run every group of a test, with a cluster on their switch. The programs
+ * record where they start.
  */
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,12 +11,12 @@ import { NetworkHosts } from './network-hosts.ts';
 import { SiteStore } from './site-store.ts';
 import { WatchdogPipe } from './watchdog-pipe.ts';
 
-/** Holds a lock of the kernel while it lives, which shows a second one. */
+/** Holds a file lock while it runs, which reveals a second instance. */
 const begin = `exec 9>>"$PLACE/$STANDBY_GROUP.lock"
 flock --nonblock 9 && alone=true || alone=false
 echo "{\\"group\\":\\"$STANDBY_GROUP\\",\\"host\\":\\"$STANDBY_MEMBER\\",\\"pid\\":$$,\\"guard\\":$PPID,\\"alone\\":$alone}" >>"$PLACE/starts"
 `;
-/** Programs as there are: the second one does not end when it is asked to, the third has a child that does not. */
+/** The second program ignores SIGTERM, and the third has a child that does. */
 const programs = [
   `${begin}exec sleep 1000000`,
   `${begin}trap '' TERM; exec sleep 1000000`,
@@ -31,7 +31,7 @@ export interface Start {
   readonly alone: boolean;
 }
 
-/** What `kvctl standby status` says, as far as it is needed. */
+/** The relevant fields of `kvctl standby status`. */
 interface Overview {
   readonly level: string;
   readonly groups: readonly {
@@ -43,15 +43,15 @@ interface Overview {
 
 export interface SiteOptions {
   readonly hosts: readonly string[];
-  /** Each has an address of its own: the one that ends in 101 is that of the first. */
+  /** Each group gets a virtual IP, numbered from 101. */
   readonly groups: readonly string[];
-  /** What starts a member of the store. */
+  /** The command that starts a cluster member. */
   readonly server: readonly string[];
-  /** Milliseconds after which a watchdog resets a host; undefined: there is none. */
+  /** Watchdog timeout; undefined for no watchdog. */
   readonly watchdogMs: number | undefined;
-  /** Milliseconds that an address may be on two hosts. */
+  /** Maximum time that an address may be on two hosts. */
   readonly doubleMaxMs: number;
-  /** Whether groups are where they want to be. */
+  /** Checks the placement of the groups. */
   readonly isRight: (active: ReadonlyMap<string, string>) => boolean;
 }
 
@@ -59,14 +59,14 @@ export class StandbySite {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'quorate-site-'));
   readonly hosts: NetworkHosts;
   readonly store: SiteStore;
-  /** Hosts that stand still, or did until a moment ago. */
+  /** Hosts that are paused or have just resumed. */
   readonly frozen: Set<string> = new Set();
-  /** Addresses that two hosts had for too long. */
+  /** Addresses that were on two hosts for too long. */
   readonly doubles: string[] = [];
   resetCount = 0;
   readonly #options: SiteOptions;
   readonly #runners = new Map<string, number>();
-  /** By host and group: on a real machine, one group has the only one. */
+  /** Keyed by host and group. A real host has only one device. */
   readonly #watchdogs = new Map<string, WatchdogPipe>();
   #log = '';
   #sampler: NodeJS.Timeout | undefined;
@@ -92,7 +92,7 @@ export class StandbySite {
     this.#sampler = setInterval(() => this.#sample(since), 200);
   }
 
-  /** `kvctl standby`; what it prints, or undefined when it fails. */
+  /** Runs `kvctl standby`, and returns its output or undefined if it fails. */
   async kvctl(...words: string[]): Promise<string | undefined> {
     const flags = ['--endpoints', this.store.endpoints.join(), '--command-timeout', '90s', '-w', 'json'];
     const child = this.hosts.spawn('switch', [process.execPath, kvctlProgram, ...flags, 'standby', ...words]);
@@ -120,18 +120,18 @@ export class StandbySite {
     };
     for (const stream of [child.stdout!, child.stderr!]) stream.on('data', log);
     this.#runners.set(`${host}/${group}`, child.pid!);
-    // As a service manager does.
+    // Restarts the runner, as a service manager would.
     child.once('exit', () => {
       if (this.#sampler !== undefined) setTimeout(() => this.#sampler !== undefined && this.run(host, group), 500);
     });
   }
 
-  /** While this file is there, the health check of the group hangs on the host. */
+  /** Returns the path of a file whose existence makes the group's health check hang on the host. */
   illness(host: string, group: string): string {
     return join(this.directory, 'ill', `${host}-${group}`);
   }
 
-  /** Every group is active once, where it should be, and has all its members. */
+  /** Waits until every group has all its members and is active on exactly one suitable host. */
   async settled(): Promise<ReadonlyMap<string, string>> {
     const { hosts, groups, isRight } = this.#options;
     let text: string | undefined;
@@ -205,7 +205,7 @@ function isAlive(pid: number): boolean {
   return send(pid, 0);
 }
 
-/** Returns whether there is such a process. */
+/** Returns false if the process does not exist. */
 export function send(pid: number, signal: NodeJS.Signals | 0): boolean {
   try {
     return process.kill(pid, signal);

@@ -1,4 +1,4 @@
-/** The user and the errors of all `standby` commands. */
+/** Login details and error translation shared by the `standby` commands. */
 import { X509Certificate } from 'node:crypto';
 import type { StandbyMemberOptions } from '@quorate/standby';
 import { withExpiry } from '@quorate/standby/runner';
@@ -6,10 +6,7 @@ import { Exit, ExitError } from './exit.ts';
 import type { Session } from './session.ts';
 import { fromText, toText } from './text/bytes.ts';
 
-/**
- * The user and the end of the certificate. The user is the one that the certificate names when no
- * other is given.
- */
+/** Returns kvctl's user name and certificate expiry. The user defaults to the certificate's CN. */
 export function ownLogin({ globals, tls }: Session): Pick<StandbyMemberOptions, 'user' | 'certificateEndsAt'> {
   const user = toText(globals.user);
   if (tls?.cert === undefined) return { user };
@@ -18,7 +15,7 @@ export function ownLogin({ globals, tls }: Session): Pick<StandbyMemberOptions, 
   return { user: user || commonName, certificateEndsAt: new Date(validTo) };
 }
 
-/** Throws ExitError for an option that is wrong, and for a certificate that has expired. */
+/** Translates invalid options and an expired client certificate into ExitError. */
 export async function withStandbyErrors<T>(session: Session, body: () => Promise<T>): Promise<T> {
   try {
     return await body();

@@ -54,8 +54,8 @@ function shown(format: string, show: (format: Format) => void): string {
   return Buffer.from(text, 'latin1').toString();
 }
 
-describe('a group', () => {
-  test('a group is shown in columns', () => {
+describe('output for one group', () => {
+  test('prints the status in columns', () => {
     expect(shown('simple', (format) => format.show('standbyStatus')(status, { nowMs: atMs })).split('\n')).toEqual([
       'reports: 1 of 2 active, fail-over delay 5s, realm eu, maintenance: no role changes hands by itself',
       'MEMBER  CONDITION    SINCE  LAST SEEN  ADDRESS      PRIORITY  DETAILS',
@@ -66,24 +66,24 @@ describe('a group', () => {
     ]);
   });
 
-  test('a group is JSON with everything that is known', () => {
+  test('prints the full status as JSON', () => {
     const text = shown('json', (format) => format.show('standbyStatus')(status, { nowMs: atMs }));
     expect(JSON.parse(text)).toEqual(JSON.parse(JSON.stringify(status)));
   });
 
-  test('a group gives scripts nothing but addresses, or names where there are none', () => {
+  test('prints only the active addresses, falling back to names', () => {
     const held = [status.slots[1]!, { ...status.slots[1]!, address: '' }];
     expect(shown('simple', (format) => format.show('standbyActive')(held))).toBe('10.0.0.1:80\nä\n');
   });
 
-  test('a group has its settings in the form in which they are set', () => {
+  test('prints settings in the syntax that sets them', () => {
     const text = shown('simple', (format) => format.show('standbySettings')(settings));
     expect(text).toContain('actives=2\nfailoverDelay=5\n');
     expect(text).toContain('\nrealm=eu\ndrained=c\nbeside=\napart=\nafter=db\n');
   });
 });
 
-describe('all groups', () => {
+describe('output for all groups', () => {
   const down = { machine: 'b', text: 'unavailable: down or cut off', since: ago(150) };
   const overview: StandbyOverview = {
     level: 'critical',
@@ -117,7 +117,7 @@ describe('all groups', () => {
     ],
   };
 
-  test('all groups and machines have a line each', () => {
+  test('prints one line per group and per host', () => {
     const text = shown('simple', (format) => format.show('standbyOverview')(overview, { nowMs: atMs }));
     expect(text.split('\n')).toEqual([
       'GROUP  STATE     ACTIVE  SINCE  STANDBY  DETAILS',
@@ -132,7 +132,7 @@ describe('all groups', () => {
     ]);
   });
 
-  test('are shown again only after a change, until Ctrl-C', async () => {
+  test('--watch prints only changes, until Ctrl-C', async () => {
     const world = new FakeWorld().answer(kvService.methods.range, { header: ResponseHeader.create({ revision: 1 }) });
     let asked = 0;
     const onAsk = (): void => {
@@ -143,14 +143,14 @@ describe('all groups', () => {
     expect({ code, stderr, shown: stdout.match(/^GROUP/gm) }).toEqual({ code: 0, stderr: '', shown: ['GROUP'] });
   });
 
-  test('scripts learn by the exit code that the cluster does not answer', async () => {
+  test('reports an unreachable cluster through the exit code', async () => {
     const { code, stderr } = await new FakeWorld().run('standby status');
     expect(code).toBe(2);
     expect(stderr).toContain('ECONNREFUSED');
   });
 });
 
-describe('the command line', () => {
+describe('command-line errors', () => {
   test.each([
     ['standby status a b', 'standby status takes [group]'],
     ['standby drain reports', 'standby drain takes <group> <member> | --machine <machine>'],
@@ -162,13 +162,13 @@ describe('the command line', () => {
     ['standby run reports', 'nothing to run: give a program after --, or a --step'],
     ['standby run reports --listen-metrics 9101 true', '--listen-metrics 9101: expected host:port'],
     ['standby run reports --name a/b true', 'name must be '],
-  ])('%s is refused', async (line, message) => {
+  ])('rejects %s', async (line, message) => {
     const { code, stderr } = await new FakeWorld().run(line);
     expect(stderr).toContain(`Error: ${message}`);
     expect(code).toBe(128);
   });
 
-  test('a group that nobody is active in ends the command with an error, and prints nothing', async () => {
+  test('fails without output if no member is active', async () => {
     const header = ResponseHeader.create({ revision: 1 });
     const world = new FakeWorld().answer(kvService.methods.range, { header });
     expect(await world.run('standby active reports')).toMatchObject({

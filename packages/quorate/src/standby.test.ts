@@ -3,7 +3,7 @@ import { Deferred } from '@quorate/base';
 import { expect, test, vi } from 'vitest';
 import { open, StandbyAdmin, StandbyGroup, TestClock } from './index.ts';
 
-test('programs beside an embedded member take turns, also in a namespace of it', async () => {
+test('fails over between programs on an embedded member, including in a namespace', async () => {
   const clock = new TestClock();
   const db = await open({ inMemory: true, clock });
   try {
@@ -36,7 +36,7 @@ test('programs beside an embedded member take turns, also in a namespace of it',
   }
 });
 
-test('a program that nobody waits for runs until the member is closed, and its failures are warnings', async () => {
+test('runs an unawaited program until the member closes, and emits its failures as warnings', async () => {
   const warned: string[] = [];
   const warn = ({ message }: Error): void => void warned.push(message);
   process.on('warning', warn);

@@ -5,7 +5,7 @@ import type { StandbyMemberOptions } from './member-options.ts';
 import { aborted } from './testing/machine.ts';
 import { World } from './testing/world.ts';
 
-/** Members of one client, whose programs end when they are told to. */
+/** Starts members on one client, with programs that stop when asked. */
 async function setup(options: readonly Partial<StandbyMemberOptions>[]) {
   const world = new World();
   const { clock } = world;
@@ -30,8 +30,8 @@ async function serve(member: StandbyMember): Promise<void> {
   }
 }
 
-describe('an operator', () => {
-  test('an operator sees who is active, on standby, stopped and missing, and what is known of them', async () => {
+describe('StandbyAdmin', () => {
+  test('reports active, standby, stopped and missing members with their details', async () => {
     const ended = new Date(1_700_000_000_000);
     const { clock, members, admin, world } = await setup([
       { priority: 3, user: 'ann' },
@@ -62,7 +62,7 @@ describe('an operator', () => {
     expect(missing[1]!.lastSeen!.getTime()).toBeLessThanOrEqual(clock.wallMs());
   });
 
-  test('an operator gives the role to another member, or to the best one', async () => {
+  test('switches over to a named member or to the best standby', async () => {
     const { world, admin } = await setup([{}, {}, { priority: 1 }]);
     expect(await world.during(admin.switch())).toMatchObject({ active: 'c' });
     expect(await world.during(admin.switch('b'))).toMatchObject({ active: 'b', address: 'b:80' });
@@ -75,7 +75,7 @@ describe('an operator', () => {
     await expect(world.during(admin.switch('c'))).rejects.toThrow('say whose role it is (from), of a, b');
   });
 
-  test('an operator takes a member out, and lets it in again', async () => {
+  test('drains and resumes a member', async () => {
     const { world, admin } = await setup([{}, {}]);
     await world.during(admin.drain('a'));
     expect((await world.during(admin.active())).map(({ active }) => active)).toEqual(['b']);
@@ -87,7 +87,7 @@ describe('an operator', () => {
     expect(await world.during(admin.switch('a'))).toMatchObject({ active: 'a' });
   });
 
-  test('an operator says who is to be active where nobody is, in maintenance', async () => {
+  test('assigns a vacant role during maintenance', async () => {
     const { world, clock, members, admin } = await setup([{}, {}, {}]);
     await world.during(admin.set({ maintenance: true }));
     await world.during(members[0]!.close());
@@ -96,7 +96,7 @@ describe('an operator', () => {
     expect(await world.during(admin.switch('c'))).toMatchObject({ active: 'c' });
   });
 
-  test('an operator changes settings, which others than this program may have more of', async () => {
+  test('updates settings and preserves unknown ones', async () => {
     const { world, admin } = await setup([{}]);
     expect(await world.during(admin.set({ failoverDelay: 5 }))).toMatchObject({ failoverDelay: 5, takeBackDelay: 30 });
     world.cluster.put('standby/g/settings', '{"failoverDelay":5,"newer":{"a":1}}');
@@ -113,7 +113,7 @@ describe('an operator', () => {
     expect((await world.during(admin.status())).slots).toHaveLength(1);
   });
 
-  test('an operator forgets a member that has left', async () => {
+  test('forgets a member that has left', async () => {
     const { world, members, admin } = await setup([{}, {}]);
     await expect(world.during(admin.forget('b'))).rejects.toThrow('b is in the group; stop it first');
     await members[1]!.close();
@@ -121,7 +121,7 @@ describe('an operator', () => {
     expect((await world.during(admin.status())).members.map(({ name }) => name)).toEqual(['a']);
   });
 
-  test('an operator is told when he is refused himself', async () => {
+  test('fails when its own client is rejected', async () => {
     const { world } = await setup([{}]);
     const line = world.line();
     line.refuse('permissionDenied');

@@ -1,7 +1,4 @@
-/**
- * The commands of operators for a standby group (`active`, `drain`, `resume`, `set`, `forget`),
- * from any client.
- */
+/** Administrative operations on a standby group, available from any client. */
 
 import { type Auth, compare, type Limits, op, Session, type Space } from '@quorate/client';
 import { within } from '@quorate/client/internal';
@@ -14,19 +11,19 @@ import type { StandbySettings } from './settings.ts';
 import { type StandbySlot, type StandbyStatus, statusOf } from './status.ts';
 import type { GroupView } from './view.ts';
 
-/** Seconds after which an order is void whose giver has died. */
+/** Seconds until a switchover request expires if the requesting client dies. */
 const orderTtl = 30;
 
 /**
- * Reads and changes a group. What this client itself is refused, such as a login, is an error of
- * the call and says nothing about the members.
+ * Inspects and administers a standby group. If the cluster rejects this client, for example its
+ * login, the call fails; that implies nothing about the group's members.
  */
 export class StandbyAdmin {
   readonly #space: Space & { readonly auth?: Auth };
   readonly #keys: GroupKeys;
   readonly #group: GroupAccess;
 
-  /** Throws TypeError for what is no name of a group. */
+  /** Throws TypeError if `group` is not a valid group name. */
   constructor(space: Space & { readonly auth?: Auth }, group: string) {
     this.#space = space;
     this.#keys = new GroupKeys(group);
@@ -34,8 +31,8 @@ export class StandbyAdmin {
   }
 
   /**
-   * Throws when the stored settings are wrong, and says which. A client with the role root also
-   * learns which missing members the store refuses.
+   * Returns the status of the group. Rejects if the stored settings are invalid. For a client with
+   * the root role, it also reports which absent members have lost access to the cluster.
    */
   async status(limits: Limits = {}): Promise<StandbyStatus> {
     const { auth, clock } = this.#space;
@@ -48,7 +45,7 @@ export class StandbyAdmin {
     return statusOf(group, { ...facts, logins: await loginsOf(auth, users, prefix, limits) });
   }
 
-  /** The roles that are held, with who holds them and where it is reached. */
+  /** Returns the occupied slots, each with the name and address of its active member. */
   async active(limits: Limits = {}): Promise<readonly StandbySlot[]> {
     const view = await this.#look(limits);
     const { slots } = statusOf(this.#keys.group, { view, wallMs: this.#space.clock.wallMs() });
@@ -56,9 +53,9 @@ export class StandbyAdmin {
   }
 
   /**
-   * Gives a role to the member `to`, or to the best one that is on standby. Resolves when that one
-   * is active. `from` says whose role it is, where several are active. Rejects with
-   * {@link StandbyOrderError}.
+   * Switches over to the member `to`, or to the best standby, and resolves once it is active.
+   * `from` selects the member to replace if several are active. Rejects with
+   * {@link StandbyOperationError}.
    */
   switch(to?: string, { from, ...limits }: { readonly from?: string } & Limits = {}): Promise<StandbySlot> {
     const { group } = this.#keys;
@@ -76,14 +73,14 @@ export class StandbyAdmin {
           throw new StandbyOrderError(`${holder.name} became active before ${order.to} could`);
         });
       } finally {
-        // An order that was not carried out is not to be later.
+        // Cancels the request, so that it cannot take effect later.
         await session.close().catch(() => undefined);
       }
       return this.#slotOf(order.to, signal);
     });
   }
 
-  /** Takes a member out until {@link resume}. Resolves when it holds no role. */
+  /** Makes a member ineligible until {@link resume}. Resolves once it is no longer active. */
   drain(name: string, limits: Limits = {}): Promise<void> {
     return within(this.#space, limits, async (signal) => {
       mustBeKnown(await this.#look({ signal }), this.#keys.group, name);
@@ -92,23 +89,24 @@ export class StandbyAdmin {
     });
   }
 
-  /** Lets a member be active again. */
+  /** Makes a drained member eligible again. */
   async resume(name: string, limits: Limits = {}): Promise<void> {
     mustBeKnown(await this.#look(limits), this.#keys.group, name);
     await this.#group.change(({ drained }) => ({ drained: drained.filter((one) => one !== name) }), limits);
   }
 
   /**
-   * Changes settings for all members at once; those not named stay. Resolves to all of them.
-   * Rejects with TypeError that names the setting that is wrong, and with {@link StandbyOrderError}
-   * when the groups that it names make it impossible.
+   * Updates the given settings for the whole group, and resolves to all settings. If a setting is
+   * given under both its name and its deprecated alias, the alias is ignored. Rejects with
+   * TypeError for an invalid value, and with {@link StandbyOperationError} for placement
+   * constraints that cannot be satisfied.
    */
   async set(changes: Partial<StandbySettings>, limits: Limits = {}): Promise<StandbySettings> {
     await checkPlacement(this.#space, this.#keys.group, changes, limits);
     return this.#group.change(() => changes, limits);
   }
 
-  /** Forgets a member that is not in the group any more, so that the status leaves it out. */
+  /** Removes a member that has left the group from the status. */
   async forget(name: string, limits: Limits = {}): Promise<void> {
     const view = await this.#look(limits);
     mustBeKnown(view, this.#keys.group, name);
@@ -116,12 +114,11 @@ export class StandbyAdmin {
     await this.#space.kv.delete(this.#keys.known(name), {}, { ...limits, retry: 'always' });
   }
 
-  /** The group as it is now. */
   async #look(limits: Limits): Promise<GroupView> {
     return checked(await this.#group.look(limits));
   }
 
-  /** Tells the active member to hand over, or whose turn it is for a role that is free. */
+  /** Asks the active member to hand over, or assigns a vacant slot. */
   async #order(
     { slot, to, token }: Switch,
     view: GroupView,
@@ -147,7 +144,7 @@ export class StandbyAdmin {
   }
 }
 
-/** Throws when the stored settings are wrong. */
+/** Throws if the stored settings are invalid. */
 function checked(view: GroupView): GroupView {
   if (view.settingsProblem !== undefined) throw view.settingsProblem;
   return view;

@@ -1,7 +1,9 @@
-/** Names an expired certificate: the store closes connections with one without a reason. */
+/**
+ * Detects an expired client certificate, for which servers close the connection without a reason.
+ */
 import { RpcError } from '@quorate/client';
 
-/** Undefined when `error` has another cause. */
+/** Returns an error that names the expiry, or undefined if `error` has another cause. */
 export function withExpiry(error: unknown, endsAt: Date | undefined, wallMs: number): Error | undefined {
   if (!(error instanceof RpcError) || endsAt === undefined || endsAt.getTime() > wallMs) return undefined;
   return new Error(`the certificate expired at ${endsAt.toISOString()}`, { cause: error });

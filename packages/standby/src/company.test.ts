@@ -5,13 +5,13 @@ import { StandbyMember } from './member.ts';
 import { aborted } from './testing/machine.ts';
 import { World } from './testing/world.ts';
 
-/** Groups with a member on each machine, whose programs take a second to start and to stop. */
+/** Groups with one member per host, whose programs take a second to start and to stop. */
 class Company {
   readonly world = new World();
   readonly client = this.world.line().client;
   readonly members = new Map<string, StandbyMember>();
   readonly events: string[] = [];
-  /** How often a program is to fail next, by group and machine. */
+  /** Number of upcoming program failures, by group and host. */
   readonly failures = new Map<string, number>();
 
   async add(group: string, machine: string): Promise<void> {
@@ -25,14 +25,14 @@ class Company {
     return new StandbyAdmin(this.client, group);
   }
 
-  /** `a b`: where the groups are active, in order. */
+  /** Returns the active host of each group in order, such as `a b`. */
   async where(...groups: string[]): Promise<string> {
     const held = [];
     for (const group of groups) held.push(await this.world.during(this.admin(group).active()));
     return held.map((roles) => roles.map(({ active }) => active).join('+') || '-').join(' ');
   }
 
-  /** What happened since the last question. */
+  /** Returns the events since the last call. */
   news(): string[] {
     return this.events.splice(0);
   }
@@ -66,8 +66,8 @@ async function company(groups: readonly string[], machines: readonly string[]): 
   return all;
 }
 
-describe('a group that runs beside another', () => {
-  test('follows it: it stops before, and starts when the other one is ready', async () => {
+describe('a colocated group', () => {
+  test('stops before its target, and starts once the target is ready', async () => {
     const all = await company(['db', 'web'], ['a', 'b']);
     const { world } = all;
     await world.during(all.admin('web').switch('b'));
@@ -80,7 +80,7 @@ describe('a group that runs beside another', () => {
     expect(all.news()).toEqual(['web at a has stopped', 'db at a has stopped', 'db at b starts', 'web at b starts']);
   });
 
-  test('follows it after a fault, and a switch elsewhere is refused with the reason', async () => {
+  test('follows its target after a failure, and rejects a switchover to another host', async () => {
     const all = await company(['db', 'web'], ['a', 'b']);
     const { world } = all;
     await world.during(all.admin('web').set({ beside: ['db'] }));
@@ -94,7 +94,7 @@ describe('a group that runs beside another', () => {
     expect(Object.keys(world.cluster.state).filter((key) => key.includes('followers'))).toEqual([]);
   });
 
-  test('leaves a machine that is drained with it, or stays with it', async () => {
+  test('moves or stays together with its target when the host is drained', async () => {
     const all = await company(['db', 'web'], ['a', 'b']);
     const { world } = all;
     await world.during(all.admin('web').set({ beside: ['db'] }));
@@ -110,14 +110,14 @@ describe('a group that runs beside another', () => {
   });
 });
 
-test('a group apart from another leaves its machine', async () => {
+test('moves a group off a host when anti-affinity is violated', async () => {
   const all = await company(['db', 'web'], ['a', 'b']);
   await all.world.during(all.admin('web').set({ apart: ['db'] }));
   await all.world.clock.run(5_000);
   expect(await all.where('db', 'web')).toBe('a b');
 });
 
-test('a group after another starts when that one is ready, and then goes on without it', async () => {
+test('starts a group after its dependency is ready, and keeps it running if that stops', async () => {
   const all = await company(['web'], ['a']);
   await all.add('db', 'b');
   const { world } = all;
@@ -136,7 +136,7 @@ test('a group after another starts when that one is ready, and then goes on with
   expect(all.news()).toEqual(['db at d starts', 'web at c starts']);
 });
 
-test('a group goes to the machine with the fewest', async () => {
+test('spreads a group to the least loaded host', async () => {
   const all = await company(['x', 'y'], ['a']);
   const { world } = all;
   await all.add('web', 'c');
@@ -148,7 +148,7 @@ test('a group goes to the machine with the fewest', async () => {
   expect(await all.where('web')).toBe('b');
 });
 
-test('a wish that cannot be met is refused before it is stored', async () => {
+test('rejects an unsatisfiable constraint before storing it', async () => {
   const all = await company(['db', 'web'], ['a']);
   const { world } = all;
   await world.during(all.admin('web').set({ after: ['db'] }));

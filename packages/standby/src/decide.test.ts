@@ -8,7 +8,7 @@ import { ModelStore } from './testing/model-store.ts';
 const plain: Traits = { priority: 0, realm: '', servesBelow: false, spareFor: undefined };
 const tickMs = 50;
 
-/** Members named a, b, c … on one store, and a clock that moves them all. */
+/** Simulates members a, b, c … on one store, with a shared virtual clock. */
 class Model {
   readonly store = new ModelStore();
   readonly keys = new GroupKeys('g');
@@ -33,12 +33,12 @@ class Model {
     this.store.put(this.keys.settings, this.settings);
   }
 
-  /** A leader that stood still goes on, and ends leases that were renewed. */
+  /** Simulates a paused leader that resumes and revokes leases that were renewed. */
   thaw(): void {
     for (const { lease } of [...this.store.kvs.values()]) if (lease !== 0n) this.store.revoke(lease);
   }
 
-  /** The active members by slot; `-` for none. */
+  /** The active member of each slot, or `-` if it is vacant. */
   get roles(): string {
     const slots = Math.max(this.settings.actives, ...this.members.map(({ role }) => (role?.slot ?? 0) + 1));
     const holders = Array.from({ length: slots }, (_, slot) =>
@@ -60,8 +60,8 @@ class Model {
   }
 }
 
-describe('a group', () => {
-  test('a group has one active member; another takes over when it dies, and keeps the role', () => {
+describe('decide', () => {
+  test('fails over when the active member dies, and does not fail back by default', () => {
     const model = new Model([{}, {}, {}]).run(1_000);
     expect(model.roles).toBe('a');
     model.member('a').die();
@@ -74,14 +74,14 @@ describe('a group', () => {
     expect(model.roles).toBe('b');
   });
 
-  test('a group has one active member at a time when leases end that were renewed', () => {
+  test('keeps at most one member active when renewed leases are revoked', () => {
     const model = new Model([{}, {}, {}]).run(5_000);
     model.thaw();
     expect(model.run(30_000).roles).toMatch(/^[abc]$/);
     expect(model.changes.map(({ roles }) => roles)).toContain('-');
   });
 
-  test('a group fills a free role without a change elsewhere when roles are taken back', () => {
+  test('fills a vacant role without moving others when failback is enabled', () => {
     const spare = { spareFor: 'a' };
     const model = new Model([{ priority: 10 }, {}, spare], { actives: 2, takeBack: true, takeBackDelay: 1 });
     expect(model.run(5_000).roles).toBe('ab');
@@ -93,7 +93,7 @@ describe('a group', () => {
     expect(model.changes.slice(-2).map(({ roles }) => roles)).toEqual(['-b', 'cb']);
   });
 
-  test('a group prefers a higher priority, and gives the role back after the delay if it is told to', () => {
+  test('prefers a higher priority, and fails back after the delay if enabled', () => {
     const model = new Model([{ priority: 1 }, { priority: 2 }, { priority: 3 }], { takeBack: true }).run(40_000);
     expect(model.roles).toBe('c');
     model.member('c').die();
@@ -106,7 +106,7 @@ describe('a group', () => {
     expect(model.roles).toBe('c');
   });
 
-  test('a group gives no role back to a member that comes and goes', () => {
+  test('does not fail back to a flapping member', () => {
     const model = new Model([{}, { priority: 1 }], { takeBack: true, failoverDelay: 2 }).run(1_000);
     for (let i = 0; i < 10; i += 1) {
       model.member('b').die();
@@ -119,7 +119,7 @@ describe('a group', () => {
     expect(model.roles).toBe('b');
   });
 
-  test('a group lets a member rest whose program fails, longer each time, and asks the others first', () => {
+  test('backs off exponentially after program failures, and prefers other members', () => {
     const alone = new Model([{}]).run(1_000);
     const restsMs = [1, 2, 4, 8, 16, 32, 60, 60].map((seconds) => seconds * 1_000);
     for (const restMs of restsMs) {
@@ -140,7 +140,7 @@ describe('a group', () => {
     expect(model.run(11_000).roles).toBe('c');
   });
 
-  test('a group has as many active members as it is told to', () => {
+  test('keeps the configured number of members active', () => {
     const model = new Model([{ priority: 3 }, { priority: 2 }, { priority: 1 }, {}], { actives: 2 }).run(1_000);
     expect(model.roles).toBe('ab');
     model.member('a').die();
@@ -151,7 +151,7 @@ describe('a group', () => {
     expect(model.run(500).roles).toBe('c');
   });
 
-  test('a group uses a spare only while the member that it is there for is missing, and before others then', () => {
+  test('uses a spare only while its primary is missing, and then prefers it', () => {
     const model = new Model([{ priority: 9 }, { priority: 8 }, { spareFor: 'a' }]).run(1_000);
     expect(model.roles).toBe('a');
     model.member('a').die();
@@ -164,7 +164,7 @@ describe('a group', () => {
     expect(model.run(1_000).roles).toBe('c');
   });
 
-  test('a group is served by members of its realm, then by those that may serve below theirs', () => {
+  test('prefers members of the same realm to those of parent realms', () => {
     const traits = [
       { realm: 'eu', priority: 9 },
       { realm: 'us', servesBelow: true },
@@ -182,7 +182,7 @@ describe('a group', () => {
     expect(model.run(9_000).roles).toBe('-');
   });
 
-  test('a group changes no roles in maintenance but by order', () => {
+  test('moves roles only on request during maintenance', () => {
     const model = new Model([{}, { priority: 1 }], { takeBack: true, takeBackDelay: 0, maintenance: true }).run(5_000);
     expect(model.roles).toBe('-');
     model.store.put(model.keys.last(0), { to: 'a', ordered: true });
@@ -195,7 +195,7 @@ describe('a group', () => {
     expect(model.run(200).roles).toBe('a');
   });
 
-  test('a group leaves a role to whom it was given, but not for long when that one does nothing', () => {
+  test('reserves a role for its designated successor, but only for a limited time', () => {
     const model = new Model([{ priority: 3 }, { priority: 2 }, { priority: 1 }]).run(1_000);
     model.store.put(model.keys.order(0), { token: model.member('a').role!.token, to: 'c' });
     expect(model.run(1_000).roles).toBe('c');
@@ -205,7 +205,7 @@ describe('a group', () => {
     expect(model.run(1_000).roles).toBe('a');
   });
 
-  test('a group lets nobody take back what an operator gave away', () => {
+  test('does not fail back after a manual switchover', () => {
     const model = new Model([{}, { priority: 1 }], { takeBack: true, takeBackDelay: 1 }).run(5_000);
     expect(model.roles).toBe('b');
     model.store.put(model.keys.order(0), { token: model.member('b').role!.token, to: 'a' });
@@ -249,7 +249,7 @@ const fault = fc.record({
   settings,
 });
 
-/** Whether a member may be active, said once more in other words. */
+/** Independent reimplementation of the eligibility rules. */
 function mayServe(model: Model, { isAlive, name, traits }: ModelMember): boolean {
   const { drained, realm } = model.settings;
   const isAbove = traits.realm === '' || realm.startsWith(`${traits.realm}/`);
@@ -263,7 +263,7 @@ function mayBeActive(model: Model, member: ModelMember): boolean {
 
 type Fault = typeof fault extends fc.Arbitrary<infer Value> ? Value : never;
 
-/** Whether operators want `a` rather than `b`: by realm, spares, priority. */
+/** Checks whether `a` is preferred to `b` by realm, spare status and priority. */
 function isPreferred({ traits: a }: ModelMember, { traits: b }: ModelMember): boolean {
   if (a.realm !== b.realm) return a.realm.startsWith(b.realm);
   const [spareA, spareB] = [a, b].map(({ spareFor }) => spareFor !== undefined);
@@ -293,7 +293,7 @@ function apply(model: Model, { name, what, ms, settings }: Fault): void {
     model.store.put(model.keys.order(active.role!.slot), { token: active.role!.token, to: name });
 }
 
-test('whatever happens: never two are active, and soon the right ones are, for good', () => {
+test('never has two holders of a role, and converges on the preferred members', () => {
   const property = fc.property(
     fc.array(traits, { minLength: 2, maxLength: 4 }),
     settings,
@@ -303,7 +303,7 @@ test('whatever happens: never two are active, and soon the right ones are, for g
         traits.map((one, i) => (one.spareFor === names[i] ? { ...one, spareFor: undefined } : one)),
         settings,
       );
-      // A program that fails again and again rests for longer than this test waits.
+      // A program that fails repeatedly backs off for longer than this test waits.
       const failures = faults.filter(({ what }) => what === 'fail').slice(2);
       for (const one of faults.filter((one) => !failures.includes(one))) {
         apply(model, one);
@@ -318,7 +318,7 @@ test('whatever happens: never two are active, and soon the right ones are, for g
       expect(active.length).toBe(Math.min(may.length, model.settings.actives));
       for (const member of active) expect(may).toContain(member);
       expect(model.changes.filter(({ atMs }) => atMs > settledMs)).toEqual([]);
-      // An operator's order is not undone.
+      // A manual switchover is never reverted.
       if (!model.settings.takeBack || faults.some(({ what }) => what === 'order')) return;
       const waiting = may.filter((member) => !active.includes(member));
       expect(waiting.filter((one) => active.some((other) => isPreferred(one, other)))).toEqual([]);

@@ -1,7 +1,7 @@
 /**
- * Decides what a member of a standby group does next: take a role, keep it or give it up. The store
- * guarantees that a role has at most one holder; these decisions make sure that it has one, the
- * preferred one, and few changes.
+ * Decides whether a member of a standby group acquires, keeps or releases a role. The cluster
+ * guarantees that a role has at most one holder. These decisions ensure that it has a holder, that
+ * the preferred member gets it, and that it rarely moves.
  */
 import type { StandbyStopReason } from './held-role.ts';
 import { byPreference, byStanding, candidatesOf, isAvailable, obstacleTo, servesRealm } from './ranking.ts';
@@ -9,16 +9,16 @@ import type { StandbySettings } from './settings.ts';
 import type { GroupView, PresentMember } from './view.ts';
 
 export type Decision =
-  /** Until something changes. */
+  /** Decide again when the group changes. */
   | { readonly do: 'nothing' }
-  /** Until then, or until something changes. */
+  /** Decide again at `untilMs`, or earlier if the group changes. */
   | { readonly do: 'wait'; readonly untilMs: number }
   | { readonly do: 'take'; readonly slot: number }
   | {
       readonly do: 'release';
       readonly why: StandbyStopReason;
       readonly to: string | undefined;
-      /** More about it, for people. */
+      /** Human-readable explanation. */
       readonly detail?: string;
     };
 
@@ -28,9 +28,9 @@ export interface Me {
   readonly held: { readonly slot: number; readonly token: number } | undefined;
 }
 
-/** How much later the next best member tries, so that they rarely try at once. */
+/** Delay between the attempts of successively ranked candidates, which keeps them from racing. */
 const stepMs = 100;
-/** Beyond so many failures the wait for taking a role back does not double any more. */
+/** The failback delay stops doubling after this many failures. */
 const failuresMax = 10;
 
 const nothing: Decision = { do: 'nothing' };
@@ -49,12 +49,12 @@ interface Situation {
   readonly nowMs: number;
 }
 
-/** For a member without a role. */
+/** Decides for a member that holds no role. */
 function take(situation: Situation): Decision {
   const { view, settings, name, nowMs } = situation;
   const own = view.slotHeldBy(name);
   if (own !== undefined) {
-    // Either the answer to taking it was lost, or it is that of a process that has died.
+    // Either the response to our request was lost, or a dead process with our name holds the role.
     const isOurs = view.slot(own).holder?.lease === view.members.get(name)?.lease;
     return isOurs ? { do: 'take', slot: own } : nothing;
   }
@@ -77,7 +77,7 @@ function take(situation: Situation): Decision {
   return { do: 'wait', untilMs: Math.min(dueMs, nextMs, ...reserved.map(({ untilMs }) => untilMs)) };
 }
 
-/** A free role that was handed to another member is reserved for it for a while. */
+/** A vacant role that was handed to another member is reserved for half the failover delay. */
 function reservationOf(
   { view, settings, name, nowMs }: Situation,
   slot: number,
@@ -89,7 +89,7 @@ function reservationOf(
   return heir === undefined || nowMs >= untilMs ? undefined : { slot, to: heir.name, untilMs };
 }
 
-/** When it is the turn of who comes after those that are better: each of them had a moment. */
+/** Returns when this member may try, after each better candidate has had its turn. */
 function dueOf({ view, name }: Situation, open: readonly number[], better: readonly PresentMember[]): number {
   if (better.length < open.length) return Number.NEGATIVE_INFINITY;
   const sinceMs = [
@@ -101,12 +101,12 @@ function dueOf({ view, name }: Situation, open: readonly number[], better: reado
   return Math.max(...sinceMs) + (better.length - open.length + 1) * stepMs;
 }
 
-/** For a member that is active. */
+/** Decides for an active member. */
 function keep(situation: Situation, { slot, token }: NonNullable<Me['held']>): Decision {
   const { view, settings, name } = situation;
   const { holder, order } = view.slot(slot);
   const self = view.members.get(name);
-  // The view is behind, or the role is lost, which others than this function find out.
+  // The view is stale or the role is lost. The caller detects the latter.
   if (self === undefined || holder?.token !== token) return nothing;
   const candidates = candidatesOf(view, settings);
   const release = (why: StandbyStopReason, to = candidates[0]?.name): Decision => ({ do: 'release', why, to });
@@ -123,14 +123,14 @@ function keep(situation: Situation, { slot, token }: NonNullable<Me['held']>): D
   return heir.dueMs <= situation.nowMs ? release('preferred', heir.to) : { do: 'wait', untilMs: heir.dueMs };
 }
 
-/** The member that is to have the role, from then on. */
+/** The member that should get the role at `dueMs`. */
 interface Heir {
   readonly dueMs: number;
-  /** Undefined: the best candidate. */
+  /** Undefined selects the best candidate. */
   readonly to: string | undefined;
 }
 
-/** A spare is active only while the member that it is there for is not available. */
+/** A spare steps down once the member that it covers for is available again. */
 function spareEnds({ view, settings }: Situation, { spareFor }: PresentMember): Heir | undefined {
   const missed = spareFor === undefined ? undefined : view.members.get(spareFor);
   if (missed === undefined || !isAvailable(view, settings, missed)) return undefined;
@@ -138,13 +138,13 @@ function spareEnds({ view, settings }: Situation, { spareFor }: PresentMember): 
   return { dueMs: backOf(missed, settings), to };
 }
 
-/** The least preferred of the active members gives its role to one that is preferred to it. */
+/** On failback, the least preferred active member hands its role to a more preferred candidate. */
 function takesBack(
   { view, settings, nowMs }: Situation,
   self: PresentMember,
   candidates: readonly PresentMember[],
 ): Heir | undefined {
-  // A free role will be taken by the one that is preferred.
+  // The preferred member can acquire a vacant role instead.
   const hasFree = Array.from({ length: settings.actives }, (_, slot) => view.slot(slot)).some(({ holder }) => !holder);
   if (!settings.takeBack || hasFree) return undefined;
   const actives = view.held.flatMap((slot) => {
@@ -159,7 +159,7 @@ function takesBack(
   return heirs.find(({ dueMs }) => dueMs <= nowMs) ?? heirs.sort((a, b) => a.dueMs - b.dueMs)[0];
 }
 
-/** When a member has been available for long enough to be given a role back. */
+/** Returns when a member will have been available long enough for failback. */
 function backOf({ sinceMs, failures }: PresentMember, { takeBackDelay }: StandbySettings): number {
   const factor = 2 ** Math.min(Math.max(failures - 1, 0), failuresMax);
   return sinceMs + takeBackDelay * 1_000 * factor;

@@ -6,7 +6,7 @@ import type { StandbyMemberOptions } from './member-options.ts';
 import { aborted } from './testing/machine.ts';
 import { World } from './testing/world.ts';
 
-/** Members by group, whose programs end when they are told to; the first is active. */
+/** Starts members by group, with programs that stop when asked. The first member becomes active. */
 async function setup(groups: Readonly<Record<string, readonly (Partial<StandbyMemberOptions> & { name: string })[]>>) {
   const world = new World();
   const { client } = world.line();
@@ -33,8 +33,8 @@ async function serve(member: StandbyMember): Promise<void> {
 
 const [a, b, c] = [{ name: 'a' }, { name: 'b' }, { name: 'c' }];
 
-describe('all groups at one glance', () => {
-  test('show who is active where, what is free, and what fails', async () => {
+describe('StandbyFleet.overview', () => {
+  test('reports active hosts, vacant roles and problems', async () => {
     const { world, fleet, members, client } = await setup({ db: [a, b], alone: [a], reports: [b, c] });
     await world.during(members.get('reports/b')!.close());
     await world.during(new StandbyAdmin(client, 'mistyped').set({ maintenance: true }));
@@ -58,7 +58,7 @@ describe('all groups at one glance', () => {
     ]);
   });
 
-  test('say since when a role is free, whether it was given up or lost', async () => {
+  test('reports when a role became vacant, whether it was released or lost', async () => {
     const { world, fleet, members } = await setup({ given: [a], lost: [b] });
     const givenMs = world.clock.wallMs();
     await world.during(members.get('given/a')!.close());
@@ -81,7 +81,7 @@ describe('all groups at one glance', () => {
     );
   });
 
-  test('have a group with wrong settings among them', async () => {
+  test('includes a group with invalid settings', async () => {
     const { world, fleet } = await setup({ db: [a, b] });
     world.cluster.put('standby/db/settings', '{"actives":"many"}');
     const { groups } = await world.during(fleet.overview());
@@ -90,8 +90,8 @@ describe('all groups at one glance', () => {
   });
 });
 
-describe('a machine', () => {
-  test('is taken out of its groups one by one, and stays where nobody could take over', async () => {
+describe('StandbyFleet.drain', () => {
+  test('moves groups one at a time, and skips those without a successor', async () => {
     const { world, fleet, client } = await setup({ alone: [a], db: [a, b], queue: [b, a], reports: [a, c], x: [b] });
     const told: StandbyMove[] = [];
     const moves = await world.during(fleet.drain('a', { onMove: (move) => told.push(move) }));
@@ -110,12 +110,12 @@ describe('a machine', () => {
     expect(settings.drained).toEqual([]);
   });
 
-  test('moves to its own spare, which could not take over before', async () => {
+  test('moves a group to the spare of the drained host', async () => {
     const { world, fleet } = await setup({ db: [a, { name: 'b', spareFor: 'a' }] });
     expect(await world.during(fleet.drain('a'))).toMatchObject([{ outcome: 'moved', to: 'b' }]);
   });
 
-  test('that no group has is named, with those that there are', async () => {
+  test('rejects an unknown host and lists the known ones', async () => {
     const { world, fleet } = await setup({ db: [a, b], reports: [c] });
     await expect(world.during(fleet.drain('x'))).rejects.toThrow('no standby group has a machine x; there are a, b, c');
   });

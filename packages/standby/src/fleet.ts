@@ -1,6 +1,6 @@
 /**
- * Tells the status of all standby groups at once, and drains or resumes a machine in all its
- * groups: a machine is the member of the same name in each.
+ * Operations across all standby groups: the overview, and draining or resuming a host. Members with
+ * the same name in different groups count as one host.
  */
 import type { Limits, Space } from '@quorate/client';
 import { within } from '@quorate/client/internal';
@@ -14,21 +14,24 @@ import { statusOf } from './status.ts';
 import type { GroupView } from './view.ts';
 
 /**
- * What became of a machine in one group. `moved`: another one is active in its place · `drained`:
- * it was not active · `stays`: it is still active, because no other could take over · `resumed`: it
- * may be active again.
+ * The result of draining or resuming a host in one group.
+ *
+ * - `moved`: another host took over.
+ * - `drained`: the host was not active.
+ * - `stays`: the host is still active, because no other host could take over.
+ * - `resumed`: the host is eligible again.
  */
 export interface StandbyMove {
   readonly group: string;
   readonly machine: string;
   readonly outcome: 'moved' | 'drained' | 'stays' | 'resumed';
-  /** The machine that took over. */
+  /** The host that took over. */
   readonly to: string | undefined;
-  /** Why it stays. */
+  /** Why the host is still active. */
   readonly reason: string | undefined;
 }
 
-/** All standby groups of a cluster. The client must be allowed to read `standby/`. */
+/** Administers all standby groups of a cluster. The client needs read access to `standby/`. */
 export class StandbyFleet {
   readonly #space: Space;
 
@@ -36,13 +39,13 @@ export class StandbyFleet {
     this.#space = space;
   }
 
-  /** The names of all groups that have a member or a setting. */
+  /** Lists the groups that have a member or a setting. */
   async groups(limits: Limits = {}): Promise<string[]> {
     const { kvs } = await this.#space.kv.get(groupsPrefix, { prefix: true, keysOnly: true }, limits);
     return [...new Set(kvs.flatMap(({ key }) => groupIn(key.toString()) ?? []))].sort();
   }
 
-  /** Who is active where, which roles are free, and what fails. */
+  /** Summarizes the active hosts, vacant roles and problems of all groups. */
   async overview(limits: Limits = {}): Promise<StandbyOverview> {
     const groups = await this.#look(limits);
     const wallMs = this.#space.clock.wallMs();
@@ -55,10 +58,10 @@ export class StandbyFleet {
   }
 
   /**
-   * Takes a machine out of all its groups until {@link resume}: first where it is not active, so
-   * that nothing moves to it, then one group after the other, each when the last one is active
-   * elsewhere. A group that no other machine could take over stays. `onMove` is told of each.
-   * Rejects with StandbyOrderError when no group has the machine.
+   * Drains a host from all of its groups until {@link resume}. Groups in which it is not active
+   * come first, so that nothing fails over to it. The others move one at a time, each after the
+   * previous one is active elsewhere. A group that no other host can take over stays. Calls
+   * `onMove` for each group. Rejects with StandbyOperationError if the host belongs to no group.
    */
   async drain(
     machine: string,
@@ -79,7 +82,7 @@ export class StandbyFleet {
     });
   }
 
-  /** Lets a machine be active again in all its groups. Resolves to those it was taken out of. */
+  /** Makes a host eligible again. Resolves to the groups from which it had been drained. */
   async resume(machine: string, limits: Limits = {}): Promise<readonly StandbyMove[]> {
     const own = await this.#groupsOf(machine, limits);
     const drained = own.filter(({ view }) => view.settings?.drained.includes(machine));
@@ -98,7 +101,7 @@ export class StandbyFleet {
   async #look(limits: Limits): Promise<GroupNow[]> {
     const groups = await this.groups(limits);
     const found: GroupNow[] = [];
-    // One after the other: a thousand groups are no burden to the store.
+    // Sequential reads keep a thousand groups from overloading the cluster.
     for (const group of groups) {
       const keys = new GroupKeys(group);
       const access = new GroupAccess(this.#space, keys);
@@ -114,7 +117,9 @@ interface GroupNow {
   readonly view: GroupView;
 }
 
-/** Groups beside which others run come before these: they take them along. */
+/**
+ * Sorts each group before those that are colocated with it, because they follow it when it moves.
+ */
 function leadersFirst(groups: readonly GroupNow[]): GroupNow[] {
   const seen = new Set<GroupNow>();
   const ordered: GroupNow[] = [];
@@ -132,7 +137,7 @@ function runsBeside({ view }: GroupNow, { keys }: GroupNow): boolean {
   return view.settings?.beside.includes(keys.group) === true;
 }
 
-/** Why a group stays because of those beside which it runs, or that run beside it. */
+/** Explains why colocation keeps a group on the host; undefined if the group can move. */
 function companyObstacle(
   group: GroupNow,
   {
@@ -178,7 +183,7 @@ async function drainGroup(
   });
   const to = last.slot(slot).holder?.name;
   if (to !== undefined) return moveOf(group, machine, 'moved', { to });
-  // Whoever was to take over has failed meanwhile.
+  // The intended successor failed during the move.
   await resumeIn(access, machine, { signal });
   return stays(absenceText(last, group, machine));
 }
@@ -197,8 +202,8 @@ async function resumeIn(access: GroupAccess, machine: string, limits: Limits): P
 }
 
 /**
- * Whether another could take over once `machine` is drained: its spares can only then, and groups
- * beside which this one runs come along.
+ * Checks whether another member could take over once `machine` is drained. Its spares become
+ * eligible at that point, and colocation is ignored because those groups move too.
  */
 function hasSuccessor(view: GroupView, machine: string): boolean {
   const settings = view.settings ?? standbyDefaults;

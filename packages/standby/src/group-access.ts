@@ -1,7 +1,4 @@
-/**
- * Reads a standby group and changes its settings, from any client; what an operator does with that:
- * `admin.ts`, `fleet.ts`.
- */
+/** Reads a standby group and updates its settings, without being a member. */
 import { unlessAborted } from '@quorate/base';
 import { ClosedError, compare, type Limits, op, type Space } from '@quorate/client';
 import type { RequestOp } from '@quorate/proto';
@@ -21,7 +18,7 @@ export class GroupAccess {
     this.keys = keys;
   }
 
-  /** The same, with where the groups are active that its settings name. */
+  /** Reads the group, and the active roles of the groups that its placement settings refer to. */
   async lookAround(limits: Limits): Promise<GroupView> {
     const view = await this.look(limits);
     const neighbours = new Map<string, readonly NeighbourRole[]>();
@@ -37,7 +34,7 @@ export class GroupAccess {
     return view;
   }
 
-  /** The group as it is now; `settingsProblem` says what is wrong with its settings. */
+  /** Reads the group. Invalid settings are reported in the view's `settingsProblem`. */
   async look(limits: Limits): Promise<GroupView> {
     const { prefix, end } = this.keys;
     const view = new GroupView(this.keys);
@@ -66,7 +63,7 @@ export class GroupAccess {
     }
   }
 
-  /** The groups beside which this one runs are to know it: it stops before they do. */
+  /** Registers this group with its colocation targets, which must wait for it to stop first. */
   #followerOps(before: readonly string[], after: readonly string[]): RequestOp[] {
     const keyAt = (group: string): string => new GroupKeys(group).follower(this.keys.group);
     const left = before.filter((group) => !after.includes(group));
@@ -74,7 +71,7 @@ export class GroupAccess {
     return [...left.map((group) => op.delete(keyAt(group))), ...joined.map((group) => op.put(keyAt(group), ''))];
   }
 
-  /** Resolves when `isSo`; rejects with what it throws, and with what this client is refused. */
+  /** Resolves once `predicate` holds. Rejects if it throws or the watch fails. */
   async until(signal: AbortSignal, isSo: (view: GroupView) => boolean): Promise<void> {
     const done = new AbortController();
     const waiting = new Promise<void>((resolve, reject) => {
@@ -101,7 +98,7 @@ export class GroupAccess {
   }
 }
 
-/** Settings that are wrong can be repaired. */
+/** Falls back to the defaults, so that invalid settings can be repaired. */
 function settingsOrDefaults(stored: Buffer | undefined): StandbySettings {
   try {
     return readSettings(stored);

@@ -1,19 +1,19 @@
-/** Keeps a view of a standby group current. */
+/** Keeps the view of a standby group up to date. */
 import type { Space } from '@quorate/client';
 import { type KeyCopy, LiveRange } from '@quorate/client/internal';
 import type { GroupKeys } from './keys.ts';
 import { GroupView } from './view.ts';
 
 export interface GroupWatchOptions {
-  /** Aborting ends it. */
+  /** Stops the watch. */
   readonly signal: AbortSignal;
   readonly onChange: () => void;
-  /** The present error; undefined after recovery. */
+  /** Receives the current error, and undefined after recovery. */
   readonly onProblem: (problem: unknown) => void;
 }
 
 const answerMaxMs = 5_000;
-/** Others take over within seconds: what they do must not be missed for longer. */
+/** Failover takes seconds, so a stalled watch must be detected as quickly. */
 const silenceMaxMs = 3_000;
 
 export class GroupWatch {
@@ -40,7 +40,7 @@ export class GroupWatch {
     });
   }
 
-  /** True when the view is kept current no more, because the client is closed or by the signal. */
+  /** True once updates have stopped, because the client was closed or the signal was aborted. */
   get isOver(): boolean {
     return this.#isOver;
   }

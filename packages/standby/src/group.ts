@@ -1,20 +1,17 @@
-/**
- * `StandbyGroup`: runs a function on one of several machines, and on another one when that fails;
- * programs are run by `runner/run-member.ts`.
- */
+/** `StandbyGroup`: active/standby failover for a function. */
 import type { Space } from '@quorate/client';
 import { callListener, errorText, warn } from '@quorate/client/internal';
 import type { ActiveRole, HeldRole } from './held-role.ts';
 import { StandbyMember } from './member.ts';
 import { checkMemberOptions, type StandbyMemberEvents, type StandbyMemberOptions } from './member-options.ts';
 
-/** One program in a standby group. */
+/** Runs a function on the active member of a standby group. */
 export class StandbyGroup {
   readonly #space: Space;
   readonly #group: string;
   readonly #options: StandbyMemberOptions & StandbyMemberEvents;
 
-  /** Throws TypeError for an option that is wrong. */
+  /** Throws TypeError for an invalid option. */
   constructor(space: Space, group: string, options: StandbyMemberOptions & StandbyMemberEvents) {
     checkMemberOptions(options);
     this.#space = space;
@@ -23,13 +20,13 @@ export class StandbyGroup {
   }
 
   /**
-   * Waits until this member is active, and runs `body` then; again after each time the role went to
-   * another. Resolves to what `body` returns while it is active. When it throws, `onProblem` gets
-   * the error, or else it is a warning of the process; the role goes to another member, and this
-   * one rests for a while before it may be active again.
+   * Runs `body` each time this member becomes active, and resolves to its result if it returns
+   * while the member is still active. If `body` throws, the error goes to `onProblem` or becomes a
+   * process warning, the role fails over, and this member backs off before it is eligible again.
    *
-   * After `body` has ended, rejects with the signal's reason, and with ClosedError when the client
-   * or the embedded member is closed. Programs that go on until then need not wait for it.
+   * Once `body` has returned, rejects with the reason of `signal` if that was aborted, or with
+   * ClosedError if the client or embedded member was closed. Neither is reported as an unhandled
+   * rejection, so awaiting the result is optional.
    */
   run<Result>(
     body: (role: ActiveRole) => Result | Promise<Result>,
@@ -37,7 +34,7 @@ export class StandbyGroup {
   ): Promise<Result> {
     if (typeof body !== 'function') return Promise.reject(new TypeError('run takes a function'));
     const result = this.#run(body, signal);
-    // It ends without a result only because the program says so, which is no unhandled error.
+    // It rejects only when the application asks it to stop, which is not an unhandled error.
     result.catch(() => undefined);
     return result;
   }
@@ -62,7 +59,7 @@ export class StandbyGroup {
     }
   }
 
-  /** Undefined when it is to be run again: it failed, or was told to stop. */
+  /** Returns undefined if `body` must run again, because it failed or was told to stop. */
   async #attempt<Result>(
     body: (role: ActiveRole) => Result | Promise<Result>,
     role: HeldRole,
@@ -73,7 +70,7 @@ export class StandbyGroup {
       await role.release();
       return isDone ? { result } : undefined;
     } catch (error) {
-      // A program that has to stop may throw.
+      // Throwing after the abort signal is not a failure.
       if (role.signal.aborted) {
         await role.release();
       } else {

@@ -1,6 +1,6 @@
 /**
- * The role of an active member, from when it is taken until it is released, and the state that it
- * leaves to the next one.
+ * The role of an active member from acquisition to release, and the state it passes to its
+ * successor.
  */
 
 import { Deferred, type Timer } from '@quorate/base';
@@ -10,18 +10,21 @@ import type { Compare } from '@quorate/proto';
 import type { GroupKeys } from './keys.ts';
 
 /**
- * Why an active member has to stop.
- * `lost`: its lease may soon end for others, because no renewal was answered, or has ended ·
- * `switch`: an operator gave the role to another member · `drain`: an operator takes this member
- * out · `preferred`: a preferred member takes the role back · `settings`: the group has fewer
- * actives, or belongs to another realm · `closed`: the member itself leaves.
+ * The reason that an active member must stop.
+ *
+ * - `lost`: its lease has expired, or is about to because no renewal was acknowledged.
+ * - `switch`: an operator requested a switchover.
+ * - `drain`: an operator drained this member.
+ * - `preferred`: the role fails back to a preferred member.
+ * - `settings`: the group's `actives`, realm or placement settings exclude this member.
+ * - `closed`: the member is leaving the group.
  */
 export type StandbyStopReason = 'lost' | 'switch' | 'drain' | 'preferred' | 'settings' | 'closed';
 
-/** The reason of {@link ActiveRole.signal}: the program has to stop now. */
+/** The abort reason of {@link ActiveRole.signal}. The program must stop immediately. */
 export class StandbyStop extends Error {
   readonly why: StandbyStopReason;
-  /** The next active member, where that is decided. */
+  /** The successor, if one has been chosen. */
   readonly next: string | undefined;
 
   constructor(why: StandbyStopReason, next?: string, detail?: string) {
@@ -41,57 +44,59 @@ const stopTexts: Readonly<Record<StandbyStopReason, string>> = {
   closed: 'this member leaves the group',
 };
 
-/** The role as the active program sees it. */
+/** The role as seen by the active program. */
 export interface ActiveRole {
-  /** Which of the group's roles this is: 0 in a group with one active member. */
+  /** Index of this role in the group. Always 0 if the group has one active member. */
   readonly slot: number;
   /**
-   * Rises with every take-over of the slot. Others can refuse what comes with a lower one than they
-   * have seen.
+   * Fencing token, which increases each time the slot is acquired. Other systems can reject
+   * requests with a lower token than the highest they have seen.
    */
   readonly token: number;
-  /** The key that stands for the role; the token is its create revision. */
+  /** The key that represents the role. The token is its create revision. */
   readonly key: string;
   /**
-   * Aborted when the program has to stop, with a {@link StandbyStop}: so early that it is through
-   * before anybody else can be active.
+   * Aborts with a {@link StandbyStop} when the program must stop. It fires early enough for the
+   * program to finish before another member can become active.
    */
   readonly signal: AbortSignal;
   /**
-   * The state that the program had saved when this role was taken, here or at another member;
-   * undefined when there is none.
+   * The state last saved for this slot by any member, as of when the role was acquired; undefined
+   * if there is none.
    */
   readonly state: Buffer | undefined;
   /**
-   * Saves up to 1 MiB for the next one that is active. Rejects with {@link RoleLostError}, and
-   * saves nothing, when this role is over.
+   * Saves up to 1 MiB for the next active member. If the role is no longer held, saves nothing and
+   * rejects with {@link RoleLostError}.
    */
   readonly saveState: (state: Bytes, limits?: Limits) => Promise<void>;
   /**
-   * A comparison for transactions, true only while this role is held: `txn({ compare:
-   * [role.isActive()], … })` changes nothing for a program that was active before.
+   * Returns a comparison that is true only while this role is held. Use it to fence writes: `txn({
+   * compare: [role.isActive()], … })`.
    */
   readonly isActive: () => Compare;
-  /** The program is ready: groups that wait for this one may start. For members that report it. */
+  /**
+   * Reports that the program is ready, so that dependent groups may start. Needs `reportsReady`.
+   */
   readonly ready: () => void;
 }
 
-/** A role that {@link StandbyMember.take} gave, for who runs the program. */
+/** A role returned by {@link StandbyMember.acquire}, which the caller must release. */
 export interface HeldRole extends ActiveRole {
   /**
-   * Until then no other member can be active, in milliseconds of the client's clock: the program
-   * must have ended by then. Moves on with every renewal.
+   * Time on the client's clock, in milliseconds, before which no other member can become active.
+   * The program must have stopped by then. Each renewal extends it.
    */
   readonly deadlineMs: number;
   /**
-   * Lets another be active. Only when the program has ended! With `failed`, this member rests
-   * before it takes a role again, longer each time, and comes after the others. Never rejects: what
-   * cannot be written ends with the lease.
+   * Lets another member become active. Call it only after the program has stopped. With `failed`,
+   * this member backs off exponentially and ranks below the others. Never rejects: if the write
+   * fails, the role expires with the lease.
    */
   release(how?: { readonly failed?: string }): Promise<void>;
 }
 
-/** The role is lost, so the operation that needed it was not done. */
+/** An operation was not performed because the member no longer holds the role. */
 export class RoleLostError extends Error {
   constructor() {
     super('this member is not active any more');
@@ -101,14 +106,14 @@ export class RoleLostError extends Error {
 
 const stateBytesMax = 1024 * 1024;
 
-/** Where a role is, and what came with it. */
+/** The details of a newly acquired role. */
 export interface RoleOrigin extends Pick<ActiveRole, 'slot' | 'token' | 'state'> {
   readonly keys: GroupKeys;
-  /** Milliseconds the program may take to stop; undefined: a quarter of the lease's time. */
+  /** Time that the program may take to stop. Defaults to 25% of the lease TTL. */
   readonly stopMs: number | undefined;
-  /** Its program will say when it is ready. */
+  /** True if the program will report when it is ready. */
   readonly isStarting: boolean;
-  /** Called when the program is ready, and when it has ended. */
+  /** Called when the program becomes ready and when it stops. */
   readonly onChange: () => void;
 }
 
@@ -118,9 +123,9 @@ export class Role implements HeldRole {
   readonly key: string;
   readonly state: Buffer | undefined;
   isReady: boolean;
-  /** As it was last written to the store; see ActiveRecord. */
+  /** The phase last written to the role's key. */
   phase: string | undefined;
-  /** Since when it waits for groups that run beside it. */
+  /** When the role started waiting for colocated groups to stop. */
   leavingMs: number | undefined;
   readonly #space: Space;
   readonly #origin: RoleOrigin;
@@ -150,17 +155,19 @@ export class Role implements HeldRole {
     return this.#deadlineMs;
   }
 
-  /** True when the program has ended. */
+  /** True once the program has stopped. */
   get isReleased(): boolean {
     return this.#isReleased;
   }
 
-  /** Resolves when the program has ended, to why it failed if it did. */
+  /** Resolves once the program has stopped, to the failure reason if it failed. */
   get released(): Promise<string | undefined> {
     return this.#released.promise;
   }
 
-  /** The lease of `ttl` seconds lives until then: the program is told in time. */
+  /**
+   * Sets the deadline of a lease with `ttl` seconds, and schedules the abort signal ahead of it.
+   */
   extend(deadlineMs: number, ttl: number): void {
     const { clock } = this.#space;
     this.#deadlineMs = deadlineMs;
@@ -170,13 +177,13 @@ export class Role implements HeldRole {
     this.#timer = clock.after(Math.max(deadlineMs - stopMs - clock.nowMs(), 0), () => this.stop('lost'));
   }
 
-  /** Tells the program to stop, if it was not told yet. */
+  /** Aborts the signal, unless it is already aborted. */
   stop(why: StandbyStopReason, next?: string, detail?: string): void {
     this.#timer?.cancel();
     if (!this.signal.aborted) this.#stop.abort(new StandbyStop(why, next, detail));
   }
 
-  // Functions of their own, so that programs may take them out of the role.
+  // Arrow functions, so that applications can destructure the role.
   readonly saveState = async (state: Bytes, limits: Limits = {}): Promise<void> => {
     const bytes = toBuffer(state, 'state');
     if (bytes.length > stateBytesMax)
@@ -204,7 +211,7 @@ export class Role implements HeldRole {
     return this.#over.promise;
   }
 
-  /** The store knows that the role is free, or will find out. */
+  /** Resolves `release()`, once the role's key is deleted or left to expire. */
   end(): void {
     this.#over.resolve();
   }

@@ -1,6 +1,6 @@
 /**
- * Standby groups: programs that run on one of several machines. `quorate/client` and `quorate`
- * export them.
+ * Active/standby failover: runs a program on one of several hosts. Exported by `quorate/client` and
+ * `quorate`.
  *
  * @module standby
  */

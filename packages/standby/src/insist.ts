@@ -1,4 +1,4 @@
-/** What a member leaves behind is to be cleared away, also by a store that does not answer now. */
+/** Retries a member's cleanup in the background while the cluster is unavailable. */
 import { type Clock, sleep } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import { KvError, Status } from '@quorate/proto';
@@ -7,8 +7,8 @@ const everyMs = 1_000;
 const ttlsToInsist = 5;
 
 /**
- * Resolves after one attempt, and goes on trying for some times `ttl` seconds: a store that had no
- * leader gives every lease its whole time again. Never rejects.
+ * Resolves after the first attempt, and keeps retrying for several times `ttl` seconds, because a
+ * newly elected leader resets every lease to its full TTL. Never rejects.
  */
 export async function insist(clock: Clock, ttl: number, attempt: () => Promise<unknown>): Promise<void> {
   if (!(await isDone(attempt))) void goOn(clock, ttl, attempt);
@@ -20,7 +20,7 @@ async function goOn(clock: Clock, ttl: number, attempt: () => Promise<unknown>):
   while (clock.nowMs() < untilMs && !(await isDone(attempt)));
 }
 
-/** False when it may help to try again: it was not done, and not refused for good. */
+/** Returns false if the attempt failed with an error that is worth retrying. */
 async function isDone(attempt: () => Promise<unknown>): Promise<boolean> {
   try {
     await attempt();

@@ -1,12 +1,9 @@
-/**
- * The keys of one standby group: all are below `standby/GROUP/`, so that a user can be given them.
- */
+/** The key layout of a standby group. One permission on `standby/GROUP/` covers all of its keys. */
 import { inspect } from 'node:util';
 
-/** What the keys of all groups begin with. */
 export const groupsPrefix = 'standby/';
 
-/** The group that a key belongs to; undefined for one that is of no group. */
+/** Returns the group that a key belongs to, or undefined. */
 export function groupIn(key: string): string | undefined {
   return /^standby\/([^/]+)\//.exec(key)?.[1];
 }
@@ -15,15 +12,15 @@ export class GroupKeys {
   readonly group: string;
   readonly prefix: string;
   /**
-   * Behind the keys that members follow. The saved state of programs comes after it: it may be
-   * large, and only the active member needs it.
+   * End of the range that members watch. Saved state sorts after it, because it may be large and
+   * only the active member needs it.
    */
   readonly end: string;
   readonly settings: string;
-  /** What the keys of all roles begin with. */
+  /** Prefix of the role keys. */
   readonly roles: string;
 
-  /** Throws TypeError for what is no name. */
+  /** Throws TypeError for an invalid name. */
   constructor(group: string) {
     checkName('the name of a standby group', group);
     this.group = group;
@@ -33,37 +30,37 @@ export class GroupKeys {
     this.roles = `${this.prefix}active/`;
   }
 
-  /** There while a member is; bound to its lease. */
+  /** Attached to the member's lease, so it exists while the member is present. */
   member(name: string): string {
     return `${this.prefix}members/${name}`;
   }
 
-  /** There while a member can write; see last-seen.ts. */
+  /** Exists while the member's writes succeed. */
   writes(name: string): string {
     return `${this.prefix}can-write/${name}`;
   }
 
-  /** The record of a member, present or not. */
+  /** The member's last record, which outlives its lease. */
   known(name: string): string {
     return `${this.prefix}known/${name}`;
   }
 
-  /** Stands for a role: the member whose lease it is bound to is active. */
+  /** Represents a role. The member whose lease it is attached to is active. */
   active(slot: number): string {
     return `${this.roles}${slot}`;
   }
 
-  /** How a role was given up, and to whom. */
+  /** Records the last holder of a role, how it was released, and its intended successor. */
   last(slot: number): string {
     return `${this.prefix}last/${slot}`;
   }
 
-  /** An operator's order to hand a role over. */
+  /** An operator's switchover request. */
   order(slot: number): string {
     return `${this.prefix}orders/${slot}`;
   }
 
-  /** There while another group is to run beside this one. */
+  /** Exists while `group` is configured to be colocated with this group. */
   follower(group: string): string {
     return `${this.prefix}followers/${group}`;
   }
@@ -74,7 +71,7 @@ export class GroupKeys {
   }
 }
 
-/** Throws TypeError for what cannot be part of a key. */
+/** Throws TypeError unless `name` is a valid key segment. */
 export function checkName(what: string, name: unknown): void {
   if (typeof name !== 'string' || name === '' || name.includes('/'))
     throw new TypeError(`${what} must be text without a slash, not ${inspect(name)}`);

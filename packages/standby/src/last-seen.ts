@@ -1,24 +1,23 @@
 /**
- * Shows the group that a member can still write to the store. Its lease does not tell: a store that
- * is full renews leases, and etcd 3.4 does so for who cannot log in any more. So there is a key
- * that lives on only while writes succeed: its lease is renewed by hand after each.
+ * A heartbeat that shows that a member can still write. The member's lease does not prove that: a
+ * full cluster still renews leases, and etcd 3.4 does so even for users who can no longer log in.
+ * The heartbeat key therefore has its own lease, renewed only after a successful write.
  */
 import { type CallOptions, compare, op, type Space } from '@quorate/client';
 import { pause } from '@quorate/client/internal';
 import type { GroupKeys } from './keys.ts';
 import type { KnownRecord } from './records.ts';
 
-/** What is written, for whom. */
 export interface LastSeenOptions {
   readonly keys: GroupKeys;
   readonly name: string;
   readonly record: () => KnownRecord;
-  /** Why writing fails; undefined when it works. */
+  /** Receives the error of a failed write, and undefined after a successful one. */
   readonly onProblem: (problem: unknown) => void;
 }
 
 const writeEveryMs = 30_000;
-/** Two writes may fail. */
+/** In seconds. Tolerates two failed writes. */
 const ttl = 90;
 const call: CallOptions = { timeoutMs: 5_000, retry: 'always' };
 
@@ -35,7 +34,7 @@ export class LastSeen {
     this.#running = this.#run();
   }
 
-  /** Writes nothing more, and takes the key away as far as the store lets us. Never rejects. */
+  /** Stops the heartbeat and tries to delete its key. Never rejects. */
   async end(): Promise<void> {
     this.#ended.abort();
     await this.#running;

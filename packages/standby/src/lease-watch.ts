@@ -1,6 +1,6 @@
 /**
- * Asks the store now and then how long the leases of active members live, for those that would take
- * over; what follows from that: `seen-lease.ts`.
+ * Polls the remaining TTL of the active members' leases, so that a standby knows when it may take
+ * over.
  */
 import type { Notifier } from '@quorate/base';
 import type { Space } from '@quorate/client';
@@ -10,20 +10,20 @@ import type { GroupView } from './view.ts';
 
 interface LeaseWatchOptions {
   readonly view: GroupView;
-  /** Tells of changes of the view, and of the end. */
+  /** Fires when the view changes or the signal is aborted. */
   readonly changed: Notifier;
   readonly signal: AbortSignal;
   /** Whether this member could take over now. */
   readonly isNeeded: () => boolean;
 }
 
-/** Of an active member. */
+/** The lease of an active member. */
 interface HeldLease {
   readonly lease: bigint;
   readonly seen: SeenLease;
 }
 
-/** An answer that takes longer says little. */
+/** A slower response would be too stale to use. */
 const answerMaxMs = 1_000;
 
 /** Resolves when the signal is aborted. */
@@ -49,7 +49,7 @@ async function ask({ clock, lease }: Space, { lease: id, seen }: HeldLease, sign
     const { ttl, grantedTTL } = await lease.timeToLive(id, {}, { timeoutMs: answerMaxMs, signal });
     seen.answered({ answeredMs: clock.nowMs(), ttl, grantedTTL });
   } catch (error) {
-    // What keeps this member from asking keeps it from taking over, too, and is told elsewhere.
+    // The same error also prevents a takeover, and is reported there.
     seen.nextMs = clock.nowMs() + retryDelayMs(error) / 2;
   }
 }

@@ -8,7 +8,7 @@ const { authStatus, roleGet, userGet } = services.auth.methods;
 const prefix = 'standby/g/';
 const { READ, READWRITE, WRITE } = PermissionType;
 
-/** Of a store whose users each have one role, of the same name. */
+/** Fakes the auth API of a cluster in which each user has one role of the same name. */
 function authOf(roles: Readonly<Record<string, Permission>>, { enabled = true, refusal = '' } = {}): Auth {
   const unary = async ({ path }: AnyMethod, { name, role }: { name: string; role: string }): Promise<unknown> => {
     if (refusal !== '') throw new KvError(refusal as KvErrorCode);
@@ -29,13 +29,13 @@ test.each([
   ['another group', READWRITE, 'standby/h/', { prefix: true }, false],
   ['keys before it', READWRITE, 'a', { end: prefix }, false],
   ['one key', READWRITE, 'standby/', {}, false],
-])('a user with the right for %s', async (_, permType, key, range, mayWrite) => {
+])('checks a user with permission for %s', async (_, permType, key, range, mayWrite) => {
   const auth = authOf({ ann: Permission.create({ permType, ...keyRange(key, range) }) });
   const { refusals } = await loginsOf(auth, new Set(['ann']), prefix, {});
   expect([...refusals]).toEqual(mayWrite ? [] : [['ann', 'its user ann may not write standby/g/']]);
 });
 
-test('a user that is gone is named, unless there are no users or the asker may not know them', async () => {
+test('reports a deleted user, unless authentication is off or the caller may not list users', async () => {
   const users = new Set(['ann']);
   expect(await loginsOf(authOf({}), users, prefix, {})).toEqual({
     areNeeded: true,

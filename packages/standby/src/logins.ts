@@ -1,28 +1,29 @@
 /**
- * Finds out whether the store refuses the users of members. A refused member cannot report that in
- * the store, but a client with the role root can read it from the users and roles.
+ * Checks whether the users of absent members have lost access. Such a member cannot report that
+ * itself, but a client with the root role can infer it from users and roles.
  */
 import type { Auth, CallOptions } from '@quorate/client';
 import { KvError, type Permission, PermissionType } from '@quorate/proto';
 
-/** What the asking client may know about the logins of members. */
+/** What the calling client is allowed to know about the members' logins. */
 export interface Logins {
-  /** False when the store lets everybody write. */
+  /** False if authentication is disabled. */
   readonly areNeeded: boolean;
-  /** Why users cannot write, by user name. */
+  /** The reason that each rejected user cannot write, by user name. */
   readonly refusals: ReadonlyMap<string, string>;
 }
 
 export const unknownLogins: Logins = { areNeeded: true, refusals: new Map() };
 
-/** Checks whether these users may write the keys that begin with `prefix`. Never rejects. */
+/** Checks whether the users may write keys under `prefix`. Never rejects. */
 export async function loginsOf(
   auth: Auth,
   users: ReadonlySet<string>,
   prefix: string,
   call: CallOptions,
 ): Promise<Logins> {
-  // Only a store that needs logins refuses to answer, and only before etcd 3.7 and kvd 0.5.0.
+  // Only servers before etcd 3.7 and kvd 0.5.0 reject this call, and only with authentication
+  // enabled.
   const { enabled } = await auth.status(call).catch(() => ({ enabled: true }));
   const refusals = new Map<string, string>();
   for (const user of enabled ? users : []) {
@@ -32,7 +33,7 @@ export async function loginsOf(
   return { areNeeded: enabled, refusals };
 }
 
-/** Undefined when the user may write, or when the asking client may not know. */
+/** Returns undefined if the user may write, or if the caller lacks permission to find out. */
 async function refusalOf(auth: Auth, user: string, prefix: string, call: CallOptions): Promise<string | undefined> {
   try {
     const { roles } = await auth.userGet(user, call);

@@ -12,7 +12,7 @@ const fault = fc.record({
   ms: fc.nat(15_000),
 });
 
-test('whatever fails, one program runs at a time, with a higher token each, and in the end one does', async () => {
+test('runs one program at a time with increasing tokens under any faults, and recovers', async () => {
   const property = fc.asyncProperty(fc.array(fault, { maxLength: 10 }), async (faults) => {
     const world = new World();
     const admin = new StandbyAdmin(world.line().client, 'g');

@@ -1,18 +1,18 @@
-/** The lease that a member holds its role with, kept alive. */
+/** Grants and keeps alive the lease to which a member's key and role are attached. */
 
 import type { KeepAlive, Limits, Space } from '@quorate/client';
 import { insist } from './insist.ts';
 
 export interface MemberLeaseEvents {
   readonly onRenewed: () => void;
-  /** Why it cannot be renewed now; undefined when it can again. */
+  /** Receives the error of a failed renewal, and undefined after recovery. */
   readonly onProblem: (problem: unknown) => void;
 }
 
 const revokeMaxMs = 5_000;
 
 export class MemberLease {
-  /** Seconds, as asked for; the store may give more. */
+  /** The requested TTL in seconds. The server may grant more. */
   readonly ttl: number;
   readonly #space: Space;
   readonly #keepAlive: KeepAlive;
@@ -36,18 +36,18 @@ export class MemberLease {
     return this.#keepAlive.id;
   }
 
-  /** Until when it lives for sure. */
+  /** The earliest time at which the lease can expire. */
   get deadlineMs(): number {
-    // Known since it was granted.
+    // Always set, because grant() passes an initial value.
     return this.#keepAlive.validUntilMs!;
   }
 
-  /** Aborted when it has ended, or may have. */
+  /** Aborts when the lease has expired or may have. */
   get lost(): AbortSignal {
     return this.#keepAlive.lost;
   }
 
-  /** Stops renewing, and has the store end it; see {@link insist}. Never rejects. */
+  /** Stops renewing and revokes the lease, with retries in the background. Never rejects. */
   end(): Promise<void> {
     this.#keepAlive.stop();
     return insist(this.#space.clock, this.ttl, () => this.#revoke());
@@ -58,7 +58,7 @@ export class MemberLease {
   }
 }
 
-/** Tells of each renewal; the signal of the lease tells of its loss. */
+/** Reports each renewal. Errors are reported through the `lost` signal instead. */
 async function follow(keepAlive: KeepAlive, onRenewed: () => void): Promise<void> {
   const answers = keepAlive[Symbol.asyncIterator]();
   const isOver = (): Promise<boolean> =>

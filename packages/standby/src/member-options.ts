@@ -1,67 +1,67 @@
-/** Who a member of a standby group is, and what it tells while it runs. */
+/** Options and events of a standby group member. */
 
 import { inspect } from 'node:util';
 import { checkNames, type OptionTable } from '@quorate/client/internal';
 import { checkName } from './keys.ts';
 import { isRealm } from './settings.ts';
 
-/** `stopped`: not in the group yet, or no more · `standby`: may become active · `active`. */
+/** `stopped` if the member is not in the group, `standby` if it is waiting, or `active`. */
 export type StandbyRole = 'stopped' | 'standby' | 'active';
 
 /** A change of this member's role. */
 export interface StandbyChange {
   readonly role: StandbyRole;
-  /** Of the role, when it is `active` or was until now. */
+  /** The slot that the member acquired or has just released. */
   readonly slot?: number;
   readonly token?: number;
-  /** Why, for people. */
+  /** Human-readable cause of the change. */
   readonly why: string;
 }
 
-/** Who a member is to its group. */
+/** Identity and preferences of a member. */
 export interface StandbyMemberOptions {
-  /** Unique in its group, such as the host name. No slash. */
+  /** A name that is unique in the group, such as the hostname. It must not contain a slash. */
   readonly name: string;
-  /** Where the program is reached while it is active; front ends and `active` get it. */
+  /** The program's address while this member is active, as reported by `StandbyAdmin.active()`. */
   readonly address?: string;
-  /** The highest is active first; default 0. */
+  /** The available member with the highest priority becomes active. Default: 0. */
   readonly priority?: number;
-  /** The part of the world this member is in, such as `eu`. It serves groups of the same realm. */
+  /** The member's location, such as `eu`. It serves groups with the same realm. */
   readonly realm?: string;
-  /** Serves groups of realms below its own too: `eu` those of `eu/berlin`. */
+  /** Also serves groups in nested realms: a member in `eu` then serves `eu/berlin`. */
   readonly servesBelow?: boolean;
-  /** Is active only while the member of this name is not available. */
+  /** Makes this member eligible only while the named member is unavailable. */
   readonly spareFor?: string;
   /**
-   * The user that this member logs in as, and the end of its certificate. With them, the status of
-   * the group can tell a refused member from a dead one.
+   * The user that this member logs in as. Lets the status distinguish a member that lost access
+   * from one that is down.
    */
   readonly user?: string;
   readonly certificateEndsAt?: Date;
   /**
-   * Milliseconds the program may take to stop: it is told so long before its lease may end. Default
-   * a quarter of the fail-over delay, at most half of it.
+   * Time in milliseconds that the program may take to stop. The role's signal aborts this long
+   * before the lease can expire. Defaults to 25% of the failover delay, and is capped at 50%.
    */
   readonly stopMs?: number;
   /**
-   * The program says by {@link ActiveRole.ready} when it is ready, and groups that start after this
-   * one wait for that. Otherwise they start as soon as this member is active.
+   * Makes dependent groups wait until the program calls {@link ActiveRole.ready}. By default, they
+   * start as soon as this member is active.
    */
   readonly reportsReady?: boolean;
 }
 
-/** What a member tells while it runs. None of these may throw. */
+/** Event callbacks of a member. They must not throw. */
 export interface StandbyMemberEvents {
-  /** The member became active, or a standby, or ready to be one. */
+  /** Called when the member joins, becomes active, returns to standby or leaves. */
   readonly onRole?: (change: StandbyChange) => void;
   /**
-   * The lease of the active member was renewed: until when nobody else can be active, in
-   * milliseconds of the client's clock.
+   * Called after each lease renewal of an active member, with the time on the client's clock before
+   * which no other member can become active.
    */
   readonly onDeadline?: (deadlineMs: number) => void;
   /**
-   * Something does not work, such as a login that is refused or a name that another process has;
-   * undefined when it works again. The member goes on trying.
+   * Called with an error, such as a rejected login or a duplicate name, and with undefined after
+   * recovery. The member keeps retrying.
    */
   readonly onProblem?: (problem: Error | undefined) => void;
 }
@@ -82,7 +82,7 @@ const names: OptionTable<StandbyMemberOptions & StandbyMemberEvents> = {
   onProblem: true,
 };
 
-/** Throws TypeError for an option that is wrong, by its name. */
+/** Throws a TypeError that names the invalid option. */
 export function checkMemberOptions(options: StandbyMemberOptions & StandbyMemberEvents): void {
   if (typeof options !== 'object' || options === null)
     throw new TypeError("a member of a standby group needs a name: { name: 'host-1' }");

@@ -21,8 +21,8 @@ async function setup(count: number, options: readonly Partial<StandbyMemberOptio
   return { world, clock: world.clock, machines, active, admin };
 }
 
-describe('a program in a group', () => {
-  test('a program in a group runs on one machine, and on the next one after that has stopped it for want of the store', async () => {
+describe('StandbyGroup', () => {
+  test('fails over only after a partitioned host has stopped its program', async () => {
     const { clock, machines, active } = await setup(3);
     expect(active()).toBe('a');
     await clock.run(60_000);
@@ -44,7 +44,7 @@ describe('a program in a group', () => {
     expect(a.log.at(-1)).toBe('standby: it is in the group');
   });
 
-  test('a program in a group cannot write anything with an old token, and the next one has what it saved', async () => {
+  test('rejects writes with a stale token, and passes the saved state to the successor', async () => {
     const { world, clock, machines } = await setup(2);
     const [a, b] = machines as [Machine, Machine];
     const old = a.role!;
@@ -63,7 +63,7 @@ describe('a program in a group', () => {
     await expect(b.role!.saveState(Buffer.alloc(2 ** 20 + 1))).rejects.toThrow('up to 1048576 bytes, not 1048577');
   });
 
-  test('a program in a group goes elsewhere at once when it fails, and its error is told', async () => {
+  test('fails over immediately when the program throws, and reports the error', async () => {
     const { world, clock, machines, active, admin } = await setup(2);
     const [a] = machines as [Machine];
     a.failure.reject(new Error('no disk'));
@@ -80,7 +80,7 @@ describe('a program in a group', () => {
     expect((await world.during(admin.status())).members[0]!.condition).toBe('standby');
   });
 
-  test('a program in a group ends the run with what it returns, or by the signal when it has ended', async () => {
+  test('resolves to the result of the program, or rejects after an abort once it has stopped', async () => {
     const { world, clock, machines, active, admin } = await setup(2);
     const [a, b] = machines as [Machine, Machine];
     b.work = () => Promise.resolve();
@@ -95,8 +95,8 @@ describe('a program in a group', () => {
   });
 });
 
-describe('a member', () => {
-  test('a member keeps its role while the fail-over delay changes, and is replaced after the new one', async () => {
+describe('StandbyMember', () => {
+  test('keeps its role when the failover delay changes, and fails over after the new delay', async () => {
     const { world, clock, machines, active, admin } = await setup(2);
     const [a, b] = machines as [Machine, Machine];
     const { token } = a.role!;
@@ -114,7 +114,7 @@ describe('a member', () => {
     expect(b.startedMs).toBeGreaterThanOrEqual(a.deadlineMs);
   });
 
-  test('a member stops in time when it cannot know with which of two leases it has its role', async () => {
+  test('stops in time when it is unknown which of two leases holds its role', async () => {
     const { world, clock, machines, active, admin } = await setup(2);
     const [a, b] = machines as [Machine, Machine];
     a.line.cutAfterWrite();
@@ -124,7 +124,7 @@ describe('a member', () => {
     expect(a.stoppedMs).toBeLessThan(b.startedMs);
   });
 
-  test('a member whose lease the store ended too early stops its program before another one starts', async () => {
+  test('stops its program before a successor starts when its lease is revoked early', async () => {
     const { world, clock, machines, active, admin } = await setup(3);
     const [a, b, c] = machines as [Machine, Machine, Machine];
     const endLease = async (): Promise<void> => {
@@ -144,7 +144,7 @@ describe('a member', () => {
     expect(active()).toBe('a');
     expect(endedMs).toBeGreaterThan(0);
     expect(a.startedMs).toBeGreaterThanOrEqual(endedMs);
-    // This one is cut off at the same moment, and cannot tell that it has stopped.
+    // This member is partitioned at the same time, so it cannot report that it has stopped.
     a.line.cut();
     await endLease();
     await clock.run(11_000);
@@ -170,7 +170,7 @@ describe('a member', () => {
     expect(b.startedMs).toBeGreaterThanOrEqual(a.deadlineMs);
   });
 
-  test('a member that has just come does not take a role that may have been taken from an active one', async () => {
+  test('waits after joining if a vacant role may still have a running holder', async () => {
     const { world, clock, machines, active } = await setup(1);
     const [a] = machines as [Machine];
     a.line.cut();
@@ -182,7 +182,7 @@ describe('a member', () => {
     expect(b.startedMs).toBeGreaterThanOrEqual(a.deadlineMs);
   });
 
-  test('a member has the role that it took although the answer was lost', async () => {
+  test('holds a role that it acquired even if the response was lost', async () => {
     const { clock, machines, active } = await setup(2);
     const [a, b] = machines as [Machine, Machine];
     b.line.cutAfterWrite();
@@ -195,7 +195,7 @@ describe('a member', () => {
     expect(b.log.at(-1)).toContain('active: ');
   });
 
-  test('a member repeats a write that the store has lost', async () => {
+  test('retries a lost write', async () => {
     const { world, clock, machines, active, admin } = await setup(2);
     const [a] = machines as [Machine];
     a.failure.reject(new Error('no disk'));
@@ -207,7 +207,7 @@ describe('a member', () => {
     expect(members.map(({ condition }) => condition)).toEqual(['standby', 'active']);
   });
 
-  test('a member repeats what it wrote when an older write takes effect late', async () => {
+  test('rewrites its record when a stale write is applied late', async () => {
     const { world, clock, admin } = await setup(2);
     const { kv } = world.line().client;
     const key = 'standby/g/members/b';
@@ -219,7 +219,7 @@ describe('a member', () => {
     expect(members.map(({ condition }) => condition)).toEqual(['active', 'standby']);
   });
 
-  test('a member keeps its role through compaction, broken connections and short outages', async () => {
+  test('keeps its role through compaction, dropped connections and short outages', async () => {
     const { world, clock, machines, active, admin } = await setup(3);
     const { token } = machines[0]!.role!;
     for (let i = 0; i < 5; i += 1) {
@@ -236,7 +236,7 @@ describe('a member', () => {
     expect(active()).toBe('c');
   });
 
-  test('a member is active although its login is refused, as long as its lease is renewed, and the status says so', async () => {
+  test('stays active with a rejected login while its lease is renewed, and shows it in the status', async () => {
     const { world, clock, machines, active, admin } = await setup(3);
     const [a, b] = machines as [Machine, Machine];
     a.line.refuse('authFailed');
@@ -256,7 +256,7 @@ describe('a member', () => {
     expect(b.problems.at(-1)).toBeUndefined();
   });
 
-  test('a member waits for its name when another process has it', async () => {
+  test('waits while another process holds its name', async () => {
     const { world, clock, machines, active } = await setup(1);
     const second = new Machine(world, 'a');
     await clock.run(5_000);
@@ -269,7 +269,7 @@ describe('a member', () => {
     expect(second.problems.at(-1)).toBeUndefined();
   });
 
-  test('a member is there again soon after an outage of the store that was longer than its lease', async () => {
+  test('rejoins promptly after an outage longer than its lease', async () => {
     const { world, clock, machines, active } = await setup(2);
     world.isLeaderless = true;
     for (const { line } of machines) line.cut();
@@ -281,7 +281,7 @@ describe('a member', () => {
     expect(active()).not.toBe('');
   });
 
-  test('a member leaves within seconds although the store does not answer', async () => {
+  test('leaves within seconds when the cluster is unresponsive', async () => {
     const { clock, machines } = await setup(2);
     const [a, b] = machines as [Machine, Machine];
     for (const { line, stop } of machines) {
@@ -293,7 +293,7 @@ describe('a member', () => {
     expect(clock.nowMs() - startMs).toBeLessThanOrEqual(10_000);
   });
 
-  test('a member refuses options that are wrong, by their names', () => {
+  test('rejects invalid options by name', () => {
     const { client } = new World().line();
     const make = (options: object) => () => new StandbyMember(client, 'g', options as StandbyMemberOptions);
     expect(make({})).toThrow('name must be text without a slash, not undefined');
@@ -305,7 +305,7 @@ describe('a member', () => {
     expect(() => new StandbyMember(client, '', { name: 'a' })).toThrow('the name of a standby group');
   });
 
-  test('a member is over with its client', async () => {
+  test('stops when its client is closed', async () => {
     const { clock, machines } = await setup(1);
     const [a] = machines as [Machine];
     a.line.client.close();

@@ -1,6 +1,5 @@
 /**
- * One member of a standby group: registers, takes a role when it is its turn, and keeps it; whose
- * turn it is: `decide.ts`, `ranking.ts`.
+ * A member of a standby group: registers itself, acquires a role when it is eligible, and holds it.
  */
 
 import { Deferred, Notifier, unlessAborted } from '@quorate/base';
@@ -31,20 +30,21 @@ import type { StandbySettings } from './settings.ts';
 import { type StandbyStatus, statusOf } from './status.ts';
 import type { OwnRecords } from './transactions.ts';
 
-/** How long the watch may take to tell why a role was not ours to take. */
+/** Time for the watch to catch up after a transaction's comparison failed. */
 const refusedMs = 500;
-/** How long a role waits for the groups that run beside it, which stop first. */
+/** Maximum time that a role waits for its colocated groups to stop. */
 const companyMaxMs = 30_000;
 const never = Number.POSITIVE_INFINITY;
 
 /**
- * For who runs the program itself; {@link StandbyGroup} does it for a function.
+ * Low-level membership API for supervisors that start and stop the program themselves. To run a
+ * function, use {@link StandbyGroup}.
  *
  * ```ts
  * const member = new StandbyMember(client, 'reports', { name: 'host-1' });
  * for (;;) {
  *   const role = await member.take({ signal });
- *   await runUntil(role.signal); // and dead before role.deadlineMs
+ *   await runUntil(role.signal); // must stop before role.deadlineMs
  *   await role.release();
  * }
  * ```
@@ -59,7 +59,7 @@ export class StandbyMember {
   readonly #neighbours: NeighbourWatch;
   readonly #problems: Problems;
   readonly #health = new ProgramHealth();
-  /** Whatever may change what is to be done. */
+  /** Fires on any event that may change the next decision. */
   readonly #changed = new Notifier();
   readonly #leaving = new AbortController();
   readonly #over = new AbortController();
@@ -69,10 +69,10 @@ export class StandbyMember {
   #taker: Deferred<HeldRole> | undefined;
   #role: StandbyRole = 'stopped';
   #since: string;
-  /** Its record in the store is outdated. */
+  /** True if the stored member record is out of date. */
   #isUnwritten = false;
 
-  /** Registers in the background. Throws TypeError for an option that is wrong. */
+  /** Registers in the background. Throws TypeError for an invalid option. */
   constructor(space: Space, group: string, options: StandbyMemberOptions & StandbyMemberEvents) {
     checkMemberOptions(options);
     this.group = group;
@@ -108,20 +108,20 @@ export class StandbyMember {
     this.#running = this.#run();
   }
 
-  /** What the member is in its group now. */
+  /** The member's current role. */
   get role(): StandbyRole {
     return this.#role;
   }
 
-  /** The group as this member sees it; undefined before it has. For metrics. */
+  /** The group's status as cached by this member; undefined until it has been read. */
   get status(): StandbyStatus | undefined {
     const { view } = this.#watch;
     return view.settings === undefined ? undefined : statusOf(this.group, { view, wallMs: this.#space.clock.wallMs() });
   }
 
   /**
-   * Waits until this member is active, as long as it takes. Rejects with the signal's reason, with
-   * a {@link StandbyStop} after {@link close}, and with ClosedError when the client is closed.
+   * Waits until this member is active, without a default timeout. Rejects with the signal's reason,
+   * with a {@link StandbyStop} after {@link close}, or with ClosedError if the client is closed.
    */
   async take(limits: Limits = {}): Promise<HeldRole> {
     if (this.#taker !== undefined || this.#held !== undefined)
@@ -133,7 +133,7 @@ export class StandbyMember {
       const scope = { clock: this.#space.clock, others: [this.#over.signal] };
       return await within(scope, limits, (signal) => unlessAborted(taker.promise, signal));
     } catch (error) {
-      // It may have come at the same moment.
+      // The role may have been acquired concurrently with the abort.
       void taker.promise.then((role) => role.release());
       throw error;
     } finally {
@@ -142,8 +142,8 @@ export class StandbyMember {
   }
 
   /**
-   * Leaves the group: a program that is active is told to stop, and the role is given up when it
-   * was released. Never rejects.
+   * Leaves the group. If the member is active, aborts the role's signal and waits for the role to
+   * be released. Never rejects.
    */
   close(): Promise<void> {
     this.#leaving.abort(new StandbyStop('closed'));
@@ -171,7 +171,7 @@ export class StandbyMember {
     this.#changed.notify();
   }
 
-  /** As long as one registration lasts. */
+  /** Joins the group and participates until the registration ends. */
   async #belong(): Promise<void> {
     const settings = await this.#ready();
     if (settings === undefined) return;
@@ -198,7 +198,9 @@ export class StandbyMember {
     }
   }
 
-  /** The settings, when there are any and the name is free; undefined when it is to leave. */
+  /**
+   * Waits for valid settings and for the name to be free. Returns undefined if the member closes.
+   */
   async #ready(): Promise<StandbySettings | undefined> {
     while (!this.#leaving.signal.aborted) {
       const changed = this.#changed.wait();
@@ -232,7 +234,7 @@ export class StandbyMember {
     }
   }
 
-  /** Does what is to be done now, and tells when to look again if nothing happens. */
+  /** Performs the next action, and returns when to run again if nothing changes. */
   async #step(registration: Registration): Promise<number> {
     const { clock } = this.#space;
     const { view } = this.#watch;
@@ -264,8 +266,8 @@ export class StandbyMember {
   }
 
   /**
-   * Tells the groups that run beside this one when they may start, and that they must stop; until
-   * when the program has to go on for them.
+   * Publishes the role's phase, which tells colocated groups when to start and stop. Returns the
+   * time until which the program must keep running for them.
    */
   async #tellPhase(registration: Registration, held: Role, decision: Decision): Promise<number> {
     const { view } = this.#watch;
@@ -313,7 +315,7 @@ export class StandbyMember {
     return clock.nowMs();
   }
 
-  /** The program has ended: the role goes to others. */
+  /** Releases the role after the program has stopped. */
   async #giveBack(registration: Registration, role: Role): Promise<void> {
     const { slot, token } = role;
     const failed = await role.released;
@@ -359,7 +361,7 @@ export class StandbyMember {
     ]);
   }
 
-  /** The lease lives on, or is another one. */
+  /** Extends the role after its lease was renewed or replaced. */
   #renewed(): void {
     const registration = this.#registration;
     const held = this.#held;
@@ -369,7 +371,7 @@ export class StandbyMember {
       this.#extend(registration, held, deadlineMs);
       return;
     }
-    // Others may count on the end of the lease by now, until they see this write.
+    // Standbys may already assume that the lease is expiring, until they see this write.
     void registration.touchRole(held).then((isTold) => {
       if (!isTold || this.#held !== held || deadlineMs <= held.deadlineMs) return;
       this.#extend(registration, held, Math.min(deadlineMs, registration.deadlineMs));
@@ -401,7 +403,7 @@ export class StandbyMember {
   }
 }
 
-/** Whether the store gave the role to somebody else, or took its key away. */
+/** Checks whether the role's key was deleted or now belongs to another holder. */
 function isLost(
   { holder, changedAt }: { readonly holder: { readonly token: number } | undefined; readonly changedAt: number },
   { token }: Role,
@@ -409,12 +411,12 @@ function isLost(
   return changedAt > token && holder?.token !== token;
 }
 
-/** What the key of a role says, without what the store adds. */
+/** Strips the lease and revision metadata from a role's record. */
 function recordOf({ name, address, since, ordered, phase }: ActiveRecord): ActiveRecord {
   return { name, address, since, ordered, phase };
 }
 
-/** Why a member becomes active, for people. */
+/** Describes why a member became active. */
 function reasonOf(last: LastRecord | undefined, name: string): string {
   if (last?.to === name) return last.ordered ? 'an operator gave it the role' : `${last.name} gave it the role`;
   return last === undefined || last.name === '' ? 'nobody was active before' : `${last.name} was active before`;

@@ -1,4 +1,4 @@
-/** Keeps current where other standby groups are active, which only their active roles tell. */
+/** Watches the role keys of other standby groups to track where they are active. */
 import type { Space } from '@quorate/client';
 import { LiveRange } from '@quorate/client/internal';
 import { GroupKeys } from './keys.ts';
@@ -6,10 +6,10 @@ import type { NeighbourRole, Neighbours } from './placement.ts';
 import { readActive } from './records.ts';
 
 interface NeighbourWatchOptions {
-  /** Aborting ends it. */
+  /** Stops all watches. */
   readonly signal: AbortSignal;
   readonly onChange: () => void;
-  /** The present error; undefined after recovery. */
+  /** Receives the current error, and undefined after recovery. */
   readonly onProblem: (problem: unknown) => void;
 }
 
@@ -17,7 +17,7 @@ const answerMaxMs = 5_000;
 const silenceMaxMs = 3_000;
 
 export class NeighbourWatch {
-  /** Of the groups that are followed, as far as they have been read. */
+  /** Active roles of the watched groups that have been read so far. */
   readonly neighbours: Neighbours;
   readonly #known = new Map<string, readonly NeighbourRole[]>();
   readonly #space: Space;
@@ -31,7 +31,7 @@ export class NeighbourWatch {
     options.signal.addEventListener('abort', () => this.follow([]), { once: true });
   }
 
-  /** Follows these groups from now on, and no others. */
+  /** Replaces the set of watched groups. */
   follow(groups: readonly string[]): void {
     for (const [group, stop] of [...this.#followed]) {
       if (groups.includes(group)) continue;

@@ -1,10 +1,13 @@
-/** Which role goes to whom when an operator orders a switch, and why an order is refused. Pure. */
+/** Plans and validates an operator's switchover request. Pure. */
 import { candidatesOf } from './ranking.ts';
 import { standbyDefaults } from './settings.ts';
 import { statusOf } from './status.ts';
 import type { GroupView } from './view.ts';
 
-/** An order that cannot be carried out, such as for a member that the group does not have. */
+/**
+ * An administrative operation cannot be performed, for example because the member does not exist.
+ * For compatibility, its `name` is `StandbyOrderError`.
+ */
 export class StandbyOrderError extends Error {
   constructor(message: string) {
     super(message);
@@ -12,15 +15,18 @@ export class StandbyOrderError extends Error {
   }
 }
 
-/** A role that is to change hands. */
+/** A planned switchover. */
 export interface Switch {
   readonly slot: number;
   readonly to: string;
-  /** Of who holds it; undefined when it is free. */
+  /** The current holder's token; undefined if the role is vacant. */
   readonly token: number | undefined;
 }
 
-/** Whose role goes to whom; undefined when `to` has one already. Throws StandbyOrderError. */
+/**
+ * Chooses the slot and its new holder; undefined if `to` is already active. Throws
+ * StandbyOperationError.
+ */
 export function switchOf(view: GroupView, group: string, to?: string, from?: string): Switch | undefined {
   if (to !== undefined) mustBeKnown(view, group, to);
   if (to !== undefined && view.slotHeldBy(to) !== undefined) return undefined;
@@ -31,14 +37,14 @@ export function switchOf(view: GroupView, group: string, to?: string, from?: str
   throw new StandbyOrderError(`${to} cannot be active now: ${obstacleOf(view, group, to)}`);
 }
 
-/** Why no member but `active` could have its role. */
+/** Explains why no other member can take over from `active`. */
 export function absenceText(view: GroupView, group: string, active: string): string {
   const others = view.names.filter((name) => name !== active && !view.known.get(name)?.ended);
   if (others.length === 0) return 'no other machine is in the group';
   return others.map((name) => `${name} cannot take over: ${obstacleOf(view, group, name)}`).join('; ');
 }
 
-/** Why a member that is known is no candidate. */
+/** Explains why a known member is not a candidate. */
 function obstacleOf(view: GroupView, group: string, member: string): string {
   const { members } = statusOf(group, { view, wallMs: 0 });
   const { condition, reason, spareFor } = members.find(({ name }) => name === member)!;
@@ -47,7 +53,7 @@ function obstacleOf(view: GroupView, group: string, member: string): string {
   return `it is ${condition}${reason === undefined ? '' : ` (${reason})`}`;
 }
 
-/** Throws StandbyOrderError for a name that the group never had. */
+/** Throws StandbyOperationError if the group has never had a member with this name. */
 export function mustBeKnown(view: GroupView, group: string, name: string): void {
   if (view.has(name)) return;
   const names = view.names.join(', ');

@@ -1,62 +1,62 @@
-/** All groups and machines at one glance: who is active where, what is free, what fails. Pure. */
+/** Summarizes the state of all groups and hosts. Pure. */
 import type { StandbyCondition, StandbyMemberStatus, StandbyStatus } from './status.ts';
 
 /**
- * `ok` · `warning`: a machine fails or is missing, or none could take over · `critical`: a role is
- * free.
+ * Severity of a group's state. `warning` means that a host is failing or missing, or that there is
+ * no standby. `critical` means that a role is vacant.
  */
 export type StandbyLevel = 'ok' | 'warning' | 'critical';
 
-/** Something that is wrong in a group. */
+/** A problem in a group. */
 export interface StandbyTrouble {
   readonly group: string;
-  /** Undefined when it is about the group as a whole. */
+  /** The affected host; undefined if the problem concerns the whole group. */
   readonly machine: string | undefined;
-  /** For people, such as `unavailable: down or cut off`. */
+  /** Human-readable description, such as `unavailable: down or unreachable`. */
   readonly text: string;
   readonly since: Date | undefined;
 }
 
-/** One group among all. */
+/** Summary of one group. */
 export interface StandbyGroupSummary {
   readonly group: string;
   readonly level: StandbyLevel;
-  /** Machines that are active, by slot; undefined where the role is free. */
+  /** The active host of each slot; undefined for a vacant slot. */
   readonly active: readonly (string | undefined)[];
-  /** Since when its roles are as they are: of the latest change. */
+  /** Time of the most recent role change. */
   readonly since: Date | undefined;
-  /** Machines that could take over. */
+  /** Hosts that could take over. */
   readonly standby: readonly string[];
   readonly maintenance: boolean;
   readonly troubles: readonly StandbyTrouble[];
 }
 
-/** One machine, which is a member of the same name in one or more groups. */
+/** Summary of one host, which covers the members with its name in all groups. */
 export interface StandbyMachineSummary {
   readonly machine: string;
-  /** Names of the groups in which it is active, and so on. */
+  /** Groups in which the host is active. */
   readonly active: readonly string[];
   readonly standby: readonly string[];
   readonly drained: readonly string[];
   readonly troubles: readonly StandbyTrouble[];
 }
 
-/** Everything, by name. */
+/** All groups and hosts, sorted by name. */
 export interface StandbyOverview {
-  /** The worst of all groups. */
+  /** The most severe level of any group. */
   readonly level: StandbyLevel;
   readonly groups: readonly StandbyGroupSummary[];
   readonly machines: readonly StandbyMachineSummary[];
 }
 
-/** A group, with what is wrong with its settings if anything is. */
+/** A group's status, and the error in its stored settings if there is one. */
 export interface GroupState {
   readonly status: StandbyStatus;
   readonly settingsProblem: string | undefined;
 }
 
 const levels: readonly StandbyLevel[] = ['ok', 'warning', 'critical'];
-/** Conditions that nobody wanted. */
+/** Conditions that indicate a failure rather than an operator's choice. */
 const unwanted: ReadonlySet<StandbyCondition> = new Set(['failing', 'cannot write', 'unavailable']);
 
 export function overviewOf(states: readonly GroupState[]): StandbyOverview {
@@ -81,7 +81,7 @@ function groupSummary({ status, settingsProblem }: GroupState): StandbyGroupSumm
   else if (standby.length === 0) ofGroup.push(about('no machine could take over'));
   const isDown = free.length > 0 && members.length > 0;
   const ofMembers = members.flatMap((member) => {
-    // Why a machine waits for another group is of interest while nobody is active.
+    // A standby's placement obstacle matters only while a role is vacant.
     return member.condition === 'standby' && !isDown ? [] : (troubleOf(group, member) ?? []);
   });
   const troubles = [...ofGroup, ...ofMembers];
@@ -103,7 +103,7 @@ function freeText(free: number, all: number): string {
 
 function troubleOf(group: string, member: StandbyMemberStatus): StandbyTrouble | undefined {
   const { name: machine, condition, reason, since } = member;
-  // An active member may be refused by the store, and goes on.
+  // An active member can also have a problem: it keeps running when its writes are rejected.
   if (!unwanted.has(condition) && reason === undefined) return undefined;
   return { group, machine, text: reason === undefined ? condition : `${condition}: ${reason}`, since };
 }

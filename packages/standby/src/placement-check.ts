@@ -1,4 +1,4 @@
-/** Refuses settings that other groups make impossible, before they are stored. */
+/** Validates placement settings against the other groups before they are stored. */
 import type { Limits, Space } from '@quorate/client';
 import { GroupAccess } from './group-access.ts';
 import { GroupKeys } from './keys.ts';
@@ -6,7 +6,7 @@ import { StandbyOrderError } from './orders.ts';
 import { neighboursIn, type PlacedGroup, placementProblem } from './placement.ts';
 import { type StandbySettings, standbyDefaults } from './settings.ts';
 
-/** Throws StandbyOrderError that names the group which is in the way. */
+/** Throws a StandbyOperationError that names the conflicting group. */
 export async function checkPlacement(
   space: Space,
   group: string,
@@ -17,7 +17,7 @@ export async function checkPlacement(
   if (named.length === 0) return;
   const groups = new Map<string, PlacedGroup>();
   const left = [group];
-  // Those that it names, those that these name, and so on.
+  // Loads the transitive closure of the referenced groups.
   for (const name of left) {
     if (groups.has(name)) continue;
     const view = await new GroupAccess(space, new GroupKeys(name)).look(limits);

@@ -5,7 +5,7 @@ import { type StandbySettings, standbyDefaults } from './settings.ts';
 const settings = (changes: Partial<StandbySettings>): StandbySettings => ({ ...standbyDefaults, ...changes });
 const at = (machine: string, phase?: string) => ({ machine, phase });
 
-describe('a machine may be active', () => {
+describe('placement eligibility', () => {
   const isNew = { machine: 'a', isActive: false };
   const isActive = { machine: 'a', isActive: true };
 
@@ -25,13 +25,13 @@ describe('a machine may be active', () => {
     expect(placementObstacle(settings(changes), neighbours, isActive)).toBe(later);
   });
 
-  test('when it is known where the others are, and goes on while it is not', () => {
+  test('waits until the other groups have been read, unless it is already active', () => {
     const wish = settings({ apart: ['db'] });
     expect(placementObstacle(wish, new Map(), isNew)).toBe('it is not known yet where db is active');
     expect(placementObstacle(wish, new Map(), isActive)).toBeUndefined();
   });
 
-  test('rather when it has fewer programs of the named groups', () => {
+  test('prefers the host with fewer of the groups to spread from', () => {
     const neighbours = new Map([
       ['x', [at('a'), at('b')]],
       ['y', [at('a')]],
@@ -42,7 +42,7 @@ describe('a machine may be active', () => {
   });
 });
 
-describe('a wish that cannot be met is refused by name', () => {
+describe('placement validation', () => {
   const group = (changes: Partial<StandbySettings>, machines = ['a', 'b'], outdated: string[] = []): PlacedGroup => ({
     settings: settings(changes),
     machines,
@@ -67,7 +67,7 @@ describe('a wish that cannot be met is refused by name', () => {
     expect(placementProblem('web', new Map(Object.entries(groups)))).toContain(problem);
   });
 
-  test('others are taken', () => {
+  test('accepts satisfiable constraints', () => {
     const groups = { web: group({ beside: ['db'], after: ['disk'], apart: ['log'] }), db: group({}), disk: group({}) };
     expect(placementProblem('web', new Map(Object.entries({ ...groups, log: group({}) })))).toBeUndefined();
     expect(placementProblem('db', new Map(Object.entries(groups)))).toBeUndefined();

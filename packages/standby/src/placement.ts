@@ -1,35 +1,34 @@
 /**
- * Groups that belong together: where a group may be active, given where the groups that its
- * settings name are active now. Pure.
+ * Placement constraints between groups: colocation, anti-affinity, start order and spread. Pure.
  */
 import type { StandbySettings } from './settings.ts';
 
-/** The settings that name other groups. */
+/** The settings that refer to other groups. */
 export type PlacementSettings = Pick<StandbySettings, 'beside' | 'apart' | 'after' | 'fewest'>;
 
 /** An active role of another group. */
 export interface NeighbourRole {
   readonly machine: string;
   /**
-   * `starting`: its program is not ready yet · `stopping`: it will end as soon as those that run
-   * beside it have.
+   * `starting` until its program is ready, and `stopping` while it waits for colocated groups to
+   * stop.
    */
   readonly phase: string | undefined;
 }
 
-/** The active roles by group; a group that was not read yet is not there. */
+/** Active roles by group. Groups that have not been read yet are absent. */
 export type Neighbours = ReadonlyMap<string, readonly NeighbourRole[]>;
 
 const relations = ['beside', 'apart', 'after', 'fewest'] as const satisfies readonly (keyof PlacementSettings)[];
 
-/** All groups that the settings name. */
+/** Lists the groups that the settings refer to. */
 export function neighboursIn(settings: PlacementSettings): string[] {
   return [...new Set(relations.flatMap((relation) => settings[relation]))];
 }
 
 /**
- * Why a machine may not be active; undefined when it may. One that `isActive` already goes on while
- * a group it came after is away, and while nothing is known of the others.
+ * Explains why a host may not be active; undefined if it may. A host that is already active ignores
+ * `after`, and stays active while the other groups have not been read.
  */
 export function placementObstacle(
   settings: PlacementSettings,
@@ -50,24 +49,24 @@ export function placementObstacle(
   return first === undefined ? undefined : `${first} is not active yet`;
 }
 
-/** How many of the groups in `fewest` are active on a machine. */
+/** Counts the active roles that the groups in `spread` have on a host. */
 export function loadOf({ fewest }: PlacementSettings, neighbours: Neighbours, machine: string): number {
   const roles = fewest.flatMap((group) => neighbours.get(group) ?? []);
   return roles.filter((role) => role.machine === machine).length;
 }
 
-/** What is known of a group when another one's settings are to name it. */
+/** The information about a group that is needed to validate placement settings. */
 export interface PlacedGroup {
   readonly settings: StandbySettings;
-  /** Of members that are there or were. */
+  /** Names of current and former members. */
   readonly machines: readonly string[];
-  /** Members that are there and do not know these settings, because their version is older. */
+  /** Current members whose version does not support placement settings. */
   readonly outdated: readonly string[];
 }
 
 /**
- * Why the settings of `group` cannot be, among all `groups` that it names and that these name;
- * undefined when they can.
+ * Explains why the settings of `group` cannot be satisfied; undefined if they can. `groups`
+ * contains every group that it refers to, directly or indirectly.
  */
 export function placementProblem(group: string, groups: ReadonlyMap<string, PlacedGroup>): string | undefined {
   const own = groups.get(group)!;
@@ -81,7 +80,7 @@ export function placementProblem(group: string, groups: ReadonlyMap<string, Plac
   return cycleProblem(group, groups) ?? companyProblem(group, groups);
 }
 
-/** Each must be active before the next can be: none of a circle ever would. */
+/** Detects a dependency cycle, in which no group could ever start. */
 function cycleProblem(group: string, groups: ReadonlyMap<string, PlacedGroup>): string | undefined {
   const pathTo = (from: string, seen: readonly string[]): readonly string[] | undefined => {
     if (from === group && seen.length > 0) return [...seen, from];
@@ -97,7 +96,7 @@ function cycleProblem(group: string, groups: ReadonlyMap<string, PlacedGroup>): 
   return circle === undefined ? undefined : `each would wait for the next: ${circle.join(', ')}`;
 }
 
-/** What runs beside a group also runs beside those that this one runs beside. */
+/** Checks the constraints across all transitively colocated groups. */
 function companyProblem(group: string, groups: ReadonlyMap<string, PlacedGroup>): string | undefined {
   const own = groups.get(group)!;
   const company = new Set([group]);

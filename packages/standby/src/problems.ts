@@ -1,6 +1,6 @@
-/** Collects the problems of a member from several sources, and reports changes only. */
+/** Merges a member's errors from several sources, and reports only changes. */
 
-/** A problem may be the cause of those that come after it here, and is reported before them. */
+/** In order of precedence, because an error in one source may cause errors in the later ones. */
 const sources = ['watch', 'lease', 'writing', 'group', 'neighbours'] as const;
 
 export class Problems {
@@ -12,7 +12,7 @@ export class Problems {
     this.#tell = tell;
   }
 
-  /** `undefined` when this source works. */
+  /** Pass `undefined` when the source has recovered. */
   set(source: (typeof sources)[number], problem: unknown): void {
     if (problem === undefined) this.#open.delete(source);
     else this.#open.set(source, problem instanceof Error ? problem : new Error(String(problem)));

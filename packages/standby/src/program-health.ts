@@ -1,6 +1,6 @@
 /**
- * How long a program rests after a failure: twice as long after each further one, until it has run
- * well for a while. Pure.
+ * Exponential backoff after program failures. The count resets after a period of healthy operation.
+ * Pure.
  */
 const restMaxSeconds = 60;
 
@@ -9,27 +9,27 @@ export class ProgramHealth {
   #failing: string | undefined;
   #nextMs = Number.POSITIVE_INFINITY;
 
-  /** How often it failed since it last ran well. */
+  /** Number of failures since the last period of healthy operation. */
   get failures(): number {
     return this.#failures;
   }
 
-  /** Why it rests; undefined when it does not. */
+  /** The failure reason during a backoff; otherwise undefined. */
   get failing(): string | undefined {
     return this.#failing;
   }
 
-  /** When {@link advance} has something to do. */
+  /** The next time at which {@link advance} changes the state. */
   get nextMs(): number {
     return this.#nextMs;
   }
 
-  /** It runs; when it still does at `provenMs`, its failures are forgotten. */
+  /** Records a start. The failure count resets if the program is still running at `provenMs`. */
   started(provenMs: number): void {
     this.#nextMs = this.#failures === 0 ? Number.POSITIVE_INFINITY : provenMs;
   }
 
-  /** It stopped on request. */
+  /** Records a requested stop. */
   stopped(): void {
     this.#nextMs = Number.POSITIVE_INFINITY;
   }
@@ -40,7 +40,7 @@ export class ProgramHealth {
     this.#nextMs = nowMs + 1_000 * Math.min(2 ** (this.#failures - 1), restMaxSeconds);
   }
 
-  /** Ends a rest, or forgets failures, when it is time. True when something changed. */
+  /** Ends the backoff or resets the failure count when due. Returns true if anything changed. */
   advance(nowMs: number): boolean {
     if (nowMs < this.#nextMs) return false;
     this.#nextMs = Number.POSITIVE_INFINITY;

@@ -1,33 +1,31 @@
-/** Which members of a standby group may be active, and who comes first. Pure. */
+/** Eligibility and ranking of the members of a standby group. Pure. */
 import { loadOf, placementObstacle } from './placement.ts';
 import type { StandbySettings } from './settings.ts';
 import type { GroupView, PresentMember } from './view.ts';
 
-/**
- * Whether a member may serve groups of this realm: its own, and those below it if it is allowed.
- */
+/** Checks whether a member serves `realm`: its own, or a nested one if it has opted in. */
 export function servesRealm(member: Pick<PresentMember, 'realm' | 'servesBelow'>, realm: string): boolean {
   if (member.realm === realm) return true;
   return member.servesBelow && (member.realm === '' || realm.startsWith(`${member.realm}/`));
 }
 
-/** Whether a member could be active, were it not for those it is a spare for. */
+/** Checks whether a member is eligible, ignoring `spareFor`. */
 export function isAvailable(view: GroupView, settings: StandbySettings, member: PresentMember): boolean {
   const { name, failing } = member;
   if (failing !== undefined || settings.drained.includes(name) || !servesRealm(member, settings.realm)) return false;
   if (obstacleTo(view, settings, name) !== undefined) return false;
-  // An active member counts as present: it may continue although it cannot write.
+  // An active member may keep its role even if it cannot write.
   return view.writers.has(name) || view.slotHeldBy(name) !== undefined;
 }
 
-/** What other groups have against this member being active; undefined when nothing. */
+/** Returns the placement constraint that excludes a host, or undefined. */
 export function obstacleTo(view: GroupView, settings: StandbySettings, machine: string): string | undefined {
   const { neighbours } = view;
   if (neighbours === undefined) return undefined;
   return placementObstacle(settings, neighbours, { machine, isActive: view.slotHeldBy(machine) !== undefined });
 }
 
-/** Members that may take a role and have none, the best first. */
+/** Lists the eligible members that hold no role, best first. */
 export function candidatesOf(view: GroupView, settings: StandbySettings): PresentMember[] {
   const may = ({ spareFor }: PresentMember): boolean => {
     const missed = spareFor === undefined ? undefined : view.members.get(spareFor);
@@ -40,17 +38,14 @@ export function candidatesOf(view: GroupView, settings: StandbySettings): Presen
     .sort((a, b) => a.failures - b.failures || byPreference(a, b) || load(a) - load(b) || byStanding(a, b));
 }
 
-/**
- * Negative when operators want `a` to be active rather than `b`: nearer to the group's realm,
- * reserved for a missing member, of a higher priority.
- */
+/** Sorts by configured preference: closest realm first, then spares, then highest priority. */
 export function byPreference(a: PresentMember, b: PresentMember): number {
-  // Both serve the group, so the longer realm is the nearer one.
+  // Both serve the group, so the longer realm is the closer one.
   const nearer = b.realm.length - a.realm.length;
   return nearer || Number(b.spareFor !== undefined) - Number(a.spareFor !== undefined) || b.priority - a.priority;
 }
 
-/** The same, and who has been there longer; never 0 for two members. */
+/** Sorts by preference, then by join order. Never returns 0 for different members. */
 export function byStanding(a: PresentMember, b: PresentMember): number {
   return byPreference(a, b) || a.createRevision - b.createRevision || (a.name < b.name ? -1 : 1);
 }

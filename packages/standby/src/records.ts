@@ -1,64 +1,64 @@
 /**
- * What members of a standby group write about themselves and their roles, as JSON. Records are read
- * leniently: another version of the program, or a hand, may have written them.
+ * The JSON records that members store about themselves and their roles. Parsing is lenient, because
+ * a record may come from another version or a manual edit.
  */
 import { fieldsOf } from './settings.ts';
 
-/** A member, as it is now. */
+/** The record of a present member. */
 export interface MemberRecord {
   readonly address: string;
   readonly priority: number;
   readonly realm: string;
   readonly servesBelow: boolean;
   readonly spareFor: string | undefined;
-  /** Since when it is available, or failing: a time in ISO 8601 by its own clock. */
+  /** When it became available or started failing, in ISO 8601 by its own clock. */
   readonly since: string | undefined;
-  /** How often its program failed since it last ran well. */
+  /** Number of program failures since the last period of healthy operation. */
   readonly failures: number;
-  /** Why it rests after a failure; undefined when it is available. */
+  /** The failure reason during a backoff; otherwise undefined. */
   readonly failing: string | undefined;
-  /** It obeys the settings that name other groups; members of 0.5.0 do not. */
+  /** True if the member supports placement settings, which version 0.5.0 does not. */
   readonly knowsPlacement: boolean;
 }
 
-/** A member, whether it is there or not. */
+/** The record that remains after a member has left. */
 export interface KnownRecord extends MemberRecord {
   readonly seenAt: string | undefined;
-  /** Left the group properly. */
+  /** True if the member left gracefully. */
   readonly ended: boolean;
-  /** The user that it logs in as; empty when unknown. */
+  /** The user that it logs in as; empty if unknown. */
   readonly user: string;
   readonly certificateEndsAt: string | undefined;
 }
 
-/** Who holds a role. */
+/** The holder of a role. */
 export interface ActiveRecord {
   readonly name: string;
   readonly address: string;
   readonly since: string | undefined;
-  /** Has it by an operator's order: nobody takes it back. */
+  /** True if an operator assigned the role, which disables failback. */
   readonly ordered: boolean;
   /**
-   * `starting`: its program is not ready yet · `stopping`: it ends as soon as the groups that run
-   * beside it have; undefined in between, and for members of 0.5.0.
+   * `starting` until the program is ready, and `stopping` while it waits for colocated groups to
+   * stop. Undefined in between, and for members of version 0.5.0.
    */
   readonly phase: string | undefined;
 }
 
-/** Who held a role last. */
+/** The most recent holder of a role. */
 export interface LastRecord {
   readonly name: string;
-  /** Of the role that was given up; absent while it is held, and when it was lost. */
+  /** Token of the released role. Absent while the role is held, and if it was lost. */
   readonly token: number | undefined;
-  /** Who is to have it next. */
+  /** The intended successor. */
   readonly to: string | undefined;
-  /** By an operator's order. */
+  /** True if an operator chose the successor. */
   readonly ordered: boolean;
-  /** When it was given up, in ISO 8601 by that member's clock; members of 0.5.0 do not say. */
+  /** Release time in ISO 8601 by that member's clock. Version 0.5.0 does not write it. */
   readonly at: string | undefined;
 }
 
-/** An operator's order: whoever holds the role with this token gives it to `to`. */
+/** A switchover request: the holder of `token` must hand the role to `to`. */
 export interface OrderRecord {
   readonly token: number;
   readonly to: string;
@@ -112,7 +112,7 @@ export function readLast(value: Buffer): LastRecord {
   };
 }
 
-/** An order without a token is for nobody. */
+/** A request without a token matches no holder. */
 export function readOrder(value: Buffer): OrderRecord {
   const fields = fieldsOf(value);
   return { token: number(fields['token']) ?? 0, to: text(fields['to']) ?? '' };

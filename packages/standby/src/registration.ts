@@ -1,6 +1,6 @@
 /**
- * A member's presence in its group: its lease, its key, and the role that is bound to the same
- * lease. Ends when the lease does.
+ * A member's presence in its group: its lease, and the member key and role that are attached to it.
+ * The registration ends with the lease.
  */
 import type { Answer, CallOptions, Space } from '@quorate/client';
 import { isLate } from '@quorate/client/internal';
@@ -25,7 +25,7 @@ import {
 } from './transactions.ts';
 import type { GroupView } from './view.ts';
 
-/** Another process is in the group under the same name. */
+/** Another process is registered in the group under the same name. */
 export class NameTakenError extends Error {
   constructor(name: string, address: string) {
     const where = address === '' ? '' : ` at ${address}`;
@@ -34,16 +34,15 @@ export class NameTakenError extends Error {
   }
 }
 
-/** Of a role that was taken. */
 export interface TakenRole {
   readonly token: number;
-  /** The state that the program saved last. */
+  /** The state last saved for the slot. */
   readonly state: Buffer | undefined;
 }
 
-/** How long one write may take, with all its attempts. */
+/** Timeout of a write, including all retries. */
 const writeMaxMs = 5_000;
-/** The first attempt may take this part of the lease's time, each further one twice as long. */
+/** Timeout of the first attempt as a fraction of the lease TTL. It doubles with each retry. */
 const firstAttempt = 1 / 3;
 
 export class Registration {
@@ -53,11 +52,11 @@ export class Registration {
   readonly #events: MemberLeaseEvents;
   readonly #lost = new AbortController();
   #lease: MemberLease;
-  /** While it is not known to which of the two the keys are bound, both have to live. */
+  /** During a TTL change, the keys may be attached to either lease, so both are kept alive. */
   #nextLease: MemberLease | undefined;
-  /** A role whose program has ended, which the store does not know yet. */
+  /** A role whose program has stopped, but whose release has not been written yet. */
   #ended: ReleasedRole | undefined;
-  /** At which the member's key was last written; 0 before. */
+  /** Revision of the last write to the member key; 0 before the first. */
   #revision = 0;
 
   private constructor(
@@ -74,7 +73,7 @@ export class Registration {
     this.#follow(lease);
   }
 
-  /** Rejects with NameTakenError, and with what a call failed with. */
+  /** Rejects with NameTakenError, or with the error of a failed call. */
   static async open(
     space: Space,
     who: Pick<Author, 'keys' | 'name'>,
@@ -92,22 +91,22 @@ export class Registration {
     }
   }
 
-  /** Seconds after which others may take over; what the store gave may be more. */
+  /** The requested lease TTL in seconds. The server may have granted more. */
   get ttl(): number {
     return this.#lease.ttl;
   }
 
-  /** Until then no other member can have the role. */
+  /** No other member can acquire the role before this time. */
   get deadlineMs(): number {
     return Math.min(this.#lease.deadlineMs, this.#nextLease?.deadlineMs ?? Number.POSITIVE_INFINITY);
   }
 
-  /** Aborted when the lease has ended, or may have. */
+  /** Aborts when the lease has expired or may have. */
   get lost(): AbortSignal {
     return this.#lost.signal;
   }
 
-  /** Writes what the member says of itself. Rejects with NameTakenError. */
+  /** Writes the member's records. Rejects with NameTakenError. */
   async write(records: OwnRecords): Promise<void> {
     for (;;) {
       const { succeeded, header, responses } = await this.#txn(writeOwnRecords(this.#author, this.#revision, records));
@@ -118,35 +117,35 @@ export class Registration {
       const found = responses[0]?.responseRange?.kvs[0];
       if (found !== undefined && found.lease !== this.#lease.id)
         throw new NameTakenError(this.#name, readMember(found.value).address);
-      // Written by an attempt whose answer was lost, or deleted by another client.
+      // An attempt whose response was lost wrote the key, or another client deleted it.
       this.#revision = found?.modRevision ?? 0;
     }
   }
 
   /**
-   * Whether the store has older records of this member than were written last: an attempt that was
-   * given up may take effect later than the next one.
+   * Checks whether stale records overwrote the latest ones. That happens if an attempt that timed
+   * out is applied after its retry.
    */
   isOutdated(view: GroupView): boolean {
     const own = view.members.get(this.#name);
     return own?.lease === this.#lease.id && own.modRevision > this.#revision;
   }
 
-  /** Undefined when the store is not as `view` has it any more. */
+  /** Acquires a role. Returns undefined if `view` is out of date. */
   async take(view: GroupView, slot: number, record: Omit<ActiveRecord, 'name'>): Promise<TakenRole | undefined> {
     const { succeeded, header, responses } = await this.#txn(takeRole(this.#author, view, slot, record));
     const [first, second] = responses.map(({ responseRange }) => responseRange?.kvs[0]);
     if (succeeded) return { token: header.revision, state: first?.value };
-    // Taken by an attempt whose answer was lost.
+    // An earlier attempt may have succeeded although its response was lost.
     return first?.lease === this.#lease.id ? { token: first.createRevision, state: second?.value } : undefined;
   }
 
-  /** Writes the record of the role that is held. */
+  /** Updates the record of the held role. */
   async writeRole(role: RoleRecord): Promise<void> {
     await this.#txn(writeRole(this.#author, role));
   }
 
-  /** Whether the others are told that the role is still held. Never rejects. */
+  /** Rewrites the role's key to show that it is still held. Resolves to false on failure. */
   touchRole(role: Pick<RoleRecord, 'slot' | 'token'>): Promise<boolean> {
     return this.#txn(touchRole(this.#author, role)).then(
       ({ succeeded }) => succeeded,
@@ -154,7 +153,7 @@ export class Registration {
     );
   }
 
-  /** Only when the program has ended. Never rejects: {@link end} goes on trying. */
+  /** Call only after the program has stopped. Never rejects, because {@link end} retries. */
   async release(role: ReleasedRole, records: OwnRecords): Promise<void> {
     this.#ended = role;
     if (this.lost.aborted) return;
@@ -163,21 +162,21 @@ export class Registration {
       this.#revision = header.revision;
       this.#ended = undefined;
     } catch (error) {
-      // Whoever cannot give a role back must not go on renewing the lease that it hangs on.
+      // A member that cannot release its role must let the lease expire.
       this.#lost.abort(error);
     }
   }
 
   /**
-   * Goes on with a lease of `ttl` seconds. False when the store is not as it should be, which the
-   * watch will tell; to be tried again, also after an error.
+   * Switches to a new lease of `ttl` seconds. Returns false if the stored keys differ from what was
+   * expected. The caller retries in that case, and after an error.
    */
   async changeTtl(ttl: number, records: OwnRecords, role: RoleRecord | undefined): Promise<boolean> {
     const limits = { timeoutMs: writeMaxMs, signal: this.lost };
     if (this.#nextLease === undefined) {
       this.#nextLease = await MemberLease.grant(this.#space, ttl, this.#events, limits);
       this.#follow(this.#nextLease);
-      // From now on the shorter of the two counts.
+      // The earlier of the two deadlines applies from here on.
       this.#events.onRenewed();
     }
     const next = this.#nextLease;
@@ -195,18 +194,18 @@ export class Registration {
   }
 
   /**
-   * Leaves the group, `known` being what is left of the member. Keys that the store does not let us
-   * delete end with the lease. Never rejects.
+   * Leaves the group, and stores `known` as the member's final record. Keys that cannot be deleted
+   * expire with the lease. Never rejects.
    */
   async end(known?: KnownRecord): Promise<void> {
     const isTold = known !== undefined && (await this.#writeEnd(known));
     const leases = this.#nextLease === undefined ? [this.#lease] : [this.#lease, this.#nextLease];
     const ended = Promise.all([this.#endRole(), ...leases.map((lease) => lease.end())]);
-    // A store that does not answer is not waited for twice.
+    // Avoids a second timeout if the cluster is not responding.
     if (isTold) await ended;
   }
 
-  /** Others may take the role sooner than they would without a word. */
+  /** Records the release, so that a standby does not have to wait out the failover delay. */
   async #endRole(): Promise<void> {
     const { clock, kv } = this.#space;
     if (this.#ended === undefined) return;
@@ -214,7 +213,7 @@ export class Registration {
     await insist(clock, this.ttl, () => kv.txn(request, { timeoutMs: writeMaxMs, retry: 'always' }));
   }
 
-  /** False when the store did not take it. */
+  /** Returns false if the write failed. */
   #writeEnd(known: KnownRecord): Promise<boolean> {
     const call: CallOptions = { timeoutMs: writeMaxMs, retry: 'always' };
     return this.#space.kv.txn(leaveGroup(this.#author, known), call).then(
@@ -235,7 +234,9 @@ export class Registration {
     else lease.lost.addEventListener('abort', lost, { once: true });
   }
 
-  /** A write that the store's leader had when it died is never answered, so it is sent again. */
+  /**
+   * Retries on timeout, because a write that was pending on a failed leader never gets a response.
+   */
   async #txn(request: Partial<TxnRequest>): Promise<Answer<TxnResponse>> {
     const { clock, kv } = this.#space;
     const untilMs = clock.nowMs() + writeMaxMs;

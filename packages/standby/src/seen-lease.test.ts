@@ -3,15 +3,15 @@ import { expect, test } from 'vitest';
 import { SeenLease } from './seen-lease.ts';
 
 const times = {
-  /** Seconds. */
+  /** In seconds. */
   ttl: fc.integer({ min: 2, max: 120 }),
-  /** When the store is first asked, in parts of the first lease. */
+  /** Time of the first poll, as a fraction of the first lease period. */
   begin: fc.double({ min: 0, max: 1, noNaN: true }),
-  /** How long answers take, and how late they are asked for. */
+  /** Response latencies and polling delays. */
   delaysMs: fc.array(fc.integer({ min: 0, max: 200 }), { minLength: 1 }),
 };
 
-/** What is known at `untilMs` of a lease that was renewed each third of its time until `deadMs`. */
+/** Observes, until `untilMs`, a lease that is renewed at each third of its TTL until `deadMs`. */
 function seen(
   { ttl, begin, delaysMs }: { readonly ttl: number; readonly begin: number; readonly delaysMs: readonly number[] },
   { deadMs, untilMs }: { readonly deadMs: number; readonly untilMs: number },
@@ -29,21 +29,21 @@ function seen(
   return lease;
 }
 
-test('a member that died is known to be gone soon after the end of its lease, and never before', () => {
+test('considers a dead holder gone soon after its lease expires, and never before', () => {
   const property = fc.property(fc.record(times), fc.integer({ min: -2_000, max: 1_000 }), (given, lateMs) => {
     const ttlMs = given.ttl * 1_000;
     const endMs = 6 * ttlMs;
     const vanishedMs = endMs + lateMs;
     const goneMs = vanishedMs + seen(given, { deadMs: endMs - ttlMs, untilMs: vanishedMs }).graceMs(vanishedMs);
     expect(goneMs).toBeGreaterThanOrEqual(endMs);
-    // Slower answers may show the last second only once, and then the whole time is waited for.
+    // With slower responses the last second may be observed only once, so the full TTL applies.
     const isQuick = Math.max(...given.delaysMs) <= 100;
     if (lateMs >= 0 && isQuick) expect(goneMs).toBeLessThanOrEqual(Math.max(vanishedMs, endMs + 500));
   });
   fc.assert(property, { numRuns: 2_000 });
 });
 
-test('the keys of a member that renews its lease vanish too early, whenever they do', () => {
+test('waits out the lease whenever the keys of a renewing holder disappear', () => {
   const property = fc.property(fc.record(times), fc.double({ min: 2, max: 6, noNaN: true }), (given, part) => {
     const ttlMs = given.ttl * 1_000;
     const vanishedMs = part * ttlMs;
@@ -52,7 +52,7 @@ test('the keys of a member that renews its lease vanish too early, whenever they
   fc.assert(property, { numRuns: 2_000 });
 });
 
-test('one answer of a leader that stood still, and those for a lease that has ended, are no news', () => {
+test('ignores a single response from a paused leader, and responses for an expired lease', () => {
   const lease = new SeenLease(4_000);
   expect(lease.graceMs(0)).toBe(4_000);
   lease.answered({ answeredMs: 0, ttl: 8, grantedTTL: 10 });
@@ -62,7 +62,7 @@ test('one answer of a leader that stood still, and those for a lease that has en
   expect(lease.graceMs(9_000)).toBe(10_000);
 });
 
-test('a lease that a new leader has extended is not in its last second any more', () => {
+test('forgets the last second of a lease that a new leader has extended', () => {
   const lease = new SeenLease(10_000);
   lease.answered({ answeredMs: 0, ttl: 0, grantedTTL: 10 });
   lease.answered({ answeredMs: 200, ttl: 0, grantedTTL: 10 });

@@ -1,43 +1,45 @@
 /**
- * What a member on standby has seen of an active one's lease: enough to tell, when the role's key
- * vanishes, whether its time was up. An etcd that led, stood still and goes on ends leases that
- * were renewed with its successor, whose holders are still active.
+ * A standby's observations of an active member's lease, from which it can tell whether the lease
+ * had really run out when the role's key disappears. An etcd leader that resumes after a pause can
+ * revoke leases that were renewed with its successor, while their holders are still active.
  *
- * A holder whose lease was seen in its last second is gone a second later, unless it writes the
- * role's key again: without that it does not count on a renewal that came so late. Pure.
+ * If a lease was observed in its last second, its holder has stopped one second later, unless it
+ * rewrites the role's key. A holder does not rely on such a late renewal without that write. Pure.
  */
 
-/** What the store said of a lease. */
+/** A LeaseTimeToLive response. */
 export interface LeaseAnswer {
   readonly answeredMs: number;
-  /** Whole seconds that were left, rounded down; negative when there is no such lease. */
+  /** Remaining seconds, rounded down; negative if the lease does not exist. */
   readonly ttl: number;
   readonly grantedTTL: number;
 }
 
 const lastSecondMs = 1_000;
-/** From so long before its end on, a lease is asked for after the shortest pause. */
+/** Within this time of its expiry, a lease is polled at the minimum interval. */
 const nearEndMs = 1_500;
-/** A take-over comes up to so much later than the end of a lease. */
+/** Minimum polling interval. A failover can lag the lease expiry by this much. */
 const pauseMinMs = 200;
 
-/** Whether others may have seen the last second of a lease that was to end at `deadlineMs`. */
+/**
+ * Checks whether standbys may have observed the last second of a lease that ends at `deadlineMs`.
+ */
 export function isInLastSecond(deadlineMs: number, nowMs: number): boolean {
   return nowMs > deadlineMs - lastSecondMs;
 }
 
-/** Of one write of a role's key: what was seen before that says nothing any more. */
+/** Observations since the last write to a role's key, which invalidates all earlier ones. */
 export class SeenLease {
-  /** When the store is to be asked for it again. */
+  /** When to poll the lease next. */
   nextMs: number = Number.NEGATIVE_INFINITY;
-  /** For how long a renewal lets it live. */
+  /** The TTL that a renewal grants. */
   ttlMs: number;
-  /** Since when it is seen to be in its last second. */
+  /** When the lease was first observed in its last second. */
   #endingMs: number | undefined;
-  /** One answer may be that of a leader that stood still, and does not know better yet. */
+  /** Requires two responses, because one may come from a paused leader with stale state. */
   #isEndingSure = false;
 
-  /** `ttlMs` is assumed until the store tells. */
+  /** `ttlMs` is assumed until the first response. */
   constructor(ttlMs: number) {
     this.ttlMs = ttlMs;
   }
@@ -50,7 +52,7 @@ export class SeenLease {
     this.#endingMs = ttl === 0 ? (this.#endingMs ?? answeredMs) : undefined;
   }
 
-  /** For how long its holder may still be active when its keys vanish at `nowMs`. */
+  /** Returns how long the holder may remain active if its keys disappear at `nowMs`. */
   graceMs(nowMs: number): number {
     return this.#isEndingSure ? Math.max(this.#endingMs! + lastSecondMs - nowMs, 0) : this.ttlMs;
   }

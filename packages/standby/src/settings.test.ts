@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { changedSettings, parseStandbySettings, readSettings, standbyDefaults } from './settings.ts';
 
-test('settings are read from words', () => {
+test('parses settings from strings', () => {
   const words = { actives: '2', failoverDelay: '5', takeBack: 'true', takeBackDelay: '0.5', drained: 'a,b' };
   const parsed = { actives: 2, failoverDelay: 5, takeBack: true, takeBackDelay: 0.5, drained: ['a', 'b'] };
   expect(parseStandbySettings(words)).toEqual(parsed);
@@ -22,11 +22,11 @@ test.each([
   ['maintenance', '1', 'true or false'],
   ['realm', 'eu//berlin', 'a realm such as eu or eu/berlin'],
   ['drained', 'a,,b', 'a list of names'],
-])('%s=%s is refused', (name, word, kind) => {
+])('rejects %s=%s', (name, word, kind) => {
   expect(() => parseStandbySettings({ [name]: word })).toThrow(`${name} must be ${kind}, not '${word}'`);
 });
 
-test('an unknown setting is refused by name, and kept where it is stored', () => {
+test('rejects an unknown setting by name, but preserves one that is stored', () => {
   expect(() => parseStandbySettings({ active: '1' })).toThrow("no setting 'active'; it has actives, failoverDelay");
   const stored = Buffer.from('{"newer":1,"actives":2}');
   expect(readSettings(stored)).toEqual({ ...standbyDefaults, actives: 2 });

@@ -1,43 +1,45 @@
 /**
- * The settings of a standby group with their defaults, and reading them from the store and from
- * words. Fields that are not known here are kept, because a newer member may know them.
+ * Defaults, validation and storage format of a standby group's settings. Unknown stored fields are
+ * preserved, because a newer member may use them.
  */
 import { inspect } from 'node:util';
 import { parseGoDuration } from '@quorate/base';
 
-/** Settings of a group. They are in the store, and a change holds for all members at once. */
+/**
+ * Settings of a group. They are stored in the cluster, and changes apply to all members
+ * immediately.
+ */
 export interface StandbySettings {
-  /** How many members are active at the same time; default 1. */
+  /** Number of members that are active at the same time. Default: 1. */
   readonly actives: number;
-  /**
-   * Seconds after which another takes over from a member that has disappeared; default 10, at least
-   * 2.
-   */
+  /** Seconds before a standby takes over from an unresponsive member. Default: 10, minimum: 2. */
   readonly failoverDelay: number;
-  /** Whether a preferred member takes the role back when it is there again; default false. */
+  /** Returns the role to a preferred member when it is available again. Default: false. */
   readonly takeBack: boolean;
-  /** Seconds for which it must have been available without a break before; default 30. */
+  /**
+   * Seconds that the preferred member must be continuously available before failback. Default: 30.
+   */
   readonly takeBackDelay: number;
   /**
-   * While true, roles change hands by order only (switch, drain): a role that becomes free stays
-   * free. Default false.
+   * Disables automatic failover: roles move only by switch or drain, and a vacant role stays
+   * vacant. Default: false.
    */
   readonly maintenance: boolean;
-  /** The part of the world this group belongs to, such as `eu/berlin`; default '', the whole. */
+  /** The group's location, such as `eu/berlin`. Default: '', the root realm. */
   readonly realm: string;
-  /** Names of members that are not to be active until they are resumed. */
+  /** Members that are ineligible until they are resumed. */
   readonly drained: readonly string[];
-  /** Groups that this one runs beside: on the same machine, started after them, stopped before. */
+  /** Groups on whose host this group must run. It starts after them and stops before them. */
   readonly beside: readonly string[];
-  /** Groups on whose machines this one never runs. */
+  /** Groups with which this group must not share a host. */
   readonly apart: readonly string[];
-  /** Groups that must be active, on any machine, before this one starts. */
+  /** Groups that must be active, on any host, before this group starts. */
   readonly after: readonly string[];
-  /** Of equally good machines, the one on which the fewest of these groups are active is chosen. */
+  /** Among equally ranked hosts, prefers the one on which the fewest of these groups are active. */
   readonly fewest: readonly string[];
 }
 
-/** The settings of a group that has none in the store. */
+/** The default settings of a group. */
 export const standbyDefaults: StandbySettings = {
   actives: 1,
   failoverDelay: 10,
@@ -54,7 +56,7 @@ export const standbyDefaults: StandbySettings = {
 
 interface Rule {
   readonly allows: (value: unknown) => boolean;
-  /** The expected kind of value, for people. */
+  /** Describes the valid values in error messages. */
   readonly kind: string;
   readonly parse: (word: string) => unknown;
 }
@@ -95,8 +97,8 @@ const rules: Readonly<Record<keyof StandbySettings, Rule>> = {
 };
 
 /**
- * Settings from words, as a command line has them: `{ actives: '2', takeBack: 'true' }`; lists
- * are names with commas between. Throws TypeError that names the setting and what it may be.
+ * Parses settings from command-line strings, such as `{ actives: '2', failback: 'true' }`. Lists
+ * are comma-separated. Throws a TypeError that names the invalid setting and its valid values.
  */
 export function parseStandbySettings(words: Readonly<Record<string, string>>): Partial<StandbySettings> {
   const parsed: Record<string, unknown> = {};
@@ -109,10 +111,7 @@ export function parseStandbySettings(words: Readonly<Record<string, string>>): P
   return parsed;
 }
 
-/**
- * Parses the settings in the store, undefined if there are none. Throws TypeError that names the
- * setting.
- */
+/** Parses the stored settings, if any. Throws a TypeError that names an invalid setting. */
 export function readSettings(stored: Buffer | undefined): StandbySettings {
   const fields = fieldsOf(stored);
   const settings: Record<string, unknown> = { ...standbyDefaults };
@@ -126,8 +125,8 @@ export function readSettings(stored: Buffer | undefined): StandbySettings {
 }
 
 /**
- * The settings to store after `changes`: unknown fields stay as they are. Throws TypeError for an
- * invalid change, but not for invalid stored settings: changes can repair them.
+ * Returns the JSON to store after applying `changes`. Throws TypeError for an invalid change, but
+ * not for invalid stored settings, so that a change can repair them.
  */
 export function changedSettings(stored: Buffer | undefined, changes: Partial<StandbySettings>): string {
   const given = Object.entries(changes).filter(([, value]) => value !== undefined);
@@ -138,12 +137,12 @@ export function changedSettings(stored: Buffer | undefined, changes: Partial<Sta
   return JSON.stringify({ ...fieldsOf(stored), ...Object.fromEntries(given) });
 }
 
-/** A path of names, or nothing. */
+/** Accepts a slash-separated path or the empty string. */
 export function isRealm(value: unknown): boolean {
   return typeof value === 'string' && (value === '' || value.split('/').every((part) => part !== ''));
 }
 
-/** The fields of a record; none for what is not a JSON object. */
+/** Parses a JSON object. Returns no fields for any other input. */
 export function fieldsOf(value: Buffer | undefined): Readonly<Record<string, unknown>> {
   try {
     const fields: unknown = JSON.parse(value?.toString() ?? '{}');
@@ -157,7 +156,7 @@ function numberOf(word: string): number {
   return word.trim() === '' ? Number.NaN : Number(word);
 }
 
-/** `90` or, as flags have it, `1m30s`. */
+/** Parses seconds (`90`) or a duration (`1m30s`). */
 function secondsOf(word: string): number {
   const seconds = numberOf(word);
   if (!Number.isNaN(seconds)) return seconds;

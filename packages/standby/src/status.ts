@@ -1,4 +1,4 @@
-/** What operators are told about a group: pure, from what is in the store. */
+/** Derives a group's status from its stored keys. Pure. */
 import { type Logins, unknownLogins } from './logins.ts';
 import { obstacleTo, servesRealm } from './ranking.ts';
 import type { KnownRecord, MemberRecord } from './records.ts';
@@ -6,10 +6,16 @@ import { type StandbySettings, standbyDefaults } from './settings.ts';
 import type { GroupView, PresentMember } from './view.ts';
 
 /**
- * `active`, `standby`: as it should be · `draining`: still active, told to stop · `drained`: not to
- * be active until resumed · `failing`: its program failed, it rests · `other realm`: serves other
- * groups · `cannot write`: the store refuses its login, its certificate or its writes · `stopped`:
- * ended properly · `unavailable`: not heard of.
+ * The condition of a member.
+ *
+ * - `active`, `standby`: healthy.
+ * - `draining`: drained, but still active.
+ * - `drained`: ineligible until it is resumed.
+ * - `failing`: its program failed, and it is backing off.
+ * - `other realm`: it does not serve the group's realm.
+ * - `cannot write`: the cluster rejects its login, its certificate or its writes.
+ * - `stopped`: it left gracefully.
+ * - `unavailable`: its lease expired.
  */
 export type StandbyCondition =
   | 'active'
@@ -22,17 +28,17 @@ export type StandbyCondition =
   | 'stopped'
   | 'unavailable';
 
-/** One member, as the store knows it. */
+/** The status of one member. */
 export interface StandbyMemberStatus {
   readonly name: string;
   readonly condition: StandbyCondition;
-  /** More about the condition, for people; such as how its program failed. */
+  /** Human-readable details of the condition, such as how the program failed. */
   readonly reason: string | undefined;
-  /** Since when it is in this condition, by the clock of its machine. */
+  /** When it entered this condition, by its host's clock. */
   readonly since: Date | undefined;
-  /** When it last wrote that it is there, which it does every 30 seconds, by the same clock. */
+  /** Time of its last heartbeat, by its host's clock. Heartbeats are written every 30 seconds. */
   readonly lastSeen: Date | undefined;
-  /** Of the role it holds. */
+  /** The slot that it holds, if it is active. */
   readonly slot: number | undefined;
   readonly token: number | undefined;
   readonly address: string;
@@ -44,33 +50,32 @@ export interface StandbyMemberStatus {
 /** One of the group's roles. */
 export interface StandbySlot {
   readonly slot: number;
-  /** Who holds it; undefined when nobody does. */
+  /** The active member; undefined if the role is vacant. */
   readonly active: string | undefined;
   readonly address: string | undefined;
   readonly token: number | undefined;
   /**
-   * Since when it is held, or free. A role that was lost with its machine is free since that
-   * machine was last seen.
+   * When the role was acquired or became vacant. If its holder disappeared, this is the holder's
+   * last heartbeat.
    */
   readonly since: Date | undefined;
-  /** Who held it last, where nobody does now. */
+  /** The previous holder of a vacant role. */
   readonly last: string | undefined;
 }
 
-/** A standby group as it is now. */
+/** The current status of a standby group. */
 export interface StandbyStatus {
   readonly group: string;
   readonly settings: StandbySettings;
-  /** In order; as many as the group has actives, and those that are to end. */
+  /** One entry per slot in order, including slots beyond `actives` that are still held. */
   readonly slots: readonly StandbySlot[];
-  /** By name; also those that are not there now, unless they were forgotten. */
+  /** Sorted by name. Includes absent members until they are forgotten. */
   readonly members: readonly StandbyMemberStatus[];
 }
 
-/** What a group is judged by. */
 interface Facts {
   readonly view: GroupView;
-  /** The asker's time, by which certificates have ended or not. */
+  /** The caller's wall-clock time, used to check certificate expiry. */
   readonly wallMs: number;
   readonly logins?: Logins;
 }
@@ -145,7 +150,7 @@ function conditionOfPresent(view: GroupView, member: PresentMember): Condition {
   return { condition: 'standby', reason: obstacleTo(view, settings, name) };
 }
 
-/** A login that is refused ends the lease of a member as its death does. */
+/** A rejected login makes a member's lease expire just as a crash does. */
 function conditionOfAbsent(
   { wallMs, logins = unknownLogins }: Facts,
   { ended = false, user = '', certificateEndsAt }: Partial<KnownRecord> = {},

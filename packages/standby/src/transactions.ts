@@ -1,6 +1,6 @@
 /**
- * The writes of a member, each one transaction that does nothing when the store is not as the
- * member saw it. All may be repeated after an unknown outcome. Pure.
+ * Builds a member's writes as transactions that have no effect if the group has changed in the
+ * meantime. All are safe to retry after an unknown outcome. Pure.
  */
 import { compare, op } from '@quorate/client';
 import type { RequestOp, TxnRequest } from '@quorate/proto';
@@ -10,7 +10,7 @@ import type { GroupView } from './view.ts';
 
 type Txn = Pick<TxnRequest, 'compare' | 'success' | 'failure'>;
 
-/** The member that writes. */
+/** The member that performs a write. */
 export interface Author {
   readonly keys: GroupKeys;
   readonly name: string;
@@ -18,8 +18,9 @@ export interface Author {
 }
 
 /**
- * Takes a free role: while the member is there with this lease, and what it decided by is still so.
- * The answer's first part is what the program saved; of a refusal, who has the role.
+ * Acquires a vacant role, provided that the member is still registered with this lease and its view
+ * is current. The first response holds the saved state on success, or the current holder on
+ * failure.
  */
 export function takeRole(
   { keys, name, lease }: Author,
@@ -44,7 +45,7 @@ export function takeRole(
   };
 }
 
-/** Writes the record of a role that is held. */
+/** Updates the record of a held role. */
 export function writeRole({ keys, lease }: Author, { slot, token, ...record }: RoleRecord): Txn {
   const key = keys.active(slot);
   return {
@@ -54,7 +55,7 @@ export function writeRole({ keys, lease }: Author, { slot, token, ...record }: R
   };
 }
 
-/** Writes a held role's key as it is, which tells the others that its holder is there. */
+/** Rewrites a held role's key unchanged, which shows the standbys that its holder is alive. */
 export function touchRole({ keys }: Pick<Author, 'keys'>, { slot, token }: Pick<RoleRecord, 'slot' | 'token'>): Txn {
   const key = keys.active(slot);
   return {
@@ -64,19 +65,18 @@ export function touchRole({ keys }: Pick<Author, 'keys'>, { slot, token }: Pick<
   };
 }
 
-/** A member's records of itself. */
+/** The records that a member stores about itself. */
 export interface OwnRecords {
   readonly member: MemberRecord;
   readonly known: KnownRecord;
 }
 
-/** A role that is held, as its key says. */
+/** A held role and its stored record. */
 export type RoleRecord = ActiveRecord & { readonly slot: number; readonly token: number };
 
-/** A role that is given up. */
 export type ReleasedRole = LastRecord & { readonly slot: number; readonly token: number };
 
-/** Gives a role up, and says in the same breath whether the member is still available. */
+/** Releases a role and atomically updates the member's availability. */
 export function releaseRole(author: Author, role: ReleasedRole, records: OwnRecords): Txn {
   const own = putOwnRecords(author, records);
   const { compare, success } = endRole(author, role);
@@ -84,8 +84,8 @@ export function releaseRole(author: Author, role: ReleasedRole, records: OwnReco
 }
 
 /**
- * Lets others have a role whose program has ended, also when its key was taken away before. Nothing
- * when somebody has taken it since, which writes the same record.
+ * Marks a role as released, even if its key is already gone. Has no effect if another member has
+ * acquired the role since, because that rewrites the `last` key.
  */
 export function endRole({ keys }: Pick<Author, 'keys'>, { slot, ...last }: ReleasedRole): Txn {
   return {
@@ -96,8 +96,8 @@ export function endRole({ keys }: Pick<Author, 'keys'>, { slot, ...last }: Relea
 }
 
 /**
- * Writes a member's records of itself, if its key is as it left it: `revision` 0 registers it. A
- * refusal contains the present owner of the key.
+ * Writes a member's records if its key is still at `revision`; 0 registers the member. On failure,
+ * the response holds the current key.
  */
 export function writeOwnRecords(author: Author, revision: number, records: OwnRecords): Txn {
   const key = author.keys.member(author.name);
@@ -109,8 +109,8 @@ export function writeOwnRecords(author: Author, revision: number, records: OwnRe
 }
 
 /**
- * Leaves a group properly. The proof that the member can write is deleted too, so that no delayed
- * write can show it as present.
+ * Leaves a group gracefully. Also deletes the heartbeat key, so that a delayed write cannot make
+ * the member appear present.
  */
 export function leaveGroup({ keys, name, lease }: Author, known: KnownRecord): Txn {
   const put = op.put(keys.known(name), JSON.stringify(known));
@@ -122,8 +122,8 @@ export function leaveGroup({ keys, name, lease }: Author, known: KnownRecord): T
 }
 
 /**
- * Binds a member and the role it holds to another lease, without losing either. A refusal contains
- * the lease that they are bound to.
+ * Atomically moves a member and its role to another lease. On failure, the response shows the lease
+ * that they are attached to.
  */
 export function changeLease(
   { keys, name, lease }: Author,

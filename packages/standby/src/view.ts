@@ -1,6 +1,6 @@
 /**
- * A standby group as one observer sees it: built from keys and events, with when things were seen
- * to happen. Pure: time is an argument.
+ * One observer's view of a standby group, built from keys and watch events and the times at which
+ * they were observed. Pure: time is an argument.
  */
 import type { KeyValue } from '@quorate/proto';
 import type { GroupKeys } from './keys.ts';
@@ -20,14 +20,14 @@ import {
 import { SeenLease } from './seen-lease.ts';
 import { readSettings, type StandbySettings, standbyDefaults } from './settings.ts';
 
-/** A member that is there. */
+/** A member whose lease is alive. */
 export interface PresentMember extends MemberRecord {
   readonly name: string;
   readonly lease: bigint;
-  /** When it came, in the order of all that happened. */
+  /** The revision at which it joined. */
   readonly createRevision: number;
   readonly modRevision: number;
-  /** Since when it was seen to be available without a break, in milliseconds of the clock. */
+  /** Since when it has been continuously available, on the observer's clock. */
   readonly sinceMs: number;
 }
 
@@ -39,13 +39,13 @@ interface Holder extends ActiveRecord {
 
 /** One role of the group. */
 export interface SlotView {
-  /** Undefined while the role is free. */
+  /** Undefined while the role is vacant. */
   holder: Holder | undefined;
-  /** Since when it was seen to have no holder, if it has none; or that its last one has ended. */
+  /** When the role was observed to become vacant, or to be released by its last holder. */
   freeSinceMs: number;
-  /** For how long after that its last holder may be active; undefined: none was seen. */
+  /** How long after `freeSinceMs` the last holder may be active; undefined if none was observed. */
   graceMs: number | undefined;
-  /** The revision at which it was last taken, changed or given up. */
+  /** The revision at which the role was last acquired, updated or released. */
   changedAt: number;
   last: LastRecord | undefined;
   lastRevision: number;
@@ -53,20 +53,20 @@ export interface SlotView {
 }
 
 export class GroupView {
-  /** Undefined before anything was read, and while what is stored was never right. */
+  /** Undefined until valid settings, or their absence, have been read. */
   settings: StandbySettings | undefined;
-  /** The error in the stored settings; the previous ones apply meanwhile. */
+  /** The error in the stored settings. The previous settings apply until it is fixed. */
   settingsProblem: Error | undefined;
   settingsRevision = 0;
   settingsSinceMs = 0;
   readonly members: Map<string, PresentMember> = new Map();
-  /** Members that were there at any time, by name. */
+  /** Current and former members, by name. */
   readonly known: Map<string, KnownRecord> = new Map();
   /** Names of members that can write. */
   readonly writers: Set<string> = new Set();
-  /** Groups that are to run beside this one. */
+  /** Groups that are colocated with this one. */
   readonly followers: Set<string> = new Set();
-  /** Where other groups are active; undefined: to be left out of account. */
+  /** Where other groups are active; undefined to ignore placement constraints. */
   neighbours: Neighbours | undefined;
   neighboursSinceMs = 0;
   readonly #keys: GroupKeys;
@@ -81,39 +81,42 @@ export class GroupView {
     return this.#slotOf(slot);
   }
 
-  /** Of all members that are there or were, in order. */
+  /** Sorted names of all current and former members. */
   get names(): string[] {
     return [...new Set([...this.known.keys(), ...this.members.keys()])].sort();
   }
 
-  /** Whether there is or was a member of this name. */
+  /** Checks for a current or former member with this name. */
   has(name: string): boolean {
     return this.known.has(name) || this.members.has(name);
   }
 
   /**
-   * From when on the member `name` may take a role that has no holder. One that was not given up
-   * may have been taken from a holder that is still active, until that one says that it is not.
+   * Returns when the member `name` may acquire a vacant role. If the role was not released, its
+   * last holder may still be running, so a grace period applies until that holder reports
+   * otherwise.
    */
   freeFromMs(slot: number, name: string): number {
     const { last, freeSinceMs, graceMs } = this.slot(slot);
     if (isGivenUp(last)) return freeSinceMs;
-    // A machine that starts again knows that it is not active.
+    // A restarted member knows that its own previous run is over.
     const unseenMs = last?.name === name ? 0 : this.#delayMs;
     return freeSinceMs + (graceMs ?? unseenMs);
   }
 
-  /** Numbers of the roles that are held. */
+  /** The occupied slots. */
   get held(): number[] {
     return [...this.#slots].filter(([, { holder }]) => holder !== undefined).map(([slot]) => slot);
   }
 
-  /** The role a member holds; undefined when it holds none. */
+  /** Returns the slot that a member holds, or undefined. */
   slotHeldBy(name: string): number | undefined {
     return this.held.find((slot) => this.slot(slot).holder?.name === name);
   }
 
-  /** What was not put by now is not there. Does nothing after the first time. */
+  /**
+   * Starts the observation: keys that have not been put count as absent. Later calls do nothing.
+   */
   begin(nowMs: number): void {
     if (this.#begunMs !== undefined) return;
     this.#begunMs = nowMs;
@@ -171,7 +174,7 @@ export class GroupView {
     this.#change(slot, { holder: undefined, freeSinceMs: nowMs, graceMs, changedAt: revision });
   }
 
-  /** Its last holder may say that it has ended after its key was taken away. */
+  /** The last holder may record its release after the role's key has already expired. */
   #follow(slot: number, { value, modRevision }: KeyValue, nowMs: number): void {
     const last = readLast(value);
     const isNews = isGivenUp(last) && !isGivenUp(this.#slotOf(slot).last);
@@ -190,7 +193,7 @@ export class GroupView {
     }
   }
 
-  /** For how long a member may be active after it was last heard of. */
+  /** How long a member may remain active after its last renewal. */
   get #delayMs(): number {
     return (this.settings ?? standbyDefaults).failoverDelay * 1_000;
   }
@@ -215,7 +218,7 @@ export class GroupView {
     return made;
   }
 
-  /** `members/NAME` is of the kind `members`. */
+  /** Splits a key such as `members/NAME` into the kind `members` and a name. */
   #partsOf(key: string): { readonly kind: string; readonly name: string } {
     const own = key.slice(this.#keys.prefix.length);
     const slash = own.indexOf('/');
@@ -223,7 +226,9 @@ export class GroupView {
   }
 }
 
-/** Whether the last holder's program has surely ended; nobody ever held a role without a record. */
+/**
+ * Checks whether the last holder's program has definitely stopped. No record means no holder yet.
+ */
 function isGivenUp(last: LastRecord | undefined): boolean {
   return last === undefined || last.name === '' || last.token !== undefined;
 }

@@ -1,8 +1,4 @@
-/**
- * Commands for operators of a standby group, from any machine: `standby active`, `switch`, `drain`,
- * `resume`, `set` and `forget`; `status` is in `standby-status.ts`, and what concerns a machine in
- * all its groups in `standby-fleet.ts`.
- */
+/** The `standby active`, `switch`, `drain`, `resume`, `set` and `forget` commands. */
 import type { FlagValues } from '@quorate/base';
 import type { CallOptions } from '@quorate/client';
 import { parseStandbySettings, StandbyAdmin, type StandbyStatus } from '@quorate/standby';
@@ -15,19 +11,19 @@ import { withStandbyErrors } from '../standby-session.ts';
 import { fromText, toText } from '../text/bytes.ts';
 import { drainMachine, resumeMachine } from './standby-fleet.ts';
 
-/** A command about one group. */
+/** Declaration of a command that operates on one group. */
 interface Order<Flags extends FlagTable, Kind extends keyof Reports> {
   readonly name: string;
   readonly usage: string;
   readonly summary: string;
   readonly more?: string;
   readonly flags?: Flags;
-  /** Arguments behind the group: the fewest and the most. */
+  /** Number of arguments allowed after the group. */
   readonly takes: readonly [min: number, max: number];
-  /** How its answer is shown. */
+  /** The report that prints the result. */
   readonly shows: Kind;
   readonly run: (asked: Asked<Flags>, show: Reports[Kind]) => Promise<void>;
-  /** With `--machine` in place of all arguments: the same for a machine in all its groups. */
+  /** Handles `--host`, which replaces the arguments and applies to all groups of that host. */
   readonly runForMachine?: (machine: string, session: Session) => Promise<void>;
 }
 
@@ -36,14 +32,14 @@ const machineFlag = stringFlag({ argument: 'machine', help: 'a machine in all it
 interface Asked<Flags extends FlagTable> {
   readonly admin: StandbyAdmin;
   readonly group: string;
-  /** Behind the group. */
+  /** Arguments after the group. */
   readonly args: readonly string[];
   readonly flags: FlagValues<Flags>;
   readonly call: CallOptions;
-  /** For what waits until a program has stopped and another has started. */
+  /** Options for calls that wait for one program to stop and another to start. */
   readonly longCall: CallOptions;
   readonly nowMs: number;
-  /** Tells the operator that a group without members may be misspelt. */
+  /** Warns about a group without members, whose name may be misspelled. */
   readonly warnWithout: (members: StandbyStatus['members']) => void;
 }
 

@@ -1,7 +1,4 @@
-/**
- * `standby drain --machine` and `standby resume --machine`: prints what `standby/src/fleet.ts` does
- * with a machine in all its groups.
- */
+/** `standby drain --host` and `standby resume --host`, which apply to all groups of a host. */
 import { StandbyFleet } from '@quorate/standby';
 import { Exit, ExitError } from '../exit.ts';
 import type { Session } from '../session.ts';

@@ -14,8 +14,8 @@ function plan(given: Partial<Record<keyof typeof planFlags, unknown>>, ...progra
 
 const shell = (command: string): string[] => ['/bin/sh', '-c', command];
 
-describe('a plan', () => {
-  test('a plan has the steps in order and the program last', () => {
+describe('planOf', () => {
+  test('orders the steps as given, with the program last', () => {
     const step = ['disk=mount -t nfs a=b', 'db=postgres -D /data &', 'wait=a && b'];
     expect(plan({ step, undo: ['disk=umount /data'] }, 'serve', '-x').steps).toEqual([
       { name: 'disk', command: shell('mount -t nfs a=b'), stays: false, undo: shell('umount /data') },
@@ -25,7 +25,7 @@ describe('a plan', () => {
     ]);
   });
 
-  test('a plan has a health check when there is a command for it', () => {
+  test('adds a health check only with --health', () => {
     expect(plan({}, 'serve').health).toBeUndefined();
     expect(plan({ health: 'curl -f localhost', healthAttempts: 2 }, 'serve').health).toEqual({
       command: shell('curl -f localhost'),
@@ -36,7 +36,7 @@ describe('a plan', () => {
     });
   });
 
-  test('a plan has monitors and restarts of single steps', () => {
+  test('applies monitors and restart limits to individual steps', () => {
     const given = {
       step: ['db=postgres &'],
       monitor: ['db=pg_isready'],
@@ -57,7 +57,7 @@ describe('a plan', () => {
     ]);
   });
 
-  test('a plan has addresses before everything else', () => {
+  test('puts virtual IPs before all other steps', () => {
     const { steps } = plan({ virtualIp: ['10.0.0.100 dev eth0'], step: ['disk=mount /data'] }, 'serve');
     expect(steps.map(({ name }) => name)).toEqual(['address 10.0.0.100', 'disk', 'program']);
   });
@@ -84,7 +84,7 @@ describe('a plan', () => {
       '--monitor-options interval must be greater',
     ],
     [{ step: ['a=b'], restarts: ['a=often'] }, '--restarts a must be a whole number of at least 0, not often'],
-  ])('a plan cannot be %j', (given, message) => {
+  ])('rejects %j', (given, message) => {
     expect(() => plan(given)).toThrow(Buffer.from(message).toString('latin1'));
   });
 });

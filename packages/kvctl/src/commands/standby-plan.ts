@@ -1,4 +1,4 @@
-/** The flags of `standby run` that say what to run, made into a plan for the guard. */
+/** Converts the flags of `standby run` into a plan for the guard. */
 import type { FlagValues } from '@quorate/base';
 import {
   addressStep,
@@ -65,12 +65,12 @@ export const planFlags = {
   }),
 };
 
-/** The name of the program behind `--`. */
+/** Step name of the program after `--`. */
 const programName = 'program';
 
 type PlanValues = FlagValues<typeof planFlags>;
 
-/** Throws ExitError for what cannot be meant. */
+/** Throws ExitError if the flags are invalid or inconsistent. */
 export function planOf(
   flags: PlanValues,
   program: readonly ByteString[],
@@ -96,7 +96,7 @@ export function planOf(
   return { steps: withMonitors(steps, flags), stopTimeoutMs, ...health, ...watchdogOf(flags) };
 }
 
-/** The steps with what is to be done when one fails. Throws ExitError. */
+/** Adds monitors and restart limits to the steps. Throws ExitError. */
 function withMonitors(steps: readonly Step[], flags: PlanValues): Step[] {
   const monitors = new Map(flags.monitor.map((text) => namedText('monitor', text, "db='pg_isready'")));
   const options = new Map(flags.monitorOptions.map((text) => namedText('monitor-options', text, "db='interval=10s'")));
@@ -126,7 +126,10 @@ const monitorFields = {
   start: 'startMs',
 } as const satisfies Record<string, keyof HealthCheck>;
 
-/** A check as `--health` has it, with `options` such as `interval=10s attempts=2`. */
+/**
+ * Builds a health check from the `--health-*` flags and overrides such as `interval=10s
+ * attempts=2`.
+ */
 function monitorOf(flags: PlanValues, command: string, options: string): HealthCheck {
   const own = options.split(/\s+/).filter((word) => word !== '');
   const changes = own.map((word): [string, number] => {
@@ -180,7 +183,7 @@ function addressOf(text: ByteString, interfaces: Parameters<typeof addressStep>[
 
 function stepOf([name, command]: NamedText, undo: ReadonlyMap<string, string>): Step {
   const undone = undo.get(name);
-  // As in a shell: what ends in & goes on while the next one runs.
+  // As in a shell, a trailing & keeps the command running while the next one starts.
   const stays = /[^&]&\s*$/.test(command);
   return {
     name,
@@ -202,7 +205,7 @@ function healthOf(flags: PlanValues, command: string): HealthCheck {
 
 type NamedText = readonly [name: string, text: string];
 
-/** What a flag says of one step. */
+/** Parses a `name=value` flag that refers to a step. */
 function namedText(flag: string, text: ByteString, example = "disk='mount /data'"): NamedText {
   const [, name, rest] = /^([\w.-]+)=(.*\S.*)$/s.exec(toText(text)) ?? [];
   if (name !== undefined && rest !== undefined) return [name, rest];

@@ -1,4 +1,4 @@
-/** `standby run`: takes part in a group, and runs a program while this member is active. */
+/** `standby run`: joins a group, and runs a program while this member is active. */
 import { spawnSync } from 'node:child_process';
 import { createRequire } from 'node:module';
 import { hostname, platform } from 'node:os';
@@ -14,7 +14,7 @@ import { ownLogin, withStandbyErrors } from '../standby-session.ts';
 import { fromText, toText } from '../text/bytes.ts';
 import { planFlags, planOf } from './standby-plan.ts';
 
-/** package.json says where the guard is, that of the npm package too. */
+/** Resolves the guard through package.json, so that it is also found in the published package. */
 const findGuard = (): string => createRequire(import.meta.url).resolve('#standby-guard');
 
 const runFlags = {
@@ -53,7 +53,7 @@ Examples:
 `,
   run: async ({ args: [group, ...program], flags, line, terminal }) => {
     if (group === undefined) throw new ExitError(Exit.badArgs, 'standby run takes a group and a command');
-    // To be sure that a program has ended it looks for all processes of its session in /proc.
+    // Confirming that a program has exited requires scanning /proc for its session.
     if (platform() !== 'linux') throw new ExitError(Exit.badFeature, 'standby run needs Linux');
     const plan = planOf(flags, program);
     const missing = toolsFor(plan.steps).find((tool) => !isInstalled(tool));
@@ -76,7 +76,7 @@ Examples:
   },
 });
 
-/** Whether the shell of the steps finds it. */
+/** Checks the PATH of the shell that runs the steps. */
 function isInstalled(program: string): boolean {
   return spawnSync('/bin/sh', ['-c', 'command -v "$1"', 'sh', program], { stdio: 'ignore' }).status === 0;
 }
@@ -97,7 +97,7 @@ function memberOf(flags: RunFlags, session: Session): StandbyMemberOptions {
   };
 }
 
-/** How kvctl ends after a program that was to run once. Throws ExitError unless all was well. */
+/** Propagates the program's result under `--once`. Throws ExitError unless it succeeded. */
 function endWith(reason: StopReason): void {
   if (reason.why !== 'ended') throw new ExitError(Exit.error, fromText(reasonText(reason)));
   const failure = childFailure(fromText(reason.step), reason.end);

@@ -1,4 +1,4 @@
-/** `standby status`: one group with its members, or all groups and machines; once, or for ever. */
+/** `standby status`: shows one group with its members, or all groups and hosts. */
 
 import { errorText } from '@quorate/client/internal';
 import { StandbyAdmin, StandbyFleet, type StandbyLevel } from '@quorate/standby';
@@ -10,20 +10,20 @@ import { orFail, type Session, withSession } from '../session.ts';
 import { withStandbyErrors } from '../standby-session.ts';
 import { fromText, toText } from '../text/bytes.ts';
 
-/** How often the cluster is asked with `--watch`. */
+/** Polling interval for `--watch`. */
 const watchEveryMs = 1_000;
-/** To the upper left corner, and remove what is there. */
+/** Moves the cursor to the top left and erases the screen. */
 const clearScreen = '\x1b[H\x1b[J';
 
-/** As monitoring systems have it. */
+/** Exit codes in the Nagios convention. */
 const codes = { ok: 0, warning: 1, critical: 2 } satisfies Record<StandbyLevel, number>;
 
-/** What is shown, and how. */
+/** The result of one poll. */
 interface Picture {
-  /** The same text as long as nothing has changed. */
+  /** Compared between polls to detect changes. */
   readonly content: string;
   readonly show: () => void;
-  /** The exit code, where the command ends now. */
+  /** Exit code without `--watch`. */
   readonly code: number;
 }
 
@@ -67,7 +67,7 @@ function lookAtOne({ client, call, format, terminal }: Session, group: string): 
     const status = await admin.status(call);
     const nowMs = terminal.io.clock.wallMs();
     return {
-      // A member that is well is seen again and again.
+      // The heartbeat of a healthy member does not count as a change.
       content: JSON.stringify(status, (name, value: unknown) => (name === 'lastSeen' ? undefined : value)),
       show: () => {
         show(status, { nowMs });
@@ -78,7 +78,7 @@ function lookAtOne({ client, call, format, terminal }: Session, group: string): 
   };
 }
 
-/** On a terminal always the present picture, otherwise one after the other; until Ctrl-C. */
+/** Redraws the status on a terminal, or otherwise prints each change, until interrupted. */
 function watch({ terminal, format }: Session, look: () => Promise<Picture>): Promise<void> {
   const isScreen = terminal.io.stdout.isTTY === true && format.name !== 'json';
   return untilInterrupted(terminal, async (stop) => {

@@ -1,7 +1,4 @@
-/**
- * `standby`: programs that run on one of several machines. The commands and their flags:
- * `standby-run.ts`, `standby-plan.ts`, `standby-status.ts`, `standby-admin.ts`, `standby-fleet.ts`.
- */
+/** `standby`: commands for active/standby failover. */
 import { type Command, group } from '../command.ts';
 import {
   activeCommand,

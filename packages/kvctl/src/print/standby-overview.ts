@@ -1,4 +1,4 @@
-/** Prints all standby groups and their machines, a line for each; one group: `standby.ts`. */
+/** Formats the overview of all standby groups and hosts. */
 import type {
   StandbyGroupSummary,
   StandbyMachineSummary,
@@ -10,7 +10,7 @@ import { fromText } from '../text/bytes.ts';
 import type { Rows } from './columns.ts';
 import { age } from './standby.ts';
 
-/** The groups, and the machines. */
+/** Returns one table of groups and one of hosts. */
 export function overviewTables({ groups, machines }: StandbyOverview, nowMs: number): Rows[] {
   const groupRow = (group: StandbyGroupSummary): string[] => {
     const { active, since, standby, maintenance, troubles, level } = group;
@@ -50,7 +50,10 @@ function cells(row: readonly string[]): string[] {
   return row.map(fromText);
 }
 
-/** Each trouble once, with where it is: `b c: unavailable: down or cut off (2m)`. */
+/**
+ * Lists each distinct problem once, with where it occurs: `b c: unavailable: down or unreachable
+ * (2m)`.
+ */
 function details(
   notes: readonly string[],
   troubles: readonly StandbyTrouble[],

@@ -1,4 +1,4 @@
-/** Prints one standby group: who is active, and how the others are; all: `standby-overview.ts`. */
+/** Formats the status and settings of one standby group. */
 import type {
   StandbyCondition,
   StandbyMemberStatus,
@@ -10,12 +10,12 @@ import { type ByteString, fromText } from '../text/bytes.ts';
 import { displayWidth } from './box.ts';
 import type { Rows } from './columns.ts';
 
-/** Where the active member is reached; by its name when it gave no address. */
+/** Returns the active member's address, or its name if it has none. */
 export function addressOf({ address, active }: StandbySlot): string {
   return address || active || '';
 }
 
-/** One line: how many are active, and what keeps roles from changing hands. */
+/** Returns a one-line summary with the active count and the settings that affect failover. */
 export function standbySummary({ group, settings, slots }: StandbyStatus): string {
   const held = slots.filter(({ active }) => active !== undefined).length;
   const realm = settings.realm === '' ? '' : `, realm ${settings.realm}`;
@@ -23,7 +23,7 @@ export function standbySummary({ group, settings, slots }: StandbyStatus): strin
   return `${group}: ${held} of ${settings.actives} active, fail-over delay ${settings.failoverDelay}s${realm}${maintenance}`;
 }
 
-/** Of these the store hears nothing, or not enough. */
+/** Conditions in which a member's heartbeat is not current. */
 const absent: readonly StandbyCondition[] = ['stopped', 'unavailable', 'cannot write'];
 
 export function standbyRows({ members }: StandbyStatus, nowMs: number): Rows {
@@ -46,7 +46,7 @@ export function settingRows(settings: StandbySettings): Rows {
   return { header: ['setting', 'value'], rows };
 }
 
-/** Columns to the left, as wide as they must be. */
+/** Renders left-aligned columns that fit their contents. */
 export function columns({ header, rows }: Rows): ByteString {
   const lines = [header.map((title) => title.toUpperCase()), ...rows];
   const widths = header.map((_, column) => Math.max(...lines.map((line) => displayWidth(line[column]!))));
@@ -71,7 +71,7 @@ const units: readonly (readonly [unit: string, seconds: number])[] = [
   ['m', 60],
 ];
 
-/** `3h`: in the largest unit of which there are two. */
+/** Formats an age such as `3h`, in the largest unit that gives a value of at least 2. */
 export function age(at: Date | undefined, nowMs: number): string {
   if (at === undefined) return '';
   const seconds = Math.max(0, Math.round((nowMs - at.getTime()) / 1_000));

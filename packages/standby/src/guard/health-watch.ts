@@ -1,7 +1,4 @@
-/**
- * Runs the health check of a program again and again: a command that says by its exit code whether
- * all is well.
- */
+/** Periodically runs a health check: a command that exits with code 0 if the program is healthy. */
 import type { Clock, Timer } from '@quorate/base';
 import type { ChildEnd, HealthCheck } from './protocol.ts';
 import { type Launch, RunningCommand } from './running-command.ts';
@@ -10,13 +7,13 @@ import { endText } from './text.ts';
 interface HealthWatchOptions {
   readonly clock: Pick<Clock, 'after'>;
   readonly launch: Launch;
-  /** Called once, after so many failures in a row. */
+  /** Called once, after the configured number of consecutive failures. */
   readonly onFailure: (detail: string) => void;
-  /** Called at the first success, which somebody waits for: so the check begins at once. */
+  /** Called on the first success. If set, the first check runs immediately. */
   readonly onWell?: () => void;
 }
 
-/** The pause while somebody waits. */
+/** Maximum interval between checks while `onHealthy` is pending. */
 const startPauseMs = 250;
 
 export class HealthWatch {
@@ -25,7 +22,7 @@ export class HealthWatch {
   #next: Timer | undefined;
   #running: RunningCommand | undefined;
   #failures = 0;
-  /** The program has neither been well nor had its time to become so. */
+  /** True until the first success or the start timeout. Failures do not count during that time. */
   #isStarting = true;
   #startTimer: Timer | undefined;
   #wasWell = false;
@@ -35,7 +32,7 @@ export class HealthWatch {
     this.#options = options;
   }
 
-  /** Call it when the program was started. */
+  /** Call after the program has started. */
   start(): void {
     this.#startTimer = this.#options.clock.after(this.#check.startMs ?? 0, () => {
       this.#isStarting = false;
@@ -44,7 +41,7 @@ export class HealthWatch {
     else this.#ask();
   }
 
-  /** Resolves when the running command has ended. */
+  /** Kills a check that is in progress, and resolves once it has exited. */
   async stop(): Promise<void> {
     this.#next?.cancel();
     this.#startTimer?.cancel();
@@ -67,7 +64,7 @@ export class HealthWatch {
     let isLate = false;
     const running = new RunningCommand(command, this.#options, (end) => {
       timer.cancel();
-      // Its background processes are not part of the program.
+      // Kills any background processes that the check left behind.
       running.kill();
       if (this.#running === running) this.#heard(isLate ? `took longer than ${timeoutMs} ms` : end);
     });

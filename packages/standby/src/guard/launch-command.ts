@@ -1,4 +1,4 @@
-/** Starts commands in sessions of their own, with this process' output and no input. */
+/** Starts each command in its own session, with inherited output and no input. */
 import { spawn } from 'node:child_process';
 import type { Writable } from 'node:stream';
 import { isSessionAlive, signalSession } from './process-session.ts';
@@ -6,14 +6,14 @@ import type { ChildEnd, Words } from './protocol.ts';
 import type { Launched } from './running-command.ts';
 
 /**
- * Waits for a word, and becomes the command. A process that is killed while it starts a command
- * leaves nothing behind: the end of the channel is no word.
+ * Executes the command only after a line arrives on descriptor 3. If the parent is killed before it
+ * has registered the session, the pipe closes and the command never runs.
  */
 const gate = 'read -r word <&3 && exec "$@" 3<&-';
 
 interface LaunchOptions {
   readonly environment?: NodeJS.ProcessEnv;
-  /** Called with the number of the session before the command begins. */
+  /** Called with the session ID before the command runs. */
   readonly register?: (session: number) => void;
 }
 
@@ -40,13 +40,13 @@ export function launchCommand(
     if (pid !== undefined) {
       register(pid);
       const word = child.stdio[3] as Writable;
-      // It may have been killed before it heard.
+      // The shell may be killed before it reads the line.
       word.on('error', () => {});
       word.end('begin\n');
       return { pid, signal: (name) => signalSession(pid, name), isAlive: () => isSessionAlive(pid) };
     }
   } catch (error) {
-    // Some reasons Node throws, such as arguments that are too long.
+    // spawn() throws some errors synchronously, such as E2BIG.
     setImmediate(failed, error);
   }
   return { pid: undefined, signal: () => {}, isAlive: () => false };

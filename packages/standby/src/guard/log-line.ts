@@ -1,6 +1,6 @@
-/** The lines that runner and guard write to stderr. */
+/** Formats the log lines of the runner and the guard. */
 
-/** With the time, unless a service manager's journal adds that. */
+/** Adds a timestamp, unless the output goes to the systemd journal. */
 export function logLine(text: string, environment: NodeJS.ProcessEnv, wallMs: number): string {
   const time = environment['JOURNAL_STREAM'] === undefined ? `${new Date(wallMs).toISOString()} ` : '';
   return `${time}standby ${environment['STANDBY_GROUP']}: ${text}\n`;

@@ -1,7 +1,7 @@
 /**
- * The guard: a process between a runner and its program, which stops the program before the lease
- * can have ended, also when the runner is dead, frozen or busy. Imports nothing but Node.js, its
- * clock and the files beside it, to start quickly.
+ * The guard process sits between a runner and its program. It stops the program before the lease
+ * can expire, even if the runner is dead, frozen or busy. To start quickly, it imports only
+ * Node.js, the clock and this directory.
  */
 import { machineClock } from '@quorate/base/node';
 import { launchCommand } from './launch-command.ts';
@@ -13,16 +13,16 @@ import { Supervisor } from './supervisor.ts';
 import { guardText } from './text.ts';
 import { Watchdog } from './watchdog.ts';
 
-/** The login of kvctl: programs print their environment, and pass it on. */
+/** Environment variables that hold kvctl's credentials. */
 const loginVariables = ['USER', 'PASSWORD', 'AUTH_JWT_TOKEN'].flatMap((name) => [`KVCTL_${name}`, `ETCDCTL_${name}`]);
 
 const lastResort = new DeadManSwitch();
 let supervisor: Supervisor | undefined;
-/** There while the program runs, where one is asked for. */
+/** Set while the program runs, if the plan has a watchdog. */
 let watchdog: Watchdog | undefined;
-/** The runner is dead or does not renew the lease: what happens is logged here, when it happens. */
+/** True if the runner is dead or has stopped renewing the lease. The guard then writes the log. */
 let isAlone = false;
-/** Waits for the next run. Runners of version 0.4.0 start a new guard for each run. */
+/** Whether to stay alive for the next run. Runners of version 0.4.0 start a new guard each time. */
 let isKept = false;
 /** Commands that run without the login. */
 let withoutLogin: ReadonlySet<Words> = new Set();
@@ -41,13 +41,13 @@ process.on('message', (message: ToGuard) => {
   } else if (message.kind === 'stop') supervisor?.stop({ why: message.why });
   else supervisor?.kill({ why: 'order' });
 });
-// The runner is dead: nobody renews the lease any more.
+// The runner has died, so the lease will expire.
 process.on('disconnect', () => supervisor?.stop({ why: 'orphan' }));
-// A service manager may signal all processes of a service at once.
+// A service manager may signal every process of a service at the same time.
 process.on('SIGTERM', () => supervisor?.stop({ why: 'order' }));
 process.on('SIGINT', () => {});
 process.on('SIGHUP', () => {});
-// Where the lines go may be gone with the runner.
+// The reader of stderr may have exited with the runner.
 process.stderr.on('error', () => {});
 tell({ kind: 'ready', ...(lastResort.session === undefined ? {} : { lastResort: lastResort.session }) });
 
@@ -77,13 +77,13 @@ function tell(message: FromGuard): void {
   if (message.kind === 'stopping') isAlone = message.reason.why === 'lease' || message.reason.why === 'orphan';
   const text = guardText(message);
   if (isAlone && text !== undefined) process.stderr.write(logLine(text, process.env, Date.now()));
-  // What cannot be sent any more is no error: the channel is about to be closed.
+  // Send errors are ignored, because they only mean that the channel is closing.
   if (process.connected) process.send?.({ ...message, isLogged: isAlone }, undefined, undefined, () => {});
-  // The channel alone keeps this process alive now.
+  // Only the IPC channel still keeps this process alive.
   if (message.kind === 'stopped' && !isKept && process.connected) process.disconnect();
 }
 
-/** The runner and the last resort know of every session before anything runs in it. */
+/** Registers each session with the runner and the dead man's switch before its command runs. */
 function launch(...[command, onEnd]: Parameters<Launch>): ReturnType<Launch> {
   const register = (session: number): void => {
     lastResort.add(session);

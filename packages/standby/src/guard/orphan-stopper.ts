@@ -1,26 +1,26 @@
 /**
- * Stops the program when the guard itself was killed: a small shell that learns of that by the end
- * of its input, and runs the undo commands that are owed.
+ * Cleans up if the guard itself is killed. A small shell detects that by the end of its input,
+ * kills the program, and runs the pending undo commands.
  */
 import { spawn } from 'node:child_process';
 import type { Writable } from 'node:stream';
 import type { Words } from './protocol.ts';
 
-/** Ends a record. A random part keeps it out of users' commands. */
+/** Record separator. The random part keeps it from occurring in a user's command. */
 const recordEnd = `end of record ${Math.random()}`;
 
 /**
- * Reads records of shell code, each in place of the one before, and runs the last one.
+ * Reads records of shell code, each replacing the previous one, and runs the last at end of input.
  *
- * A session can have several process groups: a shell with job control makes one for each job. So
- * all processes of the machine are looked at until none of the sessions is left. One program reads
- * them all: the shell itself takes a second for some thousands.
+ * A session can contain several process groups, because a shell with job control creates one per
+ * job. The script therefore scans all processes until the sessions are empty. It uses grep, since a
+ * shell loop needs about a second for a few thousand processes.
  */
 const script = `trap '' TERM INT HUP
 end_sessions() {
   for session; do kill -KILL "-$session"; done
   sessions=$(IFS='|'; echo "$*")
-  # State, parent, group, session: behind the name, which has no room for the twenty numbers that follow.
+  # Matches state, parent, group and session. A command name is too short to fake the twenty numbers that follow.
   while left=$(grep -lE "\\) [^ZX] [0-9]+ [0-9]+ ($sessions)( -?[0-9]+){20}" /proc/[0-9]*/stat); [ -n "$left" ]; do
     for file in $left; do
       pid=\${file#/proc/}
@@ -42,7 +42,7 @@ done
 eval "$last"`;
 
 export class DeadManSwitch {
-  /** The session in which the undo commands run; undefined when there is no shell. */
+  /** Session in which the undo commands run; undefined if the shell could not be started. */
   readonly session: number | undefined;
   readonly #input: Writable;
   readonly #sessions = new Set<number>();
@@ -56,30 +56,30 @@ export class DeadManSwitch {
     });
     this.session = shell.pid;
     this.#input = shell.stdin;
-    // Without a shell there is no switch; starting the steps reports the missing shell.
+    // A missing shell is reported when the steps fail to start.
     shell.on('error', () => {});
     this.#input.on('error', () => {});
     shell.unref();
   }
 
-  /** Variables for the undo commands, beside those of this process. */
+  /** Additional environment variables for the undo commands. */
   set environment(variables: NodeJS.ProcessEnv) {
     this.#environment = variables;
   }
 
-  /** The processes of this session are to be killed. */
+  /** Adds a session to kill. */
   add(session: number): void {
     this.#sessions.add(session);
     this.#write();
   }
 
-  /** It has ended, and its number may be another's. */
+  /** Removes a session that has exited, because its ID may be reused. */
   remove(session: number): void {
     this.#sessions.delete(session);
     this.#write();
   }
 
-  /** These commands are to be run then, in this order. */
+  /** Replaces the undo commands, which run in the given order. */
   owe(undos: readonly Words[]): void {
     this.#undos = undos;
     this.#write();
@@ -93,7 +93,7 @@ export class DeadManSwitch {
   }
 }
 
-/** As one word of a shell. */
+/** Quotes text as a single shell word. */
 function quoted(text: string): string {
   return `'${text.replaceAll("'", "'\\''")}'`;
 }

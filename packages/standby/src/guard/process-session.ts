@@ -1,15 +1,15 @@
 /**
- * Sends signals to all processes of a command: its process group, and groups that a shell with job
- * control made. Only what makes a session of its own escapes.
+ * Finds and signals all processes of a command: its process group, and any groups created by shell
+ * job control. Only a process that starts its own session escapes.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 
-/** To every process of the session; nothing when there is none. */
+/** Signals every process in the session, if there are any. */
 export function signalSession(session: number, signal: 'SIGTERM' | 'SIGKILL'): void {
-  // The whole group at one blow, so that none that is just being started is missed.
+  // Signaling the group is atomic, so it also reaches a process that is just being forked.
   signalProcess(-session, signal);
   for (const { pid, group } of processesOf(session)) if (group !== session) signalProcess(pid, signal);
-  // One that is stopped hears it only when it goes on.
+  // A stopped process handles SIGTERM only after it continues.
   if (signal === 'SIGTERM') signalProcess(-session, 'SIGCONT');
 }
 
@@ -28,7 +28,7 @@ interface ProcessEntry {
   readonly group: number;
 }
 
-/** Without those that have ended and wait for their parent to take notice. */
+/** Lists the processes of a session, excluding zombies. */
 function processesOf(session: number): ProcessEntry[] {
   return processIds().flatMap((name) => {
     const [state, , group, its] = statusOf(name);
@@ -37,7 +37,7 @@ function processesOf(session: number): ProcessEntry[] {
   });
 }
 
-/** State, parent, process group and session. */
+/** Returns the state, parent, process group and session of a process. */
 function statusOf(pid: string): string[] {
   const text = readProcFile(pid, 'stat');
   // The fields follow the command name, which may contain any character.
@@ -61,6 +61,6 @@ export function signalProcess(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal);
   } catch {
-    // It has ended meanwhile, or runs as another user.
+    // The process has exited, or belongs to another user.
   }
 }

@@ -1,82 +1,82 @@
 /**
- * What the runner and its guard tell each other, in JSON over the channel that Node.js opens
- * between parent and child. All times are milliseconds of the machine's monotonic clock, which is
- * the same for every process: see `machineClock`.
+ * JSON messages between the runner and its guard, sent over the Node.js IPC channel. Times are
+ * milliseconds on the host's monotonic clock (`machineClock`), which all processes share.
  *
- * A runner that goes on during an upgrade starts the guard of the later version: keep what is here.
+ * A runner that keeps running through an upgrade starts the newer guard, so these messages and
+ * their field names must stay backward compatible.
  */
 
-/** How a program ended; `reason` is the code of node's error. */
+/** How a process terminated. `reason` is the code of the Node.js error. */
 export type ChildEnd =
   | { readonly at: 'exit'; readonly code: number }
   | { readonly at: 'signal'; readonly signal: string }
   | { readonly at: 'start'; readonly reason: string };
 
-/** The program's name and its arguments. */
+/** An executable and its arguments. */
 export type Words = readonly [string, ...string[]];
 
-/** One thing to start when the member becomes active. */
+/** A command to start when the member becomes active. */
 export interface Step {
   readonly name: string;
   readonly command: Words;
   /**
-   * It is a service: the next step begins at once, and its end is the end of all. Otherwise it must
-   * end with code 0 before the next one begins.
+   * True for a long-running service: the next step starts immediately, and its exit is a failure.
+   * Otherwise the command must exit with code 0 before the next step starts.
    */
   readonly stays: boolean;
-  /** Run after the step was stopped. */
+  /** Runs after the step has stopped. */
   readonly undo?: Words;
   /**
-   * The undo command does no harm where there is nothing to undo: it also runs when the runner
-   * starts, for what an earlier one left behind that was killed with its guard.
+   * True if the undo command is idempotent. It then also runs at startup, to clean up after a
+   * runner that was killed together with its guard.
    */
   readonly undoesLeftovers?: boolean;
-  /** It does not get the login that kvctl has to the store. */
+  /** Withholds kvctl's credentials from the command. */
   readonly lacksLogin?: boolean;
-  /** Says whether the step is well: the next one begins after its first success. */
+  /** Health check for this step. The next step starts after its first success. */
   readonly monitor?: HealthCheck;
   /**
-   * How often the step is started again here when it failed, with those behind it, before the run
-   * ends. What lies back ten minutes does not count any more.
+   * Number of times in ten minutes that this step and the later ones are restarted locally after a
+   * failure, before the run fails.
    */
   readonly restarts?: number;
 }
 
-/** A command that says whether the program, or a step, is well. */
+/** A command that checks the health of the program or of one step. */
 export interface HealthCheck {
   readonly command: Words;
   readonly intervalMs: number;
-  /** Taken for a failure when it takes longer. */
+  /** A check that runs longer counts as failed. */
   readonly timeoutMs: number;
-  /** So many failures in a row are one of the program. */
+  /** Number of consecutive failures after which the program or step is unhealthy. */
   readonly attempts: number;
-  /** Failures do not count until the first success, or for so long. */
+  /** Grace period after startup in which failures do not count. It ends at the first success. */
   readonly startMs?: number;
 }
 
-/** A device that resets the machine unless it is written to. */
+/** A device that resets the host unless it is written to regularly. */
 export interface WatchdogPlan {
   readonly device: string;
-  /** After the last write. */
+  /** Time from the last write to the reset. */
   readonly timeoutMs: number;
 }
 
-/** Everything there is to do while the member is active. */
+/** Everything that runs while the member is active. */
 export interface Plan {
   readonly steps: readonly Step[];
   readonly health?: HealthCheck;
   readonly watchdog?: WatchdogPlan;
-  /** From SIGTERM to SIGKILL, for each step. */
+  /** Time from SIGTERM to SIGKILL, for each step. */
   readonly stopTimeoutMs: number;
 }
 
-/** What the last renewal of the lease allows. */
+/** Deadlines derived from the last lease renewal. */
 export interface LeaseLimits {
-  /** When to begin to stop, unless a later renewal is heard of before. */
+  /** When to start stopping, unless another renewal arrives first. */
   readonly stopAtMs: number;
-  /** When to kill what is left then. */
+  /** When to kill whatever is still running. */
   readonly killAtMs: number;
-  /** When another member may be active. */
+  /** When another member may become active. */
   readonly endsAtMs: number;
 }
 
@@ -85,54 +85,54 @@ export type ToGuard =
       readonly kind: 'run';
       readonly plan: Plan;
       readonly limits: LeaseLimits;
-      /** For the program, beside what the guard has. */
+      /** Additional environment variables for the program. */
       readonly environment?: Readonly<Record<string, string>>;
     }
   | { readonly kind: 'renewed'; readonly limits: LeaseLimits }
-  /** In good order. */
+  /** Stops the steps gracefully, in reverse order. */
   | { readonly kind: 'stop'; readonly why: 'order' | 'lease' }
-  /** Everything, now. */
+  /** Kills all steps immediately. */
   | { readonly kind: 'kill' };
 
-/** Why everything is stopped. */
+/** The cause of a shutdown. */
 export type StopReason =
-  /** The runner asked for it. */
+  /** The runner requested it. */
   | { readonly why: 'order' }
-  /** No renewal of the lease was heard of in time. */
+  /** No lease renewal arrived in time. */
   | { readonly why: 'lease' }
-  /** The runner is gone. */
+  /** The runner died. */
   | { readonly why: 'orphan' }
-  /** A step failed, or one that should have stayed ended. */
+  /** A step failed, or a long-running step exited. */
   | { readonly why: 'ended'; readonly step: string; readonly end: ChildEnd }
-  /** `step`: whose monitor says so; the health command where it is left out. */
+  /** The monitor of `step` failed, or the health command if `step` is absent. */
   | { readonly why: 'unhealthy'; readonly detail: string; readonly step?: string }
-  /** The guard itself was killed, and everything with it. */
+  /** The guard was killed, which also kills the steps. */
   | { readonly why: 'guard' };
 
-/** `isLogged`: the guard has told the operator by itself. */
+/** `isLogged` is true if the guard has already logged the event. */
 export type FromGuard = GuardEvent & { readonly isLogged?: boolean };
 
 type GuardEvent =
-  /** It listens. Should it be killed, its undo commands run in the session `lastResort`. */
+  /** The guard accepts messages. If it is killed, undo commands run in the session `lastResort`. */
   | { readonly kind: 'ready'; readonly lastResort?: number }
-  /** These limits are kept. */
+  /** Acknowledges the deadlines that the guard now enforces. */
   | { readonly kind: 'heard'; readonly limits: LeaseLimits }
-  /** A command is about to begin in this session. */
+  /** A command is about to run in this session. */
   | { readonly kind: 'launched'; readonly session: number }
   /** The session has no processes left, so its ID may be reused. */
   | { readonly kind: 'gone'; readonly session: number }
   /** The watchdog is armed. SIGUSR1 to the process `holder` disarms it. */
   | { readonly kind: 'armed'; readonly holder: number }
   | { readonly kind: 'started'; readonly step: string; readonly pid: number }
-  /** A step has been running for a while, and the next one waits for its end, or its monitor. */
+  /** The next step has been waiting a long time for this one to exit or pass its monitor. */
   | { readonly kind: 'waiting'; readonly step: string; readonly isMonitored?: boolean }
-  /** A step failed and is started again here; `left`: how often that can still be done. */
+  /** A step failed and is being restarted locally. `left` is the number of remaining restarts. */
   | { readonly kind: 'restarting'; readonly step: string; readonly reason: StopReason; readonly left: number }
-  /** Every step has ended well or stays. */
+  /** Every step has completed or is running. */
   | { readonly kind: 'running' }
   | { readonly kind: 'stopping'; readonly reason: StopReason }
-  /** SIGTERM was not enough. */
+  /** The step did not exit after SIGTERM and was killed. */
   | { readonly kind: 'killed'; readonly step: string }
   | { readonly kind: 'undone'; readonly step: string; readonly end: ChildEnd }
-  /** Nothing runs any more; the last message. */
+  /** All processes have exited. This is the last message of a run. */
   | { readonly kind: 'stopped'; readonly reason: StopReason };

@@ -1,30 +1,30 @@
 /**
- * Stops a running command, first by a signal that it can handle, then by SIGKILL, and waits for the
- * last process that it started.
+ * Tracks a running command. Stops it with SIGTERM and then SIGKILL, and waits for every process
+ * that it started.
  */
 import type { Clock, Timer } from '@quorate/base';
 import type { ChildEnd, Words } from './protocol.ts';
 
 /** The processes of a command. */
 export interface Launched {
-  /** Undefined when it could not be started. */
+  /** Undefined if the command could not be started. */
   readonly pid: number | undefined;
-  /** To all of them; nothing when there are none. */
+  /** Signals all remaining processes. */
   signal(name: 'SIGTERM' | 'SIGKILL'): void;
-  /** Whether any is left. */
+  /** Checks whether any process remains. */
   isAlive(): boolean;
 }
 
-/** Starts a command; `onEnd` is called later, when its first process has ended. */
+/** Starts a command. Calls `onEnd` asynchronously when its main process exits. */
 export type Launch = (command: Words, onEnd: (end: ChildEnd) => void) => Launched;
 
-/** How often it is looked whether processes are left, after the first one has ended. */
+/** Interval between checks for remaining processes after the main process has exited. */
 const lookMs = 50;
 
 export class RunningCommand {
-  /** Resolves when the first process has ended. */
+  /** Resolves when the main process has exited. */
   readonly ended: Promise<void>;
-  /** Resolves when none is left. */
+  /** Resolves when all processes have exited. */
   readonly gone: Promise<void>;
   readonly #clock: Pick<Clock, 'after'>;
   readonly #launched: Launched;
@@ -48,7 +48,7 @@ export class RunningCommand {
     });
     this.#launched = launch(command, (end) => {
       this.#state = 'ended';
-      // Now, because its number may be another's later.
+      // Checks immediately, because the session ID may be reused later.
       this.#look();
       markEnded();
       onEnd(end);
@@ -59,7 +59,7 @@ export class RunningCommand {
     return this.#launched.pid;
   }
 
-  /** Asks all its processes to end, and kills them after a while. Resolves to whether it had to. */
+  /** Sends SIGTERM, then SIGKILL after `graceMs`. Resolves to true if SIGKILL was needed. */
   async stop(patienceMs: number): Promise<boolean> {
     if (this.#state === 'gone') return false;
     if (this.#order === 'none') {
@@ -73,7 +73,7 @@ export class RunningCommand {
     return this.#order === 'kill';
   }
 
-  /** Ends all its processes at once. */
+  /** Sends SIGKILL to all processes. */
   kill(): void {
     if (this.#state === 'gone') return;
     this.#order = 'kill';
@@ -81,7 +81,7 @@ export class RunningCommand {
     this.#look();
   }
 
-  /** Processes that a shell left behind may run until the command has to stop. */
+  /** Background processes may outlive the main process until the command is stopped. */
   #look(): void {
     this.#nextLook?.cancel();
     if (this.#state !== 'ended') return;
@@ -91,7 +91,7 @@ export class RunningCommand {
       return;
     }
     if (this.#order === 'none') return;
-    // Again, for one that was just being started.
+    // Repeated to catch a process that was being forked during the previous signal.
     if (this.#order === 'kill') this.#launched.signal('SIGKILL');
     this.#nextLook = this.#clock.after(lookMs, () => this.#look());
   }

@@ -5,26 +5,26 @@ import type { ChildEnd, FromGuard, LeaseLimits, Plan, Step } from './protocol.ts
 import type { Launch } from './running-command.ts';
 import { Supervisor } from './supervisor.ts';
 
-/** How a command behaves, by its name. */
+/** Behavior of a fake command. */
 interface Behaviour {
-  /** Ends by itself so long after its start. */
+  /** Time from its start until it exits on its own. */
   readonly lastsMs?: number;
   readonly code?: number;
-  /** Ends so long after SIGTERM; never when undefined. */
+  /** Time from SIGTERM until it exits; undefined if it ignores the signal. */
   readonly stopsAfterMs?: number;
-  /** Its background processes run for so long after its end. */
+  /** Time for which its background processes outlive it. */
   readonly leavesForMs?: number;
 }
 
 const ended = (code = 0): ChildEnd => ({ at: 'exit', code });
 
-/** Programs without processes. `events` has what happened, with the time. */
+/** Runs fake commands, and records timestamped `events`. */
 class Machine {
   readonly clock = new ManualClock(0);
   readonly events: string[] = [];
   readonly told: FromGuard[] = [];
   readonly alive = new Set<string>();
-  /** What is to be undone if the supervisor dies now. */
+  /** The undo commands that are pending if the supervisor dies now. */
   owed: readonly string[] = [];
   readonly #behaviours: Readonly<Record<string, Behaviour>>;
 
@@ -84,7 +84,7 @@ const task = (name: string, undo?: string): Step => ({
   ...(undo === undefined ? {} : { undo: [undo] }),
 });
 
-/** A lease of ten seconds that was renewed at that time. */
+/** Returns the limits of a ten-second lease renewed at the given time. */
 const lease = (atMs: number): LeaseLimits => ({
   stopAtMs: atMs + 7_500,
   killAtMs: atMs + 9_000,
@@ -92,7 +92,7 @@ const lease = (atMs: number): LeaseLimits => ({
 });
 
 describe('starting', () => {
-  test('a step begins when the one before has ended, or at once after one that stays', async () => {
+  test('starts a step after the previous one exits, or immediately after a long-running one', async () => {
     const machine = new Machine({ disk: { lastsMs: 30 }, ip: { lastsMs: 20 } });
     machine.supervise({ steps: [task('disk'), service('db'), task('ip'), service('program')] });
     await machine.clock.run(100);
@@ -107,7 +107,7 @@ describe('starting', () => {
     expect(machine.told.at(-1)).toEqual({ kind: 'running' });
   });
 
-  test('a step that fails ends all, and is undone like those before it', async () => {
+  test('stops and undoes all started steps when one fails', async () => {
     const behaviours = {
       a: { lastsMs: 1 },
       b: { lastsMs: 1, code: 3 },
@@ -126,7 +126,7 @@ describe('starting', () => {
     expect(machine.told.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'ended', step: 'b', end: ended(3) } });
   });
 
-  test('a step that goes on where it should end is told', async () => {
+  test('reports a step that blocks the next one', async () => {
     const machine = new Machine({ db: {} });
     machine.supervise({ steps: [task('db'), service('program')] }, lease(5_000));
     await machine.clock.run(10_000);
@@ -135,7 +135,7 @@ describe('starting', () => {
 });
 
 describe('stopping', () => {
-  test('steps are stopped in reverse order, one after the other', async () => {
+  test('stops steps one at a time in reverse order', async () => {
     const machine = new Machine({ disk: { lastsMs: 1 }, 'undo-disk': { lastsMs: 5 }, db: { stopsAfterMs: 20 } });
     const supervisor = machine.supervise({ steps: [task('disk', 'undo-disk'), service('db'), service('program')] });
     await machine.clock.run(100);
@@ -148,7 +148,7 @@ describe('stopping', () => {
     expect(machine.clock.timerCount).toBe(0);
   });
 
-  test('stopping kills what does not listen, and waits for what a shell left behind', async () => {
+  test('kills a step that ignores SIGTERM, and waits for background processes', async () => {
     const machine = new Machine({ deaf: {}, shell: { stopsAfterMs: 1, leavesForMs: 400 } });
     machine.supervise({ steps: [service('shell'), service('deaf')] }).stop({ why: 'order' });
     await machine.clock.run(1_000);
@@ -160,7 +160,7 @@ describe('stopping', () => {
     expect([machine.alive.size, machine.hasStopped]).toEqual([0, true]);
   });
 
-  test('stopping begins by itself when no renewal is heard of, and shares out the time that is left', async () => {
+  test('stops when no renewal arrives, and divides the remaining time among the steps', async () => {
     const machine = new Machine({ a: {}, b: {}, c: {} });
     const supervisor = machine.supervise({ steps: [service('a'), service('b'), service('c')], stopTimeoutMs: 60_000 });
     await machine.clock.run(3_000);
@@ -170,7 +170,7 @@ describe('stopping', () => {
     expect(machine.told.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'lease' } });
   });
 
-  test('stopping in good order is cut short by the end of the lease, and still undone', async () => {
+  test('cuts a graceful stop short at the lease deadline, and still runs the undo commands', async () => {
     const machine = new Machine({ a: { lastsMs: 1 }, b: {}, undo: { lastsMs: 500 } });
     const supervisor = machine.supervise({ steps: [task('a', 'undo'), service('b')], stopTimeoutMs: 60_000 });
     await machine.clock.run(10);
@@ -184,7 +184,7 @@ describe('stopping', () => {
     ]);
   });
 
-  test('stopping says at each moment what is left to undo', async () => {
+  test('keeps the list of pending undo commands current', async () => {
     const machine = new Machine({ a: { lastsMs: 1 }, b: { lastsMs: 1 }, 'undo-a': {}, 'undo-b': { lastsMs: 5 } });
     const steps = [task('a', 'undo-a'), task('b', 'undo-b'), service('program')];
     const supervisor = machine.supervise({ steps });
@@ -198,7 +198,7 @@ describe('stopping', () => {
     expect([machine.owed, machine.hasStopped]).toEqual([[], true]);
   });
 
-  test('the end of one service is the end of all', async () => {
+  test('stops everything when a long-running step exits', async () => {
     const machine = new Machine({ db: { lastsMs: 50 } });
     machine.supervise({ steps: [service('db'), service('program')] });
     await machine.clock.run(100);
@@ -206,10 +206,10 @@ describe('stopping', () => {
   });
 });
 
-describe('health', () => {
+describe('health checks', () => {
   const check = { command: ['check'] as const, intervalMs: 100, timeoutMs: 50, attempts: 3 };
 
-  test('health is asked for when all has started, and ends the run after several failures in a row', async () => {
+  test('start after all steps, and fail the run after consecutive failures', async () => {
     const machine = new Machine({ check: { lastsMs: 10, code: 2 } });
     machine.supervise({ health: check });
     await machine.clock.run(500);
@@ -228,7 +228,7 @@ describe('health', () => {
     expect(machine.told.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'unhealthy', detail: 'ended with code 2' } });
   });
 
-  test('one that hangs is killed and counts as a failure', async () => {
+  test('are killed and count as failed when they hang', async () => {
     const machine = new Machine({ check: {} });
     machine.supervise({ health: { ...check, attempts: 1 } });
     await machine.clock.run(500);
@@ -236,7 +236,7 @@ describe('health', () => {
     expect(machine.told.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
   });
 
-  test('failures of --health do not count while a program still has time to start', async () => {
+  test('ignore failures during the start timeout', async () => {
     const machine = new Machine({ check: { lastsMs: 10, code: 2 } });
     machine.supervise({ health: { ...check, attempts: 2, startMs: 1_000 } });
     await machine.clock.run(1_110);
@@ -245,7 +245,7 @@ describe('health', () => {
     expect(machine.told.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
   });
 
-  test('failures of --health count from the first success on', async () => {
+  test('count failures after the first success', async () => {
     const behaviour: { lastsMs: number; code: number } = { lastsMs: 10, code: 0 };
     const machine = new Machine({ check: behaviour });
     machine.supervise({ health: { ...check, attempts: 1, startMs: 5_000 } });
@@ -255,7 +255,7 @@ describe('health', () => {
     expect(machine.told.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
   });
 
-  test('one that succeeds makes up for those before', async () => {
+  test('reset the failure count on success', async () => {
     const machine = new Machine({ check: { lastsMs: 10 } });
     machine.supervise({ health: { ...check, attempts: 1 } }, lease(5_000));
     await machine.clock.run(5_000);
@@ -266,7 +266,7 @@ describe('health', () => {
 describe('a monitor', () => {
   const monitor = { command: ['check'] as const, intervalMs: 1_000, timeoutMs: 50, attempts: 2, startMs: 60_000 };
 
-  test('holds the next step back until its first success, and then looks at its interval', async () => {
+  test('blocks the next step until its first success, then runs at its interval', async () => {
     const check: { lastsMs: number; code: number } = { lastsMs: 10, code: 1 };
     const machine = new Machine({ check });
     machine.supervise({ steps: [{ ...service('db'), monitor }, service('program')] }, lease(100_000));
@@ -280,7 +280,7 @@ describe('a monitor', () => {
     expect(machine.events.filter((event) => event.endsWith('check starts'))).toHaveLength(5);
   });
 
-  test('has the step started again in place, with those behind it, before the run ends', async () => {
+  test('restarts its step and the later ones before failing the run', async () => {
     const check: { lastsMs: number; code: number } = { lastsMs: 10, code: 0 };
     const behaviours = { check, disk: { lastsMs: 1 }, 'undo-disk': { lastsMs: 1 }, ip: { lastsMs: 1 } };
     const machine = new Machine(behaviours);
@@ -309,8 +309,8 @@ describe('a monitor', () => {
   });
 });
 
-describe('a restart in place', () => {
-  test('is for a step that ended, too; those that lie back ten minutes do not count', async () => {
+describe('a local restart', () => {
+  test('also applies to a step that exited, and stops counting after ten minutes', async () => {
     const machine = new Machine({ db: { lastsMs: 400_000 } });
     machine.supervise({ steps: [{ ...service('db'), restarts: 2 }] }, lease(10_000_000));
     await machine.clock.run(3_000_000);
@@ -318,7 +318,7 @@ describe('a restart in place', () => {
     expect(machine.alive).toEqual(new Set(['db']));
   });
 
-  test('is given up for a stop, which has all steps end once', async () => {
+  test('is abandoned on a stop, which stops each step once', async () => {
     const machine = new Machine({ a: { lastsMs: 1 }, undo: { lastsMs: 5 }, b: { lastsMs: 100 }, c: {} });
     const steps = [task('a', 'undo'), { ...service('b'), restarts: 5 }, service('c')];
     const supervisor = machine.supervise({ steps }, lease(100_000));
@@ -336,7 +336,7 @@ describe('a restart in place', () => {
   });
 });
 
-test('no step lives on when the lease may have ended, whatever the programs do, and all are undone', async () => {
+test('stops and undoes every step by the lease deadline, whatever the commands do', async () => {
   const behaviour = fc.record(
     {
       lastsMs: fc.nat(12_000),

@@ -1,28 +1,25 @@
 /**
- * When the steps of a program are started, started again, and stopped: in reverse, before the lease
- * can have ended; how one is killed: `running-command.ts`. Knows no process and no clock: the guard
- * gives it both.
+ * Starts and restarts the steps of a plan, and stops them in reverse order before the lease can
+ * expire. Processes and the clock are injected.
  */
 import type { Clock, Timer } from '@quorate/base';
 import { HealthWatch } from './health-watch.ts';
 import type { FromGuard, LeaseLimits, Plan, Step, StopReason, Words } from './protocol.ts';
 import { type Launch, RunningCommand } from './running-command.ts';
 
-/** The world of a supervisor. */
 export interface Surroundings {
   readonly clock: Pick<Clock, 'nowMs' | 'after'>;
   readonly launch: Launch;
   readonly tell: (message: FromGuard) => void;
-  /** What must be run, in this order, should the supervisor come to an end before it has. */
+  /** Receives the undo commands to run, in order, if the supervisor dies before it has run them. */
   readonly owe: (undos: readonly Words[]) => void;
 }
 
-/** When it is said that a step holds the others up. */
+/** Time after which a step that blocks the next one is reported. */
 const reminderMs = 10_000;
-/** A restart that lies back so long does not count any more. */
+/** Only restarts within this window count toward the limit. */
 const restartCountsMs = 600_000;
 
-/** A step that was begun. */
 interface Begun {
   readonly step: Step;
   readonly running: RunningCommand;
@@ -33,14 +30,14 @@ interface Begun {
 export class Supervisor {
   readonly #plan: Plan;
   readonly #world: Surroundings;
-  /** When each step was started again here. */
+  /** Times of each step's recent restarts. */
   readonly #restartedMs = new Map<Step, number[]>();
   #health: HealthWatch | undefined;
-  /** In the order of the plan. */
+  /** Started steps, in plan order. */
   readonly #begun: Begun[] = [];
-  /** While steps are stopped: so many are to remain. */
+  /** While stopping, the number of steps to leave running. */
   #remaining: number | undefined;
-  /** Undo commands of begun steps, the latest first. */
+  /** Undo commands of the started steps, most recent first. */
   #owed: readonly Words[] = [];
   #limits: LeaseLimits;
   #stopTimer: Timer | undefined;
@@ -48,7 +45,7 @@ export class Supervisor {
   #reason: StopReason | undefined;
   #hasStopped = false;
 
-  /** Begins at once. */
+  /** Starts the first step immediately. */
   constructor(plan: Plan, limits: LeaseLimits, world: Surroundings) {
     this.#plan = plan;
     this.#world = world;
@@ -57,7 +54,7 @@ export class Supervisor {
     this.#begin(0);
   }
 
-  /** The lease lives longer. */
+  /** Applies the deadlines of a lease renewal. */
   renewed(limits: LeaseLimits): void {
     const { clock, tell } = this.#world;
     if (this.#hasStopped) return;
@@ -68,7 +65,7 @@ export class Supervisor {
     tell({ kind: 'heard', limits });
   }
 
-  /** Stops everything in reverse order, once. */
+  /** Stops all steps in reverse order. Later calls have no effect. */
   stop(reason: StopReason): void {
     if (this.#reason !== undefined) return;
     this.#reason = reason;
@@ -77,8 +74,8 @@ export class Supervisor {
   }
 
   /**
-   * Ends every step at once. Undo commands still run: a disk or an address that is given up late is
-   * better than one that two machines keep.
+   * Kills all steps immediately. Undo commands still run, because releasing a disk or an address
+   * late is better than leaving it on two hosts.
    */
   kill(reason: StopReason): void {
     this.stop(reason);
@@ -109,7 +106,7 @@ export class Supervisor {
     if (stays) this.#goOn(index);
   }
 
-  /** The step has ended well or stays: the next one begins, when the monitor says that it may. */
+  /** Starts the next step, after this one's monitor has succeeded if it has one. */
   #goOn(index: number): void {
     if (this.#isStopped(index)) return;
     const begun = this.#begun[index]!;
@@ -134,7 +131,7 @@ export class Supervisor {
     this.#health.start();
   }
 
-  /** The step is started again here, if that is allowed; otherwise all ends. */
+  /** Restarts a failed step if its limit allows, and otherwise stops everything. */
   #failed(index: number, reason: StopReason): void {
     if (this.#isStopped(index)) return;
     const step = this.#plan.steps[index]!;
@@ -150,16 +147,16 @@ export class Supervisor {
     this.#stopDownTo(index);
   }
 
-  /** It is being stopped, or will be soon: what becomes of it is no news. */
+  /** True if the step is being stopped or is about to be, so that its exit is expected. */
   #isStopped(index: number): boolean {
     return this.#remaining !== undefined && index >= this.#remaining;
   }
 
-  /** Stops the steps behind the first `remaining`, and then begins again there unless all ends. */
+  /** Stops all but the first `remaining` steps, then restarts them unless the run is ending. */
   #stopDownTo(remaining: number): void {
     const isBusy = this.#remaining !== undefined;
     this.#remaining = Math.min(remaining, this.#remaining ?? remaining);
-    // The one that is just being stopped may have less time now.
+    // The step that is currently stopping may now have a shorter grace period.
     if (isBusy) void this.#begun.at(-1)?.running.stop(this.#patienceMs());
     else void this.#stopSteps();
   }
@@ -179,7 +176,7 @@ export class Supervisor {
       this.#begun.pop();
     }
     await Promise.all(checks);
-    // More was to be stopped meanwhile.
+    // More steps were scheduled to stop during the wait.
     if (this.#begun.length > this.#remaining!) return this.#stopSteps();
     if (this.#reason === undefined) {
       const next = this.#remaining!;
@@ -192,7 +189,9 @@ export class Supervisor {
     this.#world.tell({ kind: 'stopped', reason: this.#reason });
   }
 
-  /** Each step gets its share when there is no more time than until the end of the lease. */
+  /**
+   * Returns the grace period of a step. If the lease is expiring, the steps share the time left.
+   */
   #patienceMs(): number {
     const { stopTimeoutMs } = this.#plan;
     if (this.#reason?.why !== 'lease' && this.#reason?.why !== 'orphan') return stopTimeoutMs;

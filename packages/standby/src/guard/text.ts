@@ -1,7 +1,7 @@
-/** The texts of the guard's messages. */
+/** Log messages for guard events. */
 import type { ChildEnd, FromGuard, StopReason } from './protocol.ts';
 
-/** Undefined for what goes without saying. */
+/** Returns undefined for events that are not logged. */
 export function guardText(message: FromGuard): string | undefined {
   switch (message.kind) {
     case 'ready':

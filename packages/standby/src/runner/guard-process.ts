@@ -1,6 +1,6 @@
 /**
- * The runner's end of a guard: starts it, sends it the renewals of the lease, and receives the
- * state of the program.
+ * The runner's handle on the guard process: starts it, forwards lease renewals, and receives
+ * events.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { machineClock } from '@quorate/base/node';
@@ -10,7 +10,7 @@ import type { FromGuard, LeaseLimits, Plan, StopReason, ToGuard } from '../guard
 interface GuardTask {
   readonly plan: Plan;
   readonly limits: LeaseLimits;
-  /** Variables for the program, beside the runner's own. */
+  /** Additional environment variables for the program. */
   readonly environment: Readonly<Record<string, string>>;
   readonly onMessage: (message: FromGuard) => void;
 }
@@ -19,43 +19,42 @@ interface GuardTask {
 interface Run {
   readonly task: GuardTask;
   readonly finish: (reason: StopReason) => void;
-  /** Sessions in which the guard started commands. */
+  /** Sessions of the commands that may still be running. */
   readonly sessions: Set<number>;
   /** The process that keeps the watchdog device open. */
   watchdogHolder?: number;
   limits: LeaseLimits;
-  /** The guard has received it. */
+  /** True once the task has been sent to the guard. */
   hasBegun: boolean;
-  /** The guard was killed because it did not stop everything in time. */
+  /** True if the guard was killed for missing its deadline. */
   isOverdue: boolean;
-  /** When undo commands that are left over are given up. */
+  /** Deadline for the undo commands that run after the guard has died. */
   undoneByMs: number | undefined;
   watch: { cancel: () => void } | undefined;
 }
 
-/** Interval of the check for processes left without a guard. */
+/** Interval between checks for processes that outlived the guard. */
 const lookMs = 50;
 
 /**
- * Runs the program each time the member is active, through a guard in a process of its own. That
- * starts at once, so that a take-over does not wait for it, and is replaced at the next run when it
- * was killed.
+ * Runs the program through a guard process each time the member is active. The guard starts in
+ * advance so that it does not delay a failover. If it is killed, the next run replaces it.
  */
 export class GuardProcess {
   readonly #program: string;
   #child: ChildProcess;
   #isReady = false;
-  /** Ends what the guard leaves behind when it is killed; see DeadManSwitch. */
+  /** Session of the DeadManSwitch, which cleans up if the guard is killed. */
   #lastResort: number | undefined;
   #run: Run | undefined;
 
-  /** `program` is its file. */
+  /** `program` is the path of the guard's script. */
   constructor(program: string) {
     this.#program = program;
     this.#child = this.#start();
   }
 
-  /** Resolves with the reason when all processes of the program have ended. Never rejects. */
+  /** Resolves to the stop reason once all processes of the program have exited. Never rejects. */
   run(task: GuardTask): Promise<StopReason> {
     if (!this.#child.connected) this.#child = this.#start();
     return new Promise((finish) => {
@@ -72,19 +71,19 @@ export class GuardProcess {
     if (this.#run.hasBegun) this.#send({ kind: 'renewed', limits });
   }
 
-  /** `lease`: in the time that is left of it. */
+  /** Stops the program gracefully. With `lease`, it must stop before the lease expires. */
   stop(why: 'order' | 'lease'): void {
     if (this.#run?.hasBegun === true) this.#send({ kind: 'stop', why });
     else this.#finish({ why });
   }
 
-  /** Ends everything at once. */
+  /** Kills all steps immediately. */
   kill(): void {
     if (this.#run?.hasBegun === true) this.#send({ kind: 'kill' });
     else this.#finish({ why: 'order' });
   }
 
-  /** Ends the guard itself. Only while no program runs. */
+  /** Kills the guard. Call only while no program is running. */
   close(): void {
     this.#child.kill('SIGKILL');
   }
@@ -93,10 +92,9 @@ export class GuardProcess {
     this.#isReady = false;
     const child = spawn(process.execPath, [this.#program], {
       stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
-      // The service manager hears from the runner alone: the end of the program is not that of the
-      // service.
+      // Only the runner may notify the service manager, because the service outlives the program.
       env: { ...process.env, NOTIFY_SOCKET: undefined },
-      // Ctrl-C is for the runner alone.
+      // Keeps Ctrl-C from reaching the guard.
       detached: true,
     });
     child.on('message', (message: FromGuard) => this.#heard(message));
@@ -104,12 +102,12 @@ export class GuardProcess {
       if (child.pid === undefined)
         this.#finish({ why: 'ended', step: 'the guard', end: { at: 'start', reason: code ?? message } });
     });
-    // All it had to say has been heard then.
+    // Unlike 'exit', this event fires after all messages have been delivered.
     child.once('disconnect', () => this.#lost());
     return child;
   }
 
-  /** Waits until the guard listens: before, the limits would be outdated when it reads them. */
+  /** Sends the task only once the guard is ready, so that its deadlines are current on arrival. */
   #begin(): void {
     const run = this.#run;
     if (!this.#isReady || run === undefined) return;
@@ -139,7 +137,7 @@ export class GuardProcess {
     if (message.kind === 'stopped') this.#finish(message.reason);
   }
 
-  /** A guard that is frozen cannot stop anything. Killed, it takes everything with it. */
+  /** Kills a guard that misses its deadline, as a frozen one does. That also kills the program. */
   #watchGuard(run: Run, { killAtMs, endsAtMs }: LeaseLimits): void {
     run.watch?.cancel();
     const lateMs = (killAtMs + endsAtMs) / 2;
@@ -149,7 +147,7 @@ export class GuardProcess {
     });
   }
 
-  /** The guard is dead. */
+  /** Kills the remaining processes after the guard has died, and waits for the cleanup. */
   #lost(): void {
     const run = this.#run;
     if (run === undefined) return;
@@ -161,7 +159,7 @@ export class GuardProcess {
     else this.#finish({ why: run.isOverdue ? 'lease' : 'guard' });
   }
 
-  /** The undo commands have as long as a guard would give them. */
+  /** Checks for running undo commands, and kills them after the time that the guard would allow. */
   #isUndoing(run: Run): boolean {
     if (this.#lastResort === undefined || !isSessionAlive(this.#lastResort)) return false;
     const { steps, stopTimeoutMs, watchdog } = run.task.plan;

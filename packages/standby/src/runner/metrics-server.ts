@@ -1,4 +1,4 @@
-/** Serves metrics to Prometheus. Loads the library for them, which few runners need. */
+/** Serves Prometheus metrics. The library is loaded on demand, because few runners need it. */
 import { once } from 'node:events';
 import { createServer, type Server } from 'node:http';
 import type { Meter } from '@quorate/base';
@@ -8,7 +8,7 @@ export interface MetricsServer {
   close(): void;
 }
 
-/** Serves `/metrics` at `host:port`. Throws TypeError for another address. */
+/** Serves `/metrics` at `host:port`. Throws TypeError for an invalid address. */
 export async function serveMetrics(address: string): Promise<MetricsServer> {
   const [, host, port] = /^(.*):(\d+)$/.exec(address) ?? [];
   if (host === undefined || Number(port) > 65_535) {

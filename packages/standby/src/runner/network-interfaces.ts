@@ -1,11 +1,11 @@
 /**
- * The addresses of this machine, also of interfaces whose network is cut, which Node.js leaves out.
+ * Lists the host's addresses, including those on interfaces without a link, which Node.js omits.
  */
 import { execFileSync } from 'node:child_process';
 import { networkInterfaces } from 'node:os';
 import type { Interfaces } from './address-step.ts';
 
-/** As `ip -json address` prints an interface. */
+/** An interface in the output of `ip -json address`. */
 interface PrintedInterface {
   readonly ifname: string;
   readonly flags: readonly string[];
@@ -17,7 +17,7 @@ export function allInterfaces(): Interfaces {
     const text = execFileSync('ip', ['-json', 'address'], { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] });
     return Object.fromEntries((JSON.parse(text) as PrintedInterface[]).map(entryOf));
   } catch {
-    // There is no such program, or one that does not print JSON.
+    // `ip` is missing or does not support JSON.
     return networkInterfaces();
   }
 }

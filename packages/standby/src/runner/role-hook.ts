@@ -1,11 +1,11 @@
-/** Runs a command at every change of the member's role, one after the other. */
+/** Runs the `--on-change` command for each role change, one at a time. */
 import type { Clock } from '@quorate/base';
 import { endText } from '../guard/text.ts';
 import type { StandbyChange } from '../member-options.ts';
 import { runBriefly } from './run-briefly.ts';
 
 interface RoleHookOptions {
-  /** For the shell; empty for none. */
+  /** A shell command; empty to disable the hook. */
   readonly command: string;
   readonly environment: Readonly<Record<string, string>>;
   readonly clock: Pick<Clock, 'after'>;
@@ -32,7 +32,7 @@ export class RoleHook {
     this.#last = this.#last.then(() => this.#run(environment));
   }
 
-  /** Resolves when all changes have been reported. */
+  /** Resolves once the command has run for every change. */
   finish(): Promise<void> {
     return this.#last;
   }

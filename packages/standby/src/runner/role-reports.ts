@@ -1,7 +1,4 @@
-/**
- * Reports a runner's role: to the operator by lines on stderr, to the service manager, to a
- * command, and to Prometheus.
- */
+/** Reports role changes to the log, the service manager, the hook command and Prometheus. */
 import { logLine } from '../guard/log-line.ts';
 import type { StandbyChange } from '../member-options.ts';
 import { RoleHook } from './role-hook.ts';
@@ -33,13 +30,13 @@ export class RoleReports {
     this.#hook.changed(change);
   }
 
-  /** The runner was asked to end. */
+  /** Reports that the runner received a signal to exit. */
   stopping(signal: string): void {
     this.log(`stopping at ${signal}`);
     this.#notify('STOPPING=1');
   }
 
-  /** Resolves when the command has heard of everything. */
+  /** Resolves once the hook command has run for every change. */
   finish(): Promise<void> {
     return this.#hook.finish();
   }

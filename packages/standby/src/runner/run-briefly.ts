@@ -1,4 +1,4 @@
-/** Runs a command of the runner itself to its end; one that takes too long is killed. */
+/** Runs one of the runner's own commands to completion, and kills it after a timeout. */
 import type { Clock } from '@quorate/base';
 import { launchCommand } from '../guard/launch-command.ts';
 import type { ChildEnd, Words } from '../guard/protocol.ts';
@@ -8,7 +8,7 @@ const limitMs = 30_000;
 
 interface Surroundings {
   readonly clock: Pick<Clock, 'after'>;
-  /** Beside the runner's own. */
+  /** Additional environment variables. */
   readonly environment?: Readonly<Record<string, string>>;
 }
 

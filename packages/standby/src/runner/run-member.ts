@@ -1,4 +1,4 @@
-/** Runs a program in a standby group: `kvctl standby run`, without the command line. */
+/** The implementation of `kvctl standby run`, apart from flag parsing. */
 import type { Clock } from '@quorate/base';
 import type { Space } from '@quorate/client';
 import type { Plan, StopReason } from '../guard/protocol.ts';
@@ -12,31 +12,31 @@ export interface RunnerOptions {
   readonly group: string;
   readonly member: StandbyMemberOptions;
   readonly plan: Plan;
-  /** Ends with the program. */
+  /** Exits when the program does. */
   readonly once: boolean;
-  /** Where the program keeps its data; empty for none. */
+  /** Path of the program's state file; empty for none. */
   readonly stateFile: string;
-  /** For the shell, at each change of role; empty for none. */
+  /** Shell command to run on each role change; empty for none. */
   readonly onChange: string;
-  /** `host:port` that serves metrics; empty for none. */
+  /** `host:port` on which to serve metrics; empty for none. */
   readonly listenMetrics: string;
 }
 
-/** The process that a runner is in. */
+/** The runner's interface to its process. */
 export interface RunnerWorld {
   readonly clock: Clock;
   readonly env: Readonly<Record<string, string | undefined>>;
-  /** Takes lines for the operator. */
+  /** Writes log output. */
   readonly write: (text: string) => void;
-  /** Calls `fn` at SIGINT and SIGTERM, until the returned function is called. */
+  /** Calls `fn` on SIGINT and SIGTERM, until the returned function is called. */
   readonly onInterrupt: (fn: (signal: string) => void) => () => void;
-  /** Returns the file of the guard, which is a program of its own. */
+  /** Returns the path of the guard's script. */
   readonly findGuard: () => string;
 }
 
 /**
- * Until the process is asked to end, or the program has ended where that is asked for: resolves to
- * how. The member has left the group then. Rejects with TypeError for an option that is wrong.
+ * Runs until the process is interrupted, then leaves the group. With `once`, it also ends when the
+ * program does, and resolves to the stop reason. Rejects with TypeError for an invalid option.
  */
 export async function runMember(
   space: Space,

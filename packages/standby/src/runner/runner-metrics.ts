@@ -3,14 +3,13 @@ import type { Counter, Meter } from '@quorate/base';
 import type { StandbyChange } from '../member-options.ts';
 import type { StandbyCondition, StandbyStatus } from '../status.ts';
 
-/** The part of a member that metrics look at. */
 interface ObservedMember {
   readonly group: string;
   readonly name: string;
   readonly status: StandbyStatus | undefined;
 }
 
-/** A table, so that the compiler misses a new one. */
+/** A record instead of an array, so that omitting a condition is a compile error. */
 const conditions: Readonly<Record<StandbyCondition, true>> = {
   active: true,
   standby: true,

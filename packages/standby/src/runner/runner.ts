@@ -1,7 +1,6 @@
 /**
- * Keeps one member in its group, and has its program run while it is active; the steps of the
- * program are started and stopped by `guard/supervisor.ts`. Stops the program before it lets
- * another member be active.
+ * Keeps a member in its group, and runs its program through the guard while it is active. The role
+ * is released only after the program has stopped.
  */
 import { machineClock } from '@quorate/base/node';
 import type { Space } from '@quorate/client';
@@ -19,7 +18,7 @@ import type { RunnerOptions, RunnerWorld } from './run-member.ts';
 import { StateFile } from './state-file.ts';
 import { disarmLeftoverWatchdog, watchdogObstacle } from './watchdog-device.ts';
 
-/** A signal that comes again so soon is an echo: a terminal's Ctrl-C may reach a process twice. */
+/** A repeated signal within this time is ignored, because Ctrl-C may reach a process twice. */
 const echoMs = 1_000;
 
 export class Runner {
@@ -28,10 +27,10 @@ export class Runner {
   readonly #world: RunnerWorld;
   readonly #reports: RoleReports;
   #guard: GuardProcess | undefined;
-  /** Resolves when nothing of an earlier runner is left; undefined before this one has joined. */
+  /** Resolves once a previous runner's leftovers are undone; undefined until that has started. */
   #cleaned: Promise<void> | undefined;
 
-  /** Registers the member in the background. Throws TypeError for an option that is wrong. */
+  /** Registers the member in the background. Throws TypeError for an invalid option. */
   constructor(space: Space, options: RunnerOptions, { reports, ...world }: RunnerWorld & { reports: RoleReports }) {
     this.#options = options;
     this.#world = world;
@@ -40,13 +39,13 @@ export class Runner {
       ...options.member,
       reportsReady: true,
       onRole: (change) => {
-        // The name is ours now, so no other process is active under it.
+        // The name is now ours, so no other process is active under it.
         if (change.role === 'standby') this.#cleaned ??= this.#undoLeftovers();
         reports.changed(change);
       },
       onDeadline: (deadlineMs) => {
         this.#guard?.renewed(this.#limits(deadlineMs));
-        // The delay was made shorter: there is no more time than the old one left.
+        // The failover delay was shortened below what the watchdog needs.
         if (this.#watchdogObstacle !== undefined) this.#guard?.stop('lease');
       },
       onProblem: (problem) =>
@@ -54,7 +53,7 @@ export class Runner {
     });
   }
 
-  /** See `runMember`. The first signal stops the program, the second one kills it. */
+  /** The first signal stops the program gracefully, and the second kills it. */
   async run(): Promise<StopReason | undefined> {
     const { clock, findGuard, onInterrupt } = this.#world;
     const stop = new AbortController();
@@ -88,7 +87,8 @@ export class Runner {
 
   async #serve(role: HeldRole, guard: GuardProcess, stop: AbortSignal): Promise<StopReason> {
     const reason = await this.#runProgram(role, guard, stop);
-    // A guard that missed the renewals of a valid lease runs on a machine that is too slow.
+    // If the guard missed renewals of a valid lease, the host is too slow, which counts as a
+    // failure.
     const isLeaseLost = role.signal.aborted || this.#world.clock.nowMs() >= role.deadlineMs;
     if (!isFailure(reason) && (reason.why !== 'lease' || isLeaseLost)) {
       await role.release();
@@ -99,7 +99,7 @@ export class Runner {
     return reason;
   }
 
-  /** Resolves when nothing of the program is left. */
+  /** Resolves once all processes of the program have exited. */
   async #runProgram(role: HeldRole, guard: GuardProcess, stop: AbortSignal): Promise<StopReason> {
     const { clock } = this.#world;
     const { log } = this.#reports;
@@ -141,7 +141,7 @@ export class Runner {
     return reason.why === 'lease' ? (unfit() ?? reason) : reason;
   }
 
-  /** Why the watchdog does not fit the group's settings. */
+  /** Explains why the watchdog's timeout is too long for the group; undefined if it fits. */
   get #watchdogObstacle(): string | undefined {
     const { watchdog } = this.#options.plan;
     const { failoverDelay } = this.member.status?.settings ?? standbyDefaults;
@@ -168,7 +168,8 @@ export class Runner {
 
   #heard(message: FromGuard): void {
     if (message.kind === 'restarting') this.#reports.metrics?.restarted();
-    // Why it stops as it was asked to has been said, and what follows when it failed as well.
+    // Skips events that are logged elsewhere: by the guard, with the stop request, or with the role
+    // change.
     const isKnown =
       message.isLogged === true ||
       (message.kind === 'stopping' && message.reason.why === 'order') ||
@@ -177,15 +178,15 @@ export class Runner {
     if (text !== undefined) this.#reports.log(text);
   }
 
-  /** The last quarter of the lease is for stopping, and the last tenth for what is left then. */
+  /** Stopping starts with 25% of the lease left, and the remaining processes are killed at 10%. */
   #limits(deadlineMs: number): LeaseLimits {
     const { clock } = this.#world;
     const { failoverDelay } = this.member.status?.settings ?? standbyDefaults;
-    // In this order: frozen between the two, it must not find more time than there is.
+    // The clocks are read in this order so that a pause between them cannot extend the deadline.
     const nowMs = machineClock.nowMs();
     const leftMs = deadlineMs - clock.nowMs();
     const endsAtMs = nowMs + leftMs;
-    // The lease may still be a short one when the delay has just been made longer.
+    // Right after the failover delay was increased, the current lease may still have the old TTL.
     const wholeMs = Math.min(failoverDelay * 1_000, leftMs * 1.5);
     return { stopAtMs: endsAtMs - wholeMs / 4, killAtMs: endsAtMs - wholeMs / 10, endsAtMs };
   }
@@ -205,7 +206,7 @@ export class Runner {
   }
 }
 
-/** Whether the program is to blame. */
+/** Checks whether a stop counts as a failure of the program. */
 function isFailure({ why }: StopReason): boolean {
   return why === 'ended' || why === 'unhealthy' || why === 'guard';
 }

@@ -1,9 +1,9 @@
-/** Notifies the service manager when a runner has joined its group, and when it stops. */
+/** Notifies the service manager when a runner has joined its group and when it stops. */
 import { type Facts, silentLogger } from '@quorate/base';
 
 type ServiceState = 'READY=1' | 'STOPPING=1';
 
-/** Each state is reported once; nothing happens without a service manager. */
+/** Reports each state once. Does nothing without a service manager. */
 export function serviceNotifier(
   environment: Readonly<Record<string, string | undefined>>,
   log: (text: string) => void,

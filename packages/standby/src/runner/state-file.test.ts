@@ -19,7 +19,7 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-/** A file of a role that has this state; `saved` is what was saved since. */
+/** Creates a state file for a role with the given state. `saved` records each save. */
 function open(state?: string, fail: () => unknown = () => undefined) {
   const clock = new ManualClock();
   const saved: string[] = [];
@@ -34,7 +34,7 @@ function open(state?: string, fail: () => unknown = () => undefined) {
   return { clock, saved, lines, file };
 }
 
-test('the program finds what the last one saved, and what it changes is saved', async () => {
+test('restores the previous state and saves changes', async () => {
   writeFileSync(path, 'of an earlier time');
   const { clock, saved, file } = open('1');
   expect(readFileSync(path, 'utf8')).toBe('1');
@@ -49,7 +49,7 @@ test('the program finds what the last one saved, and what it changes is saved', 
   expect(clock.timerCount).toBe(0);
 });
 
-test('a file that cannot be replaced is written', () => {
+test('writes in place if the file cannot be replaced', () => {
   vi.spyOn(fs, 'renameSync').mockImplementation(() => {
     throw new Error('EBUSY');
   });
@@ -59,7 +59,7 @@ test('a file that cannot be replaced is written', () => {
   expect(existsSync(`${path}.new`)).toBe(false);
 });
 
-test('a group without a state begins with the file that is there, or with none', async () => {
+test('starts from the existing file, or none, if there is no saved state', async () => {
   const { file, saved } = open();
   expect(existsSync(path)).toBe(false);
   await file.finish();
@@ -70,7 +70,7 @@ test('a group without a state begins with the file that is there, or with none',
   expect(seeded.saved).toEqual(['seed']);
 });
 
-test('what cannot be saved is told once and tried again', async () => {
+test('logs a failed save once and retries it', async () => {
   let failure: Error | undefined = new Error('no leader');
   const { clock, saved, lines, file } = open('1', () => failure);
   writeFileSync(path, '22');
@@ -85,7 +85,7 @@ test('what cannot be saved is told once and tried again', async () => {
   await file.finish();
 });
 
-test('nothing is saved any more when the role is lost', async () => {
+test('stops saving once the role is lost', async () => {
   const { clock, lines } = open('1', () => new RoleLostError());
   writeFileSync(path, '22');
   await clock.run(5_000);

@@ -1,17 +1,17 @@
 /**
- * The program's own data, in a file: written before the program starts, from what the last active
- * member saved, and saved for the next one while the program runs and when it has ended.
+ * Replicates the program's state file. The file is restored before the program starts, and saved
+ * while it runs and after it exits.
  */
 import { readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import type { Clock, Timer } from '@quorate/base';
 import { errorText } from '@quorate/client/internal';
 import { type ActiveRole, RoleLostError } from '../held-role.ts';
 
-/** Largest state that the store accepts for a group. */
+/** Maximum size of a role's saved state. */
 const bytesMax = 1024 * 1024;
-/** How often it is looked whether the file has changed. */
+/** Interval between checks for changes to the file. */
 const lookMs = 1_000;
-/** A store that does not answer must not keep the member from leaving. */
+/** An unresponsive cluster must not keep the member from leaving. */
 const saveMaxMs = 5_000;
 
 interface StateFileOptions {
@@ -23,26 +23,26 @@ interface StateFileOptions {
 
 export class StateFile {
   readonly #options: StateFileOptions;
-  /** The state in the store. */
+  /** The contents last saved in the cluster. */
   #saved: Buffer | undefined;
-  /** Of the file when it was read last. */
+  /** Fingerprint of the file when it was last read. */
   #seen = '';
   #problem = '';
   #next: Timer | undefined;
   #saving: Promise<void> = Promise.resolve();
   #isOver = false;
 
-  /** Throws what node:fs throws when the file cannot be written. */
+  /** Throws the error of node:fs if the file cannot be written. */
   constructor(options: StateFileOptions) {
     const { path, role } = options;
     this.#options = options;
     this.#saved = role.state;
-    // A group without a state begins with the file that is there.
+    // Without saved state, an existing local file is the initial state.
     if (role.state !== undefined) replaceFile(path, role.state);
     this.#lookLater();
   }
 
-  /** Saves what the program left; afterwards the file is let alone. */
+  /** Saves the file a final time and stops polling. */
   async finish(): Promise<void> {
     this.#isOver = true;
     this.#next?.cancel();
@@ -58,7 +58,7 @@ export class StateFile {
     });
   }
 
-  /** Never rejects: what could not be saved is tried again at the next look. */
+  /** Saves the file if it has changed. Never rejects: the next poll retries. */
   async #look(): Promise<void> {
     try {
       const seen = this.#identity();
@@ -67,14 +67,14 @@ export class StateFile {
       const { size } = statSync(path);
       if (size > bytesMax) throw new Error(`${path} has ${size} bytes, the most is ${bytesMax}`);
       const state = readFileSync(path);
-      // It is being written just now.
+      // The file changed while it was being read.
       if (this.#identity() !== seen && !this.#isOver) return;
       if (this.#saved === undefined || !state.equals(this.#saved)) await this.#save(state);
       this.#seen = seen;
       this.#tell('');
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return;
-      // Its successor has it now.
+      // The state now belongs to the successor.
       if (error instanceof RoleLostError) this.#isOver = true;
       this.#tell(`the state was not saved: ${errorText(error)}`);
     }
@@ -85,13 +85,13 @@ export class StateFile {
     this.#saved = state;
   }
 
-  /** Changes with every write. */
+  /** Returns a value that changes with every write to the file. */
   #identity(): string {
     const { ino, size, mtimeNs } = statSync(this.#options.path, { bigint: true });
     return `${ino} ${size} ${mtimeNs}`;
   }
 
-  /** Each problem once, until it is over. */
+  /** Logs a problem only when it differs from the previous one. */
   #tell(problem: string): void {
     if (problem !== '' && problem !== this.#problem) this.#options.log(problem);
     this.#problem = problem;
@@ -99,8 +99,8 @@ export class StateFile {
 }
 
 /**
- * In one step: the program finds the whole file or none. One that is mounted by itself, as into a
- * container, has no place for another beside it and cannot be replaced, only written.
+ * Replaces the file atomically. Falls back to writing in place for a file that cannot be renamed
+ * over, such as one that is bind-mounted into a container.
  */
 function replaceFile(path: string, bytes: Buffer): void {
   const temporary = `${path}.new`;

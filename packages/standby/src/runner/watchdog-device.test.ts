@@ -8,7 +8,7 @@ import { watchdogObstacle, watchdogTimeout } from './watchdog-device.ts';
 const directory = mkdtempSync(join(tmpdir(), 'quorate-watchdogs-'));
 afterAll(() => rmSync(directory, { recursive: true }));
 
-/** As the kernel describes a device. */
+/** Writes fake sysfs attributes for a device. */
 function describe(name: string, files: Readonly<Record<string, string>>): void {
   mkdirSync(join(directory, name));
   for (const [file, text] of Object.entries(files)) writeFileSync(join(directory, name, file), `${text}\n`);
@@ -39,7 +39,7 @@ test('rejects a missing device and a regular file, even with a timeout', () => {
   expect(() => watchdogTimeout(path, 3_000, directory)).toThrow(`${path} is not a watchdog device`);
 });
 
-test('a reset must come well before another machine takes over', () => {
+test('limits the timeout to half the failover delay', () => {
   expect(watchdogObstacle(5_000, 10)).toBeUndefined();
   expect(watchdogObstacle(6_000, 10)).toBe('its timeout of 6s is more than half the failover delay of 10s');
 });

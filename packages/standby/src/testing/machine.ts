@@ -1,11 +1,11 @@
-/** A program in a standby group on a machine of its own, for tests of members as they are. */
+/** A simulated host that runs a real standby group member. */
 import { Deferred } from '@quorate/base';
 import { StandbyGroup } from '../group.ts';
 import type { ActiveRole } from '../held-role.ts';
 import type { StandbyMemberOptions } from '../member-options.ts';
 import type { Line, World } from './world.ts';
 
-/** A program in the group `g` on a machine of its own, and what happened to it. */
+/** Runs a program in the group `g` with its own client, and records its events. */
 export class Machine {
   readonly line: Line;
   readonly name: string;
@@ -13,11 +13,11 @@ export class Machine {
   readonly problems: (string | undefined)[] = [];
   readonly stop: AbortController = new AbortController();
   role: ActiveRole | undefined;
-  /** When the program last had to stop. */
+  /** When the program was last told to stop. */
   stoppedMs = 0;
   startedMs = 0;
   deadlineMs = 0;
-  /** The program's work while it is active; by default it waits until it has to stop. */
+  /** The program's work while it is active. By default, it waits for the abort signal. */
   work: (role: ActiveRole) => Promise<void> = (role) => Promise.race([aborted(role.signal), this.failure.promise]);
   readonly failure: Deferred<never> = new Deferred<never>();
   readonly ended: Promise<unknown>;
@@ -52,7 +52,6 @@ export class Machine {
   }
 }
 
-/** Resolves when the signal is aborted. */
 export function aborted(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     if (signal.aborted) resolve();

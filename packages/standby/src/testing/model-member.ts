@@ -1,6 +1,6 @@
 /**
- * A member that does what `decide` says on a model of the store, without a client: it can die, be
- * cut off, be behind with what it sees, and have a program that fails.
+ * A model member that follows `decide` against the model store, without a client. It can crash, be
+ * partitioned, observe events late, and have a failing program.
  */
 import { decide } from '../decide.ts';
 import type { GroupKeys } from '../keys.ts';
@@ -16,20 +16,20 @@ export type Traits = Pick<MemberRecord, 'priority' | 'realm' | 'servesBelow' | '
 interface Role {
   readonly slot: number;
   readonly token: number;
-  /** Told to stop; the program takes until then. */
+  /** When the program will have stopped, once it has been told to. */
   stopping?: { readonly untilMs: number; readonly to: string | undefined; readonly ordered: boolean };
 }
 
-/** Milliseconds a program takes to stop when it is told. */
+/** Time that a program takes to stop. */
 const stopMs = 300;
 
 export class ModelMember {
   readonly name: string;
   readonly traits: Traits;
   isAlive = true;
-  /** It reaches the store again then. */
+  /** When the partition ends. */
   cutUntilMs = 0;
-  /** It sees nothing new until then. */
+  /** When it resumes receiving events. */
   blindUntilMs = 0;
   role: Role | undefined;
   readonly #store: ModelStore;
@@ -48,7 +48,7 @@ export class ModelMember {
     this.#view = new GroupView(keys);
   }
 
-  /** As with kill -9, of the program too. */
+  /** Simulates SIGKILL of both the member and its program. */
   die(): void {
     this.isAlive = false;
     this.role = undefined;
@@ -58,7 +58,7 @@ export class ModelMember {
     this.#health = new ProgramHealth();
   }
 
-  /** Its program ends with an error. */
+  /** Simulates a program failure. */
   fail(nowMs: number): void {
     if (this.role === undefined || this.role.stopping !== undefined) return;
     this.#health.failed('exit 1', nowMs);
@@ -87,12 +87,12 @@ export class ModelMember {
     this.#act(lease.id, nowMs);
   }
 
-  /** The program is dead before the lease can have ended. */
+  /** The program is killed before the lease can expire. */
   #checkDeadline(nowMs: number): void {
     if (this.#lease !== undefined && nowMs + 100 >= this.#lease.sentMs + this.#lease.ttlMs) this.#lose();
   }
 
-  /** Its lease was taken away: it stops its program, and tells the others. */
+  /** Handles a revoked lease: stops the program and records the release. */
   #end(nowMs: number): void {
     const { role } = this;
     if (role !== undefined) {
@@ -103,7 +103,7 @@ export class ModelMember {
     this.#lose();
   }
 
-  /** How long the leases of active members live. */
+  /** Polls the leases of the active members. */
   #ask(nowMs: number): void {
     for (const slot of this.#view.held) {
       const { lease, seen } = this.#view.slot(slot).holder!;

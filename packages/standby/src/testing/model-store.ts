@@ -1,6 +1,6 @@
 /**
- * A store in a few lines, for tests of what members decide: transactions of equality, leases that
- * end, and a log of events that each observer reads at its own pace.
+ * A minimal store for testing decisions: transactions with equality comparisons, expiring leases,
+ * and an event log that each observer reads at its own pace.
  */
 import { type Compare, CompareCompareTarget, KeyValue, type TxnRequest } from '@quorate/proto';
 import type { LeaseAnswer } from '../seen-lease.ts';
@@ -23,14 +23,14 @@ export class ModelStore {
     return id;
   }
 
-  /** False when it has ended. */
+  /** Returns false if the lease has expired. */
   renew(id: bigint, nowMs: number): boolean {
     const lease = this.#leases.get(id);
     if (lease !== undefined) lease.untilMs = nowMs + lease.ttlMs;
     return lease !== undefined;
   }
 
-  /** What a member is told that asks for it. */
+  /** Returns the equivalent of a LeaseTimeToLive response. */
   timeToLive(id: bigint, nowMs: number): LeaseAnswer {
     const { ttlMs, untilMs } = this.#leases.get(id) ?? { ttlMs: 0, untilMs: nowMs - 1_000 };
     return { answeredMs: nowMs, ttl: Math.floor((untilMs - nowMs) / 1_000), grantedTTL: ttlMs / 1_000 };
@@ -43,7 +43,7 @@ export class ModelStore {
     });
   }
 
-  /** Ends the leases whose time is up. */
+  /** Revokes the expired leases. */
   advance(nowMs: number): void {
     for (const [id, { untilMs }] of [...this.#leases]) if (untilMs <= nowMs) this.revoke(id);
   }
@@ -52,7 +52,7 @@ export class ModelStore {
     this.#write(() => this.#put(Buffer.from(key), Buffer.from(JSON.stringify(value)), 0n));
   }
 
-  /** Whether it took effect: the revision is that of the store then. */
+  /** Returns whether the transaction succeeded. Its revision is then the store's current one. */
   txn({ compare = [], success = [], failure = [] }: Partial<TxnRequest>): boolean {
     const succeeded = compare.every((one) => this.#holds(one));
     const ops = succeeded ? success : failure;
@@ -68,7 +68,7 @@ export class ModelStore {
     return succeeded;
   }
 
-  /** All changes are one revision. */
+  /** Applies all changes in one revision. */
   #write(change: () => void): void {
     const before = this.events.length;
     this.revision += 1;

@@ -1,6 +1,5 @@
 /**
- * A store in memory whose leases end, and clients that can be cut off from it one by one, for tests
- * of members as they are.
+ * An in-memory store with expiring leases, and real clients that can be partitioned individually.
  */
 import { SeededRandom } from '@quorate/base';
 import { Client, RpcError } from '@quorate/client';
@@ -8,29 +7,28 @@ import { FakeNetwork, type FakeStream, MiniCluster, type VirtualClock } from '@q
 import { KvError, type KvErrorCode, kvService, LeaseKeepAliveRequest, Status, watchService } from '@quorate/proto';
 
 const endpoints = ['a:1', 'b:1', 'c:1'];
-/** How often the store looks for leases that have ended. */
+/** Interval between checks for expired leases. */
 const lookMs = 100;
-/** Ten minutes. */
 const settleRoundsMax = 6_000;
 
-/** A client with its own way to the store. */
+/** A client with its own connection to the store. */
 export interface Line {
   readonly client: Client;
-  /** Answers nothing and takes no connections, until it is mended. */
+  /** Drops all responses and refuses connections until the link is repaired. */
   cut(): void;
   mend(): void;
-  /** The next write takes effect, and the way to the store is cut before it is answered. */
+  /** Applies the next write, then cuts the link before the response. */
   cutAfterWrite(): void;
-  /** The next write is never answered and takes no effect, as when the store's leader dies. */
+  /** Drops the next write without a response, as a leader failure does. */
   loseWrite(): void;
-  /** Refuses all calls but renewals, as a store does after the user was deleted. */
+  /** Rejects all calls except renewals, as a server does after the user is deleted. */
   refuse(code: KvErrorCode | undefined): void;
 }
 
 export class World {
   readonly cluster: MiniCluster = new MiniCluster();
   readonly clock: VirtualClock = this.cluster.clock;
-  /** As with a store that has no leader: all leases restart when it has one again. */
+  /** Simulates a leaderless cluster. All leases restart when it recovers. */
   isLeaderless = false;
   readonly #renewedMs = new Map<bigint, number>();
   #heldUntilMs = 0;
@@ -96,7 +94,7 @@ export class World {
     };
   }
 
-  /** Lets time pass until `promise` settles. Throws when that takes too long. */
+  /** Advances the clock until `promise` settles. Throws if that takes too long. */
   async during<T>(promise: Promise<T>): Promise<T> {
     let isSettled = false;
     const mark = (): void => {
@@ -110,12 +108,12 @@ export class World {
     return promise;
   }
 
-  /** Renewals take effect, and are answered, only at `untilMs`. */
+  /** Delays renewals and their responses until `untilMs`. */
   holdRenewals(untilMs: number): void {
     this.#heldUntilMs = untilMs;
   }
 
-  /** As an etcd does that led, stood still and goes on: their holders are there. */
+  /** Revokes the leases of live holders, as an etcd leader can after a pause. */
   endAllLeases(): void {
     for (const id of [...this.cluster.leases.keys()]) this.cluster.endLease(id);
   }
