@@ -27,7 +27,7 @@ ask('[fd00::100]');`;
 
 const setup = needsNetworkHosts();
 describe.skipIf(setup.skip === true || findProgram('arping') === undefined)(
-  'an address that moves',
+  'a virtual IP',
   { ...setup, timeout: 600_000 },
   () => {
     const directory = mkdtempSync(join(tmpdir(), 'quorate-address-'));

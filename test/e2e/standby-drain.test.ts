@@ -38,7 +38,7 @@ function noted(): ReadonlyMap<string, number> {
   );
 }
 
-const title = 'a machine is drained of five groups, each of which is down only while it stops and starts';
+const title = 'drains a host from five groups, each of which is down only while it stops and starts';
 
 test(title, { ...needs('date'), timeout: 300_000 }, async () => {
   const cluster = await KvdCluster.start(1, calm);
@@ -71,7 +71,7 @@ async function drainOn(endpoint: string): Promise<void> {
     const { stdout } = await runKvctl([...standby, 'status', '-w', 'json']);
     return JSON.parse(stdout).groups.every((one: { standby: string[] }) => one.standby.includes('b')) || undefined;
   });
-  expect(await runKvctl([...standby, 'drain', '--machine', 'a'])).toMatchObject({ code: 0 });
+  expect(await runKvctl([...standby, 'drain', '--host', 'a'])).toMatchObject({ code: 0 });
   // The command returns when the role has moved, slightly before the program starts.
   const at = await waitFor('all run at b', 60_000, async () => {
     const all = noted();

@@ -237,14 +237,14 @@ const faults: readonly Fault[] = [
 ];
 
 async function play(group: Group): Promise<void> {
-  await group.admin.set({ failoverDelay, takeBack: true, takeBackDelay: 1 });
+  await group.admin.set({ failoverDelay, failback: true, failbackDelay: 1 });
   for (const [name, priority] of Object.entries({ preferred: 10, stubborn: 5, plain: 0 }))
     await group.add(name, priority);
   const takeOvers: { readonly fault: string; readonly seconds: number }[] = [];
   /** The fault that was injected while each token was current. */
   const struck: { readonly fault: string; readonly token: number }[] = [];
   /** Tokens of programs that started while their predecessor was frozen. */
-  const besideFrozen = new Set<number>();
+  const overlappedFrozen = new Set<number>();
   for (let round = 0; round < rounds; round++) {
     const active = await group.settled();
     const { name: fault, isHarmless, mayOverlap, strike } = faults[round % faults.length]!;
@@ -258,12 +258,12 @@ async function play(group: Group): Promise<void> {
     await mend();
     if (mayOverlap !== true) continue;
     await group.settled();
-    for (const { token } of startsIn(group.directory)) if (token > active.token) besideFrozen.add(token);
+    for (const { token } of startsIn(group.directory)) if (token > active.token) overlappedFrozen.add(token);
   }
   await group.settled();
   if (isLong) console.log(takeOvers.map(({ fault, seconds }) => `${seconds.toFixed(1)} s: ${fault}`).join('\n'));
   const starts = startsIn(group.directory);
-  const overlaps = starts.filter(({ isAlone, token }) => !isAlone && !besideFrozen.has(token));
+  const overlaps = starts.filter(({ isAlone, token }) => !isAlone && !overlappedFrozen.has(token));
   const faultBefore = (token: number): string | undefined => struck.findLast((one) => one.token < token)?.fault;
   expect(overlaps.map((start) => ({ ...start, after: faultBefore(start.token) }))).toEqual([]);
   for (const [i, start] of starts.slice(1).entries()) {

@@ -43,7 +43,7 @@ await group.run(async ({ token, signal, isActive }) => {
 `;
 
 /** Enables authentication, with only the permissions that the group and the program need. */
-async function turnUsersOn(endpoints: readonly string[]): Promise<void> {
+async function enableAuth(endpoints: readonly string[]): Promise<void> {
   const client = new Client({ endpoints });
   const { auth } = client;
   await auth.userAdd('root', 'secret');
@@ -107,7 +107,7 @@ for (const { name, isThere, start } of stores) {
     const runners = new Map<string, Runner>();
     beforeAll(async () => {
       store = await start();
-      await turnUsersOn(store.endpoints);
+      await enableAuth(store.endpoints);
       client = new Client({ endpoints: store.endpoints, username: 'reporter', password: 'secret' });
     });
     afterEach(() => Promise.all([...runners.values()].map((runner) => runner.kill())));

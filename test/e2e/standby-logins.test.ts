@@ -46,7 +46,7 @@ async function startEtcd(): Promise<Store> {
   return { plain: etcd.endpoint, secure: etcd.secureEndpoint, stop: async () => etcd.stop() };
 }
 
-async function turnUsersOn(auth: Auth): Promise<void> {
+async function enableAuth(auth: Auth): Promise<void> {
   await auth.userAdd('root', password);
   await auth.roleAdd('root');
   await auth.userGrantRole('root', 'root');
@@ -137,7 +137,7 @@ async function play(group: Group, store: Store): Promise<void> {
   await group.expire();
   const lost = ['cannot write: its user deleted does not exist', 'cannot write: its certificate has expired'];
   await group.shows([
-    'unavailable: down or cut off, or its login as changed is refused',
+    'unavailable: down or unreachable, or its login as changed is rejected',
     ...lost,
     'cannot write: its user revoked may not write standby/reports/',
   ]);
@@ -174,7 +174,7 @@ describe.concurrent('the status reports which logins are rejected, and why', () 
     test(`with ${server}`, needs(server, isThere), async () => {
       const store = await start();
       const client = new Client({ endpoints: [store.plain] });
-      await turnUsersOn(client.auth);
+      await enableAuth(client.auth);
       client.close();
       const group = new Group(store, await CuttableProxy.to(store.secure));
       try {

@@ -81,7 +81,7 @@ describe('a program run with --once', needs('sleep'), () => {
     ];
     const { code, stdout, log } = await once('steps', ...steps, ...health, '--', 'sh', '-c', 'echo program; sleep 100');
     expect(stdout).toMatch(/^mount\n(db\nprogram|program\ndb)\nill\nill\nunmount\n$/);
-    expect(log).toMatch(/\nError: the health command ended with code 1\n$/);
+    expect(log).toMatch(/\nError: the health command exited with code 1\n$/);
     expect(code).toBe(1);
   });
 

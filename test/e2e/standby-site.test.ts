@@ -21,8 +21,8 @@ const hosts = isLong ? ['a', 'b', 'c', 'd', 'e', 'f'] : ['a', 'b', 'c'];
 /** Settings by group. */
 const arrangement: Readonly<Record<string, readonly string[]>> = {
   db: [],
-  ...(isLong ? { api: ['after=db', 'fewest=db'], queue: ['apart=db'], jobs: ['fewest=db,api,queue'] } : {}),
-  web: [`beside=${isLong ? 'api' : 'db'}`],
+  ...(isLong ? { api: ['after=db', 'spread=db'], queue: ['antiAffinity=db'], jobs: ['spread=db,api,queue'] } : {}),
+  web: [`colocation=${isLong ? 'api' : 'db'}`],
 };
 const groups = Object.keys(arrangement);
 /** In seconds. The long run uses the default, because 60 processes share the host. */
@@ -86,7 +86,7 @@ const runs = servers.flatMap(([name, server]) => [
 const missing = ['arping', 'flock', 'bridge'].some((name) => findProgram(name) === undefined);
 const setup = needsNetworkHosts();
 
-describe.skipIf(missing || setup.skip === true)('groups that belong together, on hosts that fail', setup, () => {
+describe.skipIf(missing || setup.skip === true)('placement constraints under faults', setup, () => {
   test.each(runs)('with $name', { timeout: 300_000 + rounds * 60_000 }, async ({ server, isWatched }) => {
     const watching = { watchdogMs: isWatched ? watchdogMs : undefined };
     const site = new StandbySite({ hosts, groups, server, ...watching, doubleMaxMs, isRight });

@@ -53,6 +53,8 @@ test('members of 0.5.0 and the current version share a standby group', options, 
     // The older member would ignore the constraint.
     await clients.today.kv.put('standby/db/known/x', '{}');
     await expect(admins.today.set({ after: ['db'] })).rejects.toThrow('old runs an older kvctl');
+    await admins.today.set({ failbackDelay: 7 });
+    expect((await admins.old.status()).settings.takeBackDelay).toBe(7);
     await admins.old.drain('today');
     await runs('old');
     await admins.old.resume('today');

@@ -26,9 +26,9 @@ export const siteFaults: Readonly<Record<string, Fault>> = {
   freezeMachine: (site, { host }, delay) => freezeMachine(site, host, 2 * delay),
   freezeMachineNearDelay: (site, { host }, delay) => freezeMachine(site, host, delay),
   healthHangs: async (site, { host, group }, delay) => {
-    writeFileSync(site.illness(host, group), '');
+    writeFileSync(site.hangFile(host, group), '');
     await pause(2 * delay);
-    rmSync(site.illness(host, group));
+    rmSync(site.hangFile(host, group));
   },
   cutNetwork: async (site, { host }, delay) => {
     site.hosts.plug(host, false);

@@ -108,7 +108,7 @@ export class StandbySite {
     const { groups, watchdogMs } = this.#options;
     const flags = ['--virtual-ip', this.#addressOf(group), '--stop-timeout', '500ms'];
     flags.push('--endpoints', this.store.endpoints.join());
-    const health = `test ! -e ${this.illness(host, group)} || sleep 1000`;
+    const health = `test ! -e ${this.hangFile(host, group)} || sleep 1000`;
     flags.push('--health', health, '--health-interval', '2s', '--health-timeout', '4s', '--health-attempts', '2');
     const watchdog = this.#watchdogs.get(`${host}/${group}`);
     if (watchdog !== undefined) flags.push('--watchdog', watchdog.path, '--watchdog-timeout', `${watchdogMs}ms`);
@@ -127,7 +127,7 @@ export class StandbySite {
   }
 
   /** Returns the path of a file whose existence makes the group's health check hang on the host. */
-  illness(host: string, group: string): string {
+  hangFile(host: string, group: string): string {
     return join(this.directory, 'ill', `${host}-${group}`);
   }
 

@@ -1,5 +1,5 @@
 import { kvService, ResponseHeader } from '@quorate/proto';
-import type { StandbyOverview, StandbyStatus } from '@quorate/standby';
+import { type StandbyOverview, type StandbyProblem, type StandbyStatus, standbyDefaults } from '@quorate/standby';
 import { describe, expect, test } from 'vitest';
 import { Format } from './print/formats.ts';
 import { FakeWorld } from './testing/fake-io.ts';
@@ -18,17 +18,13 @@ const member = {
   spareFor: undefined,
 };
 const settings = {
+  ...standbyDefaults,
   actives: 2,
   failoverDelay: 5,
-  takeBack: false,
-  takeBackDelay: 30,
   maintenance: true,
   realm: 'eu',
   drained: ['c'],
-  beside: [],
-  apart: [],
   after: ['db'],
-  fewest: [],
 };
 const free = { active: undefined, address: undefined, token: undefined, since: undefined, last: 'b' };
 const status: StandbyStatus = {
@@ -40,7 +36,7 @@ const status: StandbyStatus = {
   ],
   members: [
     { ...member, name: 'ä', condition: 'active', slot: 1, token: 57, address: '10.0.0.1:80', priority: 10 },
-    { ...member, name: 'b', condition: 'failing', reason: 'program ended with code 3', since: ago(90) },
+    { ...member, name: 'b', condition: 'failing', reason: 'program exited with code 3', since: ago(90) },
     { ...member, name: 'c', condition: 'unavailable', spareFor: 'b', lastSeen: ago(400_000) },
   ],
 };
@@ -57,10 +53,10 @@ function shown(format: string, show: (format: Format) => void): string {
 describe('output for one group', () => {
   test('prints the status in columns', () => {
     expect(shown('simple', (format) => format.show('standbyStatus')(status, { nowMs: atMs })).split('\n')).toEqual([
-      'reports: 1 of 2 active, fail-over delay 5s, realm eu, maintenance: no role changes hands by itself',
+      'reports: 1 of 2 active, failover delay 5s, realm eu, maintenance: automatic failover is disabled',
       'MEMBER  CONDITION    SINCE  LAST SEEN  ADDRESS      PRIORITY  DETAILS',
       'ä       active       2h     now        10.0.0.1:80  10        token 57, slot 1',
-      'b       failing      90s    now                     0         program ended with code 3',
+      'b       failing      90s    now                     0         program exited with code 3',
       'c       unavailable  2h     4d                      0         spare for b',
       '',
     ]);
@@ -79,12 +75,14 @@ describe('output for one group', () => {
   test('prints settings in the syntax that sets them', () => {
     const text = shown('simple', (format) => format.show('standbySettings')(settings));
     expect(text).toContain('actives=2\nfailoverDelay=5\n');
-    expect(text).toContain('\nrealm=eu\ndrained=c\nbeside=\napart=\nafter=db\n');
+    expect(text).toContain('\nrealm=eu\ndrained=c\ncolocation=\nantiAffinity=\nafter=db\n');
+    expect(text).toContain('\nspread=\ntakeBack=false\ntakeBackDelay=30\nbeside=\napart=\nfewest=\n');
   });
 });
 
 describe('output for all groups', () => {
-  const down = { machine: 'b', text: 'unavailable: down or cut off', since: ago(150) };
+  const down = { machine: 'b', text: 'unavailable: down or unreachable', since: ago(150) };
+  const withProblems = (...problems: StandbyProblem[]) => ({ problems, troubles: problems });
   const overview: StandbyOverview = {
     level: 'critical',
     groups: [
@@ -95,12 +93,20 @@ describe('output for all groups', () => {
         since: ago(90),
         standby: [],
         maintenance: true,
-        troubles: [
-          { group: 'db', machine: undefined, text: '1 of 2 roles is free', since: ago(90) },
+        ...withProblems(
+          { group: 'db', machine: undefined, text: '1 of 2 roles is vacant', since: ago(90) },
           { group: 'db', ...down },
-        ],
+        ),
       },
-      { group: 'web', level: 'ok', active: ['ä'], since: ago(7_300), standby: ['c'], maintenance: false, troubles: [] },
+      {
+        group: 'web',
+        level: 'ok',
+        active: ['ä'],
+        since: ago(7_300),
+        standby: ['c'],
+        maintenance: false,
+        ...withProblems(),
+      },
     ],
     machines: [
       {
@@ -108,12 +114,9 @@ describe('output for all groups', () => {
         active: [],
         standby: [],
         drained: ['web'],
-        troubles: [
-          { group: 'db', ...down },
-          { group: 'web', ...down },
-        ],
+        ...withProblems({ group: 'db', ...down }, { group: 'web', ...down }),
       },
-      { machine: 'ä', active: ['db', 'web'], standby: [], drained: [], troubles: [] },
+      { machine: 'ä', active: ['db', 'web'], standby: [], drained: [], ...withProblems() },
     ],
   };
 
@@ -122,12 +125,12 @@ describe('output for all groups', () => {
     expect(text.split('\n')).toEqual([
       'GROUP  STATE     ACTIVE  SINCE  STANDBY  DETAILS',
       'db     CRITICAL  ä -     90s             ' +
-        'maintenance; 1 of 2 roles is free (90s); b: unavailable: down or cut off (2m)',
+        'maintenance; 1 of 2 roles is vacant (90s); b: unavailable: down or unreachable (2m)',
       'web    ok        ä       2h     c',
       '',
-      'MACHINE  ACTIVE IN  STANDBY IN  DETAILS',
-      'b                               drained in web; db web: unavailable: down or cut off (2m)',
-      'ä        db web',
+      'HOST  ACTIVE IN  STANDBY IN  DETAILS',
+      'b                            drained in web; db web: unavailable: down or unreachable (2m)',
+      'ä     db web',
       '',
     ]);
   });
@@ -153,13 +156,19 @@ describe('output for all groups', () => {
 describe('command-line errors', () => {
   test.each([
     ['standby status a b', 'standby status takes [group]'],
-    ['standby drain reports', 'standby drain takes <group> <member> | --machine <machine>'],
-    ['standby drain --machine a reports', '--machine stands in place of a group and a member'],
+    ['standby drain reports', 'standby drain takes <group> <member> | --host <host>'],
+    ['standby drain --host a reports', '--host cannot be combined with a group or a member'],
+    ['standby resume --host a --machine b', '--machine is a deprecated alias of --host: use only --host'],
+    [
+      'standby set reports failback=true takeBack=false',
+      'takeBack is a deprecated alias of failback: set only failback',
+    ],
+    ['standby drain --machine a reports', '--host cannot be combined with a group or a member'],
     ['standby switch reports a b', 'standby switch takes <group> [member]'],
     ['standby set reports takeBack', 'takeBack: expected name=value, such as failoverDelay=5'],
     ['standby set reports actives=0', "actives must be a whole number of at least 1, not '0'"],
     ['standby run', 'standby run takes a group and a command'],
-    ['standby run reports', 'nothing to run: give a program after --, or a --step'],
+    ['standby run reports', 'nothing to run: specify a program after --, or a --step'],
     ['standby run reports --listen-metrics 9101 true', '--listen-metrics 9101: expected host:port'],
     ['standby run reports --name a/b true', 'name must be '],
   ])('rejects %s', async (line, message) => {

@@ -56,7 +56,7 @@ describe('StandbyAdmin', () => {
     const missing = (await world.during(admin.status())).members;
     expect(missing[0]).toMatchObject({
       condition: 'unavailable',
-      reason: 'down or cut off, or its login as ann is refused',
+      reason: 'down or unreachable, or its login as ann is rejected',
     });
     expect(missing[1]).toMatchObject({ condition: 'cannot write', reason: 'its certificate has expired' });
     expect(missing[1]!.lastSeen!.getTime()).toBeLessThanOrEqual(clock.wallMs());
@@ -72,7 +72,7 @@ describe('StandbyAdmin', () => {
     );
     await world.during(admin.set({ actives: 2 }));
     await expect(world.during(admin.switch('a', { from: 'c' }))).resolves.toMatchObject({ active: 'a' });
-    await expect(world.during(admin.switch('c'))).rejects.toThrow('say whose role it is (from), of a, b');
+    await expect(world.during(admin.switch('c'))).rejects.toThrow('use the from option to select one of a, b');
   });
 
   test('drains and resumes a member', async () => {
@@ -98,9 +98,9 @@ describe('StandbyAdmin', () => {
 
   test('updates settings and preserves unknown ones', async () => {
     const { world, admin } = await setup([{}]);
-    expect(await world.during(admin.set({ failoverDelay: 5 }))).toMatchObject({ failoverDelay: 5, takeBackDelay: 30 });
+    expect(await world.during(admin.set({ failoverDelay: 5 }))).toMatchObject({ failoverDelay: 5, failbackDelay: 30 });
     world.cluster.put('standby/g/settings', '{"failoverDelay":5,"newer":{"a":1}}');
-    await world.during(admin.set({ takeBack: true }));
+    await world.during(admin.set({ failback: true }));
     expect(world.cluster.state['standby/g/settings']).toBe('{"failoverDelay":5,"newer":{"a":1},"takeBack":true}');
     await expect(world.during(admin.set({ failoverDelay: 1 }))).rejects.toThrow(
       'failoverDelay must be a whole number of seconds',
@@ -115,7 +115,7 @@ describe('StandbyAdmin', () => {
 
   test('forgets a member that has left', async () => {
     const { world, members, admin } = await setup([{}, {}]);
-    await expect(world.during(admin.forget('b'))).rejects.toThrow('b is in the group; stop it first');
+    await expect(world.during(admin.forget('b'))).rejects.toThrow('b is still in the group; stop it first');
     await members[1]!.close();
     await world.during(admin.forget('b'));
     expect((await world.during(admin.status())).members.map(({ name }) => name)).toEqual(['a']);

@@ -5,14 +5,14 @@ import { within } from '@quorate/client/internal';
 import { GroupAccess } from './group-access.ts';
 import { GroupKeys } from './keys.ts';
 import { loginsOf } from './logins.ts';
-import { mustBeKnown, StandbyOrderError, type Switch, switchOf } from './orders.ts';
 import { checkPlacement } from './placement-check.ts';
-import type { StandbySettings } from './settings.ts';
+import { checkedChanges, publicSettings, type StandbySettings } from './settings.ts';
 import { type StandbySlot, type StandbyStatus, statusOf } from './status.ts';
+import { assertKnown, StandbyOperationError, type Switch, switchOf } from './switchover.ts';
 import type { GroupView } from './view.ts';
 
 /** Seconds until a switchover request expires if the requesting client dies. */
-const orderTtl = 30;
+const requestTtl = 30;
 
 /**
  * Inspects and administers a standby group. If the cluster rejects this client, for example its
@@ -37,17 +37,17 @@ export class StandbyAdmin {
   async status(limits: Limits = {}): Promise<StandbyStatus> {
     const { auth, clock } = this.#space;
     const { group, prefix } = this.#keys;
-    const view = checked(await this.#group.lookAround(limits));
+    const view = checked(await this.#group.readWithNeighbors(limits));
     const absent = [...view.known].filter(([name, { ended }]) => !ended && !view.members.has(name));
-    const facts = { view, wallMs: clock.wallMs() };
-    if (auth === undefined || absent.length === 0) return statusOf(group, facts);
+    const input = { view, wallMs: clock.wallMs() };
+    if (auth === undefined || absent.length === 0) return statusOf(group, input);
     const users = new Set(absent.map(([, { user }]) => user).filter((user) => user !== ''));
-    return statusOf(group, { ...facts, logins: await loginsOf(auth, users, prefix, limits) });
+    return statusOf(group, { ...input, logins: await loginsOf(auth, users, prefix, limits) });
   }
 
   /** Returns the occupied slots, each with the name and address of its active member. */
   async active(limits: Limits = {}): Promise<readonly StandbySlot[]> {
-    const view = await this.#look(limits);
+    const view = await this.#read(limits);
     const { slots } = statusOf(this.#keys.group, { view, wallMs: this.#space.clock.wallMs() });
     return slots.filter(({ active }) => active !== undefined);
   }
@@ -60,17 +60,17 @@ export class StandbyAdmin {
   switch(to?: string, { from, ...limits }: { readonly from?: string } & Limits = {}): Promise<StandbySlot> {
     const { group } = this.#keys;
     return within(this.#space, limits, async (signal) => {
-      const view = checked(await this.#group.lookAround({ signal }));
+      const view = checked(await this.#group.readWithNeighbors({ signal }));
       const order = switchOf(view, group, to, from);
       if (order === undefined) return this.#slotOf(to!, signal);
-      const session = await Session.open(this.#space, { ttl: orderTtl, signal });
+      const session = await Session.open(this.#space, { ttl: requestTtl, signal });
       try {
         await this.#order(order, view, { signal, lease: session.lease });
         await this.#group.until(signal, (now) => {
           const { holder } = now.slot(order.slot);
           if (holder === undefined || holder.token === order.token) return false;
           if (holder.name === order.to) return true;
-          throw new StandbyOrderError(`${holder.name} became active before ${order.to} could`);
+          throw new StandbyOperationError(`${holder.name} became active before ${order.to} could`);
         });
       } finally {
         // Cancels the request, so that it cannot take effect later.
@@ -83,7 +83,7 @@ export class StandbyAdmin {
   /** Makes a member ineligible until {@link resume}. Resolves once it is no longer active. */
   drain(name: string, limits: Limits = {}): Promise<void> {
     return within(this.#space, limits, async (signal) => {
-      mustBeKnown(await this.#look({ signal }), this.#keys.group, name);
+      assertKnown(await this.#read({ signal }), this.#keys.group, name);
       await this.#group.change(({ drained }) => ({ drained: [...new Set([...drained, name])] }), { signal });
       await this.#group.until(signal, (view) => view.slotHeldBy(name) === undefined);
     });
@@ -91,7 +91,7 @@ export class StandbyAdmin {
 
   /** Makes a drained member eligible again. */
   async resume(name: string, limits: Limits = {}): Promise<void> {
-    mustBeKnown(await this.#look(limits), this.#keys.group, name);
+    assertKnown(await this.#read(limits), this.#keys.group, name);
     await this.#group.change(({ drained }) => ({ drained: drained.filter((one) => one !== name) }), limits);
   }
 
@@ -102,20 +102,21 @@ export class StandbyAdmin {
    * constraints that cannot be satisfied.
    */
   async set(changes: Partial<StandbySettings>, limits: Limits = {}): Promise<StandbySettings> {
-    await checkPlacement(this.#space, this.#keys.group, changes, limits);
-    return this.#group.change(() => changes, limits);
+    const updates = checkedChanges(changes);
+    await checkPlacement(this.#space, this.#keys.group, updates, limits);
+    return publicSettings(await this.#group.change(() => updates, limits));
   }
 
   /** Removes a member that has left the group from the status. */
   async forget(name: string, limits: Limits = {}): Promise<void> {
-    const view = await this.#look(limits);
-    mustBeKnown(view, this.#keys.group, name);
-    if (view.members.has(name)) throw new StandbyOrderError(`${name} is in the group; stop it first`);
+    const view = await this.#read(limits);
+    assertKnown(view, this.#keys.group, name);
+    if (view.members.has(name)) throw new StandbyOperationError(`${name} is still in the group; stop it first`);
     await this.#space.kv.delete(this.#keys.known(name), {}, { ...limits, retry: 'always' });
   }
 
-  async #look(limits: Limits): Promise<GroupView> {
-    return checked(await this.#group.look(limits));
+  async #read(limits: Limits): Promise<GroupView> {
+    return checked(await this.#group.read(limits));
   }
 
   /** Asks the active member to hand over, or assigns a vacant slot. */
@@ -125,7 +126,7 @@ export class StandbyAdmin {
     { signal, lease }: { readonly signal: AbortSignal; readonly lease: bigint },
   ): Promise<void> {
     const { last, lastRevision } = view.slot(slot);
-    const isAsSeen = [
+    const isUnchanged = [
       compare.createRevision(this.#keys.active(slot), '=', token ?? 0),
       compare.modRevision(this.#keys.last(slot), '=', lastRevision),
     ];
@@ -133,13 +134,13 @@ export class StandbyAdmin {
       token === undefined
         ? op.put(this.#keys.last(slot), JSON.stringify({ ...last, to, ordered: true }))
         : op.put(this.#keys.order(slot), JSON.stringify({ token, to }), { lease });
-    const { succeeded } = await this.#space.kv.txn({ compare: isAsSeen, success: [put] }, { signal });
-    if (!succeeded) throw new StandbyOrderError('the role changed hands at the same moment: look, and order again');
+    const { succeeded } = await this.#space.kv.txn({ compare: isUnchanged, success: [put] }, { signal });
+    if (!succeeded) throw new StandbyOperationError('the role changed concurrently: check the status and retry');
   }
 
   async #slotOf(name: string, signal: AbortSignal): Promise<StandbySlot> {
     const slot = (await this.active({ signal })).find(({ active }) => active === name);
-    if (slot === undefined) throw new StandbyOrderError(`${name} was active, and is not any more`);
+    if (slot === undefined) throw new StandbyOperationError(`${name} became active, but has already lost the role`);
     return slot;
   }
 }

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { GroupKeys } from './keys.ts';
-import { type StandbySettings, standbyDefaults } from './settings.ts';
+import { defaultSettings, type GroupSettings, publicSettings } from './settings.ts';
 import { ModelMember, type Traits } from './testing/model-member.ts';
 import { ModelStore } from './testing/model-store.ts';
 
@@ -15,12 +15,12 @@ class Model {
   readonly members: readonly ModelMember[];
   /** The holders of the roles after each change. */
   readonly changes: { readonly atMs: number; readonly roles: string }[] = [];
-  settings: StandbySettings;
+  settings: GroupSettings;
   nowMs = 0;
 
-  constructor(traits: readonly Partial<Traits>[], settings: Partial<StandbySettings> = {}) {
-    this.settings = { ...standbyDefaults, ...settings };
-    this.store.put(this.keys.settings, this.settings);
+  constructor(traits: readonly Partial<Traits>[], settings: Partial<GroupSettings> = {}) {
+    this.settings = { ...defaultSettings, ...settings };
+    this.store.put(this.keys.settings, publicSettings(this.settings));
     this.members = traits.map((one, i) => new ModelMember(this.store, this.keys, 'abcdef'[i]!, { ...plain, ...one }));
   }
 
@@ -28,9 +28,9 @@ class Model {
     return this.members.find((member) => member.name === name)!;
   }
 
-  set(changes: Partial<StandbySettings>): void {
+  set(changes: Partial<GroupSettings>): void {
     this.settings = { ...this.settings, ...changes };
-    this.store.put(this.keys.settings, this.settings);
+    this.store.put(this.keys.settings, publicSettings(this.settings));
   }
 
   /** Simulates a paused leader that resumes and revokes leases that were renewed. */
@@ -83,7 +83,7 @@ describe('decide', () => {
 
   test('fills a vacant role without moving others when failback is enabled', () => {
     const spare = { spareFor: 'a' };
-    const model = new Model([{ priority: 10 }, {}, spare], { actives: 2, takeBack: true, takeBackDelay: 1 });
+    const model = new Model([{ priority: 10 }, {}, spare], { actives: 2, failback: true, failbackDelay: 1 });
     expect(model.run(5_000).roles).toBe('ab');
     model.member('a').die();
     expect(model.run(15_000).roles).toBe('cb');
@@ -94,7 +94,7 @@ describe('decide', () => {
   });
 
   test('prefers a higher priority, and fails back after the delay if enabled', () => {
-    const model = new Model([{ priority: 1 }, { priority: 2 }, { priority: 3 }], { takeBack: true }).run(40_000);
+    const model = new Model([{ priority: 1 }, { priority: 2 }, { priority: 3 }], { failback: true }).run(40_000);
     expect(model.roles).toBe('c');
     model.member('c').die();
     model.run(11_000);
@@ -107,7 +107,7 @@ describe('decide', () => {
   });
 
   test('does not fail back to a flapping member', () => {
-    const model = new Model([{}, { priority: 1 }], { takeBack: true, failoverDelay: 2 }).run(1_000);
+    const model = new Model([{}, { priority: 1 }], { failback: true, failoverDelay: 2 }).run(1_000);
     for (let i = 0; i < 10; i += 1) {
       model.member('b').die();
       model.run(3_000);
@@ -183,7 +183,7 @@ describe('decide', () => {
   });
 
   test('moves roles only on request during maintenance', () => {
-    const model = new Model([{}, { priority: 1 }], { takeBack: true, takeBackDelay: 0, maintenance: true }).run(5_000);
+    const model = new Model([{}, { priority: 1 }], { failback: true, failbackDelay: 0, maintenance: true }).run(5_000);
     expect(model.roles).toBe('-');
     model.store.put(model.keys.last(0), { to: 'a', ordered: true });
     expect(model.run(1_000).roles).toBe('a');
@@ -206,7 +206,7 @@ describe('decide', () => {
   });
 
   test('does not fail back after a manual switchover', () => {
-    const model = new Model([{}, { priority: 1 }], { takeBack: true, takeBackDelay: 1 }).run(5_000);
+    const model = new Model([{}, { priority: 1 }], { failback: true, failbackDelay: 1 }).run(5_000);
     expect(model.roles).toBe('b');
     model.store.put(model.keys.order(0), { token: model.member('b').role!.token, to: 'a' });
     expect(model.run(100_000).roles).toBe('a');
@@ -225,8 +225,8 @@ const traits = fc.record({
 const settings = fc.record({
   actives: fc.integer({ min: 1, max: 2 }),
   failoverDelay: fc.integer({ min: 2, max: 4 }),
-  takeBack: fc.boolean(),
-  takeBackDelay: fc.nat(3),
+  failback: fc.boolean(),
+  failbackDelay: fc.nat(3),
   realm: fc.oneof({ weight: 5, arbitrary: fc.constant('') }, fc.constantFrom('eu', 'eu/berlin')),
 });
 const fault = fc.record({
@@ -319,7 +319,7 @@ test('never has two holders of a role, and converges on the preferred members', 
       for (const member of active) expect(may).toContain(member);
       expect(model.changes.filter(({ atMs }) => atMs > settledMs)).toEqual([]);
       // A manual switchover is never reverted.
-      if (!model.settings.takeBack || faults.some(({ what }) => what === 'order')) return;
+      if (!model.settings.failback || faults.some(({ what }) => what === 'order')) return;
       const waiting = may.filter((member) => !active.includes(member));
       expect(waiting.filter((one) => active.some((other) => isPreferred(one, other)))).toEqual([]);
     },

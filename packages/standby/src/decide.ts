@@ -4,8 +4,8 @@
  * the preferred member gets it, and that it rarely moves.
  */
 import type { StandbyStopReason } from './held-role.ts';
-import { byPreference, byStanding, candidatesOf, isAvailable, obstacleTo, servesRealm } from './ranking.ts';
-import type { StandbySettings } from './settings.ts';
+import { byPreference, byPreferenceAndAge, candidatesOf, isAvailable, obstacleTo, servesRealm } from './ranking.ts';
+import type { GroupSettings } from './settings.ts';
 import type { GroupView, PresentMember } from './view.ts';
 
 export type Decision =
@@ -44,7 +44,7 @@ export function decide(view: GroupView, { name, held }: Me, nowMs: number): Deci
 
 interface Situation {
   readonly view: GroupView;
-  readonly settings: StandbySettings;
+  readonly settings: GroupSettings;
   readonly name: string;
   readonly nowMs: number;
 }
@@ -84,9 +84,9 @@ function reservationOf(
   candidates: readonly PresentMember[],
 ): { readonly slot: number; readonly to: string; readonly untilMs: number } | undefined {
   const { last } = view.slot(slot);
-  const heir = candidates.find((candidate) => candidate.name === last?.to);
+  const successor = candidates.find((candidate) => candidate.name === last?.to);
   const untilMs = view.freeFromMs(slot, name) + (settings.failoverDelay * 1_000) / 2;
-  return heir === undefined || nowMs >= untilMs ? undefined : { slot, to: heir.name, untilMs };
+  return successor === undefined || nowMs >= untilMs ? undefined : { slot, to: successor.name, untilMs };
 }
 
 /** Returns when this member may try, after each better candidate has had its turn. */
@@ -94,7 +94,7 @@ function dueOf({ view, name }: Situation, open: readonly number[], better: reado
   if (better.length < open.length) return Number.NEGATIVE_INFINITY;
   const sinceMs = [
     view.settingsSinceMs,
-    view.neighboursSinceMs,
+    view.neighborsSinceMs,
     ...open.map((slot) => view.freeFromMs(slot, name)),
     ...better.map((member) => member.sinceMs),
   ];
@@ -118,49 +118,52 @@ function keep(situation: Situation, { slot, token }: NonNullable<Me['held']>): D
   if (settings.maintenance) return nothing;
   const obstacle = obstacleTo(view, settings, name);
   if (obstacle !== undefined) return { do: 'release', why: 'settings', to: candidates[0]?.name, detail: obstacle };
-  const heir = spareEnds(situation, self) ?? (holder.ordered ? undefined : takesBack(situation, self, candidates));
-  if (heir === undefined) return nothing;
-  return heir.dueMs <= situation.nowMs ? release('preferred', heir.to) : { do: 'wait', untilMs: heir.dueMs };
+  const successor =
+    spareSuccessor(situation, self) ?? (holder.ordered ? undefined : failbackSuccessor(situation, self, candidates));
+  if (successor === undefined) return nothing;
+  return successor.dueMs <= situation.nowMs
+    ? release('preferred', successor.to)
+    : { do: 'wait', untilMs: successor.dueMs };
 }
 
 /** The member that should get the role at `dueMs`. */
-interface Heir {
+interface Successor {
   readonly dueMs: number;
   /** Undefined selects the best candidate. */
   readonly to: string | undefined;
 }
 
 /** A spare steps down once the member that it covers for is available again. */
-function spareEnds({ view, settings }: Situation, { spareFor }: PresentMember): Heir | undefined {
+function spareSuccessor({ view, settings }: Situation, { spareFor }: PresentMember): Successor | undefined {
   const missed = spareFor === undefined ? undefined : view.members.get(spareFor);
   if (missed === undefined || !isAvailable(view, settings, missed)) return undefined;
   const to = view.slotHeldBy(missed.name) === undefined ? missed.name : undefined;
-  return { dueMs: backOf(missed, settings), to };
+  return { dueMs: failbackTimeOf(missed, settings), to };
 }
 
 /** On failback, the least preferred active member hands its role to a more preferred candidate. */
-function takesBack(
+function failbackSuccessor(
   { view, settings, nowMs }: Situation,
   self: PresentMember,
   candidates: readonly PresentMember[],
-): Heir | undefined {
+): Successor | undefined {
   // The preferred member can acquire a vacant role instead.
   const hasFree = Array.from({ length: settings.actives }, (_, slot) => view.slot(slot)).some(({ holder }) => !holder);
-  if (!settings.takeBack || hasFree) return undefined;
+  if (!settings.failback || hasFree) return undefined;
   const actives = view.held.flatMap((slot) => {
     const { holder } = view.slot(slot);
     const member = view.members.get(holder!.name);
     return member === undefined || holder!.ordered ? [] : [member];
   });
-  if (actives.sort(byStanding).at(-1) !== self) return undefined;
-  const heirs = candidates
+  if (actives.sort(byPreferenceAndAge).at(-1) !== self) return undefined;
+  const successors = candidates
     .filter((candidate) => byPreference(candidate, self) < 0)
-    .map((candidate) => ({ dueMs: backOf(candidate, settings), to: candidate.name }));
-  return heirs.find(({ dueMs }) => dueMs <= nowMs) ?? heirs.sort((a, b) => a.dueMs - b.dueMs)[0];
+    .map((candidate) => ({ dueMs: failbackTimeOf(candidate, settings), to: candidate.name }));
+  return successors.find(({ dueMs }) => dueMs <= nowMs) ?? successors.sort((a, b) => a.dueMs - b.dueMs)[0];
 }
 
 /** Returns when a member will have been available long enough for failback. */
-function backOf({ sinceMs, failures }: PresentMember, { takeBackDelay }: StandbySettings): number {
+function failbackTimeOf({ sinceMs, failures }: PresentMember, { failbackDelay }: GroupSettings): number {
   const factor = 2 ** Math.min(Math.max(failures - 1, 0), failuresMax);
-  return sinceMs + takeBackDelay * 1_000 * factor;
+  return sinceMs + failbackDelay * 1_000 * factor;
 }

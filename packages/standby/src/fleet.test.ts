@@ -47,9 +47,9 @@ describe('StandbyFleet.overview', () => {
       { group: 'reports', level: 'warning', active: ['c'], standby: [] },
     ]);
     expect(groups.flatMap(({ troubles }) => troubles.map(({ group, text }) => `${group}: ${text}`))).toEqual([
-      'alone: no machine could take over',
-      'mistyped: no member has joined it yet',
-      'reports: no machine could take over',
+      'alone: no standby is available',
+      'mistyped: no member has joined yet',
+      'reports: no standby is available',
     ]);
     expect(machines.map(({ machine, active, standby }) => ({ machine, active, standby }))).toEqual([
       { machine: 'a', active: ['alone', 'db'], standby: [] },
@@ -70,7 +70,7 @@ describe('StandbyFleet.overview', () => {
       .catch(() => undefined);
     const { level, groups, machines } = await world.during(fleet.overview());
     expect(level).toBe('critical');
-    expect(groups.map(({ troubles }) => troubles[0]!.text)).toEqual(['no machine is active', 'no machine is active']);
+    expect(groups.map(({ troubles }) => troubles[0]!.text)).toEqual(['no host is active', 'no host is active']);
     expect(groups[0]!.since!.getTime()).toBeLessThan(givenMs + 1_000);
     expect(groups[1]!.since).toEqual(expect.any(Date));
     expect(machines[1]!.troubles).toMatchObject(
@@ -93,16 +93,16 @@ describe('StandbyFleet.overview', () => {
 describe('StandbyFleet.drain', () => {
   test('moves groups one at a time, and skips those without a successor', async () => {
     const { world, fleet, client } = await setup({ alone: [a], db: [a, b], queue: [b, a], reports: [a, c], x: [b] });
-    const told: StandbyMove[] = [];
-    const moves = await world.during(fleet.drain('a', { onMove: (move) => told.push(move) }));
-    expect(told).toEqual(moves);
+    const reported: StandbyMove[] = [];
+    const moves = await world.during(fleet.drain('a', { onMove: (move) => reported.push(move) }));
+    expect(reported).toEqual(moves);
     expect(moves.map(({ group, outcome, to }) => `${group} ${outcome} ${to}`)).toEqual([
       'queue drained undefined',
       'alone stays undefined',
       'db moved b',
       'reports moved c',
     ]);
-    expect(moves[1]!.reason).toBe('no other machine is in the group');
+    expect(moves[1]!.reason).toBe('the group has no other host');
     const { machines } = await world.during(fleet.overview());
     expect(machines[0]).toMatchObject({ active: ['alone'], standby: [], drained: ['db', 'queue', 'reports'] });
     expect((await world.during(fleet.resume('a'))).map(({ group }) => group)).toEqual(['db', 'queue', 'reports']);
@@ -117,6 +117,8 @@ describe('StandbyFleet.drain', () => {
 
   test('rejects an unknown host and lists the known ones', async () => {
     const { world, fleet } = await setup({ db: [a, b], reports: [c] });
-    await expect(world.during(fleet.drain('x'))).rejects.toThrow('no standby group has a machine x; there are a, b, c');
+    await expect(world.during(fleet.drain('x'))).rejects.toThrow(
+      'no standby group has a host named x; known hosts: a, b, c',
+    );
   });
 });

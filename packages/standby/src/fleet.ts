@@ -6,11 +6,11 @@ import type { Limits, Space } from '@quorate/client';
 import { within } from '@quorate/client/internal';
 import { GroupAccess } from './group-access.ts';
 import { GroupKeys, groupIn, groupsPrefix } from './keys.ts';
-import { absenceText, StandbyOrderError } from './orders.ts';
 import { overviewOf, type StandbyOverview } from './overview.ts';
 import { candidatesOf } from './ranking.ts';
-import { standbyDefaults } from './settings.ts';
+import { defaultSettings } from './settings.ts';
 import { statusOf } from './status.ts';
+import { absenceText, StandbyOperationError } from './switchover.ts';
 import type { GroupView } from './view.ts';
 
 /**
@@ -47,7 +47,7 @@ export class StandbyFleet {
 
   /** Summarizes the active hosts, vacant roles and problems of all groups. */
   async overview(limits: Limits = {}): Promise<StandbyOverview> {
-    const groups = await this.#look(limits);
+    const groups = await this.#read(limits);
     const wallMs = this.#space.clock.wallMs();
     return overviewOf(
       groups.map(({ keys: { group }, view }) => ({
@@ -70,10 +70,10 @@ export class StandbyFleet {
     const own = await this.#groupsOf(machine, limits);
     return within(this.#space, limits, async (signal) => {
       const isActive = ({ view }: GroupNow): boolean => view.slotHeldBy(machine) !== undefined;
-      const active = leadersFirst(own.filter(isActive));
+      const active = targetsFirst(own.filter(isActive));
       const moves: StandbyMove[] = [];
       for (const group of [...own.filter((one) => !isActive(one)), ...active]) {
-        const obstacle = companyObstacle(group, { active, moves, machine });
+        const obstacle = colocationObstacle(group, { active, moves, machine });
         const move = await drainGroup(group, { machine, obstacle, signal });
         moves.push(move);
         onMove?.(move);
@@ -91,21 +91,23 @@ export class StandbyFleet {
   }
 
   async #groupsOf(machine: string, limits: Limits): Promise<GroupNow[]> {
-    const all = await this.#look(limits);
+    const all = await this.#read(limits);
     const own = all.filter(({ view }) => view.has(machine));
     if (own.length > 0) return own;
     const names = new Set(all.flatMap(({ view }) => view.names));
-    throw new StandbyOrderError(`no standby group has a machine ${machine}; there are ${[...names].sort().join(', ')}`);
+    throw new StandbyOperationError(
+      `no standby group has a host named ${machine}; known hosts: ${[...names].sort().join(', ')}`,
+    );
   }
 
-  async #look(limits: Limits): Promise<GroupNow[]> {
+  async #read(limits: Limits): Promise<GroupNow[]> {
     const groups = await this.groups(limits);
     const found: GroupNow[] = [];
     // Sequential reads keep a thousand groups from overloading the cluster.
     for (const group of groups) {
       const keys = new GroupKeys(group);
       const access = new GroupAccess(this.#space, keys);
-      found.push({ keys, access, view: await access.lookAround(limits) });
+      found.push({ keys, access, view: await access.readWithNeighbors(limits) });
     }
     return found;
   }
@@ -120,25 +122,25 @@ interface GroupNow {
 /**
  * Sorts each group before those that are colocated with it, because they follow it when it moves.
  */
-function leadersFirst(groups: readonly GroupNow[]): GroupNow[] {
+function targetsFirst(groups: readonly GroupNow[]): GroupNow[] {
   const seen = new Set<GroupNow>();
   const ordered: GroupNow[] = [];
   const add = (group: GroupNow): void => {
     if (seen.has(group)) return;
     seen.add(group);
-    groups.filter((one) => runsBeside(group, one)).forEach(add);
+    groups.filter((one) => isColocatedWith(group, one)).forEach(add);
     ordered.push(group);
   };
   groups.forEach(add);
   return ordered;
 }
 
-function runsBeside({ view }: GroupNow, { keys }: GroupNow): boolean {
-  return view.settings?.beside.includes(keys.group) === true;
+function isColocatedWith({ view }: GroupNow, { keys }: GroupNow): boolean {
+  return view.settings?.colocation.includes(keys.group) === true;
 }
 
 /** Explains why colocation keeps a group on the host; undefined if the group can move. */
-function companyObstacle(
+function colocationObstacle(
   group: GroupNow,
   {
     active,
@@ -148,14 +150,15 @@ function companyObstacle(
 ): string | undefined {
   const stays = ({ keys }: GroupNow): boolean =>
     moves.some((move) => move.group === keys.group && move.outcome === 'stays');
-  const leader = active.find((one) => runsBeside(group, one) && stays(one));
-  if (leader !== undefined) return `it runs beside ${leader.keys.group}`;
-  const company = [group];
-  for (const one of company) company.push(...active.filter((next) => runsBeside(next, one) && !company.includes(next)));
-  const stuck = company.slice(1).find(({ view }) => !hasSuccessor(view, machine));
+  const leader = active.find((one) => isColocatedWith(group, one) && stays(one));
+  if (leader !== undefined) return `it is colocated with ${leader.keys.group}`;
+  const colocated = [group];
+  for (const one of colocated)
+    colocated.push(...active.filter((next) => isColocatedWith(next, one) && !colocated.includes(next)));
+  const stuck = colocated.slice(1).find(({ view }) => !hasSuccessor(view, machine));
   if (stuck === undefined) return undefined;
   const { group: name } = stuck.keys;
-  return `${name} runs beside it: ${absenceText(stuck.view, name, machine)}`;
+  return `${name} is colocated with it: ${absenceText(stuck.view, name, machine)}`;
 }
 
 async function drainGroup(
@@ -170,7 +173,7 @@ async function drainGroup(
   const slot = before.slotHeldBy(machine);
   const stays = (reason: string): StandbyMove => moveOf(group, machine, 'stays', { reason });
   if (obstacle !== undefined) return stays(obstacle);
-  const view = await access.lookAround({ signal });
+  const view = await access.readWithNeighbors({ signal });
   const isStuck = slot !== undefined && view.slotHeldBy(machine) === slot && !hasSuccessor(view, machine);
   if (isStuck) return stays(absenceText(view, group, machine));
   await access.change(({ drained }) => ({ drained: [...new Set([...drained, machine])] }), { signal });
@@ -206,6 +209,6 @@ async function resumeIn(access: GroupAccess, machine: string, limits: Limits): P
  * eligible at that point, and colocation is ignored because those groups move too.
  */
 function hasSuccessor(view: GroupView, machine: string): boolean {
-  const settings = view.settings ?? standbyDefaults;
-  return candidatesOf(view, { ...settings, beside: [], drained: [...settings.drained, machine] }).length > 0;
+  const settings = view.settings ?? defaultSettings;
+  return candidatesOf(view, { ...settings, colocation: [], drained: [...settings.drained, machine] }).length > 0;
 }

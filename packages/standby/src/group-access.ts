@@ -4,9 +4,9 @@ import { ClosedError, compare, type Limits, op, type Space } from '@quorate/clie
 import type { RequestOp } from '@quorate/proto';
 import { GroupWatch } from './group-watch.ts';
 import { GroupKeys } from './keys.ts';
-import { type NeighbourRole, neighboursIn } from './placement.ts';
+import { type NeighborRole, neighborsIn } from './placement.ts';
 import { readActive } from './records.ts';
-import { changedSettings, readSettings, type StandbySettings } from './settings.ts';
+import { changedSettings, type GroupSettings, readSettings } from './settings.ts';
 import { GroupView } from './view.ts';
 
 export class GroupAccess {
@@ -19,23 +19,23 @@ export class GroupAccess {
   }
 
   /** Reads the group, and the active roles of the groups that its placement settings refer to. */
-  async lookAround(limits: Limits): Promise<GroupView> {
-    const view = await this.look(limits);
-    const neighbours = new Map<string, readonly NeighbourRole[]>();
-    for (const group of view.settings === undefined ? [] : neighboursIn(view.settings)) {
+  async readWithNeighbors(limits: Limits): Promise<GroupView> {
+    const view = await this.read(limits);
+    const neighbors = new Map<string, readonly NeighborRole[]>();
+    for (const group of view.settings === undefined ? [] : neighborsIn(view.settings)) {
       const { kvs } = await this.#space.kv.get(new GroupKeys(group).roles, { prefix: true }, limits);
       const roles = kvs.map(({ value }) => readActive(value));
-      neighbours.set(
+      neighbors.set(
         group,
         roles.map(({ name, phase }) => ({ machine: name, phase })),
       );
     }
-    view.neighbours = neighbours;
+    view.neighbors = neighbors;
     return view;
   }
 
   /** Reads the group. Invalid settings are reported in the view's `settingsProblem`. */
-  async look(limits: Limits): Promise<GroupView> {
+  async read(limits: Limits): Promise<GroupView> {
     const { prefix, end } = this.keys;
     const view = new GroupView(this.keys);
     const { kvs } = await this.#space.kv.get(prefix, { end }, limits);
@@ -45,10 +45,7 @@ export class GroupAccess {
     return view;
   }
 
-  async change(
-    changesOf: (settings: StandbySettings) => Partial<StandbySettings>,
-    limits: Limits,
-  ): Promise<StandbySettings> {
+  async change(changesOf: (settings: GroupSettings) => Partial<GroupSettings>, limits: Limits): Promise<GroupSettings> {
     const { kv } = this.#space;
     const key = this.keys.settings;
     for (;;) {
@@ -57,7 +54,7 @@ export class GroupAccess {
       const changed = changedSettings(stored?.value, changesOf(before));
       const unchanged = compare.modRevision(key, '=', stored?.modRevision ?? 0);
       const settings = readSettings(Buffer.from(changed));
-      const success = [op.put(key, changed), ...this.#followerOps(before.beside, settings.beside)];
+      const success = [op.put(key, changed), ...this.#followerOps(before.colocation, settings.colocation)];
       const { succeeded } = await kv.txn({ compare: [unchanged], success }, limits);
       if (succeeded) return settings;
     }
@@ -72,7 +69,7 @@ export class GroupAccess {
   }
 
   /** Resolves once `predicate` holds. Rejects if it throws or the watch fails. */
-  async until(signal: AbortSignal, isSo: (view: GroupView) => boolean): Promise<void> {
+  async until(signal: AbortSignal, predicate: (view: GroupView) => boolean): Promise<void> {
     const done = new AbortController();
     const waiting = new Promise<void>((resolve, reject) => {
       const watch: GroupWatch = new GroupWatch(this.#space, this.keys, {
@@ -80,7 +77,7 @@ export class GroupAccess {
         onChange: () => {
           try {
             if (watch.isOver) throw new ClosedError();
-            if (isSo(watch.view)) resolve();
+            if (predicate(watch.view)) resolve();
           } catch (error) {
             reject(error);
           }
@@ -99,7 +96,7 @@ export class GroupAccess {
 }
 
 /** Falls back to the defaults, so that invalid settings can be repaired. */
-function settingsOrDefaults(stored: Buffer | undefined): StandbySettings {
+function settingsOrDefaults(stored: Buffer | undefined): GroupSettings {
   try {
     return readSettings(stored);
   } catch {

@@ -32,7 +32,7 @@ export class StandbyGroup {
     body: (role: ActiveRole) => Result | Promise<Result>,
     { signal }: { readonly signal?: AbortSignal } = {},
   ): Promise<Result> {
-    if (typeof body !== 'function') return Promise.reject(new TypeError('run takes a function'));
+    if (typeof body !== 'function') return Promise.reject(new TypeError('run() requires a function'));
     const result = this.#run(body, signal);
     // It rejects only when the application asks it to stop, which is not an unhandled error.
     result.catch(() => undefined);
@@ -49,7 +49,7 @@ export class StandbyGroup {
     signal?.addEventListener('abort', leave, { once: true });
     try {
       for (;;) {
-        const role = await member.take({ signal });
+        const role = await member.acquire({ signal });
         const outcome = await this.#attempt(body, role);
         if (outcome !== undefined) return outcome.result;
       }

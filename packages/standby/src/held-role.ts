@@ -23,25 +23,29 @@ export type StandbyStopReason = 'lost' | 'switch' | 'drain' | 'preferred' | 'set
 
 /** The abort reason of {@link ActiveRole.signal}. The program must stop immediately. */
 export class StandbyStop extends Error {
+  /** Why the member must stop. */
+  readonly reason: StandbyStopReason;
+  /** @deprecated Use {@link reason}. */
   readonly why: StandbyStopReason;
   /** The successor, if one has been chosen. */
   readonly next: string | undefined;
 
-  constructor(why: StandbyStopReason, next?: string, detail?: string) {
-    super(detail === undefined ? stopTexts[why] : `${stopTexts[why]}: ${detail}`);
+  constructor(reason: StandbyStopReason, next?: string, detail?: string) {
+    super(detail === undefined ? stopTexts[reason] : `${stopTexts[reason]}: ${detail}`);
     this.name = 'StandbyStop';
-    this.why = why;
+    this.reason = reason;
+    this.why = reason;
     this.next = next;
   }
 }
 
 const stopTexts: Readonly<Record<StandbyStopReason, string>> = {
-  lost: 'the role is lost: its lease was not renewed in time, or has ended',
-  switch: 'an operator gives the role to another member',
+  lost: 'the role is lost: its lease expired or was not renewed in time',
+  switch: 'an operator requested a switchover',
   drain: 'this member is drained',
-  preferred: 'a preferred member takes the role back',
-  settings: 'the settings of the group leave no role for this member',
-  closed: 'this member leaves the group',
+  preferred: 'failing back to a preferred member',
+  settings: 'the group settings exclude this member',
+  closed: 'this member is leaving the group',
 };
 
 /** The role as seen by the active program. */
@@ -93,13 +97,13 @@ export interface HeldRole extends ActiveRole {
    * this member backs off exponentially and ranks below the others. Never rejects: if the write
    * fails, the role expires with the lease.
    */
-  release(how?: { readonly failed?: string }): Promise<void>;
+  release(options?: { readonly failed?: string }): Promise<void>;
 }
 
 /** An operation was not performed because the member no longer holds the role. */
 export class RoleLostError extends Error {
   constructor() {
-    super('this member is not active any more');
+    super('this member is no longer active');
     this.name = 'RoleLostError';
   }
 }
@@ -187,7 +191,7 @@ export class Role implements HeldRole {
   readonly saveState = async (state: Bytes, limits: Limits = {}): Promise<void> => {
     const bytes = toBuffer(state, 'state');
     if (bytes.length > stateBytesMax)
-      throw new RangeError(`the state of a program may have up to ${stateBytesMax} bytes, not ${bytes.length}`);
+      throw new RangeError(`the state is ${bytes.length} bytes; the limit is ${stateBytesMax}`);
     const put = op.put(this.#origin.keys.state(this.slot), bytes);
     const { succeeded } = await this.#space.kv.txn(
       { compare: [this.isActive()], success: [put] },

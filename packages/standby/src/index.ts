@@ -10,13 +10,14 @@ export { StandbyGroup } from './group.ts';
 export { type ActiveRole, type HeldRole, RoleLostError, StandbyStop, type StandbyStopReason } from './held-role.ts';
 export { StandbyMember } from './member.ts';
 export type { StandbyChange, StandbyMemberEvents, StandbyMemberOptions, StandbyRole } from './member-options.ts';
-export { StandbyOrderError } from './orders.ts';
 export type {
   StandbyGroupSummary,
   StandbyLevel,
   StandbyMachineSummary,
   StandbyOverview,
+  StandbyProblem,
   StandbyTrouble,
 } from './overview.ts';
 export { parseStandbySettings, type StandbySettings, standbyDefaults } from './settings.ts';
 export type { StandbyCondition, StandbyMemberStatus, StandbySlot, StandbyStatus } from './status.ts';
+export { StandbyOperationError, StandbyOrderError } from './switchover.ts';

@@ -1,5 +1,5 @@
 /** The key layout of a standby group. One permission on `standby/GROUP/` covers all of its keys. */
-import { inspect } from 'node:util';
+import { valueText } from './value-text.ts';
 
 export const groupsPrefix = 'standby/';
 
@@ -74,5 +74,5 @@ export class GroupKeys {
 /** Throws TypeError unless `name` is a valid key segment. */
 export function checkName(what: string, name: unknown): void {
   if (typeof name !== 'string' || name === '' || name.includes('/'))
-    throw new TypeError(`${what} must be text without a slash, not ${inspect(name)}`);
+    throw new TypeError(`${what} must be a non-empty string without a slash, not ${valueText(name)}`);
 }

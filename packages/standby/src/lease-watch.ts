@@ -24,7 +24,7 @@ interface HeldLease {
 }
 
 /** A slower response would be too stale to use. */
-const answerMaxMs = 1_000;
+const responseTimeoutMs = 1_000;
 
 /** Resolves when the signal is aborted. */
 export async function watchLeases(space: Space, options: LeaseWatchOptions): Promise<void> {
@@ -35,7 +35,7 @@ export async function watchLeases(space: Space, options: LeaseWatchOptions): Pro
     const holders = isNeeded() ? view.held.map((slot) => view.slot(slot).holder!) : [];
     const [next] = holders.sort((a, b) => a.seen.nextMs - b.seen.nextMs);
     if (next !== undefined && next.seen.nextMs <= clock.nowMs()) {
-      await ask(space, next, signal);
+      await poll(space, next, signal);
       continue;
     }
     const timer = next && clock.after(next.seen.nextMs - clock.nowMs(), () => changed.notify());
@@ -44,10 +44,10 @@ export async function watchLeases(space: Space, options: LeaseWatchOptions): Pro
   }
 }
 
-async function ask({ clock, lease }: Space, { lease: id, seen }: HeldLease, signal: AbortSignal): Promise<void> {
+async function poll({ clock, lease }: Space, { lease: id, seen }: HeldLease, signal: AbortSignal): Promise<void> {
   try {
-    const { ttl, grantedTTL } = await lease.timeToLive(id, {}, { timeoutMs: answerMaxMs, signal });
-    seen.answered({ answeredMs: clock.nowMs(), ttl, grantedTTL });
+    const { ttl, grantedTTL } = await lease.timeToLive(id, {}, { timeoutMs: responseTimeoutMs, signal });
+    seen.observe({ receivedMs: clock.nowMs(), ttl, grantedTTL });
   } catch (error) {
     // The same error also prevents a takeover, and is reported there.
     seen.nextMs = clock.nowMs() + retryDelayMs(error) / 2;

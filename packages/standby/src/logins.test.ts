@@ -9,9 +9,9 @@ const prefix = 'standby/g/';
 const { READ, READWRITE, WRITE } = PermissionType;
 
 /** Fakes the auth API of a cluster in which each user has one role of the same name. */
-function authOf(roles: Readonly<Record<string, Permission>>, { enabled = true, refusal = '' } = {}): Auth {
+function authOf(roles: Readonly<Record<string, Permission>>, { enabled = true, rejection = '' } = {}): Auth {
   const unary = async ({ path }: AnyMethod, { name, role }: { name: string; role: string }): Promise<unknown> => {
-    if (refusal !== '') throw new KvError(refusal as KvErrorCode);
+    if (rejection !== '') throw new KvError(rejection as KvErrorCode);
     if (path === authStatus.path) return { enabled };
     if (path === roleGet.path) return { perm: [roles[role]] };
     if (path !== userGet.path || roles[name] === undefined) throw new KvError('userNotFound');
@@ -31,23 +31,23 @@ test.each([
   ['one key', READWRITE, 'standby/', {}, false],
 ])('checks a user with permission for %s', async (_, permType, key, range, mayWrite) => {
   const auth = authOf({ ann: Permission.create({ permType, ...keyRange(key, range) }) });
-  const { refusals } = await loginsOf(auth, new Set(['ann']), prefix, {});
-  expect([...refusals]).toEqual(mayWrite ? [] : [['ann', 'its user ann may not write standby/g/']]);
+  const { rejections } = await loginsOf(auth, new Set(['ann']), prefix, {});
+  expect([...rejections]).toEqual(mayWrite ? [] : [['ann', 'its user ann may not write standby/g/']]);
 });
 
 test('reports a deleted user, unless authentication is off or the caller may not list users', async () => {
   const users = new Set(['ann']);
   expect(await loginsOf(authOf({}), users, prefix, {})).toEqual({
-    areNeeded: true,
-    refusals: new Map([['ann', 'its user ann does not exist']]),
+    isAuthEnabled: true,
+    rejections: new Map([['ann', 'its user ann does not exist']]),
   });
   const nothing = new Map();
   expect(await loginsOf(authOf({}, { enabled: false }), users, prefix, {})).toEqual({
-    areNeeded: false,
-    refusals: nothing,
+    isAuthEnabled: false,
+    rejections: nothing,
   });
-  expect(await loginsOf(authOf({}, { refusal: 'permissionDenied' }), users, prefix, {})).toEqual({
-    areNeeded: true,
-    refusals: nothing,
+  expect(await loginsOf(authOf({}, { rejection: 'permissionDenied' }), users, prefix, {})).toEqual({
+    isAuthEnabled: true,
+    rejections: nothing,
   });
 });

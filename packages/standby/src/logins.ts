@@ -4,16 +4,7 @@
  */
 import type { Auth, CallOptions } from '@quorate/client';
 import { KvError, type Permission, PermissionType } from '@quorate/proto';
-
-/** What the calling client is allowed to know about the members' logins. */
-export interface Logins {
-  /** False if authentication is disabled. */
-  readonly areNeeded: boolean;
-  /** The reason that each rejected user cannot write, by user name. */
-  readonly refusals: ReadonlyMap<string, string>;
-}
-
-export const unknownLogins: Logins = { areNeeded: true, refusals: new Map() };
+import type { Logins } from './status.ts';
 
 /** Checks whether the users may write keys under `prefix`. Never rejects. */
 export async function loginsOf(
@@ -25,16 +16,16 @@ export async function loginsOf(
   // Only servers before etcd 3.7 and kvd 0.5.0 reject this call, and only with authentication
   // enabled.
   const { enabled } = await auth.status(call).catch(() => ({ enabled: true }));
-  const refusals = new Map<string, string>();
+  const rejections = new Map<string, string>();
   for (const user of enabled ? users : []) {
-    const refusal = await refusalOf(auth, user, prefix, call);
-    if (refusal !== undefined) refusals.set(user, refusal);
+    const rejection = await rejectionOf(auth, user, prefix, call);
+    if (rejection !== undefined) rejections.set(user, rejection);
   }
-  return { areNeeded: enabled, refusals };
+  return { isAuthEnabled: enabled, rejections };
 }
 
 /** Returns undefined if the user may write, or if the caller lacks permission to find out. */
-async function refusalOf(auth: Auth, user: string, prefix: string, call: CallOptions): Promise<string | undefined> {
+async function rejectionOf(auth: Auth, user: string, prefix: string, call: CallOptions): Promise<string | undefined> {
   try {
     const { roles } = await auth.userGet(user, call);
     const answers = await Promise.all(roles.map((role) => auth.roleGet(role, call)));

@@ -1,7 +1,7 @@
 /** Grants and keeps alive the lease to which a member's key and role are attached. */
 
 import type { KeepAlive, Limits, Space } from '@quorate/client';
-import { insist } from './insist.ts';
+import { retryCleanup } from './retry-cleanup.ts';
 
 export interface MemberLeaseEvents {
   readonly onRenewed: () => void;
@@ -50,7 +50,7 @@ export class MemberLease {
   /** Stops renewing and revokes the lease, with retries in the background. Never rejects. */
   end(): Promise<void> {
     this.#keepAlive.stop();
-    return insist(this.#space.clock, this.ttl, () => this.#revoke());
+    return retryCleanup(this.#space.clock, this.ttl, () => this.#revoke());
   }
 
   #revoke(): Promise<unknown> {

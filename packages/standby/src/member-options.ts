@@ -1,9 +1,9 @@
 /** Options and events of a standby group member. */
 
-import { inspect } from 'node:util';
 import { checkNames, type OptionTable } from '@quorate/client/internal';
 import { checkName } from './keys.ts';
 import { isRealm } from './settings.ts';
+import { valueText } from './value-text.ts';
 
 /** `stopped` if the member is not in the group, `standby` if it is waiting, or `active`. */
 export type StandbyRole = 'stopped' | 'standby' | 'active';
@@ -15,6 +15,8 @@ export interface StandbyChange {
   readonly slot?: number;
   readonly token?: number;
   /** Human-readable cause of the change. */
+  readonly reason: string;
+  /** @deprecated Use {@link reason}. */
   readonly why: string;
 }
 
@@ -29,6 +31,8 @@ export interface StandbyMemberOptions {
   /** The member's location, such as `eu`. It serves groups with the same realm. */
   readonly realm?: string;
   /** Also serves groups in nested realms: a member in `eu` then serves `eu/berlin`. */
+  readonly servesSubrealms?: boolean;
+  /** @deprecated Use {@link servesSubrealms}. */
   readonly servesBelow?: boolean;
   /** Makes this member eligible only while the named member is unavailable. */
   readonly spareFor?: string;
@@ -37,6 +41,9 @@ export interface StandbyMemberOptions {
    * from one that is down.
    */
   readonly user?: string;
+  /** Expiry of the member's client certificate, so that the status can report it. */
+  readonly certificateExpiresAt?: Date;
+  /** @deprecated Use {@link certificateExpiresAt}. */
   readonly certificateEndsAt?: Date;
   /**
    * Time in milliseconds that the program may take to stop. The role's signal aborts this long
@@ -71,9 +78,11 @@ const names: OptionTable<StandbyMemberOptions & StandbyMemberEvents> = {
   address: true,
   priority: 'number',
   realm: true,
+  servesSubrealms: 'flag',
   servesBelow: 'flag',
   spareFor: true,
   user: true,
+  certificateExpiresAt: true,
   certificateEndsAt: true,
   stopMs: 'number',
   reportsReady: 'flag',
@@ -89,8 +98,8 @@ export function checkMemberOptions(options: StandbyMemberOptions & StandbyMember
   checkNames('a member of a standby group', options, names);
   const { name, address = '', realm = '', spareFor } = options;
   checkName('name', name);
-  if (typeof address !== 'string') throw new TypeError(`address must be text, not ${inspect(address)}`);
-  if (!isRealm(realm)) throw new TypeError(`realm must be such as eu or eu/berlin, not ${inspect(realm)}`);
+  if (typeof address !== 'string') throw new TypeError(`address must be a string, not ${valueText(address)}`);
+  if (!isRealm(realm)) throw new TypeError(`realm must be a path such as eu or eu/berlin, not ${valueText(realm)}`);
   if (spareFor === undefined) return;
   checkName('spareFor', spareFor);
   if (spareFor === name) throw new TypeError(`${name} cannot be a spare for itself`);

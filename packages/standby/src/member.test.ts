@@ -41,7 +41,7 @@ describe('StandbyGroup', () => {
     a.line.mend();
     await clock.run(60_000);
     expect(active()).toBe('b');
-    expect(a.log.at(-1)).toBe('standby: it is in the group');
+    expect(a.log.at(-1)).toBe('standby: joined the group');
   });
 
   test('rejects writes with a stale token, and passes the saved state to the successor', async () => {
@@ -60,7 +60,7 @@ describe('StandbyGroup', () => {
     await clock.run(1_000);
     await expect(old.saveState('page 1')).rejects.toBeInstanceOf(RoleLostError);
     expect(b.role!.state!.toString()).toBe('page 7');
-    await expect(b.role!.saveState(Buffer.alloc(2 ** 20 + 1))).rejects.toThrow('up to 1048576 bytes, not 1048577');
+    await expect(b.role!.saveState(Buffer.alloc(2 ** 20 + 1))).rejects.toThrow('1048577 bytes; the limit is 1048576');
   });
 
   test('fails over immediately when the program throws, and reports the error', async () => {
@@ -87,7 +87,7 @@ describe('StandbyGroup', () => {
     a.stop.abort(new Error('shut down'));
     await clock.run(100);
     expect(await a.ended).toEqual(new Error('shut down'));
-    expect(a.log.at(-1)).toBe('stopped: this member leaves the group');
+    expect(a.log.at(-1)).toBe('stopped: this member is leaving the group');
     expect(await b.ended).toBeUndefined();
     expect(active()).toBe('');
     const { members } = await world.during(admin.status());
@@ -155,14 +155,14 @@ describe('StandbyMember', () => {
   test.each([
     ['tells the others, who wait for its new deadline', undefined],
     ['keeps its old deadline when it cannot tell the others', 'noSpace'],
-  ] as const)('a member that renews in the last second %s', async (_, refusal) => {
+  ] as const)('a member that renews in the last second %s', async (_, rejection) => {
     const { world, clock, machines, active } = await setup(2, [{ stopMs: 50 }]);
     const [a, b] = machines as [Machine, Machine];
     const oldMs = a.deadlineMs;
-    a.line.refuse(refusal);
+    a.line.refuse(rejection);
     world.holdRenewals(oldMs - 350);
     await clock.run(oldMs - 340 - clock.nowMs());
-    expect(a.deadlineMs > oldMs).toBe(refusal === undefined);
+    expect(a.deadlineMs > oldMs).toBe(rejection === undefined);
     a.line.cut();
     world.endAllLeases();
     await clock.run(30_000);
@@ -261,7 +261,7 @@ describe('StandbyMember', () => {
     const second = new Machine(world, 'a');
     await clock.run(5_000);
     expect(second.role).toBeUndefined();
-    expect(second.problems.at(-1)).toContain('the name a is taken by another process at a:80');
+    expect(second.problems.at(-1)).toContain('the name a is in use by another process at a:80');
     machines[0]!.stop.abort();
     await clock.run(100);
     expect(active()).toBe('');
@@ -296,12 +296,12 @@ describe('StandbyMember', () => {
   test('rejects invalid options by name', () => {
     const { client } = new World().line();
     const make = (options: object) => () => new StandbyMember(client, 'g', options as StandbyMemberOptions);
-    expect(make({})).toThrow('name must be text without a slash, not undefined');
-    expect(make({ name: 'a/b' })).toThrow('name must be text without a slash');
+    expect(make({})).toThrow('name must be a non-empty string without a slash, not undefined');
+    expect(make({ name: 'a/b' })).toThrow('name must be a non-empty string without a slash');
     expect(make({ name: 'a', priority: 'high' })).toThrow("priority must be a number, not 'high'");
     expect(make({ name: 'a', servesBelow: 'yes' })).toThrow('servesBelow must be true or false');
     expect(make({ name: 'a', spareFor: 'a' })).toThrow('a cannot be a spare for itself');
-    expect(make({ name: 'a', realm: '/eu' })).toThrow('realm must be such as eu or eu/berlin');
+    expect(make({ name: 'a', realm: '/eu' })).toThrow('realm must be a path such as eu or eu/berlin');
     expect(() => new StandbyMember(client, '', { name: 'a' })).toThrow('the name of a standby group');
   });
 

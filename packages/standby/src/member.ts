@@ -5,12 +5,14 @@
 import { Deferred, Notifier, unlessAborted } from '@quorate/base';
 import { ClosedError, type Limits, type Space } from '@quorate/client';
 import { callListener, errorText, pause, retryDelayMs, within } from '@quorate/client/internal';
+import { withAliases } from './aliases.ts';
 import { withExpiry } from './certificate-expiry.ts';
 import { type Decision, decide } from './decide.ts';
+import { FailureBackoff } from './failure-backoff.ts';
 import { GroupWatch } from './group-watch.ts';
+import { Heartbeat } from './heartbeat.ts';
 import { type HeldRole, Role, StandbyStop } from './held-role.ts';
 import { GroupKeys } from './keys.ts';
-import { LastSeen } from './last-seen.ts';
 import { watchLeases } from './lease-watch.ts';
 import {
   checkMemberOptions,
@@ -19,21 +21,20 @@ import {
   type StandbyMemberOptions,
   type StandbyRole,
 } from './member-options.ts';
-import { NeighbourWatch } from './neighbour-watch.ts';
-import { neighboursIn } from './placement.ts';
+import { NeighborWatch } from './neighbor-watch.ts';
+import { neighborsIn } from './placement.ts';
 import { Problems } from './problems.ts';
-import { ProgramHealth } from './program-health.ts';
 import type { ActiveRecord, LastRecord } from './records.ts';
 import { NameTakenError, Registration } from './registration.ts';
 import { isInLastSecond } from './seen-lease.ts';
-import type { StandbySettings } from './settings.ts';
+import type { GroupSettings } from './settings.ts';
 import { type StandbyStatus, statusOf } from './status.ts';
 import type { OwnRecords } from './transactions.ts';
 
 /** Time for the watch to catch up after a transaction's comparison failed. */
-const refusedMs = 500;
+const catchUpMs = 500;
 /** Maximum time that a role waits for its colocated groups to stop. */
-const companyMaxMs = 30_000;
+const colocatedStopMaxMs = 30_000;
 const never = Number.POSITIVE_INFINITY;
 
 /**
@@ -43,7 +44,7 @@ const never = Number.POSITIVE_INFINITY;
  * ```ts
  * const member = new StandbyMember(client, 'reports', { name: 'host-1' });
  * for (;;) {
- *   const role = await member.take({ signal });
+ *   const role = await member.acquire({ signal });
  *   await runUntil(role.signal); // must stop before role.deadlineMs
  *   await role.release();
  * }
@@ -56,9 +57,9 @@ export class StandbyMember {
   readonly #keys: GroupKeys;
   readonly #options: StandbyMemberOptions & StandbyMemberEvents;
   readonly #watch: GroupWatch;
-  readonly #neighbours: NeighbourWatch;
+  readonly #neighbors: NeighborWatch;
   readonly #problems: Problems;
-  readonly #health = new ProgramHealth();
+  readonly #backoff = new FailureBackoff();
   /** Fires on any event that may change the next decision. */
   readonly #changed = new Notifier();
   readonly #leaving = new AbortController();
@@ -70,7 +71,7 @@ export class StandbyMember {
   #role: StandbyRole = 'stopped';
   #since: string;
   /** True if the stored member record is out of date. */
-  #isUnwritten = false;
+  #isDirty = false;
 
   /** Registers in the background. Throws TypeError for an invalid option. */
   constructor(space: Space, group: string, options: StandbyMemberOptions & StandbyMemberEvents) {
@@ -82,7 +83,7 @@ export class StandbyMember {
     this.#options = options;
     this.#since = this.#now();
     this.#problems = new Problems((problem) => {
-      const expired = withExpiry(problem, options.certificateEndsAt, space.clock.wallMs());
+      const expired = withExpiry(problem, this.#certificateExpiresAt, space.clock.wallMs());
       callListener(options.onProblem, expired ?? problem);
     });
     this.#watch = new GroupWatch(space, this.#keys, {
@@ -90,15 +91,15 @@ export class StandbyMember {
       onChange: () => this.#changed.notify(),
       onProblem: (problem) => this.#problems.set('watch', problem),
     });
-    this.#neighbours = new NeighbourWatch(space, {
+    this.#neighbors = new NeighborWatch(space, {
       signal: this.#over.signal,
       onChange: () => {
-        this.#watch.view.neighboursSinceMs = space.clock.nowMs();
+        this.#watch.view.neighborsSinceMs = space.clock.nowMs();
         this.#changed.notify();
       },
-      onProblem: (problem) => this.#problems.set('neighbours', problem),
+      onProblem: (problem) => this.#problems.set('neighbors', problem),
     });
-    this.#watch.view.neighbours = this.#neighbours.neighbours;
+    this.#watch.view.neighbors = this.#neighbors.neighbors;
     void watchLeases(space, {
       view: this.#watch.view,
       changed: this.#changed,
@@ -123,9 +124,9 @@ export class StandbyMember {
    * Waits until this member is active, without a default timeout. Rejects with the signal's reason,
    * with a {@link StandbyStop} after {@link close}, or with ClosedError if the client is closed.
    */
-  async take(limits: Limits = {}): Promise<HeldRole> {
+  async acquire(limits: Limits = {}): Promise<HeldRole> {
     if (this.#taker !== undefined || this.#held !== undefined)
-      throw new Error('this member waits for a role already, or has one that is to be released first');
+      throw new Error('this member is already waiting for a role, or holds one that must be released first');
     const taker = new Deferred<HeldRole>();
     this.#taker = taker;
     this.#changed.notify();
@@ -139,6 +140,11 @@ export class StandbyMember {
     } finally {
       this.#taker = undefined;
     }
+  }
+
+  /** @deprecated Use {@link acquire}. */
+  take(limits: Limits = {}): Promise<HeldRole> {
+    return this.acquire(limits);
   }
 
   /**
@@ -156,7 +162,7 @@ export class StandbyMember {
     let end: unknown;
     while (!signal.aborted && end === undefined) {
       try {
-        await this.#belong();
+        await this.#participate();
         this.#problems.set('group', undefined);
       } catch (error) {
         if (error instanceof ClosedError) {
@@ -172,7 +178,7 @@ export class StandbyMember {
   }
 
   /** Joins the group and participates until the registration ends. */
-  async #belong(): Promise<void> {
+  async #participate(): Promise<void> {
     const settings = await this.#ready();
     if (settings === undefined) return;
     const { signal } = this.#leaving;
@@ -185,30 +191,30 @@ export class StandbyMember {
     );
     this.#registration = registration;
     registration.lost.addEventListener('abort', () => this.#changed.notify(), { once: true });
-    const lastSeen = new LastSeen(this.#space, {
+    const heartbeat = new Heartbeat(this.#space, {
       ...who,
       record: () => this.#records().known,
       onProblem: (problem) => this.#problems.set('writing', problem),
     });
-    this.#become({ role: 'standby', why: 'it is in the group' });
+    this.#setRole({ role: 'standby', why: 'joined the group' });
     try {
       await this.#serve(registration);
     } finally {
-      await this.#leave(registration, lastSeen);
+      await this.#leave(registration, heartbeat);
     }
   }
 
   /**
    * Waits for valid settings and for the name to be free. Returns undefined if the member closes.
    */
-  async #ready(): Promise<StandbySettings | undefined> {
+  async #ready(): Promise<GroupSettings | undefined> {
     while (!this.#leaving.signal.aborted) {
       const changed = this.#changed.wait();
       const { settings, settingsProblem, members } = this.#watch.view;
       if (this.#watch.isOver) throw new ClosedError();
-      const namesake = members.get(this.name);
-      if (settings !== undefined && namesake === undefined) return settings;
-      const problem = namesake === undefined ? settingsProblem : new NameTakenError(this.name, namesake.address);
+      const duplicate = members.get(this.name);
+      if (settings !== undefined && duplicate === undefined) return settings;
+      const problem = duplicate === undefined ? settingsProblem : new NameTakenError(this.name, duplicate.address);
       this.#problems.set('group', problem);
       await changed;
     }
@@ -238,38 +244,38 @@ export class StandbyMember {
   async #step(registration: Registration): Promise<number> {
     const { clock } = this.#space;
     const { view } = this.#watch;
-    if (this.#held?.isReleased === true) await this.#giveBack(registration, this.#held);
+    if (this.#held?.isReleased === true) await this.#release(registration, this.#held);
     const held = this.#held;
     if (held !== undefined && isLost(view.slot(held.slot), held)) held.stop('lost');
     const { settings } = view;
     if (settings !== undefined && settings.failoverDelay !== registration.ttl) {
-      if (!(await this.#changeTtl(registration, settings.failoverDelay))) return clock.nowMs() + refusedMs;
+      if (!(await this.#changeTtl(registration, settings.failoverDelay))) return clock.nowMs() + catchUpMs;
     }
-    if (this.#health.advance(clock.nowMs())) {
+    if (this.#backoff.advance(clock.nowMs())) {
       this.#since = this.#now();
-      this.#isUnwritten = true;
+      this.#isDirty = true;
     }
-    if (this.#isUnwritten || registration.isOutdated(view)) {
+    if (this.#isDirty || registration.isOutdated(view)) {
       await registration.write(this.#records());
-      this.#isUnwritten = false;
+      this.#isDirty = false;
     }
     const followers = held === undefined ? [] : [...view.followers];
-    if (settings !== undefined) this.#neighbours.follow([...neighboursIn(settings), ...followers]);
+    if (settings !== undefined) this.#neighbors.follow([...neighborsIn(settings), ...followers]);
     const decision = decide(view, { name: this.name, held }, clock.nowMs());
     if (held !== undefined) {
-      const untilMs = await this.#tellPhase(registration, held, decision);
+      const untilMs = await this.#publishPhase(registration, held, decision);
       if (untilMs > clock.nowMs()) return untilMs;
     }
     if (decision.do === 'release') held?.stop(decision.why, decision.to, decision.detail);
     if (decision.do === 'take' && this.#taker !== undefined) return this.#take(registration, decision.slot);
-    return Math.min(decision.do === 'wait' ? decision.untilMs : never, this.#health.nextMs);
+    return Math.min(decision.do === 'wait' ? decision.untilMs : never, this.#backoff.nextMs);
   }
 
   /**
    * Publishes the role's phase, which tells colocated groups when to start and stop. Returns the
    * time until which the program must keep running for them.
    */
-  async #tellPhase(registration: Registration, held: Role, decision: Decision): Promise<number> {
+  async #publishPhase(registration: Registration, held: Role, decision: Decision): Promise<number> {
     const { view } = this.#watch;
     const { clock } = this.#space;
     const isLeaving = decision.do === 'release' && view.followers.size > 0;
@@ -280,10 +286,10 @@ export class StandbyMember {
       await registration.writeRole({ ...recordOf(holder), slot: held.slot, token: held.token, phase });
       held.phase = phase;
     }
-    const hasCompany = [...view.followers].some((group) =>
-      this.#neighbours.neighbours.get(group)?.some(({ machine }) => machine === this.name),
+    const hasColocated = [...view.followers].some((group) =>
+      this.#neighbors.neighbors.get(group)?.some(({ machine }) => machine === this.name),
     );
-    return hasCompany && held.leavingMs !== undefined ? held.leavingMs + companyMaxMs : 0;
+    return hasColocated && held.leavingMs !== undefined ? held.leavingMs + colocatedStopMaxMs : 0;
   }
 
   async #take(registration: Registration, slot: number): Promise<number> {
@@ -297,7 +303,7 @@ export class StandbyMember {
       phase: this.#options.reportsReady === true ? 'starting' : undefined,
     };
     const taken = await registration.take(view, slot, record);
-    if (taken === undefined) return clock.nowMs() + refusedMs;
+    if (taken === undefined) return clock.nowMs() + catchUpMs;
     const role = new Role(this.#space, {
       ...taken,
       slot,
@@ -307,8 +313,8 @@ export class StandbyMember {
       onChange: () => this.#changed.notify(),
     });
     this.#held = role;
-    this.#health.started(clock.nowMs() + (view.settings?.takeBackDelay ?? 0) * 1_000);
-    this.#become({ role: 'active', slot, token: role.token, why: reasonOf(last, this.name) });
+    this.#backoff.started(clock.nowMs() + (view.settings?.failbackDelay ?? 0) * 1_000);
+    this.#setRole({ role: 'active', slot, token: role.token, why: reasonOf(last, this.name) });
     this.#extend(registration, role, registration.deadlineMs);
     if (this.#taker === undefined) void role.release();
     else this.#taker.resolve(role);
@@ -316,20 +322,20 @@ export class StandbyMember {
   }
 
   /** Releases the role after the program has stopped. */
-  async #giveBack(registration: Registration, role: Role): Promise<void> {
+  async #release(registration: Registration, role: Role): Promise<void> {
     const { slot, token } = role;
     const failed = await role.released;
-    if (failed === undefined) this.#health.stopped();
-    else this.#health.failed(failed, this.#space.clock.nowMs());
+    if (failed === undefined) this.#backoff.stopped();
+    else this.#backoff.failed(failed, this.#space.clock.nowMs());
     this.#since = this.#now();
     const reason: unknown = role.signal.reason;
     const stop = reason instanceof StandbyStop ? reason : undefined;
-    const last = { slot, token, name: this.name, to: stop?.next, ordered: stop?.why === 'switch', at: this.#since };
+    const last = { slot, token, name: this.name, to: stop?.next, ordered: stop?.reason === 'switch', at: this.#since };
     await registration.release(last, this.#records());
     this.#held = undefined;
     role.end();
-    const why = failed === undefined ? (stop?.message ?? 'its program has ended') : `its program failed: ${failed}`;
-    this.#become({ role: 'standby', slot, token, why });
+    const why = failed === undefined ? (stop?.message ?? 'its program exited') : `its program failed: ${failed}`;
+    this.#setRole({ role: 'standby', slot, token, why });
   }
 
   async #changeTtl(registration: Registration, ttl: number): Promise<boolean> {
@@ -344,19 +350,19 @@ export class StandbyMember {
     return isChanged;
   }
 
-  async #leave(registration: Registration, lastSeen: LastSeen): Promise<void> {
+  async #leave(registration: Registration, heartbeat: Heartbeat): Promise<void> {
     const isEnd = this.#leaving.signal.aborted;
     const held = this.#held;
     if (held !== undefined) {
       held.stop(isEnd ? 'closed' : 'lost');
       await held.released;
-      await this.#giveBack(registration, held);
+      await this.#release(registration, held);
     }
     const reason: unknown = isEnd ? this.#leaving.signal.reason : registration.lost.reason;
-    this.#become({ role: 'stopped', why: errorText(reason) });
+    this.#setRole({ role: 'stopped', why: errorText(reason) });
     this.#registration = undefined;
     await Promise.all([
-      lastSeen.end(),
+      heartbeat.end(),
       registration.end(isEnd ? { ...this.#records().known, ended: true } : undefined),
     ]);
   }
@@ -372,8 +378,8 @@ export class StandbyMember {
       return;
     }
     // Standbys may already assume that the lease is expiring, until they see this write.
-    void registration.touchRole(held).then((isTold) => {
-      if (!isTold || this.#held !== held || deadlineMs <= held.deadlineMs) return;
+    void registration.touchRole(held).then((isWritten) => {
+      if (!isWritten || this.#held !== held || deadlineMs <= held.deadlineMs) return;
       this.#extend(registration, held, Math.min(deadlineMs, registration.deadlineMs));
     });
   }
@@ -383,19 +389,23 @@ export class StandbyMember {
     callListener(this.#options.onDeadline, deadlineMs);
   }
 
-  #become(change: StandbyChange): void {
+  #setRole(change: Omit<StandbyChange, 'reason'>): void {
     this.#role = change.role;
-    callListener(this.#options.onRole, change);
+    callListener(this.#options.onRole, withAliases(change, { reason: 'why' }));
   }
 
   #records(): OwnRecords {
-    const { address = '', priority = 0, realm = '', servesBelow = false, spareFor } = this.#options;
-    const { user = '', certificateEndsAt } = this.#options;
-    const { failures, failing } = this.#health;
+    const { address = '', priority = 0, realm = '', spareFor, user = '' } = this.#options;
+    const servesBelow = this.#options.servesSubrealms ?? this.#options.servesBelow ?? false;
+    const { failures, failing } = this.#backoff;
     const own = { address, priority, realm, servesBelow, spareFor, since: this.#since, failures, failing };
     const member = { ...own, knowsPlacement: true };
-    const login = { user, certificateEndsAt: certificateEndsAt?.toISOString() };
+    const login = { user, certificateEndsAt: this.#certificateExpiresAt?.toISOString() };
     return { member, known: { ...member, ...login, seenAt: this.#now(), ended: false } };
+  }
+
+  get #certificateExpiresAt(): Date | undefined {
+    return this.#options.certificateExpiresAt ?? this.#options.certificateEndsAt;
   }
 
   #now(): string {
@@ -418,6 +428,6 @@ function recordOf({ name, address, since, ordered, phase }: ActiveRecord): Activ
 
 /** Describes why a member became active. */
 function reasonOf(last: LastRecord | undefined, name: string): string {
-  if (last?.to === name) return last.ordered ? 'an operator gave it the role' : `${last.name} gave it the role`;
-  return last === undefined || last.name === '' ? 'nobody was active before' : `${last.name} was active before`;
+  if (last?.to === name) return last.ordered ? 'an operator assigned it the role' : `${last.name} handed over the role`;
+  return last === undefined || last.name === '' ? 'no member was active before' : `${last.name} was active before`;
 }

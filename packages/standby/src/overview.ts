@@ -1,4 +1,5 @@
 /** Summarizes the state of all groups and hosts. Pure. */
+import { withAliases } from './aliases.ts';
 import type { StandbyCondition, StandbyMemberStatus, StandbyStatus } from './status.ts';
 
 /**
@@ -8,7 +9,7 @@ import type { StandbyCondition, StandbyMemberStatus, StandbyStatus } from './sta
 export type StandbyLevel = 'ok' | 'warning' | 'critical';
 
 /** A problem in a group. */
-export interface StandbyTrouble {
+export interface StandbyProblem {
   readonly group: string;
   /** The affected host; undefined if the problem concerns the whole group. */
   readonly machine: string | undefined;
@@ -16,6 +17,9 @@ export interface StandbyTrouble {
   readonly text: string;
   readonly since: Date | undefined;
 }
+
+/** @deprecated Use {@link StandbyProblem}. */
+export type StandbyTrouble = StandbyProblem;
 
 /** Summary of one group. */
 export interface StandbyGroupSummary {
@@ -28,7 +32,9 @@ export interface StandbyGroupSummary {
   /** Hosts that could take over. */
   readonly standby: readonly string[];
   readonly maintenance: boolean;
-  readonly troubles: readonly StandbyTrouble[];
+  readonly problems: readonly StandbyProblem[];
+  /** @deprecated Use {@link problems}. This remains the field's name in JSON. */
+  readonly troubles: readonly StandbyProblem[];
 }
 
 /** Summary of one host, which covers the members with its name in all groups. */
@@ -38,7 +44,9 @@ export interface StandbyMachineSummary {
   readonly active: readonly string[];
   readonly standby: readonly string[];
   readonly drained: readonly string[];
-  readonly troubles: readonly StandbyTrouble[];
+  readonly problems: readonly StandbyProblem[];
+  /** @deprecated Use {@link problems}. This remains the field's name in JSON. */
+  readonly troubles: readonly StandbyProblem[];
 }
 
 /** All groups and hosts, sorted by name. */
@@ -57,7 +65,7 @@ export interface GroupState {
 
 const levels: readonly StandbyLevel[] = ['ok', 'warning', 'critical'];
 /** Conditions that indicate a failure rather than an operator's choice. */
-const unwanted: ReadonlySet<StandbyCondition> = new Set(['failing', 'cannot write', 'unavailable']);
+const failureConditions: ReadonlySet<StandbyCondition> = new Set(['failing', 'cannot write', 'unavailable']);
 
 export function overviewOf(states: readonly GroupState[]): StandbyOverview {
   const groups = states.map(groupSummary);
@@ -73,38 +81,39 @@ function groupSummary({ status, settingsProblem }: GroupState): StandbyGroupSumm
   const { group, slots, members, settings } = status;
   const free = slots.filter(({ active }) => active === undefined);
   const standby = members.filter(({ condition }) => condition === 'standby').map(({ name }) => name);
-  const about = (text: string, since?: Date): StandbyTrouble => ({ group, machine: undefined, text, since });
-  const ofGroup: StandbyTrouble[] = [];
+  const about = (text: string, since?: Date): StandbyProblem => ({ group, machine: undefined, text, since });
+  const ofGroup: StandbyProblem[] = [];
   if (settingsProblem !== undefined) ofGroup.push(about(settingsProblem));
-  if (members.length === 0) ofGroup.push(about('no member has joined it yet'));
+  if (members.length === 0) ofGroup.push(about('no member has joined yet'));
   else if (free.length > 0) ofGroup.push(about(freeText(free.length, slots.length), earliest(free)));
-  else if (standby.length === 0) ofGroup.push(about('no machine could take over'));
+  else if (standby.length === 0) ofGroup.push(about('no standby is available'));
   const isDown = free.length > 0 && members.length > 0;
   const ofMembers = members.flatMap((member) => {
     // A standby's placement obstacle matters only while a role is vacant.
-    return member.condition === 'standby' && !isDown ? [] : (troubleOf(group, member) ?? []);
+    return member.condition === 'standby' && !isDown ? [] : (problemOf(group, member) ?? []);
   });
-  const troubles = [...ofGroup, ...ofMembers];
-  return {
+  const problems = [...ofGroup, ...ofMembers];
+  const summary: Omit<StandbyGroupSummary, 'problems'> = {
     group,
-    level: isDown ? 'critical' : members.length > 0 && troubles.length > 0 ? 'warning' : 'ok',
+    level: isDown ? 'critical' : members.length > 0 && problems.length > 0 ? 'warning' : 'ok',
     active: slots.map(({ active }) => active),
     since: slots.map(({ since }) => since).reduce(later, undefined),
     standby,
     maintenance: settings.maintenance,
-    troubles,
+    troubles: problems,
   };
+  return withAliases(summary, { problems: 'troubles' });
 }
 
 function freeText(free: number, all: number): string {
-  if (all === 1) return 'no machine is active';
-  return free === 1 ? `1 of ${all} roles is free` : `${free} of ${all} roles are free`;
+  if (all === 1) return 'no host is active';
+  return free === 1 ? `1 of ${all} roles is vacant` : `${free} of ${all} roles are vacant`;
 }
 
-function troubleOf(group: string, member: StandbyMemberStatus): StandbyTrouble | undefined {
+function problemOf(group: string, member: StandbyMemberStatus): StandbyProblem | undefined {
   const { name: machine, condition, reason, since } = member;
   // An active member can also have a problem: it keeps running when its writes are rejected.
-  if (!unwanted.has(condition) && reason === undefined) return undefined;
+  if (!failureConditions.has(condition) && reason === undefined) return undefined;
   return { group, machine, text: reason === undefined ? condition : `${condition}: ${reason}`, since };
 }
 
@@ -114,15 +123,16 @@ function machineSummary(states: readonly GroupState[], machine: string): Standby
   );
   const groupsWhere = (...conditions: StandbyCondition[]): string[] =>
     own.filter(({ member }) => conditions.includes(member.condition)).map(({ group }) => group);
-  return {
+  const summary = {
     machine,
     active: groupsWhere('active', 'draining'),
     standby: groupsWhere('standby'),
     drained: groupsWhere('draining', 'drained'),
     troubles: own.flatMap(({ group, member }) =>
-      member.condition === 'standby' ? [] : (troubleOf(group, member) ?? []),
+      member.condition === 'standby' ? [] : (problemOf(group, member) ?? []),
     ),
   };
+  return withAliases(summary, { problems: 'troubles' });
 }
 
 function earliest(slots: readonly { readonly since: Date | undefined }[]): Date | undefined {

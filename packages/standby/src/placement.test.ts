@@ -1,8 +1,8 @@
 import { describe, expect, test } from 'vitest';
 import { loadOf, type PlacedGroup, placementObstacle, placementProblem } from './placement.ts';
-import { type StandbySettings, standbyDefaults } from './settings.ts';
+import { defaultSettings, type GroupSettings } from './settings.ts';
 
-const settings = (changes: Partial<StandbySettings>): StandbySettings => ({ ...standbyDefaults, ...changes });
+const settings = (changes: Partial<GroupSettings>): GroupSettings => ({ ...defaultSettings, ...changes });
 const at = (machine: string, phase?: string) => ({ machine, phase });
 
 describe('placement eligibility', () => {
@@ -10,40 +10,40 @@ describe('placement eligibility', () => {
   const isActive = { machine: 'a', isActive: true };
 
   test.each([
-    [{ beside: ['db'] }, [at('a')], undefined, undefined],
-    [{ beside: ['db'] }, [at('b')], 'db is not active there', 'db is not active there'],
-    [{ beside: ['db'] }, [at('a', 'starting')], 'db is not active there', undefined],
-    [{ beside: ['db'] }, [at('a', 'stopping')], 'db is not active there', 'db is not active there'],
-    [{ apart: ['db'] }, [at('a')], 'db is active there', 'db is active there'],
-    [{ apart: ['db'] }, [at('b')], undefined, undefined],
+    [{ colocation: ['db'] }, [at('a')], undefined, undefined],
+    [{ colocation: ['db'] }, [at('b')], 'db is not active on this host', 'db is not active on this host'],
+    [{ colocation: ['db'] }, [at('a', 'starting')], 'db is not active on this host', undefined],
+    [{ colocation: ['db'] }, [at('a', 'stopping')], 'db is not active on this host', 'db is not active on this host'],
+    [{ antiAffinity: ['db'] }, [at('a')], 'db is active on this host', 'db is active on this host'],
+    [{ antiAffinity: ['db'] }, [at('b')], undefined, undefined],
     [{ after: ['db'] }, [], 'db is not active yet', undefined],
     [{ after: ['db'] }, [at('b', 'starting')], 'db is not active yet', undefined],
     [{ after: ['db'] }, [at('b')], undefined, undefined],
   ])('with %j while db is %j', (changes, roles, before, later) => {
-    const neighbours = new Map([['db', roles]]);
-    expect(placementObstacle(settings(changes), neighbours, isNew)).toBe(before);
-    expect(placementObstacle(settings(changes), neighbours, isActive)).toBe(later);
+    const neighbors = new Map([['db', roles]]);
+    expect(placementObstacle(settings(changes), neighbors, isNew)).toBe(before);
+    expect(placementObstacle(settings(changes), neighbors, isActive)).toBe(later);
   });
 
   test('waits until the other groups have been read, unless it is already active', () => {
-    const wish = settings({ apart: ['db'] });
-    expect(placementObstacle(wish, new Map(), isNew)).toBe('it is not known yet where db is active');
+    const wish = settings({ antiAffinity: ['db'] });
+    expect(placementObstacle(wish, new Map(), isNew)).toBe('waiting for the status of db');
     expect(placementObstacle(wish, new Map(), isActive)).toBeUndefined();
   });
 
   test('prefers the host with fewer of the groups to spread from', () => {
-    const neighbours = new Map([
+    const neighbors = new Map([
       ['x', [at('a'), at('b')]],
       ['y', [at('a')]],
       ['z', [at('b')]],
     ]);
-    const wish = settings({ fewest: ['x', 'y'] });
-    expect(['a', 'b', 'c'].map((machine) => loadOf(wish, neighbours, machine))).toEqual([2, 1, 0]);
+    const wish = settings({ spread: ['x', 'y'] });
+    expect(['a', 'b', 'c'].map((machine) => loadOf(wish, neighbors, machine))).toEqual([2, 1, 0]);
   });
 });
 
 describe('placement validation', () => {
-  const group = (changes: Partial<StandbySettings>, machines = ['a', 'b'], outdated: string[] = []): PlacedGroup => ({
+  const group = (changes: Partial<GroupSettings>, machines = ['a', 'b'], outdated: string[] = []): PlacedGroup => ({
     settings: settings(changes),
     machines,
     outdated,
@@ -51,24 +51,35 @@ describe('placement validation', () => {
 
   test.each<[string, Record<string, PlacedGroup>]>([
     ['there is no group db', { web: group({ after: ['db'] }), db: group({}, []) }],
-    ['web cannot name itself', { web: group({ after: ['web'] }) }],
+    ['web cannot refer to itself', { web: group({ after: ['web'] }) }],
     ['b runs an older kvctl', { web: group({ after: ['db'] }, ['a', 'b'], ['b']), db: group({}) }],
     [
-      'each would wait for the next: web, db, disk, web',
-      { web: group({ after: ['db'] }), db: group({ beside: ['disk'] }), disk: group({ after: ['web'] }) },
+      'dependency cycle: web, db, disk, web',
+      { web: group({ after: ['db'] }), db: group({ colocation: ['disk'] }), disk: group({ after: ['web'] }) },
     ],
     [
-      'disk cannot be both apart from web and on its machine',
-      { web: group({ beside: ['db'] }), db: group({ beside: ['disk'] }), disk: group({ apart: ['web'] }) },
+      'disk cannot have both colocation and anti-affinity with web',
+      {
+        web: group({ colocation: ['db'] }),
+        db: group({ colocation: ['disk'] }),
+        disk: group({ antiAffinity: ['web'] }),
+      },
     ],
-    ['web has 2 actives, and db, beside which', { web: group({ beside: ['db'], actives: 2 }), db: group({}) }],
-    ['no machine belongs to both web and db', { web: group({ beside: ['db'] }), db: group({}, ['c']) }],
+    [
+      'web has 2 actives, but its colocation target db has only 1',
+      { web: group({ colocation: ['db'], actives: 2 }), db: group({}) },
+    ],
+    ['no host belongs to both web and db', { web: group({ colocation: ['db'] }), db: group({}, ['c']) }],
   ])('%s', (problem, groups) => {
     expect(placementProblem('web', new Map(Object.entries(groups)))).toContain(problem);
   });
 
   test('accepts satisfiable constraints', () => {
-    const groups = { web: group({ beside: ['db'], after: ['disk'], apart: ['log'] }), db: group({}), disk: group({}) };
+    const groups = {
+      web: group({ colocation: ['db'], after: ['disk'], antiAffinity: ['log'] }),
+      db: group({}),
+      disk: group({}),
+    };
     expect(placementProblem('web', new Map(Object.entries({ ...groups, log: group({}) })))).toBeUndefined();
     expect(placementProblem('db', new Map(Object.entries(groups)))).toBeUndefined();
   });

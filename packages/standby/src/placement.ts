@@ -1,13 +1,13 @@
 /**
  * Placement constraints between groups: colocation, anti-affinity, start order and spread. Pure.
  */
-import type { StandbySettings } from './settings.ts';
+import type { GroupSettings } from './settings.ts';
 
 /** The settings that refer to other groups. */
-export type PlacementSettings = Pick<StandbySettings, 'beside' | 'apart' | 'after' | 'fewest'>;
+export type PlacementSettings = Pick<GroupSettings, 'colocation' | 'antiAffinity' | 'after' | 'spread'>;
 
 /** An active role of another group. */
-export interface NeighbourRole {
+export interface NeighborRole {
   readonly machine: string;
   /**
    * `starting` until its program is ready, and `stopping` while it waits for colocated groups to
@@ -17,12 +17,17 @@ export interface NeighbourRole {
 }
 
 /** Active roles by group. Groups that have not been read yet are absent. */
-export type Neighbours = ReadonlyMap<string, readonly NeighbourRole[]>;
+export type Neighbors = ReadonlyMap<string, readonly NeighborRole[]>;
 
-const relations = ['beside', 'apart', 'after', 'fewest'] as const satisfies readonly (keyof PlacementSettings)[];
+const relations = [
+  'colocation',
+  'antiAffinity',
+  'after',
+  'spread',
+] as const satisfies readonly (keyof PlacementSettings)[];
 
 /** Lists the groups that the settings refer to. */
-export function neighboursIn(settings: PlacementSettings): string[] {
+export function neighborsIn(settings: PlacementSettings): string[] {
   return [...new Set(relations.flatMap((relation) => settings[relation]))];
 }
 
@@ -32,32 +37,32 @@ export function neighboursIn(settings: PlacementSettings): string[] {
  */
 export function placementObstacle(
   settings: PlacementSettings,
-  neighbours: Neighbours,
+  neighbors: Neighbors,
   { machine, isActive }: { readonly machine: string; readonly isActive: boolean },
 ): string | undefined {
-  const { beside, apart, after } = settings;
-  const unread = [...beside, ...apart, ...after].find((group) => !neighbours.has(group));
-  if (unread !== undefined) return isActive ? undefined : `it is not known yet where ${unread} is active`;
-  const isReady = ({ phase }: NeighbourRole): boolean => phase === undefined || (isActive && phase === 'starting');
-  const missing = beside.find(
-    (group) => !neighbours.get(group)!.some((role) => role.machine === machine && isReady(role)),
+  const { colocation, antiAffinity, after } = settings;
+  const unread = [...colocation, ...antiAffinity, ...after].find((group) => !neighbors.has(group));
+  if (unread !== undefined) return isActive ? undefined : `waiting for the status of ${unread}`;
+  const isReady = ({ phase }: NeighborRole): boolean => phase === undefined || (isActive && phase === 'starting');
+  const missing = colocation.find(
+    (group) => !neighbors.get(group)!.some((role) => role.machine === machine && isReady(role)),
   );
-  if (missing !== undefined) return `${missing} is not active there`;
-  const disturbing = apart.find((group) => neighbours.get(group)!.some((role) => role.machine === machine));
-  if (disturbing !== undefined) return `${disturbing} is active there`;
-  const first = isActive ? undefined : after.find((group) => !neighbours.get(group)!.some(isReady));
+  if (missing !== undefined) return `${missing} is not active on this host`;
+  const conflicting = antiAffinity.find((group) => neighbors.get(group)!.some((role) => role.machine === machine));
+  if (conflicting !== undefined) return `${conflicting} is active on this host`;
+  const first = isActive ? undefined : after.find((group) => !neighbors.get(group)!.some(isReady));
   return first === undefined ? undefined : `${first} is not active yet`;
 }
 
 /** Counts the active roles that the groups in `spread` have on a host. */
-export function loadOf({ fewest }: PlacementSettings, neighbours: Neighbours, machine: string): number {
-  const roles = fewest.flatMap((group) => neighbours.get(group) ?? []);
+export function loadOf({ spread }: PlacementSettings, neighbors: Neighbors, machine: string): number {
+  const roles = spread.flatMap((group) => neighbors.get(group) ?? []);
   return roles.filter((role) => role.machine === machine).length;
 }
 
 /** The information about a group that is needed to validate placement settings. */
 export interface PlacedGroup {
-  readonly settings: StandbySettings;
+  readonly settings: GroupSettings;
   /** Names of current and former members. */
   readonly machines: readonly string[];
   /** Current members whose version does not support placement settings. */
@@ -70,14 +75,14 @@ export interface PlacedGroup {
  */
 export function placementProblem(group: string, groups: ReadonlyMap<string, PlacedGroup>): string | undefined {
   const own = groups.get(group)!;
-  const named = neighboursIn(own.settings);
+  const named = neighborsIn(own.settings);
   if (named.length === 0) return undefined;
-  if (named.includes(group)) return `${group} cannot name itself`;
+  if (named.includes(group)) return `${group} cannot refer to itself`;
   const unknown = named.find((one) => (groups.get(one)?.machines.length ?? 0) === 0);
   if (unknown !== undefined) return `there is no group ${unknown}`;
   const [old] = own.outdated;
-  if (old !== undefined) return `${old} runs an older kvctl, which does not know these settings: upgrade it first`;
-  return cycleProblem(group, groups) ?? companyProblem(group, groups);
+  if (old !== undefined) return `${old} runs an older kvctl that does not support placement settings: upgrade it first`;
+  return cycleProblem(group, groups) ?? colocationProblem(group, groups);
 }
 
 /** Detects a dependency cycle, in which no group could ever start. */
@@ -85,31 +90,31 @@ function cycleProblem(group: string, groups: ReadonlyMap<string, PlacedGroup>): 
   const pathTo = (from: string, seen: readonly string[]): readonly string[] | undefined => {
     if (from === group && seen.length > 0) return [...seen, from];
     if (seen.includes(from)) return undefined;
-    const { beside = [], after = [] } = groups.get(from)?.settings ?? {};
-    for (const next of [...beside, ...after]) {
+    const { colocation = [], after = [] } = groups.get(from)?.settings ?? {};
+    for (const next of [...colocation, ...after]) {
       const path = pathTo(next, [...seen, from]);
       if (path !== undefined) return path;
     }
     return undefined;
   };
-  const circle = pathTo(group, []);
-  return circle === undefined ? undefined : `each would wait for the next: ${circle.join(', ')}`;
+  const cycle = pathTo(group, []);
+  return cycle === undefined ? undefined : `dependency cycle: ${cycle.join(', ')}`;
 }
 
 /** Checks the constraints across all transitively colocated groups. */
-function companyProblem(group: string, groups: ReadonlyMap<string, PlacedGroup>): string | undefined {
+function colocationProblem(group: string, groups: ReadonlyMap<string, PlacedGroup>): string | undefined {
   const own = groups.get(group)!;
-  const company = new Set([group]);
-  for (const one of company) for (const next of groups.get(one)?.settings.beside ?? []) company.add(next);
-  for (const one of company) {
+  const colocated = new Set([group]);
+  for (const one of colocated) for (const next of groups.get(one)?.settings.colocation ?? []) colocated.add(next);
+  for (const one of colocated) {
     const { settings, machines } = groups.get(one)!;
-    const unwanted = settings.apart.find((other) => company.has(other));
-    if (unwanted !== undefined) return `${one} cannot be both apart from ${unwanted} and on its machine`;
+    const conflicts = settings.antiAffinity.find((other) => colocated.has(other));
+    if (conflicts !== undefined) return `${one} cannot have both colocation and anti-affinity with ${conflicts}`;
     if (one === group) continue;
     if (own.settings.actives > settings.actives)
-      return `${group} has ${own.settings.actives} actives, and ${one}, beside which they are to run, has ${settings.actives}`;
+      return `${group} has ${own.settings.actives} actives, but its colocation target ${one} has only ${settings.actives}`;
     if (!machines.some((machine) => own.machines.includes(machine)))
-      return `no machine belongs to both ${group} and ${one}: a machine has the same --name in all groups`;
+      return `no host belongs to both ${group} and ${one}: use the same --name for a host in all groups`;
   }
   return undefined;
 }

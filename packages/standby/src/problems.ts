@@ -1,15 +1,15 @@
 /** Merges a member's errors from several sources, and reports only changes. */
 
 /** In order of precedence, because an error in one source may cause errors in the later ones. */
-const sources = ['watch', 'lease', 'writing', 'group', 'neighbours'] as const;
+const sources = ['watch', 'lease', 'writing', 'group', 'neighbors'] as const;
 
 export class Problems {
-  readonly #tell: (problem: Error | undefined) => void;
+  readonly #report: (problem: Error | undefined) => void;
   readonly #open = new Map<(typeof sources)[number], Error>();
-  #told: Error | undefined;
+  #reported: Error | undefined;
 
-  constructor(tell: (problem: Error | undefined) => void) {
-    this.#tell = tell;
+  constructor(report: (problem: Error | undefined) => void) {
+    this.#report = report;
   }
 
   /** Pass `undefined` when the source has recovered. */
@@ -17,8 +17,8 @@ export class Problems {
     if (problem === undefined) this.#open.delete(source);
     else this.#open.set(source, problem instanceof Error ? problem : new Error(String(problem)));
     const first = sources.map((one) => this.#open.get(one)).find((problem) => problem !== undefined);
-    if (first?.message === this.#told?.message) return;
-    this.#told = first;
-    this.#tell(first);
+    if (first?.message === this.#reported?.message) return;
+    this.#reported = first;
+    this.#report(first);
   }
 }

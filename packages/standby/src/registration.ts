@@ -5,10 +5,10 @@
 import type { Answer, CallOptions, Space } from '@quorate/client';
 import { isLate } from '@quorate/client/internal';
 import type { TxnRequest, TxnResponse } from '@quorate/proto';
-import { insist } from './insist.ts';
 import type { GroupKeys } from './keys.ts';
 import { MemberLease, type MemberLeaseEvents } from './member-lease.ts';
 import { type ActiveRecord, type KnownRecord, readMember } from './records.ts';
+import { retryCleanup } from './retry-cleanup.ts';
 import {
   type Author,
   changeLease,
@@ -29,7 +29,7 @@ import type { GroupView } from './view.ts';
 export class NameTakenError extends Error {
   constructor(name: string, address: string) {
     const where = address === '' ? '' : ` at ${address}`;
-    super(`the name ${name} is taken by another process${where}, or by one that has just died`);
+    super(`the name ${name} is in use by another process${where}, or by one whose lease has not expired yet`);
     this.name = 'NameTakenError';
   }
 }
@@ -198,11 +198,11 @@ export class Registration {
    * expire with the lease. Never rejects.
    */
   async end(known?: KnownRecord): Promise<void> {
-    const isTold = known !== undefined && (await this.#writeEnd(known));
+    const isWritten = known !== undefined && (await this.#writeEnd(known));
     const leases = this.#nextLease === undefined ? [this.#lease] : [this.#lease, this.#nextLease];
     const ended = Promise.all([this.#endRole(), ...leases.map((lease) => lease.end())]);
     // Avoids a second timeout if the cluster is not responding.
-    if (isTold) await ended;
+    if (isWritten) await ended;
   }
 
   /** Records the release, so that a standby does not have to wait out the failover delay. */
@@ -210,7 +210,7 @@ export class Registration {
     const { clock, kv } = this.#space;
     if (this.#ended === undefined) return;
     const request = endRole(this.#author, this.#ended);
-    await insist(clock, this.ttl, () => kv.txn(request, { timeoutMs: writeMaxMs, retry: 'always' }));
+    await retryCleanup(clock, this.ttl, () => kv.txn(request, { timeoutMs: writeMaxMs, retry: 'always' }));
   }
 
   /** Returns false if the write failed. */

@@ -20,11 +20,11 @@ function seen(
   const lease = new SeenLease(ttlMs);
   let nowMs = begin * ttlMs;
   for (let i = 0; nowMs < untilMs; i += 1) {
-    const answeredMs = nowMs + delaysMs[i % delaysMs.length]!;
-    const renewedMs = (Math.floor((3 * Math.min(answeredMs, deadMs)) / ttlMs) * ttlMs) / 3;
-    const left = Math.floor((renewedMs + ttlMs - answeredMs) / 1_000);
-    if (answeredMs < untilMs) lease.answered({ answeredMs, ttl: left, grantedTTL: ttl });
-    nowMs = Math.max(lease.nextMs, answeredMs) + delaysMs[(i + 1) % delaysMs.length]!;
+    const receivedMs = nowMs + delaysMs[i % delaysMs.length]!;
+    const renewedMs = (Math.floor((3 * Math.min(receivedMs, deadMs)) / ttlMs) * ttlMs) / 3;
+    const left = Math.floor((renewedMs + ttlMs - receivedMs) / 1_000);
+    if (receivedMs < untilMs) lease.observe({ receivedMs, ttl: left, grantedTTL: ttl });
+    nowMs = Math.max(lease.nextMs, receivedMs) + delaysMs[(i + 1) % delaysMs.length]!;
   }
   return lease;
 }
@@ -55,18 +55,18 @@ test('waits out the lease whenever the keys of a renewing holder disappear', () 
 test('ignores a single response from a paused leader, and responses for an expired lease', () => {
   const lease = new SeenLease(4_000);
   expect(lease.graceMs(0)).toBe(4_000);
-  lease.answered({ answeredMs: 0, ttl: 8, grantedTTL: 10 });
-  lease.answered({ answeredMs: 5_000, ttl: 0, grantedTTL: 10 });
-  lease.answered({ answeredMs: 8_000, ttl: -2, grantedTTL: 10 });
-  lease.answered({ answeredMs: 8_200, ttl: -1, grantedTTL: 0 });
+  lease.observe({ receivedMs: 0, ttl: 8, grantedTTL: 10 });
+  lease.observe({ receivedMs: 5_000, ttl: 0, grantedTTL: 10 });
+  lease.observe({ receivedMs: 8_000, ttl: -2, grantedTTL: 10 });
+  lease.observe({ receivedMs: 8_200, ttl: -1, grantedTTL: 0 });
   expect(lease.graceMs(9_000)).toBe(10_000);
 });
 
 test('forgets the last second of a lease that a new leader has extended', () => {
   const lease = new SeenLease(10_000);
-  lease.answered({ answeredMs: 0, ttl: 0, grantedTTL: 10 });
-  lease.answered({ answeredMs: 200, ttl: 0, grantedTTL: 10 });
+  lease.observe({ receivedMs: 0, ttl: 0, grantedTTL: 10 });
+  lease.observe({ receivedMs: 200, ttl: 0, grantedTTL: 10 });
   expect(lease.graceMs(300)).toBe(700);
-  lease.answered({ answeredMs: 400, ttl: 10, grantedTTL: 10 });
+  lease.observe({ receivedMs: 400, ttl: 10, grantedTTL: 10 });
   expect(lease.graceMs(2_000)).toBe(10_000);
 });

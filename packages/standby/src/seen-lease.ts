@@ -8,8 +8,8 @@
  */
 
 /** A LeaseTimeToLive response. */
-export interface LeaseAnswer {
-  readonly answeredMs: number;
+export interface LeaseResponse {
+  readonly receivedMs: number;
   /** Remaining seconds, rounded down; negative if the lease does not exist. */
   readonly ttl: number;
   readonly grantedTTL: number;
@@ -44,12 +44,12 @@ export class SeenLease {
     this.ttlMs = ttlMs;
   }
 
-  answered({ answeredMs, ttl, grantedTTL }: LeaseAnswer): void {
-    this.nextMs = answeredMs + Math.max(ttl * 1_000 - nearEndMs, pauseMinMs);
+  observe({ receivedMs, ttl, grantedTTL }: LeaseResponse): void {
+    this.nextMs = receivedMs + Math.max(ttl * 1_000 - nearEndMs, pauseMinMs);
     if (ttl < 0) return;
     this.ttlMs = grantedTTL * 1_000;
     this.#isEndingSure = ttl === 0 && this.#endingMs !== undefined;
-    this.#endingMs = ttl === 0 ? (this.#endingMs ?? answeredMs) : undefined;
+    this.#endingMs = ttl === 0 ? (this.#endingMs ?? receivedMs) : undefined;
   }
 
   /** Returns how long the holder may remain active if its keys disappear at `nowMs`. */

@@ -1,13 +1,13 @@
 import { expect, test } from 'vitest';
-import { changedSettings, parseStandbySettings, readSettings, standbyDefaults } from './settings.ts';
+import { changedSettings, defaultSettings, parseStandbySettings, readSettings } from './settings.ts';
 
 test('parses settings from strings', () => {
-  const words = { actives: '2', failoverDelay: '5', takeBack: 'true', takeBackDelay: '0.5', drained: 'a,b' };
-  const parsed = { actives: 2, failoverDelay: 5, takeBack: true, takeBackDelay: 0.5, drained: ['a', 'b'] };
+  const words = { actives: '2', failoverDelay: '5', failback: 'true', failbackDelay: '0.5', drained: 'a,b' };
+  const parsed = { actives: 2, failoverDelay: 5, failback: true, failbackDelay: 0.5, drained: ['a', 'b'] };
   expect(parseStandbySettings(words)).toEqual(parsed);
-  expect(parseStandbySettings({ failoverDelay: '2m', takeBackDelay: '500ms' })).toEqual({
+  expect(parseStandbySettings({ failoverDelay: '2m', failbackDelay: '500ms' })).toEqual({
     failoverDelay: 120,
-    takeBackDelay: 0.5,
+    failbackDelay: 0.5,
   });
   expect(parseStandbySettings({ drained: '', realm: '' })).toEqual({ drained: [], realm: '' });
 });
@@ -17,6 +17,7 @@ test.each([
   ['failoverDelay', '1', 'a whole number of seconds, at least 2'],
   ['failoverDelay', '2500ms', 'a whole number of seconds, at least 2'],
   ['failoverDelay', '', 'a whole number of seconds, at least 2'],
+  ['failback', 'yes', 'true or false'],
   ['takeBack', 'yes', 'true or false'],
   ['takeBackDelay', '-1', 'a number of seconds'],
   ['maintenance', '1', 'true or false'],
@@ -27,9 +28,11 @@ test.each([
 });
 
 test('rejects an unknown setting by name, but preserves one that is stored', () => {
-  expect(() => parseStandbySettings({ active: '1' })).toThrow("no setting 'active'; it has actives, failoverDelay");
+  expect(() => parseStandbySettings({ active: '1' })).toThrow(
+    "unknown standby setting 'active'; expected one of actives, failoverDelay",
+  );
   const stored = Buffer.from('{"newer":1,"actives":2}');
-  expect(readSettings(stored)).toEqual({ ...standbyDefaults, actives: 2 });
+  expect(readSettings(stored)).toEqual({ ...defaultSettings, actives: 2 });
   expect(changedSettings(stored, { actives: 3 })).toBe('{"newer":1,"actives":3}');
-  expect(readSettings(undefined)).toEqual(standbyDefaults);
+  expect(readSettings(undefined)).toEqual(defaultSettings);
 });

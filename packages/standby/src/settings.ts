@@ -2,12 +2,17 @@
  * Defaults, validation and storage format of a standby group's settings. Unknown stored fields are
  * preserved, because a newer member may use them.
  */
-import { inspect } from 'node:util';
+
 import { parseGoDuration } from '@quorate/base';
+import { withAliases } from './aliases.ts';
+import { valueText } from './value-text.ts';
 
 /**
  * Settings of a group. They are stored in the cluster, and changes apply to all members
  * immediately.
+ *
+ * In results, a setting that has a deprecated alias is a non-enumerable getter, so JSON output and
+ * spread copies contain only the alias.
  */
 export interface StandbySettings {
   /** Number of members that are active at the same time. Default: 1. */
@@ -15,11 +20,11 @@ export interface StandbySettings {
   /** Seconds before a standby takes over from an unresponsive member. Default: 10, minimum: 2. */
   readonly failoverDelay: number;
   /** Returns the role to a preferred member when it is available again. Default: false. */
-  readonly takeBack: boolean;
+  readonly failback: boolean;
   /**
    * Seconds that the preferred member must be continuously available before failback. Default: 30.
    */
-  readonly takeBackDelay: number;
+  readonly failbackDelay: number;
   /**
    * Disables automatic failover: roles move only by switch or drain, and a vacant role stays
    * vacant. Default: false.
@@ -30,29 +35,55 @@ export interface StandbySettings {
   /** Members that are ineligible until they are resumed. */
   readonly drained: readonly string[];
   /** Groups on whose host this group must run. It starts after them and stops before them. */
-  readonly beside: readonly string[];
+  readonly colocation: readonly string[];
   /** Groups with which this group must not share a host. */
-  readonly apart: readonly string[];
+  readonly antiAffinity: readonly string[];
   /** Groups that must be active, on any host, before this group starts. */
   readonly after: readonly string[];
   /** Among equally ranked hosts, prefers the one on which the fewest of these groups are active. */
+  readonly spread: readonly string[];
+  /** @deprecated Use {@link failback}. */
+  readonly takeBack: boolean;
+  /** @deprecated Use {@link failbackDelay}. */
+  readonly takeBackDelay: number;
+  /** @deprecated Use {@link colocation}. */
+  readonly beside: readonly string[];
+  /** @deprecated Use {@link antiAffinity}. */
+  readonly apart: readonly string[];
+  /** @deprecated Use {@link spread}. */
   readonly fewest: readonly string[];
 }
 
-/** The default settings of a group. */
-export const standbyDefaults: StandbySettings = {
+/**
+ * Names under which settings are stored and appear in JSON. As input, they are deprecated aliases.
+ */
+const storedNames = {
+  failback: 'takeBack',
+  failbackDelay: 'takeBackDelay',
+  colocation: 'beside',
+  antiAffinity: 'apart',
+  spread: 'fewest',
+} as const satisfies Record<string, keyof StandbySettings>;
+
+/** The settings as plain data under their standard names, for use inside this package. */
+export type GroupSettings = Omit<StandbySettings, 'takeBack' | 'takeBackDelay' | 'beside' | 'apart' | 'fewest'>;
+
+export const defaultSettings: GroupSettings = {
   actives: 1,
   failoverDelay: 10,
-  takeBack: false,
-  takeBackDelay: 30,
+  failback: false,
+  failbackDelay: 30,
   maintenance: false,
   realm: '',
   drained: [],
-  beside: [],
-  apart: [],
+  colocation: [],
+  antiAffinity: [],
   after: [],
-  fewest: [],
+  spread: [],
 };
+
+/** The default settings of a group. */
+export const standbyDefaults: StandbySettings = publicSettings(defaultSettings);
 
 interface Rule {
   readonly allows: (value: unknown) => boolean;
@@ -78,11 +109,11 @@ const names: Rule = {
   parse: (word) => (word === '' ? [] : word.split(',')),
 };
 
-const rules: Readonly<Record<keyof StandbySettings, Rule>> = {
+const rules: Readonly<Record<keyof GroupSettings, Rule>> = {
   actives: wholeNumber(1, 'a whole number of at least 1'),
   failoverDelay: wholeNumber(2, 'a whole number of seconds, at least 2', secondsOf),
-  takeBack: flag,
-  takeBackDelay: {
+  failback: flag,
+  failbackDelay: {
     allows: (value) => Number.isFinite(value) && (value as number) >= 0,
     kind: 'a number of seconds',
     parse: secondsOf,
@@ -90,10 +121,10 @@ const rules: Readonly<Record<keyof StandbySettings, Rule>> = {
   maintenance: flag,
   realm: { allows: isRealm, kind: 'a realm such as eu or eu/berlin', parse: (word) => word },
   drained: names,
-  beside: names,
-  apart: names,
+  colocation: names,
+  antiAffinity: names,
   after: names,
-  fewest: names,
+  spread: names,
 };
 
 /**
@@ -105,23 +136,52 @@ export function parseStandbySettings(words: Readonly<Record<string, string>>): P
   for (const [name, word] of Object.entries(words)) {
     const rule = ruleOf(name);
     const value = rule.parse(word);
-    if (!rule.allows(value)) throw wrong(name, rule, word);
+    if (!rule.allows(value)) throw invalid(name, rule, word);
     parsed[name] = value;
+    const alias = storedName(name);
+    if (Object.hasOwn(words, alias) && words[alias] !== word)
+      throw new TypeError(`${alias} is a deprecated alias of ${name}: set only ${name}`);
   }
   return parsed;
 }
 
 /** Parses the stored settings, if any. Throws a TypeError that names an invalid setting. */
-export function readSettings(stored: Buffer | undefined): StandbySettings {
+export function readSettings(stored: Buffer | undefined): GroupSettings {
   const fields = fieldsOf(stored);
-  const settings: Record<string, unknown> = { ...standbyDefaults };
+  const settings: Record<string, unknown> = { ...defaultSettings };
   for (const [name, rule] of Object.entries(rules)) {
-    const value = fields[name];
+    const value = fields[storedName(name)];
     if (value === undefined) continue;
-    if (!rule.allows(value)) throw wrong(name, rule, value);
+    if (!rule.allows(value)) throw invalid(name, rule, value);
     settings[name] = value;
   }
-  return settings as unknown as StandbySettings;
+  return settings as GroupSettings;
+}
+
+/** Converts settings to the public form, which has both the standard and the deprecated names. */
+export function publicSettings(settings: GroupSettings): StandbySettings {
+  return withAliases(withStoredNames(settings), storedNames) as unknown as StandbySettings;
+}
+
+/** Lists the settings under their standard names. */
+export function settingEntries(settings: StandbySettings): [name: string, value: unknown][] {
+  return Object.entries(settings).map(([name, value]) => [standardName(name), value]);
+}
+
+/**
+ * Validates changes, and resolves deprecated aliases. A standard name overrides its alias, as in
+ * `{ ...settings, failback: true }`. Throws a TypeError that names an invalid setting.
+ */
+export function checkedChanges(changes: Partial<StandbySettings>): Partial<GroupSettings> {
+  const checked: Record<string, unknown> = {};
+  for (const [name, value] of Object.entries(changes)) {
+    if (value === undefined) continue;
+    const rule = ruleOf(name);
+    if (!rule.allows(value)) throw invalid(name, rule, value);
+    if (Object.hasOwn(rules, name)) checked[name] = value;
+    else checked[standardName(name)] ??= value;
+  }
+  return checked;
 }
 
 /**
@@ -129,12 +189,7 @@ export function readSettings(stored: Buffer | undefined): StandbySettings {
  * not for invalid stored settings, so that a change can repair them.
  */
 export function changedSettings(stored: Buffer | undefined, changes: Partial<StandbySettings>): string {
-  const given = Object.entries(changes).filter(([, value]) => value !== undefined);
-  for (const [name, value] of given) {
-    const rule = ruleOf(name);
-    if (!rule.allows(value)) throw wrong(name, rule, value);
-  }
-  return JSON.stringify({ ...fieldsOf(stored), ...Object.fromEntries(given) });
+  return JSON.stringify({ ...fieldsOf(stored), ...withStoredNames(checkedChanges(changes)) });
 }
 
 /** Accepts a slash-separated path or the empty string. */
@@ -167,11 +222,24 @@ function secondsOf(word: string): number {
   }
 }
 
-function ruleOf(name: string): Rule {
-  if (Object.hasOwn(rules, name)) return rules[name as keyof StandbySettings];
-  throw new TypeError(`a standby group has no setting ${inspect(name)}; it has ${Object.keys(rules).join(', ')}`);
+function withStoredNames(settings: Partial<GroupSettings>): Record<string, unknown> {
+  return Object.fromEntries(Object.entries(settings).map(([name, value]) => [storedName(name), value]));
 }
 
-function wrong(name: string, { kind }: Rule, value: unknown): TypeError {
-  return new TypeError(`${name} must be ${kind}, not ${inspect(value)}`);
+function storedName(name: string): string {
+  return Object.entries(storedNames).find(([standard]) => standard === name)?.[1] ?? name;
+}
+
+function standardName(name: string): string {
+  return Object.entries(storedNames).find(([, stored]) => stored === name)?.[0] ?? name;
+}
+
+function ruleOf(name: string): Rule {
+  const standard = standardName(name);
+  if (Object.hasOwn(rules, standard)) return rules[standard as keyof GroupSettings];
+  throw new TypeError(`unknown standby setting ${valueText(name)}; expected one of ${Object.keys(rules).join(', ')}`);
+}
+
+function invalid(name: string, { kind }: Rule, value: unknown): TypeError {
+  return new TypeError(`${name} must be ${kind}, not ${valueText(value)}`);
 }

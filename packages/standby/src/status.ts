@@ -1,8 +1,7 @@
 /** Derives a group's status from its stored keys. Pure. */
-import { type Logins, unknownLogins } from './logins.ts';
 import { obstacleTo, servesRealm } from './ranking.ts';
 import type { KnownRecord, MemberRecord } from './records.ts';
-import { type StandbySettings, standbyDefaults } from './settings.ts';
+import { defaultSettings, type GroupSettings, publicSettings, type StandbySettings } from './settings.ts';
 import type { GroupView, PresentMember } from './view.ts';
 
 /**
@@ -73,27 +72,36 @@ export interface StandbyStatus {
   readonly members: readonly StandbyMemberStatus[];
 }
 
-interface Facts {
+/** What the calling client is allowed to know about the members' logins. */
+export interface Logins {
+  readonly isAuthEnabled: boolean;
+  /** The reason that each rejected user cannot write, by user name. */
+  readonly rejections: ReadonlyMap<string, string>;
+}
+
+const unknownLogins: Logins = { isAuthEnabled: true, rejections: new Map() };
+
+interface StatusInput {
   readonly view: GroupView;
   /** The caller's wall-clock time, used to check certificate expiry. */
   readonly wallMs: number;
   readonly logins?: Logins;
 }
 
-export function statusOf(group: string, facts: Facts): StandbyStatus {
-  const { view } = facts;
+export function statusOf(group: string, input: StatusInput): StandbyStatus {
+  const { view } = input;
   const settings = settingsOf(view);
   const slots = new Set([...Array(settings.actives).keys(), ...view.held]);
   return {
     group,
-    settings,
+    settings: publicSettings(settings),
     slots: [...slots].sort((a, b) => a - b).map((slot) => slotOf(view, slot)),
-    members: view.names.map((name) => memberOf(facts, name)),
+    members: view.names.map((name) => memberOf(input, name)),
   };
 }
 
-function settingsOf({ settings }: GroupView): StandbySettings {
-  return settings ?? standbyDefaults;
+function settingsOf({ settings }: GroupView): GroupSettings {
+  return settings ?? defaultSettings;
 }
 
 function slotOf(view: GroupView, slot: number): StandbySlot {
@@ -109,15 +117,15 @@ function slotOf(view: GroupView, slot: number): StandbySlot {
   };
 }
 
-function memberOf(facts: Facts, name: string): StandbyMemberStatus {
-  const { view } = facts;
+function memberOf(input: StatusInput, name: string): StandbyMemberStatus {
+  const { view } = input;
   const present = view.members.get(name);
   const known = view.known.get(name);
   const slot = present === undefined ? undefined : view.slotHeldBy(name);
   const holder = slot === undefined ? undefined : view.slot(slot).holder;
   const record: Partial<MemberRecord> = present ?? known ?? {};
   const { address = '', priority = 0, realm = '', spareFor } = record;
-  const condition = present === undefined ? conditionOfAbsent(facts, known) : conditionOfPresent(view, present);
+  const condition = present === undefined ? conditionOfAbsent(input, known) : conditionOfPresent(view, present);
   return {
     name,
     ...condition,
@@ -134,16 +142,16 @@ function memberOf(facts: Facts, name: string): StandbyMemberStatus {
 
 type Condition = Pick<StandbyMemberStatus, 'condition' | 'reason'>;
 
-const refusesWrites = 'its login or certificate is refused, or the cluster takes no writes';
+const writesRejected = 'its login or certificate is rejected, or the cluster is not accepting writes';
 
 function conditionOfPresent(view: GroupView, member: PresentMember): Condition {
   const { name, failing } = member;
   const settings = settingsOf(view);
   const { drained, realm } = settings;
-  const refusal = view.writers.has(name) ? undefined : refusesWrites;
+  const rejection = view.writers.has(name) ? undefined : writesRejected;
   const isDrained = drained.includes(name);
-  if (view.slotHeldBy(name) !== undefined) return { condition: isDrained ? 'draining' : 'active', reason: refusal };
-  if (refusal !== undefined) return { condition: 'cannot write', reason: refusal };
+  if (view.slotHeldBy(name) !== undefined) return { condition: isDrained ? 'draining' : 'active', reason: rejection };
+  if (rejection !== undefined) return { condition: 'cannot write', reason: rejection };
   if (isDrained) return { condition: 'drained', reason: undefined };
   if (failing !== undefined) return { condition: 'failing', reason: failing };
   if (!servesRealm(member, realm)) return { condition: 'other realm', reason: undefined };
@@ -152,17 +160,17 @@ function conditionOfPresent(view: GroupView, member: PresentMember): Condition {
 
 /** A rejected login makes a member's lease expire just as a crash does. */
 function conditionOfAbsent(
-  { wallMs, logins = unknownLogins }: Facts,
+  { wallMs, logins = unknownLogins }: StatusInput,
   { ended = false, user = '', certificateEndsAt }: Partial<KnownRecord> = {},
 ): Condition {
   if (ended) return { condition: 'stopped', reason: undefined };
   const hasExpired = (dateOf(certificateEndsAt)?.getTime() ?? Number.POSITIVE_INFINITY) <= wallMs;
-  const refusal = hasExpired ? 'its certificate has expired' : logins.refusals.get(user);
-  if (refusal !== undefined) return { condition: 'cannot write', reason: refusal };
+  const rejection = hasExpired ? 'its certificate has expired' : logins.rejections.get(user);
+  if (rejection !== undefined) return { condition: 'cannot write', reason: rejection };
   const login = user === '' ? 'its login' : `its login as ${user}`;
   return {
     condition: 'unavailable',
-    reason: logins.areNeeded ? `down or cut off, or ${login} is refused` : 'down or cut off',
+    reason: logins.isAuthEnabled ? `down or unreachable, or ${login} is rejected` : 'down or unreachable',
   };
 }
 

@@ -4,7 +4,7 @@
  */
 import type { KeyValue } from '@quorate/proto';
 import type { GroupKeys } from './keys.ts';
-import type { Neighbours } from './placement.ts';
+import type { Neighbors } from './placement.ts';
 import {
   type ActiveRecord,
   type KnownRecord,
@@ -18,7 +18,7 @@ import {
   readOrder,
 } from './records.ts';
 import { SeenLease } from './seen-lease.ts';
-import { readSettings, type StandbySettings, standbyDefaults } from './settings.ts';
+import { defaultSettings, type GroupSettings, readSettings } from './settings.ts';
 
 /** A member whose lease is alive. */
 export interface PresentMember extends MemberRecord {
@@ -54,7 +54,7 @@ export interface SlotView {
 
 export class GroupView {
   /** Undefined until valid settings, or their absence, have been read. */
-  settings: StandbySettings | undefined;
+  settings: GroupSettings | undefined;
   /** The error in the stored settings. The previous settings apply until it is fixed. */
   settingsProblem: Error | undefined;
   settingsRevision = 0;
@@ -67,8 +67,8 @@ export class GroupView {
   /** Groups that are colocated with this one. */
   readonly followers: Set<string> = new Set();
   /** Where other groups are active; undefined to ignore placement constraints. */
-  neighbours: Neighbours | undefined;
-  neighboursSinceMs = 0;
+  neighbors: Neighbors | undefined;
+  neighborsSinceMs = 0;
   readonly #keys: GroupKeys;
   readonly #slots = new Map<number, SlotView>();
   #begunMs: number | undefined;
@@ -98,7 +98,7 @@ export class GroupView {
    */
   freeFromMs(slot: number, name: string): number {
     const { last, freeSinceMs, graceMs } = this.slot(slot);
-    if (isGivenUp(last)) return freeSinceMs;
+    if (isReleased(last)) return freeSinceMs;
     // A restarted member knows that its own previous run is over.
     const unseenMs = last?.name === name ? 0 : this.#delayMs;
     return freeSinceMs + (graceMs ?? unseenMs);
@@ -157,8 +157,8 @@ export class GroupView {
     const record = readMember(value);
     const before = this.members.get(name);
     const isAnother = before?.createRevision !== createRevision;
-    const isWellAgain = before?.failing !== undefined && record.failing === undefined;
-    const sinceMs = isAnother || isWellAgain ? nowMs : before.sinceMs;
+    const hasRecovered = before?.failing !== undefined && record.failing === undefined;
+    const sinceMs = isAnother || hasRecovered ? nowMs : before.sinceMs;
     this.members.set(name, { ...record, name, lease, createRevision, modRevision, sinceMs });
   }
 
@@ -177,8 +177,8 @@ export class GroupView {
   /** The last holder may record its release after the role's key has already expired. */
   #follow(slot: number, { value, modRevision }: KeyValue, nowMs: number): void {
     const last = readLast(value);
-    const isNews = isGivenUp(last) && !isGivenUp(this.#slotOf(slot).last);
-    this.#change(slot, { last, lastRevision: modRevision, ...(isNews ? { freeSinceMs: nowMs } : {}) });
+    const isNewRelease = isReleased(last) && !isReleased(this.#slotOf(slot).last);
+    this.#change(slot, { last, lastRevision: modRevision, ...(isNewRelease ? { freeSinceMs: nowMs } : {}) });
   }
 
   #readSettings(stored: Buffer | undefined, revision: number, nowMs: number): void {
@@ -188,14 +188,14 @@ export class GroupView {
       this.settings = readSettings(stored);
       this.settingsProblem = undefined;
     } catch (error) {
-      const text = `the settings of the group ${this.#keys.group} are wrong: ${String(error)}`;
+      const text = `the settings of the group ${this.#keys.group} are invalid: ${String(error)}`;
       this.settingsProblem = new Error(text, { cause: error });
     }
   }
 
   /** How long a member may remain active after its last renewal. */
   get #delayMs(): number {
-    return (this.settings ?? standbyDefaults).failoverDelay * 1_000;
+    return (this.settings ?? defaultSettings).failoverDelay * 1_000;
   }
 
   #change(slot: number, changes: Partial<SlotView>): void {
@@ -229,7 +229,7 @@ export class GroupView {
 /**
  * Checks whether the last holder's program has definitely stopped. No record means no holder yet.
  */
-function isGivenUp(last: LastRecord | undefined): boolean {
+function isReleased(last: LastRecord | undefined): boolean {
   return last === undefined || last.name === '' || last.token !== undefined;
 }
 

@@ -9,10 +9,10 @@ import type { Reports } from '../print/reports.ts';
 import { type Session, withSession } from '../session.ts';
 import { withStandbyErrors } from '../standby-session.ts';
 import { fromText, toText } from '../text/bytes.ts';
-import { drainMachine, resumeMachine } from './standby-fleet.ts';
+import { drainHost, resumeHost } from './standby-fleet.ts';
 
 /** Declaration of a command that operates on one group. */
-interface Order<Flags extends FlagTable, Kind extends keyof Reports> {
+interface GroupCommand<Flags extends FlagTable, Kind extends keyof Reports> {
   readonly name: string;
   readonly usage: string;
   readonly summary: string;
@@ -22,14 +22,17 @@ interface Order<Flags extends FlagTable, Kind extends keyof Reports> {
   readonly takes: readonly [min: number, max: number];
   /** The report that prints the result. */
   readonly shows: Kind;
-  readonly run: (asked: Asked<Flags>, show: Reports[Kind]) => Promise<void>;
+  readonly run: (invocation: GroupInvocation<Flags>, show: Reports[Kind]) => Promise<void>;
   /** Handles `--host`, which replaces the arguments and applies to all groups of that host. */
-  readonly runForMachine?: (machine: string, session: Session) => Promise<void>;
+  readonly runForHost?: (host: string, session: Session) => Promise<void>;
 }
 
-const machineFlag = stringFlag({ argument: 'machine', help: 'a machine in all its groups, in place of one member' });
+const hostFlags = {
+  host: stringFlag({ argument: 'host', help: 'apply to this host in all of its groups, instead of to one member' }),
+  machine: stringFlag({ argument: 'host', help: 'deprecated alias of --host' }),
+};
 
-interface Asked<Flags extends FlagTable> {
+interface GroupInvocation<Flags extends FlagTable> {
   readonly admin: StandbyAdmin;
   readonly group: string;
   /** Arguments after the group. */
@@ -40,22 +43,27 @@ interface Asked<Flags extends FlagTable> {
   readonly longCall: CallOptions;
   readonly nowMs: number;
   /** Warns about a group without members, whose name may be misspelled. */
-  readonly warnWithout: (members: StandbyStatus['members']) => void;
+  readonly warnIfEmpty: (members: StandbyStatus['members']) => void;
 }
 
-function order<Flags extends FlagTable, Kind extends keyof Reports>(declaration: Order<Flags, Kind>): Command {
-  const { takes, shows, run, runForMachine, ...described } = declaration;
-  const flagsOfAll = runForMachine === undefined ? {} : { machine: machineFlag };
+function groupCommand<Flags extends FlagTable, Kind extends keyof Reports>(
+  declaration: GroupCommand<Flags, Kind>,
+): Command {
+  const { takes, shows, run, runForHost, ...described } = declaration;
+  const flagsOfAll = runForHost === undefined ? {} : hostFlags;
   return command({
     ...described,
     flags: { ...described.flags, ...flagsOfAll } as Flags,
     run: async ({ args, flags, line, terminal }: Invocation<FlagValues<Flags>>) => {
       const [group, ...others] = args.map(toText);
-      const machine = runForMachine === undefined ? undefined : line.given.get(machineFlag);
-      if (runForMachine !== undefined && machine !== undefined) {
-        if (group !== undefined) throw new ExitError(Exit.badArgs, '--machine stands in place of a group and a member');
+      const [host, alias] = Object.values(hostFlags).flatMap((flag) => line.given.get(flag) ?? []);
+      if (alias !== undefined)
+        throw new ExitError(Exit.badArgs, '--machine is a deprecated alias of --host: use only --host');
+      if (runForHost !== undefined && host !== undefined) {
+        if (group !== undefined)
+          throw new ExitError(Exit.badArgs, '--host cannot be combined with a group or a member');
         await withSession({ terminal, line }, (session) =>
-          withStandbyErrors(session, () => runForMachine(toText(String(machine)), session)),
+          withStandbyErrors(session, () => runForHost(toText(String(host)), session)),
         );
         return;
       }
@@ -67,17 +75,17 @@ function order<Flags extends FlagTable, Kind extends keyof Reports>(declaration:
         const show = format.show(shows);
         const admin = new StandbyAdmin(client, group);
         const nowMs = terminal.io.clock.wallMs();
-        const warnWithout = (members: StandbyStatus['members']): void => {
+        const warnIfEmpty = (members: StandbyStatus['members']): void => {
           if (members.length === 0) terminal.err(fromText(`no member has joined the group ${group} yet\n`));
         };
-        const asked = { admin, group, args: others, flags, call, longCall, nowMs, warnWithout };
-        await withStandbyErrors(session, () => run(asked, show));
+        const invocation = { admin, group, args: others, flags, call, longCall, nowMs, warnIfEmpty };
+        await withStandbyErrors(session, () => run(invocation, show));
       });
     },
   });
 }
 
-export const activeCommand: Command = order({
+export const activeCommand: Command = groupCommand({
   name: 'active',
   usage: '<group>',
   summary: 'Prints the address of each active member',
@@ -91,12 +99,12 @@ export const activeCommand: Command = order({
   },
 });
 
-export const switchCommand: Command = order({
+export const switchCommand: Command = groupCommand({
   name: 'switch',
   usage: '<group> [member]',
-  summary: 'Makes another member active',
-  more: 'Without a member, the best one on standby. Returns when it is active.\n',
-  flags: { from: stringFlag({ argument: 'member', help: 'the one to relieve, where several are active' }) },
+  summary: 'Switches over to another member',
+  more: 'Defaults to the best standby. Returns once that member is active.\n',
+  flags: { from: stringFlag({ argument: 'member', help: 'member to replace if several are active' }) },
   takes: [0, 1],
   shows: 'standbyOrder',
   run: async ({ admin, group, args: [to], flags, longCall }, show) => {
@@ -106,17 +114,17 @@ export const switchCommand: Command = order({
   },
 });
 
-export const drainCommand: Command = order({
+export const drainCommand: Command = groupCommand({
   name: 'drain',
-  usage: '<group> <member> | --machine <machine>',
-  summary: 'Stops the program of a member until it is resumed',
-  more: `Another member takes over. Returns when the member is not active any more.
+  usage: '<group> <member> | --host <host>',
+  summary: 'Keeps a member from being active until it is resumed',
+  more: `Another member takes over. Returns once the drained member is no longer active.
 
-With --machine, the machine leaves all its groups, one after the other, each when another machine is active. A group that
-no other machine could take over stays: the command says why, and exits with code 1.
+With --host, drains the host from all of its groups, one at a time, waiting for each to become active elsewhere. If no
+other host can take over a group, it stays active; the command reports why and exits with code 1.
 `,
   takes: [1, 1],
-  runForMachine: drainMachine,
+  runForHost: drainHost,
   shows: 'standbyOrder',
   run: async ({ admin, group, args, longCall }, show) => {
     const [member = ''] = args;
@@ -125,12 +133,12 @@ no other machine could take over stays: the command says why, and exits with cod
   },
 });
 
-export const resumeCommand: Command = order({
+export const resumeCommand: Command = groupCommand({
   name: 'resume',
-  usage: '<group> <member> | --machine <machine>',
-  summary: 'Lets a drained member be active again',
+  usage: '<group> <member> | --host <host>',
+  summary: 'Makes a drained member eligible again',
   takes: [1, 1],
-  runForMachine: resumeMachine,
+  runForHost: resumeHost,
   shows: 'standbyOrder',
   run: async ({ admin, group, args, call }, show) => {
     const [member = ''] = args;
@@ -139,10 +147,10 @@ export const resumeCommand: Command = order({
   },
 });
 
-export const forgetCommand: Command = order({
+export const forgetCommand: Command = groupCommand({
   name: 'forget',
   usage: '<group> <member>',
-  summary: 'Removes a member that is gone for good from the status',
+  summary: 'Removes a decommissioned member from the status',
   takes: [1, 1],
   shows: 'standbyOrder',
   run: async ({ admin, group, args, call }, show) => {
@@ -152,31 +160,34 @@ export const forgetCommand: Command = order({
   },
 });
 
-export const setCommand: Command = order({
+export const setCommand: Command = groupCommand({
   name: 'set',
   usage: '<group> [name=value ...]',
-  summary: 'Changes settings of a group while it runs, and prints all',
-  more: `Settings:
-  actives=1            how many members are active at the same time
-  failoverDelay=10     seconds after which another takes over from a member that is not heard of; at least 2
-  takeBack=false       whether a member with a higher priority takes the role back when it is available again
-  takeBackDelay=30     seconds for which it must have been available before
-  maintenance=false    while true, no role changes hands by itself
-  realm=               part of the world that the group belongs to, such as eu/berlin
-  drained=             names of members that must not be active, with commas
-  beside=              groups on whose machine this one runs, with commas; it starts after them and stops before them
-  apart=               groups on whose machine this one never runs
-  after=               groups that must be active, on any machine, before this one starts
-  fewest=              groups of which the fewest are to be active on the machine that is chosen
+  summary: 'Updates and prints the settings of a group',
+  more: `Settings, with their defaults (lists are comma-separated):
+  actives=1            number of members that are active at the same time
+  failoverDelay=10     seconds before a standby takes over from an unresponsive member; at least 2
+  failback=false       return the role to a higher-priority member when it is available again
+  failbackDelay=30     seconds that member must be available before failback
+  maintenance=false    disable automatic failover
+  realm=               location of the group, such as eu/berlin
+  drained=             members that must not be active
+  colocation=          groups on whose host this group must run; it starts after them and stops before them
+  antiAffinity=        groups with which this group must not share a host
+  after=               groups that must be active, on any host, before this group starts
+  spread=              prefer the host on which the fewest of these groups are active
+
+takeBack, takeBackDelay, beside, apart and fewest are deprecated aliases of failback, failbackDelay, colocation,
+antiAffinity and spread. They are still accepted, are printed last, and remain the field names in JSON output.
 `,
   takes: [0, Number.POSITIVE_INFINITY],
   shows: 'standbySettings',
-  run: async ({ admin, args, call, warnWithout }, show) => {
+  run: async ({ admin, args, call, warnIfEmpty }, show) => {
     const changes = parseStandbySettings(Object.fromEntries(args.map(assignment)));
     if (args.length > 0) await admin.set(changes, call);
     const { settings, members } = await admin.status(call);
     show(settings);
-    warnWithout(members);
+    warnIfEmpty(members);
   },
 });
 

@@ -4,7 +4,7 @@ import { Exit, ExitError } from '../exit.ts';
 import type { Session } from '../session.ts';
 import { fromText } from '../text/bytes.ts';
 
-export async function drainMachine(machine: string, { client, format, longCall }: Session): Promise<void> {
+export async function drainHost(machine: string, { client, format, longCall }: Session): Promise<void> {
   const show = format.show('standbyMove');
   const moves = await new StandbyFleet(client).drain(machine, { ...longCall, onMove: show });
   const left = moves.filter(({ outcome }) => outcome === 'stays').map(({ group }) => group);
@@ -12,7 +12,7 @@ export async function drainMachine(machine: string, { client, format, longCall }
   throw new ExitError(Exit.error, fromText(`${machine} is still active in ${left.join(', ')}`));
 }
 
-export async function resumeMachine(machine: string, { client, format, call }: Session): Promise<void> {
+export async function resumeHost(machine: string, { client, format, call }: Session): Promise<void> {
   const show = format.show('standbyMove');
   for (const move of await new StandbyFleet(client).resume(machine, call)) show(move);
 }

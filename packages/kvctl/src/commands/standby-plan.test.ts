@@ -68,7 +68,7 @@ describe('planOf', () => {
     [{ step: ['a=b'], withholdLogin: true }, '--withhold-login needs a program after --'],
     [{ step: ['a=b'], watchdogTimeout: 1 }, '--watchdog-timeout needs --watchdog'],
     [{ virtualIp: ['10.0.0'] }, '--virtual-ip 10.0.0: expected an address such as'],
-    [{}, 'nothing to run: give a program after --, or a --step'],
+    [{}, 'nothing to run: specify a program after --, or a --step'],
     [{ step: ['mount /data'] }, "--step mount /data: expected name=command, such as disk='mount /data'"],
     [{ step: ['disk='] }, "--step disk=: expected name=command, such as disk='mount /data'"],
     [{ step: ['a=b', 'a=c'] }, 'two steps have the name a'],
@@ -78,7 +78,10 @@ describe('planOf', () => {
     [{ step: ['a=b'], monitor: ['b=c'] }, '--monitor b=…: no step has this name'],
     [{ step: ['a=b'], monitorOptions: ['a=start=1m'] }, '--monitor-options a=…: no --monitor has this name'],
     [{ step: ['a=b'], monitor: ['a=c'], monitorOptions: ['a=every=1m'] }, '--monitor-options: expected interval, '],
-    [{ step: ['a=b'], monitor: ['a=c'], monitorOptions: ['a=timeout=1'] }, '--monitor-options timeout must be a time'],
+    [
+      { step: ['a=b'], monitor: ['a=c'], monitorOptions: ['a=timeout=1'] },
+      '--monitor-options timeout must be a duration',
+    ],
     [
       { step: ['a=b'], monitor: ['a=c'], monitorOptions: ['a=interval=0s'] },
       '--monitor-options interval must be greater',

@@ -1,12 +1,12 @@
 /** Converts the flags of `standby run` into a plan for the guard. */
 import type { FlagValues } from '@quorate/base';
 import {
+  type Argv,
   addressStep,
   allInterfaces,
   type HealthCheck,
   type Plan,
   type Step,
-  type Words,
   watchdogTimeout,
 } from '@quorate/standby/runner';
 import { Exit, ExitError } from '../exit.ts';
@@ -17,47 +17,47 @@ import { parseDurationMs } from '../text/duration.ts';
 export const planFlags = {
   virtualIp: repeatedFlag({
     argument: 'address',
-    help: "address that this machine has while it is active, such as 10.0.0.100 or '10.0.0.100/24 dev eth0'",
+    help: "virtual IP to hold while active, such as 10.0.0.100 or '10.0.0.100/24 dev eth0'",
   }),
   step: repeatedFlag({
     argument: 'name=command',
-    help: 'shell command to run before the program; repeat it for more, in order',
+    help: 'shell command to run before the program; repeatable, runs in order',
   }),
   undo: repeatedFlag({
     argument: 'name=command',
-    help: 'shell command to run when the step of that name has been stopped',
+    help: 'shell command to run after the named step has stopped',
   }),
   monitor: repeatedFlag({
     argument: 'name=command',
-    help: 'shell command that fails when the step of that name is not well; the next step waits for its first success',
+    help: 'health check for the named step; the next step waits for its first success',
   }),
   monitorOptions: repeatedFlag({
     argument: 'name=options',
-    help: "of one monitor, such as db='interval=10s timeout=2s attempts=2 start=5m'; default: those of --health",
+    help: "options of one monitor, such as db='interval=10s timeout=2s attempts=2 start=5m'; defaults to the --health-* flags",
   }),
   restarts: repeatedFlag({
     argument: 'name=number',
-    help: 'how often in ten minutes a step that fails is started again here, before another member takes over',
+    help: 'local restarts of a failed step allowed in ten minutes before failover',
   }),
-  health: stringFlag({ argument: 'command', help: 'shell command that fails when the program is not well' }),
-  healthInterval: durationFlag({ value: 5_000, help: 'pause before each run of --health' }),
-  healthTimeout: durationFlag({ value: 5_000, help: 'time after which --health has failed' }),
+  health: stringFlag({ argument: 'command', help: 'shell command that fails if the program is unhealthy' }),
+  healthInterval: durationFlag({ value: 5_000, help: 'interval between health checks' }),
+  healthTimeout: durationFlag({ value: 5_000, help: 'timeout of a health check' }),
   healthAttempts: numberFlag({
     argument: 'number',
     value: 3,
-    help: 'failures of --health in a row after which another member takes over',
+    help: 'consecutive failed health checks that cause a failover',
   }),
   startTimeout: durationFlag({
     value: 60_000,
-    help: 'time in which the program may become well: before, failures of --health do not count',
+    help: 'startup grace period in which failed health checks do not count',
   }),
   watchdog: stringFlag({
     argument: 'device',
-    help: 'device such as /dev/watchdog that resets this machine when the program cannot be stopped in time',
+    help: 'watchdog device, such as /dev/watchdog, that resets this host if the program cannot be stopped in time',
   }),
   watchdogTimeout: durationFlag({
     value: 0,
-    help: 'time after which the device resets the machine, where the kernel does not say',
+    help: 'timeout of the watchdog device, if the kernel does not report it',
   }),
   stopTimeout: durationFlag({ value: 10_000, help: 'time between SIGTERM and SIGKILL, for each step' }),
   withholdLogin: booleanFlag({
@@ -83,7 +83,7 @@ export function planOf(
   if (first !== undefined) {
     steps.push({ name: programName, command: [first, ...args], stays: true, lacksLogin: flags.withholdLogin });
   } else if (flags.withholdLogin) throw badArgs('--withhold-login needs a program after --');
-  if (steps.length === addresses.length) throw badArgs('nothing to run: give a program after --, or a --step');
+  if (steps.length === addresses.length) throw badArgs('nothing to run: specify a program after --, or a --step');
   for (const [i, { name }] of steps.entries()) {
     if (steps.findIndex((step) => step.name === name) !== i) throw badArgs(`two steps have the name ${name}`);
   }
@@ -148,7 +148,7 @@ function duration(what: string, text: string, min: number): number {
   try {
     ms = parseDurationMs(fromText(text));
   } catch {
-    throw badArgs(`${what} must be a time such as 10s, not ${text}`);
+    throw badArgs(`${what} must be a duration such as 10s, not ${text}`);
   }
   if (ms < min) throw badArgs(`${what} must be greater than 0`);
   return ms;
@@ -213,7 +213,7 @@ function namedText(flag: string, text: ByteString, example = "disk='mount /data'
   throw new ExitError(Exit.badArgs, `--${flag} ${text}: expected ${kind}, such as ${example}`);
 }
 
-function shell(command: string): Words {
+function shell(command: string): Argv {
   return ['/bin/sh', '-c', command];
 }
 

@@ -19,19 +19,23 @@ const findGuard = (): string => createRequire(import.meta.url).resolve('#standby
 
 const runFlags = {
   name: stringFlag({ argument: 'name', help: 'name of this member, unique in the group (default: the host name)' }),
-  address: stringFlag({ argument: 'address', help: 'where the program is reached while this member is active' }),
-  priority: numberFlag({ argument: 'number', help: 'of the available members, the one with the highest is active' }),
+  address: stringFlag({ argument: 'address', help: 'address of the program while this member is active' }),
+  priority: numberFlag({ argument: 'number', help: 'the available member with the highest priority becomes active' }),
   realm: stringFlag({ argument: 'realm', help: 'realm of this member; it serves groups of the same realm' }),
-  servesBelow: booleanFlag({ help: 'also serve groups of the realms below --realm' }),
+  servesSubrealms: booleanFlag({ help: 'also serve groups in realms nested under --realm' }),
+  servesBelow: booleanFlag({ help: 'deprecated alias of --serves-subrealms' }),
   spareFor: stringFlag({ argument: 'member', help: 'be active only while this member is not available' }),
   ...planFlags,
   stateFile: stringFlag({
     argument: 'file',
-    help: "the program's data, up to 1 MiB; the next active member starts with it",
+    help: 'state file of up to 1 MiB that is replicated to the next active member',
   }),
-  onChange: stringFlag({ argument: 'command', help: 'shell command to run at each change of role' }),
-  listenMetrics: stringFlag({ argument: 'host:port', help: 'address that serves /metrics for Prometheus' }),
-  once: booleanFlag({ help: 'exit when the program ends, with its code' }),
+  onChange: stringFlag({ argument: 'command', help: 'shell command to run on each role change' }),
+  listenMetrics: stringFlag({
+    argument: 'host:port',
+    help: 'address on which to serve Prometheus metrics at /metrics',
+  }),
+  once: booleanFlag({ help: 'exit when the program exits, with its exit code' }),
 };
 
 export const runCommand: Command = command({
@@ -39,13 +43,14 @@ export const runCommand: Command = command({
   usage: '<group> -- <command> [arg1 arg2 ...]',
   summary: 'Runs a program while this member is active',
   flags: runFlags,
-  more: `Starts the program when this member becomes active. Stops it before another member can be active: with SIGTERM, and
-SIGKILL if need be. When the program ends, another member takes over.
+  more: `Starts the program when this member becomes active, and stops it with SIGTERM and then SIGKILL before another member
+can take over. If the program exits, the role fails over.
 
-Each --step must end before the next one begins, unless its command ends in '&'. They are stopped in reverse order.
+Steps run in order and stop in reverse order. Each must exit before the next starts, unless its command ends in '&'.
 
-Commands find STANDBY_GROUP, STANDBY_MEMBER, STANDBY_SLOT, STANDBY_TOKEN, STANDBY_KEY and STANDBY_STATE_FILE in their
-environment; that of --on-change also STANDBY_ROLE (standby, active or stopped) and STANDBY_REASON.
+Commands get STANDBY_GROUP, STANDBY_MEMBER, STANDBY_SLOT, STANDBY_TOKEN (the fencing token) and STANDBY_KEY in their
+environment, and STANDBY_STATE_FILE and STANDBY_WATCHDOG if those flags are set. The --on-change command gets the group,
+member, slot and token, STANDBY_ROLE (standby, active or stopped) and STANDBY_REASON.
 
 Examples:
   kvctl standby run reports --address 10.0.0.1:8080 -- ./reports --port 8080
@@ -71,7 +76,7 @@ Examples:
       };
       const world = { clock, env, onInterrupt, findGuard, write: (text: string) => terminal.err(fromText(text)) };
       const reason = await withStandbyErrors(session, () => runMember(session.client, options, world));
-      if (reason !== undefined) endWith(reason);
+      if (reason !== undefined) exitWith(reason);
     });
   },
 });
@@ -84,21 +89,21 @@ function isInstalled(program: string): boolean {
 type RunFlags = FlagValues<typeof runFlags>;
 
 function memberOf(flags: RunFlags, session: Session): StandbyMemberOptions {
-  const { priority, servesBelow } = flags;
+  const { priority, servesSubrealms, servesBelow } = flags;
   const spareFor = toText(flags.spareFor);
   return {
     name: toText(flags.name) || hostname(),
     address: toText(flags.address),
     priority,
     realm: toText(flags.realm),
-    servesBelow,
+    servesSubrealms: servesSubrealms || servesBelow,
     ...(spareFor === '' ? {} : { spareFor }),
     ...ownLogin(session),
   };
 }
 
 /** Propagates the program's result under `--once`. Throws ExitError unless it succeeded. */
-function endWith(reason: StopReason): void {
+function exitWith(reason: StopReason): void {
   if (reason.why !== 'ended') throw new ExitError(Exit.error, fromText(reasonText(reason)));
   const failure = childFailure(fromText(reason.step), reason.end);
   if (failure !== undefined) throw new ExitError(failure.code, failure.message);

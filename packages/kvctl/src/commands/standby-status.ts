@@ -11,7 +11,7 @@ import { withStandbyErrors } from '../standby-session.ts';
 import { fromText, toText } from '../text/bytes.ts';
 
 /** Polling interval for `--watch`. */
-const watchEveryMs = 1_000;
+const watchIntervalMs = 1_000;
 /** Moves the cursor to the top left and erases the screen. */
 const clearScreen = '\x1b[H\x1b[J';
 
@@ -19,7 +19,7 @@ const clearScreen = '\x1b[H\x1b[J';
 const codes = { ok: 0, warning: 1, critical: 2 } satisfies Record<StandbyLevel, number>;
 
 /** The result of one poll. */
-interface Picture {
+interface Poll {
   /** Compared between polls to detect changes. */
   readonly content: string;
   readonly show: () => void;
@@ -30,26 +30,26 @@ interface Picture {
 export const statusCommand: Command = command({
   name: 'status',
   usage: '[group]',
-  summary: 'Shows the members of a group, or all groups and machines',
-  flags: { watch: booleanFlag({ help: 'stay, and show each change' }) },
-  more: `Without a group, the exit code is for monitoring:
-  0  all is well
-  1  a machine fails or is missing, or none could take over
-  2  a role is free, or the cluster does not answer
+  summary: 'Shows the members of a group, or all groups and hosts',
+  flags: { watch: booleanFlag({ help: 'keep running and show each change' }) },
+  more: `Without a group, the exit code can be used for monitoring:
+  0  all groups are healthy
+  1  a host is failing or missing, or a group has no standby
+  2  a role is vacant, or the cluster is unreachable
 `,
   run: async ({ args, flags, line, terminal }) => {
     if (args.length > 1) throw new ExitError(Exit.badArgs, 'standby status takes [group]');
     await withSession({ terminal, line }, async (session) => {
-      const look = args[0] === undefined ? lookAtAll(session) : lookAtOne(session, toText(args[0]));
-      if (flags.watch) return watch(session, look);
-      const { show, code } = await withStandbyErrors(session, look);
+      const poll = args[0] === undefined ? pollAll(session) : pollGroup(session, toText(args[0]));
+      if (flags.watch) return watch(session, poll);
+      const { show, code } = await withStandbyErrors(session, poll);
       show();
       if (code !== 0) throw new ExitError(code, '');
     });
   },
 });
 
-function lookAtAll({ client, call, format, terminal }: Session): () => Promise<Picture> {
+function pollAll({ client, call, format, terminal }: Session): () => Promise<Poll> {
   const show = format.show('standbyOverview');
   const fleet = new StandbyFleet(client);
   return async () => {
@@ -60,7 +60,7 @@ function lookAtAll({ client, call, format, terminal }: Session): () => Promise<P
   };
 }
 
-function lookAtOne({ client, call, format, terminal }: Session, group: string): () => Promise<Picture> {
+function pollGroup({ client, call, format, terminal }: Session, group: string): () => Promise<Poll> {
   const show = format.show('standbyStatus');
   const admin = new StandbyAdmin(client, group);
   return async () => {
@@ -79,22 +79,22 @@ function lookAtOne({ client, call, format, terminal }: Session, group: string): 
 }
 
 /** Redraws the status on a terminal, or otherwise prints each change, until interrupted. */
-function watch({ terminal, format }: Session, look: () => Promise<Picture>): Promise<void> {
+function watch({ terminal, format }: Session, poll: () => Promise<Poll>): Promise<void> {
   const isScreen = terminal.io.stdout.isTTY === true && format.name !== 'json';
   return untilInterrupted(terminal, async (stop) => {
     const stopped = aborted(stop);
     let last = '';
     while (!stop.aborted) {
-      const picture = await Promise.race([stopped, look().catch(pictureOf)]);
-      if (picture === undefined) return;
+      const result = await Promise.race([stopped, poll().catch(failedPoll)]);
+      if (result === undefined) return;
       if (isScreen) terminal.out(clearScreen);
-      if (isScreen || picture.content !== last) picture.show();
-      last = picture.content;
-      await Promise.race([stopped, terminal.pause(watchEveryMs)]);
+      if (isScreen || result.content !== last) result.show();
+      last = result.content;
+      await Promise.race([stopped, terminal.pause(watchIntervalMs)]);
     }
   });
 
-  function pictureOf(error: unknown): Picture {
+  function failedPoll(error: unknown): Poll {
     const text = `Error: ${fromText(errorText(error))}\n`;
     return { content: text, show: () => terminal.err(text), code: codes.critical };
   }

@@ -14,7 +14,7 @@ import { statusCommand } from './standby-status.ts';
 export const standbyCommand: Command = group({
   name: 'standby',
   isOwn: true,
-  summary: 'Runs a program on one of several machines',
+  summary: 'Runs a program with active/standby failover',
   commands: [
     runCommand,
     statusCommand,

@@ -4,7 +4,7 @@ import type {
   StandbyMachineSummary,
   StandbyMove,
   StandbyOverview,
-  StandbyTrouble,
+  StandbyProblem,
 } from '@quorate/standby';
 import { fromText } from '../text/bytes.ts';
 import type { Rows } from './columns.ts';
@@ -13,7 +13,7 @@ import { age } from './standby.ts';
 /** Returns one table of groups and one of hosts. */
 export function overviewTables({ groups, machines }: StandbyOverview, nowMs: number): Rows[] {
   const groupRow = (group: StandbyGroupSummary): string[] => {
-    const { active, since, standby, maintenance, troubles, level } = group;
+    const { active, since, standby, maintenance, problems, level } = group;
     const notes = maintenance ? ['maintenance'] : [];
     const state = { ok: 'ok', warning: 'WARNING', critical: 'CRITICAL' }[level];
     const names = active.map((name) => name ?? '-').join(' ');
@@ -23,16 +23,16 @@ export function overviewTables({ groups, machines }: StandbyOverview, nowMs: num
       names,
       age(since, nowMs),
       standby.join(' '),
-      details(notes, troubles, nowMs, 'machine'),
+      details(notes, problems, nowMs, 'machine'),
     ];
   };
-  const machineRow = ({ machine, active, standby, drained, troubles }: StandbyMachineSummary): string[] => {
+  const machineRow = ({ machine, active, standby, drained, problems }: StandbyMachineSummary): string[] => {
     const notes = drained.length === 0 ? [] : [`drained in ${drained.join(' ')}`];
-    return [machine, active.join(' '), standby.join(' '), details(notes, troubles, nowMs, 'group')];
+    return [machine, active.join(' '), standby.join(' '), details(notes, problems, nowMs, 'group')];
   };
   return [
     { header: ['group', 'state', 'active', 'since', 'standby', 'details'], rows: groups.map(groupRow).map(cells) },
-    { header: ['machine', 'active in', 'standby in', 'details'], rows: machines.map(machineRow).map(cells) },
+    { header: ['host', 'active in', 'standby in', 'details'], rows: machines.map(machineRow).map(cells) },
   ];
 }
 
@@ -41,7 +41,7 @@ export function moveText({ group, machine, outcome, to, reason }: StandbyMove): 
     moved: `${to} is active`,
     drained: `${machine} was not active`,
     stays: `${machine} stays active: ${reason}`,
-    resumed: `${machine} may be active again`,
+    resumed: `${machine} is eligible again`,
   };
   return `${group}: ${texts[outcome]}`;
 }
@@ -56,15 +56,15 @@ function cells(row: readonly string[]): string[] {
  */
 function details(
   notes: readonly string[],
-  troubles: readonly StandbyTrouble[],
+  problems: readonly StandbyProblem[],
   nowMs: number,
   place: 'machine' | 'group',
 ): string {
   const places = new Map<string, string[]>();
-  for (const trouble of troubles) {
-    const since = trouble.since === undefined ? '' : ` (${age(trouble.since, nowMs)})`;
-    const text = `${trouble.text}${since}`;
-    places.set(text, [...(places.get(text) ?? []), ...(trouble[place] === undefined ? [] : [trouble[place]])]);
+  for (const problem of problems) {
+    const since = problem.since === undefined ? '' : ` (${age(problem.since, nowMs)})`;
+    const text = `${problem.text}${since}`;
+    places.set(text, [...(places.get(text) ?? []), ...(problem[place] === undefined ? [] : [problem[place]])]);
   }
   const texts = [...places].map(([text, where]) => (where.length === 0 ? text : `${where.join(' ')}: ${text}`));
   return [...notes, ...texts].join('; ');

@@ -6,6 +6,7 @@ import type {
   StandbySlot,
   StandbyStatus,
 } from '@quorate/standby';
+import { settingEntries } from '@quorate/standby/runner';
 import { type ByteString, fromText } from '../text/bytes.ts';
 import { displayWidth } from './box.ts';
 import type { Rows } from './columns.ts';
@@ -19,8 +20,8 @@ export function addressOf({ address, active }: StandbySlot): string {
 export function standbySummary({ group, settings, slots }: StandbyStatus): string {
   const held = slots.filter(({ active }) => active !== undefined).length;
   const realm = settings.realm === '' ? '' : `, realm ${settings.realm}`;
-  const maintenance = settings.maintenance ? ', maintenance: no role changes hands by itself' : '';
-  return `${group}: ${held} of ${settings.actives} active, fail-over delay ${settings.failoverDelay}s${realm}${maintenance}`;
+  const maintenance = settings.maintenance ? ', maintenance: automatic failover is disabled' : '';
+  return `${group}: ${held} of ${settings.actives} active, failover delay ${settings.failoverDelay}s${realm}${maintenance}`;
 }
 
 /** Conditions in which a member's heartbeat is not current. */
@@ -41,8 +42,12 @@ export function standbyRows({ members }: StandbyStatus, nowMs: number): Rows {
   };
 }
 
+/**
+ * Lists the standard names first, then the deprecated ones, which existing scripts may look for.
+ */
 export function settingRows(settings: StandbySettings): Rows {
-  const rows = Object.entries(settings).map(([name, value]) => [fromText(name), fromText(String(value))]);
+  const all = new Map([...settingEntries(settings), ...Object.entries(settings)]);
+  const rows = [...all].map(([name, value]) => [fromText(name), fromText(String(value))]);
   return { header: ['setting', 'value'], rows };
 }
 

@@ -10,7 +10,7 @@ interface HealthWatchOptions {
   /** Called once, after the configured number of consecutive failures. */
   readonly onFailure: (detail: string) => void;
   /** Called on the first success. If set, the first check runs immediately. */
-  readonly onWell?: () => void;
+  readonly onHealthy?: () => void;
 }
 
 /** Maximum interval between checks while `onHealthy` is pending. */
@@ -25,7 +25,7 @@ export class HealthWatch {
   /** True until the first success or the start timeout. Failures do not count during that time. */
   #isStarting = true;
   #startTimer: Timer | undefined;
-  #wasWell = false;
+  #wasHealthy = false;
 
   constructor(check: HealthCheck, options: HealthWatchOptions) {
     this.#check = check;
@@ -37,8 +37,8 @@ export class HealthWatch {
     this.#startTimer = this.#options.clock.after(this.#check.startMs ?? 0, () => {
       this.#isStarting = false;
     });
-    if (this.#options.onWell === undefined) this.#askLater();
-    else this.#ask();
+    if (this.#options.onHealthy === undefined) this.#scheduleCheck();
+    else this.#runCheck();
   }
 
   /** Kills a check that is in progress, and resolves once it has exited. */
@@ -51,14 +51,14 @@ export class HealthWatch {
     await running?.gone;
   }
 
-  #askLater(): void {
-    const { clock, onWell } = this.#options;
+  #scheduleCheck(): void {
+    const { clock, onHealthy } = this.#options;
     const { intervalMs } = this.#check;
-    const isAwaited = onWell !== undefined && !this.#wasWell;
-    this.#next = clock.after(isAwaited ? Math.min(intervalMs, startPauseMs) : intervalMs, () => this.#ask());
+    const isAwaited = onHealthy !== undefined && !this.#wasHealthy;
+    this.#next = clock.after(isAwaited ? Math.min(intervalMs, startPauseMs) : intervalMs, () => this.#runCheck());
   }
 
-  #ask(): void {
+  #runCheck(): void {
     const { clock } = this.#options;
     const { command, timeoutMs } = this.#check;
     let isLate = false;
@@ -66,7 +66,7 @@ export class HealthWatch {
       timer.cancel();
       // Kills any background processes that the check left behind.
       running.kill();
-      if (this.#running === running) this.#heard(isLate ? `took longer than ${timeoutMs} ms` : end);
+      if (this.#running === running) this.#handle(isLate ? `took longer than ${timeoutMs} ms` : end);
     });
     const timer = clock.after(timeoutMs, () => {
       isLate = true;
@@ -75,18 +75,18 @@ export class HealthWatch {
     this.#running = running;
   }
 
-  #heard(end: ChildEnd | string): void {
-    const isWell = typeof end !== 'string' && end.at === 'exit' && end.code === 0;
-    if (isWell) this.#markWell();
-    this.#failures = isWell || this.#isStarting ? 0 : this.#failures + 1;
-    if (this.#failures < this.#check.attempts) this.#askLater();
+  #handle(end: ChildEnd | string): void {
+    const isHealthy = typeof end !== 'string' && end.at === 'exit' && end.code === 0;
+    if (isHealthy) this.#markHealthy();
+    this.#failures = isHealthy || this.#isStarting ? 0 : this.#failures + 1;
+    if (this.#failures < this.#check.attempts) this.#scheduleCheck();
     else this.#options.onFailure(typeof end === 'string' ? end : endText(end));
   }
 
-  #markWell(): void {
+  #markHealthy(): void {
     this.#isStarting = false;
-    if (this.#wasWell) return;
-    this.#wasWell = true;
-    this.#options.onWell?.();
+    if (this.#wasHealthy) return;
+    this.#wasHealthy = true;
+    this.#options.onHealthy?.();
   }
 }

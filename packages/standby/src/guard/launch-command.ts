@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import type { Writable } from 'node:stream';
 import { isSessionAlive, signalSession } from './process-session.ts';
-import type { ChildEnd, Words } from './protocol.ts';
+import type { Argv, ChildEnd } from './protocol.ts';
 import type { Launched } from './running-command.ts';
 
 /**
@@ -18,7 +18,7 @@ interface LaunchOptions {
 }
 
 export function launchCommand(
-  command: Words,
+  command: Argv,
   onEnd: (end: ChildEnd) => void,
   { environment = process.env, register = () => {} }: LaunchOptions = {},
 ): Launched {

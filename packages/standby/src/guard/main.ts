@@ -4,10 +4,10 @@
  * Node.js, the clock and this directory.
  */
 import { machineClock } from '@quorate/base/node';
+import { DeadManSwitch } from './dead-man-switch.ts';
 import { launchCommand } from './launch-command.ts';
 import { logLine } from './log-line.ts';
-import { DeadManSwitch } from './orphan-stopper.ts';
-import type { FromGuard, LeaseLimits, Plan, ToGuard, Words } from './protocol.ts';
+import type { Argv, FromGuard, LeaseLimits, Plan, ToGuard } from './protocol.ts';
 import type { Launch } from './running-command.ts';
 import { Supervisor } from './supervisor.ts';
 import { guardText } from './text.ts';
@@ -21,16 +21,16 @@ let supervisor: Supervisor | undefined;
 /** Set while the program runs, if the plan has a watchdog. */
 let watchdog: Watchdog | undefined;
 /** True if the runner is dead or has stopped renewing the lease. The guard then writes the log. */
-let isAlone = false;
+let isRunnerLost = false;
 /** Whether to stay alive for the next run. Runners of version 0.4.0 start a new guard each time. */
-let isKept = false;
+let isReusable = false;
 /** Commands that run without the login. */
-let withoutLogin: ReadonlySet<Words> = new Set();
+let withoutLogin: ReadonlySet<Argv> = new Set();
 
 process.on('message', (message: ToGuard) => {
   if (message.kind === 'run') {
-    isAlone = false;
-    isKept = message.environment !== undefined;
+    isRunnerLost = false;
+    isReusable = message.environment !== undefined;
     Object.assign(process.env, message.environment);
     lastResort.environment = message.environment ?? {};
     withoutLogin = new Set(message.plan.steps.filter((step) => step.lacksLogin).map(({ command }) => command));
@@ -49,45 +49,45 @@ process.on('SIGINT', () => {});
 process.on('SIGHUP', () => {});
 // The reader of stderr may have exited with the runner.
 process.stderr.on('error', () => {});
-tell({ kind: 'ready', ...(lastResort.session === undefined ? {} : { lastResort: lastResort.session }) });
+report({ kind: 'ready', ...(lastResort.session === undefined ? {} : { lastResort: lastResort.session }) });
 
 function begin(plan: Plan, limits: LeaseLimits): void {
   try {
     if (plan.watchdog !== undefined) watchdog = new Watchdog(plan.watchdog, limits, machineClock);
   } catch (error) {
     const end = { at: 'start', reason: (error as Error).message } as const;
-    tell({ kind: 'stopped', reason: { why: 'ended', step: 'the watchdog', end } });
+    report({ kind: 'stopped', reason: { why: 'ended', step: 'the watchdog', end } });
     return;
   }
   const disarm = watchdog === undefined ? [] : [watchdog.disarmCommand];
-  const owe = (undos: readonly Words[]): void => lastResort.owe([...undos, ...disarm]);
-  owe([]);
-  if (watchdog !== undefined) tell({ kind: 'armed', holder: watchdog.holderPid });
-  supervisor = new Supervisor(plan, limits, { clock: machineClock, launch, tell, owe });
+  const setPendingUndos = (undos: readonly Argv[]): void => lastResort.setPendingUndos([...undos, ...disarm]);
+  setPendingUndos([]);
+  if (watchdog !== undefined) report({ kind: 'armed', holder: watchdog.holderPid });
+  supervisor = new Supervisor(plan, limits, { clock: machineClock, launch, report, setPendingUndos });
 }
 
-function tell(message: FromGuard): void {
+function report(message: FromGuard): void {
   if (message.kind === 'stopped') {
     const disarmed = watchdog?.disarm();
     watchdog = undefined;
-    lastResort.owe([]);
+    lastResort.setPendingUndos([]);
     // The next run can open the device only after it is closed.
-    if (disarmed !== undefined) return void disarmed.then(() => tell(message));
+    if (disarmed !== undefined) return void disarmed.then(() => report(message));
   }
-  if (message.kind === 'stopping') isAlone = message.reason.why === 'lease' || message.reason.why === 'orphan';
+  if (message.kind === 'stopping') isRunnerLost = message.reason.why === 'lease' || message.reason.why === 'orphan';
   const text = guardText(message);
-  if (isAlone && text !== undefined) process.stderr.write(logLine(text, process.env, Date.now()));
+  if (isRunnerLost && text !== undefined) process.stderr.write(logLine(text, process.env, Date.now()));
   // Send errors are ignored, because they only mean that the channel is closing.
-  if (process.connected) process.send?.({ ...message, isLogged: isAlone }, undefined, undefined, () => {});
+  if (process.connected) process.send?.({ ...message, isLogged: isRunnerLost }, undefined, undefined, () => {});
   // Only the IPC channel still keeps this process alive.
-  if (message.kind === 'stopped' && !isKept && process.connected) process.disconnect();
+  if (message.kind === 'stopped' && !isReusable && process.connected) process.disconnect();
 }
 
 /** Registers each session with the runner and the dead man's switch before its command runs. */
 function launch(...[command, onEnd]: Parameters<Launch>): ReturnType<Launch> {
   const register = (session: number): void => {
     lastResort.add(session);
-    tell({ kind: 'launched', session });
+    report({ kind: 'launched', session });
   };
   const environment = withoutLogin.has(command)
     ? { ...process.env, ...Object.fromEntries(loginVariables.map((name) => [name, undefined])) }
@@ -99,7 +99,7 @@ function launch(...[command, onEnd]: Parameters<Launch>): ReturnType<Launch> {
     const is = launched.isAlive();
     if (is) return true;
     lastResort.remove(pid);
-    tell({ kind: 'gone', session: pid });
+    report({ kind: 'gone', session: pid });
     return false;
   };
   return { ...launched, isAlive };

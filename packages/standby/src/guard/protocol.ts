@@ -13,19 +13,19 @@ export type ChildEnd =
   | { readonly at: 'start'; readonly reason: string };
 
 /** An executable and its arguments. */
-export type Words = readonly [string, ...string[]];
+export type Argv = readonly [string, ...string[]];
 
 /** A command to start when the member becomes active. */
 export interface Step {
   readonly name: string;
-  readonly command: Words;
+  readonly command: Argv;
   /**
    * True for a long-running service: the next step starts immediately, and its exit is a failure.
    * Otherwise the command must exit with code 0 before the next step starts.
    */
   readonly stays: boolean;
   /** Runs after the step has stopped. */
-  readonly undo?: Words;
+  readonly undo?: Argv;
   /**
    * True if the undo command is idempotent. It then also runs at startup, to clean up after a
    * runner that was killed together with its guard.
@@ -44,7 +44,7 @@ export interface Step {
 
 /** A command that checks the health of the program or of one step. */
 export interface HealthCheck {
-  readonly command: Words;
+  readonly command: Argv;
   readonly intervalMs: number;
   /** A check that runs longer counts as failed. */
   readonly timeoutMs: number;

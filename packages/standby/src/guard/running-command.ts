@@ -3,7 +3,7 @@
  * that it started.
  */
 import type { Clock, Timer } from '@quorate/base';
-import type { ChildEnd, Words } from './protocol.ts';
+import type { Argv, ChildEnd } from './protocol.ts';
 
 /** The processes of a command. */
 export interface Launched {
@@ -16,10 +16,10 @@ export interface Launched {
 }
 
 /** Starts a command. Calls `onEnd` asynchronously when its main process exits. */
-export type Launch = (command: Words, onEnd: (end: ChildEnd) => void) => Launched;
+export type Launch = (command: Argv, onEnd: (end: ChildEnd) => void) => Launched;
 
 /** Interval between checks for remaining processes after the main process has exited. */
-const lookMs = 50;
+const pollIntervalMs = 50;
 
 export class RunningCommand {
   /** Resolves when the main process has exited. */
@@ -29,12 +29,12 @@ export class RunningCommand {
   readonly #clock: Pick<Clock, 'after'>;
   readonly #launched: Launched;
   #markGone: () => void = () => {};
-  #nextLook: Timer | undefined;
+  #nextPoll: Timer | undefined;
   #state: 'runs' | 'ended' | 'gone' = 'runs';
   #order: 'none' | 'stop' | 'kill' = 'none';
 
   constructor(
-    command: Words,
+    command: Argv,
     { clock, launch }: { readonly clock: Pick<Clock, 'after'>; readonly launch: Launch },
     onEnd: (end: ChildEnd) => void,
   ) {
@@ -49,7 +49,7 @@ export class RunningCommand {
     this.#launched = launch(command, (end) => {
       this.#state = 'ended';
       // Checks immediately, because the session ID may be reused later.
-      this.#look();
+      this.#poll();
       markEnded();
       onEnd(end);
     });
@@ -60,14 +60,14 @@ export class RunningCommand {
   }
 
   /** Sends SIGTERM, then SIGKILL after `graceMs`. Resolves to true if SIGKILL was needed. */
-  async stop(patienceMs: number): Promise<boolean> {
+  async stop(graceMs: number): Promise<boolean> {
     if (this.#state === 'gone') return false;
     if (this.#order === 'none') {
       this.#order = 'stop';
       this.#launched.signal('SIGTERM');
     }
-    const timer = this.#clock.after(patienceMs, () => this.kill());
-    this.#look();
+    const timer = this.#clock.after(graceMs, () => this.kill());
+    this.#poll();
     await this.gone;
     timer.cancel();
     return this.#order === 'kill';
@@ -78,12 +78,12 @@ export class RunningCommand {
     if (this.#state === 'gone') return;
     this.#order = 'kill';
     this.#launched.signal('SIGKILL');
-    this.#look();
+    this.#poll();
   }
 
   /** Background processes may outlive the main process until the command is stopped. */
-  #look(): void {
-    this.#nextLook?.cancel();
+  #poll(): void {
+    this.#nextPoll?.cancel();
     if (this.#state !== 'ended') return;
     if (!this.#launched.isAlive()) {
       this.#state = 'gone';
@@ -93,6 +93,6 @@ export class RunningCommand {
     if (this.#order === 'none') return;
     // Repeated to catch a process that was being forked during the previous signal.
     if (this.#order === 'kill') this.#launched.signal('SIGKILL');
-    this.#nextLook = this.#clock.after(lookMs, () => this.#look());
+    this.#nextPoll = this.#clock.after(pollIntervalMs, () => this.#poll());
   }
 }

@@ -22,10 +22,10 @@ const ended = (code = 0): ChildEnd => ({ at: 'exit', code });
 class Machine {
   readonly clock = new ManualClock(0);
   readonly events: string[] = [];
-  readonly told: FromGuard[] = [];
+  readonly reported: FromGuard[] = [];
   readonly alive = new Set<string>();
   /** The undo commands that are pending if the supervisor dies now. */
-  owed: readonly string[] = [];
+  pendingUndos: readonly string[] = [];
   readonly #behaviours: Readonly<Record<string, Behaviour>>;
 
   constructor(behaviours: Readonly<Record<string, Behaviour>> = {}) {
@@ -59,16 +59,16 @@ class Machine {
   };
 
   supervise(plan: Partial<Plan>, limits = lease(0)): Supervisor {
-    const tell = (message: FromGuard): void => void this.told.push(message);
-    const owe = (undos: readonly (readonly string[])[]): void => {
-      this.owed = undos.flat();
+    const report = (message: FromGuard): void => void this.reported.push(message);
+    const setPendingUndos = (undos: readonly (readonly string[])[]): void => {
+      this.pendingUndos = undos.flat();
     };
-    const world = { clock: this.clock, launch: this.launch, tell, owe };
+    const world = { clock: this.clock, launch: this.launch, report, setPendingUndos };
     return new Supervisor({ steps: [service('program')], stopTimeoutMs: 1_000, ...plan }, limits, world);
   }
 
   get hasStopped(): boolean {
-    return this.told.at(-1)?.kind === 'stopped';
+    return this.reported.at(-1)?.kind === 'stopped';
   }
 
   #note(event: string): void {
@@ -104,7 +104,7 @@ describe('starting', () => {
       '50 ip ends',
       '50 program starts',
     ]);
-    expect(machine.told.at(-1)).toEqual({ kind: 'running' });
+    expect(machine.reported.at(-1)).toEqual({ kind: 'running' });
   });
 
   test('stops and undoes all started steps when one fails', async () => {
@@ -123,14 +123,14 @@ describe('starting', () => {
       '2 undo-b starts',
       '3 undo-a starts',
     ]);
-    expect(machine.told.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'ended', step: 'b', end: ended(3) } });
+    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'ended', step: 'b', end: ended(3) } });
   });
 
   test('reports a step that blocks the next one', async () => {
     const machine = new Machine({ db: {} });
     machine.supervise({ steps: [task('db'), service('program')] }, lease(5_000));
     await machine.clock.run(10_000);
-    expect(machine.told.at(-1)).toEqual({ kind: 'waiting', step: 'db' });
+    expect(machine.reported.at(-1)).toEqual({ kind: 'waiting', step: 'db' });
   });
 });
 
@@ -144,7 +144,7 @@ describe('stopping', () => {
     supervisor.stop({ why: 'orphan' });
     await machine.clock.run(100);
     expect(machine.events).toEqual(['110 program ends', '130 db ends', '130 undo-disk starts', '135 undo-disk ends']);
-    expect(machine.told.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'order' } });
+    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'order' } });
     expect(machine.clock.timerCount).toBe(0);
   });
 
@@ -153,7 +153,7 @@ describe('stopping', () => {
     machine.supervise({ steps: [service('shell'), service('deaf')] }).stop({ why: 'order' });
     await machine.clock.run(1_000);
     expect(machine.events.at(-1)).toBe('1000 deaf ends');
-    expect(machine.told).toContainEqual({ kind: 'killed', step: 'deaf' });
+    expect(machine.reported).toContainEqual({ kind: 'killed', step: 'deaf' });
     await machine.clock.run(400);
     expect([machine.alive.size, machine.hasStopped]).toEqual([1, false]);
     await machine.clock.run(100);
@@ -167,7 +167,7 @@ describe('stopping', () => {
     supervisor.renewed(lease(3_000));
     await machine.clock.run(20_000);
     expect(machine.events.slice(3)).toEqual(['11000 c ends', '11500 b ends', '12000 a ends']);
-    expect(machine.told.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'lease' } });
+    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'lease' } });
   });
 
   test('cuts a graceful stop short at the lease deadline, and still runs the undo commands', async () => {
@@ -177,7 +177,7 @@ describe('stopping', () => {
     supervisor.stop({ why: 'order' });
     await machine.clock.run(20_000);
     expect(machine.events.slice(-3)).toEqual(['9000 b ends', '9000 undo starts', '9500 undo ends']);
-    expect(machine.told.slice(-3)).toEqual([
+    expect(machine.reported.slice(-3)).toEqual([
       { kind: 'killed', step: 'b' },
       { kind: 'undone', step: 'a', end: ended() },
       { kind: 'stopped', reason: { why: 'order' } },
@@ -188,21 +188,21 @@ describe('stopping', () => {
     const machine = new Machine({ a: { lastsMs: 1 }, b: { lastsMs: 1 }, 'undo-a': {}, 'undo-b': { lastsMs: 5 } });
     const steps = [task('a', 'undo-a'), task('b', 'undo-b'), service('program')];
     const supervisor = machine.supervise({ steps });
-    expect(machine.owed).toEqual(['undo-a']);
+    expect(machine.pendingUndos).toEqual(['undo-a']);
     await machine.clock.run(10);
-    expect(machine.owed).toEqual(['undo-b', 'undo-a']);
+    expect(machine.pendingUndos).toEqual(['undo-b', 'undo-a']);
     supervisor.stop({ why: 'order' });
     await machine.clock.run(20);
-    expect(machine.owed).toEqual(['undo-a']);
+    expect(machine.pendingUndos).toEqual(['undo-a']);
     await machine.clock.run(1_000);
-    expect([machine.owed, machine.hasStopped]).toEqual([[], true]);
+    expect([machine.pendingUndos, machine.hasStopped]).toEqual([[], true]);
   });
 
   test('stops everything when a long-running step exits', async () => {
     const machine = new Machine({ db: { lastsMs: 50 } });
     machine.supervise({ steps: [service('db'), service('program')] });
     await machine.clock.run(100);
-    expect(machine.told.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'ended', step: 'db', end: ended() } });
+    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'ended', step: 'db', end: ended() } });
   });
 });
 
@@ -225,7 +225,10 @@ describe('health checks', () => {
       ],
       '340 program ends',
     ]);
-    expect(machine.told.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'unhealthy', detail: 'ended with code 2' } });
+    expect(machine.reported.at(-1)).toEqual({
+      kind: 'stopped',
+      reason: { why: 'unhealthy', detail: 'exited with code 2' },
+    });
   });
 
   test('are killed and count as failed when they hang', async () => {
@@ -233,7 +236,7 @@ describe('health checks', () => {
     machine.supervise({ health: { ...check, attempts: 1 } });
     await machine.clock.run(500);
     expect(machine.events).toContain('150 check ends');
-    expect(machine.told.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
+    expect(machine.reported.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
   });
 
   test('ignore failures during the start timeout', async () => {
@@ -242,7 +245,7 @@ describe('health checks', () => {
     await machine.clock.run(1_110);
     expect(machine.hasStopped).toBe(false);
     await machine.clock.run(200);
-    expect(machine.told.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
+    expect(machine.reported.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
   });
 
   test('count failures after the first success', async () => {
@@ -252,7 +255,7 @@ describe('health checks', () => {
     await machine.clock.run(150);
     behaviour.code = 1;
     await machine.clock.run(200);
-    expect(machine.told.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
+    expect(machine.reported.at(-1)).toMatchObject({ kind: 'stopped', reason: { why: 'unhealthy' } });
   });
 
   test('reset the failure count on success', async () => {
@@ -299,11 +302,11 @@ describe('a monitor', () => {
       .filter((event) => !event.includes('check'))
       .map((event) => event.split(' ', 3).slice(1));
     expect(changes.map((words) => words.join(' '))).toEqual(['program ends', 'db ends', 'db starts', 'program starts']);
-    const reason = { why: 'unhealthy', step: 'db', detail: 'ended with code 3' };
-    expect(machine.told).toContainEqual({ kind: 'restarting', step: 'db', reason, left: 0 });
+    const reason = { why: 'unhealthy', step: 'db', detail: 'exited with code 3' };
+    expect(machine.reported).toContainEqual({ kind: 'restarting', step: 'db', reason, left: 0 });
     check.code = 3;
     await machine.clock.run(3_000);
-    expect(machine.told.at(-1)).toEqual({ kind: 'stopped', reason });
+    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason });
     supervisor.stop({ why: 'order' });
     expect([machine.alive.size, machine.clock.timerCount]).toEqual([0, 0]);
   });
@@ -314,7 +317,7 @@ describe('a local restart', () => {
     const machine = new Machine({ db: { lastsMs: 400_000 } });
     machine.supervise({ steps: [{ ...service('db'), restarts: 2 }] }, lease(10_000_000));
     await machine.clock.run(3_000_000);
-    expect(machine.told.filter(({ kind }) => kind === 'restarting')).toHaveLength(7);
+    expect(machine.reported.filter(({ kind }) => kind === 'restarting')).toHaveLength(7);
     expect(machine.alive).toEqual(new Set(['db']));
   });
 
@@ -323,7 +326,7 @@ describe('a local restart', () => {
     const steps = [task('a', 'undo'), { ...service('b'), restarts: 5 }, service('c')];
     const supervisor = machine.supervise({ steps }, lease(100_000));
     await machine.clock.run(200);
-    expect(machine.told.at(-1)).toMatchObject({ kind: 'restarting', step: 'b' });
+    expect(machine.reported.at(-1)).toMatchObject({ kind: 'restarting', step: 'b' });
     supervisor.stop({ why: 'order' });
     await machine.clock.run(3_000);
     expect(machine.events.filter((event) => event.endsWith(' starts'))).toEqual([
@@ -332,7 +335,7 @@ describe('a local restart', () => {
       '1 c starts',
       '1101 undo starts',
     ]);
-    expect(machine.told.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'order' } });
+    expect(machine.reported.at(-1)).toEqual({ kind: 'stopped', reason: { why: 'order' } });
   });
 });
 
@@ -372,7 +375,7 @@ test('stops and undoes every step by the lease deadline, whatever the commands d
       await machine.clock.run(renewedMs + 9_100);
       expect([...machine.alive].filter((name) => !name.startsWith('undo'))).toEqual([]);
       await machine.clock.run(given.length * 3_100);
-      expect([machine.alive.size, machine.owed, machine.hasStopped]).toEqual([0, [], true]);
+      expect([machine.alive.size, machine.pendingUndos, machine.hasStopped]).toEqual([0, [], true]);
       const { length } = machine.events;
       await machine.clock.run(100_000);
       expect(machine.events.length).toBe(length);

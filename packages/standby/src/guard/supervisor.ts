@@ -4,23 +4,23 @@
  */
 import type { Clock, Timer } from '@quorate/base';
 import { HealthWatch } from './health-watch.ts';
-import type { FromGuard, LeaseLimits, Plan, Step, StopReason, Words } from './protocol.ts';
+import type { Argv, FromGuard, LeaseLimits, Plan, Step, StopReason } from './protocol.ts';
 import { type Launch, RunningCommand } from './running-command.ts';
 
-export interface Surroundings {
+export interface Dependencies {
   readonly clock: Pick<Clock, 'nowMs' | 'after'>;
   readonly launch: Launch;
-  readonly tell: (message: FromGuard) => void;
+  readonly report: (message: FromGuard) => void;
   /** Receives the undo commands to run, in order, if the supervisor dies before it has run them. */
-  readonly owe: (undos: readonly Words[]) => void;
+  readonly setPendingUndos: (undos: readonly Argv[]) => void;
 }
 
 /** Time after which a step that blocks the next one is reported. */
 const reminderMs = 10_000;
 /** Only restarts within this window count toward the limit. */
-const restartCountsMs = 600_000;
+const restartWindowMs = 600_000;
 
-interface Begun {
+interface StartedStep {
   readonly step: Step;
   readonly running: RunningCommand;
   monitor: HealthWatch | undefined;
@@ -29,16 +29,16 @@ interface Begun {
 
 export class Supervisor {
   readonly #plan: Plan;
-  readonly #world: Surroundings;
+  readonly #world: Dependencies;
   /** Times of each step's recent restarts. */
   readonly #restartedMs = new Map<Step, number[]>();
   #health: HealthWatch | undefined;
   /** Started steps, in plan order. */
-  readonly #begun: Begun[] = [];
+  readonly #started: StartedStep[] = [];
   /** While stopping, the number of steps to leave running. */
   #remaining: number | undefined;
   /** Undo commands of the started steps, most recent first. */
-  #owed: readonly Words[] = [];
+  #pendingUndos: readonly Argv[] = [];
   #limits: LeaseLimits;
   #stopTimer: Timer | undefined;
   #killTimer: Timer | undefined;
@@ -46,7 +46,7 @@ export class Supervisor {
   #hasStopped = false;
 
   /** Starts the first step immediately. */
-  constructor(plan: Plan, limits: LeaseLimits, world: Surroundings) {
+  constructor(plan: Plan, limits: LeaseLimits, world: Dependencies) {
     this.#plan = plan;
     this.#world = world;
     this.#limits = limits;
@@ -56,20 +56,20 @@ export class Supervisor {
 
   /** Applies the deadlines of a lease renewal. */
   renewed(limits: LeaseLimits): void {
-    const { clock, tell } = this.#world;
+    const { clock, report } = this.#world;
     if (this.#hasStopped) return;
     this.#limits = limits;
     this.#cancelTimers();
     this.#stopTimer = clock.after(limits.stopAtMs - clock.nowMs(), () => this.stop({ why: 'lease' }));
     this.#killTimer = clock.after(limits.killAtMs - clock.nowMs(), () => this.kill({ why: 'lease' }));
-    tell({ kind: 'heard', limits });
+    report({ kind: 'heard', limits });
   }
 
   /** Stops all steps in reverse order. Later calls have no effect. */
   stop(reason: StopReason): void {
     if (this.#reason !== undefined) return;
     this.#reason = reason;
-    this.#world.tell({ kind: 'stopping', reason });
+    this.#world.report({ kind: 'stopping', reason });
     this.#stopDownTo(0);
   }
 
@@ -79,48 +79,48 @@ export class Supervisor {
    */
   kill(reason: StopReason): void {
     this.stop(reason);
-    for (const { running } of this.#begun) running.kill();
+    for (const { running } of this.#started) running.kill();
   }
 
   #begin(index: number): void {
-    const { clock, tell } = this.#world;
+    const { clock, report } = this.#world;
     const step = this.#plan.steps[index];
     if (this.#remaining !== undefined) return;
     if (step === undefined) {
-      tell({ kind: 'running' });
+      report({ kind: 'running' });
       this.#watchHealth();
       return;
     }
     const { name, stays, undo, monitor } = step;
-    if (undo !== undefined) this.#owe([undo, ...this.#owed]);
+    if (undo !== undefined) this.#setPendingUndos([undo, ...this.#pendingUndos]);
     const running = new RunningCommand(step.command, this.#world, (end) => {
       const isDone = !stays && end.at === 'exit' && end.code === 0;
-      if (isDone) this.#goOn(index);
+      if (isDone) this.#startNext(index);
       else this.#failed(index, { why: 'ended', step: name, end });
     });
     const isMonitored = monitor !== undefined;
-    const remind = (): void => tell({ kind: 'waiting', step: name, ...(isMonitored ? { isMonitored } : {}) });
+    const remind = (): void => report({ kind: 'waiting', step: name, ...(isMonitored ? { isMonitored } : {}) });
     const reminder = stays && !isMonitored ? undefined : clock.after(reminderMs, remind);
-    this.#begun.push({ step, running, monitor: undefined, reminder });
-    if (running.pid !== undefined) tell({ kind: 'started', step: name, pid: running.pid });
-    if (stays) this.#goOn(index);
+    this.#started.push({ step, running, monitor: undefined, reminder });
+    if (running.pid !== undefined) report({ kind: 'started', step: name, pid: running.pid });
+    if (stays) this.#startNext(index);
   }
 
   /** Starts the next step, after this one's monitor has succeeded if it has one. */
-  #goOn(index: number): void {
+  #startNext(index: number): void {
     if (this.#isStopped(index)) return;
-    const begun = this.#begun[index]!;
+    const begun = this.#started[index]!;
     const { name, monitor } = begun.step;
-    const onWell = (): void => {
+    const onHealthy = (): void => {
       begun.reminder?.cancel();
       this.#begin(index + 1);
     };
     if (monitor === undefined) {
-      onWell();
+      onHealthy();
       return;
     }
     const onFailure = (detail: string): void => this.#failed(index, { why: 'unhealthy', step: name, detail });
-    begun.monitor = new HealthWatch(monitor, { ...this.#world, onWell, onFailure });
+    begun.monitor = new HealthWatch(monitor, { ...this.#world, onHealthy, onFailure });
     begun.monitor.start();
   }
 
@@ -136,14 +136,14 @@ export class Supervisor {
     if (this.#isStopped(index)) return;
     const step = this.#plan.steps[index]!;
     const nowMs = this.#world.clock.nowMs();
-    const recent = (this.#restartedMs.get(step) ?? []).filter((atMs) => nowMs - atMs < restartCountsMs);
+    const recent = (this.#restartedMs.get(step) ?? []).filter((atMs) => nowMs - atMs < restartWindowMs);
     const left = (step.restarts ?? 0) - recent.length - 1;
     if (left < 0) {
       this.stop(reason);
       return;
     }
     this.#restartedMs.set(step, [...recent, nowMs]);
-    this.#world.tell({ kind: 'restarting', step: step.name, reason, left });
+    this.#world.report({ kind: 'restarting', step: step.name, reason, left });
     this.#stopDownTo(index);
   }
 
@@ -157,27 +157,30 @@ export class Supervisor {
     const isBusy = this.#remaining !== undefined;
     this.#remaining = Math.min(remaining, this.#remaining ?? remaining);
     // The step that is currently stopping may now have a shorter grace period.
-    if (isBusy) void this.#begun.at(-1)?.running.stop(this.#patienceMs());
+    if (isBusy) void this.#started.at(-1)?.running.stop(this.#graceMs());
     else void this.#stopSteps();
   }
 
   async #stopSteps(): Promise<void> {
     // Monitors stop first: that of a virtual IP must not restore it once the role may be lost.
-    const checks = [this.#health?.stop(), ...this.#begun.slice(this.#remaining).map(({ monitor }) => monitor?.stop())];
-    while (this.#begun.length > this.#remaining!) {
-      const { step, running, monitor, reminder } = this.#begun.at(-1)!;
+    const checks = [
+      this.#health?.stop(),
+      ...this.#started.slice(this.#remaining).map(({ monitor }) => monitor?.stop()),
+    ];
+    while (this.#started.length > this.#remaining!) {
+      const { step, running, monitor, reminder } = this.#started.at(-1)!;
       reminder?.cancel();
       checks.push(monitor?.stop());
-      if (await running.stop(this.#patienceMs())) this.#world.tell({ kind: 'killed', step: step.name });
+      if (await running.stop(this.#graceMs())) this.#world.report({ kind: 'killed', step: step.name });
       if (step.undo !== undefined) {
         await this.#undo(step.name, step.undo);
-        this.#owe(this.#owed.slice(1));
+        this.#setPendingUndos(this.#pendingUndos.slice(1));
       }
-      this.#begun.pop();
+      this.#started.pop();
     }
     await Promise.all(checks);
     // More steps were scheduled to stop during the wait.
-    if (this.#begun.length > this.#remaining!) return this.#stopSteps();
+    if (this.#started.length > this.#remaining!) return this.#stopSteps();
     if (this.#reason === undefined) {
       const next = this.#remaining!;
       this.#remaining = undefined;
@@ -186,33 +189,33 @@ export class Supervisor {
     }
     this.#cancelTimers();
     this.#hasStopped = true;
-    this.#world.tell({ kind: 'stopped', reason: this.#reason });
+    this.#world.report({ kind: 'stopped', reason: this.#reason });
   }
 
   /**
    * Returns the grace period of a step. If the lease is expiring, the steps share the time left.
    */
-  #patienceMs(): number {
+  #graceMs(): number {
     const { stopTimeoutMs } = this.#plan;
     if (this.#reason?.why !== 'lease' && this.#reason?.why !== 'orphan') return stopTimeoutMs;
-    const left = this.#begun.reduce((sum, { step }) => sum + (step.undo === undefined ? 1 : 2), 0);
+    const left = this.#started.reduce((sum, { step }) => sum + (step.undo === undefined ? 1 : 2), 0);
     return Math.min((this.#limits.killAtMs - this.#world.clock.nowMs()) / left, stopTimeoutMs);
   }
 
-  async #undo(step: string, command: Words): Promise<void> {
-    const { clock, tell } = this.#world;
+  async #undo(step: string, command: Argv): Promise<void> {
+    const { clock, report } = this.#world;
     const running = new RunningCommand(command, this.#world, (end) => {
       timer.cancel();
       running.kill();
-      tell({ kind: 'undone', step, end });
+      report({ kind: 'undone', step, end });
     });
     const timer = clock.after(this.#plan.stopTimeoutMs, () => running.kill());
     await running.gone;
   }
 
-  #owe(undos: readonly Words[]): void {
-    this.#owed = undos;
-    this.#world.owe(undos);
+  #setPendingUndos(undos: readonly Argv[]): void {
+    this.#pendingUndos = undos;
+    this.#world.setPendingUndos(undos);
   }
 
   #cancelTimers(): void {

@@ -14,10 +14,10 @@ export function guardText(message: FromGuard): string | undefined {
       return `${message.step} started (process ${message.pid})`;
     case 'waiting':
       return message.isMonitored === true
-        ? `${message.step} is not well yet: the next step waits for its monitor`
-        : `${message.step} must end before the next step begins; the command of a step that stays ends in &`;
+        ? `${message.step} is not healthy yet: the next step is waiting for its monitor`
+        : `${message.step} is still running and blocks the next step; end the command of a long-running step with &`;
     case 'restarting':
-      return `starting ${message.step} again: ${reasonText(message.reason)} (${message.left} more restarts here)`;
+      return `restarting ${message.step}: ${reasonText(message.reason)} (restarts left: ${message.left})`;
     case 'running':
       return undefined;
     case 'stopping':
@@ -27,18 +27,18 @@ export function guardText(message: FromGuard): string | undefined {
     case 'undone':
       return `undo of ${message.step} ${endText(message.end)}`;
     case 'stopped':
-      return 'the program is stopped';
+      return 'the program has stopped';
   }
 }
 
 export function reasonText(reason: StopReason): string {
   switch (reason.why) {
     case 'order':
-      return 'as asked';
+      return 'stop requested';
     case 'lease':
       return 'the lease was not renewed in time';
     case 'orphan':
-      return 'the runner is gone';
+      return 'the runner died';
     case 'ended':
       return `${reason.step} ${endText(reason.end)}`;
     case 'unhealthy':
@@ -49,13 +49,13 @@ export function reasonText(reason: StopReason): string {
 }
 
 export function endText(end: ChildEnd): string {
-  if (end.at === 'exit') return end.code === 0 ? 'ended' : `ended with code ${end.code}`;
-  return end.at === 'signal' ? `was ended by ${end.signal}` : `could not be started: ${startProblem(end.reason)}`;
+  if (end.at === 'exit') return end.code === 0 ? 'exited' : `exited with code ${end.code}`;
+  return end.at === 'signal' ? `was terminated by ${end.signal}` : `could not be started: ${startProblem(end.reason)}`;
 }
 
 function startProblem(reason: string): string {
   const problems: Readonly<Record<string, string>> = {
-    ENOENT: 'there is no such program',
+    ENOENT: 'no such program',
     EACCES: 'permission denied',
     E2BIG: 'its arguments are too long',
   };

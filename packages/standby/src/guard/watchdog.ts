@@ -9,7 +9,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, constants, fstatSync, openSync, type Stats, writeSync } from 'node:fs';
 import type { Clock, Timer } from '@quorate/base';
-import type { LeaseLimits, WatchdogPlan, Words } from './protocol.ts';
+import type { Argv, LeaseLimits, WatchdogPlan } from './protocol.ts';
 
 /** Short, so that the last ping is close to the latest safe time. */
 const pingIntervalMs = 250;
@@ -60,7 +60,7 @@ export class Watchdog {
   }
 
   /** Disarms the device from another process after the guard was killed. */
-  get disarmCommand(): Words {
+  get disarmCommand(): Argv {
     return ['/bin/sh', '-c', 'kill -USR1 "$1"', 'sh', String(this.holderPid)];
   }
 

@@ -1,8 +1,11 @@
-/** Runs the scripts of the virtual IP step against the kernel, each test in a private network namespace. */
+/**
+ * Runs the scripts of the virtual IP step against the kernel, each test in a private network
+ * namespace.
+ */
 import { spawnSync } from 'node:child_process';
 import { findProgram, needs } from '@quorate/base/testing';
 import { describe, expect, test } from 'vitest';
-import type { Words } from '../guard/protocol.ts';
+import type { Argv } from '../guard/protocol.ts';
 import { addressStep, type Interfaces } from './address-step.ts';
 
 const unshare = ['--net', '--mount', '/bin/sh', '-ec'];
@@ -18,7 +21,7 @@ const interfaces: Interfaces = { eth0: [{ cidr: '10.0.0.1/24', internal: false }
 /** Runs `script` with the shell functions `start`, `monitor` and `undo`. `arping` is stubbed. */
 function run(address: string, script: string): { readonly lines: string[]; readonly stderr: string } {
   const { command, monitor, undo } = addressStep(`${address} dev eth0`, interfaces);
-  const define = (name: string, [shell, flag, body, ...args]: Words): string => {
+  const define = (name: string, [shell, flag, body, ...args]: Argv): string => {
     const words = [shell, flag!, `arping() { :; }\n${body}`, ...args];
     return `${name}() { ${words.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(' ')}; }`;
   };

@@ -3,7 +3,7 @@
  * and removes it. The syntax is that of `ip address add` and keepalived: `10.0.0.100/24 dev eth0`.
  */
 import { BlockList, isIP, isIPv6 } from 'node:net';
-import type { Step, Words } from '../guard/protocol.ts';
+import type { Argv, Step } from '../guard/protocol.ts';
 
 /** Addresses by interface name, in the format of `os.networkInterfaces()`. */
 export type Interfaces = Readonly<Record<string, readonly InterfaceAddress[] | undefined>>;
@@ -15,7 +15,10 @@ interface InterfaceAddress {
   readonly deprecated?: boolean;
 }
 
-/** `shared` is `true` if the host has its own address in a network that contains the whole subnet. */
+/**
+ * Names the scripts' arguments. Names the scripts' arguments. `shared` is `true` if the host has its own address in a network
+ * that contains the whole subnet.
+ */
 const prelude = `address=$1 prefix=$2 device=$3 shared=$4
 warn() { echo "standby $STANDBY_GROUP: address $address $*" >&2; }
 show() { ip -o address show dev "$device" to "$address" "$@" 2>/dev/null; }`;
@@ -82,7 +85,7 @@ export function addressStep(text: string, interfaces: Interfaces): Step {
     (own) => own.deprecated !== true && !own.cidr?.startsWith(`${address}/`) && contains(own, address, prefix),
   );
   const args = [address, String(prefix), device, String(isShared && !isV6)];
-  const script = (body: string): Words => [
+  const script = (body: string): Argv => [
     '/bin/sh',
     '-c',
     [prelude, isV6 ? ipv6 : ipv4, body].join('\n'),

@@ -34,7 +34,7 @@ interface Run {
 }
 
 /** Interval between checks for processes that outlived the guard. */
-const lookMs = 50;
+const pollIntervalMs = 50;
 
 /**
  * Runs the program through a guard process each time the member is active. The guard starts in
@@ -97,7 +97,7 @@ export class GuardProcess {
       // Keeps Ctrl-C from reaching the guard.
       detached: true,
     });
-    child.on('message', (message: FromGuard) => this.#heard(message));
+    child.on('message', (message: FromGuard) => this.#handle(message));
     child.once('error', ({ code, message }: NodeJS.ErrnoException) => {
       if (child.pid === undefined)
         this.#finish({ why: 'ended', step: 'the guard', end: { at: 'start', reason: code ?? message } });
@@ -121,7 +121,7 @@ export class GuardProcess {
     if (this.#child.connected) this.#child.send(message, () => {});
   }
 
-  #heard(message: FromGuard): void {
+  #handle(message: FromGuard): void {
     if (message.kind === 'ready') {
       this.#lastResort = message.lastResort;
       this.#isReady = true;
@@ -155,7 +155,7 @@ export class GuardProcess {
     const left = [...run.sessions].filter(isSessionAlive);
     for (const session of left) signalSession(session, 'SIGKILL');
     if (left.length > 0 || this.#isUndoing(run) || this.#isDisarming(run))
-      machineClock.after(lookMs, () => this.#lost());
+      machineClock.after(pollIntervalMs, () => this.#lost());
     else this.#finish({ why: run.isOverdue ? 'lease' : 'guard' });
   }
 

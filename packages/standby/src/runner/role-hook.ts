@@ -2,7 +2,7 @@
 import type { Clock } from '@quorate/base';
 import { endText } from '../guard/text.ts';
 import type { StandbyChange } from '../member-options.ts';
-import { runBriefly } from './run-briefly.ts';
+import { runWithTimeout } from './run-with-timeout.ts';
 
 interface RoleHookOptions {
   /** A shell command; empty to disable the hook. */
@@ -20,12 +20,12 @@ export class RoleHook {
     this.#options = options;
   }
 
-  changed({ role, why, slot, token }: StandbyChange): void {
+  changed({ role, reason, slot, token }: StandbyChange): void {
     if (this.#options.command === '') return;
     const environment = {
       ...this.#options.environment,
       STANDBY_ROLE: role,
-      STANDBY_REASON: why,
+      STANDBY_REASON: reason,
       ...(slot === undefined ? {} : { STANDBY_SLOT: String(slot) }),
       ...(token === undefined ? {} : { STANDBY_TOKEN: String(token) }),
     };
@@ -39,7 +39,7 @@ export class RoleHook {
 
   async #run(environment: Readonly<Record<string, string>>): Promise<void> {
     const { command, clock, log } = this.#options;
-    const end = await runBriefly(['/bin/sh', '-c', command], { clock, environment });
-    if (end.at !== 'exit' || end.code !== 0) log(`the command of --on-change ${endText(end)}`);
+    const end = await runWithTimeout(['/bin/sh', '-c', command], { clock, environment });
+    if (end.at !== 'exit' || end.code !== 0) log(`the --on-change command ${endText(end)}`);
   }
 }

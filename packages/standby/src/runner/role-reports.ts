@@ -2,7 +2,7 @@
 import { logLine } from '../guard/log-line.ts';
 import type { StandbyChange } from '../member-options.ts';
 import { RoleHook } from './role-hook.ts';
-import type { RunnerOptions, RunnerWorld } from './run-member.ts';
+import type { RunnerEnvironment, RunnerOptions } from './run-member.ts';
 import type { RunnerMetrics } from './runner-metrics.ts';
 import { serviceNotifier } from './service-notifier.ts';
 
@@ -13,7 +13,7 @@ export class RoleReports {
   readonly #notify: ReturnType<typeof serviceNotifier>;
   readonly log: (text: string) => void;
 
-  constructor({ group, member, onChange }: RunnerOptions, { clock, env, write }: RunnerWorld) {
+  constructor({ group, member, onChange }: RunnerOptions, { clock, env, write }: RunnerEnvironment) {
     const identity = { STANDBY_GROUP: group, STANDBY_MEMBER: member.name };
     this.#name = member.name;
     this.log = (text) => write(logLine(text, { ...env, ...identity }, clock.wallMs()));
@@ -22,9 +22,9 @@ export class RoleReports {
   }
 
   changed(change: StandbyChange): void {
-    const { role, slot, token, why } = change;
+    const { role, slot, token, reason } = change;
     const which = role === 'active' ? ` (token ${token}${slot === 0 ? '' : `, slot ${slot}`})` : '';
-    this.log(`${this.#name} is ${role}${which}: ${why}`);
+    this.log(`${this.#name} is ${role}${which}: ${reason}`);
     if (role !== 'stopped') this.#notify('READY=1');
     this.metrics?.changed(change);
     this.#hook.changed(change);
@@ -32,7 +32,7 @@ export class RoleReports {
 
   /** Reports that the runner received a signal to exit. */
   stopping(signal: string): void {
-    this.log(`stopping at ${signal}`);
+    this.log(`received ${signal}, stopping`);
     this.#notify('STOPPING=1');
   }
 

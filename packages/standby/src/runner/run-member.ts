@@ -23,7 +23,7 @@ export interface RunnerOptions {
 }
 
 /** The runner's interface to its process. */
-export interface RunnerWorld {
+export interface RunnerEnvironment {
   readonly clock: Clock;
   readonly env: Readonly<Record<string, string | undefined>>;
   /** Writes log output. */
@@ -41,7 +41,7 @@ export interface RunnerWorld {
 export async function runMember(
   space: Space,
   options: RunnerOptions,
-  world: RunnerWorld,
+  world: RunnerEnvironment,
 ): Promise<StopReason | undefined> {
   const server = options.listenMetrics === '' ? undefined : await serveMetrics(options.listenMetrics);
   const reports = new RoleReports(options, world);

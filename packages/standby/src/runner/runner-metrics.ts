@@ -34,14 +34,20 @@ export class RunnerMetrics {
     const count = (name: string, help: string): Counter => meter.counter({ name, help, labels });
     const observe = (name: string, help: string, read: () => number): void =>
       meter.observedGauge({ name, help, labels }, read);
-    this.#changes = count('standby_role_changes_total', 'How often this member became active or ceased to be.');
-    this.#failures = count('standby_program_failures_total', 'How often the program ended or was not well.');
-    this.#restarts = count('standby_restarts_total', 'How often a step was started again in place.');
+    this.#changes = count(
+      'standby_role_changes_total',
+      'Number of times this member became active or stopped being active.',
+    );
+    this.#failures = count(
+      'standby_program_failures_total',
+      'Number of times the program exited or failed its health check.',
+    );
+    this.#restarts = count('standby_restarts_total', 'Number of local step restarts.');
     observe('standby_active', 'Whether this member is active.', () => Number(this.#isActive));
-    observe('standby_token', 'The token of the role that this member has, or had last.', () => this.#token);
-    observe('standby_free_roles', 'Roles of the group that no member has.', () => freeRoles(member.status));
+    observe('standby_token', 'Fencing token of the current or most recent role.', () => this.#token);
+    observe('standby_free_roles', 'Number of vacant roles in the group.', () => freeRoles(member.status));
     for (const condition of Object.keys(conditions)) {
-      const help = 'Members of the group by condition.';
+      const help = 'Number of group members by condition.';
       meter.observedGauge({ name: 'standby_members', help, labels: { ...labels, condition } }, () =>
         countOf(member.status, condition),
       );

@@ -9,29 +9,33 @@ import type { FromGuard, LeaseLimits, StopReason } from '../guard/protocol.ts';
 import { endText, guardText, reasonText } from '../guard/text.ts';
 import { type HeldRole, StandbyStop } from '../held-role.ts';
 import { StandbyMember } from '../member.ts';
-import { standbyDefaults } from '../settings.ts';
+import { defaultSettings } from '../settings.ts';
 import { GuardProcess } from './guard-process.ts';
 import { claimName } from './name-claim.ts';
 import type { RoleReports } from './role-reports.ts';
-import { runBriefly } from './run-briefly.ts';
-import type { RunnerOptions, RunnerWorld } from './run-member.ts';
+import type { RunnerEnvironment, RunnerOptions } from './run-member.ts';
+import { runWithTimeout } from './run-with-timeout.ts';
 import { StateFile } from './state-file.ts';
 import { disarmLeftoverWatchdog, watchdogObstacle } from './watchdog-device.ts';
 
 /** A repeated signal within this time is ignored, because Ctrl-C may reach a process twice. */
-const echoMs = 1_000;
+const debounceMs = 1_000;
 
 export class Runner {
   readonly member: StandbyMember;
   readonly #options: RunnerOptions;
-  readonly #world: RunnerWorld;
+  readonly #world: RunnerEnvironment;
   readonly #reports: RoleReports;
   #guard: GuardProcess | undefined;
   /** Resolves once a previous runner's leftovers are undone; undefined until that has started. */
   #cleaned: Promise<void> | undefined;
 
   /** Registers the member in the background. Throws TypeError for an invalid option. */
-  constructor(space: Space, options: RunnerOptions, { reports, ...world }: RunnerWorld & { reports: RoleReports }) {
+  constructor(
+    space: Space,
+    options: RunnerOptions,
+    { reports, ...world }: RunnerEnvironment & { reports: RoleReports },
+  ) {
     this.#options = options;
     this.#world = world;
     this.#reports = reports;
@@ -49,7 +53,7 @@ export class Runner {
         if (this.#watchdogObstacle !== undefined) this.#guard?.stop('lease');
       },
       onProblem: (problem) =>
-        reports.log(problem === undefined ? 'works again' : `problem, still trying: ${errorText(problem)}`),
+        reports.log(problem === undefined ? 'recovered' : `retrying after error: ${errorText(problem)}`),
     });
   }
 
@@ -60,7 +64,7 @@ export class Runner {
     let stoppedMs: number | undefined;
     const forget = onInterrupt((signal) => {
       if (stoppedMs === undefined) this.#reports.stopping(signal);
-      else if (clock.nowMs() - stoppedMs >= echoMs) this.#guard?.kill();
+      else if (clock.nowMs() - stoppedMs >= debounceMs) this.#guard?.kill();
       stoppedMs ??= clock.nowMs();
       stop.abort();
     });
@@ -72,7 +76,7 @@ export class Runner {
       const hasLeftovers = plan.steps.some(({ undoesLeftovers }) => undoesLeftovers);
       if (hasLeftovers && (await claimName(group, member.name))) this.#cleaned ??= this.#undoLeftovers();
       while (!stop.signal.aborted) {
-        const reason = await this.#serve(await this.member.take({ signal: stop.signal }), guard, stop.signal);
+        const reason = await this.#serve(await this.member.acquire({ signal: stop.signal }), guard, stop.signal);
         if (this.#options.once && isFailure(reason)) return reason;
       }
     } catch (error) {
@@ -105,11 +109,11 @@ export class Runner {
     const { log } = this.#reports;
     const { stateFile: path, plan } = this.#options;
     await this.#cleaned;
-    const unfit = (): StopReason | undefined => {
+    const watchdogFailure = (): StopReason | undefined => {
       const reason = this.#watchdogObstacle;
       return reason === undefined ? undefined : { why: 'ended', step: 'the watchdog', end: { at: 'start', reason } };
     };
-    const obstacle = unfit();
+    const obstacle = watchdogFailure();
     if (obstacle !== undefined) return obstacle;
     let state: StateFile | undefined;
     try {
@@ -123,13 +127,13 @@ export class Runner {
       environment: this.#environment(role),
       onMessage: (message) => {
         if (message.kind === 'running') role.ready();
-        this.#heard(message);
+        this.#handle(message);
       },
     });
     const onRoleEnd = (): void => {
       const reason = role.signal.reason;
       log(`stopping the program: ${errorText(reason)}`);
-      guard.stop(reason instanceof StandbyStop && reason.why === 'lost' ? 'lease' : 'order');
+      guard.stop(reason instanceof StandbyStop && reason.reason === 'lost' ? 'lease' : 'order');
     };
     const onStop = (): void => guard.stop('order');
     whenAborted(role.signal, onRoleEnd);
@@ -138,13 +142,13 @@ export class Runner {
     role.signal.removeEventListener('abort', onRoleEnd);
     stop.removeEventListener('abort', onStop);
     await state?.finish();
-    return reason.why === 'lease' ? (unfit() ?? reason) : reason;
+    return reason.why === 'lease' ? (watchdogFailure() ?? reason) : reason;
   }
 
   /** Explains why the watchdog's timeout is too long for the group; undefined if it fits. */
   get #watchdogObstacle(): string | undefined {
     const { watchdog } = this.#options.plan;
-    const { failoverDelay } = this.member.status?.settings ?? standbyDefaults;
+    const { failoverDelay } = this.member.status?.settings ?? defaultSettings;
     return watchdog === undefined ? undefined : watchdogObstacle(watchdog.timeoutMs, failoverDelay);
   }
 
@@ -153,7 +157,8 @@ export class Runner {
     try {
       if (watchdog !== undefined) disarmLeftoverWatchdog(watchdog.device);
     } catch (error) {
-      // Not fatal: the previous run may still hold the device. This member cannot become active without it.
+      // Not fatal: the previous run may still hold the device. This member cannot become active
+      // without it.
       this.#reports.log(`cannot open the watchdog: ${errorText(error)}`);
     }
   }
@@ -161,12 +166,12 @@ export class Runner {
   async #undoLeftovers(): Promise<void> {
     for (const { name, undo, undoesLeftovers } of this.#options.plan.steps) {
       if (undo === undefined || undoesLeftovers !== true) continue;
-      const end = await runBriefly(undo, this.#world);
+      const end = await runWithTimeout(undo, this.#world);
       if (end.at !== 'exit' || end.code !== 0) this.#reports.log(`undo of ${name} ${endText(end)}`);
     }
   }
 
-  #heard(message: FromGuard): void {
+  #handle(message: FromGuard): void {
     if (message.kind === 'restarting') this.#reports.metrics?.restarted();
     // Skips events that are logged elsewhere: by the guard, with the stop request, or with the role
     // change.
@@ -181,7 +186,7 @@ export class Runner {
   /** Stopping starts with 25% of the lease left, and the remaining processes are killed at 10%. */
   #limits(deadlineMs: number): LeaseLimits {
     const { clock } = this.#world;
-    const { failoverDelay } = this.member.status?.settings ?? standbyDefaults;
+    const { failoverDelay } = this.member.status?.settings ?? defaultSettings;
     // The clocks are read in this order so that a pause between them cannot extend the deadline.
     const nowMs = machineClock.nowMs();
     const leftMs = deadlineMs - clock.nowMs();

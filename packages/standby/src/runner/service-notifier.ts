@@ -8,11 +8,11 @@ export function serviceNotifier(
   environment: Readonly<Record<string, string | undefined>>,
   log: (text: string) => void,
 ): (state: ServiceState) => void {
-  const told = new Set<ServiceState>();
+  const reported = new Set<ServiceState>();
   const warn = (message: string, { address }: Facts = {}): void => log(`${message} (${String(address)})`);
   return (state) => {
-    if ((environment['NOTIFY_SOCKET'] ?? '') === '' || told.has(state)) return;
-    told.add(state);
+    if ((environment['NOTIFY_SOCKET'] ?? '') === '' || reported.has(state)) return;
+    reported.add(state);
     void import('@quorate/runtime').then(({ tellServiceManager }) =>
       tellServiceManager(state, environment, { ...silentLogger, warn }),
     );

@@ -81,7 +81,7 @@ test('logs a failed save once and retries it', async () => {
   expect(saved).toEqual(['22']);
   writeFileSync(path, Buffer.alloc(1024 * 1024 + 1));
   await clock.run(2_000);
-  expect(lines.slice(1)).toEqual([`the state was not saved: ${path} has 1048577 bytes, the most is 1048576`]);
+  expect(lines.slice(1)).toEqual([`the state was not saved: ${path} is 1048577 bytes; the limit is 1048576`]);
   await file.finish();
 });
 
@@ -89,6 +89,6 @@ test('stops saving once the role is lost', async () => {
   const { clock, lines } = open('1', () => new RoleLostError());
   writeFileSync(path, '22');
   await clock.run(5_000);
-  expect(lines).toEqual(['the state was not saved: this member is not active any more']);
+  expect(lines).toEqual(['the state was not saved: this member is no longer active']);
   expect(clock.timerCount).toBe(0);
 });

@@ -10,7 +10,7 @@ import { type ActiveRole, RoleLostError } from '../held-role.ts';
 /** Maximum size of a role's saved state. */
 const bytesMax = 1024 * 1024;
 /** Interval between checks for changes to the file. */
-const lookMs = 1_000;
+const pollIntervalMs = 1_000;
 /** An unresponsive cluster must not keep the member from leaving. */
 const saveMaxMs = 5_000;
 
@@ -39,7 +39,7 @@ export class StateFile {
     this.#saved = role.state;
     // Without saved state, an existing local file is the initial state.
     if (role.state !== undefined) replaceFile(path, role.state);
-    this.#lookLater();
+    this.#schedulePoll();
   }
 
   /** Saves the file a final time and stops polling. */
@@ -47,36 +47,36 @@ export class StateFile {
     this.#isOver = true;
     this.#next?.cancel();
     await this.#saving;
-    await this.#look();
+    await this.#poll();
   }
 
-  #lookLater(): void {
-    this.#next = this.#options.clock.after(lookMs, async () => {
-      this.#saving = this.#look();
+  #schedulePoll(): void {
+    this.#next = this.#options.clock.after(pollIntervalMs, async () => {
+      this.#saving = this.#poll();
       await this.#saving;
-      if (!this.#isOver) this.#lookLater();
+      if (!this.#isOver) this.#schedulePoll();
     });
   }
 
   /** Saves the file if it has changed. Never rejects: the next poll retries. */
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     try {
       const seen = this.#identity();
       if (seen === this.#seen) return;
       const { path } = this.#options;
       const { size } = statSync(path);
-      if (size > bytesMax) throw new Error(`${path} has ${size} bytes, the most is ${bytesMax}`);
+      if (size > bytesMax) throw new Error(`${path} is ${size} bytes; the limit is ${bytesMax}`);
       const state = readFileSync(path);
       // The file changed while it was being read.
       if (this.#identity() !== seen && !this.#isOver) return;
       if (this.#saved === undefined || !state.equals(this.#saved)) await this.#save(state);
       this.#seen = seen;
-      this.#tell('');
+      this.#report('');
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return;
       // The state now belongs to the successor.
       if (error instanceof RoleLostError) this.#isOver = true;
-      this.#tell(`the state was not saved: ${errorText(error)}`);
+      this.#report(`the state was not saved: ${errorText(error)}`);
     }
   }
 
@@ -92,7 +92,7 @@ export class StateFile {
   }
 
   /** Logs a problem only when it differs from the previous one. */
-  #tell(problem: string): void {
+  #report(problem: string): void {
     if (problem !== '' && problem !== this.#problem) this.#options.log(problem);
     this.#problem = problem;
   }

@@ -3,8 +3,8 @@
  * partitioned, observe events late, and have a failing program.
  */
 import { decide } from '../decide.ts';
+import { FailureBackoff } from '../failure-backoff.ts';
 import type { GroupKeys } from '../keys.ts';
-import { ProgramHealth } from '../program-health.ts';
 import type { MemberRecord } from '../records.ts';
 import { isInLastSecond } from '../seen-lease.ts';
 import { endRole, type ReleasedRole, releaseRole, takeRole, touchRole, writeOwnRecords } from '../transactions.ts';
@@ -36,7 +36,7 @@ export class ModelMember {
   readonly #keys: GroupKeys;
   #view: GroupView;
   #seen = 0;
-  #health = new ProgramHealth();
+  #backoff = new FailureBackoff();
   #lease: { readonly id: bigint; readonly ttlMs: number; sentMs: number } | undefined;
   #revision = 0;
 
@@ -55,13 +55,13 @@ export class ModelMember {
     this.#lease = undefined;
     this.#view = new GroupView(this.#keys);
     this.#seen = 0;
-    this.#health = new ProgramHealth();
+    this.#backoff = new FailureBackoff();
   }
 
   /** Simulates a program failure. */
   fail(nowMs: number): void {
     if (this.role === undefined || this.role.stopping !== undefined) return;
-    this.#health.failed('exit 1', nowMs);
+    this.#backoff.failed('exit 1', nowMs);
     this.role.stopping = { untilMs: nowMs, to: undefined, ordered: false };
   }
 
@@ -83,7 +83,7 @@ export class ModelMember {
         this.#store.txn(touchRole({ keys: this.#keys }, this.role));
       lease.sentMs = nowMs;
     }
-    if (this.role === undefined) this.#ask(nowMs);
+    if (this.role === undefined) this.#runCheck(nowMs);
     this.#act(lease.id, nowMs);
   }
 
@@ -104,10 +104,10 @@ export class ModelMember {
   }
 
   /** Polls the leases of the active members. */
-  #ask(nowMs: number): void {
+  #runCheck(nowMs: number): void {
     for (const slot of this.#view.held) {
       const { lease, seen } = this.#view.slot(slot).holder!;
-      if (seen.nextMs <= nowMs) seen.answered(this.#store.timeToLive(lease, nowMs));
+      if (seen.nextMs <= nowMs) seen.observe(this.#store.timeToLive(lease, nowMs));
     }
   }
 
@@ -144,7 +144,7 @@ export class ModelMember {
   }
 
   #records(): Parameters<typeof writeOwnRecords>[2] {
-    const { failures, failing } = this.#health;
+    const { failures, failing } = this.#backoff;
     const member = { ...this.traits, address: '', since: undefined, failures, failing, knowsPlacement: true };
     const login = { user: '', certificateEndsAt: undefined };
     return { member, known: { ...member, ...login, seenAt: undefined, ended: false } };
@@ -156,7 +156,7 @@ export class ModelMember {
       if (nowMs >= role.stopping.untilMs) this.#release(lease, role);
       return;
     }
-    if (this.#health.advance(nowMs)) this.#write(lease);
+    if (this.#backoff.advance(nowMs)) this.#write(lease);
     const decision = decide(this.#view, { name: this.name, held: role }, nowMs);
     if (decision.do === 'release' && role !== undefined) {
       role.stopping = { untilMs: nowMs + stopMs, to: decision.to, ordered: decision.why === 'switch' };
@@ -170,7 +170,7 @@ export class ModelMember {
     const author = { keys: this.#keys, name: this.name, lease };
     if (!this.#store.txn(takeRole(author, this.#view, slot, record))) return;
     this.role = { slot, token: this.#store.revision };
-    this.#health.started(nowMs + this.#view.settings!.takeBackDelay * 1_000);
+    this.#backoff.started(nowMs + this.#view.settings!.failbackDelay * 1_000);
   }
 
   #lastOf({ slot, token, stopping }: Role): ReleasedRole {
@@ -182,6 +182,6 @@ export class ModelMember {
     this.#store.txn(releaseRole(author, this.#lastOf(role), this.#records()));
     this.#revision = this.#store.revision;
     this.role = undefined;
-    if (this.#health.failing === undefined) this.#health.stopped();
+    if (this.#backoff.failing === undefined) this.#backoff.stopped();
   }
 }

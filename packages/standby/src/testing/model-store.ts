@@ -3,7 +3,7 @@
  * and an event log that each observer reads at its own pace.
  */
 import { type Compare, CompareCompareTarget, KeyValue, type TxnRequest } from '@quorate/proto';
-import type { LeaseAnswer } from '../seen-lease.ts';
+import type { LeaseResponse } from '../seen-lease.ts';
 
 export interface ModelEvent {
   readonly isDelete: boolean;
@@ -31,9 +31,9 @@ export class ModelStore {
   }
 
   /** Returns the equivalent of a LeaseTimeToLive response. */
-  timeToLive(id: bigint, nowMs: number): LeaseAnswer {
+  timeToLive(id: bigint, nowMs: number): LeaseResponse {
     const { ttlMs, untilMs } = this.#leases.get(id) ?? { ttlMs: 0, untilMs: nowMs - 1_000 };
-    return { answeredMs: nowMs, ttl: Math.floor((untilMs - nowMs) / 1_000), grantedTTL: ttlMs / 1_000 };
+    return { receivedMs: nowMs, ttl: Math.floor((untilMs - nowMs) / 1_000), grantedTTL: ttlMs / 1_000 };
   }
 
   revoke(id: bigint): void {

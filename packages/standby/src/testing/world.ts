@@ -8,7 +8,7 @@ import { KvError, type KvErrorCode, kvService, LeaseKeepAliveRequest, Status, wa
 
 const endpoints = ['a:1', 'b:1', 'c:1'];
 /** Interval between checks for expired leases. */
-const lookMs = 100;
+const pollIntervalMs = 100;
 const settleRoundsMax = 6_000;
 
 /** A client with its own connection to the store. */
@@ -38,7 +38,7 @@ export class World {
       const nowMs = this.clock.nowMs();
       return Math.floor(((this.#renewedMs.get(id) ?? nowMs) - nowMs) / 1_000 + ttl);
     };
-    this.#look();
+    this.#expireLeases();
   }
 
   line(): Line {
@@ -48,7 +48,7 @@ export class World {
       for (const endpoint of endpoints) network.behaviour.set(endpoint, behaviour);
     };
     set('serves');
-    let refusal: KvErrorCode | undefined;
+    let rejection: KvErrorCode | undefined;
     let isToCut = false;
     let isToLose = false;
     const cut = (): void => {
@@ -59,14 +59,14 @@ export class World {
       }
     };
     network.serveUnary = (endpoint, path, request) => {
-      if (refusal === undefined) {
+      if (rejection === undefined) {
         const answer = cluster.network.serveUnary(endpoint, path, request);
         if (!isToCut || path !== kvService.methods.txn.path) return answer;
         isToCut = false;
         cut();
         throw new RpcError({ status: Status.UNAVAILABLE, details: 'Connection dropped', endpoint, sent: true });
       }
-      const { status, message: details } = new KvError(refusal);
+      const { status, message: details } = new KvError(rejection);
       throw new RpcError({ status, details, endpoint, sent: true });
     };
     network.serveStream = (stream) => this.#serveStream(stream);
@@ -89,7 +89,7 @@ export class World {
         set('serves');
       },
       refuse: (code) => {
-        refusal = code;
+        rejection = code;
       },
     };
   }
@@ -103,7 +103,7 @@ export class World {
     promise.then(mark, mark);
     for (let i = 0; !isSettled; i += 1) {
       if (i === settleRoundsMax) throw new Error('nothing came of it in time');
-      await this.clock.run(lookMs);
+      await this.clock.run(pollIntervalMs);
     }
     return promise;
   }
@@ -133,13 +133,13 @@ export class World {
     };
   }
 
-  #look(): void {
+  #expireLeases(): void {
     const nowMs = this.clock.nowMs();
     for (const [id, ttl] of [...this.cluster.leases]) {
       const renewedMs = this.isLeaderless ? nowMs : (this.#renewedMs.get(id) ?? nowMs);
       this.#renewedMs.set(id, renewedMs);
       if (nowMs >= renewedMs + ttl * 1_000) this.cluster.endLease(id);
     }
-    this.clock.after(lookMs, () => this.#look());
+    this.clock.after(pollIntervalMs, () => this.#expireLeases());
   }
 }

@@ -59,7 +59,7 @@ class Company {
   }
 }
 
-async function company(groups: readonly string[], machines: readonly string[]): Promise<Company> {
+async function colocated(groups: readonly string[], machines: readonly string[]): Promise<Company> {
   const all = new Company();
   for (const group of groups) for (const machine of machines) await all.add(group, machine);
   await all.world.clock.run(2_000);
@@ -68,10 +68,10 @@ async function company(groups: readonly string[], machines: readonly string[]): 
 
 describe('a colocated group', () => {
   test('stops before its target, and starts once the target is ready', async () => {
-    const all = await company(['db', 'web'], ['a', 'b']);
+    const all = await colocated(['db', 'web'], ['a', 'b']);
     const { world } = all;
     await world.during(all.admin('web').switch('b'));
-    await world.during(all.admin('web').set({ beside: ['db'] }));
+    await world.during(all.admin('web').set({ colocation: ['db'] }));
     await world.clock.run(5_000);
     expect(await all.where('db', 'web')).toBe('a a');
     all.news();
@@ -81,23 +81,23 @@ describe('a colocated group', () => {
   });
 
   test('follows its target after a failure, and rejects a switchover to another host', async () => {
-    const all = await company(['db', 'web'], ['a', 'b']);
+    const all = await colocated(['db', 'web'], ['a', 'b']);
     const { world } = all;
-    await world.during(all.admin('web').set({ beside: ['db'] }));
+    await world.during(all.admin('web').set({ colocation: ['db'] }));
     await expect(world.during(all.admin('web').switch('b'))).rejects.toThrow(
-      'b cannot be active now: db is not active there',
+      'b cannot be active now: db is not active on this host',
     );
     await world.during(all.members.get('db/a')!.close());
     await world.clock.run(5_000);
     expect(await all.where('db', 'web')).toBe('b b');
-    await world.during(all.admin('web').set({ beside: [] }));
+    await world.during(all.admin('web').set({ colocation: [] }));
     expect(Object.keys(world.cluster.state).filter((key) => key.includes('followers'))).toEqual([]);
   });
 
   test('moves or stays together with its target when the host is drained', async () => {
-    const all = await company(['db', 'web'], ['a', 'b']);
+    const all = await colocated(['db', 'web'], ['a', 'b']);
     const { world } = all;
-    await world.during(all.admin('web').set({ beside: ['db'] }));
+    await world.during(all.admin('web').set({ colocation: ['db'] }));
     const fleet = new StandbyFleet(all.client);
     const moves = await world.during(fleet.drain('a'));
     expect(moves.map(({ group, outcome, to }) => `${group} ${outcome} ${to}`)).toEqual(['db moved b', 'web moved b']);
@@ -105,20 +105,20 @@ describe('a colocated group', () => {
     await world.during(all.members.get('web/a')!.close());
     const kept = await world.during(fleet.drain('b'));
     expect(kept.map(({ group, outcome }) => `${group} ${outcome}`)).toEqual(['db stays', 'web stays']);
-    expect(kept[0]!.reason).toBe('web runs beside it: no other machine is in the group');
+    expect(kept[0]!.reason).toBe('web is colocated with it: the group has no other host');
     expect(await all.where('db', 'web')).toBe('b b');
   });
 });
 
 test('moves a group off a host when anti-affinity is violated', async () => {
-  const all = await company(['db', 'web'], ['a', 'b']);
-  await all.world.during(all.admin('web').set({ apart: ['db'] }));
+  const all = await colocated(['db', 'web'], ['a', 'b']);
+  await all.world.during(all.admin('web').set({ antiAffinity: ['db'] }));
   await all.world.clock.run(5_000);
   expect(await all.where('db', 'web')).toBe('a b');
 });
 
 test('starts a group after its dependency is ready, and keeps it running if that stops', async () => {
-  const all = await company(['web'], ['a']);
+  const all = await colocated(['web'], ['a']);
   await all.add('db', 'b');
   const { world } = all;
   await world.during(all.admin('web').set({ after: ['db'] }));
@@ -137,10 +137,10 @@ test('starts a group after its dependency is ready, and keeps it running if that
 });
 
 test('spreads a group to the least loaded host', async () => {
-  const all = await company(['x', 'y'], ['a']);
+  const all = await colocated(['x', 'y'], ['a']);
   const { world } = all;
   await all.add('web', 'c');
-  await world.during(all.admin('web').set({ fewest: ['x', 'y'] }));
+  await world.during(all.admin('web').set({ spread: ['x', 'y'] }));
   await all.add('web', 'a');
   await all.add('web', 'b');
   await world.during(all.admin('web').drain('c'));
@@ -149,11 +149,9 @@ test('spreads a group to the least loaded host', async () => {
 });
 
 test('rejects an unsatisfiable constraint before storing it', async () => {
-  const all = await company(['db', 'web'], ['a']);
+  const all = await colocated(['db', 'web'], ['a']);
   const { world } = all;
   await world.during(all.admin('web').set({ after: ['db'] }));
-  await expect(world.during(all.admin('db').set({ after: ['web'] }))).rejects.toThrow(
-    'each would wait for the next: db, web, db',
-  );
+  await expect(world.during(all.admin('db').set({ after: ['web'] }))).rejects.toThrow('dependency cycle: db, web, db');
   expect((await world.during(all.admin('db').status())).settings.after).toEqual([]);
 });

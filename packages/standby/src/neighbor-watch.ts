@@ -2,10 +2,10 @@
 import type { Space } from '@quorate/client';
 import { LiveRange } from '@quorate/client/internal';
 import { GroupKeys } from './keys.ts';
-import type { NeighbourRole, Neighbours } from './placement.ts';
+import type { NeighborRole, Neighbors } from './placement.ts';
 import { readActive } from './records.ts';
 
-interface NeighbourWatchOptions {
+interface NeighborWatchOptions {
   /** Stops all watches. */
   readonly signal: AbortSignal;
   readonly onChange: () => void;
@@ -16,18 +16,18 @@ interface NeighbourWatchOptions {
 const answerMaxMs = 5_000;
 const silenceMaxMs = 3_000;
 
-export class NeighbourWatch {
+export class NeighborWatch {
   /** Active roles of the watched groups that have been read so far. */
-  readonly neighbours: Neighbours;
-  readonly #known = new Map<string, readonly NeighbourRole[]>();
+  readonly neighbors: Neighbors;
+  readonly #known = new Map<string, readonly NeighborRole[]>();
   readonly #space: Space;
-  readonly #options: NeighbourWatchOptions;
+  readonly #options: NeighborWatchOptions;
   readonly #followed = new Map<string, AbortController>();
 
-  constructor(space: Space, options: NeighbourWatchOptions) {
+  constructor(space: Space, options: NeighborWatchOptions) {
     this.#space = space;
     this.#options = options;
-    this.neighbours = this.#known;
+    this.neighbors = this.#known;
     options.signal.addEventListener('abort', () => this.follow([]), { once: true });
   }
 
@@ -47,7 +47,7 @@ export class NeighbourWatch {
     if (over.aborted) return;
     const stop = new AbortController();
     this.#followed.set(group, stop);
-    const roles = new Map<string, NeighbourRole>();
+    const roles = new Map<string, NeighborRole>();
     const copy = {
       put: ({ key, value }: { readonly key: Buffer; readonly value: Buffer }): void => {
         const { name, phase } = readActive(value);

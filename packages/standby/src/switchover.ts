@@ -1,6 +1,6 @@
 /** Plans and validates an operator's switchover request. Pure. */
 import { candidatesOf } from './ranking.ts';
-import { standbyDefaults } from './settings.ts';
+import { defaultSettings } from './settings.ts';
 import { statusOf } from './status.ts';
 import type { GroupView } from './view.ts';
 
@@ -8,12 +8,17 @@ import type { GroupView } from './view.ts';
  * An administrative operation cannot be performed, for example because the member does not exist.
  * For compatibility, its `name` is `StandbyOrderError`.
  */
-export class StandbyOrderError extends Error {
+export class StandbyOperationError extends Error {
   constructor(message: string) {
     super(message);
     this.name = 'StandbyOrderError';
   }
 }
+
+/** @deprecated Use {@link StandbyOperationError}. */
+export const StandbyOrderError: typeof StandbyOperationError = StandbyOperationError;
+/** @deprecated Use {@link StandbyOperationError}. */
+export type StandbyOrderError = StandbyOperationError;
 
 /** A planned switchover. */
 export interface Switch {
@@ -28,19 +33,19 @@ export interface Switch {
  * StandbyOperationError.
  */
 export function switchOf(view: GroupView, group: string, to?: string, from?: string): Switch | undefined {
-  if (to !== undefined) mustBeKnown(view, group, to);
+  if (to !== undefined) assertKnown(view, group, to);
   if (to !== undefined && view.slotHeldBy(to) !== undefined) return undefined;
   const slot = slotFrom(view, group, from);
-  const next = candidatesOf(view, view.settings ?? standbyDefaults).find(({ name }) => to === undefined || name === to);
+  const next = candidatesOf(view, view.settings ?? defaultSettings).find(({ name }) => to === undefined || name === to);
   if (next !== undefined) return { slot, to: next.name, token: view.slot(slot).holder?.token };
-  if (to === undefined) throw new StandbyOrderError(`no member of ${group} is on standby`);
-  throw new StandbyOrderError(`${to} cannot be active now: ${obstacleOf(view, group, to)}`);
+  if (to === undefined) throw new StandbyOperationError(`no member of ${group} is on standby`);
+  throw new StandbyOperationError(`${to} cannot be active now: ${obstacleOf(view, group, to)}`);
 }
 
 /** Explains why no other member can take over from `active`. */
 export function absenceText(view: GroupView, group: string, active: string): string {
   const others = view.names.filter((name) => name !== active && !view.known.get(name)?.ended);
-  if (others.length === 0) return 'no other machine is in the group';
+  if (others.length === 0) return 'the group has no other host';
   return others.map((name) => `${name} cannot take over: ${obstacleOf(view, group, name)}`).join('; ');
 }
 
@@ -54,25 +59,25 @@ function obstacleOf(view: GroupView, group: string, member: string): string {
 }
 
 /** Throws StandbyOperationError if the group has never had a member with this name. */
-export function mustBeKnown(view: GroupView, group: string, name: string): void {
+export function assertKnown(view: GroupView, group: string, name: string): void {
   if (view.has(name)) return;
   const names = view.names.join(', ');
   const others = names === '' ? 'it has no members' : `it has ${names}`;
-  throw new StandbyOrderError(`the standby group ${group} has no member ${name}; ${others}`);
+  throw new StandbyOperationError(`the standby group ${group} has no member ${name}; ${others}`);
 }
 
 function slotFrom(view: GroupView, group: string, from: string | undefined): number {
   if (from !== undefined) {
     const slot = view.slotHeldBy(from);
-    if (slot === undefined) throw new StandbyOrderError(`${from} is not active in ${group}`);
+    if (slot === undefined) throw new StandbyOperationError(`${from} is not active in ${group}`);
     return slot;
   }
-  const { actives } = view.settings ?? standbyDefaults;
+  const { actives } = view.settings ?? defaultSettings;
   const free = Array.from({ length: actives }, (_, slot) => slot).find((slot) => view.slot(slot).holder === undefined);
   if (free !== undefined) return free;
   if (actives === 1) return 0;
   const names = view.held.map((slot) => view.slot(slot).holder!.name).sort();
-  throw new StandbyOrderError(
-    `several members of ${group} are active: say whose role it is (from), of ${names.join(', ')}`,
+  throw new StandbyOperationError(
+    `several members of ${group} are active: use the from option to select one of ${names.join(', ')}`,
   );
 }

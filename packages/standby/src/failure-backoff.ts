@@ -2,9 +2,9 @@
  * Exponential backoff after program failures. The count resets after a period of healthy operation.
  * Pure.
  */
-const restMaxSeconds = 60;
+const backoffMaxSeconds = 60;
 
-export class ProgramHealth {
+export class FailureBackoff {
   #failures = 0;
   #failing: string | undefined;
   #nextMs = Number.POSITIVE_INFINITY;
@@ -37,7 +37,7 @@ export class ProgramHealth {
   failed(why: string, nowMs: number): void {
     this.#failures += 1;
     this.#failing = why;
-    this.#nextMs = nowMs + 1_000 * Math.min(2 ** (this.#failures - 1), restMaxSeconds);
+    this.#nextMs = nowMs + 1_000 * Math.min(2 ** (this.#failures - 1), backoffMaxSeconds);
   }
 
   /** Ends the backoff or resets the failure count when due. Returns true if anything changed. */

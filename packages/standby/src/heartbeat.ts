@@ -8,7 +8,7 @@ import { pause } from '@quorate/client/internal';
 import type { GroupKeys } from './keys.ts';
 import type { KnownRecord } from './records.ts';
 
-export interface LastSeenOptions {
+export interface HeartbeatOptions {
   readonly keys: GroupKeys;
   readonly name: string;
   readonly record: () => KnownRecord;
@@ -16,19 +16,19 @@ export interface LastSeenOptions {
   readonly onProblem: (problem: unknown) => void;
 }
 
-const writeEveryMs = 30_000;
+const writeIntervalMs = 30_000;
 /** In seconds. Tolerates two failed writes. */
 const ttl = 90;
 const call: CallOptions = { timeoutMs: 5_000, retry: 'always' };
 
-export class LastSeen {
+export class Heartbeat {
   readonly #space: Space;
-  readonly #options: LastSeenOptions;
+  readonly #options: HeartbeatOptions;
   readonly #ended = new AbortController();
   readonly #running: Promise<void>;
   #lease: bigint | undefined;
 
-  constructor(space: Space, options: LastSeenOptions) {
+  constructor(space: Space, options: HeartbeatOptions) {
     this.#space = space;
     this.#options = options;
     this.#running = this.#run();
@@ -51,7 +51,7 @@ export class LastSeen {
       } catch (error) {
         if (!signal.aborted) this.#options.onProblem(error);
       }
-      await pause(this.#space.clock, writeEveryMs, signal);
+      await pause(this.#space.clock, writeIntervalMs, signal);
     }
   }
 

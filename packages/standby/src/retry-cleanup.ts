@@ -3,20 +3,20 @@ import { type Clock, sleep } from '@quorate/base';
 import { ClosedError } from '@quorate/client';
 import { KvError, Status } from '@quorate/proto';
 
-const everyMs = 1_000;
-const ttlsToInsist = 5;
+const retryIntervalMs = 1_000;
+const retryTtls = 5;
 
 /**
  * Resolves after the first attempt, and keeps retrying for several times `ttl` seconds, because a
  * newly elected leader resets every lease to its full TTL. Never rejects.
  */
-export async function insist(clock: Clock, ttl: number, attempt: () => Promise<unknown>): Promise<void> {
-  if (!(await isDone(attempt))) void goOn(clock, ttl, attempt);
+export async function retryCleanup(clock: Clock, ttl: number, attempt: () => Promise<unknown>): Promise<void> {
+  if (!(await isDone(attempt))) void retryInBackground(clock, ttl, attempt);
 }
 
-async function goOn(clock: Clock, ttl: number, attempt: () => Promise<unknown>): Promise<void> {
-  const untilMs = clock.nowMs() + ttl * 1_000 * ttlsToInsist;
-  do await sleep(clock, everyMs);
+async function retryInBackground(clock: Clock, ttl: number, attempt: () => Promise<unknown>): Promise<void> {
+  const untilMs = clock.nowMs() + ttl * 1_000 * retryTtls;
+  do await sleep(clock, retryIntervalMs);
   while (clock.nowMs() < untilMs && !(await isDone(attempt)));
 }
 

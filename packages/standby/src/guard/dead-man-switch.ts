@@ -4,7 +4,7 @@
  */
 import { spawn } from 'node:child_process';
 import type { Writable } from 'node:stream';
-import type { Words } from './protocol.ts';
+import type { Argv } from './protocol.ts';
 
 /** Record separator. The random part keeps it from occurring in a user's command. */
 const recordEnd = `end of record ${Math.random()}`;
@@ -47,7 +47,7 @@ export class DeadManSwitch {
   readonly #input: Writable;
   readonly #sessions = new Set<number>();
   #environment: NodeJS.ProcessEnv = {};
-  #undos: readonly Words[] = [];
+  #undos: readonly Argv[] = [];
 
   constructor() {
     const shell = spawn('/bin/sh', ['-c', script, 'sh', recordEnd], {
@@ -80,7 +80,7 @@ export class DeadManSwitch {
   }
 
   /** Replaces the undo commands, which run in the given order. */
-  owe(undos: readonly Words[]): void {
+  setPendingUndos(undos: readonly Argv[]): void {
     this.#undos = undos;
     this.#write();
   }
