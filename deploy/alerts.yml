@@ -122,25 +122,25 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "nobody has the work of {{ $labels.group }}: {{ $value }} roles are free"
-          runbook: docs/standby.md#a-group-has-no-active-machine
+          runbook: docs/standby.md#no-active-host
       - alert: StandbyMemberFails
         expr: max by (job, group, condition) (standby_members{condition=~"failing|cannot write|unavailable"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} machines of {{ $labels.group }} are {{ $labels.condition }}"
-          runbook: docs/standby.md#what-the-status-says
+          runbook: docs/standby.md#member-conditions
       - alert: StandbyNoSpare
         expr: max by (job, group) (standby_members{condition="standby"}) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "no machine could take over {{ $labels.group }}"
-          runbook: docs/standby.md#what-the-status-says
+          runbook: docs/standby.md#member-conditions
       - alert: StandbyMachineSilent
         expr: last_over_time(standby_active[1d]) unless standby_active
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "kvctl on {{ $labels.instance }}, a machine of {{ $labels.group }}, does not answer"
-          runbook: docs/standby.md#what-the-status-says
+          runbook: docs/standby.md#member-conditions

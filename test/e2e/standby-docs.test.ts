@@ -8,6 +8,7 @@ import { fileURLToPath } from 'node:url';
 import { needs } from '@quorate/base/testing';
 import { Client } from '@quorate/client';
 import { StandbyAdmin, standbyDefaults } from '@quorate/standby';
+import { settingEntries } from '@quorate/standby/runner';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { commandPath } from '../support/command-path.ts';
 import { calm, KvdCluster, waitFor } from '../support/kvd-process.ts';
@@ -101,7 +102,7 @@ async function becomes(member: string, condition: string): Promise<void> {
 }
 
 /** Masks ages, tokens and column widths, which vary between runs. */
-function steady(text: string): string {
+function normalize(text: string): string {
   return here(text)
     .replace(/\b\d+[smhd]\b(?! *$)/gm, '…')
     .replace(/token \d+/g, 'token …')
@@ -109,7 +110,7 @@ function steady(text: string): string {
 }
 
 test('the quickstart creates a standby group', async () => {
-  const [block] = blocks('Get started', 'console');
+  const [block] = blocks('Quickstart', 'console');
   const [first, second, third, ...output] = block!
     .trimEnd()
     .split('\n')
@@ -118,25 +119,23 @@ test('the quickstart creates a standby group', async () => {
   await becomes('a', 'active');
   start(['/bin/sh', '-c', `exec ${here(second!)}`]);
   await becomes('b', 'standby');
-  expect(steady(run(third!)).trimEnd()).toBe(steady(output.join('\n')));
+  expect(normalize(run(third!)).trimEnd()).toBe(normalize(output.join('\n')));
 });
 
 test('the overview matches the documented output', () => {
-  const [, command, output] = /^\$ (.*)\n([\s\S]*)$/.exec(blocks('All groups at one glance', 'console')[0]!)!;
-  expect(steady(run(command!))).toBe(steady(output!));
+  const [, command, output] = /^\$ (.*)\n([\s\S]*)$/.exec(blocks('Monitoring', 'console')[0]!)!;
+  expect(normalize(run(command!))).toBe(normalize(output!));
 });
 
 test('drains and resumes a host', async () => {
-  const [drain, resume] = blocks('Take a machine out', 'sh')[0]!.split('\n');
+  const [drain, resume] = blocks('Switchover and maintenance', 'sh')[0]!.split('\n');
   expect(run(drain!)).toBe('reports: b is active\n');
-  expect(run(resume!)).toBe('reports: a may be active again\n');
+  expect(run(resume!)).toBe('reports: a is eligible again\n');
   await admin.switch('a');
 });
 
 test('prints the address of the active host', () => {
-  const [, command, output] = /^\$ (.*)\n(.*)\n$/.exec(
-    blocks('HAProxy in front of the active machine', 'console')[0]!,
-  )!;
+  const [, command, output] = /^\$ (.*)\n(.*)\n$/.exec(blocks('Load balancer', 'console')[0]!)!;
   expect(run(command!)).toBe(`${here(output!)}\n`);
 });
 
@@ -151,7 +150,7 @@ async function ask(port: number): Promise<string | undefined> {
 }
 
 test('HAProxy routes to the active host before and after a switchover', needs('haproxy'), async () => {
-  const [config] = blocks('HAProxy in front of the active machine', 'haproxy');
+  const [config] = blocks('Load balancer', 'haproxy');
   writeFileSync(join(directory, 'haproxy.cfg'), here(config!));
   start(['haproxy', '-db', '-f', 'haproxy.cfg']);
   const served = (text: string): Promise<unknown> =>
@@ -176,7 +175,7 @@ test('a Node.js service joins a group without kvctl', async () => {
 });
 
 test('the administration commands have the documented effects', async () => {
-  const commands = firstColumn('Daily work');
+  const commands = firstColumn('Switchover and maintenance');
   expect(commands.length).toBeGreaterThanOrEqual(5);
   await waitFor('an active member', 60_000, async () => (await admin.active()).find(({ active }) => active));
   for (const command of commands) run(command);
@@ -186,7 +185,7 @@ test('the administration commands have the documented effects', async () => {
 });
 
 test('the fencing example rejects a stale token', async () => {
-  const [script] = blocks('Fencing', 'sh');
+  const [script] = blocks('Split-brain and fencing tokens', 'sh');
   const [role] = (await admin.active()).filter(({ active }) => active !== undefined);
   const write = (token: number): string =>
     run(script!, { STANDBY_KEY: 'standby/reports/active/0', STANDBY_TOKEN: String(token) });
@@ -198,7 +197,7 @@ test('the fencing example rejects a stale token', async () => {
 test('documents every setting with its default, and every metric', () => {
   const rows = [...sectionOf('Settings').matchAll(/^\| `(\w+)` \|([^|]*)\|/gm)];
   expect(rows.map((row) => [row[1]!, row[2]!.trim()])).toEqual(
-    Object.entries(standbyDefaults).map(([name, value]) => [name, String(value)]),
+    settingEntries(standbyDefaults).map(([name, value]) => [name, String(value)]),
   );
   const source = readFileSync(join(root, 'packages', 'standby', 'src', 'runner', 'runner-metrics.ts'), 'utf8');
   const metrics = new Set([...source.matchAll(/'(standby_\w+)'/g)].map((match) => match[1]!));

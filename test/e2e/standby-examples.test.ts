@@ -9,7 +9,7 @@ import { commandPath } from '../support/command-path.ts';
 import { kvdProgram, waitFor } from '../support/kvd-process.ts';
 import { NetworkHosts, needsNetworkHosts } from '../support/network-hosts.ts';
 
-const docs = fileURLToPath(new URL('../../docs/', import.meta.url));
+const examples = fileURLToPath(new URL('../../examples/standby/', import.meta.url));
 /** An HTTP server that responds with its hostname. */
 const server = `exec '${process.execPath}' -e "require('http').createServer((_, answer) => answer.end(os.hostname())).listen(80, '::')"`;
 
@@ -22,7 +22,7 @@ class Site {
   #log = '';
 
   constructor(page: string, names: readonly string[], programs: Readonly<Record<string, string>>) {
-    this.#page = readFileSync(join(docs, page), 'utf8');
+    this.#page = readFileSync(join(examples, page), 'utf8');
     this.#path = commandPath(join(this.directory, 'bin'));
     mkdirSync(join(this.directory, 'bin'), { recursive: true });
     for (const [name, script] of Object.entries(programs)) {
@@ -100,17 +100,17 @@ const setup = needsNetworkHosts();
 /** Allows for slow process startup under load. */
 const timeout = 600_000;
 
-describe.skipIf(missing || setup.skip === true)('a page to copy', { ...setup, timeout }, () => {
+describe.skipIf(missing || setup.skip === true)('standby examples', { ...setup, timeout }, () => {
   let site: Site;
   afterEach(() => site?.close());
 
   test('the monitoring server fails over with its virtual IP when a host loses the database', async () => {
     const programs = { 'monitoring-server': server, pg_isready: '! [ -e "$PLACE/lost-by-$(hostname)" ]' };
-    site = new Site('standby-monitoring.md', ['a', 'b'], programs);
+    site = new Site('monitoring.md', ['a', 'b'], programs);
     const ask = 'curl -s --max-time 1 http://10.0.0.100/';
-    site.start('a', site.commands('On both machines'));
+    site.start('a', site.commands('Start the server'));
     await site.shows('client', ask, 'a');
-    site.start('b', site.commands('On both machines'));
+    site.start('b', site.commands('Start the server'));
     await site.shows('client', 'kvctl standby status >/dev/null && echo well', 'well\n');
     writeFileSync(join(site.directory, 'lost-by-a'), '');
     await site.shows('client', ask, 'b');
@@ -120,9 +120,9 @@ describe.skipIf(missing || setup.skip === true)('a page to copy', { ...setup, ti
     const names = ['a', 'b', 'c', 'd', 'e'];
     const begin =
       'echo "$STANDBY_SLOT $STANDBY_MEMBER" >>"$PLACE/begun"; echo done >"$STANDBY_STATE_FILE"; exec sleep 1000000';
-    site = new Site('standby-scheduler.md', names, { scheduler: begin });
-    await site.shows('client', `${site.commands('Once').trim()} | head -1`, 'actives=2\n');
-    for (const name of names) site.start(name, site.commands('On all five machines'));
+    site = new Site('scheduler.md', names, { scheduler: begin });
+    await site.shows('client', `${site.commands('Configure two slots').trim()} | head -1`, 'actives=2\n');
+    for (const name of names) site.start(name, site.commands('Start the scheduler'));
     const active = 'kvctl standby active scheduler | wc -l';
     await site.shows('client', active, '2\n');
     const begun = (): string[] => readFileSync(join(site.directory, 'begun'), 'utf8').trim().split('\n');
@@ -134,7 +134,7 @@ describe.skipIf(missing || setup.skip === true)('a page to copy', { ...setup, ti
     const role = (await site.run('client', 'kvctl -w json standby active scheduler'))!;
     const [held] = JSON.parse(role) as readonly { readonly token: number; readonly slot: number }[];
     const own = `STANDBY_KEY=standby/scheduler/active/${held!.slot} STANDBY_TOKEN=${held!.token} STANDBY_MEMBER=x`;
-    const job = `export ${own}\n${site.commands('What the program does')}`;
+    const job = `export ${own}\n${site.commands('Claim jobs with the fencing token')}`;
     expect(await site.run('client', job)).toMatch(/^SUCCESS\n/);
     expect(await site.run('client', job)).toMatch(/^FAILURE\n/);
   });
@@ -142,8 +142,8 @@ describe.skipIf(missing || setup.skip === true)('a page to copy', { ...setup, ti
   test('the controller services start in order, stay colocated, and move off a drained host', async () => {
     const note = (name: string): string => `echo "${name} $STANDBY_MEMBER" >>"$PLACE/begun"; exec sleep 1000000`;
     const programs = { database: note('database'), api: note('api'), scheduler: note('scheduler'), pg_isready: 'true' };
-    site = new Site('standby-controller.md', ['a', 'b', 'c'], programs);
-    const [database, api, scheduler] = site.commands('On all three machines').trim().split('\n');
+    site = new Site('controller.md', ['a', 'b', 'c'], programs);
+    const [database, api, scheduler] = site.commands('Start the services').trim().split('\n');
     const active = 'for group in database api scheduler; do kvctl standby active $group || exit; done | tr "\\n" " "';
     for (const line of [database, api, scheduler]) site.start('a', `exec ${line}`);
     await site.shows('client', active, 'a a a ');
@@ -151,11 +151,11 @@ describe.skipIf(missing || setup.skip === true)('a page to copy', { ...setup, ti
     site.start('b', `exec ${database}`);
     for (const line of [api, scheduler]) site.start('c', `exec ${line}`);
     await site.shows('client', 'kvctl standby status >&2 && echo well', 'well\n');
-    const once = site.commands('Once').trim().split('\n');
+    const once = site.commands('Set the constraints').trim().split('\n');
     for (const command of once) expect(await site.run('client', command)).toBeDefined();
     await site.shows('client', active, 'b a a ');
     writeFileSync(join(site.directory, 'begun'), '');
-    expect(await site.run('client', site.commands('Before work on a machine'))).toBeDefined();
+    expect(await site.run('client', site.commands('Drain a host for maintenance'))).toBeDefined();
     await site.shows('client', active, 'b c c ');
     expect(readFileSync(join(site.directory, 'begun'), 'utf8')).toBe('api c\nscheduler c\n');
   });
