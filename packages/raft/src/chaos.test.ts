@@ -1,9 +1,9 @@
 /**
- * Random histories of a random cluster: crashes that lose what was not synced, messages dropped,
- * duplicated, reordered and sent astray, partitions, compaction, configuration changes, leadership
- * transfers; both storage modes. Rules R1 to R9 hold after every step, reads are never stale, and
- * when the faults end the group recovers. The same histories every time, unless QUORATE_RAFT_SEED
- * chooses others; QUORATE_RAFT_RUNS sets their number.
+ * Randomized histories of a random cluster in both storage modes: crashes that lose unsynced
+ * writes; dropped, duplicated, reordered and misrouted messages; partitions; compaction;
+ * configuration changes; leadership transfers. Invariants R1 to R9 hold after every step, reads are
+ * never stale, and the cluster recovers once the faults stop. Runs are deterministic:
+ * QUORATE_RAFT_SEED selects other histories and QUORATE_RAFT_RUNS sets their number.
  */
 import { env } from 'node:process';
 import fc from 'fast-check';
@@ -64,7 +64,7 @@ function optionsFor(asyncStorageWrites: boolean): fc.Arbitrary<ChaosOptions> {
 
 for (const asyncStorageWrites of [false, true]) {
   const mode = asyncStorageWrites ? 'asynchronous' : 'synchronous';
-  test(`a cluster with ${mode} storage writes keeps its promises and recovers`, { timeout: 600_000 }, () => {
+  test(`a cluster with ${mode} storage writes stays safe under faults and recovers`, { timeout: 600_000 }, () => {
     const seen = { committed: 0, leaders: 0, changes: 0, reads: 0 };
     fc.assert(
       fc.property(
@@ -82,7 +82,7 @@ for (const asyncStorageWrites of [false, true]) {
       ),
       { numRuns: runs, seed },
     );
-    // The histories are worth something: this much happens in them on average.
+    // Guard against vacuous runs by requiring a minimum average amount of activity.
     expect(seen.committed / runs).toBeGreaterThan(20);
     expect(seen.leaders / runs).toBeGreaterThan(2);
     expect(seen.changes / runs).toBeGreaterThan(1);

@@ -24,7 +24,7 @@ function taken(result: ChangeResult): ChangeBase {
   return { membership: result.membership, progress: result.progress, lastIndex: 10, inflightLimits };
 }
 
-/** A configuration with these voters and learners. */
+/** Builds a configuration with the given voters and learners. */
 function group(text: string): ChangeBase {
   return taken(
     parseChanges(text).reduce<ChangeResult>((result, change) => simpleChange(taken(result), [change]), {
@@ -41,7 +41,7 @@ const single = fc.record({
 });
 const someChanges = fc.array(single, { maxLength: 6 });
 
-test('a change leaves what it starts from alone', () => {
+test('a change does not mutate its input', () => {
   const base = group('v1 v2');
   const before = base.progress.get(2n);
   taken(simpleChange(base, parseChanges('l2')));
@@ -49,7 +49,7 @@ test('a change leaves what it starts from alone', () => {
   expect(describeMembership(base.membership)).toBe('voters=(1 2)');
 });
 
-test('what is known about a member survives its promotion and its demotion', () => {
+test("preserves a member's progress across promotion and demotion", () => {
   const base = group('v1 v2 l3');
   base.progress.get(3n)!.match = 7;
   const promoted = taken(simpleChange(base, parseChanges('v3')));
@@ -63,7 +63,7 @@ test('a new member counts as active and is probed from the end of the log', () =
   expect(base.progress.get(2n)?.view()).toMatchObject({ match: 0, next: 10, recentActive: true });
 });
 
-test('more than one change goes through a joint configuration, one only if asked for', () => {
+test('uses joint consensus for multiple changes, and for a single change only on request', () => {
   const base = group('v1 v2');
   const run = (transition: number, text: string): string =>
     describeMembership(
@@ -76,7 +76,7 @@ test('more than one change goes through a joint configuration, one only if asked
   expect(run(ConfChangeTransition.CONF_CHANGE_TRANSITION_JOINT_EXPLICIT, 'v3')).toBe('voters=(1 2 3)&&(1 2)');
 });
 
-test('a joint configuration is not changed, only left', () => {
+test('rejects changes to a joint configuration other than leaving it', () => {
   const joint = taken(enterJoint(group('v1 v2'), parseChanges('v3 r1'), false));
   expect(simpleChange(joint, parseChanges('v4'))).toMatchObject({ ok: false });
   expect(enterJoint(joint, [], false)).toEqual({ ok: false, reason: 'config is already joint' });
@@ -84,18 +84,18 @@ test('a joint configuration is not changed, only left', () => {
   expect(leaveJoint(group('v1'))).toMatchObject({ ok: false });
 });
 
-test('a first configuration cannot be joint', () => {
+test('the initial configuration cannot be joint', () => {
   expect(enterJoint(empty, parseChanges('v1 v2'), false)).toMatchObject({ ok: false });
 });
 
-test('a change that names member 0 or none, or updates, changes nothing', () => {
+test('treats empty changes, updates and changes to member 0 as no-ops', () => {
   const base = group('v1 v2 l3');
   for (const text of ['v0', 'r0', 'l0', 'u1', 'u9']) {
     expect(taken(simpleChange(base, parseChanges(text))).membership).toEqual(base.membership);
   }
 });
 
-test('both forms of a change mean the same', () => {
+test('V1 and V2 changes are equivalent', () => {
   const change = { id: 7, type: ConfChangeType.CONF_CHANGE_REMOVE_NODE, nodeId: 3n, context: Buffer.from('x') };
   expect(changesToText(asV2(change))).toBe('r3');
   expect(asV2(change).context).toBe(change.context);
@@ -119,11 +119,11 @@ test('any sequence of changes keeps configurations consistent and their majoriti
   );
 });
 
-test('entering and leaving a joint configuration is as good as applying the changes one by one', () => {
+test('entering and leaving a joint configuration is equivalent to applying the changes one by one', () => {
   fc.assert(
     fc.property(someChanges, someChanges, (first, second) => {
-      // A change at a time may pass through configurations without voters: keep member 9 for that,
-      // which no change names.
+      // Single changes could pass through a configuration without voters, so keep member 9, which
+      // no change touches.
       const base = group('v9');
       const before = taken(leaveJoint(taken(enterJoint(base, first, false))));
       const together = taken(leaveJoint(taken(enterJoint(before, second, true)))).membership;
@@ -134,7 +134,7 @@ test('entering and leaving a joint configuration is as good as applying the chan
   );
 });
 
-test('changes survive being written and read', () => {
+test('changes round-trip through the codec', () => {
   fc.assert(
     fc.property(someChanges, fc.nat(2), (changes, transition) => {
       const change = { transition, changes, context: emptyBytes };
@@ -148,7 +148,7 @@ function run(base: ChangeBase, kind: number, changes: readonly ConfChangeSingle[
   return kind === 1 ? enterJoint(base, changes, changes.length % 2 === 0) : simpleChange(base, changes);
 }
 
-/** Every majority of one meets every majority of the other: tried for all subsets, not derived. */
+/** Checks by enumerating all subsets that the majorities of two configurations intersect. */
 function overlap(before: Membership, after: Membership): boolean {
   const all = [...new Set([...Object.values(before.voters).flat(), ...Object.values(after.voters).flat()])];
   const subsets = Array.from(

@@ -1,9 +1,8 @@
 /**
- * Computes the configuration that follows from a change of members, joint ones included; which
- * changes users may make: `server/src/membership/cluster-rules.ts`. One voter at a time may change
- * directly (thesis 4.1); anything larger goes through a joint configuration, in which both the old
- * and the new voters must agree (thesis 4.3). Nothing is changed in place: a change yields a new
- * membership and new progress, or the reason why it is not allowed.
+ * Computes the configuration that results from a membership change. A single voter can change
+ * directly (Raft thesis 4.1). Larger changes go through a joint configuration, which needs a
+ * majority of both the old and the new voters (thesis 4.3). Inputs are never mutated: a change
+ * returns a new membership and progress map, or a rejection reason.
  */
 import type { MemberId } from '@quorate/base';
 import type { ConfChange, ConfChangeSingle, ConfChangeV2, ConfState } from '@quorate/proto';
@@ -13,7 +12,7 @@ import { sortedIds } from './quorum.ts';
 import { checkMembership, type InflightLimits, type Membership, type ProgressMap } from './tracker.ts';
 import { ConfChangeTransition, ConfChangeType, emptyBytes } from './types.ts';
 
-/** Where a change starts from. */
+/** The state that a configuration change is applied to. */
 export interface ChangeBase {
   readonly membership: Membership;
   readonly progress: ProgressMap;
@@ -22,12 +21,12 @@ export interface ChangeBase {
   readonly inflightLimits: InflightLimits;
 }
 
-/** The configuration after a change, or the reason for its refusal. */
+/** The configuration after a change, or the reason the change was rejected. */
 export type ChangeResult =
   | { readonly ok: true; readonly membership: Membership; readonly progress: ProgressMap }
   | { readonly ok: false; readonly reason: string };
 
-/** Both forms of a change as the general one. */
+/** Normalizes a V1 or V2 configuration change to V2. */
 export function asV2(change: ConfChange | ConfChangeV2): ConfChangeV2 {
   if ('changes' in change) return change;
   return {
@@ -37,7 +36,7 @@ export function asV2(change: ConfChange | ConfChangeV2): ConfChangeV2 {
   };
 }
 
-/** The change that leaves a joint configuration. */
+/** Returns the empty change that leaves a joint configuration. */
 export function leaveJointChange(): ConfChangeV2 {
   return { transition: ConfChangeTransition.CONF_CHANGE_TRANSITION_AUTO, changes: [], context: emptyBytes };
 }
@@ -47,7 +46,7 @@ export function leavesJoint(change: ConfChangeV2): boolean {
   return change.changes.length === 0 && change.transition === ConfChangeTransition.CONF_CHANGE_TRANSITION_AUTO;
 }
 
-/** Applies `change`, going through a joint configuration when it asks for that or has to. */
+/** Applies `change`, entering a joint configuration if requested or required. */
 export function applyChange(base: ChangeBase, change: ConfChangeV2): ChangeResult {
   if (leavesJoint(change)) return leaveJoint(base);
   const { transition, changes } = change;
@@ -57,7 +56,7 @@ export function applyChange(base: ChangeBase, change: ConfChangeV2): ChangeResul
   return enterJoint(base, changes, autoLeave);
 }
 
-/** Changes at most one voter, directly. */
+/** Changes at most one voter, without a joint configuration. */
 export function simpleChange(base: ChangeBase, changes: readonly ConfChangeSingle[]): ChangeResult {
   if (base.membership.voters.outgoing.length > 0) return refused("can't apply simple config change in joint config");
   const draft = new Draft(base);
@@ -69,11 +68,14 @@ export function simpleChange(base: ChangeBase, changes: readonly ConfChangeSingl
   return draft.finish(false);
 }
 
-/** Makes the present voters the outgoing half and the changed ones the incoming half. */
+/**
+ * Enters a joint configuration: the current voters become outgoing, and `changes` apply to the
+ * incoming voters.
+ */
 export function enterJoint(base: ChangeBase, changes: readonly ConfChangeSingle[], autoLeave: boolean): ChangeResult {
   const { incoming, outgoing } = base.membership.voters;
   if (outgoing.length > 0) return refused('config is already joint');
-  // Without voters there is nothing to agree with; a first configuration comes with a snapshot.
+  // An empty voter set cannot form a quorum. The initial configuration comes from a snapshot.
   if (incoming.length === 0) return refused("can't make a zero-voter config joint");
   const draft = new Draft(base);
   for (const id of incoming) draft.outgoing.add(id);
@@ -82,7 +84,7 @@ export function enterJoint(base: ChangeBase, changes: readonly ConfChangeSingle[
   return draft.finish(autoLeave);
 }
 
-/** Drops the outgoing half; its voters that were to become learners do. */
+/** Leaves a joint configuration: drops the outgoing voters and completes pending demotions. */
 export function leaveJoint(base: ChangeBase): ChangeResult {
   if (base.membership.voters.outgoing.length === 0) return refused("can't leave a non-joint config");
   const draft = new Draft(base);
@@ -98,7 +100,7 @@ export function leaveJoint(base: ChangeBase): ChangeResult {
   return draft.finish(false);
 }
 
-/** The membership a snapshot or a restart begins with. */
+/** Restores the membership from a `ConfState`, after a restart or a snapshot. */
 export function restoreMembership(state: ConfState, base: Omit<ChangeBase, 'membership' | 'progress'>): ChangeResult {
   const membership: Membership = {
     voters: { incoming: sortedIds(state.voters), outgoing: sortedIds(state.votersOutgoing) },
@@ -112,7 +114,7 @@ export function restoreMembership(state: ConfState, base: Omit<ChangeBase, 'memb
   return draft.finish(state.autoLeave);
 }
 
-/** A membership being worked on. */
+/** A mutable copy of a membership, used while a change is applied. */
 class Draft {
   readonly incoming: Set<MemberId>;
   readonly outgoing: Set<MemberId>;
@@ -133,12 +135,12 @@ class Draft {
 
   apply(changes: readonly ConfChangeSingle[]): void {
     for (const { type, nodeId } of changes) {
-      // Id 0 is how a program turns a committed change that it refuses into none.
+      // The application cancels a committed change by setting its node id to 0.
       if (nodeId === 0n) continue;
       if (type === ConfChangeType.CONF_CHANGE_ADD_NODE) this.#makeVoter(nodeId);
       else if (type === ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE) this.#makeLearner(nodeId);
       else if (type === ConfChangeType.CONF_CHANGE_REMOVE_NODE) this.#remove(nodeId);
-      // An update changes what others keep about the member, nothing here.
+      // An update only changes member metadata, which Raft does not track.
     }
   }
 
@@ -153,12 +155,11 @@ class Draft {
     return { ok: true, membership, progress: this.progress };
   }
 
-  /** Begins to keep progress of a member. */
+  /** Starts tracking a member's progress. */
   track(id: MemberId, learner: boolean): void {
     if (this.progress.has(id)) return;
     const { lastIndex, inflightLimits } = this.#base;
-    // It counts as active, or a check of the quorum right after its arrival could bring the leader
-    // down.
+    // Mark it active, or a quorum check right after it joins could make the leader step down.
     const inflights = new Inflights(inflightLimits);
     const next = Math.max(lastIndex, 1);
     this.progress.set(id, new Progress({ match: 0, next, learner, recentActive: true, inflights }));
@@ -176,7 +177,7 @@ class Draft {
     this.track(id, true);
     if (this.learners.has(id)) return;
     this.incoming.delete(id);
-    // A voter of the outgoing half goes on voting until the joint configuration is left.
+    // An outgoing voter keeps voting until the joint configuration is left.
     if (this.outgoing.has(id)) {
       this.learnersNext.add(id);
     } else {
@@ -197,7 +198,7 @@ function refused(reason: string): ChangeResult {
   return { ok: false, reason };
 }
 
-/** Ids in one of the sets and not in the other. */
+/** Returns the size of the symmetric difference of two id sets. */
 function differences(before: readonly MemberId[], after: ReadonlySet<MemberId>): number {
   let common = 0;
   for (const id of before) if (after.has(id)) common++;

@@ -6,7 +6,7 @@ import { localAppendThread } from './types.ts';
 
 const required: RaftConfig = { id: 1n, storage: storageWith([1n]), random: earliest, confChangeCodec: textCodec };
 
-test('the defaults are safe ones', () => {
+test('uses safe defaults', () => {
   expect(resolveConfig(required)).toMatchObject({
     electionTicks: 10,
     heartbeatTicks: 1,
@@ -27,6 +27,6 @@ test.each<[string, Partial<RaftConfig>]>([
   ['maxUncommittedEntriesSize', { maxUncommittedEntriesSize: 0 }],
   ['maxInflightMsgs', { maxInflightMsgs: 0 }],
   ['maxInflightBytes', { maxSizePerMsg: 100, maxInflightBytes: 99 }],
-])('settings that do not fit are refused: %s', (phrase, wrong) => {
+])('rejects invalid settings: %s', (phrase, wrong) => {
   expect(() => resolveConfig({ ...required, ...wrong })).toThrow(phrase);
 });

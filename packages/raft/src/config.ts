@@ -1,61 +1,57 @@
 /**
- * The settings of the raft core, such as how much may be sent ahead to a follower; a member's
- * values are in `server/src/consensus/open-raft.ts`. Checked once, when a node is made; a wrong one
- * is a programming error.
+ * Configuration of the Raft core. It is validated once, when the node is created; an invalid
+ * setting is a programming error.
  */
 import { invariant, type Logger, type MemberId, type Random, silentLogger } from '@quorate/base';
 import type { Storage } from './storage.ts';
 import { type ConfChangeCodec, isLocalThread } from './types.ts';
 
 export interface RaftConfig {
-  /** This member. Never 0. */
+  /** Id of the local member. Must not be 0. */
   readonly id: MemberId;
   /** The durable log to start from. */
   readonly storage: Storage;
-  /** Chance, for the jitter of election timeouts. */
+  /** Source of randomness for election timeout jitter. */
   readonly random: Random;
-  /** How configuration changes are written into entries. */
+  /** Codec for the payload of configuration change entries. */
   readonly confChangeCodec: ConfChangeCodec;
   /**
-   * Ticks without word from a leader before a member campaigns; the actual number is drawn from [n,
-   * 2n) each time (thesis 3.4). Must exceed heartbeatTicks. Default 10. etcd: --election-timeout /
+   * Ticks without a message from the leader before a member campaigns. Each timeout is randomized
+   * in [n, 2n) (thesis 3.4). Must exceed heartbeatTicks. Default 10. etcd: --election-timeout /
    * --heartbeat-interval.
    */
   readonly electionTicks?: number;
   /** Ticks between heartbeats of a leader. Default 1. */
   readonly heartbeatTicks?: number;
   /**
-   * Index up to which the state was applied before; entries up to it are not handed out again.
-   * Default: none beyond the snapshot.
+   * Last index already applied to the state machine. Entries up to it are not returned again.
+   * Defaults to the snapshot index.
    */
   readonly applied?: number;
   /**
-   * Disk and apply work is handed out as messages to two local threads, with the answers to deliver
-   * once it is done, as members do. Default false, for tests: one ready at a time, acknowledged by
-   * advance().
+   * Emits storage and apply work as messages to two local threads, each carrying the responses to
+   * deliver on completion. The server uses this mode. Default false, for tests: one Ready at a
+   * time, acknowledged by advance().
    */
   readonly asyncStorageWrites?: boolean;
   /**
-   * Bytes of entries in one append, by estimated encoded size; one entry always goes. Default 1 MiB
-   * (etcd: maxSizePerMsg).
+   * Maximum estimated encoded size of the entries in one append. At least one entry is always sent.
+   * Default 1 MiB (etcd: maxSizePerMsg).
    */
   readonly maxSizePerMsg?: number;
   /**
-   * Bytes of committed entries handed out and not yet applied; one entry always goes. Default:
-   * maxSizePerMsg.
+   * Maximum size of committed entries that are being applied. At least one entry is always
+   * returned. Default: maxSizePerMsg.
    */
   readonly maxCommittedSizePerReady?: number;
   /**
-   * Bytes of data in entries proposed and not yet applied, above which a leader drops proposals.
-   * Default: no limit.
+   * Maximum payload bytes of proposed but unapplied entries. The leader drops proposals above this
+   * limit. Default: no limit.
    */
   readonly maxUncommittedEntriesSize?: number;
-  /** Appends sent ahead to one follower. Default 512 (etcd: maxInflightMsgs). */
+  /** Maximum number of in-flight appends per follower. Default 512 (etcd: maxInflightMsgs). */
   readonly maxInflightMsgs?: number;
-  /**
-   * Bytes of data in appends sent ahead to one follower; not below maxSizePerMsg. Default: no
-   * limit.
-   */
+  /** Maximum in-flight payload bytes per follower; at least maxSizePerMsg. Default: no limit. */
   readonly maxInflightBytes?: number;
   /**
    * A leader that did not hear from a quorum for an election timeout steps down (thesis 6.2).
@@ -63,11 +59,11 @@ export interface RaftConfig {
    */
   readonly checkQuorum?: boolean;
   /**
-   * A candidate first asks whether it could win, without raising the term (thesis 9.6). Default
-   * true. etcd: --pre-vote.
+   * Enables pre-vote: a candidate checks that it can win before incrementing its term (thesis 9.6).
+   * Default true. etcd: --pre-vote.
    */
   readonly preVote?: boolean;
-  /** Trace of what happens. Default: none. */
+  /** Logger for Raft events. Default: no logging. */
   readonly logger?: Logger;
 }
 
@@ -76,10 +72,7 @@ export type ResolvedConfig = Required<RaftConfig>;
 
 const mebibyte = 1024 * 1024;
 
-/**
- * Fills in defaults and checks that the settings fit each other. Throws FatalError when they do
- * not.
- */
+/** Fills in defaults and validates the settings. Throws FatalError if they are invalid. */
 export function resolveConfig(config: RaftConfig): ResolvedConfig {
   const maxSizePerMsg = config.maxSizePerMsg ?? mebibyte;
   const resolved: ResolvedConfig = {

@@ -1,8 +1,7 @@
 /**
- * Elections: when a member campaigns, whom it asks, how votes and pre-votes are answered; they are
- * counted in `tracker.ts`, and the random time-out is in `raft.ts`. With pre-vote a campaign has
- * two rounds; the first promises nothing and raises no term, so a member that was cut off cannot
- * disturb those that were not (Raft thesis 9.6).
+ * Leader election: starting campaigns and handling vote and pre-vote messages. With pre-vote, a
+ * campaign has two rounds. The first records no vote and does not increment the term, so a
+ * partitioned member cannot disrupt the cluster when it rejoins (Raft thesis 9.6).
  */
 import { formatId, noMember } from '@quorate/base';
 import type { Message } from '@quorate/proto';
@@ -12,19 +11,18 @@ import { broadcastAppend } from './replication.ts';
 import { emptyBytes, MessageType, newMessage, Role } from './types.ts';
 
 /**
- * Kinds of campaign: the asking round of a pre-vote, a real one, and one the present leader
- * ordered.
+ * Campaign types: a pre-vote round, a normal election, or an election for a leadership transfer.
  */
 export const Campaign = { preElection: 0, election: 1, transfer: 2 } as const;
 export type Campaign = (typeof Campaign)[keyof typeof Campaign];
 
 /**
- * Context of vote requests that the present leader ordered: members grant them although they heard
- * from it just now.
+ * Context that marks vote requests of a leadership transfer. Members grant them even if they
+ * recently heard from the leader.
  */
 export const campaignTransferContext: Buffer = Buffer.from('CampaignTransfer');
 
-/** Starts a campaign, unless this member cannot or must not lead. */
+/** Starts a campaign if this member is eligible to become leader. */
 export function hup(raft: Raft, campaign: Campaign): void {
   const { logger } = raft;
   if (raft.role === Role.leader) {
@@ -35,7 +33,7 @@ export function hup(raft: Raft, campaign: Campaign): void {
     logger.warn('cannot campaign: not a voter, or waiting for a snapshot');
     return;
   }
-  // Its idea of who votes may be out of date.
+  // This member's view of the voter set may be stale.
   if (raft.log.hasUnappliedConfChange()) {
     logger.warn('cannot campaign: a configuration change is committed and not applied', { term: raft.term });
     return;
@@ -48,13 +46,13 @@ function startCampaign(raft: Raft, campaign: Campaign): void {
   const asking = campaign === Campaign.preElection;
   if (asking) raft.becomePreCandidate();
   else raft.becomeCandidate();
-  // The asking round is about the term that would come next.
+  // A pre-vote is requested for the next term.
   const term = asking ? raft.term + 1 : raft.term;
   const index = raft.log.lastIndex();
   const logTerm = raft.log.lastTerm();
   for (const id of jointIds(raft.tracker.membership.voters)) {
     if (id === raft.id) {
-      // The own vote counts once it is on disk, so it travels as an answer like the others'.
+      // The candidate's own vote only counts once it is durable, so it is sent as a response too.
       const vote = newMessage(asking ? MessageType.MSG_PRE_VOTE_RESP : MessageType.MSG_VOTE_RESP, id);
       vote.term = term;
       raft.send(vote);
@@ -71,9 +69,9 @@ function startCampaign(raft: Raft, campaign: Campaign): void {
 }
 
 /**
- * Answers a request for a vote or pre-vote. Asking whether the candidate is in our configuration
- * would be wrong, and so would be refusing as a learner: a member may be a voter before it learns
- * of it, and its vote may be needed to get there.
+ * Handles a vote or pre-vote request. It deliberately does not check that the candidate is in the
+ * local configuration, and learners vote too: a member can be a voter before it learns of the
+ * change, and its vote may be needed to elect the leader that replicates that change.
  */
 export function handleVoteRequest(raft: Raft, message: Message): void {
   const preVote = message.type === MessageType.MSG_PRE_VOTE;
@@ -85,7 +83,7 @@ export function handleVoteRequest(raft: Raft, message: Message): void {
     return;
   }
   const response = newMessage(preVote ? MessageType.MSG_PRE_VOTE_RESP : MessageType.MSG_VOTE_RESP, from);
-  // The term asked for; for a pre-vote that is not ours.
+  // Respond with the requested term, which for a pre-vote differs from the local term.
   response.term = message.term;
   raft.send(response);
   raft.logger.info('granted a vote', { to: formatId(from), term: message.term, preVote });
@@ -94,7 +92,7 @@ export function handleVoteRequest(raft: Raft, message: Message): void {
   raft.vote = from;
 }
 
-/** Refuses a request for a vote or pre-vote, naming our term and what we know to be committed. */
+/** Rejects a vote or pre-vote request, reporting the local term and commit position. */
 export function refuseVote(raft: Raft, message: Message): void {
   const preVote = message.type === MessageType.MSG_PRE_VOTE;
   const response = newMessage(preVote ? MessageType.MSG_PRE_VOTE_RESP : MessageType.MSG_VOTE_RESP, message.from);
@@ -105,10 +103,10 @@ export function refuseVote(raft: Raft, message: Message): void {
   raft.logger.info('refused a vote', { to: formatId(message.from), term: message.term, preVote });
 }
 
-/** Bytes of an index or a term in a commit proof. */
+/** Encoded size of an index or a term in a commit proof. */
 const numberBytes = 6;
 
-/** Index and term of the last entry known to be committed, for a candidate that is refused. */
+/** Encodes the index and term of the last committed entry for a vote rejection. */
 function commitProof(raft: Raft): Buffer {
   const { committed } = raft.log;
   const proof = Buffer.allocUnsafe(2 * numberBytes);
@@ -118,11 +116,13 @@ function commitProof(raft: Raft): Buffer {
 }
 
 /**
- * Takes over the commit index that a refusal brings, if our log has that entry: what is committed
- * is so in any term. It matters when the one who refuses was removed or demoted, and has a longer
- * log, and the candidate lacks nothing but the knowledge that this change is committed: it would
- * ask for a vote it does not need, and never get it. A change learned this way must be applied
- * before this member can know whose votes count.
+ * Adopts the commit index from a vote rejection if the local log has that entry; committed entries
+ * stay committed in every term.
+ *
+ * This matters when the rejecting member was removed or demoted and has a longer log, but the
+ * candidate does not know that the change is committed. The candidate would otherwise wait forever
+ * for a vote that it no longer needs. It must apply such a change before it can tell whose votes
+ * count.
  */
 export function learnCommit(raft: Raft, proof: Buffer): void {
   if (raft.role === Role.leader || proof.length !== 2 * numberBytes) return;
@@ -132,13 +132,13 @@ export function learnCommit(raft: Raft, proof: Buffer): void {
   if (raft.log.hasUnappliedConfChange()) raft.becomeFollower(raft.term, noMember);
 }
 
-/** Counts an answer to this candidate's request; moves on when the vote is decided. */
+/** Records a vote response and changes role once the election is decided. */
 export function countVote(raft: Raft, message: Message): void {
   raft.tracker.recordVote(message.from, !message.reject);
   const { granted, rejected, result } = raft.tracker.tallyVotes();
   raft.logger.info('received a vote', { from: formatId(message.from), granted, rejected });
   if (result === VoteResult.lost) {
-    // The term of a pre-vote's answer may lie ahead; ours stays.
+    // A pre-vote response may carry a future term, so keep the local term.
     raft.becomeFollower(raft.term, noMember);
   } else if (result === VoteResult.won) {
     if (raft.role === Role.preCandidate) {

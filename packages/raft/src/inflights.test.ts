@@ -4,7 +4,7 @@ import { Inflights } from './inflights.ts';
 
 const unlimited = Number.POSITIVE_INFINITY;
 
-test('the window is full at its count', () => {
+test('the window is full at the message limit', () => {
   const inflights = new Inflights({ countMax: 2, bytesMax: unlimited });
   inflights.add(1, 10);
   expect(inflights.full).toBe(false);
@@ -13,7 +13,7 @@ test('the window is full at its count', () => {
   expect(() => inflights.add(3, 10)).toThrow('in-flight window');
 });
 
-test('one message may pass the byte bound, no further one', () => {
+test('only the last message may exceed the byte limit', () => {
   const inflights = new Inflights({ countMax: 10, bytesMax: 100 });
   inflights.add(1, 99);
   expect(inflights.full).toBe(false);
@@ -37,7 +37,7 @@ test('after a reset nothing is in flight', () => {
   expect([inflights.count, inflights.bytes, inflights.full]).toEqual([0, 0, false]);
 });
 
-test('the ring behaves as a plain list would', () => {
+test('the ring buffer matches a plain list model', () => {
   const operation = fc.oneof(
     fc.record({ add: fc.integer({ min: 0, max: 50 }) }),
     fc.record({ free: fc.integer({ min: 0, max: 30 }) }),

@@ -1,12 +1,11 @@
 /**
- * Limits the appends that are sent to one follower and not answered yet, by number and bytes (Raft
- * thesis 10.2.1); the limits are in `server/src/consensus/open-raft.ts`. It is a ring of the last
- * index of each message and its bytes. Answers are cumulative: freeing up to an index drops every
- * message that ends at or before it.
+ * Flow control for one follower: limits unacknowledged appends by count and by bytes (Raft thesis
+ * 10.2.1). A ring buffer holds the last index and size of each message. Acknowledgments are
+ * cumulative: freeing an index drops every message that ends at or before it.
  */
 import { invariant } from '@quorate/base';
 
-/** Rings start small and grow: most followers never fill their window. */
+/** The ring buffer starts small and grows, because most followers never fill their window. */
 const initialSlots = 16;
 
 export class Inflights {
@@ -18,31 +17,28 @@ export class Inflights {
   #count = 0;
   #bytes = 0;
 
-  /** `countMax` messages; `bytesMax` bytes of entry data, infinite for no such bound. */
+  /** Allows `countMax` messages and `bytesMax` payload bytes (Infinity for no byte limit). */
   constructor(limits: { readonly countMax: number; readonly bytesMax: number }) {
     this.#countMax = limits.countMax;
     this.#bytesMax = limits.bytesMax;
   }
 
-  /** Messages in flight. */
+  /** Number of messages in flight. */
   get count(): number {
     return this.#count;
   }
 
-  /** Bytes in flight. */
+  /** Payload bytes in flight. */
   get bytes(): number {
     return this.#bytes;
   }
 
-  /**
-   * Whether no further message may be added. The byte bound may be passed by the last message,
-   * never by a further one.
-   */
+  /** Whether the window is full. Only the last message added may exceed the byte limit. */
   get full(): boolean {
     return this.#count === this.#countMax || (this.#count > 0 && this.#bytes >= this.#bytesMax);
   }
 
-  /** Notes a message whose last entry is `index`. Indices ascend. */
+  /** Records a sent message whose last entry is `index`. Indexes must increase. */
   add(index: number, bytes: number): void {
     invariant(!this.full, 'append beyond the in-flight window', { index, count: this.#count, bytes: this.#bytes });
     if (this.#count === this.#indexes.length) this.#grow();
@@ -63,7 +59,7 @@ export class Inflights {
     }
   }
 
-  /** Forgets everything in flight. */
+  /** Clears all in-flight messages. */
   reset(): void {
     this.#start = 0;
     this.#count = 0;

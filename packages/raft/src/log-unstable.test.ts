@@ -21,7 +21,7 @@ function termsOf(log: LogUnstable): number[] {
   return log.slice(log.offset, log.offset + log.length, unlimited).map((each) => each.term);
 }
 
-test('an empty tail knows nothing', () => {
+test('an empty unstable log has no indexes or terms', () => {
   const log = unstable(5);
   expect([log.firstIndex(), log.lastIndex(), log.term(5), log.term(4)]).toEqual([
     undefined,
@@ -31,7 +31,7 @@ test('an empty tail knows nothing', () => {
   ]);
 });
 
-test('a snapshot decides the first index, and the last as long as nothing follows it', () => {
+test('a snapshot determines the first index, and the last index until entries follow it', () => {
   const log = unstable(5, [1, 1]);
   log.restore(snapshot(20, 3));
   expect([log.firstIndex(), log.lastIndex(), log.term(20), log.term(19), log.offset]).toEqual([
@@ -57,11 +57,11 @@ test('appending at the end extends, before the start replaces, inside truncates'
   expect([truncated.offset, termsOf(truncated)]).toEqual([5, [1, 2]]);
 });
 
-test('a gap is a broken invariant', () => {
+test('a gap violates an invariant', () => {
   expect(() => unstable(5, [1]).truncateAndAppend(entriesOf(7, [1]))).toThrow('gap');
 });
 
-test('the appended array stays the caller’s', () => {
+test('does not retain the caller’s array', () => {
   const log = unstable(5);
   const entries = entriesOf(5, [1]);
   log.truncateAndAppend(entries);
@@ -69,7 +69,7 @@ test('the appended array stays the caller’s', () => {
   expect(entries.length).toBe(1);
 });
 
-test('what was handed out is not handed out again, unless it was rewritten', () => {
+test('does not return in-progress entries again unless they were overwritten', () => {
   const log = unstable(5, [1, 1, 1]);
   expect(log.nextEntries().length).toBe(3);
   log.acceptInProgress();
@@ -78,14 +78,14 @@ test('what was handed out is not handed out again, unless it was rewritten', () 
   expect(log.nextEntries().map((each) => each.index)).toEqual([7, 8]);
 });
 
-test('an acknowledgement makes entries stable when index and term still match', () => {
+test('an acknowledgment makes entries stable when index and term still match', () => {
   const log = unstable(5, [1, 1, 2]);
   log.acceptInProgress();
   log.stableTo(6, 1);
   expect([log.offset, log.length, log.hasNextEntries()]).toEqual([7, 1, false]);
 });
 
-test('an acknowledgement of what was replaced, is stable already, or never was is ignored', () => {
+test('ignores acknowledgments of replaced, already stable or unknown entries', () => {
   const log = unstable(5, [1, 1, 2]);
   log.stableTo(7, 1);
   log.stableTo(9, 2);
@@ -93,7 +93,7 @@ test('an acknowledgement of what was replaced, is stable already, or never was i
   expect([log.offset, log.length]).toEqual([5, 3]);
 });
 
-test('nothing is said of an entry that is acknowledged again, as happens with most under load', () => {
+test('does not log duplicate acknowledgments, which are common under load', () => {
   const said: string[] = [];
   const log = new LogUnstable(5, { ...silentLogger, info: (message) => said.push(message) });
   log.truncateAndAppend(entriesOf(5, [1]));
@@ -102,14 +102,14 @@ test('nothing is said of an entry that is acknowledged again, as happens with mo
   expect(said).toEqual([]);
 });
 
-test('an acknowledgement that covers what was not handed out does not hand it out twice', () => {
+test('does not return entries for writing after an early acknowledgment covers them', () => {
   const log = unstable(5, [1, 1]);
   log.stableTo(6, 1);
   log.truncateAndAppend(entriesOf(7, [1]));
   expect(log.nextEntries().map((each) => each.index)).toEqual([7]);
 });
 
-test('a snapshot is handed out once and forgotten when it is acknowledged', () => {
+test('returns a snapshot once and drops it when it is acknowledged', () => {
   const log = unstable(5);
   log.restore(snapshot(20, 3));
   expect(log.nextSnapshot()?.metadata?.index).toBe(20);

@@ -1,11 +1,11 @@
 /**
- * The end of the log that is not known to be on disk yet: entries from `offset` on, and at most one
- * snapshot received from the leader. A part of it may be in progress: handed out for writing, not
- * acknowledged. An acknowledgement names index and term; if the tail was rewritten meanwhile it no
- * longer matches and is ignored, the rewritten part will be acknowledged on its own.
+ * The tail of the log that is not yet known to be durable: entries from `offset` on, and at most
+ * one snapshot from the leader. A prefix may be in progress (submitted for writing but not
+ * acknowledged). An acknowledgment carries an index and a term. If the tail has since been
+ * overwritten, it no longer matches and is ignored; the new entries get their own acknowledgment.
  *
  *   offset          offsetInProgress            offset + length
- *   |  being written   |  not handed out yet        |
+ *   |  being written   |  not submitted yet         |
  */
 import { invariant, type Logger } from '@quorate/base';
 import type { Entry, Snapshot } from '@quorate/proto';
@@ -19,7 +19,7 @@ export class LogUnstable {
   #offset: number;
   #offsetInProgress: number;
 
-  /** `offset`: the index after the last durable one. */
+  /** `offset` is the index after the last durable entry. */
   constructor(offset: number, log: Logger) {
     this.#offset = offset;
     this.#offsetInProgress = offset;
@@ -36,30 +36,30 @@ export class LogUnstable {
     return this.#entries.length;
   }
 
-  /** The snapshot that is not durable yet, whether handed out or not. */
+  /** The snapshot that is not yet durable, whether or not its write has started. */
   get snapshot(): Snapshot | undefined {
     return this.#snapshot;
   }
 
-  /** First index of the whole log, when a snapshot decides it. */
+  /** Returns the first index of the log if an unstable snapshot determines it. */
   firstIndex(): number | undefined {
     return this.#snapshot === undefined ? undefined : this.#snapshot.metadata!.index + 1;
   }
 
-  /** Last index of the whole log, when it is held here. */
+  /** Returns the last index of the log if it is in the unstable part. */
   lastIndex(): number | undefined {
     if (this.#entries.length > 0) return this.#offset + this.#entries.length - 1;
     return this.#snapshot?.metadata?.index;
   }
 
-  /** Term of the entry at `index`, when it is held here. */
+  /** Returns the term of the entry at `index` if it is in the unstable part. */
   term(index: number): number | undefined {
     if (index >= this.#offset) return this.#entries[index - this.#offset]?.term;
     const metadata = this.#snapshot?.metadata;
     return metadata?.index === index ? metadata.term : undefined;
   }
 
-  /** Entries [lo, hi), cut to `maxBytes` but never to nothing. */
+  /** Returns entries [lo, hi), limited to `maxBytes` but at least one entry. */
   slice(lo: number, hi: number, maxBytes: number): Entry[] {
     const end = this.#offset + this.#entries.length;
     invariant(lo >= this.#offset, 'slice before the unstable log', { lo, offset: this.#offset });
@@ -72,26 +72,26 @@ export class LogUnstable {
     return this.#offsetInProgress < this.#offset + this.#entries.length;
   }
 
-  /** Entries not handed out for writing yet. */
+  /** Returns the entries not yet submitted for writing. */
   nextEntries(): Entry[] {
     return this.#entries.slice(this.#offsetInProgress - this.#offset);
   }
 
-  /** The snapshot, unless it was handed out. */
+  /** Returns the snapshot unless it was already submitted for writing. */
   nextSnapshot(): Snapshot | undefined {
     return this.#snapshotInProgress ? undefined : this.#snapshot;
   }
 
-  /** Everything held was handed out for writing. */
+  /** Marks all entries and the snapshot as submitted for writing. */
   acceptInProgress(): void {
     this.#offsetInProgress = this.#offset + this.#entries.length;
     this.#snapshotInProgress = this.#snapshot !== undefined;
   }
 
   /**
-   * The log is durable up to `index`, if the entry there still is the one of `term`. Each write
-   * acknowledges all entries that were handed out before it, so under load most of them are
-   * acknowledged more than once: that is nothing to speak of.
+   * Marks the log durable up to `index` if that entry still has `term`. Each write acknowledges all
+   * previously submitted entries, so duplicate acknowledgments are normal under load and are not
+   * logged.
    */
   stableTo(index: number, term: number): void {
     const ours = this.term(index);
@@ -105,14 +105,14 @@ export class LogUnstable {
     this.#offsetInProgress = Math.max(this.#offsetInProgress, this.#offset);
   }
 
-  /** The snapshot at `index` is durable; ignored when a newer one replaced it. */
+  /** Marks the snapshot at `index` durable. Ignored if a newer snapshot replaced it. */
   stableSnapshotTo(index: number): void {
     if (this.#snapshot?.metadata?.index !== index) return;
     this.#snapshot = undefined;
     this.#snapshotInProgress = false;
   }
 
-  /** Starts over from a snapshot. */
+  /** Resets the unstable log to a snapshot. */
   restore(snapshot: Snapshot): void {
     this.#offset = snapshot.metadata!.index + 1;
     this.#offsetInProgress = this.#offset;
@@ -121,7 +121,7 @@ export class LogUnstable {
     this.#snapshotInProgress = false;
   }
 
-  /** Appends contiguous entries, cutting off what they overlap. They must not leave a gap. */
+  /** Appends contiguous entries, truncating any that they overlap. They must not leave a gap. */
   truncateAndAppend(entries: readonly Entry[]): void {
     const from = entries[0]!.index;
     const end = this.#offset + this.#entries.length;

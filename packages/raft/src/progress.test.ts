@@ -14,7 +14,7 @@ function replicating(fields: { match?: number; window?: number } = {}): Progress
   return made;
 }
 
-test('a probe pauses until it is answered, also an empty one', () => {
+test('a probe, even an empty one, pauses replication until its response arrives', () => {
   for (const count of [0, 2]) {
     const made = progress();
     made.sentEntries(count, 10 * count);
@@ -24,7 +24,7 @@ test('a probe pauses until it is answered, also an empty one', () => {
   }
 });
 
-test('entries go with the first probe; those that follow are empty until it was lost or refused', () => {
+test('only the first probe carries entries until it is lost or rejected', () => {
   const made = progress({ match: 0, next: 10 });
   expect(made.takesEntries).toBe(true);
   made.sentEntries(5, 50);
@@ -39,7 +39,7 @@ test('entries go with the first probe; those that follow are empty until it was 
   expect([made.takesEntries, made.paused]).toEqual([true, false]);
 });
 
-test('an append that is not answered is followed by one per heartbeat interval', () => {
+test('retries an unacknowledged append once per heartbeat interval', () => {
   const made = progress();
   made.sentEntries(2, 10);
   expect(made.takeRetry()).toBe(false);
@@ -47,7 +47,7 @@ test('an append that is not answered is followed by one per heartbeat interval',
   expect([made.takeRetry(), made.takeRetry()]).toEqual([true, false]);
 });
 
-test('replication sends ahead until the window is full, and goes on when an answer frees it', () => {
+test('pipelines appends until the window is full and resumes when a response frees a slot', () => {
   const made = replicating({ window: 2 });
   made.sentEntries(3, 30);
   expect([made.next, made.paused]).toEqual([7, false]);
@@ -58,20 +58,20 @@ test('replication sends ahead until the window is full, and goes on when an answ
   expect([made.match, made.next, made.paused]).toEqual([6, 8, false]);
 });
 
-test('an answer that is old news changes nothing', () => {
+test('ignores a stale response', () => {
   const made = replicating({ match: 5 });
   expect(made.maybeUpdate(5)).toBe(false);
   expect(made.maybeUpdate(4)).toBe(false);
   expect(made.match).toBe(5);
 });
 
-test('an answer ahead of what was sent moves next along', () => {
+test('a response beyond the last sent index advances next', () => {
   const made = replicating();
   expect(made.maybeUpdate(20)).toBe(true);
   expect([made.match, made.next]).toEqual([20, 21]);
 });
 
-test('a rejection while replicating falls back to what matches, unless it is out of date', () => {
+test('a rejection in replicate state resets next to match + 1 unless it is stale', () => {
   const made = replicating({ match: 5 });
   made.sentEntries(3, 0);
   expect(made.maybeDecreaseTo(5, 0)).toBe(false);
@@ -80,7 +80,7 @@ test('a rejection while replicating falls back to what matches, unless it is out
   expect(made.next).toBe(6);
 });
 
-test('a rejected probe moves to the hint, never below what matches', () => {
+test('a rejected probe moves next to the hint, but never below match + 1', () => {
   const made = progress({ match: 3, next: 10 });
   expect(made.maybeDecreaseTo(7, 5)).toBe(false);
   expect(made.maybeDecreaseTo(9, 6)).toBe(true);
@@ -89,20 +89,20 @@ test('a rejected probe moves to the hint, never below what matches', () => {
   expect(made.next).toBe(4);
 });
 
-test('a probe rejected with a hint ahead of it still moves down', () => {
+test('a rejected probe decreases next even when the hint is higher', () => {
   const made = progress({ match: 0, next: 10 });
   expect(made.maybeDecreaseTo(9, 50)).toBe(true);
   expect(made.next).toBe(9);
 });
 
-test('a rejection does not disturb a snapshot under way', () => {
+test('ignores a rejection while a snapshot is in flight', () => {
   const made = progress();
   made.becomeSnapshot(20);
   expect(made.maybeDecreaseTo(20, 1)).toBe(false);
   expect([made.next, made.pendingSnapshot]).toEqual([21, 20]);
 });
 
-test('after a snapshot the probe starts behind it; after a failed one, behind what matches', () => {
+test('probes after the snapshot index on success and after match on failure', () => {
   const delivered = progress();
   delivered.becomeSnapshot(20);
   expect(delivered.paused).toBe(true);
@@ -115,7 +115,7 @@ test('after a snapshot the probe starts behind it; after a failed one, behind wh
   expect(failed.next).toBe(4);
 });
 
-test('a member that matches beyond the snapshot is probed behind what it matches', () => {
+test('probes after match when match is beyond the snapshot', () => {
   const made = progress();
   made.becomeSnapshot(20);
   made.maybeUpdate(30);
@@ -123,7 +123,7 @@ test('a member that matches beyond the snapshot is probed behind what it matches
   expect(made.next).toBe(31);
 });
 
-test('a changed state empties the window', () => {
+test('a state change clears the in-flight window', () => {
   const made = replicating({ window: 1 });
   made.sentEntries(1, 5);
   expect(made.paused).toBe(true);
@@ -131,13 +131,13 @@ test('a changed state empties the window', () => {
   expect([made.inflights.count, made.paused]).toEqual([0, false]);
 });
 
-test('sending entries to a member that waits for a snapshot is a broken invariant', () => {
+test('sending entries in snapshot state violates an invariant', () => {
   const made = progress();
   made.becomeSnapshot(20);
   expect(() => made.sentEntries(1, 1)).toThrow('waits for a snapshot');
 });
 
-test('a commit index is worth sending when it is news that the member can use', () => {
+test('sends a commit index only if it can advance the follower’s', () => {
   const made = replicating({ match: 5 });
   made.sentEntries(5, 0);
   made.sentCommit(5);
@@ -145,15 +145,15 @@ test('a commit index is worth sending when it is news that the member can use', 
   made.sentCommit(8);
   expect(made.canBumpCommit(8)).toBe(false);
   made.sentCommit(10);
-  // The member has nothing beyond 10 in flight to commit.
+  // No entry beyond 10 is in flight, so the follower cannot commit more.
   expect(made.canBumpCommit(12)).toBe(false);
-  // Probing again: what was sent is probably lost.
+  // Back in probe state, the sent commit index is presumed lost.
   made.becomeProbe();
   made.maybeUpdate(10);
   expect(made.canBumpCommit(12)).toBe(true);
 });
 
-test('a copy is independent but for the window it shares', () => {
+test('a clone is independent except for the shared in-flight window', () => {
   const made = replicating();
   const copy = made.clone();
   copy.learner = true;

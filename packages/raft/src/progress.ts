@@ -1,14 +1,14 @@
 /**
- * What a leader knows of one follower: how far its log matches (`match`), what to send next
- * (`next`), whether to wait before it is asked again, and in which of three states replication to
- * it is.
+ * The leader's view of one follower: how far its log matches (`match`), the next index to send
+ * (`next`), whether sending is paused, and its replication state.
  *
- *   probe      match unknown: one append at a time, until an answer shows where the logs agree
- *   replicate  appends are sent ahead optimistically, bounded by the in-flight window
- *   snapshot   the member needs entries that were compacted away; nothing is sent until the snapshot is reported or outrun
+ *   probe      match is unknown: send one append at a time until a response locates it
+ *   replicate  pipeline appends optimistically, bounded by the in-flight window
+ *   snapshot   the follower needs compacted entries: send nothing until the snapshot status is
+ *              reported or the follower catches up without it
  *
- * Entries are sent once. While an append is not answered, a member that answers heartbeats gets
- * another one per heartbeat interval, an empty one: its answer shows whether the entries arrived.
+ * Entries are sent once. While an append is unacknowledged, a follower that responds to heartbeats
+ * gets one empty append per heartbeat interval, whose response shows whether the entries arrived.
  *
  * Invariant: match < next. In replicate, entries in [match + 1, next) are in flight. In snapshot,
  * next = pendingSnapshot + 1.
@@ -16,29 +16,29 @@
 import { invariant } from '@quorate/base';
 import type { Inflights } from './inflights.ts';
 
-/** States of replication to one member. */
+/** Replication states of a follower. */
 export const ProgressState = { probe: 0, replicate: 1, snapshot: 2 } as const;
 export type ProgressState = (typeof ProgressState)[keyof typeof ProgressState];
 
-/** A read-only look at a member's progress, for status and membership decisions. */
+/** A read-only view of a member's progress, for status and membership decisions. */
 export interface ProgressView {
   /** Highest index known to be on the member's disk. */
   readonly match: number;
   /** Next index to send. */
   readonly next: number;
   readonly state: ProgressState;
-  /** Whether sending waits for an answer. */
+  /** Whether sending is paused until a response arrives. */
   readonly paused: boolean;
   /** Index of the snapshot being sent; 0 when none is. */
   readonly pendingSnapshot: number;
   /** Whether the member was heard from since the last quorum check. */
   readonly recentActive: boolean;
   readonly learner: boolean;
-  /** Appends sent and not answered. */
+  /** Number of unacknowledged appends. */
   readonly inflight: number;
-  /** Bytes of those appends. */
+  /** Payload bytes of unacknowledged appends. */
   readonly inflightBytes: number;
-  /** Whether the in-flight window is used up. */
+  /** Whether the in-flight window is full. */
   readonly inflightFull: boolean;
 }
 
@@ -56,17 +56,20 @@ export class Progress {
   state: ProgressState = ProgressState.probe;
   pendingSnapshot = 0;
   recentActive: boolean;
-  /** A probe is under way, or the window is used up: wait for an answer, or {@link takeRetry}. */
+  /**
+   * Set while a probe is outstanding or the window is full. Cleared by a response or
+   * {@link takeRetry}.
+   */
   flowPaused = false;
   learner: boolean;
   readonly inflights: Inflights;
-  /** No append was sent in this heartbeat interval. */
+  /** True until an append is sent in the current heartbeat interval. */
   #retryDue = true;
-  /** A probe was sent, with entries if there were any, and nothing says that it was lost. */
+  /** Whether a probe carrying any pending entries was sent and is not known to be lost. */
   #isProbed = false;
   /**
-   * Highest commit index sent; lowered when it was probably lost. Shows whether an idle member
-   * still has to learn of a commit.
+   * Highest commit index sent, lowered when the message was probably lost. Determines whether an
+   * idle follower still needs a commit update.
    */
   #sentCommit = 0;
 
@@ -78,7 +81,7 @@ export class Progress {
     this.inflights = init.inflights;
   }
 
-  /** A copy to try configuration changes on; shares the in-flight window. */
+  /** Returns a copy for trying out configuration changes. It shares the in-flight window. */
   clone(): Progress {
     const copy = new Progress(this);
     copy.state = this.state;
@@ -96,22 +99,22 @@ export class Progress {
   }
 
   /**
-   * Whether the next append may have entries. Otherwise only an empty one goes: if all that is in
-   * flight was lost, its answer gets things going.
+   * Whether the next append may carry entries. If not, an empty append is sent, whose response
+   * restarts replication in case all in-flight messages were lost.
    */
   get takesEntries(): boolean {
     return this.state === ProgressState.replicate ? !this.inflights.full : !this.#isProbed;
   }
 
-  /** A heartbeat interval begins. */
+  /** Starts a new heartbeat interval. */
   intervalBegins(): void {
     this.#retryDue = true;
   }
 
   /**
-   * The member answered a heartbeat, so it may be sent an append although the last one was not
-   * answered: true once per heartbeat interval, since heartbeats of reads are answered hundreds of
-   * times a second, and those of many intervals at once by a member that stood still.
+   * Allows a retry of an unacknowledged append after a heartbeat response. Returns true at most
+   * once per heartbeat interval, because reads cause hundreds of heartbeat responses per second,
+   * and a follower that stalled responds to many heartbeats in a burst.
    */
   takeRetry(): boolean {
     if (!this.#retryDue) return false;
@@ -120,20 +123,22 @@ export class Progress {
     return true;
   }
 
-  /** Appends in flight were probably lost: find out where the member stands before sending more. */
+  /** Treats in-flight appends as lost, so the follower is probed before more entries are sent. */
   lostInFlight(): void {
     if (this.state === ProgressState.replicate) this.becomeProbe();
     this.#isProbed = false;
   }
 
-  /** Nothing is sent before the next heartbeat interval, unless the member says where it stands. */
+  /**
+   * Pauses sending until the next heartbeat interval or until the follower reports its position.
+   */
   pause(): void {
     this.flowPaused = true;
     this.#retryDue = false;
   }
 
   becomeProbe(): void {
-    // Coming from a snapshot that arrived, probe right behind it.
+    // After a successful snapshot, probe right after the snapshot index.
     const next = Math.max(this.match, this.pendingSnapshot) + 1;
     this.#reset(ProgressState.probe);
     this.next = next;
@@ -145,7 +150,7 @@ export class Progress {
     this.next = this.match + 1;
   }
 
-  /** A snapshot at `index` is on its way. */
+  /** Enters snapshot state for a snapshot at `index`. */
   becomeSnapshot(index: number): void {
     this.#reset(ProgressState.snapshot);
     this.pendingSnapshot = index;
@@ -153,7 +158,7 @@ export class Progress {
     this.#sentCommit = index;
   }
 
-  /** Notes an append with `count` entries of `bytes` bytes, sent from `next` on. */
+  /** Records an append of `count` entries and `bytes` payload bytes, starting at `next`. */
   sentEntries(count: number, bytes: number): void {
     this.#retryDue = false;
     switch (this.state) {
@@ -162,7 +167,7 @@ export class Progress {
           this.next += count;
           this.inflights.add(this.next - 1, bytes);
         }
-        // The message that uses the window up, and an empty one sent when it already is, act as a
+        // The message that fills the window, or an empty one sent while it is full, acts as a
         // probe.
         this.flowPaused = this.inflights.full;
         return;
@@ -175,20 +180,19 @@ export class Progress {
     }
   }
 
-  /** Notes the commit index just sent. */
+  /** Records the commit index that was just sent. */
   sentCommit(index: number): void {
     this.#sentCommit = index;
   }
 
-  /**
-   * Whether telling the member of commit index `index` could move its own, given what was sent
-   * before.
-   */
+  /** Returns whether sending commit index `index` could advance the follower's commit index. */
   canBumpCommit(index: number): boolean {
     return index > this.#sentCommit && this.#sentCommit < this.next - 1;
   }
 
-  /** The member acknowledged everything up to `index`. False when that is old news. */
+  /**
+   * Records that the follower acknowledged entries up to `index`. Returns false if that is stale.
+   */
   maybeUpdate(index: number): boolean {
     if (index <= this.match) return false;
     this.match = index;
@@ -198,8 +202,8 @@ export class Progress {
   }
 
   /**
-   * The member refused the append after `rejected`, and suggests that the logs may agree at `hint`.
-   * Moves `next` down; false when the refusal is out of date.
+   * Lowers `next` after the follower rejected the append following index `rejected` and suggested
+   * that the logs may match at `hint`. Returns false if the rejection is stale.
    */
   maybeDecreaseTo(rejected: number, hint: number): boolean {
     if (this.state === ProgressState.snapshot) return false;
@@ -207,7 +211,7 @@ export class Progress {
       if (rejected <= this.match) return false;
       this.next = this.match + 1;
     } else {
-      // Probes go one at a time: an answer to anything else than the last one is late.
+      // Probes are sent one at a time, so a response to any but the last one is stale.
       if (rejected !== this.next - 1) return false;
       this.next = Math.max(Math.min(rejected, hint + 1), this.match + 1);
       this.flowPaused = false;

@@ -23,7 +23,7 @@ function indexer(known: Record<string, number>): AckIndexer {
   return { ackedIndex: (id) => known[String(id)] };
 }
 
-/** By definition: the highest index that more than half of the voters have acknowledged. */
+/** Reference implementation: the highest index acknowledged by more than half of the voters. */
 function naiveCommitted(voters: readonly bigint[], known: Record<string, number>): number {
   let best = 0;
   for (let index = 1; index <= 12; index++) {
@@ -33,7 +33,9 @@ function naiveCommitted(voters: readonly bigint[], known: Record<string, number>
   return voters.length === 0 ? Number.POSITIVE_INFINITY : best;
 }
 
-/** By definition: decided when no way to fill in the open votes could change it. */
+/**
+ * Reference implementation: a vote is decided when no outcome of the missing votes can change it.
+ */
 function naiveVote(voters: readonly bigint[], cast: Record<string, boolean>): VoteResult {
   if (voters.length === 0) return VoteResult.won;
   const wins = (open: boolean): boolean => voters.filter((id) => cast[String(id)] ?? open).length * 2 > voters.length;
@@ -45,7 +47,7 @@ function voteMap(cast: Record<string, boolean>): Map<bigint, boolean> {
   return new Map(Object.entries(cast).map(([id, vote]) => [BigInt(id), vote]));
 }
 
-test('a majority commits what more than half acknowledged', () => {
+test('commits the highest index acknowledged by a majority', () => {
   fc.assert(
     fc.property(ids, acks, (voters, known) => {
       expect(majorityCommitted(voters, indexer(known))).toBe(naiveCommitted(voters, known));
@@ -54,7 +56,7 @@ test('a majority commits what more than half acknowledged', () => {
   );
 });
 
-test('a joint quorum commits what both majorities commit', () => {
+test('a joint quorum commits the highest index acknowledged by both majorities', () => {
   fc.assert(
     fc.property(ids, ids, acks, (incoming, outgoing, known) => {
       const expected = Math.min(naiveCommitted(incoming, known), naiveCommitted(outgoing, known));
@@ -65,7 +67,7 @@ test('a joint quorum commits what both majorities commit', () => {
   );
 });
 
-test('a vote is decided as soon as the open votes cannot change it', () => {
+test('a vote is decided as soon as the missing votes cannot change it', () => {
   fc.assert(
     fc.property(ids, votes, (voters, cast) => {
       expect(majorityVote(voters, voteMap(cast))).toBe(naiveVote(voters, cast));
@@ -74,7 +76,7 @@ test('a vote is decided as soon as the open votes cannot change it', () => {
   );
 });
 
-test('a joint vote is won by both, lost by one', () => {
+test('a joint vote needs both majorities to win and only one to lose', () => {
   fc.assert(
     fc.property(ids, ids, votes, (incoming, outgoing, cast) => {
       const results = [naiveVote(incoming, cast), naiveVote(outgoing, cast)];
@@ -89,7 +91,7 @@ test('a joint vote is won by both, lost by one', () => {
   );
 });
 
-test('acknowledging more never commits less', () => {
+test('the commit index is monotonic in the acknowledgments', () => {
   fc.assert(
     fc.property(ids, acks, fc.constantFrom(...'123456789'), (voters, known, id) => {
       const more = { ...known, [id]: (known[id] ?? 0) + 1 };
@@ -100,7 +102,7 @@ test('acknowledging more never commits less', () => {
   );
 });
 
-test('ids are sorted as numbers, not as text, over the whole 64 bits', () => {
+test('sorts ids numerically over the full 64-bit range', () => {
   const big = 0xffff_ffff_ffff_fff0n;
   expect(sortedIds([10n, big, 9n, 1n])).toEqual([1n, 9n, 10n, big]);
   expect(jointIds({ incoming: [2n, 10n], outgoing: [1n, 10n] })).toEqual([1n, 2n, 10n]);

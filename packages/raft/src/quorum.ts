@@ -1,38 +1,37 @@
 /**
- * Whether enough members agree, for commits and for votes: over one set of voters or, while a
- * configuration change is under way, over two at once. Pure functions; a set of voters is an
- * ascending array of ids. Everything that asks "do enough members agree" asks here: commit index,
- * elections, check-quorum, read-index rounds. (Raft thesis 4.3 for joint consensus.)
+ * Quorum arithmetic over one voter set, or two during joint consensus (Raft thesis 4.3). These pure
+ * functions decide the commit index, elections, check-quorum and ReadIndex rounds. A voter set is
+ * an ascending array of ids.
  */
 import type { MemberId } from '@quorate/base';
 
 /** Voters of the incoming configuration and, while joint, of the outgoing one; both ascending. */
 export interface JointVoters {
   readonly incoming: readonly MemberId[];
-  /** Empty unless joint. */
+  /** Empty unless the configuration is joint. */
   readonly outgoing: readonly MemberId[];
 }
 
-/** Knows how far each member acknowledged. */
+/** Looks up the highest index that each member acknowledged. */
 export interface AckIndexer {
   /** Highest acknowledged index; undefined when nothing is known. */
   ackedIndex(id: MemberId): number | undefined;
 }
 
-/** How a vote stands. */
+/** Outcome of a vote. */
 export const VoteResult = { pending: 0, lost: 1, won: 2 } as const;
 export type VoteResult = (typeof VoteResult)[keyof typeof VoteResult];
 
 /**
- * Highest index acknowledged by a majority of `voters`; infinite for no voters, which makes a
- * half-empty joint quorum work.
+ * Returns the highest index acknowledged by a majority of `voters`. Returns Infinity for an empty
+ * set, so that an empty half of a joint quorum has no effect.
  */
 export function majorityCommitted(voters: readonly MemberId[], acks: AckIndexer): number {
   const count = voters.length;
   if (count === 0) return Number.POSITIVE_INFINITY;
   if (count === 1) return acks.ackedIndex(voters[0]!) ?? 0;
-  // Descending insertion sort: voters are few, and a majority of them acknowledged at least what
-  // stands in the middle.
+  // Insertion sort, descending, since there are few voters. A majority has acknowledged at least
+  // the middle element.
   const acked: number[] = [];
   for (let i = 0; i < count; i++) {
     const index = acks.ackedIndex(voters[i]!) ?? 0;
@@ -46,7 +45,7 @@ export function majorityCommitted(voters: readonly MemberId[], acks: AckIndexer)
   return acked[count >> 1]!;
 }
 
-/** How `votes` (true: yes) stand among `voters`; won for no voters. */
+/** Tallies `votes` (true means granted) among `voters`. An empty voter set always wins. */
 export function majorityVote(voters: readonly MemberId[], votes: ReadonlyMap<MemberId, boolean>): VoteResult {
   const quorum = (voters.length >> 1) + 1;
   let yes = 0;
@@ -67,7 +66,7 @@ export function jointCommitted(voters: JointVoters, acks: AckIndexer): number {
   return Math.min(incoming, majorityCommitted(voters.outgoing, acks));
 }
 
-/** Won when both majorities are, lost as soon as one is. */
+/** Tallies a joint vote: won if both majorities grant it, lost as soon as either is lost. */
 export function jointVote(voters: JointVoters, votes: ReadonlyMap<MemberId, boolean>): VoteResult {
   const incoming = majorityVote(voters.incoming, votes);
   const outgoing = majorityVote(voters.outgoing, votes);
@@ -75,13 +74,13 @@ export function jointVote(voters: JointVoters, votes: ReadonlyMap<MemberId, bool
   return incoming === VoteResult.lost || outgoing === VoteResult.lost ? VoteResult.lost : VoteResult.pending;
 }
 
-/** All voters of both halves, ascending, each once. */
+/** Returns the union of the incoming and outgoing voters in ascending order. */
 export function jointIds(voters: JointVoters): MemberId[] {
   if (voters.outgoing.length === 0) return [...voters.incoming];
   return sortedIds(new Set([...voters.incoming, ...voters.outgoing]));
 }
 
-/** Ascending copy. */
+/** Returns the ids as a new array in ascending order. */
 export function sortedIds(ids: Iterable<MemberId>): MemberId[] {
   return [...ids].sort((a, b) => (a < b ? -1 : a > b ? 1 : 0));
 }

@@ -8,7 +8,10 @@ import { EntryType, entriesSizeBytes } from './types.ts';
 
 const unlimited = Number.POSITIVE_INFINITY;
 
-/** A log with `stable` terms in storage from index 1 on, and `unstable` ones behind. */
+/**
+ * Builds a log whose entries have the `stable` terms from index 1, followed by the `unstable`
+ * terms.
+ */
 function logWith(stable: readonly number[], unstable: readonly number[] = [], applyingBytesMax = unlimited): RaftLog {
   const storage = new MemoryStorage();
   storage.append(entriesOf(1, stable));
@@ -22,7 +25,7 @@ function termsOf(log: RaftLog): number[] {
 }
 
 describe('terms', () => {
-  test('the term of what is compacted away or not there yet is unknown, not zero', () => {
+  test('the term of a compacted or missing entry is undefined, not zero', () => {
     const storage = new MemoryStorage();
     storage.append(entriesOf(1, [1, 1, 2, 2]));
     storage.compact(2);
@@ -32,11 +35,11 @@ describe('terms', () => {
     expect(log.matchesTerm(5, 0)).toBe(false);
   });
 
-  test('index 0 of a whole log has term 0', () => {
+  test('index 0 of an uncompacted log has term 0', () => {
     expect(logWith([1]).term(0)).toBe(0);
   });
 
-  test('a log is up to date by its last term, then by its length', () => {
+  test('the up-to-date check compares the last term, then the log length', () => {
     const log = logWith([1, 2, 2]);
     const offers = [
       { index: 1, term: 3 },
@@ -49,45 +52,45 @@ describe('terms', () => {
   });
 });
 
-describe('appends of a leader', () => {
-  test('an append whose predecessor is not there is refused', () => {
+describe('appends from the leader', () => {
+  test('rejects an append whose previous entry is missing', () => {
     const log = logWith([1, 1]);
     expect(log.maybeAppend({ index: 3, term: 1 }, [], 0)).toBeUndefined();
     expect(log.maybeAppend({ index: 2, term: 2 }, entriesOf(3, [2]), 9)).toBeUndefined();
     expect(log.committed).toBe(0);
   });
 
-  test('what agrees is kept, from the first difference on it is replaced', () => {
+  test('keeps matching entries and replaces the rest from the first conflict', () => {
     const log = logWith([1, 1], [1, 1]);
     expect(log.maybeAppend({ index: 1, term: 1 }, entriesOf(2, [1, 2]), 0)).toBe(3);
     expect(termsOf(log)).toEqual([1, 1, 2]);
   });
 
-  test('a shorter append that agrees cuts nothing off', () => {
+  test('a shorter matching append does not truncate the log', () => {
     const log = logWith([1, 1], [1, 1]);
     expect(log.maybeAppend({ index: 1, term: 1 }, entriesOf(2, [1]), 0)).toBe(2);
     expect(termsOf(log)).toEqual([1, 1, 1, 1]);
   });
 
-  test('the commit index moves only as far as the append agrees', () => {
+  test('the commit index advances only to the last entry of the append', () => {
     const log = logWith([1, 1], [1, 1]);
     log.maybeAppend({ index: 1, term: 1 }, entriesOf(2, [1]), 4);
     expect(log.committed).toBe(2);
   });
 
-  test('what is committed is never replaced', () => {
+  test('never replaces committed entries', () => {
     const log = logWith([1, 1, 1]);
     log.commitTo(2);
     expect(() => log.maybeAppend({ index: 1, term: 1 }, entriesOf(2, [2]), 0)).toThrow('before the commit index');
   });
 
-  test('committing what the log does not have is a broken invariant', () => {
+  test('committing beyond the last index violates an invariant', () => {
     expect(() => logWith([1]).commitTo(5)).toThrow('beyond the last index');
   });
 });
 
-describe('a leader’s commit', () => {
-  test('needs an entry of its own term', () => {
+describe('committing on the leader', () => {
+  test('requires an entry from the current term', () => {
     const log = logWith([1, 1, 2]);
     expect(log.maybeCommit(2, 2)).toBe(false);
     expect(log.maybeCommit(3, 2)).toBe(true);
@@ -97,7 +100,7 @@ describe('a leader’s commit', () => {
   });
 });
 
-describe('finding where logs agree', () => {
+describe('conflict hints', () => {
   test('the hint skips entries of higher terms', () => {
     const log = logWith([1, 1, 3, 3, 5]);
     expect(log.findConflictByTerm(5, 2)).toEqual({ index: 2, term: 1 });
@@ -105,7 +108,7 @@ describe('finding where logs agree', () => {
     expect(log.findConflictByTerm(4, 0)).toEqual({ index: 0, term: 0 });
   });
 
-  test('what is compacted away may agree', () => {
+  test('treats compacted entries as a possible match', () => {
     const storage = new MemoryStorage();
     storage.append(entriesOf(1, [1, 1, 5]));
     storage.compact(2);
@@ -114,15 +117,15 @@ describe('finding where logs agree', () => {
   });
 });
 
-describe('handing out committed entries', () => {
-  test('only what is durable, unless the owner saves it first', () => {
+describe('returning committed entries', () => {
+  test('returns only durable entries unless unstable entries are allowed', () => {
     const log = logWith([1, 1], [1, 1]);
     log.commitTo(4);
     expect(log.nextCommitted(false).map((each) => each.index)).toEqual([1, 2]);
     expect(log.nextCommitted(true).map((each) => each.index)).toEqual([1, 2, 3, 4]);
   });
 
-  test('nothing while a snapshot waits to be put in place', () => {
+  test('returns nothing while a snapshot is pending', () => {
     const log = logWith([1, 1]);
     log.commitTo(1);
     log.restore({ data: Buffer.alloc(0), metadata: { confState: emptyConfState(), index: 9, term: 2 } });
@@ -130,7 +133,7 @@ describe('handing out committed entries', () => {
     expect([log.committed, log.lastIndex(), log.overtakenTo()]).toEqual([9, 9, 9]);
   });
 
-  test('pages of any size give every committed entry once and in order', () => {
+  test('returns every committed entry once and in order for any page size', () => {
     fc.assert(
       fc.property(
         fc.array(fc.nat(300), { minLength: 1, maxLength: 40 }),
@@ -174,7 +177,7 @@ describe('handing out committed entries', () => {
 });
 
 describe('slices', () => {
-  test('any range and limit gives a prefix of the range, as large as the limit allows', () => {
+  test('returns the longest prefix of the range that fits the size limit', () => {
     fc.assert(
       fc.property(
         fc.array(fc.nat(100), { minLength: 1, maxLength: 20 }),
@@ -204,7 +207,7 @@ describe('slices', () => {
     );
   });
 
-  test('outside the log is a broken invariant', () => {
+  test('slicing outside the log violates an invariant', () => {
     const storage = new MemoryStorage();
     storage.append(entriesOf(1, [1, 1, 1]));
     storage.compact(1);
@@ -215,7 +218,7 @@ describe('slices', () => {
 });
 
 describe('watermarks', () => {
-  test('applied never passes committed and never moves back', () => {
+  test('the applied index never exceeds the commit index and never decreases', () => {
     const log = logWith([1, 1, 1]);
     log.commitTo(2);
     expect(() => log.appliedTo(3, 0)).toThrow('beyond the commit index');
@@ -227,7 +230,7 @@ describe('watermarks', () => {
 describe('configuration changes in the log', () => {
   const change = (index: number) => ({ ...entry(1, index), type: EntryType.ENTRY_CONF_CHANGE_V2 });
 
-  test('one that is committed and not applied is found on any page', () => {
+  test('finds a committed but unapplied change on any page', () => {
     const storage = new MemoryStorage();
     storage.append([entry(1, 1), entry(1, 2), change(3), entry(1, 4)]);
     const log = new RaftLog(storage, silentLogger, 1);
@@ -239,7 +242,7 @@ describe('configuration changes in the log', () => {
     expect(log.hasUnappliedConfChange()).toBe(false);
   });
 
-  test('what was compacted away before its acknowledgement arrived was applied', () => {
+  test('treats entries compacted before their apply acknowledgment as applied', () => {
     const storage = new MemoryStorage();
     storage.append([entry(1, 1), change(2), entry(1, 3)]);
     const log = new RaftLog(storage, silentLogger, unlimited);
@@ -248,7 +251,7 @@ describe('configuration changes in the log', () => {
     expect([log.applied, log.hasUnappliedConfChange()]).toEqual([0, false]);
   });
 
-  test('the last but one proves itself committed', () => {
+  test('infers that the second-to-last change is committed', () => {
     const storage = new MemoryStorage();
     storage.append([entry(1, 1), change(2), entry(1, 3), change(4), entry(1, 5)]);
     const log = new RaftLog(storage, silentLogger, 1);

@@ -1,10 +1,9 @@
 /**
- * Finds where the raft log conflicts with what a leader appends and cuts it there, and knows how
- * far it is committed and applied; its entries are in `storage.ts` and, until they are on disk, in
- * `log-unstable.ts`. There are three watermarks over it: `committed` is known to be on a quorum,
- * `applying` was handed out to be applied, `applied` was applied. Always applied <= applying <=
- * committed <= lastIndex, and none of them moves back. It also meters application: entries handed
- * out and not applied are bounded in bytes.
+ * The Raft log: combines stable storage with the unstable tail, resolves conflicts with the
+ * leader's entries, and tracks three watermarks. `committed` is known to be on a quorum, `applying`
+ * has been passed to the state machine, and `applied` has been applied. Invariant: applied <=
+ * applying <= committed <= lastIndex, and no watermark decreases. The size of the entries being
+ * applied is bounded.
  */
 import { invariant, type Logger } from '@quorate/base';
 import type { Entry, Snapshot } from '@quorate/proto';
@@ -13,8 +12,8 @@ import type { Storage } from './storage.ts';
 import { EntryType, entriesSizeBytes } from './types.ts';
 
 /**
- * A follower's hint to a leader whose log differs from its own: the logs may agree at `index`;
- * `term` is 0 when its term is not known.
+ * A follower's hint after a log mismatch: the logs may match at `index`. `term` is 0 if the term of
+ * that entry is unknown.
  */
 export interface ConflictHint {
   readonly index: number;
@@ -30,12 +29,12 @@ export class RaftLog {
   #applying: number;
   #applied: number;
   #applyingBytes = 0;
-  /** More is committed, but what is being applied already uses up the limit. */
+  /** Set when the entries being applied have reached the size limit. */
   #applyingPaused = false;
 
   /**
-   * `applyingBytesMax`: bytes of entries handed out and not applied; one entry is always let
-   * through.
+   * `applyingBytesMax` limits the size of entries being applied. At least one entry is always
+   * allowed.
    */
   constructor(storage: Storage, log: Logger, applyingBytesMax: number) {
     this.#storage = storage;
@@ -52,7 +51,7 @@ export class RaftLog {
     return this.#committed;
   }
 
-  /** Highest index handed out to be applied. */
+  /** Highest index passed to the state machine. */
   get applying(): number {
     return this.#applying;
   }
@@ -62,7 +61,7 @@ export class RaftLog {
     return this.#applied;
   }
 
-  /** Bytes handed out and not applied. */
+  /** Size of the entries passed to the state machine and not yet applied. */
   get applyingBytes(): number {
     return this.#applyingBytes;
   }
@@ -83,13 +82,12 @@ export class RaftLog {
   }
 
   /**
-   * Term of the entry at `index`; undefined when it was compacted away or does not exist: never 0
-   * for "don't know".
+   * Returns the term of the entry at `index`, or undefined (never 0) if it is compacted or missing.
    */
   term(index: number): number | undefined {
     const term = this.unstable.term(index);
     if (term !== undefined) return term;
-    // One before the first: the last entry compacted away still has a known term.
+    // The term of the last compacted entry, just before the first index, is still known.
     if (index < this.firstIndex() - 1 || index > this.lastIndex()) return undefined;
     return this.#storage.term(index);
   }
@@ -98,13 +96,16 @@ export class RaftLog {
     return this.term(index) === term;
   }
 
-  /** Whether a log that ends with this entry holds at least what ours does (Raft thesis 3.6.1). */
+  /**
+   * Returns whether a log ending with `last` is at least as up to date as this one (Raft thesis
+   * 3.6.1).
+   */
   isUpToDate(last: { readonly index: number; readonly term: number }): boolean {
     const ours = this.lastTerm();
     return last.term > ours || (last.term === ours && last.index >= this.lastIndex());
   }
 
-  /** Adds entries behind the committed ones, cutting off what they overlap. */
+  /** Appends entries after the commit index, truncating any that they overlap. */
   append(entries: readonly Entry[]): void {
     if (entries.length === 0) return;
     const first = entries[0]!.index;
@@ -115,9 +116,9 @@ export class RaftLog {
   }
 
   /**
-   * A leader's append: `entries` follow the entry (prevIndex, prevTerm), `committed` is the
-   * leader's. Keeps what agrees, replaces what does not. Returns the last index that now agrees
-   * with the leader; undefined when ours lacks the entry before.
+   * Handles an append from the leader: `entries` follow `previous`, and `committed` is the leader's
+   * commit index. Keeps matching entries and replaces conflicting ones. Returns the last index that
+   * matches the leader, or undefined if the log does not contain `previous`.
    */
   maybeAppend(
     previous: { readonly index: number; readonly term: number },
@@ -146,13 +147,13 @@ export class RaftLog {
   }
 
   /**
-   * Highest index <= `from` whose term is at most `term`: where logs can agree at the earliest.
-   * Skips a term per round trip.
+   * Returns the highest index <= `from` whose term is at most `term`, which is the last possible
+   * match. This skips a whole term per round trip.
    */
   findConflictByTerm(from: number, term: number): ConflictHint {
     for (let index = from; index > 0; index--) {
       const ours = this.term(index);
-      // Compacted away: unknown, so it may agree.
+      // The entry is compacted, so its term is unknown and it may match.
       if (ours === undefined) return { index, term: 0 };
       if (ours <= term) return { index, term: ours };
     }
@@ -160,8 +161,8 @@ export class RaftLog {
   }
 
   /**
-   * Commits `index` if it lies ahead and its entry is of `term`: a leader counts replicas of its
-   * own term only (thesis 3.6.2).
+   * Commits `index` if it is beyond the commit index and its entry has `term`. A leader only
+   * commits entries of its own term by counting replicas (thesis 3.6.2).
    */
   maybeCommit(index: number, term: number): boolean {
     if (index <= this.#committed || !this.matchesTerm(index, term)) return false;
@@ -169,46 +170,47 @@ export class RaftLog {
     return true;
   }
 
-  /** Moves the commit index up. */
+  /** Advances the commit index. */
   commitTo(index: number): void {
     if (index <= this.#committed) return;
-    // A follower that lost entries it had acknowledged ends here: its disk or its data directory is
-    // not what it was.
+    // This fails on a follower that lost acknowledged entries, because its disk or data directory
+    // was corrupted or replaced.
     invariant(index <= this.lastIndex(), 'commit beyond the last index', { index, last: this.lastIndex() });
     this.#committed = index;
   }
 
-  /** Entries up to `index` were applied; `bytes` of them were handed out. */
+  /** Marks entries up to `index` as applied and releases their `bytes` from the size limit. */
   appliedTo(index: number, bytes: number): void {
     invariant(index <= this.#committed, 'applied beyond the commit index', { index, committed: this.#committed });
     invariant(index >= this.#applied, 'applied moved back', { index, applied: this.#applied });
     this.#applied = index;
     this.#applying = Math.max(this.#applying, index);
-    // A snapshot overtakes entries handed out before it: then more is acknowledged than is counted.
+    // Clamp at zero: after a snapshot supersedes entries being applied, more bytes can be released
+    // than are counted.
     this.#applyingBytes = Math.max(0, this.#applyingBytes - bytes);
     this.#applyingPaused = this.#applyingBytes >= this.#applyingBytesMax;
   }
 
-  /** Entries up to `index`, of `bytes` bytes, were handed out to be applied. */
+  /** Marks entries up to `index`, totaling `bytes`, as passed to the state machine. */
   acceptApplying(index: number, bytes: number, allowUnstable: boolean): void {
     invariant(index <= this.#committed, 'applying beyond the commit index', { index, committed: this.#committed });
     this.#applying = index;
     this.#applyingBytes += bytes;
-    // Stopping short of what may be applied means that the size limit cut the page.
+    // Stopping before the last appliable index means that the size limit truncated the page.
     this.#applyingPaused = this.#applyingBytes >= this.#applyingBytesMax || index < this.#appliableTo(allowUnstable);
   }
 
   /**
-   * Whether committed entries can be handed out. `allowUnstable`: also those that are not known to
-   * be durable here.
+   * Returns whether committed entries are ready to apply. `allowUnstable` includes entries that are
+   * not yet durable locally.
    */
   hasNextCommitted(allowUnstable: boolean): boolean {
-    // A pending snapshot replaces the state: entries behind it wait until it is in place.
+    // A pending snapshot replaces the state, so later entries wait until it is installed.
     if (this.#applyingPaused || this.unstable.snapshot !== undefined) return false;
     return this.#applying < this.#appliableTo(allowUnstable);
   }
 
-  /** Committed entries to hand out next, within the limit of bytes being applied. */
+  /** Returns the next committed entries to apply, within the size limit. */
   nextCommitted(allowUnstable: boolean): Entry[] {
     if (!this.hasNextCommitted(allowUnstable)) return [];
     const budget = this.#applyingBytesMax - this.#applyingBytes;
@@ -224,10 +226,7 @@ export class RaftLog {
     return this.unstable.snapshot !== undefined;
   }
 
-  /**
-   * Entries up to here need not be applied any more: they were, or a snapshot that is being put in
-   * place includes them.
-   */
+  /** Returns the highest index that is either applied or covered by a pending snapshot. */
   overtakenTo(): number {
     return Math.max(this.#applied, this.unstable.snapshot?.metadata?.index ?? 0);
   }
@@ -237,12 +236,12 @@ export class RaftLog {
     return this.unstable.length > 0;
   }
 
-  /** The newest snapshot; undefined when storage cannot give it just now. */
+  /** Returns the latest snapshot, or undefined if it is temporarily unavailable. */
   snapshot(): Snapshot | undefined {
     return this.unstable.snapshot ?? this.#storage.snapshot();
   }
 
-  /** Starts over from a snapshot that is ahead of the log. */
+  /** Resets the log to a snapshot beyond the commit index. */
   restore(snapshot: Snapshot): void {
     const index = snapshot.metadata!.index;
     this.#log.info('starting to restore a snapshot', { index, committed: this.#committed, last: this.lastIndex() });
@@ -251,13 +250,14 @@ export class RaftLog {
     this.unstable.restore(snapshot);
   }
 
-  /** Entries from `lo` to the end, cut to `maxBytes`. */
+  /** Returns the entries from `lo` to the end, limited to `maxBytes`. */
   entries(lo: number, maxBytes: number): Entry[] {
     return this.slice(lo, this.lastIndex() + 1, maxBytes);
   }
 
   /**
-   * Entries [lo, hi), cut to `maxBytes` but never to nothing. The range must lie within the log.
+   * Returns entries [lo, hi), limited to `maxBytes` but at least one entry. The range must be
+   * within the log.
    */
   slice(lo: number, hi: number, maxBytes: number): Entry[] {
     if (lo >= hi) return [];
@@ -266,7 +266,7 @@ export class RaftLog {
     const { offset } = this.unstable;
     if (lo >= offset) return this.unstable.slice(lo, hi, maxBytes);
     const stable = this.#storage.entries(lo, Math.min(hi, offset), maxBytes);
-    // Cut short by the limit, in storage or right at its end: what is unstable does not fit either.
+    // Done if the range is entirely stable, or if the size limit truncated the stable part.
     if (hi <= offset || stable.length < offset - lo) return stable;
     return this.#joinUnstable(stable, hi, maxBytes);
   }
@@ -276,23 +276,23 @@ export class RaftLog {
     const { offset } = this.unstable;
     if (left <= 0) return stable;
     const rest = this.unstable.slice(offset, hi, left);
-    // slice() lets one entry through whatever its size; here it would break the limit.
+    // slice() always returns one entry regardless of size, which would exceed the limit here.
     if (rest.length === 1 && entriesSizeBytes(rest) > left) return stable;
     return stable.concat(rest);
   }
 
   /** Whether a configuration change is committed and not applied. */
   hasUnappliedConfChange(): boolean {
-    // Compacted entries were applied, though the acknowledgement may still be on the way.
+    // Compacted entries have been applied, even if the acknowledgment has not arrived yet.
     const lo = Math.max(this.#applied + 1, this.firstIndex());
     return this.#scan(lo, this.#committed + 1, (entry) => entry.type !== EntryType.ENTRY_NORMAL);
   }
 
   /**
-   * A commit index that the log itself proves. A leader appends a configuration change only when it
-   * has applied all earlier ones, so each in the log but the last is committed, even if the stored
-   * commit index, which need not be synced, says less. A member that restarts without knowing could
-   * campaign in a configuration two steps old, whose quorums need not meet the present ones.
+   * Returns a commit index inferred from the log. A leader appends a configuration change only
+   * after applying all earlier ones, so every change but the last is committed, even if the stored
+   * commit index, which is not always synced, is lower. Without this, a restarted member could
+   * campaign in a configuration two changes old, whose quorums may not intersect the current ones.
    */
   provenByConfChanges(): number {
     let last = 0;

@@ -1,14 +1,12 @@
 /**
- * The raft state of a member, with the rules for every role: how terms are compared, how roles
- * change, when the randomised election time-out is over, how entries enter the log. What a message
- * means to a leader, a follower or a candidate stands in step-leader, step-follower and election;
- * what a configuration change means, in reconfigure.
+ * The Raft state of a member and the rules common to all roles: term handling, role transitions,
+ * the randomized election timeout and appending entries. Role-specific message handling is in
+ * step-leader, step-follower and election.
  *
- * The core is a function of its inputs: it reads no clock, draws chance from the injected Random,
- * and touches no disk or network. Its effects are two lists of messages. `messages` may leave at
- * once. `messagesAfterAppend` promise something about what this member remembers (an append, a
- * vote), so they must wait until everything handed out before them is durable; messages of a member
- * to itself are such promises too: a leader counts its own copy only when its own disk has it.
+ * The core is deterministic: it reads no clock, uses only the injected Random, and does no I/O. Its
+ * output is two message lists. `messages` can be sent immediately. `messagesAfterAppend`
+ * acknowledge an append or a vote, so they must wait until all earlier writes are durable. This
+ * includes messages to the member itself: a leader counts its own copy only once it is on disk.
  */
 import { formatId, invariant, type Logger, type MemberId, noMember } from '@quorate/base';
 import type { Entry, HardState, Message } from '@quorate/proto';
@@ -35,9 +33,9 @@ import {
 } from './types.ts';
 
 /**
- * The result of a message: `taken`; `dropped`, when a proposal, read or transfer cannot be served
- * now (no leader, a transfer under way, a limit reached); `refused`, when a configuration change is
- * not allowed in the present configuration.
+ * Result of stepping a message. `taken`: it was processed. `dropped`: a proposal, read or transfer
+ * cannot be served now (no leader, a transfer in progress, or a limit reached). `rejected`: a
+ * configuration change is not allowed in the current configuration.
  */
 export type StepResult = 'taken' | 'dropped' | 'refused';
 
@@ -55,18 +53,18 @@ export class Raft {
   leader: MemberId = noMember;
   learner = false;
 
-  /** May leave at once. */
+  /** Messages that can be sent immediately. */
   messages: Message[] = [];
-  /** Must wait until everything handed out before is durable. */
+  /** Messages that must wait until all earlier writes are durable. */
   messagesAfterAppend: Message[] = [];
-  /** Confirmed reads of this member. */
+  /** Confirmed ReadIndex requests of the local member. */
   readStates: ReadState[] = [];
   /** Reads that reached a leader before the first commit of its term. */
   earlyReads: ReadRequest[] = [];
 
   /**
-   * Where leadership is being moved to; 0n when it is not. Proposals are dropped meanwhile (thesis
-   * 3.10).
+   * Target of the leadership transfer in progress, or 0n. Proposals are dropped during a transfer
+   * (thesis 3.10).
    */
   leadTransferee: MemberId = noMember;
   /** Index of this leader's first entry. */
@@ -74,18 +72,18 @@ export class Raft {
   /** No further configuration change may be appended before this index is applied. */
   pendingConfIndex = 0;
   /**
-   * Bytes of data proposed in this leader's log and not applied: an estimate, exact while nothing
-   * is proposed.
+   * Payload bytes of proposed but unapplied entries on the leader. This is an estimate, exact only
+   * when no proposals are outstanding.
    */
   uncommittedBytes = 0;
 
-  /** Ticks since the last election timeout (leader), or since word from a leader. */
+  /** Ticks since the last election timeout (on the leader) or the last message from the leader. */
   electionElapsed = 0;
   /** Ticks since the last heartbeat was sent. */
   heartbeatElapsed = 0;
-  /** Ticks since the leadership transfer under way began. */
+  /** Ticks since the current leadership transfer started. */
   transferElapsed = 0;
-  /** Drawn again from [electionTicks, 2 * electionTicks) whenever the role or term changes. */
+  /** Randomized in [electionTicks, 2 * electionTicks) whenever the role or term changes. */
   randomizedElectionTicks = 0;
 
   constructor(options: RaftConfig) {
@@ -108,8 +106,8 @@ export class Raft {
     switchMembership(this, restored.membership, restored.progress);
     this.term = hardState.term;
     this.vote = hardState.vote;
-    // The stored commit index need not be synced and may lag. What was compacted away or applied
-    // was committed, and the log itself may prove more.
+    // The stored commit index is not always synced and may lag. Compacted and applied entries are
+    // committed, and configuration changes in the log may imply a higher index.
     this.log.commitTo(hardState.commit);
     this.log.commitTo(this.log.provenByConfChanges());
     const { applied } = this.config;
@@ -122,24 +120,21 @@ export class Raft {
     return { term: this.term, vote: this.vote, commit: this.log.committed };
   }
 
-  /**
-   * Whether this member may become leader: it votes, and no snapshot is about to replace its state.
-   */
+  /** Whether this member can become leader: it is a voter and has no pending snapshot. */
   get promotable(): boolean {
     const progress = this.tracker.progress.get(this.id);
     return progress !== undefined && !progress.learner && !this.log.hasPendingSnapshot();
   }
 
   /**
-   * Whether this leader committed an entry of its own: only then does it know what else is
-   * committed (thesis 6.4, step 1).
+   * Whether this leader has committed an entry in its term. Until then, its commit index may be
+   * stale (thesis 6.4, step 1).
    */
   get committedInTerm(): boolean {
     return this.log.committed >= this.termStart;
   }
 
-  // ── roles
-  // ──────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── roles ──
 
   becomeFollower(term: number, leader: MemberId): void {
     this.#reset(term);
@@ -156,7 +151,7 @@ export class Raft {
     this.logger.info('became candidate', { term: this.term });
   }
 
-  /** Neither term nor vote change: a pre-candidate promises nothing (thesis 9.6). */
+  /** Becomes a pre-candidate without changing the term or the vote (thesis 9.6). */
   becomePreCandidate(): void {
     invariant(this.role !== Role.leader, 'a leader cannot become pre-candidate');
     this.tracker.resetVotes();
@@ -173,10 +168,10 @@ export class Raft {
     const own = this.tracker.progress.get(this.id)!;
     own.becomeReplicate();
     own.recentActive = true;
-    // There may be a configuration change in what is not applied yet: none may be added before all
-    // of that is.
+    // The unapplied entries may include a configuration change, so block new changes until all of
+    // them are applied.
     this.pendingConfIndex = this.log.lastIndex();
-    // Entries of former terms are committed by one of this term (thesis 3.6.2).
+    // Committing an entry of this term also commits those of earlier terms (thesis 3.6.2).
     const appended = this.appendEntries([newEntry(EntryType.ENTRY_NORMAL, emptyBytes)]);
     invariant(appended, 'the first entry of a term was dropped');
     this.termStart = this.log.lastIndex();
@@ -207,8 +202,7 @@ export class Raft {
     this.leadTransferee = noMember;
   }
 
-  // ── time
-  // ───────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── time ──
 
   tick(): void {
     if (this.role === Role.leader) this.#tickLeader();
@@ -236,8 +230,8 @@ export class Raft {
   }
 
   /**
-   * A transfer that does not succeed within an election timeout is given up: the leader serves
-   * again (thesis 3.10).
+   * Aborts a leadership transfer that takes longer than an election timeout, so that the leader
+   * accepts proposals again (thesis 3.10).
    */
   #tickTransfer(): void {
     if (this.leadTransferee === noMember || ++this.transferElapsed < this.config.electionTicks) return;
@@ -252,10 +246,9 @@ export class Raft {
     return message;
   }
 
-  // ── messages
-  // ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── messages ──
 
-  /** Takes in a message, from a member or from this one itself. */
+  /** Processes a message from a peer or from the local member. */
   step(message: Message): StepResult {
     if (message.reject && isVoteResponse(message.type)) learnCommit(this, message.context);
     if (message.term !== 0 && !this.#admitTerm(message)) return 'taken';
@@ -280,7 +273,8 @@ export class Raft {
   }
 
   /**
-   * Compares terms, and follows a higher one. False when the message needs no further attention.
+   * Steps down on a higher term and handles lower terms. Returns false if the message needs no
+   * further processing.
    */
   #admitTerm(message: Message): boolean {
     const { type, term } = message;
@@ -295,8 +289,8 @@ export class Raft {
         return false;
       }
     }
-    // A pre-vote does not change our term, and neither does its grant, which carries the term asked
-    // for.
+    // Neither a pre-vote request nor its grant, which carries the requested term, changes the local
+    // term.
     if (type === MessageType.MSG_PRE_VOTE) return true;
     if (type === MessageType.MSG_PRE_VOTE_RESP && !message.reject) return true;
     const facts = { type: messageTypeName(type), from: formatId(message.from), term };
@@ -308,8 +302,8 @@ export class Raft {
   }
 
   /**
-   * Within an election timeout of hearing from a leader, members do not help to depose it (thesis
-   * 4.2.3).
+   * Returns whether the leader was heard from within an election timeout, in which case vote
+   * requests are ignored (thesis 4.2.3).
    */
   #leaderIsFresh(): boolean {
     const { checkQuorum, electionTicks } = this.config;
@@ -321,25 +315,24 @@ export class Raft {
     switch (message.type) {
       case MessageType.MSG_HEARTBEAT:
       case MessageType.MSG_APP:
-        // A deposed leader, or one of a term this member left behind when it campaigned alone. If
-        // others ignore its vote requests, or it cannot campaign any more, it would be stuck with
-        // its higher term; so it tells the leader of it: the leader steps down and the next
-        // election takes in everyone.
+        // The sender is a deposed leader, or this member raised its term while partitioned. If
+        // peers ignore its vote requests, or it can no longer campaign, it would be stuck at the
+        // higher term. Responding with that term makes the leader step down, and the next election
+        // includes all members.
         if (checkQuorum || preVote || !this.promotable) this.send(newMessage(MessageType.MSG_APP_RESP, message.from));
         return;
       case MessageType.MSG_VOTE:
       case MessageType.MSG_PRE_VOTE:
-        // The candidate learns of our term, and of what is committed: it may be the only one that
-        // can be elected, and if others raise their terms as fast as it does, it would never catch
-        // up.
+        // Send the candidate the current term and commit index. It may be the only electable
+        // member, and it would never catch up if the others raised their terms at the same rate.
         refuseVote(this, message);
         return;
       case MessageType.MSG_STORAGE_APPEND_RESP:
-        // The entries may have been overwritten in a later term by others of the same index and,
-        // coming back in yet another term, of the same term, while that later write is still under
-        // way. So entries are stable only by acknowledgements of the present term; each append
-        // repeats the request for one while anything is unstable. A snapshot is committed state and
-        // stays true in any term.
+        // Ignore the entry acknowledgment (ABA problem): a later term may have overwritten the
+        // entries, and yet another may have restored the same index and term while that write is
+        // still in progress. Only acknowledgments from the current term make entries stable, and
+        // every append requests one while any entry is unstable. A snapshot is committed state, so
+        // it is valid in any term.
         this.#snapshotStored(message);
         return;
       default:
@@ -347,7 +340,7 @@ export class Raft {
     }
   }
 
-  /** Queues a message. Term and sender are filled in. */
+  /** Queues a message, filling in its term and sender. */
   send(message: Message): void {
     if (message.from === noMember) message.from = this.id;
     const { type } = message;
@@ -360,7 +353,7 @@ export class Raft {
         break;
       case MessageType.MSG_PROP:
       case MessageType.MSG_READ_INDEX:
-        // Forwarded to the leader, whatever the term.
+        // These are forwarded to the leader and carry no term.
         break;
       default:
         invariant(message.term === 0, 'the term is filled in when a message is sent', { type });
@@ -378,12 +371,11 @@ export class Raft {
     this.messages.push(message);
   }
 
-  // ── log
-  // ────────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── log ──
 
   /**
-   * Appends entries of a leader, giving them term and index. False when the limit of uncommitted
-   * bytes does not allow it.
+   * Appends entries on the leader, assigning their term and index. Returns false if they would
+   * exceed the uncommitted size limit.
    */
   appendEntries(entries: readonly Entry[]): boolean {
     if (!this.#admitBytes(payloadSizeBytes(entries))) return false;
@@ -394,7 +386,7 @@ export class Raft {
       entry.index = last + 1 + i;
     }
     this.log.append(entries);
-    // The leader's own acknowledgement, delivered once its disk has the entries.
+    // The leader's own acknowledgment is delivered once the entries are durable.
     const ack = newMessage(MessageType.MSG_APP_RESP, this.id);
     ack.index = last + entries.length;
     this.send(ack);
@@ -402,9 +394,9 @@ export class Raft {
   }
 
   /**
-   * Counts proposed bytes. When nothing is outstanding, a proposal of any size passes. Empty
-   * entries always pass: the first one of a term and the one that leaves a joint configuration must
-   * not be refused.
+   * Counts a proposal against the uncommitted size limit. Any size is accepted when nothing is
+   * outstanding. Empty entries are always accepted, because the first entry of a term and the one
+   * that leaves a joint configuration must not be dropped.
    */
   #admitBytes(bytes: number): boolean {
     const outstanding = this.uncommittedBytes;
@@ -413,12 +405,12 @@ export class Raft {
     return true;
   }
 
-  /** Entries handed out before were applied. */
+  /** Records that the state machine applied `entries`. */
   #entriesApplied(entries: readonly Entry[]): void {
     const last = entries[entries.length - 1];
     if (last === undefined) return;
     this.#appliedTo(last.index, entriesSizeBytes(entries));
-    // Entries of former leaders were not counted, hence the floor.
+    // Clamp at zero, because entries from earlier leaders were never counted.
     this.uncommittedBytes = Math.max(0, this.uncommittedBytes - payloadSizeBytes(entries));
   }
 
@@ -430,7 +422,8 @@ export class Raft {
   }
 
   /**
-   * A snapshot may have overtaken the entries: then their acknowledgement only frees their bytes.
+   * Advances the applied index. If a snapshot superseded the entries, this only releases their
+   * bytes.
    */
   #appliedTo(index: number, bytes: number): void {
     this.log.appliedTo(Math.max(index, this.log.applied), bytes);

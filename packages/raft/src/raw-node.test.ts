@@ -38,7 +38,9 @@ function ofType(messages: readonly Message[], type: number): Message[] {
   return messages.filter((each) => each.type === type);
 }
 
-/** A leader of three whose first entry, 11 of term 2, is committed. */
+/**
+ * Returns the leader of a three-member cluster with its first entry (index 11, term 2) committed.
+ */
 function leader(config: Parameters<typeof nodeWith>[0] = { storage: storageWith(three) }): {
   node: RawNode;
   storage: MemoryStorage;
@@ -52,7 +54,7 @@ function leader(config: Parameters<typeof nodeWith>[0] = { storage: storageWith(
 }
 
 describe('views', () => {
-  test('a fresh node follows no one, a single voter leads after its campaign', () => {
+  test('a new node has no leader, and a single voter wins its campaign', () => {
     const storage = storageWith([1n]);
     const node = nodeWith({ storage });
     expect([node.hasReady(), node.hasLeader, node.role, node.committedIndex]).toEqual([
@@ -72,7 +74,7 @@ describe('views', () => {
     ]);
   });
 
-  test('progress is known to the leader only', () => {
+  test('only the leader reports progress', () => {
     const { node } = leader();
     expect(node.progress(2n)).toMatchObject({ match: 11, next: 12 });
     expect(node.progress(9n)).toBeUndefined();
@@ -82,7 +84,7 @@ describe('views', () => {
     expect(follower.status().progress.size).toBe(0);
   });
 
-  test('the codecs of proto fit as they are', () => {
+  test('works with the protobuf codecs', () => {
     expectTypeOf<ProtoCodec>().toExtend<ConfChangeCodec['v1']>();
     expectTypeOf<ProtoCodecV2>().toExtend<ConfChangeCodec['v2']>();
     expectTypeOf<ReturnType<ConfChangeCodec['v1']['decode']>>().toEqualTypeOf<ConfChange>();
@@ -90,22 +92,22 @@ describe('views', () => {
   });
 });
 
-describe('messages that are not for this member', () => {
-  test('are not looked at, and change nothing', () => {
+describe('messages addressed to another member', () => {
+  test('are ignored without side effects', () => {
     const { node } = leader();
     const append = message(MessageType.MSG_APP, 2n, { from: 3n, term: 9 });
     expect(node.step(append)).toBe('wrongTarget');
     expect([node.term, node.role]).toEqual([2, Role.leader]);
   });
 
-  test('local ones cannot come from another member', () => {
+  test('rejects local message types from peers', () => {
     const { node } = leader();
     for (const type of [MessageType.MSG_HUP, MessageType.MSG_CHECK_QUORUM, MessageType.MSG_STORAGE_APPEND_RESP]) {
       expect(node.step(message(type, 1n, { from: 2n }))).toBe('localOnly');
     }
   });
 
-  test('without a term they would pass for local ones', () => {
+  test('rejects peer messages without a term', () => {
     const { node } = leader();
     expect(node.step(message(MessageType.MSG_APP, 1n, { from: 2n }))).toBe('localOnly');
     expect(node.step(message(MessageType.MSG_HEARTBEAT_RESP, 1n, { from: 2n }))).toBe('localOnly');
@@ -113,7 +115,7 @@ describe('messages that are not for this member', () => {
     expect(node.step(proposal)).toBe('taken');
   });
 
-  test('answers of strangers are refused, their vote requests are answered', () => {
+  test('rejects responses from non-members but handles their vote requests', () => {
     const { node, storage } = leader({ storage: storageWith(three), checkQuorum: false });
     const stranger = { from: 9n, term: 2 };
     expect(node.step(message(MessageType.MSG_APP_RESP, 1n, stranger))).toBe('unknownPeer');
@@ -122,13 +124,13 @@ describe('messages that are not for this member', () => {
     expect(settle(node, storage)).toMatchObject([{ type: MessageType.MSG_VOTE_RESP, to: 9n, reject: false }]);
   });
 
-  test('kinds nobody knows are ignored', () => {
+  test('ignores unknown message types', () => {
     const { node } = leader();
     expect(node.step(message(99, 1n, { from: 2n, term: 2 }))).toBe('taken');
     expect(node.hasReady()).toBe(false);
   });
 
-  test('a second leader in one term is a broken invariant', () => {
+  test('a second leader in one term violates an invariant', () => {
     const node = nodeWith({ storage: storageWith(three) });
     node.step(message(MessageType.MSG_HEARTBEAT, 1n, { from: 2n, term: 2 }));
     const impostor = message(MessageType.MSG_HEARTBEAT, 1n, { from: 3n, term: 2 });
@@ -148,7 +150,7 @@ describe('proposals', () => {
     expect(node.readIndex(Buffer.from('r'))).toBe(false);
   });
 
-  test('of a follower are forwarded as one message', () => {
+  test('on a follower are forwarded as one message', () => {
     const storage = storageWith(three);
     const node = nodeWith({ storage });
     node.step(message(MessageType.MSG_HEARTBEAT, 1n, { from: 2n, term: 2 }));
@@ -159,7 +161,7 @@ describe('proposals', () => {
     expect(forwarded?.entries.map((each) => each.data.toString())).toEqual(['a', 'b']);
   });
 
-  test('of a follower that are larger than a message are forwarded in several, in order', () => {
+  test('on a follower are split into ordered messages when they exceed the size limit', () => {
     const storage = storageWith(three);
     const node = nodeWith({ storage, maxSizePerMsg: 2 * (entryOverheadBytes + 1) });
     node.step(message(MessageType.MSG_HEARTBEAT, 1n, { from: 2n, term: 2 }));
@@ -173,7 +175,7 @@ describe('proposals', () => {
     ]);
   });
 
-  test('of a batch make one append per follower and share their bytes', () => {
+  test('in a batch produce one append per follower and share their buffers', () => {
     const { node } = leader();
     const datas = Array.from({ length: 1000 }, (_, i) => Buffer.from(`p${i}`));
     expect(node.proposeBatch(datas)).toBe(true);
@@ -187,7 +189,7 @@ describe('proposals', () => {
     expect(ready.messages[0]?.entries[7]).toBe(ready.entries[7]);
   });
 
-  test('larger than a message go out as several messages at once', () => {
+  test('above the message size limit are sent as several pipelined appends', () => {
     const size = 10 + entryOverheadBytes;
     const { node } = leader({ storage: storageWith(three), maxSizePerMsg: 4 * size, maxInflightMsgs: 3 });
     node.proposeBatch(Array.from({ length: 20 }, () => Buffer.alloc(10)));
@@ -201,7 +203,7 @@ describe('proposals', () => {
     expect(node.progress(2n)).toMatchObject({ inflight: 3, inflightFull: true, paused: true, inflightBytes: 120 });
   });
 
-  test('wait for the in-flight window by bytes', () => {
+  test('respect the in-flight byte limit', () => {
     const { node, storage } = leader({ storage: storageWith(three), maxSizePerMsg: 100, maxInflightBytes: 100 });
     node.propose(Buffer.alloc(90));
     node.propose(Buffer.alloc(20));
@@ -212,14 +214,14 @@ describe('proposals', () => {
     expect(next).toMatchObject({ index: 13 });
   });
 
-  test('an empty batch is nothing, a message without entries is dropped', () => {
+  test('an empty batch is a no-op, and a message without entries is dropped', () => {
     const { node } = leader();
     expect(node.proposeBatch([])).toBe(true);
     expect(node.step(message(MessageType.MSG_PROP, 1n, { from: 2n }))).toBe('dropped');
     expect(node.hasReady()).toBe(false);
   });
 
-  test('above the limit are dropped as a whole, and the limit frees itself', () => {
+  test('above the uncommitted size limit are dropped as a whole until entries are applied', () => {
     const { node, storage } = leader({ storage: storageWith(three), maxUncommittedEntriesSize: 10 });
     expect(node.propose(Buffer.alloc(8))).toBe(true);
     expect(node.proposeBatch([Buffer.alloc(1), Buffer.alloc(2)])).toBe(false);
@@ -246,7 +248,7 @@ describe('synchronous writes', () => {
     expect(node.ready().committedEntries.map((each) => each.index)).toEqual([12]);
   });
 
-  test('a ready is advanced once, and before the next', () => {
+  test('each Ready must be advanced exactly once before the next', () => {
     const { node } = leader();
     expect(() => node.advance()).toThrow('no ready');
     node.propose(Buffer.from('x'));
@@ -254,7 +256,7 @@ describe('synchronous writes', () => {
     expect(() => node.ready()).toThrow('not advanced');
   });
 
-  test('input between ready and advance shows in the next ready', () => {
+  test('input between ready() and advance() appears in the next Ready', () => {
     const { node, storage } = leader();
     node.propose(Buffer.from('x'));
     const first = node.ready();
@@ -265,7 +267,7 @@ describe('synchronous writes', () => {
     expect(node.ready().entries.map((each) => each.index)).toEqual([13]);
   });
 
-  test('an answer for a later term does not follow the own acknowledgement of an earlier one', () => {
+  test('does not apply a self-acknowledgment from an earlier term to a later term', () => {
     const { node, storage } = leader();
     node.propose(Buffer.from('x'));
     const ready = node.ready();
@@ -275,7 +277,7 @@ describe('synchronous writes', () => {
     expect([node.committedIndex, node.role]).toEqual([11, Role.follower]);
   });
 
-  test('only what others rely on must be synced', () => {
+  test('requires a sync only for entries, term and vote', () => {
     const { node, storage } = leader();
     node.propose(Buffer.from('x'));
     expect(carryOut(node, storage).mustSync).toBe(true);
@@ -302,7 +304,7 @@ describe('asynchronous writes', () => {
     return work!;
   }
 
-  test('answers to others travel with the write they wait for, in the order of the writes', () => {
+  test('attaches peer responses to the write they depend on, in write order', () => {
     const { node } = follower();
     node.step(append(2, 2n, 10, 1, [2]));
     const first = appendWork(node);
@@ -317,7 +319,7 @@ describe('asynchronous writes', () => {
     expect(second.responses.at(-1)).toMatchObject({ index: 12 });
   });
 
-  test('a vote leaves when the disk has it', () => {
+  test('sends a vote only once it is durable', () => {
     const { node } = follower();
     node.step(message(MessageType.MSG_VOTE, 1n, { from: 2n, term: 2, index: 10, logTerm: 1 }));
     const { messages } = node.ready();
@@ -326,12 +328,12 @@ describe('asynchronous writes', () => {
     ]);
   });
 
-  test('advance is not for it', () => {
+  test('advance() throws', () => {
     const { node } = follower();
     expect(() => node.advance()).toThrow('no ready');
   });
 
-  test('committed entries wait until they are durable here', () => {
+  test('committed entries wait until they are locally durable', () => {
     const { node, storage } = follower();
     node.step(append(2, 2n, 10, 1, [2]));
     const work = appendWork(node);
@@ -345,10 +347,10 @@ describe('asynchronous writes', () => {
     expect([node.appliedIndex, apply?.to]).toEqual([11, localApplyThread]);
   });
 
-  test('a late acknowledgement of a write that was overwritten by later terms does not count', () => {
+  test('ignores a late acknowledgment of a write that later terms overwrote', () => {
     const { node, storage } = follower();
-    // Term 2 writes entry 11; term 3 overwrites it; term 4's leader has term 2's entry 11 again.
-    // Three writes are under way.
+    // Term 2 writes entry 11, term 3 overwrites it, and the leader of term 4 restores the entry
+    // from term 2. All three writes are in progress.
     node.step(append(2, 2n, 10, 1, [2]));
     const first = appendWork(node);
     node.step(append(3, 3n, 10, 1, [3]));
@@ -360,8 +362,8 @@ describe('asynchronous writes', () => {
       ['3/11'],
       ['2/11'],
     ]);
-    // The first write is done, and its acknowledgement names what is in the log now: but the disk
-    // will hold term 3's entry yet.
+    // The first write completes and its acknowledgment matches the log, but the write from term 3
+    // has yet to overwrite it on disk.
     save(first, storage);
     node.step(first.responses.at(-1)!);
     expect(node.core.log.unstable.offset).toBe(11);
@@ -373,7 +375,7 @@ describe('asynchronous writes', () => {
     expect(storage.term(11)).toBe(2);
   });
 
-  test('acknowledgements that come in another order end in the same state', () => {
+  test('reordered acknowledgments lead to the same state', () => {
     const { node, storage } = follower();
     node.step(append(2, 2n, 10, 1, [2]));
     const first = appendWork(node);
@@ -402,7 +404,7 @@ describe('asynchronous writes', () => {
     expect([node.appliedIndex, node.core.log.applyingBytes]).toEqual([12, 0]);
   });
 
-  test('a term that changes while a write is under way asks for its acknowledgement again', () => {
+  test('a term change during a write requests a new acknowledgment', () => {
     const { node, storage } = follower();
     node.step(append(2, 2n, 10, 1, [2]));
     const first = appendWork(node);
@@ -417,7 +419,7 @@ describe('asynchronous writes', () => {
     expect(node.core.log.unstable.length).toBe(0);
   });
 
-  test('a snapshot that overtakes entries being applied makes their configuration changes void', () => {
+  test('skips configuration changes in entries that a snapshot superseded', () => {
     const { node, storage } = follower();
     const change = { ...entry(2, 11), type: EntryType.ENTRY_CONF_CHANGE, data: Buffer.from('v4') };
     node.step(
@@ -446,7 +448,7 @@ describe('configuration changes', () => {
     return node.applyConfChange(change(text), index)!;
   }
 
-  test('one at a time: a second is refused until the first is applied', () => {
+  test('rejects a second change until the first is applied', () => {
     const { node, storage } = leader();
     expect(node.proposeConfChange(change('v4'))).toBe('taken');
     expect(node.proposeConfChange(change('v5'))).toBe('refused');
@@ -462,7 +464,7 @@ describe('configuration changes', () => {
     expect(node.proposeConfChange(change('v5'))).toBe('taken');
   });
 
-  test('a new leader takes none before it has applied those it found in its log', () => {
+  test('a new leader rejects changes until it has applied those already in its log', () => {
     const storage = storageWith(three);
     storage.append([{ ...entry(1, 11, 'v4'), type: EntryType.ENTRY_CONF_CHANGE }]);
     const node = nodeWith({ storage });
@@ -477,7 +479,7 @@ describe('configuration changes', () => {
     expect(node.proposeConfChange(change('v5'))).toBe('taken');
   });
 
-  test('nobody campaigns who has one to apply: others may vote by now', () => {
+  test('a member with an unapplied change does not campaign', () => {
     const storage = storageWith(three);
     storage.append([{ ...entry(1, 11), type: EntryType.ENTRY_CONF_CHANGE }]);
     storage.setHardState({ term: 1, vote: 0n, commit: 11 });
@@ -486,7 +488,7 @@ describe('configuration changes', () => {
     expect([node.role, node.term]).toEqual([Role.follower, 1]);
   });
 
-  test('a learner does not count for a majority', () => {
+  test('a learner does not count toward the quorum', () => {
     const storage = storageWith([1n, 2n]);
     storage.setConfState({ ...emptyConfState(), voters: [1n, 2n], learners: [3n] });
     const node = nodeWith({ storage });
@@ -497,7 +499,7 @@ describe('configuration changes', () => {
     expect(node.committedIndex).toBe(11);
   });
 
-  test('what cannot be decoded or would leave no voter is refused', () => {
+  test('rejects changes that are malformed or remove all voters', () => {
     const { node } = leader();
     const garbage = { ...entry(0, 0, '?'), type: EntryType.ENTRY_CONF_CHANGE_V2 };
     expect(node.step(message(MessageType.MSG_PROP, 1n, { from: 2n, entries: [garbage] }))).toBe('refused');
@@ -516,18 +518,18 @@ describe('configuration changes', () => {
     expect(node.proposeConfChange(change('v4'))).toBe('taken');
   });
 
-  test('a change of member 0 is none', () => {
+  test('a change to member 0 is a no-op', () => {
     const { node } = leader();
     expect(applied(node, 'v0', 12).voters).toEqual(three);
   });
 
-  test('a change that cannot be applied is a broken invariant', () => {
+  test('a committed change that cannot be applied violates an invariant', () => {
     const { node } = leader();
     expect(() => applied(node, 'r1 r2', 12)).not.toThrow();
     expect(() => applied(node, 'v9', 12)).toThrow('cannot be applied');
   });
 
-  test('fewer voters may commit at once, and confirm reads that waited', () => {
+  test('removing a voter can immediately commit entries and confirm pending reads', () => {
     const { node, storage } = leader({ storage: storageWith([1n, 2n]) });
     node.propose(Buffer.from('x'));
     settle(node, storage);
@@ -538,7 +540,7 @@ describe('configuration changes', () => {
     expect(node.ready().readStates).toMatchObject([{ index: 11 }]);
   });
 
-  test('a joint configuration is left once, however many entries are applied meanwhile', () => {
+  test('leaves a joint configuration once, however many entries are applied in between', () => {
     const { node, storage } = leader({ storage: storageWith(three), maxCommittedSizePerReady: 1 });
     node.proposeConfChange(change('v4', ConfChangeTransition.CONF_CHANGE_TRANSITION_JOINT_IMPLICIT));
     node.proposeBatch([Buffer.from('x'), Buffer.from('y')]);
@@ -564,7 +566,7 @@ describe('configuration changes', () => {
     ]);
   });
 
-  test('a transfer to a member that is removed ends', () => {
+  test('aborts a leadership transfer when its target is removed', () => {
     const { node, storage } = leader();
     node.propose(Buffer.from('x'));
     settle(node, storage);
@@ -574,7 +576,7 @@ describe('configuration changes', () => {
     expect(node.propose(Buffer.from('y'))).toBe(true);
   });
 
-  test('a restart knows that a change is committed when a later one is in the log', () => {
+  test('infers on restart that a change is committed when a later one is in the log', () => {
     const storage = storageWith(three);
     const changeAt = (index: number, text: string) => ({
       ...entry(2, index, text),
@@ -587,7 +589,7 @@ describe('configuration changes', () => {
 });
 
 describe('restart', () => {
-  test('goes on from what was applied, although the stored commit index lags', () => {
+  test('resumes from the applied index even if the stored commit index lags', () => {
     const storage = storageWith(three);
     storage.append(entriesOf(11, [2, 2, 2]));
     storage.setHardState({ term: 2, vote: 3n, commit: 10 });
@@ -597,13 +599,13 @@ describe('restart', () => {
     expect(node.ready().committedEntries.map((each) => each.index)).toEqual([13]);
   });
 
-  test('from a commit index beyond the log is refused: acknowledged entries are lost', () => {
+  test('fails if the commit index is beyond the log, which means entries were lost', () => {
     const storage = storageWith(three);
     storage.setHardState({ term: 2, vote: 0n, commit: 15 });
     expect(() => nodeWith({ storage })).toThrow('beyond the last index');
   });
 
-  test('the vote of the term is kept', () => {
+  test('preserves the vote of the current term', () => {
     const storage = storageWith(three);
     storage.setHardState({ term: 5, vote: 2n, commit: 10 });
     const node = nodeWith({ storage });
@@ -616,7 +618,7 @@ describe('restart', () => {
 });
 
 describe('reads', () => {
-  test('a delayed answer does not confirm a later read with the same context', () => {
+  test('a delayed response does not confirm a later read with the same context', () => {
     const { node, storage } = leader();
     const context = Buffer.from('same');
     const contextOfRound = (): Buffer => ofType(settle(node, storage), MessageType.MSG_HEARTBEAT)[0]!.context;
@@ -635,7 +637,7 @@ describe('reads', () => {
     expect(carryOut(node, storage).readStates).toEqual([{ index: 11, requestContext: context }]);
   });
 
-  test('a deposed leader forgets its reads, confirmed in part or not begun', () => {
+  test('a deposed leader drops its pending and partially confirmed reads', () => {
     const { node, storage } = leader();
     node.readIndex(Buffer.from('r'));
     node.step(message(MessageType.MSG_HEARTBEAT, 1n, { from: 2n, term: 9 }));
@@ -671,7 +673,7 @@ describe('reads', () => {
 });
 
 describe('terms', () => {
-  test('what a leader knew about its followers does not outlive its term', () => {
+  test('resets follower progress when the term changes', () => {
     const { node, storage } = leader();
     expect(node.progress(2n)).toMatchObject({ match: 11 });
     node.step(message(MessageType.MSG_HEARTBEAT, 1n, { from: 2n, term: 9 }));
@@ -680,7 +682,7 @@ describe('terms', () => {
     expect([...node.status().progress.values()].map(({ match }) => match)).toEqual([12, 0, 0]);
   });
 
-  test('a deposed leader hears of the new term from members that follow it, and from those that cannot campaign', () => {
+  test('a deposed leader learns the new term from its followers and from members that cannot campaign', () => {
     const answers = (config: { preVote: boolean; checkQuorum: boolean; learner: boolean }): Message[] => {
       const { learner, ...rest } = config;
       const storage = storageWith([2n, 3n]);
@@ -695,11 +697,11 @@ describe('terms', () => {
     expect(answers({ preVote: true, checkQuorum: false, learner: false })).toMatchObject(told);
     expect(answers({ preVote: false, checkQuorum: true, learner: false })).toMatchObject(told);
     expect(answers({ preVote: false, checkQuorum: false, learner: true })).toMatchObject(told);
-    // This one can campaign, and the others will listen.
+    // This member can campaign, and its peers will respond to its vote requests.
     expect(answers({ preVote: false, checkQuorum: false, learner: false })).toEqual([]);
   });
 
-  test('a candidate that lags behind in terms is told', () => {
+  test('sends the current term to a candidate with a lower term', () => {
     const storage = storageWith(three);
     storage.setHardState({ term: 5, vote: 0n, commit: 10 });
     const node = nodeWith({ storage });
@@ -711,7 +713,7 @@ describe('terms', () => {
     ]);
   });
 
-  test('a pre-vote is given without following its term', () => {
+  test('grants a pre-vote without adopting its term', () => {
     const storage = storageWith(three);
     const node = nodeWith({ storage });
     node.step(message(MessageType.MSG_PRE_VOTE, 1n, { from: 3n, term: 7, index: 10, logTerm: 1 }));
@@ -719,7 +721,7 @@ describe('terms', () => {
     expect(node.term).toBe(1);
   });
 
-  test('a late grant of a pre-vote for a term that has come does not count', () => {
+  test('ignores a late pre-vote grant for a term that has already started', () => {
     const storage = storageWith(three);
     const node = nodeWith({ storage });
     node.campaign();
@@ -732,14 +734,14 @@ describe('terms', () => {
 });
 
 describe('time', () => {
-  test('a leader that hears from no quorum for an election time-out steps down', () => {
+  test('a leader steps down after an election timeout without quorum contact', () => {
     const { node, storage } = leader();
     for (let i = 0; i < 20; i++) node.tick();
     settle(node, storage);
     expect([node.role, node.leader, node.term]).toEqual([Role.follower, 0n, 2]);
   });
 
-  test('a leader that hears from a quorum stays', () => {
+  test('a leader with quorum contact does not step down', () => {
     const { node, storage } = leader();
     for (let i = 0; i < 50; i++) {
       node.tick();
@@ -749,7 +751,7 @@ describe('time', () => {
     expect(node.role).toBe(Role.leader);
   });
 
-  test('a follower campaigns between one and two election time-outs after the last word of its leader', () => {
+  test('a follower campaigns one to two election timeouts after the last leader message', () => {
     const ticksUntilCampaign = (draw: number): number => {
       const node = new RawNode({
         id: 1n,
@@ -769,7 +771,7 @@ describe('time', () => {
     expect([0, 4, 99].map(ticksUntilCampaign)).toEqual([10, 14, 19]);
   });
 
-  test('word of a leader, and a vote given to a candidate, start the wait anew', () => {
+  test('a leader message or a granted vote resets the election timer', () => {
     const node = nodeWith({ storage: storageWith(three) });
     const ticksUntilCampaign = (): number => {
       let ticks = 0;
@@ -783,7 +785,7 @@ describe('time', () => {
     for (let i = 0; i < 6; i++) node.tick();
     heartbeat();
     expect(ticksUntilCampaign()).toBe(10);
-    // The first request brings the term and is refused, for its log is old; the second is granted.
+    // The first request raises the term and is rejected for its stale log. The second is granted.
     const request = (from: bigint, index: number): Message =>
       message(MessageType.MSG_VOTE, 1n, { from, term: 3, index, logTerm: 1 });
     node.step(request(2n, 5));
@@ -792,7 +794,7 @@ describe('time', () => {
     expect(ticksUntilCampaign()).toBe(10);
   });
 
-  test('a leader sends heartbeats before they are due when it is told to, others send none', () => {
+  test('beat() sends heartbeats early on the leader and does nothing on other members', () => {
     const { node, storage } = leader();
     node.beat();
     expect(ofType(settle(node, storage), MessageType.MSG_HEARTBEAT).map(({ to }) => to)).toEqual([2n, 3n]);
@@ -801,7 +803,7 @@ describe('time', () => {
     expect(follower.hasReady()).toBe(false);
   });
 
-  test('a heartbeat commits nothing that its follower is not known to have', () => {
+  test('a heartbeat never commits beyond the follower’s match index', () => {
     const { node, storage } = leader();
     node.propose(Buffer.from('x'));
     settle(node, storage);
@@ -824,7 +826,7 @@ describe('time', () => {
     expect([node.role, node.learner, node.term]).toEqual([Role.follower, true, 1]);
   });
 
-  test('a transfer waits until the member has everything', () => {
+  test('a leadership transfer waits until the target has caught up', () => {
     const { node, storage } = leader();
     node.propose(Buffer.from('x'));
     node.propose(Buffer.from('y'));
@@ -836,7 +838,7 @@ describe('time', () => {
     expect(ofType(settle(node, storage), MessageType.MSG_TIMEOUT_NOW)).toMatchObject([{ to: 3n }]);
   });
 
-  test('a transfer does not keep a cut off leader in office', () => {
+  test('a leadership transfer does not keep a partitioned leader from stepping down', () => {
     const { node, storage } = leader();
     node.propose(Buffer.from('x'));
     for (let i = 0; i < 20; i++) {
@@ -847,7 +849,7 @@ describe('time', () => {
     expect(node.role).toBe(Role.follower);
   });
 
-  test('time-outs are drawn from the injected chance only', () => {
+  test('timeouts depend only on the injected random source', () => {
     const node = new RawNode({
       id: 1n,
       storage: storageWith(three),
@@ -860,7 +862,7 @@ describe('time', () => {
 });
 
 describe('a follower', () => {
-  test('answers an append from before its commit index with that index, compacted or not', () => {
+  test('responds to an append below its commit index with that index, even if compacted', () => {
     const storage = storageWith(three);
     const node = nodeWith({ storage });
     node.step(
@@ -869,7 +871,7 @@ describe('a follower', () => {
     expect(settle(node, storage)).toMatchObject([{ type: MessageType.MSG_APP_RESP, index: 10, reject: false }]);
   });
 
-  test('keeps its log when it has the entry a snapshot ends with, and commits up to it', () => {
+  test('keeps its log and commits up to a snapshot whose last entry it already has', () => {
     const storage = storageWith(three);
     const node = nodeWith({ storage });
     const entries = entriesOf(11, [2, 2, 2]);
@@ -897,7 +899,7 @@ describe('snapshots', () => {
     return made;
   }
 
-  test('go to a member that needs what was compacted away, once', () => {
+  test('are sent once to a member that needs compacted entries', () => {
     const { node, storage } = lagging(storageWith(three));
     const heard = (): void => {
       node.step(message(MessageType.MSG_HEARTBEAT_RESP, 1n, { from: 3n, term: 2 }));
@@ -913,7 +915,7 @@ describe('snapshots', () => {
     expect(node.progress(3n)).toMatchObject({ match: 12, next: 13, paused: false });
   });
 
-  test('that stand behind what was asked for are followed by what comes after them', () => {
+  test('that are newer than requested resume replication after their actual index', () => {
     const { node, storage } = lagging(storageWith(three));
     node.step(message(MessageType.MSG_HEARTBEAT_RESP, 1n, { from: 3n, term: 2 }));
     settle(node, storage);
@@ -932,7 +934,7 @@ describe('snapshots', () => {
     expect(sent).toMatchObject([{ index: 13, entries: [{ index: 14 }] }]);
   });
 
-  test('are not waited for when the log alone can go on from what the member has', () => {
+  test('are not awaited once the member can catch up from the log', () => {
     const { node, storage } = leader();
     node.proposeBatch([Buffer.from('x'), Buffer.from('y')]);
     settle(node, storage);
@@ -950,7 +952,7 @@ describe('snapshots', () => {
     ]);
   });
 
-  test('are not made for members that were not heard from', () => {
+  test('are not created for inactive members', () => {
     const { node, storage } = lagging(storageWith(three));
     for (let i = 0; i < 10; i++) node.tick();
     settle(node, storage);
@@ -959,7 +961,7 @@ describe('snapshots', () => {
     expect(ofType(settle(node, storage), MessageType.MSG_SNAP)).toEqual([]);
   });
 
-  test('reports about members that wait for none are ignored', () => {
+  test('ignores status reports for members with no pending snapshot', () => {
     const { node } = leader();
     node.reportSnapshot(2n, false);
     node.reportSnapshot(9n, true);
@@ -967,7 +969,7 @@ describe('snapshots', () => {
     expect(node.progress(2n)).toMatchObject({ next: 12, paused: false });
   });
 
-  test('keep a member from campaigning until they are in place', () => {
+  test('prevent a member from campaigning until they are installed', () => {
     const storage = storageWith(three);
     const node = nodeWith({ storage });
     const confState = { ...emptyConfState(), voters: [...three] };
@@ -981,7 +983,7 @@ describe('snapshots', () => {
     expect(node.role).toBe(Role.preCandidate);
   });
 
-  test('are taken once: whoever received the state is told whether it will be put in place', () => {
+  test('are accepted once, and restore() reports whether they will be installed', () => {
     const storage = storageWith(three);
     const node = nodeWith({ storage });
     const metadata = { confState: { ...emptyConfState(), voters: [...three] }, index: 20, term: 2 };
@@ -992,7 +994,7 @@ describe('snapshots', () => {
     expect([offer(2), offer(1)]).toEqual([false, false]);
   });
 
-  test('that do not name this member, or nothing at all, are ignored', () => {
+  test('that are empty or omit the local member are ignored', () => {
     const storage = storageWith(three);
     const node = nodeWith({ storage });
     const confState = { ...emptyConfState(), voters: [2n, 3n] };

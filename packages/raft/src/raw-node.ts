@@ -1,13 +1,14 @@
 /**
- * The entrance to the raft core: its owner puts in ticks, messages and proposals, and takes out
- * readies, which say what is to be done. Everything is synchronous and happens on the caller's
- * stack; nothing is done between calls.
+ * The public interface of the Raft core. The caller feeds in ticks, messages and proposals, and
+ * takes out Ready batches that describe the work to do. All methods are synchronous, and nothing
+ * runs between calls.
  *
- *   asynchronous writes   while (hasReady()) { r = ready(); route r.messages; }     then step() the answers of the local threads
+ *   asynchronous writes   while (hasReady()) { r = ready(); route r.messages; }
+ *                         then step() the responses of the local threads
  *   synchronous writes    while (hasReady()) { r = ready(); save, send, apply r; advance(); }
  *
- * Members write asynchronously. Synchronous writes are for tests: etcd's published test scripts of
- * raft use both. Input that arrives between ready() and advance() shows in the next ready.
+ * The server uses asynchronous writes. Synchronous writes exist for tests, because etcd's Raft test
+ * scripts use both modes. Input between ready() and advance() appears in the next Ready.
  */
 import { invariant, type MemberId, noMember } from '@quorate/base';
 import type { ConfChange, ConfChangeV2, ConfState, Entry, HardState, Message } from '@quorate/proto';
@@ -39,20 +40,21 @@ import {
 } from './types.ts';
 
 /**
- * The result of a message handed to step(): a StepResult, or the reason why it was ignored.
- * `wrongTarget`: it is for another member, whose address this one may have inherited. `localOnly`:
- * it is of a kind that never comes from another member, or lacks the term that it would have.
- * `unknownPeer`: an answer from someone who is not in the configuration.
+ * Result of step(): a StepResult, or the reason the message was ignored.
+ *
+ * - `wrongTarget`: it is addressed to another member, possibly a previous owner of this address.
+ * - `localOnly`: its type is never sent by peers, or it lacks a required term.
+ * - `unknownPeer`: it is a response from a member outside the configuration.
  */
 export type StepOutcome = StepResult | 'wrongTarget' | 'localOnly' | 'unknownPeer';
 
 export class RawNode {
-  /** The state machine itself, for this package's tests; owners have no use for it. */
+  /** The underlying state machine, exposed only for this package's tests. */
   readonly core: Raft;
   readonly #async: boolean;
   #softState: SoftState;
   #hardState: HardState;
-  /** Own answers and acknowledgements of the ready under way, stepped by advance(). */
+  /** Self-addressed responses of the current Ready, which advance() steps. */
   #onAdvance: Message[] | undefined;
 
   constructor(config: RaftConfig) {
@@ -62,17 +64,15 @@ export class RawNode {
     this.#hardState = this.core.hardState;
   }
 
-  // ── input
-  // ──────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── input ──
 
-  /** One tick of the logical clock passed. */
+  /** Advances the logical clock by one tick. */
   tick(): void {
     this.core.tick();
   }
 
   /**
-   * Takes in a message from another member or, with asynchronous writes, an answer of a local
-   * thread.
+   * Processes a message from a peer or, with asynchronous writes, a response from a local thread.
    */
   step(message: Message): StepOutcome {
     const { type, from, to } = message;
@@ -85,8 +85,9 @@ export class RawNode {
   }
 
   /**
-   * Takes in a leader's snapshot, whose state is ready to be put in place. True when it will be:
-   * the next ready has it. False when the log needs none, or the leader was deposed.
+   * Steps a snapshot message whose data is ready to install. Returns true if the snapshot was
+   * accepted and will be in the next Ready, and false if it is not needed or its sender was
+   * deposed.
    */
   restore(message: Message): boolean {
     this.step(message);
@@ -95,16 +96,16 @@ export class RawNode {
   }
 
   /**
-   * Proposes `data`, which the log owns from now on. False when it was dropped: no leader, a
-   * transfer under way, a limit.
+   * Proposes `data` and takes ownership of the buffer. Returns false if the proposal was dropped
+   * because there is no leader, a transfer is in progress or a limit was reached.
    */
   propose(data: Buffer): boolean {
     return this.#propose([newEntry(EntryType.ENTRY_NORMAL, data)]) === 'taken';
   }
 
   /**
-   * Proposes many payloads as one append: one message per follower, one log write. All or none are
-   * taken.
+   * Proposes several payloads as one append, with one message per follower and one log write.
+   * Either all or none are accepted.
    */
   proposeBatch(datas: readonly Buffer[]): boolean {
     if (datas.length === 0) return true;
@@ -114,10 +115,10 @@ export class RawNode {
   }
 
   /**
-   * Proposes a configuration change. `refused`: the leader is this member and the change is not
-   * allowed now (another one may not be applied, it does not fit the configuration, nothing is
-   * committed in this term yet); an empty entry took its place. A follower forwards it and only
-   * knows that it did.
+   * Proposes a configuration change. The leader returns `rejected` and appends an empty entry
+   * instead if another change may be unapplied, the change is invalid for the current
+   * configuration, or nothing is committed in this term yet. A follower only reports whether it
+   * forwarded the change.
    */
   proposeConfChange(change: ConfChange | ConfChangeV2): StepResult {
     const { v1, v2 } = this.core.config.confChangeCodec;
@@ -129,26 +130,25 @@ export class RawNode {
   }
 
   /**
-   * Makes a committed configuration change take effect; to be called when its entry, at `index`, is
-   * applied, in order. To refuse a committed change, apply one that names member 0 instead. Returns
-   * the configuration now in force, to be stored with the applied state; undefined, and nothing
-   * changes, when a snapshot that was accepted meanwhile includes the entry: its state is about to
-   * replace the one being applied to.
+   * Applies the committed configuration change at `index`. Call it in log order. To cancel a
+   * committed change, apply one with member id 0 instead. Returns the new configuration, which must
+   * be stored with the applied state. Returns undefined and does nothing if an accepted snapshot
+   * already covers the entry.
    */
   applyConfChange(change: ConfChange | ConfChangeV2, index: number): ConfState | undefined {
     if (index <= this.core.log.overtakenTo()) return undefined;
     return applyConfChange(this.core, asV2(change));
   }
 
-  /** Campaigns now, if this member may. */
+  /** Starts a campaign immediately if this member is eligible. */
   campaign(): void {
     this.core.step(this.#own(MessageType.MSG_HUP));
   }
 
   /**
-   * Asks for an index at which a linearizable read may run; it comes with `context` in a later
-   * ready's readStates, or never: then ask again, with another context. False when there is no
-   * leader to ask, or it has too many reads waiting.
+   * Requests a read index for a linearizable read. The result arrives with `context` in the
+   * readStates of a later Ready. The request can be lost; retry it with a new context. Returns
+   * false if there is no leader or too many reads are pending.
    */
   readIndex(context: Buffer): boolean {
     const message = this.#own(MessageType.MSG_READ_INDEX);
@@ -157,8 +157,8 @@ export class RawNode {
   }
 
   /**
-   * Asks the leader to hand leadership to `id`. False when there is no leader, or `id` cannot lead
-   * or does already.
+   * Requests a leadership transfer to `id`. Returns false if there is no leader, or if `id` cannot
+   * lead or is already the leader.
    */
   transferLeader(id: MemberId): boolean {
     const message = this.#own(MessageType.MSG_TRANSFER_LEADER);
@@ -167,28 +167,27 @@ export class RawNode {
   }
 
   /**
-   * Gives leadership up without naming a successor: for a leader that has reason to think that
-   * others should lead, such as a disk or a processor that stood still. Nothing when it does not
-   * lead.
+   * Steps down without choosing a successor, for example after a disk or CPU stall. Does nothing on
+   * a non-leader.
    */
   stepDown(): void {
     if (this.core.role === Role.leader) this.core.becomeFollower(this.core.term, noMember);
   }
 
   /**
-   * Stops to hold on to the present leader, when there is reason to believe that it is dead: helps
-   * others to be elected early.
+   * Forgets a leader that is suspected to be dead, so that this member can grant votes before its
+   * election timeout.
    */
   forgetLeader(): void {
     this.core.step(this.#own(MessageType.MSG_FORGET_LEADER));
   }
 
-  /** Sends the others a heartbeat before the next one is due. Nothing when it does not lead. */
+  /** Sends heartbeats immediately. Does nothing on a non-leader. */
   beat(): void {
     if (this.core.role === Role.leader) this.core.step(this.#own(MessageType.MSG_BEAT));
   }
 
-  /** A message to `id` could not be sent. */
+  /** Reports that a message to `id` could not be sent. */
   reportUnreachable(id: MemberId): void {
     const message = this.#own(MessageType.MSG_UNREACHABLE);
     message.from = id;
@@ -196,9 +195,9 @@ export class RawNode {
   }
 
   /**
-   * The state that is on its way to `id` stands at `index`, beyond what the message named: entries
-   * are sent behind it later. Without this they would begin where the log may be compacted by then,
-   * and another snapshot would follow.
+   * Reports that the snapshot being sent to `id` is at `index`, newer than the message stated, so
+   * that replication resumes after it. Otherwise it could resume at an index that is compacted by
+   * then and trigger another snapshot.
    */
   snapshotStandsAt(id: MemberId, index: number): void {
     const progress = this.core.tracker.progress.get(id);
@@ -206,8 +205,8 @@ export class RawNode {
   }
 
   /**
-   * The snapshot for `id` was delivered, or was not. Must be called once for every snapshot sent,
-   * or `id` gets nothing more.
+   * Reports whether the snapshot for `id` was delivered. Must be called once for every snapshot
+   * sent, or replication to `id` stays paused.
    */
   reportSnapshot(id: MemberId, ok: boolean): void {
     const message = this.#own(MessageType.MSG_SNAP_STATUS);
@@ -228,10 +227,9 @@ export class RawNode {
     return message;
   }
 
-  // ── output
-  // ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── output ──
 
-  /** Whether ready() has something to say. Cheap. */
+  /** Returns whether ready() has work to return. Cheap to call. */
   hasReady(): boolean {
     const { core } = this;
     const { log } = core;
@@ -248,8 +246,8 @@ export class RawNode {
   }
 
   /**
-   * Takes the next batch of work; what it contains counts as handed out. With synchronous writes
-   * advance() must follow.
+   * Returns the next batch of work and marks it in progress. With synchronous writes, advance()
+   * must follow.
    */
   ready(): Ready {
     invariant(this.#onAdvance === undefined, 'a ready was taken and not advanced');
@@ -273,7 +271,7 @@ export class RawNode {
     return ready;
   }
 
-  /** The last ready was carried out. Only with synchronous writes, which tests use. */
+  /** Acknowledges that the last Ready was processed. Only valid with synchronous writes. */
   advance(): void {
     const answers = this.#onAdvance;
     invariant(answers !== undefined, 'no ready to advance');
@@ -288,8 +286,7 @@ export class RawNode {
   }
 
   /**
-   * Keeps this member's answers to itself until the ready was carried out; answers to others are
-   * sent with it.
+   * Defers self-addressed responses until advance(). Responses to peers are sent with the Ready.
    */
   #holdBackOwnAnswers(ready: Ready): void {
     const { core } = this;
@@ -329,8 +326,7 @@ export class RawNode {
     return !isEmptyHardState(core.hardState);
   }
 
-  // ── views: cheap enough for every turn
-  // ─────────────────────────────────────────────────────────────────────────────────────
+  // ── accessors: cheap enough to call on every event loop iteration ──
 
   get id(): MemberId {
     return this.core.id;
@@ -349,7 +345,9 @@ export class RawNode {
     return this.core.leader !== noMember;
   }
 
-  /** Whether this member follows a leader from which it heard nothing for an election time-out. */
+  /**
+   * Whether this member is a follower that has not heard from its leader for an election timeout.
+   */
   get isLeaderSilent(): boolean {
     const { role, electionElapsed, config } = this.core;
     return role === Role.follower && this.hasLeader && electionElapsed >= config.electionTicks;
@@ -359,7 +357,7 @@ export class RawNode {
     return this.core.role;
   }
 
-  /** Whether this member is a learner in the configuration in force. */
+  /** Whether this member is a learner in the current configuration. */
   get learner(): boolean {
     return this.core.learner;
   }
@@ -377,9 +375,8 @@ export class RawNode {
   }
 
   /**
-   * Whether a configuration change may be proposed now: always on others than the leader, who do
-   * not know. A leader waits until an earlier one is applied, and until it committed an entry of
-   * its own term.
+   * Whether a configuration change can be proposed now. The leader must first apply any earlier
+   * change and commit an entry in its term. Always true on non-leaders, which cannot tell.
    */
   get mayChangeConfiguration(): boolean {
     const { role, pendingConfIndex, log, committedInTerm, tracker } = this.core;
@@ -387,24 +384,24 @@ export class RawNode {
     return pendingConfIndex <= log.applied && (committedInTerm || tracker.isSingleton);
   }
 
-  /** A leader's view of member `id`; undefined for strangers and on others than the leader. */
+  /** Returns the leader's view of member `id`, or undefined for non-members and on non-leaders. */
   progress(id: MemberId): ProgressView | undefined {
     if (this.core.leader !== this.core.id) return undefined;
     return this.core.tracker.progress.get(id)?.view();
   }
 
-  /** The configuration in force. */
+  /** Returns the current configuration. */
   confState(): ConfState {
     return this.core.tracker.confState();
   }
 
-  /** Everything at once, copied. */
+  /** Returns a copy of the full Raft status. */
   status(): RaftStatus {
     return statusOf(this.core);
   }
 }
 
-/** Kinds that a member sends only to itself. */
+/** Returns whether a message type is local, never sent over the network. */
 function isLocalType(type: number): boolean {
   switch (type) {
     case MessageType.MSG_HUP:
@@ -423,12 +420,12 @@ function isLocalType(type: number): boolean {
   }
 }
 
-/** Kinds that are for the leader of any term. */
+/** Returns whether a message type is forwarded to the leader without a term. */
 function isTermless(type: number): boolean {
   return type === MessageType.MSG_PROP || type === MessageType.MSG_READ_INDEX;
 }
 
-/** Kinds that only make sense from a member of the configuration. */
+/** Returns whether a message type is a response, which only configured members may send. */
 function isAnswer(type: number): boolean {
   switch (type) {
     case MessageType.MSG_APP_RESP:

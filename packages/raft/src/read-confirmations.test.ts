@@ -13,7 +13,7 @@ function confirmed(reads: ReadConfirmations, voters = three): string[] {
   return reads.takeConfirmed(voters).map(({ request, index }) => `${request.context.toString()}@${index}`);
 }
 
-test('a read needs a majority, of which the leader is one', () => {
+test('a read needs a quorum, counting the leader', () => {
   const reads = new ReadConfirmations(1n);
   const context = read(reads, 5, 'a');
   expect(confirmed(reads)).toEqual([]);
@@ -22,7 +22,7 @@ test('a read needs a majority, of which the leader is one', () => {
   expect(confirmed(reads)).toEqual([]);
 });
 
-test('a leader that does not vote does not count', () => {
+test('a non-voting leader does not count toward the quorum', () => {
   const reads = new ReadConfirmations(1n);
   const voters = { incoming: [2n, 3n], outgoing: [] };
   const context = read(reads, 5, 'a');
@@ -43,7 +43,7 @@ test('both halves of a joint configuration must confirm', () => {
   expect(confirmed(reads, joint)).toEqual(['a@5']);
 });
 
-test('an answer to a later read confirms the earlier ones, not the other way round', () => {
+test('a response to a later read confirms earlier reads, but not vice versa', () => {
   const reads = new ReadConfirmations(1n);
   const first = read(reads, 5, 'a');
   const second = read(reads, 6, 'b');
@@ -54,7 +54,7 @@ test('an answer to a later read confirms the earlier ones, not the other way rou
   expect(confirmed(reads)).toEqual([]);
 });
 
-test('answers to different reads add up to what all of them confirm', () => {
+test('combines responses to different rounds', () => {
   const reads = new ReadConfirmations(1n);
   const voters = { incoming: [1n, 2n, 3n, 4n, 5n], outgoing: [] };
   const first = read(reads, 5, 'a');
@@ -64,7 +64,7 @@ test('answers to different reads add up to what all of them confirm', () => {
   expect(confirmed(reads, voters)).toEqual(['a@5']);
 });
 
-test('a late answer does not confirm a later read that reuses the context', () => {
+test('a late response does not confirm a later read that reuses the context', () => {
   const reads = new ReadConfirmations(1n);
   const first = read(reads, 5, 'same');
   reads.acknowledge(2n, first);
@@ -76,7 +76,7 @@ test('a late answer does not confirm a later read that reuses the context', () =
   expect(confirmed(reads)).toEqual(['same@9']);
 });
 
-test('after a reset neither reads nor answers of before count', () => {
+test('a reset discards earlier reads and responses', () => {
   const reads = new ReadConfirmations(1n);
   const before = read(reads, 5, 'a');
   reads.reset();
@@ -86,7 +86,7 @@ test('after a reset neither reads nor answers of before count', () => {
   expect(reads.pending).toBe(1);
 });
 
-test('answers nobody asked for are ignored', () => {
+test('ignores unsolicited responses', () => {
   const reads = new ReadConfirmations(1n);
   read(reads, 5, 'a');
   reads.acknowledge(2n, Buffer.from('nonsense'));
@@ -94,7 +94,7 @@ test('answers nobody asked for are ignored', () => {
   expect(confirmed(reads)).toEqual([]);
 });
 
-test('periodic heartbeats carry the newest read that waits', () => {
+test('periodic heartbeats carry the newest pending round', () => {
   const reads = new ReadConfirmations(1n);
   expect(reads.lastPendingContext()).toBeUndefined();
   read(reads, 5, 'a');
@@ -102,7 +102,7 @@ test('periodic heartbeats carry the newest read that waits', () => {
   expect(reads.lastPendingContext()).toEqual(newest);
 });
 
-test('the number of reads under way is bounded', () => {
+test('limits the number of pending reads', () => {
   const reads = new ReadConfirmations(1n);
   for (let i = 0; i < pendingReadsMax; i++) read(reads, i, 'x');
   expect(() => read(reads, 0, 'y')).toThrow('too many reads');

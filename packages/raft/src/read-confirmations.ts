@@ -1,25 +1,23 @@
 /**
- * Counts who confirmed that the leader still leads, for linearizable reads (Raft thesis 6.4). A
- * read is safe at the commit index of the moment it arrived, once a majority has confirmed, by
- * answering a heartbeat sent after that moment, that the leader still leads.
+ * Tracks leadership confirmations for linearizable reads (Raft thesis 6.4). A read is safe at the
+ * commit index recorded on its arrival once a quorum has responded to a heartbeat sent after that.
  *
- * Every read gets a round number of its own, which its heartbeat carries and the answer brings
- * back. Callers' contexts are not used for that: a caller that reuses one, or an answer to an
- * earlier attempt that arrives late, cannot confirm a later read. Round numbers ascend, so an
- * answer to a round confirms all earlier ones, and "which rounds does a majority confirm" is the
- * same arithmetic as the commit index. Numbers are only compared within a term: answers of another
- * term never get here.
+ * Each read gets its own round number, which heartbeats carry and responses echo. Caller contexts
+ * are not used for this, so a reused context or a late response cannot confirm a later read. Round
+ * numbers increase, so a response confirms all earlier rounds, and the confirmed round is computed
+ * like the commit index. Rounds are only compared within a term: responses from other terms are
+ * filtered out earlier.
  */
 import { invariant, type MemberId } from '@quorate/base';
 import { type AckIndexer, type JointVoters, jointCommitted } from './quorum.ts';
 
-/** A read that a member, or this one, asked for. */
+/** A ReadIndex request from a peer or the local member. */
 export interface ReadRequest {
   readonly from: MemberId;
   readonly context: Buffer;
 }
 
-/** A read under way, or done. */
+/** A pending or confirmed read and its round number. */
 export interface ReadRound {
   readonly number: number;
   /** Commit index when the read arrived. */
@@ -28,12 +26,12 @@ export interface ReadRound {
 }
 
 /**
- * Reads a leader keeps at once, waiting for confirmation or for its first commit; further ones are
- * dropped and asked again.
+ * Maximum number of reads waiting on the leader for confirmation or for its first commit. Further
+ * reads are dropped and must be retried.
  */
 export const pendingReadsMax = 4096;
 
-/** Bytes of a round number in a heartbeat's context. */
+/** Encoded size of a round number in a heartbeat context. */
 const roundBytes = 6;
 
 export class ReadConfirmations implements AckIndexer {
@@ -50,23 +48,20 @@ export class ReadConfirmations implements AckIndexer {
     return this.#rounds.length;
   }
 
-  /**
-   * Notes a read that arrived when `index` was committed. Heartbeats sent from now on can confirm
-   * it.
-   */
+  /** Records a read that arrived at commit index `index`. Any later heartbeat can confirm it. */
   add(index: number, request: ReadRequest): void {
     invariant(this.#rounds.length < pendingReadsMax, 'too many reads under way', { pending: this.#rounds.length });
     this.#lastRound++;
     this.#rounds.push({ number: this.#lastRound, index, request });
   }
 
-  /** Context for heartbeats: the newest round that waits; undefined when none does. */
+  /** Returns the heartbeat context for the newest pending round, or undefined if there is none. */
   lastPendingContext(): Buffer | undefined {
     const last = this.#rounds[this.#rounds.length - 1];
     return last === undefined ? undefined : encodeRound(last.number);
   }
 
-  /** A member answered a heartbeat with this context. */
+  /** Records a heartbeat response with the given context. */
   acknowledge(from: MemberId, context: Buffer): void {
     if (context.length !== roundBytes) return;
     const round = context.readUIntBE(0, roundBytes);
@@ -77,7 +72,7 @@ export class ReadConfirmations implements AckIndexer {
     return id === this.#self ? this.#lastRound : this.#acked.get(id);
   }
 
-  /** Takes the rounds that a quorum of `voters` has confirmed, in order of arrival. */
+  /** Removes and returns the rounds confirmed by a quorum of `voters`, in arrival order. */
   takeConfirmed(voters: JointVoters): ReadRound[] {
     const confirmed = jointCommitted(voters, this);
     let count = 0;
@@ -86,7 +81,7 @@ export class ReadConfirmations implements AckIndexer {
     return this.#rounds.splice(0, count);
   }
 
-  /** Forgets all reads and answers: a new term begins. Numbers go on. */
+  /** Drops all reads and acknowledgments for a new term. Round numbers keep increasing. */
   reset(): void {
     this.#rounds = [];
     this.#acked.clear();

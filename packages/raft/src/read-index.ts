@@ -1,20 +1,19 @@
 /**
- * Linearizable reads on a leader, and the heartbeats that confirm them; the reads of a member's
- * callers: `server/src/consensus/read-index.ts`. A read is taken at the commit index, once that is
- * known to be right in this term, and answered when a majority has shown that it still follows
- * (Raft thesis 6.4).
+ * The leader's side of the ReadIndex protocol, and the heartbeats that confirm reads (Raft thesis
+ * 6.4). A read records the commit index once the leader has committed an entry in its term, and
+ * completes when a quorum confirms the leadership.
  */
 import type { Raft, StepResult } from './raft.ts';
 import { pendingReadsMax, type ReadRequest } from './read-confirmations.ts';
 import { emptyBytes, MessageType, newMessage } from './types.ts';
 
-/** Takes a read of this member or of one that forwarded it. */
+/** Accepts a local or forwarded ReadIndex request. */
 export function read(raft: Raft, request: ReadRequest): StepResult {
   if (raft.earlyReads.length + raft.readConfirmations.pending >= pendingReadsMax) return 'dropped';
   if (!raft.committedInTerm) {
-    // The commit index may lie behind what a former leader acknowledged until an entry of this term
-    // is committed. That holds for a single voter too: its stored commit index may lag what it
-    // acknowledged before it restarted.
+    // Until an entry of this term is committed, the commit index may lag writes that a previous
+    // leader acknowledged. This also applies to a single voter, whose stored commit index may lag
+    // after a restart.
     raft.earlyReads.push(request);
     return 'taken';
   }
@@ -23,8 +22,8 @@ export function read(raft: Raft, request: ReadRequest): StepResult {
 }
 
 /**
- * Starts reads at the present commit index: one round of heartbeats confirms them all, unless there
- * is no other voter.
+ * Starts reads at the current commit index. One heartbeat round confirms them all; a sole voter
+ * needs none.
  */
 function startReads(raft: Raft, requests: readonly ReadRequest[]): void {
   const { log, tracker, readConfirmations } = raft;
@@ -36,7 +35,7 @@ function startReads(raft: Raft, requests: readonly ReadRequest[]): void {
   broadcastHeartbeat(raft);
 }
 
-/** The first entry of this term is committed: the reads that waited for it begin. */
+/** Starts the reads that were waiting for the first commit of this term. */
 export function releaseEarlyReads(raft: Raft): void {
   if (raft.earlyReads.length === 0 || !raft.committedInTerm) return;
   const requests = raft.earlyReads;
@@ -44,7 +43,7 @@ export function releaseEarlyReads(raft: Raft): void {
   startReads(raft, requests);
 }
 
-/** Answers the reads that a quorum has confirmed. */
+/** Responds to the reads that a quorum has confirmed. */
 export function answerConfirmedReads(raft: Raft): void {
   const { voters } = raft.tracker.membership;
   for (const round of raft.readConfirmations.takeConfirmed(voters)) answerRead(raft, round.request, round.index);
@@ -62,14 +61,14 @@ function answerRead(raft: Raft, request: ReadRequest, index: number): void {
 }
 
 /**
- * Sends heartbeats to all members. They carry the newest read that waits, so that the answers
- * confirm it and all before it.
+ * Sends heartbeats to all peers. They carry the newest pending read round, so their responses
+ * confirm it and all earlier rounds.
  */
 export function broadcastHeartbeat(raft: Raft): void {
   const context = raft.readConfirmations.lastPendingContext() ?? emptyBytes;
   for (const { id, progress } of raft.tracker.peers) {
     if (id === raft.id) continue;
-    // Not beyond what the member is known to hold: it could not commit what it does not have.
+    // Cap at the match index, because a follower cannot commit entries that it does not have.
     const commit = Math.min(progress.match, raft.log.committed);
     const message = newMessage(MessageType.MSG_HEARTBEAT, id);
     message.commit = commit;

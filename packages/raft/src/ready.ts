@@ -1,12 +1,12 @@
 /**
- * A ready: one batch of what the core wants done. Its order matters. The owner makes snapshot,
- * entries and hard state durable, in that order, with one sync; sends what must wait for that;
- * applies what is committed. A leader's messages may leave before, so that all disks work in
- * parallel.
+ * A Ready is one batch of work from the Raft core, and its order matters. The caller persists the
+ * snapshot, entries and hard state, in that order and with one sync, then sends the messages that
+ * depend on them and applies the committed entries. A leader may send its messages first, so that
+ * all disks write in parallel.
  *
- * With asynchronous storage writes the same work is handed out as messages to two local threads.
- * Each carries the answers to deliver once it is done: work of one thread is done in order, and
- * readies follow each other without waiting.
+ * With asynchronous storage writes, the same work is emitted as messages to two local threads. Each
+ * message carries the responses to deliver on completion. Each thread works in order, and the next
+ * Ready can be taken without waiting.
  */
 import type { Entry, HardState, Message, Snapshot } from '@quorate/proto';
 import type { Raft } from './raft.ts';
@@ -20,43 +20,45 @@ import {
 } from './types.ts';
 
 /**
- * Work that the core hands out. Arrays are the owner's; entries and their data are shared and never
- * changed.
+ * A batch of work for the caller. The caller owns the arrays; entries and their data are shared and
+ * immutable.
  */
 export interface Ready {
   /** Present when leader or role changed. */
   readonly softState: SoftState | undefined;
   /**
-   * Present when term, vote or commit changed. To be written as one unit with `entries`, or behind
-   * them: a torn write may keep entries without it, but a commit index without its entries would
-   * look like a lost log.
+   * Present when the term, vote or commit index changed. Write it atomically with `entries` or
+   * after them: a torn write may keep entries without it, but a commit index without its entries
+   * would look like data loss.
    */
   readonly hardState: HardState | undefined;
-  /** Reads confirmed since the last ready. */
+  /** Reads confirmed since the last Ready. */
   readonly readStates: readonly ReadState[];
-  /** To be appended to the durable log. */
+  /** Entries to append to the durable log. */
   readonly entries: Entry[];
-  /** Present when a snapshot was received: to be made durable and installed before `entries`. */
+  /** A snapshot received from the leader, to persist and install before `entries`. */
   readonly snapshot: Snapshot | undefined;
-  /** To be applied, in order. Durable already, or part of this ready's `entries`. */
+  /** Entries to apply, in order. They are already durable or included in `entries`. */
   readonly committedEntries: Entry[];
-  /** To be sent. With asynchronous writes, also the work for the two local threads, last. */
+  /**
+   * Messages to send. With asynchronous writes, the messages for the two local threads come last.
+   */
   readonly messages: Message[];
   /**
-   * Whether entries and hard state must be synced before anything is answered; a mere commit index
-   * need not be. A snapshot always must.
+   * Whether the entries and hard state must be synced before responses are sent. A commit index
+   * change alone needs no sync; a snapshot always does.
    */
   readonly mustSync: boolean;
 }
 
-/** Whether saving must be followed by a sync: anything but a moved commit index must. */
+/** Returns whether a write needs a sync, which is true for new entries or a term or vote change. */
 export function mustSync(previous: HardState, ready: Pick<Ready, 'hardState' | 'entries' | 'snapshot'>): boolean {
   const { hardState } = ready;
   const promised = hardState !== undefined && (hardState.term !== previous.term || hardState.vote !== previous.vote);
   return promised || ready.entries.length > 0;
 }
 
-/** The work for the append thread; undefined when there is none. */
+/** Builds the message for the append thread, or returns undefined if it has no work. */
 export function storageAppend(raft: Raft, ready: Ready): Message | undefined {
   const { hardState, entries, snapshot } = ready;
   const responses = raft.messagesAfterAppend;
@@ -78,10 +80,10 @@ export function storageAppend(raft: Raft, ready: Ready): Message | undefined {
 }
 
 /**
- * The acknowledgement that everything handed out so far is durable; undefined when nothing is
- * outstanding. It names the last entry, not the last of this ready, and the present term: one that
- * arrives in a later term is void, and then the next append, which the change of term brings about,
- * acknowledges the entries again.
+ * Builds the acknowledgment that all submitted writes are durable, or returns undefined if none are
+ * outstanding. It carries the current term and the last entry of the log, not of this Ready. If it
+ * arrives in a later term it is ignored, and the append caused by the term change acknowledges the
+ * entries again.
  */
 export function storageAppendResponse(raft: Raft, snapshot: Snapshot | undefined): Message | undefined {
   const { log } = raft;
@@ -97,7 +99,7 @@ export function storageAppendResponse(raft: Raft, snapshot: Snapshot | undefined
   return message;
 }
 
-/** The work for the apply thread. */
+/** Builds the message for the apply thread. */
 export function storageApply(raft: Raft, committedEntries: Entry[]): Message {
   const message = newMessage(MessageType.MSG_STORAGE_APPLY, localApplyThread);
   message.from = raft.id;
@@ -106,7 +108,7 @@ export function storageApply(raft: Raft, committedEntries: Entry[]): Message {
   return message;
 }
 
-/** The acknowledgement that entries were applied. True in any term. */
+/** Builds the acknowledgment that entries were applied. It is valid in any term. */
 export function storageApplyResponse(raft: Raft, committedEntries: Entry[]): Message {
   const message = newMessage(MessageType.MSG_STORAGE_APPLY_RESP, raft.id);
   message.from = localApplyThread;
@@ -114,7 +116,7 @@ export function storageApplyResponse(raft: Raft, committedEntries: Entry[]): Mes
   return message;
 }
 
-/** Leader and role as they are now. */
+/** Returns the current leader and role. */
 export function softStateOf(raft: Raft): SoftState {
   return { leader: raft.leader, role: raft.role };
 }

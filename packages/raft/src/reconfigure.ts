@@ -1,8 +1,7 @@
 /**
- * Lets changes of members into the log, one at a time, and puts them in force when they are
- * applied. A configuration counts from when its entry is applied, not from when it is appended; so
- * that all members agree on quorums, at most one change is in the log and not applied (Raft thesis
- * 4.1).
+ * Validates proposed configuration changes and applies committed ones. A configuration takes effect
+ * when its entry is applied, not when it is appended. To keep quorums overlapping, the log holds at
+ * most one unapplied change (Raft thesis 4.1).
  */
 import { formatId, invariant, noMember } from '@quorate/base';
 import type { ConfChangeV2, ConfState, Entry } from '@quorate/proto';
@@ -13,13 +12,13 @@ import { advanceCommit, maybeSendAppend } from './replication.ts';
 import type { Membership, ProgressMap } from './tracker.ts';
 import { EntryType, emptyBytes, MessageType, newEntry, newMessage, Role } from './types.ts';
 
-/** Why the change in `entry` may not be appended; undefined when it may. */
+/** Returns why the change in `entry` cannot be appended, or undefined if it can. */
 export function refuseConfChange(raft: Raft, entry: Entry): string | undefined {
   const { tracker, log } = raft;
   if (raft.pendingConfIndex > log.applied) return 'an earlier configuration change may not be applied yet';
-  // Two leaders of different terms could each append a change to the same old configuration and
-  // both reach a quorum of their new one, unless a leader first commits in its term (Ongaro,
-  // raft-dev 2015). A single voter has no rival.
+  // A leader must first commit in its own term. Otherwise, leaders of different terms could each
+  // append a change to the same configuration and reach disjoint quorums (Ongaro, raft-dev 2015).
+  // This cannot happen with a single voter.
   if (!raft.committedInTerm && !tracker.isSingleton) return 'nothing is committed in this term yet';
   const change = decodeChange(raft, entry);
   if (change === undefined) return 'malformed configuration change';
@@ -30,8 +29,8 @@ export function refuseConfChange(raft: Raft, entry: Entry): string | undefined {
 }
 
 /**
- * A proposal may come from any member: bytes that cannot be read are refused before they can get
- * into the log.
+ * Decodes a proposed change. Any member can propose, so malformed payloads are rejected before they
+ * reach the log.
  */
 function decodeChange(raft: Raft, entry: Entry): ConfChangeV2 | undefined {
   const { v1, v2 } = raft.config.confChangeCodec;
@@ -51,8 +50,8 @@ function changeBase(raft: Raft): ChangeBase {
 }
 
 /**
- * Makes a committed change take effect. A change that cannot is a broken invariant: all members
- * would stumble over it.
+ * Applies a committed change. Failure is an invariant violation, because every member would fail on
+ * the same entry.
  */
 export function applyConfChange(raft: Raft, change: ConfChangeV2): ConfState {
   const result = applyChange(changeBase(raft), change);
@@ -64,7 +63,7 @@ export function applyConfChange(raft: Raft, change: ConfChangeV2): ConfState {
   return raft.tracker.confState();
 }
 
-/** Replaces configuration and progress, and notes what this member is in it. */
+/** Replaces the configuration and progress, and updates the local learner flag. */
 export function switchMembership(raft: Raft, membership: Membership, progress: ProgressMap): void {
   raft.tracker.switchTo(membership, progress);
   raft.learner = progress.get(raft.id)?.learner ?? false;
@@ -81,11 +80,11 @@ function actOnMembership(raft: Raft): void {
   const { tracker } = raft;
   const own = tracker.progress.get(raft.id);
   if (own === undefined || own.learner) {
-    // Removed or demoted: it steps down at once.
+    // A removed or demoted leader steps down immediately.
     raft.becomeFollower(raft.term, noMember);
     return;
   }
-  // Fewer voters may need to agree now, on entries and on reads.
+  // The quorum for entries and reads may be smaller now.
   if (!advanceCommit(raft)) {
     // New members should not have to wait for the next proposal or heartbeat.
     for (const peer of tracker.peers) if (peer.id !== raft.id) maybeSendAppend(raft, peer, false);
@@ -95,13 +94,13 @@ function actOnMembership(raft: Raft): void {
 }
 
 /**
- * A leader leaves a joint configuration that asks for it, once everything up to the change that
- * entered it is applied. Called whenever entries were applied, and when a transfer that kept
- * proposals out ended; a second proposal of the kind would be refused.
+ * Proposes leaving an auto-leave joint configuration once the change that entered it is applied.
+ * The leader calls this after applying entries and after aborting a transfer, which blocks
+ * proposals. A duplicate proposal would be rejected.
  */
 export function leaveJointWhenApplied(raft: Raft): void {
   if (raft.role !== Role.leader || !raft.tracker.membership.autoLeave) return;
-  // Not before the first commit of the term: it would be refused.
+  // The proposal would be rejected before the first commit of the term.
   if (raft.log.applied < raft.pendingConfIndex || !raft.committedInTerm) return;
   const proposal = newMessage(MessageType.MSG_PROP, raft.id);
   proposal.from = raft.id;

@@ -1,7 +1,6 @@
 /**
- * How a leader sends its log: appends to members whose logs are known or being probed, a snapshot
- * to those that need what was compacted away, and the commit index to all (Raft thesis 3.5, 5.1,
- * 10.2.1).
+ * Log replication on the leader: sends appends, commit index updates, and snapshots to followers
+ * that need compacted entries (Raft thesis 3.5, 5.1, 10.2.1).
  */
 import { formatId, invariant, type MemberId } from '@quorate/base';
 import type { Progress } from './progress.ts';
@@ -11,9 +10,8 @@ import type { Peer } from './tracker.ts';
 import { MessageType, newMessage, payloadSizeBytes } from './types.ts';
 
 /**
- * Sends the next append if the member may be sent one. `evenEmpty`: also when there is no entry to
- * send, to carry the commit index or to find out where the member stands. Returns whether something
- * was sent, a snapshot included.
+ * Sends the next append unless the follower is paused. With `evenEmpty`, sends one even without
+ * entries, to carry the commit index or to probe. Returns whether an append or a snapshot was sent.
  */
 export function maybeSendAppend(raft: Raft, peer: Peer, evenEmpty: boolean): boolean {
   const { id, progress } = peer;
@@ -38,11 +36,11 @@ export function maybeSendAppend(raft: Raft, peer: Peer, evenEmpty: boolean): boo
 /** Sends as many further appends as the window allows. */
 export function sendRemaining(raft: Raft, peer: Peer): void {
   while (maybeSendAppend(raft, peer, false)) {
-    // Each append takes the next entries.
+    // Each iteration sends the next batch of entries.
   }
 }
 
-/** Sends every other member the new entries, or the commit index alone. */
+/** Sends every peer the new entries, or just the commit index. */
 export function broadcastAppend(raft: Raft): void {
   for (const peer of raft.tracker.peers) {
     // A batch of proposals can be larger than one message.
@@ -72,8 +70,8 @@ function maybeSendSnapshot(raft: Raft, id: MemberId, progress: Progress): boolea
 }
 
 /**
- * Commits what a quorum holds, sends the new commit index to all members, and begins the reads that
- * waited for the first commit of the term.
+ * Commits the entries replicated on a quorum, broadcasts the new commit index, and starts reads
+ * that were waiting for the first commit of the term.
  */
 export function advanceCommit(raft: Raft): boolean {
   if (!raft.log.maybeCommit(raft.tracker.committed(), raft.term)) return false;

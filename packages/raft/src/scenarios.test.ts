@@ -1,7 +1,6 @@
 /**
- * Our own scripts, in ../testdata: one story each, most of them a bug that some Raft implementation
- * once had. REWRITE=1 writes the outputs back instead of comparing; read the difference before
- * committing it.
+ * Runs the scenario scripts in ../testdata. Most reproduce a bug that some Raft implementation once
+ * had. REWRITE=1 updates the expected output; review the diff before committing it.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,4 @@
-/** A view of the raft state for status answers, metrics and changes of members. */
+/** A copy of the Raft state for status responses, metrics and membership changes. */
 import type { MemberId } from '@quorate/base';
 import type { ConfState, HardState } from '@quorate/proto';
 import type { ProgressView } from './progress.ts';
@@ -16,13 +16,13 @@ export interface RaftStatus {
   readonly applied: number;
   readonly lastIndex: number;
   readonly confState: ConfState;
-  /** Where leadership is being moved to; 0n when it is not. */
+  /** Target of the leadership transfer in progress, or 0n. */
   readonly leadTransferee: MemberId;
-  /** Bytes of data proposed and not applied, on a leader. */
+  /** Payload bytes of proposed but unapplied entries on the leader. */
   readonly uncommittedBytes: number;
-  /** Reads that wait to be confirmed, on a leader. */
+  /** Number of reads awaiting confirmation on the leader. */
   readonly pendingReads: number;
-  /** A leader's view of each member, itself included; empty on others. Ascending ids. */
+  /** The leader's view of every member including itself, by ascending id. Empty on non-leaders. */
   readonly progress: ReadonlyMap<MemberId, ProgressView>;
 }
 

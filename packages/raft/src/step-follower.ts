@@ -1,6 +1,6 @@
 /**
- * What a follower or candidate does with each message: appends, heartbeats, snapshots, and what it
- * passes on to the leader. A candidate becomes a follower as soon as a leader of its term speaks.
+ * Message handling for followers and candidates: appends, heartbeats, snapshots and forwarding to
+ * the leader. A candidate becomes a follower as soon as it hears from a leader of its term.
  */
 import { formatId, invariant, type MemberId, noMember } from '@quorate/base';
 import type { ConfState, Message, Snapshot } from '@quorate/proto';
@@ -10,7 +10,7 @@ import type { Raft, StepResult } from './raft.ts';
 import { switchMembership } from './reconfigure.ts';
 import { limitSize, MessageType, newMessage, Role } from './types.ts';
 
-/** Messages to a follower. */
+/** Handles a message on a follower. */
 export function stepFollower(raft: Raft, message: Message): StepResult {
   switch (message.type) {
     case MessageType.MSG_APP:
@@ -38,7 +38,7 @@ export function stepFollower(raft: Raft, message: Message): StepResult {
         from: formatId(message.from),
         term: raft.term,
       });
-      // No pre-vote: the leader chose us, we are not back from a partition.
+      // Skip pre-vote: the leader chose this member, so it is not rejoining after a partition.
       hup(raft, Campaign.transfer);
       return 'taken';
     case MessageType.MSG_FORGET_LEADER:
@@ -49,7 +49,7 @@ export function stepFollower(raft: Raft, message: Message): StepResult {
   }
 }
 
-/** Messages to a candidate or pre-candidate. */
+/** Handles a message on a candidate or pre-candidate. */
 export function stepCandidate(raft: Raft, message: Message): StepResult {
   switch (message.type) {
     case MessageType.MSG_PROP:
@@ -71,7 +71,7 @@ export function stepCandidate(raft: Raft, message: Message): StepResult {
       handleSnapshot(raft, message);
       return 'taken';
     case MessageType.MSG_PRE_VOTE_RESP:
-      // A grant is for one term: a late one, for a term that has come meanwhile, does not count.
+      // A grant is valid for one term only. Ignore late grants for a term that has already started.
       if (raft.role === Role.preCandidate && (message.reject || message.term === raft.term + 1))
         countVote(raft, message);
       return 'taken';
@@ -89,7 +89,7 @@ function followLeader(raft: Raft, leader: MemberId): void {
   raft.leader = leader;
 }
 
-/** In messages of the size of appends. */
+/** Forwards proposals to the leader, split into messages of at most maxSizePerMsg. */
 function forwardProposals(raft: Raft, message: Message): StepResult {
   const { entries } = message;
   let lo = 0;
@@ -109,15 +109,14 @@ function forwardToLeader(raft: Raft, message: Message): StepResult {
     return 'dropped';
   }
   message.to = raft.leader;
-  // A transfer is the leader's to order in its own term, whatever term it was asked for in.
+  // Clear the term so that the leader handles a transfer request in its own term.
   message.term = 0;
   raft.send(message);
   return 'taken';
 }
 
 /**
- * Stops to count the leader as fresh, so that others may be elected with our vote before an
- * election timeout has passed.
+ * Forgets the leader, so that this member can grant votes before an election timeout has passed.
  */
 function forgetLeader(raft: Raft): void {
   if (raft.leader === noMember) return;
@@ -125,13 +124,13 @@ function forgetLeader(raft: Raft): void {
   raft.leader = noMember;
 }
 
-/** Appends a leader's entries to the log, or answers with the index at which the logs may agree. */
+/** Appends the leader's entries, or rejects them with a hint of where the logs may match. */
 function handleAppend(raft: Raft, message: Message): void {
   const { index, logTerm, from } = message;
   const { log } = raft;
   const response = newMessage(MessageType.MSG_APP_RESP, from);
   if (index < log.committed) {
-    // Everything committed agrees with every leader.
+    // Committed entries match the log of every leader.
     response.index = log.committed;
     raft.send(response);
     return;
@@ -142,9 +141,9 @@ function handleAppend(raft: Raft, message: Message): void {
     raft.send(response);
     return;
   }
-  // Entries of a higher term than the leader's at this point cannot agree: offer the last one that
-  // might, and its term, so that the leader skips its own entries of other terms. Each round trip
-  // passes a term, not an entry (thesis 3.5).
+  // Entries with a term above the leader's at this index cannot match. Hint at the last entry that
+  // might, with its term, so that the leader can skip its own entries too. Each round trip then
+  // skips a term instead of one entry (thesis 3.5).
   const hint = log.findConflictByTerm(Math.min(index, log.lastIndex()), logTerm);
   response.index = index;
   response.reject = true;
@@ -161,7 +160,7 @@ function handleHeartbeat(raft: Raft, message: Message): void {
   raft.send(response);
 }
 
-/** Starts over from a leader's snapshot, unless the log has all of it already. */
+/** Restores the leader's snapshot unless the log already contains all of its entries. */
 function handleSnapshot(raft: Raft, message: Message): void {
   const { snapshot } = message;
   const response = newMessage(MessageType.MSG_APP_RESP, message.from);
@@ -180,8 +179,7 @@ function restore(raft: Raft, snapshot: Snapshot): boolean {
     raft.logger.warn('snapshot does not include this member', { index: metadata.index });
     return false;
   }
-  // The log has the entry the snapshot ends with: then it has all before it, and need not be thrown
-  // away.
+  // If the log has the snapshot's last entry, it has all earlier ones too and can be kept.
   if (log.matchesTerm(metadata.index, metadata.term)) {
     raft.logger.info('moved the commit index up to a snapshot', { index: metadata.index });
     log.commitTo(metadata.index);

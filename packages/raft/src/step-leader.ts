@@ -1,7 +1,6 @@
 /**
- * What a leader does with each message: proposals, reads, orders to hand over leadership, the
- * answers of followers, and how it steps down when too few of them answer. One handler per message
- * type. Answers of strangers are ignored.
+ * Message handling for the leader: proposals, reads, leadership transfers, follower responses and
+ * check-quorum. Each message type has one handler. Responses from non-members are ignored.
  */
 import { formatId, invariant, noMember } from '@quorate/base';
 import type { Entry, Message } from '@quorate/proto';
@@ -13,7 +12,7 @@ import { advanceCommit, broadcastAppend, maybeSendAppend, sendRemaining } from '
 import type { Peer } from './tracker.ts';
 import { EntryType, emptyBytes, MessageType, newEntry, newMessage } from './types.ts';
 
-/** Messages to a leader. */
+/** Handles a message on the leader. */
 export function stepLeader(raft: Raft, message: Message): StepResult {
   switch (message.type) {
     case MessageType.MSG_BEAT:
@@ -67,11 +66,10 @@ function checkQuorum(raft: Raft): void {
   for (const { id, progress } of tracker.peers) if (id !== raft.id) progress.recentActive = false;
 }
 
-// ── proposals
-// ────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── proposals ──
 
 function propose(raft: Raft, entries: Entry[]): StepResult {
-  // A leader that was removed must not add to a log it no longer has a say in.
+  // A removed leader must not append to the log.
   if (!raft.tracker.progress.has(raft.id)) return 'dropped';
   if (raft.leadTransferee !== noMember) {
     raft.logger.debug('dropped a proposal: leadership is being transferred', { to: formatId(raft.leadTransferee) });
@@ -87,7 +85,7 @@ function propose(raft: Raft, entries: Entry[]): StepResult {
       continue;
     }
     raft.logger.info('refused a configuration change', { reason });
-    // An empty entry takes its place, so that the member that forwarded it sees the log advance.
+    // Append an empty entry instead, so that the forwarding member sees the log advance.
     entries[i] = newEntry(EntryType.ENTRY_NORMAL, emptyBytes);
     refused = true;
   }
@@ -99,14 +97,13 @@ function propose(raft: Raft, entries: Entry[]): StepResult {
   return refused ? 'refused' : 'taken';
 }
 
-// ── answers
-// ──────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── responses ──
 
 function appendAccepted(raft: Raft, peer: Peer, index: number): void {
   const { id, progress } = peer;
   progress.recentActive = true;
-  // An answer that is no news still ends a probe: the logs agree up to there. Not a wait for a
-  // snapshot: match is too low then.
+  // A response that does not advance match still ends a probe, since the logs match up to there. It
+  // does not end snapshot state, where match is too low.
   const probeAnswered = progress.state === ProgressState.probe && progress.match === index;
   if (!progress.maybeUpdate(index) && !probeAnswered) return;
   invariant(index <= raft.log.lastIndex(), 'a member acknowledged entries beyond the log', { id, index });
@@ -114,7 +111,7 @@ function appendAccepted(raft: Raft, peer: Peer, index: number): void {
   const committed = advanceCommit(raft);
   if (id === raft.id) return;
   if (!committed && progress.canBumpCommit(raft.log.committed)) maybeSendAppend(raft, peer, true);
-  // The answer made room in the window, perhaps for several messages.
+  // The response freed window capacity, possibly for several messages.
   sendRemaining(raft, peer);
   if (id === raft.leadTransferee && progress.match === raft.log.lastIndex()) sendTimeoutNow(raft);
 }
@@ -126,8 +123,7 @@ function movePastAnswer(raft: Raft, peer: Peer, index: number): void {
       progress.becomeReplicate();
       return;
     case ProgressState.snapshot:
-      // The log alone can bring the member up to date from here, whether or not the snapshot
-      // arrived.
+      // The follower can catch up from the log at this point, whether or not the snapshot arrived.
       if (progress.match + 1 < raft.log.firstIndex()) return;
       progress.becomeProbe();
       progress.becomeReplicate();
@@ -143,8 +139,8 @@ function appendRejected(raft: Raft, peer: Peer, message: Message): void {
   progress.recentActive = true;
   const { index, rejectHint, logTerm } = message;
   raft.logger.debug('append was rejected', { from: formatId(id), index, hint: rejectHint });
-  // The member names the last entry that may agree and its term: skip our entries of higher terms
-  // (thesis 3.5).
+  // The hint is the follower's last possible match and its term. Skip local entries with higher
+  // terms (thesis 3.5).
   const hint = logTerm > 0 ? raft.log.findConflictByTerm(rejectHint, logTerm).index : rejectHint;
   if (!progress.maybeDecreaseTo(index, hint)) return;
   if (progress.state === ProgressState.replicate) progress.becomeProbe();
@@ -154,8 +150,8 @@ function appendRejected(raft: Raft, peer: Peer, message: Message): void {
 function heartbeatAnswered(raft: Raft, peer: Peer, context: Buffer): void {
   const { id, progress } = peer;
   progress.recentActive = true;
-  // A member that lags gets an append; one that is probed gets one even if it lacks nothing, to get
-  // it out of there. If all that is in flight was lost, this is what finds out.
+  // Send an append to a lagging follower, which also detects lost in-flight messages. A follower in
+  // probe state gets one even when caught up, so that it can leave that state.
   const isBehind = progress.match < raft.log.lastIndex() || progress.state === ProgressState.probe;
   if (isBehind && progress.takeRetry()) maybeSendAppend(raft, peer, true);
   if (context.length === 0) return;
@@ -163,21 +159,20 @@ function heartbeatAnswered(raft: Raft, peer: Peer, context: Buffer): void {
   answerConfirmedReads(raft);
 }
 
-// ── reports
-// ──────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── status reports ──
 
 function snapshotReported(raft: Raft, progress: Progress, message: Message): void {
   if (progress.state !== ProgressState.snapshot) return;
-  // A failed snapshot never arrived: probe from what is known to have.
+  // The snapshot failed, so probe from the match index.
   if (message.reject) progress.pendingSnapshot = 0;
   progress.becomeProbe();
-  // Sent: wait for the member to say so. Failed: leave it a heartbeat interval before the next try.
+  // On success, wait for the follower's response. On failure, wait a heartbeat interval before
+  // retrying.
   progress.pause();
   raft.logger.debug('snapshot was reported', { id: formatId(message.from), failed: message.reject });
 }
 
-// ── leadership transfer
-// ──────────────────────────────────────────────────────────────────────────────────────────────────────
+// ── leadership transfer ──
 
 function transferLeader(raft: Raft, peer: Peer): StepResult {
   const { id, progress } = peer;
@@ -191,7 +186,7 @@ function transferLeader(raft: Raft, peer: Peer): StepResult {
   return 'taken';
 }
 
-/** The member has everything: it may campaign at once (thesis 3.10). */
+/** Tells the caught-up transferee to campaign immediately (thesis 3.10). */
 function sendTimeoutNow(raft: Raft): void {
   raft.send(newMessage(MessageType.MSG_TIMEOUT_NOW, raft.leadTransferee));
 }

@@ -16,19 +16,19 @@ function snapshotAt(index: number, term: number): Parameters<MemoryStorage['appl
   return { data: Buffer.alloc(0), metadata: { confState: { ...emptyConfState(), voters: [1n] }, index, term } };
 }
 
-test('an empty log begins at 1, behind an entry 0 of term 0', () => {
+test('an empty log starts at index 1, after a dummy entry with index 0 and term 0', () => {
   const made = new MemoryStorage();
   expect([made.firstIndex(), made.lastIndex(), made.term(0), made.term(1)]).toEqual([1, 0, 0, undefined]);
 });
 
-test('appending replaces what it overlaps and refuses a gap', () => {
+test('append replaces overlapping entries and rejects a gap', () => {
   const made = storage([1, 1, 1]);
   made.append(entriesOf(2, [2]));
   expect([made.lastIndex(), made.term(2)]).toEqual([2, 2]);
   expect(() => made.append(entriesOf(4, [2]))).toThrow('gap');
 });
 
-test('appending skips what was compacted away meanwhile', () => {
+test('append skips entries that were already compacted', () => {
   const made = storage([1, 1, 1]);
   made.compact(2);
   made.append(entriesOf(1, [1]));
@@ -37,7 +37,7 @@ test('appending skips what was compacted away meanwhile', () => {
   expect([made.firstIndex(), made.lastIndex(), made.term(4)]).toEqual([3, 4, 2]);
 });
 
-test('compaction keeps the term of the last entry it drops, and is not undone or repeated', () => {
+test('compaction keeps the term of the last dropped entry and ignores older indexes', () => {
   const made = storage([1, 2, 3]);
   expect(made.compact(2)).toBe(true);
   expect([made.firstIndex(), made.term(2), made.term(1)]).toEqual([3, 2, undefined]);
@@ -45,7 +45,7 @@ test('compaction keeps the term of the last entry it drops, and is not undone or
   expect(() => made.compact(9)).toThrow('beyond the last index');
 });
 
-test('entries are cut to the size limit, but never to nothing', () => {
+test('limits entries by size but returns at least one', () => {
   const made = new MemoryStorage();
   made.append([entry(1, 1, 'aaaa'), entry(1, 2, 'bbbb'), entry(1, 3, 'cccc')]);
   const one = 4 + entryOverheadBytes;
@@ -55,14 +55,14 @@ test('entries are cut to the size limit, but never to nothing', () => {
   expect(made.entries(2, 4, unlimited).map((each) => each.index)).toEqual([2, 3]);
 });
 
-test('entries outside the log are a broken invariant', () => {
+test('reading entries outside the log violates an invariant', () => {
   const made = storage([1, 1, 1]);
   made.compact(1);
   expect(() => made.entries(1, 3, unlimited)).toThrow('before the first index');
   expect(() => made.entries(2, 5, unlimited)).toThrow('beyond the last index');
 });
 
-test('a received snapshot replaces the log unless it is older than the one there', () => {
+test('a received snapshot replaces the log unless it is older than the current snapshot', () => {
   const made = storage([1, 1, 1]);
   expect(made.applySnapshot(snapshotAt(9, 4))).toBe(true);
   expect([made.firstIndex(), made.lastIndex(), made.term(9)]).toEqual([10, 9, 4]);
@@ -70,7 +70,7 @@ test('a received snapshot replaces the log unless it is older than the one there
   expect(made.initialState().confState.voters).toEqual([1n]);
 });
 
-test('a snapshot made here leaves the log, and serves followers', () => {
+test('a local snapshot keeps the log and is served to followers', () => {
   const made = storage([1, 2, 3]);
   const confState = { ...emptyConfState(), voters: [1n, 2n] };
   expect(made.createSnapshot(2, confState, Buffer.from('x'))).toBe(true);
@@ -80,7 +80,7 @@ test('a snapshot made here leaves the log, and serves followers', () => {
   expect(() => made.createSnapshot(7, confState, Buffer.from('x'))).toThrow('outside the log');
 });
 
-test('the configuration of the applied state goes before that of the snapshot, until a newer snapshot comes', () => {
+test('the applied configuration overrides the snapshot’s until a newer snapshot arrives', () => {
   const made = storage([1]);
   made.setConfState({ ...emptyConfState(), voters: [7n] });
   expect(made.initialState().confState.voters).toEqual([7n]);
@@ -88,7 +88,7 @@ test('the configuration of the applied state goes before that of the snapshot, u
   expect(made.initialState().confState.voters).toEqual([1n]);
 });
 
-test('the log behaves as a plain map would, wherever its entries are', () => {
+test('the log matches a map model whether entries are in memory or offloaded', () => {
   const operation = fc.oneof(
     fc.record({ at: fc.nat(12), count: fc.integer({ min: 1, max: 5 }) }),
     fc.record({ compact: fc.nat(12) }),

@@ -1,46 +1,44 @@
 /**
- * The recent entries of the log in memory, until no member needs them any more (MemoryStorage),
- * and the interface through which the raft core reads them; files are written in package wal. The
- * owner of the disk appends to MemoryStorage after (never before) the same entries are durable,
- * and before it acknowledges them to the core.
+ * The interface through which the Raft core reads the stable log, and its in-memory implementation,
+ * which holds recent entries until no member needs them. The caller must append entries to
+ * MemoryStorage after they are durable in the WAL and before acknowledging them to the core.
  */
 import { invariant } from '@quorate/base';
 import type { ConfState, Entry, HardState, Snapshot } from '@quorate/proto';
 import { emptyBytes, limitSize } from './types.ts';
 
 /**
- * The durable part of the log, as the core sees it. Everything is synchronous: the recent log lives
- * in memory.
+ * The durable part of the log. All methods are synchronous, because recent entries are in memory.
  */
 export interface Storage {
-  /**
-   * Where to start from: hard state, and the configuration as of the applied index the core is
-   * started with.
-   */
+  /** Returns the stored hard state and the configuration as of the initial applied index. */
   initialState(): { readonly hardState: HardState; readonly confState: ConfState };
   /**
-   * Entries [lo, hi), cut to `maxBytes` but never to nothing. The range must lie within the log.
-   * The result is the caller's.
+   * Returns entries [lo, hi), limited to `maxBytes` but at least one entry. The range must be
+   * within the log. The caller owns the returned array.
    */
   entries(lo: number, hi: number, maxBytes: number): Entry[];
   /**
-   * Term of the entry at `index`, or of the last one compacted away; undefined outside of these.
+   * Returns the term of the entry at `index`, including the last compacted entry. Returns undefined
+   * outside that range.
    */
   term(index: number): number | undefined;
   /** First index that entries() can return. */
   firstIndex(): number;
   /** Last index; firstIndex() - 1 when the log is empty. */
   lastIndex(): number;
-  /** The newest snapshot; undefined when it cannot be had just now: the core asks again later. */
+  /**
+   * Returns the latest snapshot, or undefined if it is temporarily unavailable; the core retries.
+   */
   snapshot(): Snapshot | undefined;
 }
 
-/** No voters, no learners. */
+/** Returns a configuration with no voters or learners. */
 export function emptyConfState(): ConfState {
   return { voters: [], learners: [], votersOutgoing: [], learnersNext: [], autoLeave: false };
 }
 
-/** A snapshot of nothing, at index 0. */
+/** Returns an empty snapshot at index 0. */
 export function emptySnapshot(): Snapshot {
   return { data: emptyBytes, metadata: { confState: emptyConfState(), index: 0, term: 0 } };
 }
@@ -51,24 +49,24 @@ export function snapshotIndex(snapshot: Snapshot | undefined): number {
 }
 
 /**
- * Entries that are not in memory: those of [lo, hi) that are at hand from `lo` on, cut to
- * `maxBytes`. None: ask again later.
+ * Reads entries that are not in memory. Returns the currently available prefix of [lo, hi), limited
+ * to `maxBytes`. An empty result means that the caller should retry later.
  */
 export type EntrySource = (lo: number, hi: number, maxBytes: number) => Entry[];
 
-/** The recent log in memory, compacted by its owner. */
+/** In-memory storage for recent log entries. The caller is responsible for compaction. */
 export class MemoryStorage implements Storage {
   #hardState: HardState = { term: 0, vote: 0n, commit: 0 };
   #confState: ConfState | undefined;
   #snapshot: Snapshot = emptySnapshot();
-  /** Index and term of the last entry compacted away; (0, 0) at the very beginning. */
+  /** Index and term of the last compacted entry; initially (0, 0). */
   #compactedIndex = 0;
   #compactedTerm = 0;
-  /** Entries behind those that were compacted or moved away. */
+  /** Entries that have been neither compacted nor offloaded. */
   #entries: Entry[] = [];
-  /** Entries up to here are elsewhere. */
+  /** Last index that was offloaded from memory. */
   #movedTo = 0;
-  /** Their terms: each with the first index that has it. */
+  /** Terms of the offloaded entries, each with its first index. */
   #movedTerms: { readonly from: number; readonly term: number }[] = [];
   #elsewhere: EntrySource = () => [];
 
@@ -111,16 +109,16 @@ export class MemoryStorage implements Storage {
   }
 
   /**
-   * The configuration to start from, when the state was applied beyond the snapshot: it then comes
-   * with that state. Without this call it is the snapshot's.
+   * Sets the initial configuration when the applied state is newer than the snapshot. Defaults to
+   * the snapshot's configuration.
    */
   setConfState(confState: ConfState): void {
     this.#confState = confState;
   }
 
   /**
-   * Adds entries that are durable, replacing what they overlap. What was compacted or moved away in
-   * the meantime is skipped. A gap is a programming error.
+   * Appends durable entries, replacing any that they overlap and skipping those already compacted
+   * or offloaded. A gap is a programming error.
    */
   append(entries: readonly Entry[]): void {
     const first = entries[0];
@@ -135,8 +133,8 @@ export class MemoryStorage implements Storage {
   }
 
   /**
-   * Replaces the log by a snapshot received from the leader. False, and nothing changes, when it is
-   * not newer than ours.
+   * Replaces the log with a snapshot from the leader. Returns false and does nothing if it is not
+   * newer than the current snapshot.
    */
   applySnapshot(snapshot: Snapshot): boolean {
     const { metadata } = snapshot;
@@ -153,8 +151,8 @@ export class MemoryStorage implements Storage {
   }
 
   /**
-   * Makes the snapshot at `index` that later followers are sent. The log stays until compact().
-   * False when there is one at or after `index` already.
+   * Creates the snapshot at `index` that lagging followers receive. The log is kept until
+   * compact(). Returns false if a snapshot at or after `index` already exists.
    */
   createSnapshot(index: number, confState: ConfState, data: Buffer): boolean {
     if (index <= snapshotIndex(this.#snapshot)) return false;
@@ -170,8 +168,8 @@ export class MemoryStorage implements Storage {
   }
 
   /**
-   * Entries up to `index`, applied long ago, are in `elsewhere` from now on. Only members that lag
-   * are sent them.
+   * Offloads long-applied entries up to `index` from memory. They are read from `elsewhere` when a
+   * lagging follower needs them.
    */
   moveOut(index: number, elsewhere: EntrySource): void {
     invariant(index <= this.lastIndex(), 'entries moved out beyond the last index', { index, last: this.lastIndex() });
@@ -184,7 +182,9 @@ export class MemoryStorage implements Storage {
     this.#movedTo = index;
   }
 
-  /** Drops the entries up to and including `index`. False when they are gone already. */
+  /**
+   * Drops the entries up to and including `index`. Returns false if they were already compacted.
+   */
   compact(index: number): boolean {
     if (index <= this.#compactedIndex) return false;
     const term = this.term(index);

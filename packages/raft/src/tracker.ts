@@ -1,7 +1,6 @@
 /**
- * The voters and learners in force, and what is known about each: progress, for a leader, and
- * votes, for a candidate. Members are visited in ascending order of id, so that equal inputs give
- * equal outputs.
+ * Tracks the current voters and learners, their replication progress (on the leader) and their
+ * votes (on a candidate). Members are visited in ascending id order for determinism.
  */
 import { invariant, type MemberId } from '@quorate/base';
 import type { ConfState } from '@quorate/proto';
@@ -10,8 +9,8 @@ import { Progress } from './progress.ts';
 import { type AckIndexer, type JointVoters, jointCommitted, jointVote, sortedIds, VoteResult } from './quorum.ts';
 
 /**
- * A configuration: who votes, who only listens, and how a change under way will end. Immutable; all
- * id lists ascend.
+ * An immutable cluster configuration: voters, learners and joint consensus state. All id lists are
+ * ascending.
  */
 export interface Membership {
   readonly voters: JointVoters;
@@ -19,7 +18,7 @@ export interface Membership {
   readonly learners: readonly MemberId[];
   /** Voters of the outgoing half that become learners when the joint configuration is left. */
   readonly learnersNext: readonly MemberId[];
-  /** The leader leaves the joint configuration by itself once it is applied. */
+  /** Whether the leader automatically leaves the joint configuration once it is applied. */
   readonly autoLeave: boolean;
 }
 
@@ -63,7 +62,7 @@ export class ProgressTracker implements AckIndexer {
     return this.#progress;
   }
 
-  /** Every member with its progress, ascending. */
+  /** All members and their progress, by ascending id. */
   get peers(): readonly Peer[] {
     return this.#peers;
   }
@@ -75,9 +74,7 @@ export class ProgressTracker implements AckIndexer {
     this.#peers = sortedIds(progress.keys()).map((id) => ({ id, progress: progress.get(id)! }));
   }
 
-  /**
-   * Resets every member's progress for a new term: nothing is known but that `self` matches itself.
-   */
+  /** Resets all progress for a new term. Only `self` starts with a known match index. */
   resetProgress(self: MemberId, lastIndex: number): void {
     const fresh = new Map<MemberId, Progress>();
     for (const { id, progress } of this.#peers) {
@@ -107,12 +104,12 @@ export class ProgressTracker implements AckIndexer {
     return this.#membership.voters.outgoing.length > 0;
   }
 
-  /** Whether there is exactly one voter and no change under way. */
+  /** Whether there is exactly one voter and the configuration is not joint. */
   get isSingleton(): boolean {
     return this.#membership.voters.incoming.length === 1 && !this.isJoint;
   }
 
-  /** Whether a quorum was heard from since the last time it was asked. */
+  /** Returns whether a quorum has been active since the last quorum check. */
   quorumActive(): boolean {
     const active = new Map<MemberId, boolean>();
     for (const { id, progress } of this.#peers) if (!progress.learner) active.set(id, progress.recentActive);
@@ -123,12 +120,12 @@ export class ProgressTracker implements AckIndexer {
     this.#votes.clear();
   }
 
-  /** The first vote of a member counts; a repetition changes nothing. */
+  /** Records a member's vote. Only its first vote counts. */
   recordVote(id: MemberId, granted: boolean): void {
     if (!this.#votes.has(id)) this.#votes.set(id, granted);
   }
 
-  /** The standing of the vote, and how many voters said what. */
+  /** Returns the election result and the numbers of granted and rejected votes. */
   tallyVotes(): { readonly granted: number; readonly rejected: number; readonly result: VoteResult } {
     let granted = 0;
     let rejected = 0;
@@ -152,7 +149,7 @@ export class ProgressTracker implements AckIndexer {
   }
 }
 
-/** Stops when `membership` contradicts itself or does not fit `progress`. */
+/** Asserts that `membership` is internally consistent and matches `progress`. */
 export function checkMembership(membership: Membership, progress: ProgressMap): void {
   const { voters, learners, learnersNext, autoLeave } = membership;
   const all = new Set([...voters.incoming, ...voters.outgoing, ...learners, ...learnersNext]);

@@ -1,7 +1,7 @@
 /**
- * The types of roles, messages and entries, and functions that make these. All fields are set in
- * one order, so that all of them share one shape. The data types themselves are the wire contract
- * of package proto, taken as types only: the core runs without it.
+ * Role, message and entry types and their constructors. Constructors set all fields in the same
+ * order, so that objects share one V8 hidden class. The wire types are imported from the proto
+ * package as types only, so the core has no runtime dependency on it.
  */
 import type { MemberId } from '@quorate/base';
 import type {
@@ -48,7 +48,7 @@ export const MessageType: typeof WireMessageType = {
   MSG_FORGET_LEADER: 23,
 };
 
-/** The name of a message type for log lines: its name on the wire. */
+/** Returns the protobuf name of a message type, for logging. */
 export function messageTypeName(type: number): string {
   return Object.entries(MessageType).find(([, number]) => number === type)?.[0] ?? String(type);
 }
@@ -68,7 +68,7 @@ export const ConfChangeType: typeof WireConfChangeType = {
   CONF_CHANGE_ADD_LEARNER_NODE: 3,
 };
 
-/** How a configuration change is entered and left, as on the wire. */
+/** How a joint configuration is entered and left, with the wire values. */
 export const ConfChangeTransition: typeof WireConfChangeTransition = {
   CONF_CHANGE_TRANSITION_AUTO: 0,
   CONF_CHANGE_TRANSITION_JOINT_IMPLICIT: 1,
@@ -90,7 +90,7 @@ export function isLocalThread(id: MemberId): boolean {
   return id === localAppendThread || id === localApplyThread;
 }
 
-/** Turns one kind of payload into bytes and back; the codecs of package proto fit. */
+/** Encodes and decodes one payload type. The codecs of the proto package implement it. */
 export interface PayloadCodec<T> {
   encode(value: T): Buffer;
   /** Throws on malformed bytes. */
@@ -98,38 +98,38 @@ export interface PayloadCodec<T> {
 }
 
 /**
- * How configuration changes are written into entries: `{ v1: ConfChange, v2: ConfChangeV2 }` with
- * the codecs of proto.
+ * Codecs for configuration change entries, typically `{ v1: ConfChange, v2: ConfChangeV2 }` from
+ * the proto package.
  */
 export interface ConfChangeCodec {
   readonly v1: PayloadCodec<ConfChange>;
   readonly v2: PayloadCodec<ConfChangeV2>;
 }
 
-/** Leader and role: what is not kept on disk. */
+/** Volatile state that is not persisted: the leader and the local role. */
 export interface SoftState {
-  /** 0n while none is known. */
+  /** Id of the leader, or 0n if unknown. */
   readonly leader: MemberId;
   readonly role: Role;
 }
 
-/** A confirmed read: state that includes `index` may answer it. */
+/** A confirmed read, which can be served once `index` is applied. */
 export interface ReadState {
-  /** Commit index at the time the leader took the request. */
+  /** Commit index when the leader accepted the request. */
   readonly index: number;
   /** The bytes that the caller passed to readIndex. */
   readonly requestContext: Buffer;
 }
 
-/** The empty payload; shared. */
+/** Shared empty payload. */
 export const emptyBytes: Buffer = Buffer.alloc(0);
 
-/** An entry not yet placed in a log: the leader sets term and index when it appends it. */
+/** Creates an entry whose term and index the leader assigns on append. */
 export function newEntry(type: number, data: Buffer): Entry {
   return { term: 0, index: 0, type, data };
 }
 
-/** A message with nothing but type and receiver set. */
+/** Creates a message with only the type and recipient set. */
 export function newMessage(type: number, to: MemberId): Message {
   return {
     type,
@@ -149,26 +149,25 @@ export function newMessage(type: number, to: MemberId): Message {
   };
 }
 
-/** True when nothing was ever written: no term, no vote, no commit. */
+/** Returns whether the hard state has no term, vote or commit index. */
 export function isEmptyHardState(state: HardState): boolean {
   return state.term === 0 && state.vote === 0n && state.commit === 0;
 }
 
 /**
- * Bytes an entry takes beside its data, in messages, on disk and in memory: an upper bound for
- * tags, term, index, type and length prefixes, so that a limited batch never exceeds its limit once
- * encoded.
+ * Per-entry overhead in messages, on disk and in memory. It is an upper bound for tags, term,
+ * index, type and length prefixes, so a size-limited batch stays within its limit when encoded.
  */
 export const entryOverheadBytes = 32;
 
-/** Encoded size of `entries`, estimated from above: data and overhead. */
+/** Returns an upper bound on the encoded size of `entries`. */
 export function entriesSizeBytes(entries: readonly Entry[]): number {
   return payloadSizeBytes(entries) + entries.length * entryOverheadBytes;
 }
 
 /**
- * Bytes of data in `entries`, without overhead; an empty entry counts nothing, so flow control
- * never refuses it.
+ * Returns the payload size of `entries` without overhead. Empty entries count as zero, so flow
+ * control never rejects them.
  */
 export function payloadSizeBytes(entries: readonly Entry[]): number {
   let size = 0;
@@ -177,8 +176,8 @@ export function payloadSizeBytes(entries: readonly Entry[]): number {
 }
 
 /**
- * First position after those of `entries` in [lo, hi) that fit into `maxBytes`, and at least one of
- * them (if there is one), so that an entry above the limit still moves.
+ * Returns the end of the longest prefix of `entries` in [lo, hi) that fits in `maxBytes`. A
+ * nonempty range yields at least one entry, so an oversized entry still makes progress.
  */
 export function limitSize(
   entries: readonly Entry[],

@@ -1,8 +1,8 @@
 /**
- * The public scripts for a raft core, run from where they lie, never copied: the directory in
- * QUORATE_RAFT_VECTORS, or ../shared/reference/raft-vectors beside the repository. Every line is
- * compared except the trace (INFO, DEBUG, …), whose words are our own; that something is traced in
- * the same place does count, because a command that prints nothing at all prints "ok".
+ * Runs etcd's Raft test scripts in place, from QUORATE_RAFT_VECTORS or
+ * ../shared/reference/raft-vectors next to the repository. All output is compared except the text
+ * of log lines (INFO, DEBUG, …). Their presence still matters, because a command with no output
+ * prints "ok".
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -24,13 +24,13 @@ const kinds: readonly { readonly path: string; readonly handler: () => ScriptHan
   { path: 'confchange/testdata', handler: confchangeScript },
 ];
 
-/** Scripts for what this core does not offer. */
+/** Scripts for unsupported features. */
 const unsupported: ReadonlySet<string> = new Set([
-  // Changes of configuration without validation.
+  // Configuration changes without validation.
   'confchange_disable_validation.txt',
-  // A removed leader that goes on to lead.
+  // A removed leader that does not step down.
   'confchange_v1_remove_leader.txt',
-  // Reads that trust the clocks of all members.
+  // Lease-based reads, which rely on clocks.
   'forget_leader_read_only_lease_based.txt',
 ]);
 

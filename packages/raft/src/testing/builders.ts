@@ -1,6 +1,5 @@
 /**
- * Builders for tests: entries, messages, nodes of small groups, and the tedious ways to get a node
- * into a state.
+ * Test builders for entries, messages and nodes, and helpers that drive a node into a given state.
  */
 import type { Random } from '@quorate/base';
 import type { Entry, Message } from '@quorate/proto';
@@ -17,7 +16,7 @@ export function entry(term: number, index: number, data = ''): Entry {
   return { term, index, type: EntryType.ENTRY_NORMAL, data: Buffer.from(data) };
 }
 
-/** Entries with these terms, from `first` on. */
+/** Builds consecutive entries with the given terms, starting at index `first`. */
 export function entriesOf(first: number, terms: readonly number[]): Entry[] {
   return terms.map((term, i) => entry(term, first + i));
 }
@@ -27,7 +26,7 @@ export function message(type: number, to: bigint, fields: Partial<Message>): Mes
   return { ...newMessage(type, to), ...fields };
 }
 
-/** Always the shortest election time-out. */
+/** A random source that always yields the shortest election timeout. */
 export const earliest: Random = { below: () => 0 };
 
 /** A storage that starts with a snapshot at (index, term) with these voters. */
@@ -42,15 +41,12 @@ export function storageWith(
   return storage;
 }
 
-/** A node of a group that starts at index 10 of term 1. */
+/** Builds a node whose log starts at index 10, term 1. */
 export function nodeWith(config: Partial<RaftConfig> & { readonly storage: MemoryStorage }): RawNode {
   return new RawNode({ id: 1n, random: earliest, confChangeCodec: textCodec, applied: 10, ...config });
 }
 
-/**
- * Carries out a ready of synchronous mode: saves, applies nothing but what the core needs to know,
- * advances.
- */
+/** Processes one synchronous Ready: saves it and advances, without applying entries. */
 export function carryOut(node: RawNode, storage: MemoryStorage): Ready {
   const ready = node.ready();
   if (ready.snapshot !== undefined) storage.applySnapshot(ready.snapshot);
@@ -60,14 +56,14 @@ export function carryOut(node: RawNode, storage: MemoryStorage): Ready {
   return ready;
 }
 
-/** Carries out readies until there are none; returns the messages that left. */
+/** Processes Ready batches until none remain and returns the sent messages. */
 export function settle(node: RawNode, storage: MemoryStorage): Message[] {
   const sent: Message[] = [];
   while (node.hasReady()) sent.push(...carryOut(node, storage).messages);
   return sent;
 }
 
-/** Carries out a storage message of asynchronous mode. */
+/** Performs the write in an asynchronous storage append message. */
 export function save(append: Message, storage: MemoryStorage): void {
   if (append.snapshot !== undefined) storage.applySnapshot(append.snapshot);
   storage.append(append.entries);
@@ -76,8 +72,7 @@ export function save(append: Message, storage: MemoryStorage): void {
 }
 
 /**
- * Makes node 1 of a synchronous group leader by its own campaign and the votes of `voters`; its
- * first entry is not committed.
+ * Elects node 1 in synchronous mode with the votes of `voters`. Its first entry stays uncommitted.
  */
 export function elect(node: RawNode, storage: MemoryStorage, voters: readonly bigint[]): void {
   node.campaign();
@@ -91,7 +86,7 @@ export function elect(node: RawNode, storage: MemoryStorage, voters: readonly bi
   settle(node, storage);
 }
 
-/** A member acknowledges everything up to `index`. */
+/** Steps an append response from `from` that acknowledges entries up to `index`. */
 export function acknowledge(node: RawNode, from: bigint, index: number): void {
   node.step(message(MessageType.MSG_APP_RESP, node.id, { from, term: node.term, index }));
 }

@@ -1,8 +1,8 @@
 /**
- * A cluster under faults: members, a network that drops, duplicates, reorders and cuts, and actions
- * that make things happen. Every action is a kind and two numbers, so that a list of them can be
- * generated, replayed and shrunk; each is meaningful in any state. After every step of a member the
- * ledger checks what must hold. heal() ends the faults and checks that the group recovers.
+ * A cluster with fault injection: its network drops, duplicates, reorders and partitions messages.
+ * An action is a kind plus two numbers and is valid in any state, so action lists can be generated,
+ * replayed and shrunk. The ledger checks the invariants after every step. heal() stops the faults
+ * and checks that the cluster recovers.
  */
 import { SeededRandom } from '@quorate/base';
 import type { ConfChangeSingle, ConfState, Message, Snapshot } from '@quorate/proto';
@@ -25,7 +25,7 @@ export interface ChaosOptions {
   readonly maxUncommittedEntriesSize: number;
 }
 
-/** Kinds of events. */
+/** Action kinds. */
 const chaosKinds = [
   'run',
   'deliver',
@@ -56,11 +56,11 @@ export interface ChaosAction {
   readonly y: number;
 }
 
-/** Messages on the network at once; what comes beyond pushes the oldest out. */
+/** Maximum number of messages in the network. Beyond it, the oldest is dropped. */
 const networkMax = 400;
-/** Ids a configuration change may name. */
+/** Highest member id that a configuration change may use. */
 const idsMax = 7;
-/** Where everyone starts: a snapshot at this index. */
+/** Index of the initial snapshot of all members. */
 const startIndex = 1;
 
 export class ChaosCluster implements ChaosWorld {
@@ -70,7 +70,7 @@ export class ChaosCluster implements ChaosWorld {
   readonly #members = new Map<bigint, ChaosMember>();
   #network: Message[] = [];
   readonly #cuts = new Set<string>();
-  /** By context: the commit index a read must not fall behind. */
+  /** Minimum valid read index for each read context. */
   readonly #reads = new Map<string, number>();
   #proposals = 0;
   #readsAnswered = 0;
@@ -89,7 +89,7 @@ export class ChaosCluster implements ChaosWorld {
     for (const id of ids) this.#addMember(id, start);
   }
 
-  /** Reads that were answered. */
+  /** Number of confirmed reads. */
   get readsAnswered(): number {
     return this.#readsAnswered;
   }
@@ -105,8 +105,7 @@ export class ChaosCluster implements ChaosWorld {
     this.#members.set(id, new ChaosMember(config, this, start));
   }
 
-  // ── world
-  // ──────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── world ──
 
   send(from: ChaosMember, message: Message): void {
     this.ledger.sent(from, message);
@@ -120,7 +119,7 @@ export class ChaosCluster implements ChaosWorld {
     this.#readsAnswered++;
   }
 
-  /** Loses a message; the sender of a snapshot is informed. */
+  /** Drops a message. A dropped snapshot is reported to its sender. */
   #lose(message: Message): void {
     if (message.type === MessageType.MSG_SNAP) this.#reportSnapshot(message, false);
   }
@@ -130,7 +129,7 @@ export class ChaosCluster implements ChaosWorld {
     if (sender?.up) this.#on(sender, () => sender.raw.reportSnapshot(message.to, ok));
   }
 
-  /** Lets a member do something and checks what must hold afterwards. */
+  /** Runs a step on a member and then checks the invariants. */
   #on(member: ChaosMember, step: () => void): void {
     if (!member.up) return;
     const before = member.core.log.committed;
@@ -138,10 +137,9 @@ export class ChaosCluster implements ChaosWorld {
     if (member.up) this.ledger.observe(member, before, this.members);
   }
 
-  // ── actions
-  // ────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── actions ──
 
-  /** Carries out one action. */
+  /** Performs one action. */
   act({ kind, x, y }: ChaosAction): void {
     const member = this.members[x % this.members.length]!;
     switch (kind) {
@@ -243,7 +241,7 @@ export class ChaosCluster implements ChaosWorld {
     if (message.type === MessageType.MSG_SNAP) this.#reportSnapshot(message, true);
   }
 
-  /** R9: a message for another member is not looked at. */
+  /** R9: a message addressed to another member is ignored. */
   #misdeliver(member: ChaosMember, y: number): void {
     const message = this.#network[y % Math.max(1, this.#network.length)];
     if (message === undefined || message.to === member.id) return;
@@ -267,7 +265,7 @@ export class ChaosCluster implements ChaosWorld {
     }
   }
 
-  /** Answers of the threads may arrive in any order. */
+  /** Delivers one local thread response; they may arrive in any order. */
   #takeAnswer(member: ChaosMember, y: number): void {
     if (member.answers.length === 0) return;
     const [answer] = member.answers.splice(y % member.answers.length, 1);
@@ -309,7 +307,7 @@ export class ChaosCluster implements ChaosWorld {
     for (const { nodeId } of changes) if (!this.#members.has(nodeId)) this.#addMember(nodeId, undefined);
   }
 
-  /** Everything goes well for some rounds, within what is cut and down. */
+  /** Runs several rounds without new faults. Existing partitions and crashes remain. */
   #runFor(rounds: number): void {
     for (let round = 0; round < rounds; round++) {
       for (const member of this.members) this.#on(member, () => member.raw.tick());
@@ -326,7 +324,7 @@ export class ChaosCluster implements ChaosWorld {
     }
   }
 
-  /** Handles all readies and thread work of a member. */
+  /** Processes all Ready batches and thread work of a member. */
   #drain(member: ChaosMember): void {
     const busy = (): boolean =>
       member.up && (member.raw.hasReady() || member.appends.length + member.applies.length + member.answers.length > 0);
@@ -339,13 +337,12 @@ export class ChaosCluster implements ChaosWorld {
     }
   }
 
-  // ── recovery
-  // ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── recovery ──
 
   /**
-   * Ends all faults. Within a bounded number of rounds there must be a leader, every member of its
-   * configuration must hold and have applied everything, new proposals must go through, and nothing
-   * may be left in the counters of flow control.
+   * Stops all faults and checks liveness. Within a bounded number of rounds, a leader must be
+   * elected, every member must apply the full log, new proposals must commit, and the flow control
+   * counters must return to zero.
    */
   heal(): void {
     this.#cuts.clear();
@@ -374,8 +371,8 @@ export class ChaosCluster implements ChaosWorld {
   }
 
   /**
-   * Turns removed members off: they do not know of their removal and would go on campaigning. Those
-   * added again are started.
+   * Stops removed members, which would keep campaigning unaware of their removal, and restarts
+   * re-added ones.
    */
   #operate(state: ConfState): void {
     for (const member of this.members) {
@@ -426,7 +423,7 @@ export class ChaosCluster implements ChaosWorld {
   }
 }
 
-/** Most readies are carried out; one in eight ends somewhere. */
+/** Picks a crash point for one in eight Ready batches. */
 function crashPoint(y: number): CrashAt {
   const points = [CrashAt.beforeSave, CrashAt.duringSave, CrashAt.afterSave, CrashAt.afterSend, CrashAt.afterApply];
   return y % 8 === 7 ? points[(y >> 3) % points.length]! : CrashAt.never;
@@ -436,10 +433,7 @@ function inConfState(state: ConfState, id: bigint): boolean {
   return [state.voters, state.votersOutgoing, state.learners].some((ids) => ids.includes(id));
 }
 
-/**
- * As the network would: the receiver gets objects of its own; entry data stays shared, nobody
- * changes it.
- */
+/** Copies a message as the network would. Entry data is immutable and stays shared. */
 function copyOf(message: Message): Message {
   return { ...message, entries: message.entries.map((entry) => ({ ...entry })), responses: [] };
 }

@@ -1,11 +1,11 @@
 /**
- * Checks the invariants of a Raft group against a record that only ever grows: who led which term,
- * who voted for whom, which entry is at which place in any log, what is committed, which
- * configuration each index leads to. A contradiction throws.
+ * Checks the Raft safety invariants against an append-only history of leaders, votes, log entries,
+ * commits and configurations. Throws on a violation.
  *
- *   R1 one leader per term          R2 a leader only appends         R3 log matching
- *   R4 a leader has all committed   R5 same entries applied          R6 durable term and vote never change back
- *   R7 committed = on a quorum      R8 one change at a time, neighbouring configurations share a majority
+ *   R1 election safety       R2 leader append-only      R3 log matching
+ *   R4 leader completeness   R5 state machine safety    R6 durable term and vote never regress
+ *   R7 committed entries are durable on a quorum
+ *   R8 one configuration change at a time, and quorums of adjacent configurations intersect
  */
 import type { ConfState, Entry, HardState, Message } from '@quorate/proto';
 import type { Raft } from '../raft.ts';
@@ -26,7 +26,7 @@ export interface Witness {
 interface Committed {
   readonly term: number;
   readonly content: string;
-  /** Term of the leader that committed it. */
+  /** Term of the leader that committed the entry. */
   readonly committedIn: number;
 }
 
@@ -39,7 +39,7 @@ export class ChaosLedger {
   readonly #confStates = new Map<number, ConfState>();
   #committedTo: number;
 
-  /** `start`: index of the snapshot everyone begins with. */
+  /** `start` is the index of the initial snapshot of all members. */
   constructor(start: number, confState: ConfState) {
     this.#committedTo = start;
     this.#confStates.set(start, confState);
@@ -50,22 +50,20 @@ export class ChaosLedger {
     return this.#committedTo;
   }
 
-  /** Terms that had a leader. */
+  /** Number of terms that had a leader. */
   get leaders(): number {
     return this.#leaders.size;
   }
 
-  /** Configuration changes applied. */
+  /** Number of applied configuration changes. */
   get changes(): number {
     return this.#confStates.size - 1;
   }
 
-  // ── after every step of a member
-  // ───────────────────────────────────────────────────────────────────────────────────────────
+  // ── checks after every step ──
 
   /**
-   * Checks roles and commit index of a member that just did something; `before` is its commit index
-   * before that.
+   * Checks a member's role and commit index after a step. `before` is its previous commit index.
    */
   observe(member: Witness, before: number, members: readonly Witness[]): void {
     const { core } = member;
@@ -93,8 +91,8 @@ export class ChaosLedger {
   }
 
   /**
-   * Holds for what leaders of former terms committed: one elected late, in a term that is over, is
-   * no danger.
+   * Checks leader completeness, but not for entries committed in later terms: a leader elected late
+   * in an obsolete term is harmless.
    */
   #checkCompleteness(member: Witness): void {
     const { log, term } = member.core;
@@ -112,7 +110,7 @@ export class ChaosLedger {
     const from = Math.max(before + 1, log.firstIndex());
     for (const entry of log.slice(from, committed + 1, Number.POSITIVE_INFINITY)) this.#commit(member, entry);
     if (committed <= this.#committedTo) return;
-    // Only the leader of the term can be first to know.
+    // The leader of the term must be the first to learn of a commit.
     must(this.#leaders.get(term) === member.id, 'R7: a follower knew of a commit first', member, { committed });
     this.#checkQuorum(member, members);
     this.#committedTo = committed;
@@ -136,7 +134,7 @@ export class ChaosLedger {
     const holds = (id: bigint): boolean => {
       const other = members.find((candidate) => candidate.id === id);
       if (other === undefined) return false;
-      // A snapshot at or behind the index includes it.
+      // A snapshot at or after the index includes the entry.
       const found = other.durableTerm(index);
       return found === term || (found === undefined && other.durableLast() >= index);
     };
@@ -148,10 +146,9 @@ export class ChaosLedger {
     }
   }
 
-  // ── disk, network, application
-  // ─────────────────────────────────────────────────────────────────────────────────────────────
+  // ── disk, network, application ──
 
-  /** Entries a member is about to write. */
+  /** Checks log matching for entries that a member is about to write. */
   written(member: Witness, entries: readonly Entry[]): void {
     for (const entry of entries) {
       const key = `${entry.term}/${entry.index}`;
@@ -169,7 +166,7 @@ export class ChaosLedger {
     }
   }
 
-  /** A member's durable hard state moved. */
+  /** Checks a change to a member's durable hard state. */
   hardStateSaved(member: Witness, previous: HardState, next: HardState): void {
     must(next.term >= previous.term, 'R6: the durable term moved back', member, { term: next.term });
     if (next.vote === 0n) return;
@@ -179,7 +176,7 @@ export class ChaosLedger {
     this.#votes.set(key, next.vote);
   }
 
-  /** A message leaves for the network: what it promises must be durable. */
+  /** Checks that the state acknowledged by an outgoing message is durable. */
   sent(member: Witness, message: Message): void {
     if (message.reject) return;
     const { term, vote } = member.durableHardState();
@@ -189,14 +186,14 @@ export class ChaosLedger {
     }
     if (message.type === MessageType.MSG_APP_RESP) {
       must(term >= message.term, 'R6: an answer left before its term was durable', member, { term: message.term });
-      // A leader of a later term may have cut the log meanwhile. Its election proves that too few
-      // acknowledged what it cut.
+      // A leader of a later term may have truncated the log since. Its election proves that the
+      // truncated entries never reached a quorum.
       const kept = term > message.term || member.durableLast() >= message.index;
       must(kept, 'R7: an acknowledged entry is not durable', member, { index: message.index });
     }
   }
 
-  /** A member applied an entry; `confState` is the configuration that resulted from a change. */
+  /** Checks an applied entry. For a configuration change, `confState` is the result. */
   applied(member: Witness, entry: Entry, confState: ConfState | undefined): void {
     const known = this.#committed.get(entry.index);
     must(known !== undefined, 'R5: applied what is not committed', member, { index: entry.index });

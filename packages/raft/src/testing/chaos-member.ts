@@ -1,8 +1,7 @@
 /**
- * A member that can die at any point: the core, the disk it would find again, and the state it
- * applied. Writes follow the rules of the ready loop, in both modes, and may be cut short: entries
- * may reach the disk without the hard state behind them, a commit index that was not synced is
- * lost, and applied state falls back to what was last persisted.
+ * A member that can crash at any point: the Raft core, its disk and its applied state. It processes
+ * Ready batches in either storage mode. A crash can persist entries without the following hard
+ * state, loses an unsynced commit index, and reverts the applied state to the last persisted one.
  */
 import type { Random } from '@quorate/base';
 import type { ConfState, Entry, HardState, Message, Snapshot } from '@quorate/proto';
@@ -15,7 +14,7 @@ import { type ChaosLedger, must, type Witness } from './chaos-ledger.ts';
 import { decodeTextChange } from './conf-change-text.ts';
 import { hardStateIn } from './script-node.ts';
 
-/** Points in the handling of a ready at which a member may die. */
+/** Crash points in the processing of a Ready. */
 export const CrashAt = { never: 0, beforeSave: 1, duringSave: 2, afterSave: 3, afterSend: 4, afterApply: 5 } as const;
 export type CrashAt = (typeof CrashAt)[keyof typeof CrashAt];
 
@@ -31,7 +30,7 @@ export interface ChaosWorld {
   readonly random: Random;
   /** Puts a message on the network. */
   send(from: ChaosMember, message: Message): void;
-  /** A read of `member` was confirmed. */
+  /** Reports that a read on `member` was confirmed. */
   readConfirmed(member: ChaosMember, context: Buffer, index: number): void;
 }
 
@@ -44,10 +43,7 @@ export class ChaosMember implements Witness {
   #state: AppliedState;
   #persisted: AppliedState;
   #raw: RawNode | undefined;
-  /**
-   * Work of the two threads, and their answers that this member has not taken in yet (asynchronous
-   * mode).
-   */
+  /** Queues of the two local threads and their undelivered responses (asynchronous mode). */
   appends: Message[] = [];
   applies: Message[] = [];
   answers: Message[] = [];
@@ -67,7 +63,7 @@ export class ChaosMember implements Witness {
     return this.#raw !== undefined;
   }
 
-  /** The running node; must be up. */
+  /** The running node. The member must be up. */
   get raw(): RawNode {
     return this.#raw!;
   }
@@ -112,8 +108,7 @@ export class ChaosMember implements Witness {
   }
 
   /**
-   * Snapshots for others are the last one made, or one of the present state, or cannot be had just
-   * now.
+   * Wraps the storage so that snapshot() randomly returns the last snapshot, a fresh one or none.
    */
   #view(): Storage {
     const storage = this.#storage;
@@ -127,10 +122,9 @@ export class ChaosMember implements Witness {
     };
   }
 
-  // ── the ready loop
-  // ─────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Ready loop ──
 
-  /** Takes one ready and carries it out, dying at `crashAt`. */
+  /** Processes one Ready, crashing at `crashAt`. */
   handleReady(crashAt: CrashAt): void {
     const { raw } = this;
     if (!raw.hasReady()) return;
@@ -179,7 +173,7 @@ export class ChaosMember implements Witness {
     this.raw.advance();
   }
 
-  /** The append thread does its next piece of work, dying at `crashAt`. */
+  /** Runs the next task of the append thread, crashing at `crashAt`. */
   runAppendThread(crashAt: CrashAt): void {
     const message = this.appends.shift();
     if (message === undefined) return;
@@ -204,7 +198,7 @@ export class ChaosMember implements Witness {
     if (crashAt === CrashAt.afterSend) this.crash();
   }
 
-  /** The apply thread does its next piece of work, dying at `crashAt`. */
+  /** Runs the next task of the apply thread, crashing at `crashAt`. */
   runApplyThread(crashAt: CrashAt): void {
     const message = this.applies.shift();
     if (message === undefined) return;
@@ -227,8 +221,7 @@ export class ChaosMember implements Witness {
     for (const message of messages) this.#world.send(this, message);
   }
 
-  // ── disk
-  // ───────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── disk ──
 
   #save(hardState: HardState | undefined, entries: readonly Entry[], snapshot: Snapshot | undefined): void {
     if (snapshot !== undefined) this.#install(snapshot);
@@ -236,17 +229,14 @@ export class ChaosMember implements Witness {
     if (hardState !== undefined) this.#storage.setHardState(hardState);
   }
 
-  /** Makes the hard state durable; a mere commit index stays without. */
+  /** Makes the hard state durable. A commit index change alone is never synced. */
   #sync(): void {
     const latest = this.#storage.initialState().hardState;
     this.#world.ledger.hardStateSaved(this, this.#synced, latest);
     this.#synced = latest;
   }
 
-  /**
-   * Some of the entries reach the disk, and nothing behind them; a snapshot is installed as a whole
-   * or not at all.
-   */
+  /** Simulates a torn write that persists only a prefix of the entries. Snapshots are atomic. */
   #tearSave(entries: readonly Entry[], snapshot: Snapshot | undefined): void {
     if (snapshot === undefined) this.#storage.append(entries.slice(0, this.#world.random.below(entries.length + 1)));
     this.crash();
@@ -265,9 +255,7 @@ export class ChaosMember implements Witness {
     return term === undefined ? undefined : { data: encodeHash(hash), metadata: { index, term, confState } };
   }
 
-  /**
-   * Persists the applied state, makes a snapshot of it, and drops the log but for `keep` entries.
-   */
+  /** Persists and snapshots the applied state, then compacts the log except for `keep` entries. */
   compact(keep: number): void {
     this.persist();
     const { index, hash, confState } = this.#state;
@@ -281,12 +269,11 @@ export class ChaosMember implements Witness {
     this.#persisted = { ...this.#state };
   }
 
-  // ── state machine
-  // ──────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── state machine ──
 
   #apply(entries: readonly Entry[]): void {
     for (const entry of entries) {
-      // A snapshot put in place meanwhile includes it.
+      // A snapshot installed in the meantime already covers this entry.
       if (entry.index <= this.#state.index) continue;
       must(entry.index === this.#state.index + 1, 'R5: a gap in what is applied', this, { index: entry.index });
       let confState: ConfState | undefined;

@@ -1,7 +1,6 @@
 /**
- * Configuration changes as scripts write them: v1 adds voter 1, l2 learner 2, r3 removes 3, u4
- * updates 4. Also a codec that stores them as this text, so that the tests of the core need no wire
- * format.
+ * Text notation for configuration changes in test scripts: v1 adds voter 1, l2 adds learner 2, r3
+ * removes 3 and u4 updates 4. Includes a codec for it, so that core tests need no wire format.
  */
 import type { ConfChange, ConfChangeSingle, ConfChangeV2, Entry } from '@quorate/proto';
 import { asV2, leaveJointChange } from '../confchange.ts';
@@ -14,7 +13,7 @@ const letters: Record<string, number> = {
   l: ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE,
 };
 
-/** Reads `v1 l2 r3`. */
+/** Parses a list of changes such as `v1 l2 r3`. */
 export function parseChanges(text: string): ConfChangeSingle[] {
   return text
     .split(/\s+/)

@@ -1,6 +1,6 @@
 /**
- * Scripts about configuration arithmetic: each command changes the configuration that the one
- * before left.
+ * Script handler for configuration change tests. Each command modifies the result of the previous
+ * one.
  */
 import { type ChangeBase, type ChangeResult, enterJoint, leaveJoint, simpleChange } from '../confchange.ts';
 import { sortedIds } from '../quorum.ts';
@@ -9,7 +9,7 @@ import { parseChanges } from './conf-change-text.ts';
 import { argValue, type Directive, type ScriptHandler } from './datadriven.ts';
 import { describeMembership, describeProgress } from './describe.ts';
 
-/** A fresh configuration and the handler that changes it. */
+/** Returns a handler that starts from an empty configuration. */
 export function confchangeScript(): ScriptHandler {
   let membership: Membership = emptyMembership;
   let progress: ProgressMap = new Map();

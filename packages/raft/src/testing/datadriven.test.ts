@@ -45,6 +45,6 @@ ok
   expect(renderScript(rewritten, ['new\noutput\n', 'ok\n'])).toBe(rewritten);
 });
 
-test('a command without a separator is an error that names the line', () => {
+test('reports the line of a command that has no separator', () => {
   expect(() => directivesOf('# x\nlonely\n')).toThrow('line 2');
 });

@@ -18,7 +18,7 @@ interface ScriptArg {
 }
 
 export interface Directive {
-  /** Line of the command, counted from 1. */
+  /** One-based line number of the command. */
   readonly line: number;
   readonly command: string;
   readonly args: readonly ScriptArg[];
@@ -79,7 +79,7 @@ export function renderScript(text: string, outputs: readonly string[]): string {
   return out.join('\n');
 }
 
-/** Directives of a script, without the text between them. */
+/** Returns the directives of a script, without comments and blank lines. */
 export function directivesOf(text: string): Directive[] {
   return parseScript(text).filter((part): part is Directive => typeof part !== 'string');
 }
@@ -89,7 +89,7 @@ export function argValue(directive: Directive, key: string): string | undefined 
   return directive.args.find((arg) => arg.key === key)?.values[0];
 }
 
-/** Bare words, in order. */
+/** Returns the positional arguments in order. */
 export function words(directive: Directive): string[] {
   return directive.args.filter((arg) => arg.values.length === 0).map((arg) => arg.key);
 }

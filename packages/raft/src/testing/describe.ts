@@ -1,4 +1,4 @@
-/** How scripts print what the core deals in. */
+/** Formats Raft messages, entries and state for test script output. */
 import type { ConfState, Entry, HardState, Message, Snapshot } from '@quorate/proto';
 import type { ProgressState, ProgressView } from '../progress.ts';
 import type { Ready } from '../ready.ts';
@@ -24,7 +24,7 @@ export function describeRole(role: Role): string {
   return roleNames[role];
 }
 
-/** MSG_APP_RESP as MsgAppResp. */
+/** Formats a message type in Go style, such as MsgAppResp for MSG_APP_RESP. */
 export function describeMessageType(type: number): string {
   const name = Object.entries(MessageType).find(([, value]) => value === type)?.[0] ?? `MSG_UNKNOWN_${type}`;
   return name

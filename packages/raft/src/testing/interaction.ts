@@ -1,7 +1,6 @@
 /**
- * A small cluster driven by a script, one command at a time: members, the messages between them,
- * and what the script sees of it. Nothing happens by itself: readies are handled, messages
- * delivered and threads run only when a command says so.
+ * A small cluster driven by a test script. Nothing runs automatically: Ready batches, message
+ * delivery and local threads each advance only on a command.
  */
 import type { Random } from '@quorate/base';
 import type { Message, Snapshot } from '@quorate/proto';
@@ -20,7 +19,7 @@ import {
 import { hardStateIn, ScriptNode, type ScriptNodeConfig } from './script-node.ts';
 import { isLevel, ScriptOutput } from './script-output.ts';
 
-/** The latest time-out: members of scripts campaign only on command. */
+/** Always yields the longest election timeout, so that members campaign only on command. */
 const latest: Random = { below: (bound) => bound - 1 };
 
 export class Interaction {
@@ -46,7 +45,7 @@ export class Interaction {
     return found;
   }
 
-  /** Nodes named by the command's bare words; all when none is. */
+  /** Returns the nodes named by the positional arguments, or all nodes if there are none. */
   named(directive: Directive): ScriptNode[] {
     const ids = words(directive);
     return ids.length === 0 ? this.nodes : ids.map((id) => this.node(id));
@@ -103,8 +102,7 @@ export class Interaction {
     };
   }
 
-  // ── readies and threads
-  // ────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── Ready batches and threads ──
 
   /** Runs `step` for each node, under a heading when there are several. */
   forEach(nodes: readonly ScriptNode[], heading: string, step: (node: ScriptNode) => void): void {
@@ -164,9 +162,7 @@ export class Interaction {
     for (const response of message.responses) this.print(`${describeMessage(response)}\n`);
   }
 
-  /**
-   * Handles readies, delivers messages and runs threads of these nodes until nothing is left to do.
-   */
+  /** Processes Ready batches, messages and thread work of the given nodes until they are idle. */
   stabilize(nodes: readonly ScriptNode[]): void {
     for (let busy = true; busy; ) {
       busy = false;
@@ -197,12 +193,10 @@ export class Interaction {
     }
   }
 
-  // ── messages
-  // ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── messages ──
 
   /**
-   * Takes the messages to a node out of the network; dropping spares those between a node and its
-   * threads.
+   * Removes the messages addressed to a node from the network. Local messages are never dropped.
    */
   #takeMessages(to: bigint, type: string | undefined, forDrop: boolean): Message[] {
     const wanted = (message: Message): boolean =>
@@ -251,7 +245,7 @@ export class Interaction {
 
 type Command = (env: Interaction, directive: Directive) => void;
 
-/** The node named by the n-th bare word. */
+/** Returns the node named by the nth positional argument. */
 function nth(env: Interaction, directive: Directive, n = 0): ScriptNode {
   return env.node(words(directive)[n] ?? '0');
 }

@@ -1,6 +1,6 @@
 /**
- * Scripts about quorum arithmetic: what a set of voters, or two, has committed or decided, with a
- * drawing of it.
+ * Script handler for quorum tests: prints the commit index or vote result of a simple or joint
+ * configuration, with a bar chart.
  */
 import type { AckIndexer, JointVoters } from '../quorum.ts';
 import {
@@ -25,7 +25,7 @@ export const quorumScript: ScriptHandler = (directive) => {
   const incoming = idsIn(directive, 'cfg');
   const outgoing = idsIn(directive, 'cfgj');
   const voters: JointVoters = { incoming: sortedIds(incoming), outgoing: sortedIds(outgoing) };
-  // Values are given in the order in which ids are named first.
+  // Values are listed in order of each id's first appearance.
   const order = [...new Set([...incoming, ...outgoing])];
   if (directive.command === 'vote') {
     const votes = new Map(valuesIn(directive, 'votes').flatMap((v, i) => (v === '_' ? [] : [[order[i]!, v === 'y']])));
@@ -47,7 +47,7 @@ function idsIn(directive: Directive, key: string): bigint[] {
   return valuesIn(directive, key).flatMap((value) => (value === 'zero' || value === '' ? [] : [BigInt(value)]));
 }
 
-/** One bar per voter, longer the more of the others it is ahead of. */
+/** Draws one bar per voter, whose length is the number of voters that it is ahead of. */
 function drawing(ids: readonly bigint[], acks: AckIndexer): string {
   if (ids.length === 0) return '<empty majority quorum>';
   const indexOf = (id: bigint): number => acks.ackedIndex(id) ?? 0;

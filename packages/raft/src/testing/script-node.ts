@@ -1,7 +1,6 @@
 /**
- * A member as scripts drive it: the core, its storage, a state machine that is the list of what was
- * applied, and, with asynchronous writes, the queues of its two threads. Snapshots for others are
- * always of the last applied entry.
+ * A member driven by test scripts: the Raft core, its storage, a state machine that records applied
+ * entries, and the queues of the two local threads. Snapshots are always at the last applied entry.
  */
 import type { ConfState, Entry, HardState, Message, Snapshot } from '@quorate/proto';
 import type { RaftConfig } from '../config.ts';
@@ -17,12 +16,12 @@ export class ScriptNode {
   readonly config: ScriptNodeConfig;
   readonly storage: MemoryStorage;
   raw: RawNode;
-  /** Snapshots of the state after each applied entry; the last one is the present state. */
+  /** Snapshots after each applied entry. The last one is the current state. */
   readonly history: Snapshot[] = [];
   appendWork: Message[] = [];
   applyWork: Message[] = [];
 
-  /** `start`: the snapshot it begins with, or undefined for an empty member. */
+  /** `start` is the initial snapshot, or undefined for an empty member. */
   constructor(config: ScriptNodeConfig, start: Snapshot | undefined) {
     this.id = config.id;
     this.config = config;
@@ -39,7 +38,7 @@ export class ScriptNode {
     return new RawNode({ ...this.config, storage: this.#view(), applied });
   }
 
-  /** The storage the core reads: snapshots for others are of the present state. */
+  /** Wraps the storage so that snapshot() returns the current applied state. */
   #view(): Storage {
     const { storage, history } = this;
     return {
@@ -52,10 +51,7 @@ export class ScriptNode {
     };
   }
 
-  /**
-   * Crashes and starts again with what is durable: storage, and the applied state. Work of the
-   * threads is lost.
-   */
+  /** Crashes and restarts from the storage and the applied state. Queued thread work is lost. */
   restart(): void {
     const confState = this.history.at(-1)?.metadata?.confState;
     if (confState !== undefined) this.storage.setConfState(confState);
@@ -80,7 +76,7 @@ export class ScriptNode {
       let confState: ConfState | undefined = last?.confState;
       if (entry.type !== EntryType.ENTRY_NORMAL) {
         confState = this.raw.applyConfChange(decodeTextChange(entry), entry.index);
-        // A snapshot overtook the entry.
+        // A snapshot superseded the entry.
         if (confState === undefined) return;
       }
       const state = this.history.at(-1)?.data ?? Buffer.alloc(0);

@@ -1,6 +1,5 @@
 /**
- * Where a script's commands print: lines with nested indentation, and the trace of the core at or
- * above a level.
+ * Collects the output of script commands, with nested indentation and log lines filtered by level.
  */
 import type { Facts, Logger } from '@quorate/base';
 
@@ -19,12 +18,12 @@ export class ScriptOutput {
     for (const line of body.split('\n')) this.#text += `${this.#indent}${line}\n`;
   }
 
-  /** Prints an error: the answer of a command, which level none does not hide. */
+  /** Prints a command's error, even at level none. */
   printError(message: string): void {
     this.#text += `${this.#indent}${message}\n`;
   }
 
-  /** Everything `body` prints is indented one step more. */
+  /** Runs `body` with its output indented one more level. */
   indented(body: () => void): void {
     const before = this.#indent;
     this.#indent += '  ';
@@ -39,7 +38,7 @@ export class ScriptOutput {
     return text;
   }
 
-  /** Traces go between the lines of the command that causes them. */
+  /** Returns a logger whose lines are interleaved with the command output. */
   logger(): Logger {
     const log = (level: Level) => (message: string, facts?: Facts) => {
       if (levels[level] >= levels[this.level]) this.print(`${level.toUpperCase()} ${message}${factsText(facts)}\n`);
@@ -59,7 +58,7 @@ export function isLevel(text: string): text is Level {
   return text in levels;
 }
 
-/** Matches a line of the trace. */
+/** Matches a log line. */
 export const traceLine: RegExp = /^\s*(DEBUG|INFO|WARN|ERROR) /;
 
 function factsText(facts: Facts | undefined): string {
