@@ -63,7 +63,7 @@ const units = {
  * modules. For everything else one version is enough.
  */
 const atNode = [
-  'packages/{gateway,quorate,rpc,runtime,tls}/src/**/*.test.ts',
+  'packages/{quorate,rpc,runtime}/src/**/*.test.ts',
   'packages/backend/src/lmdb/lmdb-backend.test.ts',
   'packages/client/src/{bad-answers,grpc-proxy,transport}.test.ts',
   'packages/kvctl/src/process.test.ts',

@@ -93,7 +93,7 @@ function importsOf(source: Source): Import[] {
 
 /** A package, or the part of one that has a module of its own. */
 const ownPackage = new RegExp(
-  `^(?:@quorate/)?((?:${packageNames.join('|')})(?:/(?:client|internal|rpc|node|runner|serving))?)$`,
+  `^(?:@quorate/)?((?:${packageNames.join('|')})(?:/(?:client|internal|rpc|tls|gateway|node|runner|serving))?)$`,
 );
 const packageOf = (own: string): string => own.split('/')[0]!;
 

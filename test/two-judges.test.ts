@@ -3,7 +3,7 @@
  * of one with a fault.
  */
 import { needs } from '@quorate/base/testing';
-import { type Call, historyLines, judgeRun } from '@quorate/judge';
+import { type Call, historyLines, judgeRun } from '@quorate/checker';
 import { describe, expect, test } from 'vitest';
 import { askPorcupine, porcupineProgram } from './support/porcupine.ts';
 import { SeenStore } from './support/seen-store.ts';

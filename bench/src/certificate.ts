@@ -1,6 +1,6 @@
 /** The certificate of all servers and clients in a benchmark over TLS. */
 import { silentLogger } from '@quorate/base';
-import { selfSignedFiles } from '@quorate/tls';
+import { selfSignedFiles } from '@quorate/rpc/tls';
 import type { Certificate } from './load/h2-connection.ts';
 
 /** For members on loopback and their clients; its files are kept in `directory`. */

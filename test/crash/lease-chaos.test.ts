@@ -5,7 +5,7 @@
  * die (default 20,000).
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Seen, WatchLog } from '@quorate/judge';
+import { type Seen, WatchLog } from '@quorate/checker';
 import { LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, services } from '@quorate/proto';
 import { afterAll, expect, test } from 'vitest';
 import { ChaosStream } from '../support/chaos-stream.ts';

@@ -6,7 +6,7 @@
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Random } from '@quorate/base';
-import { judgeWatches, WatchLog, type WatchShape, WriteHistory, type Written } from '@quorate/judge';
+import { judgeWatches, WatchLog, type WatchShape, WriteHistory, type Written } from '@quorate/checker';
 import { DeleteRangeRequest, PutRequest, RequestOp, services, TxnRequest } from '@quorate/proto';
 import { afterAll, expect, test } from 'vitest';
 import { ChaosStream, padded } from '../support/chaos-stream.ts';

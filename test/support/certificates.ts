@@ -6,7 +6,7 @@ import { generateKeyPairSync, type KeyObject, X509Certificate } from 'node:crypt
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type CertificateRequest, writeCertificate, writeRevocationList } from '@quorate/tls';
+import { type CertificateRequest, writeCertificate, writeRevocationList } from '@quorate/rpc/tls';
 
 /** Paths, as flags take them. */
 export interface CertificatePaths {

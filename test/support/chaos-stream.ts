@@ -6,7 +6,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { Client, type ClientDuplexStream, credentials, Metadata } from '@grpc/grpc-js';
 import type { Random } from '@quorate/base';
-import type { Seen, WatchLog } from '@quorate/judge';
+import type { Seen, WatchLog } from '@quorate/checker';
 import {
   type Event,
   EventEventType,

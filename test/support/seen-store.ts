@@ -3,7 +3,7 @@
  * may change its state behind their backs, as a fault would.
  */
 import { type Random, SeededRandom } from '@quorate/base';
-import { type Answer, type Call, type Held, History, type Run } from '@quorate/judge';
+import { type Answer, type Call, type Held, History, type Run } from '@quorate/checker';
 
 const keys = ['a', 'b', 'c'];
 /** From the moment of a call to its begin and to its answer. */

@@ -1,5 +1,5 @@
 import { fileURLToPath } from 'node:url';
-import { tlsDefaults } from '@quorate/tls';
+import { tlsDefaults } from '@quorate/rpc/tls';
 import { describe, expect, test } from 'vitest';
 import { checkFounding } from './check-initial-cluster.ts';
 import { type DaemonConfig, daemonConfigOf, logConfigOf } from './config.ts';

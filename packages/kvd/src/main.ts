@@ -9,9 +9,9 @@
  */
 import { FatalError, type Logger, ownVersion, StorageError } from '@quorate/base';
 import { HostNames, ListenError } from '@quorate/rpc';
+import { TlsError } from '@quorate/rpc/tls';
 import { armCrashPoints, CrashPointError, die, killSelf, nodeClock } from '@quorate/runtime';
 import { etcdVersion, StartError } from '@quorate/server';
-import { TlsError } from '@quorate/tls';
 import { daemonConfigOf, logConfigOf } from './config.ts';
 import { Daemon, type DaemonOptions } from './daemon.ts';
 import { FlagError, type ParsedFlags, parseCommand } from './flags/parse.ts';

@@ -4,8 +4,8 @@
  */
 import { join } from 'node:path';
 import type { Clock, Logger } from '@quorate/base';
+import { type SelfSignedOptions, selfSignedFiles, type TlsSettings } from '@quorate/rpc/tls';
 import { isSecure } from '@quorate/runtime/serving';
-import { type SelfSignedOptions, selfSignedFiles, type TlsSettings } from '@quorate/tls';
 import type { DaemonConfig } from './config.ts';
 import type { PortTls } from './tls-config.ts';
 

@@ -1,6 +1,7 @@
 /** Checks the flags of TLS for each kind of port, and refuses them in etcd's words. */
+
+import { type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { isSecure } from '@quorate/runtime/serving';
-import { type TlsSettings, tlsDefaults } from '@quorate/tls';
 import type { FlagValues } from './flags/flag-table.ts';
 import { ConfigError } from './initial-cluster.ts';
 

@@ -5,10 +5,10 @@
 import type { Problems } from '@quorate/base';
 import type { OptionTable } from '@quorate/client/internal';
 import { serveDefaults } from '@quorate/rpc';
+import { type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { PromMeter } from '@quorate/runtime';
 import type { HostUrl, MemberServer } from '@quorate/runtime/serving';
 import type { MemberConfig, Runtime } from '@quorate/server';
-import { type TlsSettings, tlsDefaults } from '@quorate/tls';
 
 /** What a member serves to other processes. */
 export interface PortOptions {

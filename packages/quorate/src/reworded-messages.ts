@@ -3,8 +3,8 @@
  * where those of a server name its flags and commands.
  */
 import type { Logger } from '@quorate/base';
+import { TlsError } from '@quorate/rpc/tls';
 import { StartError } from '@quorate/server';
-import { TlsError } from '@quorate/tls';
 
 /** A longer flag stands before those that it begins with. */
 const ownWords: readonly (readonly [RegExp, string])[] = [

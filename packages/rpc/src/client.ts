@@ -2,7 +2,7 @@
  * The exports for programs that are only clients: a module of its own, so that they do not load the
  * server.
  */
-export { h2ClientContext, h2ConnectOptions } from '@quorate/tls';
+export { h2ClientContext, h2ConnectOptions } from '@quorate/rpc/tls';
 export type {
   CallEnd,
   CallListener,

@@ -6,13 +6,14 @@ import { join } from 'node:path';
 import { Client, credentials } from '@grpc/grpc-js';
 import { silentLogger } from '@quorate/base';
 import { PutRequest, PutResponse } from '@quorate/proto';
-import { tlsDefaults, writeCertificate } from '@quorate/tls';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { serveH2 } from './h2/grpc-server.ts';
 import { Port } from './port.ts';
 import { type RpcTransport, serveDefaults } from './server-options.ts';
 import type { ServiceMethod } from './service.ts';
 import { callUnary, realClock } from './testing/served.ts';
+import { writeCertificate } from './tls/certificate.ts';
+import { tlsDefaults } from './tls/settings.ts';
 
 const path = '/etcdserverpb.KV/Put';
 let directory: string;

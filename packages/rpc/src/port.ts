@@ -13,13 +13,14 @@ import { createServer, type IncomingMessage, type Server } from 'node:http';
 import type { AddressInfo, ListenOptions, Socket } from 'node:net';
 import type { Clock, Counter, Logger } from '@quorate/base';
 import { Deferred } from '@quorate/base';
-import { TlsAcceptor, type TlsSettings } from '@quorate/tls';
 import { clientReserve, DescriptorGuard } from './descriptor-guard.ts';
 import { h2Limits } from './h2/connection-limits.ts';
 import { serveH2 } from './h2/grpc-server.ts';
 import { HostNames } from './host-names.ts';
 import { type HttpListener, noPage, type WebSocketListener } from './http.ts';
 import { type RpcTransport, serveDefaults } from './server-options.ts';
+import type { TlsSettings } from './tls/settings.ts';
+import { TlsAcceptor } from './tls/tls-acceptor.ts';
 import { prepareSocketPath } from './unix-socket.ts';
 
 const preface = Buffer.from('PRI * HTTP/2.0', 'latin1');

@@ -1,4 +1,4 @@
-import { type Answer, type Call, checkHistory, History } from '@quorate/judge';
+import { type Answer, type Call, checkHistory, History } from '@quorate/checker';
 import type { Change } from '@quorate/mvcc';
 import { KeyValue } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';

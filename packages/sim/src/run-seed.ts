@@ -3,7 +3,7 @@
  * Everything is drawn from the seed; a failure says the line that repeats it.
  */
 import { SeededRandom } from '@quorate/base';
-import type { Operation } from '@quorate/judge';
+import type { Operation } from '@quorate/checker';
 import { memberDefaults } from '@quorate/server';
 import { endFaults, keepAlive, type PlannedFault, strike } from './faults.ts';
 import { LeaseClient } from './lease-client.ts';

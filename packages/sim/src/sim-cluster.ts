@@ -4,7 +4,7 @@
  */
 import { buckets } from '@quorate/backend';
 import { formatId, type MemberId, type Random, SeededRandom } from '@quorate/base';
-import { checkHistory, type Finding, History } from '@quorate/judge';
+import { checkHistory, type Finding, History } from '@quorate/checker';
 import { KeyValue } from '@quorate/proto';
 import { foundingIds, type InitialMember, type Member, type MemberConfig, memberDefaults } from '@quorate/server';
 import { Scheduler } from './scheduler.ts';

@@ -4,7 +4,7 @@
  * the byte, and revisions must follow each other without a gap. Reads are judged against it.
  */
 import type { Key } from '@quorate/base';
-import type { Held, Truth as KnownTruth } from '@quorate/judge';
+import type { Held, Truth as KnownTruth } from '@quorate/checker';
 import type { Change } from '@quorate/mvcc';
 import { KeyValue } from '@quorate/proto';
 

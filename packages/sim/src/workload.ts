@@ -4,7 +4,7 @@
  * repeat, so every effect can be found again.
  */
 import type { Random } from '@quorate/base';
-import type { Answer, Call as AnyCall, History, Outcome } from '@quorate/judge';
+import type { Answer, Call as AnyCall, History, Outcome } from '@quorate/checker';
 import {
   Compare,
   CompareCompareResult,

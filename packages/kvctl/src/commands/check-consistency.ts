@@ -5,8 +5,8 @@
 import { open } from 'node:fs/promises';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { type Finding, type History, historyLines, judgeRun, type Operation, type Run } from '@quorate/checker';
 import { errorText, systemRandom } from '@quorate/client/internal';
-import { type Finding, type History, historyLines, judgeRun, type Operation, type Run } from '@quorate/judge';
 import { type Command, command } from '../command.ts';
 import { observe } from '../consistency/run.ts';
 import type { Scene } from '../consistency/scene.ts';

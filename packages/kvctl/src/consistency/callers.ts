@@ -2,8 +2,9 @@
  * Clients that read and write a few keys in all ways there are, each through one endpoint at a
  * time, and note every call. Values never repeat, so that every effect can be found again.
  */
+
+import type { Answer, Call, Caller, Held, History, Outcome } from '@quorate/checker';
 import { type CallOptions, type Client, compare, op, RpcError } from '@quorate/client';
-import type { Answer, Call, Caller, Held, History, Outcome } from '@quorate/judge';
 import type { ResponseHeader } from '@quorate/proto';
 import { keyIn, nameOf, type Scene } from './scene.ts';
 

@@ -1,7 +1,7 @@
 /** Clients that take one lock in turns, and clients whose keys live as long as their leases. */
 import { sleep } from '@quorate/base';
+import type { Caller, Hold, LeaseLife, Span } from '@quorate/checker';
 import { type Client, Mutex, op, Session } from '@quorate/client';
-import type { Caller, Hold, LeaseLife, Span } from '@quorate/judge';
 import { keyIn, type Scene } from './scene.ts';
 
 /** Seconds. The shortest that etcd grants with its defaults is two. */

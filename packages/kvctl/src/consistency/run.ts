@@ -1,5 +1,5 @@
 /** A run of `check consistency`: all its clients at work for a time, and what they saw. */
-import { History, type Hold, type LeaseLife, type Run } from '@quorate/judge';
+import { History, type Hold, type LeaseLife, type Run } from '@quorate/checker';
 import type { KeyValue } from '@quorate/proto';
 import { runLoad } from '../write-load.ts';
 import { Callers } from './callers.ts';

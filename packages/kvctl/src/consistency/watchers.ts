@@ -3,8 +3,8 @@
  * after the other from now on, or from a revision of the past.
  */
 import { sleep } from '@quorate/base';
+import { type Seen, WatchLog } from '@quorate/checker';
 import { type Client, CompactedError, EventType, StoreReplacedError, type WatchEvent } from '@quorate/client';
-import { type Seen, WatchLog } from '@quorate/judge';
 import { keyIn, nameOf, type Scene } from './scene.ts';
 
 /** After a watch that was refused. */

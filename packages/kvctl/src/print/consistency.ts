@@ -1,5 +1,5 @@
 /** Prints the verdict of `check consistency`. */
-import type { Answer, Call } from '@quorate/judge';
+import type { Answer, Call } from '@quorate/checker';
 import type { ConsistencyReport, JudgedCall } from './reports.ts';
 
 export function consistencyText(report: ConsistencyReport): string {

@@ -3,7 +3,7 @@
  * endpoints, and what is no answer of a member. A format implements those it supports.
  */
 import type { BackupPart, LoggedChange } from '@quorate/backup';
-import type { Answer, Call } from '@quorate/judge';
+import type { Answer, Call } from '@quorate/checker';
 import type { HashKVResponse, StatusResponse } from '@quorate/proto';
 import type { StandbyMove, StandbyOverview, StandbySettings, StandbySlot, StandbyStatus } from '@quorate/standby';
 import type { ByteString } from '../text/bytes.ts';

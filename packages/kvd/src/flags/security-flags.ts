@@ -1,5 +1,5 @@
 /** The flags of TLS and of the cluster's secret, with etcd's names. */
-import { isCipherSuite } from '@quorate/tls';
+import { isCipherSuite } from '@quorate/rpc/tls';
 import { bool, type FlagSpec, list, ofMember, text, uint } from './flag-kinds.ts';
 import { FlagValueError } from './go-values.ts';
 

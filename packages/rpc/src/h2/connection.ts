@@ -11,9 +11,10 @@
  */
 import type { Socket } from 'node:net';
 import { IdTable, type Timer } from '@quorate/base';
-import { commonNameOf, isEncrypted } from '@quorate/tls';
 import { type HttpListener, peerOf } from '../http.ts';
 import type { ServeOptions } from '../server-options.ts';
+import { commonNameOf } from '../tls/client-rules.ts';
+import { isEncrypted } from '../tls/is-encrypted.ts';
 import type { BusyPoll } from './busy-poll.ts';
 import type { H2Limits } from './connection-limits.ts';
 import { ControlFrames } from './control-writer.ts';

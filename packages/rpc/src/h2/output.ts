@@ -5,7 +5,7 @@
  * written is left to the garbage collector.
  */
 import type { Socket } from 'node:net';
-import { isEncrypted } from '@quorate/tls';
+import { isEncrypted } from '../tls/is-encrypted.ts';
 
 const chunkBytes = 32 * 1024;
 const pooledMax = 32;

@@ -9,7 +9,7 @@
 
 import { Socket } from 'node:net';
 import { platform } from 'node:process';
-import { isEncrypted } from '@quorate/tls';
+import { isEncrypted } from '../tls/is-encrypted.ts';
 
 /** Node's names: what is read into, and who is called with the number of bytes. */
 const bufferName = 'kBuffer';

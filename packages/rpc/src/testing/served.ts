@@ -5,12 +5,12 @@
 import { type CallOptions, Client, credentials, type Metadata, type ServiceError } from '@grpc/grpc-js';
 import type { Facts, Logger } from '@quorate/base';
 import { realClock, ManualClock as StandingClock } from '@quorate/base/testing';
-import type { TlsSettings } from '@quorate/tls';
 import { type H2Limits, h2Limits } from '../h2/connection-limits.ts';
 import { serveH2 } from '../h2/grpc-server.ts';
 import { Port } from '../port.ts';
 import { type RpcTransport, type ServeOptions, serveDefaults } from '../server-options.ts';
 import type { ServiceMethod } from '../service.ts';
+import type { TlsSettings } from '../tls/settings.ts';
 
 /** Time stands until a test moves it; `soon` is real, as sockets are. */
 export class ManualClock extends StandingClock {

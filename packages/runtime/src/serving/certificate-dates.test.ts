@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Problems, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { writeCertificate } from '@quorate/tls';
+import { writeCertificate } from '@quorate/rpc/tls';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { watchCertificateDates } from './certificate-dates.ts';
 

@@ -23,8 +23,8 @@ import {
   serveDefaults,
   serveH2,
 } from '@quorate/rpc';
+import type { TlsSettings } from '@quorate/rpc/tls';
 import { etcdVersion, type Member, type MemberConfig, memberServices } from '@quorate/server';
-import type { TlsSettings } from '@quorate/tls';
 import { guardedMethods } from '../guarded-methods.ts';
 import { observeFileDescriptors } from '../process-metrics.ts';
 import { type HostUrl, isSecure } from './host-url.ts';

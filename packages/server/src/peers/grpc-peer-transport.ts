@@ -13,7 +13,7 @@ import { release } from '@quorate/apply';
 import type { Clock, Logger, MemberId, Meter } from '@quorate/base';
 import { formatId } from '@quorate/base';
 import { type HashAnswer, Hello, type LeaseAnswer, type Message, type PromoteAnswer } from '@quorate/proto';
-import { TlsDialer, type TlsSettings } from '@quorate/tls';
+import { TlsDialer, type TlsSettings } from '@quorate/rpc/tls';
 import { fetchInfo } from './fetch-info.ts';
 import { formingPeers } from './forming-peers.ts';
 import { isLoopback, openingOf } from './open-port.ts';

@@ -2,7 +2,7 @@ import { generateKeyPairSync } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type TlsSettings, tlsDefaults, writeCertificate } from '@quorate/tls';
+import { type TlsSettings, tlsDefaults, writeCertificate } from '@quorate/rpc/tls';
 import { afterAll, describe, expect, test } from 'vitest';
 import { openingOf, type PeerPortSettings } from './open-port.ts';
 

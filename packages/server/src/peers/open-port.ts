@@ -3,7 +3,7 @@
  * asked for. Users and permissions do not count there: whoever is let in can read and write
  * everything.
  */
-import { shareAuthority, type TlsSettings, wantsClientCertificate } from '@quorate/tls';
+import { shareAuthority, type TlsSettings, wantsClientCertificate } from '@quorate/rpc/tls';
 import type { PeerSecretOptions } from './peer-secrets.ts';
 
 export interface PeerPortSettings {

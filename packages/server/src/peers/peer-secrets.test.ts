@@ -6,7 +6,7 @@ import { connect, createServer as createTlsServer } from 'node:tls';
 import { type Logger, type MemberId, silentLogger, silentMeter } from '@quorate/base';
 import { realClock as clock } from '@quorate/base/testing';
 import { Message, PeerMember, Snapshot, SnapshotMetadata } from '@quorate/proto';
-import { selfSignedFiles, type TlsSettings, tlsDefaults } from '@quorate/tls';
+import { selfSignedFiles, type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { StartError } from '../start/start-error.ts';
 import { GrpcPeerTransport } from './grpc-peer-transport.ts';

@@ -18,7 +18,7 @@
  */
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import type { Logger, MemberId } from '@quorate/base';
-import { FromFiles, TlsError } from '@quorate/tls';
+import { FromFiles, TlsError } from '@quorate/rpc/tls';
 import { StartError } from '../start/start-error.ts';
 
 /** How members prove to each other that they are of one cluster. */

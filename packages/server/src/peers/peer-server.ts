@@ -36,7 +36,7 @@ import {
   serveH2,
   serviceHandlers,
 } from '@quorate/rpc';
-import { type TlsSettings, tlsDefaults } from '@quorate/tls';
+import { type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { StartError } from '../start/start-error.ts';
 import { Dismissals, isFirstRelease, noteFor } from './first-release.ts';
 import { IncomingChunks } from './incoming-chunks.ts';

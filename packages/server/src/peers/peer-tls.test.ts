@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { silentLogger, silentMeter } from '@quorate/base';
 import { realClock as clock } from '@quorate/base/testing';
-import { selfSignedFiles, type TlsSettings, tlsDefaults } from '@quorate/tls';
+import { selfSignedFiles, type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { GrpcPeerTransport } from './grpc-peer-transport.ts';
 

@@ -5,7 +5,7 @@
 import { type Clock, type Logger, type MemberId, noMember } from '@quorate/base';
 import { Status } from '@quorate/proto';
 import { connectH2, type RpcConnection, type RpcStatus, StatusError } from '@quorate/rpc';
-import type { TlsDialer } from '@quorate/tls';
+import type { TlsDialer } from '@quorate/rpc/tls';
 import { Refusal } from '../membership/peer-admission.ts';
 import type { PeerSecrets } from './peer-secrets.ts';
 import { proveSecret } from './prove-secret.ts';

@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import type { MemberId } from '@quorate/base';
 import { SecretProof, Status, services } from '@quorate/proto';
 import { type NewConnection, StatusError } from '@quorate/rpc';
-import { channelBinding } from '@quorate/tls';
+import { channelBinding } from '@quorate/rpc/tls';
 import { nonceBytes, type PeerSecrets, proofBytesMax } from './peer-secrets.ts';
 
 const limits = { timeoutMs: 5_000, receiveBytesMax: proofBytesMax };

@@ -17,7 +17,7 @@ import {
   StatusError,
   serviceHandlers,
 } from '@quorate/rpc';
-import { channelBinding } from '@quorate/tls';
+import { channelBinding } from '@quorate/rpc/tls';
 import type { PacedWarnings } from './paced-warnings.ts';
 import { nonceBytes, type PeerSecrets, proofBytesMax } from './peer-secrets.ts';
 

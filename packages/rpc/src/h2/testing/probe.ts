@@ -11,12 +11,12 @@ import {
   type WatchRequest,
   type WatchResponse,
 } from '@quorate/proto';
-import type { TlsSettings } from '@quorate/tls';
 import { expect } from 'vitest';
 import type { ServeOptions } from '../../server-options.ts';
 import type { ClientStream, Reply, ServerCall, ServerStream } from '../../service.ts';
 import { serviceHandlers } from '../../service-table.ts';
 import { ManualClock, Served } from '../../testing/served.ts';
+import type { TlsSettings } from '../../tls/settings.ts';
 import { type H2Limits, h2Limits } from '../connection-limits.ts';
 import { RawClient } from './raw-client.ts';
 

@@ -7,7 +7,7 @@
 import { isIP } from 'node:net';
 import { type Logger, plainAddress } from '@quorate/base';
 import type { HttpListener, HttpRequest, HttpResponse, WebSocketListener } from '@quorate/rpc';
-import { isEncrypted } from '@quorate/tls';
+import { isEncrypted } from '@quorate/rpc/tls';
 import { errorText } from './respond.ts';
 
 export interface HttpAccess {

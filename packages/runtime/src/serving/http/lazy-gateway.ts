@@ -2,8 +2,9 @@
  * The JSON gateway, loaded with the first request for it: most members never see one, and start
  * sooner without.
  */
-import type { Gateway, GatewayOptions } from '@quorate/gateway';
+
 import type { HttpListener, ServiceMethod, WebSocketListener } from '@quorate/rpc';
+import type { Gateway, GatewayOptions } from '@quorate/rpc/gateway';
 
 export interface GatewayListeners {
   /** For paths below `/v3/`. */
@@ -19,7 +20,7 @@ export function isGatewayPath(url = ''): boolean {
 export function lazyGateway(methods: readonly ServiceMethod[], options: GatewayOptions): GatewayListeners {
   let loading: Promise<Gateway> | undefined;
   const load = (): Promise<Gateway> => {
-    loading ??= import('@quorate/gateway').then(({ Gateway }) => new Gateway(methods, options));
+    loading ??= import('@quorate/rpc/gateway').then(({ Gateway }) => new Gateway(methods, options));
     return loading;
   };
   return {

@@ -13,9 +13,10 @@ import {
   services,
   WatchResponse,
 } from '@quorate/proto';
-import { type ServerCall, type ServerStream, serviceHandlers } from '@quorate/rpc';
 import { afterEach, describe, expect, test } from 'vitest';
 import { WebSocket } from 'ws';
+import type { ServerCall, ServerStream } from '../service.ts';
+import { serviceHandlers } from '../service-table.ts';
 import { type Served, serveGateway } from './testing/served.ts';
 
 let served: Served | undefined;

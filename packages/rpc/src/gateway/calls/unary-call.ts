@@ -2,7 +2,8 @@
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { messagePieces, Status } from '@quorate/proto';
-import type { Reply, RpcStatus } from '@quorate/rpc';
+import type { RpcStatus } from '../../error-status.ts';
+import type { Reply } from '../../service.ts';
 import { HttpCall } from './http-call.ts';
 import { errorBody, httpStatusOf } from './http-status.ts';
 

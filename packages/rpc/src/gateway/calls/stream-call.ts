@@ -3,7 +3,9 @@
  * many requests, too. These are the JSON values in the body, which may go on while answers come.
  */
 import { messageText, ValueSplitter } from '@quorate/proto';
-import { type ClientStream, RequestQueue, type RpcStatus, type ServerStream } from '@quorate/rpc';
+import type { RpcStatus } from '../../error-status.ts';
+import { RequestQueue } from '../../request-queue.ts';
+import type { ClientStream, ServerStream } from '../../service.ts';
 import { HttpCall } from './http-call.ts';
 import { errorLine, httpStatusOf } from './http-status.ts';
 import { jsonBytesMax, requestMessage, tooLarge } from './request-message.ts';

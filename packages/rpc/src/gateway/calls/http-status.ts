@@ -5,7 +5,7 @@
  */
 import { STATUS_CODES } from 'node:http';
 import { Status, type StatusCode } from '@quorate/proto';
-import type { RpcStatus } from '@quorate/rpc';
+import type { RpcStatus } from '../../error-status.ts';
 
 const httpStatuses: Readonly<Record<StatusCode, number>> = {
   [Status.OK]: 200,

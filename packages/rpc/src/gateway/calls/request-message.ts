@@ -4,7 +4,9 @@
  * over gRPC: bytes in one buffer of their own, the same limits.
  */
 import { Status, ValueSplitter } from '@quorate/proto';
-import { type HttpRequest, type ServiceMethod, StatusError, tooLargeText } from '@quorate/rpc';
+import { StatusError, tooLargeText } from '../../error-status.ts';
+import type { HttpRequest } from '../../http.ts';
+import type { ServiceMethod } from '../../service.ts';
 import type { CallContext } from './http-call.ts';
 
 /**

@@ -3,7 +3,10 @@
 import { type IncomingMessage, type RequestOptions, request } from 'node:http';
 import { silentLogger } from '@quorate/base';
 import { realClock as clock } from '@quorate/base/testing';
-import { Port, type ServiceMethod, serveDefaults, serveH2 } from '@quorate/rpc';
+import { serveH2 } from '../../h2/grpc-server.ts';
+import { Port } from '../../port.ts';
+import { serveDefaults } from '../../server-options.ts';
+import type { ServiceMethod } from '../../service.ts';
 import { Gateway } from '../gateway.ts';
 
 export interface Served {

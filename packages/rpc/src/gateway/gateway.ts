@@ -6,15 +6,9 @@ import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { Clock, Logger } from '@quorate/base';
 import { MessageReader, Status, services } from '@quorate/proto';
-import {
-  type BidiHandler,
-  type HttpRequest,
-  type HttpResponse,
-  type ServerStreamHandler,
-  type ServiceMethod,
-  StatusError,
-  type UnaryHandler,
-} from '@quorate/rpc';
+import { StatusError } from '../error-status.ts';
+import type { HttpRequest, HttpResponse } from '../http.ts';
+import type { BidiHandler, ServerStreamHandler, ServiceMethod, UnaryHandler } from '../service.ts';
 import type { CallContext, Exchange } from './calls/http-call.ts';
 import { errorBody, httpStatusOf } from './calls/http-status.ts';
 import { bodyText, firstValue, requestMessage } from './calls/request-message.ts';

@@ -4,8 +4,8 @@
  */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { type Duplex, Readable, Writable } from 'node:stream';
-import type { HttpListener, HttpRequest, HttpResponse } from '@quorate/rpc';
 import { type WebSocket, WebSocketServer } from 'ws';
+import type { HttpListener, HttpRequest, HttpResponse } from '../http.ts';
 import type { CallContext } from './calls/http-call.ts';
 import { jsonBytesMax } from './calls/request-message.ts';
 

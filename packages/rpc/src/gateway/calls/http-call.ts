@@ -5,20 +5,11 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Clock, Logger, Timer } from '@quorate/base';
 import { JsonError, type MessageReader, Status } from '@quorate/proto';
-import {
-  cancelCall,
-  type HttpRequest,
-  type HttpResponse,
-  listenForCancel,
-  type Metadata,
-  parseTimeoutMs,
-  peerOf,
-  type RpcStatus,
-  type ServerCall,
-  type ServiceMethod,
-  StatusError,
-  toStatus,
-} from '@quorate/rpc';
+import { cancelCall, listenForCancel } from '../../cancelling.ts';
+import { type RpcStatus, StatusError, toStatus } from '../../error-status.ts';
+import { type HttpRequest, type HttpResponse, peerOf } from '../../http.ts';
+import type { Metadata, ServerCall, ServiceMethod } from '../../service.ts';
+import { parseTimeoutMs } from '../../timeout.ts';
 
 /** Settings and services shared by all calls of a gateway. */
 export interface CallContext {
