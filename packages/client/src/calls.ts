@@ -14,7 +14,7 @@ import type { ClientOptions } from './client-options.ts';
 import { Turns } from './conflict-turns.ts';
 import { parseEndpoint } from './endpoint.ts';
 import { EndpointPool, type Patience, type Slot } from './endpoint-pool.ts';
-import { deadlineError, endedByMember, errorText, isLate, publicError, RpcError } from './errors.ts';
+import { ClosedError, deadlineError, endedByMember, errorText, isLate, publicError, RpcError } from './errors.ts';
 import { type Claim, Identity, nobody } from './login.ts';
 import { explainOutage, statusPath } from './outage.ts';
 import { systemClock, systemRandom } from './system.ts';
@@ -145,28 +145,34 @@ export class Calls implements Caller {
     read: (answer: Answer) => Result,
   ): Promise<Result> {
     const call = start();
-    for (let attempt = 1; ; attempt += 1) {
-      const claim = this.#claimOf(call) ?? (await this.#logIn(call));
-      const slot = this.#pool.ready(call.only) ?? (await this.#acquire(call));
-      const sentMs = this.clock.nowMs();
-      try {
-        const answer = await ask(slot, call, this.#attempt(call, claim));
-        this.#pool.worked(slot);
-        this.#identity.accepted(claim);
-        return read(answer);
-      } catch (failure) {
-        if (isLate(failure)) {
-          if ((slot.unansweredSinceMs ?? sentMs + 1) <= sentMs) this.#pool.silent(slot);
-          throw withStack(await this.#explain(failure as RpcError, { call, tookMs: this.clock.nowMs() - sentMs }));
+    let wasSent = false;
+    try {
+      for (let attempt = 1; ; attempt += 1) {
+        const claim = this.#claimOf(call) ?? (await this.#logIn(call));
+        const slot = this.#pool.ready(call.only) ?? (await this.#acquire(call));
+        const sentMs = this.clock.nowMs();
+        try {
+          const answer = await ask(slot, call, this.#attempt(call, claim));
+          this.#pool.worked(slot);
+          this.#identity.accepted(claim);
+          return read(answer);
+        } catch (failure) {
+          if (isLate(failure)) {
+            if ((slot.unansweredSinceMs ?? sentMs + 1) <= sentMs) this.#pool.silent(slot);
+            throw withStack(await this.#explain(failure as RpcError, { call, tookMs: this.clock.nowMs() - sentMs }));
+          }
+          if (isAnswer(failure)) this.#pool.worked(slot);
+          if (attempt < attemptsMax && this.#identity.isStale(claim, failure)) continue;
+          const isLast = attempt >= attemptsMax && call.patience.isEndless !== true;
+          const isForAnother = this.#pool.endpoints.length > 1 && call.mode !== 'never' && isRefusedByLearner(failure);
+          if (isLast || !(isForAnother || mayRepeat(failure, call))) throw withStack(publicError(failure));
+          wasSent ||= !call.isRead && !isForAnother && !(failure instanceof RpcError && !failure.sent);
+          this.#pool.failed(slot, failure);
+          this.#logger?.debug('retrying a call', { path: call.path, endpoint: slot.endpoint.text, attempt });
         }
-        if (isAnswer(failure)) this.#pool.worked(slot);
-        if (attempt < attemptsMax && this.#identity.isStale(claim, failure)) continue;
-        const isLast = attempt >= attemptsMax && call.patience.isEndless !== true;
-        const isForAnother = this.#pool.endpoints.length > 1 && call.mode !== 'never' && isRefusedByLearner(failure);
-        if (isLast || !(isForAnother || mayRepeat(failure, call))) throw withStack(publicError(failure));
-        this.#pool.failed(slot, failure);
-        this.#logger?.debug('retrying a call', { path: call.path, endpoint: slot.endpoint.text, attempt });
       }
+    } catch (error) {
+      throw wasSent ? asSent(error) : error;
     }
   }
 
@@ -293,6 +299,14 @@ const beginStream: Ask<{ answers: AsyncIterator<Buffer>; first: IteratorResult<B
 /** A refusal shows that the member is there. */
 function isAnswer(failure: unknown): boolean {
   return failure instanceof RpcError && failure.sent && !isConnectionLost(failure) && !isLate(failure);
+}
+
+/** Marks the last error of a write as sent, because an earlier attempt may have taken effect. */
+function asSent(error: unknown): unknown {
+  if (!(error instanceof RpcError) || error.sent) return error;
+  if (error instanceof ClosedError) return new ClosedError({ details: error.details, sent: true });
+  const { status, details, endpoint, message, cause } = error;
+  return withStack(Object.assign(new RpcError({ status, details, endpoint, sent: true }, { cause }), { message }));
 }
 
 function tooLarge(sizeBytes: number, maxBytes: number): RpcError {

@@ -101,3 +101,15 @@ test('a put that waits for a shared lease honors its timeout', async () => {
   const late = await cluster.clock.outcome(client.text.put('late', 'v', { ttl: 600, timeoutMs: 500 }));
   expect([late.status, cluster.clock.nowMs()]).toEqual(['rejected', 500]);
 });
+
+test('a retry that reaches no member reports the write as sent, and keeps its lease', async () => {
+  const cluster = new MiniCluster();
+  const client = cluster.client();
+  cluster.fault = () => {
+    if (cluster.leases.size === 0) return 'none';
+    for (const endpoint of client.endpoints) cluster.network.behaviour.set(endpoint, 'refused');
+    return 'after';
+  };
+  const outcome = await cluster.clock.outcome(client.text.put('k', 'v', { ttl: 60, retry: 'always' }));
+  expect([outcome, cluster.state]).toMatchObject([{ reason: { sent: true } }, { k: 'v' }]);
+});
