@@ -5,7 +5,7 @@ import { makeFoldedCrc32c } from './crc-fold.ts';
 
 const check = Buffer.from('123456789');
 
-/** Bit by bit, from the definition. */
+/** Bitwise reference implementation. */
 function slow(bytes: Uint8Array, seed: number, polynomial: number): number {
   let rest = ~seed >>> 0;
   for (const byte of bytes) {
@@ -15,7 +15,7 @@ function slow(bytes: Uint8Array, seed: number, polynomial: number): number {
   return ~rest >>> 0;
 }
 
-/** Short ones, long ones, and some that are computed in several parts. */
+/** Short inputs, long inputs, and inputs that are processed in several chunks. */
 const length = fc.oneof(
   fc.integer({ min: 0, max: 80 }),
   fc.integer({ min: 500, max: 1_100 }),
@@ -33,12 +33,12 @@ const bytes = fc.tuple(length, fc.nat()).map(([count, start]) => {
 });
 const seed = fc.nat(0xffff_ffff);
 
-test('the published check values', () => {
+test('matches the published check values', () => {
   expect(crc(check, 0)).toBe(0xcbf4_3926);
   expect(crc32c(check, 0)).toBe(0xe306_9283);
 });
 
-test('every length and seed gives what the definition gives', () => {
+test('matches the reference implementation for every length and seed', () => {
   fc.assert(
     fc.property(bytes, seed, (input, start) => {
       expect(crc(input, start)).toBe(slow(input, start, 0xedb8_8320));
@@ -47,7 +47,7 @@ test('every length and seed gives what the definition gives', () => {
   );
 });
 
-test('words within a buffer have the same checksum as alone', () => {
+test('a word range within a buffer has the same checksum as a copy of it', () => {
   fc.assert(
     fc.property(bytes, fc.nat(9), seed, (input, before, start) => {
       const words = input.subarray(0, input.length - (input.length % 4));
@@ -58,11 +58,11 @@ test('words within a buffer have the same checksum as alone', () => {
   );
 });
 
-test('long inputs are folded where the tests run', () => {
+test('folding of long inputs is available in the test environment', () => {
   expect(makeFoldedCrc32c()).toBeDefined();
 });
 
-test('continuing gives what one run over everything gives', () => {
+test('incremental and one-shot checksums are equal', () => {
   fc.assert(
     fc.property(bytes, bytes, (a, b) => {
       expect(crc(b, crc(a, 0))).toBe(crc(Buffer.concat([a, b]), 0));

@@ -1,28 +1,27 @@
 /**
- * The checksums of the log (CRC-32) and of keys and snapshots (CRC-32C). The log uses CRC-32
- * (IEEE), which Node computes natively. Records of keys, snapshots and HashKV use CRC-32C
- * (Castagnoli), because etcd prescribes it for HashKV.
+ * Checksum functions. The WAL uses CRC-32 (IEEE), which Node.js computes natively. Key-value
+ * records, snapshots and HashKV use CRC-32C (Castagnoli), because etcd specifies it for HashKV.
  */
 import { crc32 } from 'node:zlib';
 import { foldedBytesMin, makeFoldedCrc32c } from './crc-fold.ts';
 import { crc32c as tableCrc32c } from './crc-tables.ts';
 
 /**
- * CRC-32 (IEEE) of `bytes`, unsigned, continued from `seed` (0 to begin): crc(b, crc(a, 0)) is that
- * of a and b together.
+ * Returns the unsigned CRC-32 (IEEE) of `bytes`, continuing from `seed` (initially 0). crc(b,
+ * crc(a, 0)) is the checksum of a followed by b.
  */
 export function crc(bytes: Uint8Array, seed: number): number {
   return crc32(bytes, seed);
 }
 
-/** Words up to this many bytes are summed up here: a call into the runtime takes longer. */
+/** Inputs up to this size are checksummed in JavaScript, because a native call costs more. */
 const ownBytesMax = 64;
-/** What a byte comes to that has 0, 1, 2 or 3 bytes of its word behind it. */
+/** Slicing-by-4 lookup tables, for a byte followed by 0, 1, 2 or 3 more bytes of its word. */
 const tables = makeTables();
 
 /**
- * The same of bytes [start, end) of what `view` shows, in whole words of 4 bytes: for very many
- * short pieces of a long buffer.
+ * Returns the CRC-32 of bytes [start, end) of `view`, whose length must be a multiple of 4.
+ * Optimized for many short ranges of one large buffer.
  */
 export function crcOfWords(view: DataView, start: number, end: number, seed: number): number {
   if (end - start > ownBytesMax) return crc32(new Uint8Array(view.buffer, view.byteOffset + start, end - start), seed);
@@ -52,10 +51,10 @@ function makeTables(): Int32Array {
   return made;
 }
 
-/** CRC-32C (Castagnoli) of `bytes`, unsigned, continued from `seed` (0 to begin). */
+/** Returns the unsigned CRC-32C (Castagnoli) of `bytes`, continuing from `seed` (initially 0). */
 export function crc32c(bytes: Uint8Array, seed: number): number {
   if (bytes.length < foldedBytesMin) return tableCrc32c(bytes, seed);
-  // Made for the first long input: many programs never have one.
+  // Initialized lazily, because many processes never checksum a long input.
   longCrc32c ??= makeFoldedCrc32c() ?? tableCrc32c;
   return longCrc32c(bytes, seed);
 }

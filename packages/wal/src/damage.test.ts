@@ -1,6 +1,6 @@
 /**
- * Damaged logs, each with the verdict that follows from what was damaged. `QUORATE_WAL_DAMAGE` sets
- * how many copies of each of the two logs are damaged at random; a failure names its seed.
+ * Corrupts logs and checks the outcome expected for each kind of corruption. `QUORATE_WAL_DAMAGE`
+ * sets the number of randomly corrupted copies of each sample log. Failures report their seed.
  */
 import { CorruptionError, type CrashPointName, type MemoryDisk, SeededRandom, UnsupportedError } from '@quorate/base';
 import { HardState } from '@quorate/proto';
@@ -16,11 +16,11 @@ const copies = Number(process.env['QUORATE_WAL_DAMAGE'] ?? 500);
 
 async function expectRefused(disk: MemoryDisk, what: string, committedAtLeast = 0): Promise<CorruptionError> {
   const seen = await refusalOf(disk, what, committedAtLeast);
-  if (!(seen instanceof CorruptionError)) throw new Error(`${what}: expected a refusal, got ${String(seen)}`);
+  if (!(seen instanceof CorruptionError)) throw new Error(`${what}: expected a rejection, got ${String(seen)}`);
   return seen;
 }
 
-/** The common error of opening and verifying for a log that both leave unchanged. */
+/** Asserts that open and verify fail with the same error and leave the log unchanged. */
 async function refusalOf(disk: MemoryDisk, what: string, committedAtLeast = 0): Promise<Error> {
   const before = disk.contents();
   const seen = await Wal.open(walOptions(disk), { committedAtLeast }).then(
@@ -41,7 +41,7 @@ async function expectAccepted(disk: MemoryDisk, log: SampleLog, count: number, w
   const { wal, recovery } = await Wal.open(walOptions(disk));
   expect(outline(recovery.entries), what).toEqual(outline(log.entries.slice(0, count)));
   expect(report.tornBytes, what).toBe(recovery.tornBytes);
-  // The cut bytes are kept in a file, and not found again.
+  // The truncated bytes are saved to a file and do not reappear on the next open.
   const torn = [...disk.contents()].find(([path]) => path === `${log.paths.at(-1)!}.torn`);
   if (recovery.tornBytes > 0) expect(torn?.[1].length, what).toBe(recovery.tornBytes);
   wal.append(undefined, entries(count + 1, 1, 50, 9));
@@ -52,7 +52,7 @@ async function expectAccepted(disk: MemoryDisk, log: SampleLog, count: number, w
 }
 
 describe.each([
-  { name: 'a log that had fallen silent', isMarked: true },
+  { name: 'an idle log', isMarked: true },
   { name: 'a log whose process was killed', isMarked: false },
 ])('$name', ({ isMarked }) => {
   let log: SampleLog;
@@ -63,12 +63,12 @@ describe.each([
     expect(log.paths.length).toBeGreaterThan(4);
   });
 
-  test('an undamaged log is accepted whole', async () => {
+  test('accepts an intact log in full', async () => {
     expect(verdictOn(log, log.files)).toBe(log.entries.length);
     await expectAccepted(await diskWith(log.files), log, log.entries.length, 'undamaged');
   });
 
-  test(`${copies} damaged copies get the verdict that follows from what was damaged`, async () => {
+  test(`${copies} corrupted copies each produce the expected outcome`, async () => {
     const kinds = Object.entries(damagers);
     const seen = { refused: 0, whole: 0, shorter: 0 };
     for (let seed = 0; seed < copies; seed++) {
@@ -82,7 +82,7 @@ describe.each([
       } else {
         const isWhole = verdict === log.entries.length;
         seen[isWhole ? 'whole' : 'shorter']++;
-        // A caller that knows the applied index never gets less.
+        // A caller that passes the applied index never gets a shorter log.
         if (!isWhole) await expectRefused(disk, name, log.entries.length);
         await expectAccepted(disk, log, verdict, name);
       }
@@ -92,7 +92,7 @@ describe.each([
     if (!isMarked) expect(seen.shorter).toBeGreaterThan(0);
   });
 
-  test('a flipped bit anywhere in a segment before the newest is refused, behind its end too', async () => {
+  test('rejects a bit flip anywhere in a closed segment, including its unused space', async () => {
     for (const path of log.paths.slice(0, -1)) {
       const bytes = log.files.get(path)!;
       for (let at = 0; at < bytes.length; at += 29) {
@@ -103,7 +103,7 @@ describe.each([
   });
 
   if (isMarked) {
-    test('no single damaged page of the newest segment takes an acknowledged entry with it', async () => {
+    test('no single corrupt page in the newest segment silently loses an acknowledged entry', async () => {
       const size = log.files.get(newest)!.length;
       for (const unit of [8, 512, 4096]) {
         for (let at = 0; at < size; at += unit) {
@@ -124,7 +124,7 @@ function flipped(files: Files, path: string, at: number): Files {
   return new Map(files).set(path, bytes);
 }
 
-/** A small log in one segment, with its last group in the open. */
+/** A small single-segment log whose last group has no successor. */
 async function smallLog(): Promise<{ path: string; whole: Buffer; before: Buffer; start: number; end: number }> {
   const disk = await diskWith(new Map());
   const wal = await Wal.create(walOptions(disk), metadata);
@@ -145,7 +145,7 @@ function usedBytes(bytes: Buffer): number {
 }
 
 describe('a torn tail', () => {
-  test('a log cut at any byte of the last group is cut at the group, and earlier groups stay', async () => {
+  test('truncation at any byte of the last group drops that group and keeps earlier ones', async () => {
     const { path, whole, start, end } = await smallLog();
     for (let cut = start; cut < end; cut++) {
       const disk = await diskWith(new Map([[path, Buffer.from(whole).fill(0, cut)]]));
@@ -155,7 +155,7 @@ describe('a torn tail', () => {
     }
   });
 
-  test('a torn tail in any subset of its sectors is torn, never corrupt', async () => {
+  test('losing any subset of the last group’s sectors is a torn tail, never corruption', async () => {
     const disk = await diskWith(new Map());
     const wal = await Wal.create(walOptions(disk, { segmentSizeBytes: 16_384 }), metadata);
     const path = `wal/${(await disk.list('wal'))[0]!}`;
@@ -177,7 +177,7 @@ describe('a torn tail', () => {
     }
   });
 
-  test('a torn tail of random garbage is no length to trust: nothing is allocated, nothing hangs', async () => {
+  test('does not trust record lengths in random garbage: no allocation and no hang', async () => {
     const { path, before, start } = await smallLog();
     const random = new SeededRandom(11);
     for (let run = 0; run < 300; run++) {
@@ -190,7 +190,7 @@ describe('a torn tail', () => {
     }
   });
 
-  test('a torn tail below what the caller knows to be committed is corruption', async () => {
+  test('a torn tail below the known commit index is corruption', async () => {
     const { path, whole, start } = await smallLog();
     const disk = await diskWith(new Map([[path, Buffer.from(whole).fill(0, start + 10)]]));
     const error = await expectRefused(disk, 'torn', 4);
@@ -198,7 +198,7 @@ describe('a torn tail', () => {
     expect(error.facts).toMatchObject({ file: path, expected: 4, actual: 3 });
   });
 
-  test('a torn tail is kept beside the segment, readable by its owner’s disk only, and the newest one wins', async () => {
+  test('saves the most recent torn tail to a file next to the segment', async () => {
     const { path, whole, start, end } = await smallLog();
     const disk = await diskWith(new Map([[path, Buffer.from(whole).fill(0, end - 1)]]));
     await disk.create(`${path}.torn`);
@@ -213,8 +213,8 @@ describe('a torn tail', () => {
   });
 });
 
-describe('a refusal', () => {
-  test('a refusal names file, offset, LSN, what was expected and found, and the ways out', async () => {
+describe('corruption errors', () => {
+  test('reports the file, offset, LSN, expected and actual values, and recovery options', async () => {
     const { path, whole, start } = await smallLog();
     const at = 240;
     const bytes = Buffer.from(whole);
@@ -229,7 +229,7 @@ describe('a refusal', () => {
     expect(soundAgainAt).toBe(Math.ceil(start / 8) * 8);
   });
 
-  test('a refusal does not come for a log of a later version, whatever else is strange in it', async () => {
+  test('does not report a log from a newer version as corrupt, despite other anomalies', async () => {
     const { path, whole } = await smallLog();
     const bytes = Buffer.from(whole).fill(7, 100);
     bytes.writeUInt32LE(2, 8);
@@ -251,7 +251,7 @@ describe('a refusal', () => {
   test.each([
     ['type', { type: 9, payload: Buffer.from('x') }],
     ['flags', { type: 2, flags: 0x81, payload: Buffer.from('x') }],
-  ])('a refusal does not come for a sound record of unknown %s: a later version wrote it', async (what, record) => {
+  ])('attributes a valid record with unknown %s to a newer version', async (what, record) => {
     const error = await refusalOf(await withRecord(record), what);
     expect(error).toBeInstanceOf(UnsupportedError);
     expect(error.message).toContain(`a log with an unknown record ${what}, in which nothing was changed`);
@@ -265,7 +265,7 @@ describe('a refusal', () => {
     readonly groupOff?: number;
   }
 
-  /** The log with one more record, whole and sound, in a group of its own. */
+  /** Returns the log with one more valid record in its own group. */
   async function withRecord(record: TestRecord): Promise<MemoryDisk> {
     const { path, whole, end } = await smallLog();
     const bytes = Buffer.from(whole);
@@ -292,7 +292,7 @@ describe('a refusal', () => {
     return { chain: bytes.readUInt32LE(at + 24), group: bytes.readUInt32LE(at + 16) };
   }
 
-  test('a refusal does not come for a record that could have been written so', async () => {
+  test('accepts a well-formed appended record', async () => {
     const state = HardState.encode({ term: 5, vote: 0n, commit: 6 });
     const { recovery } = await Wal.open(walOptions(await withRecord({ type: RecordType.state, payload: state })));
     expect(recovery.hardState.term).toBe(5);
@@ -301,14 +301,14 @@ describe('a refusal', () => {
   test.each([
     ['that cannot be decoded', { type: 2, payload: Buffer.from([0x22, 200, 1]) }, 'a sound record cannot be decoded'],
     ['that leaves a gap', { type: 2, payload: Buffer.from([8, 1, 16, 99]) }, 'entries are missing'],
-    ['of somebody else', { type: 1, payload: Buffer.from([8, 1]) }, 'differs between segment header and metadata'],
+    ['from another member', { type: 1, payload: Buffer.from([8, 1]) }, 'differs between segment header and metadata'],
     ['with a commit index beyond the log', { type: 3, payload: Buffer.from([24, 99]) }, 'before its own commit index'],
-    ['that misquotes the chain', { type: 4, payload: Buffer.alloc(4) }, 'does not match the log before it'],
-    ['that belongs elsewhere', { type: 2, payload: Buffer.from('x'), lsnOff: 64 }, 'record belongs elsewhere'],
-    ['of a group long past', { type: 2, payload: Buffer.from('x'), groupOff: -1 }, 'record of another group'],
-    ['of a group to come', { type: 2, payload: Buffer.from('x'), groupOff: 1 }, 'record of another group'],
-    ['that seals a segment without successor', sealWithChain, 'the segment after this one is missing'],
-  ])('a refusal comes for a sound record %s', async (_, record, message) => {
+    ['with the wrong checksum chain', { type: 4, payload: Buffer.alloc(4) }, 'does not match the log before it'],
+    ['at the wrong position', { type: 2, payload: Buffer.from('x'), lsnOff: 64 }, 'record belongs elsewhere'],
+    ['from an earlier group', { type: 2, payload: Buffer.from('x'), groupOff: -1 }, 'record of another group'],
+    ['from a future group', { type: 2, payload: Buffer.from('x'), groupOff: 1 }, 'record of another group'],
+    ['that seals a segment with no successor', sealWithChain, 'the segment after this one is missing'],
+  ])('rejects a correctly checksummed record %s', async (_, record, message) => {
     const disk = await withRecord(typeof record === 'function' ? await record() : record);
     expect((await expectRefused(disk, 'record')).message).toContain(message);
   });
@@ -321,7 +321,7 @@ describe('a refusal', () => {
   }
 });
 
-test('damage to the first group of a segment is refused even when nothing follows: it was durable before the name', async () => {
+test('rejects a corrupt first group even with nothing after it, since it was synced before the rename', async () => {
   const disk = await diskWith(new Map());
   await Wal.create(walOptions(disk), metadata);
   const path = `wal/${(await disk.list('wal'))[0]!}`;
@@ -331,7 +331,7 @@ test('damage to the first group of a segment is refused even when nothing follow
   }
 });
 
-test('segments of another log of the same size and names are refused', async () => {
+test('rejects segments from another log with the same names and sizes', async () => {
   const [log, other] = [await writeSampleLog(7, true), await writeSampleLog(8, true)];
   for (let i = 0; i < log.paths.length; i++) {
     const foreign = [...other.files.values()][i];
@@ -340,7 +340,7 @@ test('segments of another log of the same size and names are refused', async () 
   }
 });
 
-test('a closed segment that lost its last group is refused, although nothing is written behind it yet', async () => {
+test('rejects a closed segment that lost its last group even if the next segment has no entries', async () => {
   const disk = await diskWith(new Map());
   let image: ReadonlyMap<string, Buffer> = new Map();
   const afterCut = (name: CrashPointName): void => {
@@ -351,7 +351,7 @@ test('a closed segment that lost its last group is refused, although nothing is 
   wal.append(undefined, entries(1, 3));
   await wal.sync();
   const end = recordEnd(usedBytes(disk.contents().get(path)!));
-  // A later leader's entry: without it the former ones would be there again.
+  // An entry from a later leader. Losing it would resurrect the overwritten entries.
   wal.append({ term: 2, vote: 0n, commit: 2 }, entries(2, 1, 20, 2));
   await wal.sync();
   wal.append(undefined, entries(3, 1, 8_000, 2));

@@ -19,7 +19,7 @@ const entries: fc.Arbitrary<Entry> = fc.record({
     .map((bytes) => Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)),
 });
 
-test('prefix and data are what the codec writes', () => {
+test('prefix plus data equals the protobuf encoding', () => {
   fc.assert(
     fc.property(entries, (entry) => {
       const bytes = Buffer.alloc(3 + entryPrefixBytesMax);
@@ -31,7 +31,7 @@ test('prefix and data are what the codec writes', () => {
   );
 });
 
-/** What {@link EntryPrefix} makes of a payload with other bytes around it. */
+/** Parses a payload embedded in a larger buffer with {@link EntryPrefix}. */
 function readQuickly(payload: Uint8Array): Entry | undefined {
   const bytes = Buffer.concat([Buffer.alloc(3, 9), payload, Buffer.alloc(12, 1)]);
   const prefix = new EntryPrefix();
@@ -41,7 +41,7 @@ function readQuickly(payload: Uint8Array): Entry | undefined {
   return { term, index, type, data: bytes.subarray(dataAt, end) };
 }
 
-test('a prefix is read as it was written', () => {
+test('a prefix round-trips', () => {
   fc.assert(
     fc.property(entries, (entry) => {
       const isUsual = entry.term < 2 ** 49 && entry.index < 2 ** 49;
@@ -51,7 +51,7 @@ test('a prefix is read as it was written', () => {
   );
 });
 
-test('whatever is read without the codec is what the codec reads', () => {
+test('the fast path agrees with the protobuf codec on every input it accepts', () => {
   const piece = fc.oneof(
     entries.filter(({ data }) => data.length < 300).map((entry) => [...Entry.encode(entry)]),
     fc.tuple(fc.constantFrom(8, 16, 24, 34, 42), fc.constantFrom(0, 1, 2, 127, 128, 255)),

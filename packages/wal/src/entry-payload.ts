@@ -1,8 +1,7 @@
 /**
- * Encodes raft entries for the log, straight into the buffer that is written, and reads what is
- * before their data. Data is the last field, so a payload is a few bytes of prefix and then the
- * data as it is, which need not be copied when it is large. The bytes are those of package proto's
- * codec; properties compare both directions.
+ * Encodes Raft entries directly into the WAL write buffer and parses their leading fields. Data is
+ * the last field, so a payload is a short prefix followed by the raw data, which need not be copied
+ * when it is large. The encoding is identical to that of the protobuf codec.
  */
 import type { Entry } from '@quorate/proto';
 
@@ -11,12 +10,12 @@ const indexTag = 16;
 const typeTag = 24;
 const dataTag = 34;
 
-/** Three tags with varints of up to 8 bytes, a tag, a length of up to 5. */
+/** Maximum prefix size: three tagged varints of up to 8 bytes, plus a tagged length of up to 5. */
 export const entryPrefixBytesMax: number = 3 * 9 + 6;
 
 /**
- * Writes everything before the data at `at` and returns where it ended. There must be room for
- * {@link entryPrefixBytesMax}.
+ * Writes all fields before the data at `at` and returns the end offset. `bytes` must have
+ * {@link entryPrefixBytesMax} bytes available.
  */
 export function writeEntryPrefix(bytes: Buffer, at: number, entry: Entry): number {
   let end = at;
@@ -28,19 +27,19 @@ export function writeEntryPrefix(bytes: Buffer, at: number, entry: Entry): numbe
 }
 
 /**
- * Reads the prefixes of very many entries: a start waits for it, and the codec, which reads any
- * order of any fields, takes several times as long.
+ * Fast parser for entry prefixes. It is on the startup path, where the general protobuf codec is
+ * several times slower.
  */
 export class EntryPrefix {
   term = 0;
   index = 0;
   type = 0;
-  /** Where the data begins, which ends with the payload. */
+  /** Offset of the entry data, which extends to the end of the payload. */
   dataAt = 0;
 
   /**
-   * Reads the payload [start, end). False when it is not as {@link writeEntryPrefix} writes it:
-   * then the codec has to say what it means.
+   * Parses the payload [start, end). Returns false if it is not in the form that
+   * {@link writeEntryPrefix} produces; the caller must then fall back to the codec.
    */
   read(bytes: Uint8Array, start: number, end: number): boolean {
     this.term = 0;
@@ -70,15 +69,15 @@ export class EntryPrefix {
   }
 }
 
-/** Numbers of up to seven bytes are exact. */
+/** Varints of up to seven bytes fit exactly in a double. */
 const unitEnd = 2 ** 49;
 
-/** A tag below 128 and a whole number in [0, 2^53). */
+/** Writes a tag below 128 and an integer in [0, 2^53). */
 function writeVarint(bytes: Buffer, at: number, tag: number, value: number): number {
   let end = at;
   let rest = value;
   bytes[end++] = tag;
-  // Above 32 bits there are no bit operators; the first digits are taken off by division.
+  // Bitwise operators are limited to 32 bits, so larger values use division.
   while (rest > 0x7fff_ffff) {
     bytes[end++] = (rest % 128) + 128;
     rest = Math.floor(rest / 128);

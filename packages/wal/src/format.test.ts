@@ -43,7 +43,7 @@ const recordHeader = fc.record({
   chain: u32,
 });
 
-test('a segment header reads as it was written', () => {
+test('a segment header round-trips', () => {
   fc.assert(
     fc.property(segmentHeader, (header) => {
       const bytes = encodeSegmentHeader(header);
@@ -53,7 +53,7 @@ test('a segment header reads as it was written', () => {
   );
 });
 
-test('a segment header with any bit flipped is none', () => {
+test('rejects a segment header with any bit flipped', () => {
   fc.assert(
     fc.property(segmentHeader, fc.nat(segmentHeaderBytes * 8 - 1), (header, bit) => {
       const bytes = encodeSegmentHeader(header);
@@ -63,7 +63,7 @@ test('a segment header with any bit flipped is none', () => {
   );
 });
 
-test('a cut off segment header is none', () => {
+test('rejects a truncated segment header', () => {
   fc.assert(
     fc.property(segmentHeader, fc.nat(segmentHeaderBytes - 1), (header, size) => {
       expect(decodeSegmentHeader(encodeSegmentHeader(header).subarray(0, size))).toBeTypeOf('string');
@@ -71,7 +71,7 @@ test('a cut off segment header is none', () => {
   );
 });
 
-test('a record header reads as it was written, and no other seed accepts it', () => {
+test('a record header round-trips and is invalid under any other seed', () => {
   fc.assert(
     fc.property(recordHeader, u32, u32, (header, seed, other) => {
       const bytes = Buffer.alloc(8 + recordHeaderBytes);
@@ -84,7 +84,7 @@ test('a record header reads as it was written, and no other seed accepts it', ()
   );
 });
 
-test('a record header with any bit flipped is none', () => {
+test('rejects a record header with any bit flipped', () => {
   fc.assert(
     fc.property(recordHeader, u32, fc.nat(recordHeaderBytes * 8 - 1), (header, seed, bit) => {
       const bytes = Buffer.alloc(recordHeaderBytes);
@@ -95,7 +95,7 @@ test('a record header with any bit flipped is none', () => {
   );
 });
 
-test('zeros are no record header', () => {
+test('rejects an all-zero record header', () => {
   fc.assert(
     fc.property(u64, (salt) => {
       expect(hasRecordHeader(viewOf(Buffer.alloc(recordHeaderBytes)), 0, saltSeed(salt))).toBe(false);
@@ -103,7 +103,7 @@ test('zeros are no record header', () => {
   );
 });
 
-test('flags are added to those that are there', () => {
+test('adding flags preserves existing flags', () => {
   const bytes = Buffer.alloc(recordHeaderBytes);
   writeRecordHeader(bytes, 0, { length: 1, type: 2, flags: 2, lsn: 3, group: 4, chain: 5 }, 6);
   addRecordFlags(bytes, 0, 1, 6);

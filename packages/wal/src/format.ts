@@ -1,63 +1,66 @@
 /**
- * The format of the write-ahead log's files, byte by byte. A segment is a header and then records,
- * all aligned to 8 bytes; numbers are little endian. All bytes behind the last record are zero,
- * because a segment is filled with zeros before it is used, and its size never changes.
+ * The on-disk format of the write-ahead log. A segment is a header followed by records, all aligned
+ * to 8 bytes. Integers are little-endian. Segments are preallocated with zeros and never resized,
+ * so all bytes after the last record are zero.
  *
  * Segment header, 96 bytes:
  *
  * | at | bytes | field |
  * |----|-------|-------|
  * | 0  | 8     | "QRMWAL\r\n" |
- * | 8  | 4     | version of the format, 1 |
+ * | 8  | 4     | format version, 1 |
  * | 12 | 4     | zero |
  * | 16 | 8     | cluster id |
  * | 24 | 8     | member id |
  * | 32 | 8     | incarnation: random per data directory |
- * | 40 | 8     | sequence: number of the segment, from 0 |
- * | 48 | 8     | first index: entries with data still wanted in earlier segments are all below it |
+ * | 40 | 8     | segment sequence number, from 0 |
+ * | 48 | 8     | first index: all live entries in earlier segments are below it |
  * | 56 | 8     | LSN of the first record |
  * | 64 | 8     | number of the first group |
- * | 72 | 8     | size of the file |
+ * | 72 | 8     | file size |
  * | 80 | 8     | salt: random per segment |
  * | 88 | 4     | chain at the end of the previous segment |
- * | 92 | 4     | CRC of the bytes before |
+ * | 92 | 4     | CRC of the preceding bytes |
  *
- * Record, 32 bytes of header, then the payload, then zeros up to a multiple of 8:
+ * A record is a 32-byte header and a payload, zero-padded to a multiple of 8:
  *
  * | at | bytes | field |
  * |----|-------|-------|
- * | 0  | 4     | length of the payload |
+ * | 0  | 4     | payload length |
  * | 4  | 1     | type, see RecordType |
  * | 5  | 1     | flags, see RecordFlag |
  * | 6  | 2     | zero |
- * | 8  | 8     | LSN: position in the log as if it were one file without segment headers and seals |
- * | 16 | 8     | group: number of the sync that made it durable, counted from 1 |
- * | 24 | 4     | chain: CRC of payload and padding, continued from the chain of the record before |
- * | 28 | 4     | CRC of the salt and of the header before this field |
+ * | 8  | 8     | LSN: offset in the log, not counting segment headers and seals |
+ * | 16 | 8     | group: number of the sync that made the record durable, from 1 |
+ * | 24 | 4     | chain: CRC of payload and padding, seeded with the previous record's chain |
+ * | 28 | 4     | CRC of the salt and the preceding header bytes |
  *
- * Two checksums, because they prove different things. The header's stands alone: with the salt and
- * the LSN it says "this record was written here, in this life of the file", whatever happened
- * around it, so a length can be trusted before it is used and a later group can be recognised
- * behind damage. The chain says that every payload from the first segment on is the one that was
- * written.
+ * The two checksums serve different purposes. The header CRC is self-contained: with the salt and
+ * the LSN, it proves that the record was written at this position in this incarnation of the file.
+ * A length can therefore be validated before use, and a later group can be recognized after a
+ * corrupt region. The chain verifies every payload from the first segment on.
  *
- * A group is what one sync makes durable. Its last record carries the groupEnd flag; group g+1 is
- * not written before the sync of group g has returned. The end is a flag and not a record of its
- * own: a group of one small entry then costs one header, not two.
+ * A group is the set of records that one sync makes durable. Its last record has the groupEnd flag,
+ * and group g+1 is not written until the sync of group g has returned. Using a flag instead of a
+ * commit record saves one header per group.
  */
 import { crc, crcOfWords } from './crc.ts';
 
-/** Kinds of records, the five of etcd. Numbers on disk: never reused. */
+/**
+ * Record types, the same five as in etcd. The numbers are stored on disk and must never be reused.
+ */
 export const RecordType = {
-  /** walpb.Metadata: whose log this is. In the first group of every segment. */
+  /**
+   * walpb.Metadata, which identifies the owner of the log. Written in each segment's first group.
+   */
   metadata: 1,
   /** raftpb.Entry. */
   entry: 2,
   /** raftpb.HardState. */
   state: 3,
   /**
-   * The chain before this record, 4 bytes, and zeros. Begins every segment, is all of an idle mark,
-   * flagged it is the seal.
+   * The preceding chain value (4 bytes), optionally followed by zeros. Starts every segment, makes
+   * up idle marks, and is the seal when flagged as such.
    */
   crc: 4,
   /** walpb.SnapshotMark. */
@@ -65,24 +68,24 @@ export const RecordType = {
 } as const;
 export type RecordType = (typeof RecordType)[keyof typeof RecordType];
 
-/** Bits of a record's flags. */
+/** Record flag bits. */
 export const RecordFlag = {
   /** Last record of its group. */
   groupEnd: 1,
   /**
-   * The segment is complete and its successor durable. Stands outside of LSNs and chain, so that it
-   * may be missing.
+   * Marks a complete segment whose successor is durable. A seal advances neither the LSN nor the
+   * chain, so the log stays consistent if it is missing.
    */
   seal: 2,
 } as const;
 
 export const segmentHeaderBytes = 96;
 export const recordHeaderBytes = 32;
-/** Payload of a crc record without zeros behind the chain. */
+/** Payload size of a crc record without filler. */
 export const crcPayloadBytes = 4;
-/** Such a record as a whole. */
+/** On-disk size of a crc record without filler. */
 export const crcRecordBytes: number = recordBytes(crcPayloadBytes);
-/** The version written, and the only one read. */
+/** The format version that is written, and the only one that can be read. */
 export const formatVersion = 1;
 
 const magic = Buffer.from('QRMWAL\r\n', 'latin1');
@@ -90,7 +93,7 @@ const ownCrcAt = segmentHeaderBytes - 4;
 const headerCrcAt = recordHeaderBytes - 4;
 const twoTo32 = 0x1_0000_0000;
 
-/** The header of a segment: its identity, and the segment it continues. */
+/** A segment header, which identifies the segment and links it to its predecessor. */
 export interface SegmentHeader {
   readonly clusterId: bigint;
   readonly memberId: bigint;
@@ -114,7 +117,7 @@ export interface RecordHeader {
   readonly chain: number;
 }
 
-/** Bytes a record with this payload takes on disk. */
+/** Returns the on-disk size of a record with the given payload size. */
 export function recordBytes(payloadBytes: number): number {
   return recordHeaderBytes + aligned(payloadBytes);
 }
@@ -124,7 +127,7 @@ export function aligned(bytes: number): number {
   return Math.ceil(bytes / 8) * 8;
 }
 
-/** The seed for the checksums of a segment's record headers. */
+/** Returns the seed for a segment's record header checksums. */
 export function saltSeed(salt: bigint): number {
   const bytes = Buffer.alloc(8);
   bytes.writeBigUInt64LE(salt);
@@ -150,9 +153,9 @@ export function encodeSegmentHeader(header: SegmentHeader): Buffer {
 }
 
 /**
- * Version of the format of the segment that begins with `bytes`; undefined when they are not the
- * sound head of one. All versions keep what this looks at: the magic, the place of the version, and
- * the checksum of the first 92 bytes behind them.
+ * Returns the format version of the segment that starts with `bytes`, or undefined if the header is
+ * invalid. Every format version must keep the magic, the version field and the header checksum at
+ * their current offsets.
  */
 export function segmentFormat(bytes: Buffer): number | undefined {
   const isSound =
@@ -162,10 +165,7 @@ export function segmentFormat(bytes: Buffer): number | undefined {
   return isSound ? bytes.readUInt32LE(8) : undefined;
 }
 
-/**
- * The header at the beginning of `bytes`, or the reason why there is none that this version can
- * read.
- */
+/** Decodes the segment header at the start of `bytes`, or returns the reason it cannot be read. */
 export function decodeSegmentHeader(bytes: Buffer): SegmentHeader | string {
   if (bytes.length < segmentHeaderBytes) return 'shorter than a segment header';
   if (!bytes.subarray(0, magic.length).equals(magic)) return 'not a segment: wrong magic';
@@ -186,9 +186,8 @@ export function decodeSegmentHeader(bytes: Buffer): SegmentHeader | string {
 }
 
 /**
- * Writes a record header at `at`, checksum included. `seed` is the segment's {@link saltSeed};
- * `view` is of all of `bytes`, through which numbers are written in a fifth of the time that
- * Buffer's methods take.
+ * Writes a record header and its checksum at `at`. `seed` is the segment's {@link saltSeed}. `view`
+ * must cover all of `bytes`; DataView writes are five times faster than Buffer methods.
  */
 export function writeRecordHeader(
   bytes: Buffer,
@@ -200,7 +199,7 @@ export function writeRecordHeader(
   const { length, type, flags, lsn, group, chain } = header;
   view.setUint32(at, length, true);
   view.setUint32(at + 4, type + flags * 256, true);
-  // setUint32 cuts off the bits above 32, and the fraction.
+  // setUint32 discards the fraction and all bits above the low 32.
   view.setUint32(at + 8, lsn, true);
   view.setUint32(at + 12, lsn / twoTo32, true);
   view.setUint32(at + 16, group, true);
@@ -209,31 +208,30 @@ export function writeRecordHeader(
   writeHeaderCrc(view, at, seed);
 }
 
-/** All of `bytes`. */
+/** Returns a DataView over the whole buffer. */
 export function viewOf({ buffer, byteOffset, length }: Buffer): DataView {
   return new DataView(buffer, byteOffset, length);
 }
 
-/** Adds flags to a header already written. */
+/** Sets flags on an existing record header and updates its checksum. */
 export function addRecordFlags(bytes: Buffer, at: number, flags: number, seed: number): void {
   bytes[at + 5]! |= flags;
   writeHeaderCrc(viewOf(bytes), at, seed);
 }
 
-/** Writes the checksum of the header at `at`; alone when only the salt changes. */
+/** Writes the checksum of the header at `at`. Also used on its own when the salt changes. */
 export function writeHeaderCrc(view: DataView, at: number, seed: number): void {
   view.setUint32(at + headerCrcAt, crcOfWords(view, at, at + headerCrcAt, seed), true);
 }
 
 /**
- * True when there is, at `at`, a record header of the segment with this seed. The place must have
- * 32 bytes.
+ * Returns whether the 32 bytes at `at` are a valid record header for the segment with this seed.
  */
 export function hasRecordHeader(view: DataView, at: number, seed: number): boolean {
   return crcOfWords(view, at, at + headerCrcAt, seed) === view.getUint32(at + headerCrcAt, true);
 }
 
-/** The record header at `at`; meaningful only when {@link hasRecordHeader}. */
+/** Decodes the record header at `at`. Check {@link hasRecordHeader} first. */
 export function readRecordHeader(view: DataView, at: number): RecordHeader {
   return {
     length: readPayloadBytes(view, at),
@@ -246,40 +244,39 @@ export function readRecordHeader(view: DataView, at: number): RecordHeader {
 }
 
 /**
- * Whether the header at `at` says that it is of an entry or a hard state, with no flag but that of
- * the end of a group.
+ * Returns whether the header at `at` is an entry or hard state with no flag other than groupEnd.
  */
 export function isUsualRecord(view: DataView, at: number): boolean {
   const type = view.getUint32(at + 4, true) & ~(RecordFlag.groupEnd << 8);
   return type === RecordType.entry || type === RecordType.state;
 }
 
-/** Whether the header at `at` is of the last record of its group. */
+/** Returns whether the record at `at` is the last of its group. */
 export function endsGroup(view: DataView, at: number): boolean {
   return (view.getUint8(at + 5) & RecordFlag.groupEnd) !== 0;
 }
 
-/** The length field at record position `at`, without reading more. */
+/** Reads only the length field of the record at `at`. */
 export function readPayloadBytes(view: DataView, at: number): number {
   return view.getUint32(at, true);
 }
 
-/** The LSN field at record position `at`, without reading more. */
+/** Reads only the LSN field of the record at `at`. */
 export function readLsn(view: DataView, at: number): number {
   return view.getUint32(at + 12, true) * twoTo32 + view.getUint32(at + 8, true);
 }
 
-/** The group field at record position `at`, without reading more. */
+/** Reads only the group field of the record at `at`. */
 export function readGroup(view: DataView, at: number): number {
   return view.getUint32(at + 20, true) * twoTo32 + view.getUint32(at + 16, true);
 }
 
-/** The chain field at record position `at`, without reading more. */
+/** Reads only the chain field of the record at `at`. */
 export function readChain(view: DataView, at: number): number {
   return view.getUint32(at + 24, true);
 }
 
-/** A whole number below 2^53 as 64 bits. */
+/** Writes an integer below 2^53 as 64 bits. */
 function writeNumber(bytes: Buffer, at: number, value: number): void {
   bytes.writeUInt32LE(value % twoTo32, at);
   bytes.writeUInt32LE(Math.floor(value / twoTo32), at + 4);

@@ -1,21 +1,21 @@
 /**
- * The bytes of one sync, gathered from many records. Small payloads are copied into a staging
- * buffer, large ones stay where they are and are written between two pieces of it.
+ * The bytes of one group commit. Small payloads are copied into a staging buffer. Large ones are
+ * not copied, but written as separate chunks between slices of that buffer.
  */
 import type { Deferred } from '@quorate/base';
 import { type SegmentHeader, viewOf } from './format.ts';
 
-/** The disk operations that start a new segment. */
+/** The data to write when a new segment starts. */
 export interface SegmentStart {
   readonly header: SegmentHeader;
   /**
-   * For the end of the segment before, once this one is durable; absent for the first segment of a
-   * log.
+   * Seal to append to the previous segment once this one is durable. Undefined for the first
+   * segment.
    */
   readonly seal: { readonly position: number; readonly bytes: Buffer } | undefined;
 }
 
-/** Where a group begins. */
+/** The starting position of a group. */
 export interface GroupStart {
   /** Offset in the segment's file. */
   readonly position: number;
@@ -29,23 +29,23 @@ export class Group {
   readonly number: number;
   /** Set when this is the first group of a new segment. */
   readonly segmentStart: SegmentStart | undefined;
-  /** Bytes gathered so far are [0, used). */
+  /** Staging buffer, filled in [0, used). */
   staging: Buffer;
-  /** Of all of `staging`, for its checksums. */
+  /** View over all of `staging`, used for checksums. */
   view: DataView;
   used = 0;
-  /** Where the header of the last record is in `staging`. */
+  /** Offset of the last record header in `staging`. */
   lastHeaderAt = 0;
-  /** Index of the last snapshot mark in it; 0 when there is none. */
+  /** Index of the group's last snapshot mark, or 0 if it has none. */
   mark = 0;
   /** Last index of the log once this group is durable. */
   lastIndex = 0;
   /**
-   * False for the first group of a segment and for an idle mark: nothing is lost with them, so
-   * nothing need prove them durable.
+   * False for a segment's first group and for idle marks. Losing those loses no data, so they need
+   * no successor to prove them durable.
    */
   holdsData = false;
-  /** Resolved when the group is durable; created for the first caller. */
+  /** Resolves when the group is durable. Created lazily for the first waiter. */
   waiter: Deferred<void> | undefined = undefined;
   readonly #large: Uint8Array[] = [];
   readonly #largeAt: number[] = [];
@@ -60,12 +60,12 @@ export class Group {
     this.view = viewOf(staging);
   }
 
-  /** Bytes of the group on disk, so far. */
+  /** Current on-disk size of the group. */
   get sizeBytes(): number {
     return this.used + this.#largeBytes;
   }
 
-  /** Makes room for `bytes` more in the staging buffer, which may be replaced by a larger one. */
+  /** Ensures capacity for `bytes` more bytes, reallocating the staging buffer if necessary. */
   reserve(bytes: number): void {
     const need = this.used + bytes;
     if (need <= this.staging.length) return;
@@ -75,17 +75,14 @@ export class Group {
     this.view = viewOf(larger);
   }
 
-  /**
-   * Puts bytes after what is staged, without copying them. They must not change until the group is
-   * durable.
-   */
+  /** Appends `bytes` without copying. They must not be modified until the group is durable. */
   insert(bytes: Uint8Array): void {
     this.#large.push(bytes);
     this.#largeAt.push(this.used);
     this.#largeBytes += bytes.length;
   }
 
-  /** All bytes in order; views of the staging buffer, valid until it is used for another group. */
+  /** Returns the group's chunks in order. They are valid until the staging buffer is reused. */
   chunks(): Uint8Array[] {
     const chunks: Uint8Array[] = [];
     let from = 0;

@@ -1,21 +1,19 @@
 /**
- * Reads a whole log, segment by segment (`segment-reader.ts`), and tells a torn end, which a crash
- * explains, from damage, which none does. A torn tail is the last group, unacknowledged because
- * its sync had not returned; corruption is everything that a crash cannot explain. They are told
- * apart by evidence:
+ * Reads a whole log without modifying it and distinguishes a torn tail from corruption. A torn tail
+ * is an incomplete last group, which was never acknowledged because its sync had not returned.
+ * Corruption is anything that a crash cannot explain:
  *
- *   a segment missing, misnamed, swapped, of another log, of another size            corruption
- *   damage in a segment that has a successor, its seal included                      corruption: it was durable before the cut
- *   damage in the first group of a segment                                           corruption: durable before it got its name
- *   a seal in the newest segment                                                     corruption: there was a newer one
- *   damage with a later group behind it                                              corruption: it was durable before that
- *   sound checksums around an unknown kind, or at the wrong place                    corruption: nothing writes so
- *   the log ends before its own commit index, or before what the store applied       corruption: it was acknowledged
- *   anything else behind the last whole group                                        torn tail
+ * - A segment is missing, misnamed, swapped, from another log or of the wrong size.
+ * - A segment with a successor, or its seal, is invalid. It was durable before the rotation.
+ * - A segment's first group is invalid. It was durable before the segment was renamed.
+ * - The newest segment is sealed, so a newer one existed.
+ * - Invalid bytes precede a later group, so they were durable before that group was written.
+ * - A record has valid checksums but an unknown type or the wrong position.
+ * - The log ends before its commit index or the store's applied index.
  *
- * Only damage to the very last group remains undecidable; writing an empty group when the log falls
- * idle keeps that window short. A zero length is no end mark here: zeros are damage when anything
- * written later stands behind them. Nothing is written here.
+ * Anything else after the last complete group is a torn tail. Only corruption of the very last
+ * group is undecidable, and the idle mark keeps that window short. A zero length is not an end
+ * marker: zeros followed by later records are corruption.
  */
 import { CorruptionError, type Facts, formatId, joinPath, UnsupportedError } from '@quorate/base';
 import {
@@ -41,20 +39,19 @@ export interface ReadSegment {
   readonly end: SegmentEnd;
 }
 
-/** A log that may be continued. */
+/** The result of reading a valid log, with everything needed to continue it. */
 export interface LogReading {
   readonly metadata: WalMetadata;
   readonly replayed: Replayed;
   readonly segments: readonly ReadSegment[];
   readonly last: ReadSegment;
-  /** The whole newest segment. */
+  /** Contents of the newest segment. */
   readonly lastBytes: Buffer;
   /**
-   * The segment before the newest, when the cut between them may have been interrupted before its
-   * seal was durable.
+   * The second-newest segment, if rotation may have been interrupted before its seal was durable.
    */
   readonly unsettledSeal: ReadSegment | undefined;
-  /** Bytes of the torn tail behind the last whole group; 0 when there is none. */
+  /** Size of the torn tail after the last complete group, or 0 if there is none. */
   readonly tornBytes: number;
 }
 
@@ -62,8 +59,8 @@ const advice =
   'nothing was changed. Keep this directory; if the other members are healthy, replace this member using a new data directory, otherwise restore a snapshot';
 
 /**
- * Throws CorruptionError naming file and offset when the log cannot be believed, UnsupportedError
- * when a later version wrote it.
+ * Reads and validates a log. Throws CorruptionError with the file and offset if it is corrupt, and
+ * UnsupportedError if a newer version wrote it.
  */
 export async function readLog(place: WalPlace, knowledge: WalKnowledge): Promise<LogReading> {
   const { directory } = place;
@@ -90,8 +87,7 @@ export async function readLog(place: WalPlace, knowledge: WalKnowledge): Promise
   const last = segments.at(-1)!;
   const file = joinPath(directory, last.name.name);
   checkLast(last, read!, file);
-  // Nothing but its first group is written to a segment before the seal of the one before is
-  // durable.
+  // Only a segment's first group is written before the previous segment's seal is durable.
   const mayLackSeal = last.end.group === last.header.firstGroup ? segments.at(-2) : undefined;
   for (const closed of segments.slice(0, -1)) checkSeal(closed, closed === mayLackSeal, directory);
   const at = { offset: last.end.offset, lsn: last.end.lsn };
@@ -105,8 +101,8 @@ export async function readLog(place: WalPlace, knowledge: WalKnowledge): Promise
 }
 
 /**
- * Looks at all segments before anything is judged: what a later version writes may look like damage
- * to this one.
+ * Checks the format version of all segments first, because a newer format could otherwise be
+ * misreported as corruption.
  */
 async function mustBeOfKnownFormat({ disk, directory }: WalPlace): Promise<void> {
   for (const name of await onDisk('list', directory, () => disk.list(directory))) {
@@ -129,7 +125,7 @@ function corruption(file: string, reason: string, facts: Facts): CorruptionError
   return new CorruptionError('wal', `${reason}; ${advice}`, { file, ...facts });
 }
 
-/** The header, if the file is the segment its name says, as long as it was made. */
+/** Decodes the header and checks that it matches the file's name and size. */
 function checkHeader(bytes: Buffer, name: SegmentName, file: string): SegmentHeader {
   const header = decodeSegmentHeader(bytes);
   if (typeof header === 'string') throw corruption(file, header, { offset: 0 });
@@ -151,7 +147,7 @@ function checkHeader(bytes: Buffer, name: SegmentName, file: string): SegmentHea
   return header;
 }
 
-/** `next` must begin where the sound part of the segment before it ends. */
+/** Checks that `next` starts where the valid part of the previous segment ends. */
 function checkContinues(before: ReadSegment, next: SegmentHeader, directory: string): void {
   const { header, end } = before;
   const file = joinPath(directory, before.name.name);
@@ -175,8 +171,8 @@ function checkContinues(before: ReadSegment, next: SegmentHeader, directory: str
 }
 
 /**
- * A closed segment ends with its seal and zeros. `mayLackSeal`: writing it may have been
- * interrupted, anywhere in it.
+ * Checks that a closed segment ends with its seal and zeros. With `mayLackSeal`, a missing or torn
+ * seal is accepted.
  */
 function checkSeal({ name, end }: ReadSegment, mayLackSeal: boolean, directory: string): void {
   const { stop, isSealed } = end;

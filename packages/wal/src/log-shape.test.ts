@@ -3,7 +3,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { LogShape } from './log-shape.ts';
 
-/** The same, entry by entry. */
+/** Reference model that stores every entry. */
 class Model {
   base = 0;
   terms: number[] = [];
@@ -32,7 +32,7 @@ const step = fc.oneof(
   },
 );
 
-test('it begins and ends where a log kept entry by entry does', () => {
+test('has the same bounds as a model that stores every entry', () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const shape = new LogShape(0);
@@ -54,7 +54,7 @@ test('it begins and ends where a log kept entry by entry does', () => {
   );
 });
 
-describe('what raft never does is refused', () => {
+describe('rejects operations that Raft never performs', () => {
   test('a gap', () => {
     const shape = new LogShape(5);
     expect(() => shape.append(7, 1)).toThrow(FatalError);
@@ -65,7 +65,7 @@ describe('what raft never does is refused', () => {
     expect(() => shape.append(5, 1)).toThrow(FatalError);
   });
 
-  test('a mark before the former one', () => {
+  test('a mark before the previous one', () => {
     const shape = new LogShape(5);
     expect(() => shape.mark(4, 1)).toThrow(FatalError);
   });

@@ -1,11 +1,11 @@
 /**
- * Where a log begins and ends, and the terms of its entries. The writer needs it for two questions
- * that must not be guessed: does a snapshot mark continue this log or replace it, and from which
- * index on do later segments hold everything that is live.
+ * Tracks the index range of a log and the terms of its entries. The writer uses it to decide
+ * whether a snapshot mark continues or replaces the log, and from which index later segments hold
+ * all live entries.
  */
 import { invariant } from '@quorate/base';
 
-/** Entries of one term, from `first` on to the next run or the end. */
+/** Consecutive entries of one term, from `first` to the next run or the end of the log. */
 interface Run {
   readonly first: number;
   readonly term: number;
@@ -16,25 +16,25 @@ export class LogShape {
   #last: number;
   #runs: Run[] = [];
 
-  /** An empty log behind `base`: entries begin at base + 1. */
+  /** Creates an empty log whose first entry will be at `base` + 1. */
   constructor(base: number) {
     this.#base = base;
     this.#last = base;
   }
 
-  /** Index of the newest entry, or of the snapshot mark when there is none behind it. */
+  /** Index of the last entry, or of the snapshot mark if no entries follow it. */
   get lastIndex(): number {
     return this.#last;
   }
 
-  /** Index of the newest snapshot mark; 0 before the first. */
+  /** Index of the latest snapshot mark, or 0 if there is none. */
   get base(): number {
     return this.#base;
   }
 
   /**
-   * Adds an entry; those at and behind its index are replaced. Entries at or before the mark are
-   * final.
+   * Adds an entry, replacing all entries from its index on. Entries at or before the snapshot mark
+   * cannot be replaced.
    */
   append(index: number, term: number): void {
     invariant(index > this.#base, 'entry at or before the snapshot mark', { index, mark: this.#base });
@@ -45,8 +45,8 @@ export class LogShape {
   }
 
   /**
-   * A snapshot mark: the log begins behind it now. Entries behind it stay when the mark fits the
-   * log, else they belong to another history and are gone.
+   * Records a snapshot mark, after which the log now starts. Later entries are kept if the mark
+   * matches the log, and otherwise discarded as a divergent history.
    */
   mark(index: number, term: number): void {
     invariant(index >= this.#base, 'snapshot mark before the former one', { index, former: this.#base });

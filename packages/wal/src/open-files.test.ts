@@ -1,4 +1,4 @@
-/** Whatever the disk refuses, no file is left open: a program may open its log again and again. */
+/** No disk error may leak a file descriptor, because an application may retry opening its log. */
 import { Deferred } from '@quorate/base';
 import { expect, test } from 'vitest';
 import { FaultDisk } from './testing/fault-disk.ts';
@@ -14,7 +14,7 @@ async function work(opened: Promise<Wal>): Promise<void> {
       wal.append({ term: 1, vote: 1n, commit: one.index }, [one]);
       await wal.sync();
     }
-    // Fits into no segment that is prepared.
+    // Larger than any preallocated segment.
     wal.append(undefined, [entry(first + 12, 10_000)]);
     wal.append(undefined, [], { index: first + 6, term: 1, confState: Buffer.alloc(0) });
     await wal.sync();
@@ -24,7 +24,7 @@ async function work(opened: Promise<Wal>): Promise<void> {
   }
 }
 
-/** As after a crash in the middle of a write. */
+/** Simulate a crash in the middle of a write. */
 async function tearEnd(disk: FaultDisk): Promise<void> {
   const names = await disk.memory.list('wal');
   const file = await disk.memory.open(`wal/${names.findLast((name) => name.endsWith('.wal'))}`, { write: true });
@@ -32,7 +32,7 @@ async function tearEnd(disk: FaultDisk): Promise<void> {
   await file.write(size - 100, Buffer.alloc(100, 1));
 }
 
-test('a log leaves no file open after any operation that fails', async () => {
+test('leaves no file open after any failed operation', async () => {
   for (let nth = 1; ; nth++) {
     const disk = new FaultDisk();
     const refused: string[] = [];
@@ -52,7 +52,7 @@ test('a log leaves no file open after any operation that fails', async () => {
   }
 });
 
-test('a log that has failed waits for the write in flight before it closes the file', async () => {
+test('a failed log waits for the in-flight write before closing the file', async () => {
   const disk = new FaultDisk();
   const wal = await Wal.create(walOptions(disk), metadata);
   const written = new Deferred<void>();

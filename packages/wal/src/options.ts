@@ -1,15 +1,15 @@
-/** The options of a log with their defaults, such as the size of its segments. */
+/** WAL options and their defaults. */
 import type { Clock, CrashPoints, Disk, FatalError, Logger, Meter, Random } from '@quorate/base';
 
 /**
- * Default size of a segment in bytes. An eighth of etcd's: every start reads what the oldest one
- * has before the log's mark, and writes the newest one again; every member keeps one prepared.
+ * Default segment size in bytes, one eighth of etcd's. Segments are small because startup reads the
+ * oldest one in full and rewrites the newest, and every member keeps one preallocated.
  */
 export const segmentSizeDefault: number = 8 * 1024 * 1024;
 
 /**
- * The owner of a log. The incarnation is random per data directory: a wiped one is another member
- * in all but name.
+ * Identifies the owner of a log. The incarnation is random per data directory, so a wiped member
+ * can be told apart from its former self.
  */
 export interface WalMetadata {
   readonly memberId: bigint;
@@ -26,31 +26,29 @@ export interface WalPlace {
 
 export interface WalOptions extends WalPlace {
   readonly clock: Clock;
-  /** For the salts of segments. */
+  /** Source of segment salts. */
   readonly random: Random;
   readonly meter: Meter;
   readonly crash: CrashPoints;
-  /**
-   * Default {@link segmentSizeDefault}. An append that needs more gets a segment of its own size.
-   */
+  /** Defaults to {@link segmentSizeDefault}. A larger append gets a segment sized to fit it. */
   readonly segmentSizeBytes?: number;
   /**
-   * Called once when the log failed and can never be written again. Callers of sync() learn it from
-   * their promise; this is for failures without a waiting caller.
+   * Called once when the log fails permanently. Pending sync() calls are rejected as well; this
+   * callback covers failures that no caller is waiting on.
    */
   readonly onFailure?: (error: FatalError) => void;
 }
 
-/** The caller's knowledge when it opens a log. */
+/** Bounds known to the caller that constrain recovery. */
 export interface WalKnowledge {
   /**
-   * An index known to be committed, normally the consistent index of the store. A log that ends
-   * before it has lost acknowledged entries and is refused. Default 0.
+   * An index known to be committed, normally the store's consistent index. A log that ends before
+   * it has lost acknowledged entries and is rejected. Default 0.
    */
   readonly committedAtLeast?: number;
   /**
-   * Snapshot marks above this index are passed over, as if their snapshots were lost. Default: none
-   * is.
+   * Snapshot marks above this index are ignored, as if their snapshots were lost. Default: no
+   * limit.
    */
   readonly snapshotAtMost?: number;
 }

@@ -1,7 +1,7 @@
 /**
- * The law of the log: whatever happens, it says what it said after some append that is not older
- * than the last one acknowledged. Checked over random work, with the power failing at any operation
- * of the disk, in recovery too, again and again.
+ * The WAL's durability guarantee: after any crash, it recovers to the state after some append no
+ * older than the last acknowledged one. Checked with random workloads and repeated power failures
+ * at any disk operation, including during recovery.
  */
 import { FatalError, MemoryDisk, SeededRandom } from '@quorate/base';
 import fc from 'fast-check';
@@ -16,8 +16,8 @@ import { Wal } from './wal.ts';
 const numRuns = Number(process.env['QUORATE_WAL_RUNS'] ?? 300);
 
 /**
- * One life of a process: open or create, work, and die. Returns the states that recovery may show
- * afterwards.
+ * Runs one process lifetime: open or create, write, crash. Returns the states that recovery may
+ * produce.
  */
 async function live(disk: FaultDisk, random: SeededRandom, before: readonly string[]): Promise<readonly string[]> {
   const options = walOptions(disk, { random, segmentSizeBytes: 4096 * (1 + random.below(4)) });
@@ -30,7 +30,7 @@ async function live(disk: FaultDisk, random: SeededRandom, before: readonly stri
       opened = { wal: await Wal.create(options, metadata), model: new LogModel() };
     }
   } catch (error) {
-    // Only the power may end a start: a refusal here would be a log that lost its way.
+    // Only the power failure may abort startup. Any other error means that recovery is broken.
     if (!String(error).includes('the power is gone')) throw error;
     return before;
   }
@@ -41,7 +41,7 @@ async function live(disk: FaultDisk, random: SeededRandom, before: readonly stri
   return work.states.slice(work.acknowledged);
 }
 
-test('nothing acknowledged is lost and nothing else appears, life after life', async () => {
+test('loses no acknowledged entry and invents none across repeated crashes', async () => {
   await fc.assert(
     fc.asyncProperty(fc.nat(), async (seed) => {
       const random = new SeededRandom(seed);
@@ -52,7 +52,7 @@ test('nothing acknowledged is lost and nothing else appears, life after life', a
         disk.failPowerAt(1 + random.below(120), random.below(2) === 0);
         possible = await live(disk, random, possible);
         disk.kill();
-        // A process may also die alone: then all that was written is there, synced or not.
+        // If only the process crashes, all written data survives, whether synced or not.
         if (random.below(4) !== 0) memory.crash(random);
       }
       const options = walOptions(memory, { random });
@@ -64,7 +64,8 @@ test('nothing acknowledged is lost and nothing else appears, life after life', a
       const { wal, recovery } = await Wal.open(options);
       expect(possible).toContain(LogModel.of(recovery).toString());
       expect(report.tornBytes).toBe(recovery.tornBytes);
-      // Entries returned by opening are durable, whatever the page cache had shown before.
+      // Entries returned by open() must be durable, even if they were only in the page cache
+      // before.
       memory.crash(random);
       expect(wal.durableIndex).toBe(wal.lastIndex);
       const again = await Wal.open(options);
@@ -75,10 +76,10 @@ test('nothing acknowledged is lost and nothing else appears, life after life', a
   );
 });
 
-describe('the power fails at every operation of', () => {
+describe('power failure at every disk operation of', () => {
   /**
-   * Runs `act` with the power failing at operation 1, 2, 3, … until it gets through; `check` looks
-   * at what is left each time.
+   * Runs `act` with a power failure at operation 1, 2, 3, … until it completes, and calls `check`
+   * on the disk after each run.
    */
   async function atEveryOperation(
     prepare: (disk: FaultDisk) => Promise<void>,
@@ -110,7 +111,7 @@ describe('the power fails at every operation of', () => {
   const nothing = async (): Promise<void> => {};
   const create = (disk: FaultDisk): Promise<Wal> => Wal.create(walOptions(disk), metadata);
 
-  test('a first start: there is no log, or a whole one', async () => {
+  test('creation: leaves no log or a complete one', async () => {
     const operations = await atEveryOperation(
       nothing,
       async (disk) => void (await create(disk)),
@@ -124,7 +125,7 @@ describe('the power fails at every operation of', () => {
     expect(operations).toBeGreaterThan(8);
   });
 
-  test('a cut: the entry before it stays, the one that made it necessary is there or not', async () => {
+  test('segment rotation: keeps the previous entry, with or without the new one', async () => {
     const operations = await atEveryOperation(
       nothing,
       async (disk) => {
@@ -163,7 +164,7 @@ describe('the power fails at every operation of', () => {
     await file.writeAndSync((await file.size()) - 100, [Buffer.from('torn')]);
   }
 
-  test('a recovery: it can be done again with the same result', async () => {
+  test('recovery: can be repeated with the same result', async () => {
     const operations = await atEveryOperation(
       withTornTail,
       async (disk) => void (await Wal.open(walOptions(disk))),
@@ -175,7 +176,7 @@ describe('the power fails at every operation of', () => {
     expect(operations).toBeGreaterThan(10);
   });
 
-  test('a recovery of a cut that a dying process left with a name of uncertain life', async () => {
+  test('recovery from a rotation whose rename was not yet durable', async () => {
     const operations = await atEveryOperation(
       async (disk) => {
         let isArmed = false;
@@ -198,7 +199,7 @@ describe('the power fails at every operation of', () => {
     expect(operations).toBeGreaterThan(10);
   });
 
-  test('a release: the log is whole from the mark on', async () => {
+  test('release: keeps the log intact from the snapshot mark on', async () => {
     const confState = Buffer.alloc(0);
     const operations = await atEveryOperation(
       async (disk) => {
@@ -224,7 +225,7 @@ describe('the power fails at every operation of', () => {
   });
 });
 
-test('after a failed sync the data may be in the page cache only; what the next start returns is on the disk', async () => {
+test('recovery after a failed sync makes data that was only in the page cache durable', async () => {
   await fc.assert(
     fc.asyncProperty(fc.nat(), async (seed) => {
       const random = new SeededRandom(seed);

@@ -1,11 +1,11 @@
 /**
- * Cuts off the torn end of a log when it is opened. The newest segment is written again, as a new
- * file: after a failed sync the page cache may show what the disk does not have, and a torn tail
- * must not be found again. Old file and new file say the same, and one atomically replaces the
- * other, so a crash at any point changes nothing.
+ * Truncates the torn tail of a log on open. The newest segment is rewritten as a new file, because
+ * after a failed sync the page cache may hold data that the disk does not, and a torn tail must not
+ * reappear. The new file has the same records and replaces the old one atomically, so a crash at
+ * any point is safe.
  *
- * The new file has a salt of its own, so that nothing left over from the old one can pass for a
- * part of it, and ends with an idle mark, so that the last recovered group has a successor.
+ * The new file has its own salt, so that stale bytes from the old one cannot pass as valid records.
+ * It ends with an idle mark, so that the last recovered group has a successor.
  */
 import { type DiskFile, joinPath, randomId } from '@quorate/base';
 import {
@@ -29,8 +29,8 @@ import { onDisk } from './storage-error.ts';
 import { writeZeros } from './zero-fill.ts';
 
 /**
- * What a start leaves free behind what the newest segment holds, at most: it must fill that with
- * zeros and wait for the disk before it can serve. The next segment has the usual size.
+ * Maximum free space in the rewritten segment. Startup must zero-fill and sync it before serving.
+ * The next segment has the normal size.
  */
 const roomBytesMax = 1024 * 1024;
 
@@ -46,8 +46,8 @@ export interface RepairedTail {
 }
 
 /**
- * Copies the torn tail aside, removes temporary files, rewrites the newest segment without the torn
- * tail, finishes a cut.
+ * Saves the torn tail, removes temporary files, rewrites the newest segment without the tail, and
+ * completes an interrupted rotation.
  */
 export async function repairTail(
   options: WalOptions,
@@ -73,14 +73,14 @@ export async function repairTail(
     await onDisk('sync', temporary, () => file.sync());
     await onDisk('rename', path, () => disk.rename(temporary, path));
     await onDisk('sync', directory, () => disk.syncDirectory(directory));
-    // Not before: the name of the newest segment may have been in the page cache only, and a seal
-    // says that it is durable.
+    // Seal last: a seal asserts that the next segment is durable, and until now its directory entry
+    // may have been only in the page cache.
     if (reading.unsettledSeal !== undefined) await writeSeal(options, reading.unsettledSeal);
   });
   return { ...tail, file };
 }
 
-/** Files that a start or a cut left unfinished. */
+/** Removes temporary files left by an interrupted startup or rotation. */
 export async function removeTemporaryFiles(options: Pick<WalOptions, 'disk' | 'directory'>): Promise<void> {
   const { disk, directory } = options;
   for (const name of await onDisk('list', directory, () => disk.list(directory))) {
@@ -89,7 +89,7 @@ export async function removeTemporaryFiles(options: Pick<WalOptions, 'disk' | 'd
   }
 }
 
-/** For whoever wants to know what was lost. One per segment: the newest. */
+/** Saves the torn bytes for diagnosis. Only the most recent torn tail of each segment is kept. */
 async function keepTornBytes(options: WalOptions, path: string, reading: LogReading): Promise<void> {
   const { disk, directory, logger } = options;
   const { offset, lsn, usedBytes, stop } = reading.last.end;
@@ -111,8 +111,8 @@ async function keepTornBytes(options: WalOptions, path: string, reading: LogRead
 }
 
 /**
- * A cut that was not finished is finished here. A seal that is there may be one whose sync failed,
- * so it is written again.
+ * Completes an interrupted rotation. An existing seal is rewritten, because its sync may have
+ * failed.
  */
 async function writeSeal(options: WalOptions, segment: ReadSegment): Promise<void> {
   const { header, end } = segment;
@@ -126,7 +126,7 @@ async function writeSeal(options: WalOptions, segment: ReadSegment): Promise<voi
 }
 
 /**
- * The sound part of the newest segment under a new salt, with an idle mark behind it where one is
+ * Returns the valid part of the newest segment under a new salt, followed by an idle mark if
  * needed.
  */
 function rewritten(

@@ -1,10 +1,9 @@
 /**
- * Makes of a log's records what raft starts from: the last hard state, the newest snapshot mark,
- * and the entries behind it with everything gone that a later entry or mark replaced. Whatever does
- * not fit together is corruption.
+ * Replays WAL records into Raft's initial state: the last hard state, the latest snapshot mark, and
+ * the entries after it that were not overwritten. Any inconsistency is corruption.
  *
- * A start waits for this, and many entries of a log are in front of its newest mark. So where they
- * lie is noted first, as plain numbers, and messages are made in the end, of those that are left.
+ * Replay is on the startup path, and many entries precede the latest mark. It therefore records
+ * only their locations at first, and decodes the surviving entries at the end.
  */
 import { type CorruptionError, type Facts, formatId } from '@quorate/base';
 import { DecodeError, Entry, HardState, Metadata, Reader, SnapshotMark } from '@quorate/proto';
@@ -13,18 +12,18 @@ import { RecordType, readPayloadBytes, recordHeaderBytes, type SegmentHeader, vi
 
 /** The contents of a log. */
 export interface Replayed {
-  /** All zero when none was recorded. */
+  /** The last hard state, or all zeros if none was recorded. */
   readonly hardState: HardState;
-  /** In order and without gaps, the first right behind the snapshot mark, or at index 1. */
+  /** Contiguous entries, starting right after the snapshot mark or at index 1. */
   readonly entries: Entry[];
-  /** The newest mark: the log begins behind it. */
+  /** The latest snapshot mark, after which the log starts. */
   readonly snapshot: SnapshotMark | undefined;
 }
 
-/** Makes the error for the file being read; `offset` is that of a record. */
+/** Creates a CorruptionError for the current file. `offset` is the offset of the record. */
 export type Refusal = (reason: string, facts: Facts, offset?: number) => CorruptionError;
 
-/** A segment that records are taken from. */
+/** A segment whose records are being replayed. */
 interface Source {
   readonly bytes: Buffer;
   readonly view: DataView;
@@ -33,40 +32,38 @@ interface Source {
   readonly refuse: Refusal;
 }
 
-/** The place of an entry: the number of its segment times this, and the offset of its record. */
+/** An entry's location is its segment number times this constant, plus its record offset. */
 const placesPerSegment = 2 ** 40;
-/**
- * Entries that share a copy of their bytes, and so are forgotten together, take so many at most.
- */
+/** Approximate size limit of a buffer shared by decoded entries, which are freed together. */
 const copyBytes = 128 * 1024;
 /**
- * So many segments are held. The entries of earlier ones are made before the end, even if a later
- * mark takes them: a log that is kept for a member that lags is as large as the store.
+ * Number of segments kept in memory. Entries of earlier segments are decoded early, even if a later
+ * mark discards them, because a log retained for a lagging member can be as large as the store.
  */
 const heldSegments = 4;
 
 export class Replay {
   readonly #snapshotAtMost: number;
   readonly #prefix = new EntryPrefix();
-  /** By their numbers; undefined when they are no longer held. */
+  /** Segments by number, or undefined once released from memory. */
   readonly #sources: (Source | undefined)[] = [];
   #hardState: HardState = HardState.create();
   #snapshot: SnapshotMark | undefined = undefined;
-  /** Where each entry lies; behind those that were made already. */
+  /** Decoded entries, followed by the locations of those not decoded yet. */
   #places: (Entry | number)[] = [];
   /**
-   * Index before the first entry held. Segments before the first were released, so it need not be
-   * the mark's before the end.
+   * Index before the first entry held. Earlier segments may have been released, so it only has to
+   * equal the mark's index at the end of replay.
    */
   #base: number;
 
-  /** `firstIndex`: of the first segment there is. Marks above `snapshotAtMost` are passed over. */
+  /** `firstIndex` comes from the oldest segment. Marks above `snapshotAtMost` are ignored. */
   constructor(firstIndex: number, snapshotAtMost: number) {
     this.#base = firstIndex - 1;
     this.#snapshotAtMost = snapshotAtMost;
   }
 
-  /** The records that follow are of this segment. */
+  /** Starts replaying the next segment. */
   beginSegment(bytes: Buffer, header: SegmentHeader, refuse: Refusal): void {
     this.#sources.push({ bytes, view: viewOf(bytes), reader: new Reader(bytes), header, refuse });
     const number = this.#sources.length - 1 - heldSegments;
@@ -77,7 +74,7 @@ export class Replay {
     this.#sources[number] = undefined;
   }
 
-  /** Takes the records of the segment that begin at `offsets`. Only the last hard state counts. */
+  /** Replays the current segment's records at `offsets`. Only the last hard state is decoded. */
   add(offsets: readonly number[]): void {
     const number = this.#sources.length - 1;
     const source = this.#sources[number]!;
@@ -94,7 +91,9 @@ export class Replay {
     });
   }
 
-  /** `committed`: an index known elsewhere to be committed. */
+  /**
+   * Validates and returns the result. `committed` is an index that the caller knows is committed.
+   */
   finish(committed: number, refuse: Refusal): Replayed {
     const mark = this.#snapshot?.index ?? 0;
     const last = this.#lastIndex;
@@ -133,18 +132,18 @@ export class Replay {
     if (type === RecordType.metadata) {
       checkMetadata(Metadata.read(reader, end), header, (reason, facts) => refuse(reason, facts, offset));
     }
-    // Copied: a view would keep the whole segment in memory.
+    // Copy the payload, because a view would keep the whole segment in memory.
     else if (type === RecordType.snapshot) {
       this.#addMark(SnapshotMark.decode(Buffer.from(reader.buffer.subarray(reader.pos, end))));
     }
-    // A crc record says what the reader of the segment has checked already.
+    // The segment reader has already verified crc records.
   }
 
   #addMark(mark: SnapshotMark): void {
     const { index, term } = mark;
     if (index > this.#snapshotAtMost || index <= (this.#snapshot?.index ?? 0)) return;
     this.#snapshot = mark;
-    // A mark in the first segment may be older than all entries that were kept.
+    // A mark in the first segment may precede all retained entries.
     if (index <= this.#base) return;
     const place = this.#places[index - this.#base - 1];
     if (place !== undefined && this.#termAt(place) === term) this.#places.splice(0, index - this.#base);
@@ -158,8 +157,8 @@ export class Replay {
   }
 
   /**
-   * The entries of the first `count` places. Their data are views of copies that many share: a copy
-   * for each takes a third of the time of a start, and views of a segment would keep all of it in
+   * Decodes the first `count` entries. Their data shares medium-sized buffers: copying each entry
+   * would take a third of the startup time, and views into a segment would keep all of it in
    * memory.
    */
   #entriesUntil(count: number): Entry[] {
@@ -172,11 +171,14 @@ export class Replay {
     return entries;
   }
 
-  /** Makes entries from number `from` on, which lies at `place`. Returns the number of the next. */
+  /**
+   * Decodes a run of entries, starting with position `from` at `location`. Returns the next
+   * position.
+   */
   #makeSome(entries: Entry[], from: number, place: number): number {
     const { bytes, view } = this.#sources[Math.floor(place / placesPerSegment)]!;
     const offsets: number[] = [];
-    // Places in other segments are far beyond.
+    // Locations in other segments are far beyond this bound.
     for (let i = from; i < entries.length && (this.#places[i] as number) <= place + copyBytes; i++) {
       offsets.push((this.#places[i] as number) % placesPerSegment);
     }
@@ -189,7 +191,7 @@ export class Replay {
     return from + offsets.length;
   }
 
-  /** Its data is a view of `bytes`. */
+  /** Decodes an entry whose data is a view into `bytes`. */
   #entryIn(bytes: Buffer, start: number, end: number): Entry {
     if (!this.#prefix.read(bytes, start, end)) return Entry.decode(bytes.subarray(start, end));
     const { term, index, type, dataAt } = this.#prefix;
@@ -202,8 +204,8 @@ function readEntry(source: Source, offset: number): Entry {
 }
 
 /**
- * Has `read` take the payload of the record at `offset`, which ends at `end`, from the source's
- * reader.
+ * Positions the reader at the payload of the record at `offset` and calls `read` with its end.
+ * Decode errors are reported as corruption.
  */
 function decode<T>({ reader, view, refuse }: Source, offset: number, read: (end: number) => T): T {
   reader.pos = offset + recordHeaderBytes;

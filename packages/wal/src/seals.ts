@@ -1,6 +1,6 @@
 /**
- * Records without data: seals at the end of full segments, and marks that prove the group before
- * them durable.
+ * Records without data: seals, which end full segments, and idle marks, which prove that the
+ * preceding group was durable.
  */
 import { crc } from './crc.ts';
 import {
@@ -13,7 +13,7 @@ import {
   writeRecordHeader,
 } from './format.ts';
 
-/** Where a record stands in the log. `chain` is the one before it. */
+/** The position of a record in the log. `chain` is the chain value before the record. */
 export interface RecordPlace {
   readonly lsn: number;
   readonly group: number;
@@ -24,8 +24,8 @@ export interface RecordPlace {
 const pageBytes = 4096;
 
 /**
- * The record that ends a segment. It carries the numbers of what comes next, and moves none of
- * them.
+ * Encodes the record that ends a segment. It carries the next LSN and group number without
+ * advancing them.
  */
 export function encodeSeal(place: RecordPlace, seed: number): Buffer {
   const flags = RecordFlag.seal | RecordFlag.groupEnd;
@@ -33,9 +33,9 @@ export function encodeSeal(place: RecordPlace, seed: number): Buffer {
 }
 
 /**
- * A group that holds nothing, for file offset `position`. Its last record begins a page, so that
- * losing the page where the group before ends does not take the proof with it: a filling record
- * comes before it where that is needed.
+ * Encodes an empty group for file offset `position`. Its last record starts a new page, after a
+ * filler record if necessary, so that it survives the loss of the page where the previous group
+ * ends.
  */
 export function encodeIdleMark(
   position: number,

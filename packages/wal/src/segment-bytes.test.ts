@@ -18,7 +18,7 @@ test.each([
   { sizeBytes: 3 * piece, bytesAt: [3, piece] },
   { sizeBytes: 3 * piece + 9, bytesAt: [3, 2 * piece + 77] },
   { sizeBytes: 3 * piece + 9, bytesAt: [3 * piece + 8] },
-])('a file of $sizeBytes bytes, all zeros but at $bytesAt, is read as it is', async ({ sizeBytes, bytesAt }) => {
+])('reads a $sizeBytes-byte file that is zero except at $bytesAt', async ({ sizeBytes, bytesAt }) => {
   const disk = new MemoryDisk();
   const name = segmentName(0, 1);
   const options = walOptions(disk);

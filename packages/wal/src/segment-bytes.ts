@@ -1,8 +1,7 @@
 /**
- * Reads the file of a segment without the zeros at its end. Most files are zeros behind what was
- * written, and fresh memory for them costs more than to read them: they are looked for from the
- * end, in memory that is needed anyway, and the rest of the buffer is memory that nobody has
- * touched.
+ * Reads a segment file without loading its trailing zeros. Most segments end in zeros, and faulting
+ * in memory for them costs more than reading them. The file is therefore scanned backward through
+ * the start of the buffer, and the rest of the buffer stays untouched.
  */
 import { type DiskFile, joinPath } from '@quorate/base';
 import { withFile } from './open-file.ts';
@@ -11,9 +10,9 @@ import type { SegmentName } from './segment-name.ts';
 import { onDisk } from './storage-error.ts';
 
 export interface SegmentBytes {
-  /** As long as the file. */
+  /** Buffer of the same size as the file. */
   readonly bytes: Buffer;
-  /** Behind the last byte that is not zero. */
+  /** Offset after the last nonzero byte. */
   readonly usedBytes: number;
 }
 
@@ -30,7 +29,7 @@ export function readSegmentBytes({ disk, directory }: WalPlace, { name }: Segmen
 async function readFile(file: DiskFile): Promise<SegmentBytes> {
   const bytes = Buffer.alloc(await file.size());
   let usedBytes = 0;
-  // The pieces are read to the beginning of the buffer, and what belongs there comes last.
+  // Read each chunk into the start of the buffer. The data that belongs there is read last.
   for (let end = bytes.length; end > 0 && usedBytes === 0; ) {
     const start = Math.floor((end - 1) / pieceBytes) * pieceBytes;
     const used = withoutZeros(await file.read(start, end - start, bytes));
@@ -41,7 +40,7 @@ async function readFile(file: DiskFile): Promise<SegmentBytes> {
   return { bytes, usedBytes };
 }
 
-/** Where the zeros at the end of `bytes` begin, found by halves. */
+/** Finds the start of the trailing zeros by binary search. */
 function withoutZeros(bytes: Buffer): number {
   let start = 0;
   let end = bytes.length;
@@ -53,7 +52,7 @@ function withoutZeros(bytes: Buffer): number {
   return end;
 }
 
-/** Every byte is like the one before it, and the first is zero. */
+/** A range is all zeros if its first byte is zero and every byte equals its predecessor. */
 function isZero(bytes: Buffer, start: number, end: number): boolean {
   return bytes[start] === 0 && bytes.compare(bytes, start, end - 1, start + 1, end) === 0;
 }

@@ -1,8 +1,8 @@
 /**
- * Creates, seals and removes the files (segments) of an open log; their layout: `format.ts`, their
- * names: `segment-name.ts`, their size: `options.ts`. A new segment is durable under its name
- * before the old one gets its seal, and that before anything in the new one is acknowledged. So a
- * seal proves that there was a successor, and a log cannot lose its newest segment unnoticed.
+ * Creates, seals and removes the segment files of an open log. A new segment is durable under its
+ * final name before the old one is sealed, and the seal is durable before any write to the new
+ * segment is acknowledged. A seal thus proves that a successor existed, so losing the newest
+ * segment is always detected.
  */
 import { type CrashPoints, type Disk, type DiskFile, joinPath } from '@quorate/base';
 import { encodeSegmentHeader } from './format.ts';
@@ -12,7 +12,7 @@ import { type SegmentName, segmentName, tornSuffix } from './segment-name.ts';
 import { onDisk } from './storage-error.ts';
 import { Spare, type SpareOptions } from './zero-fill.ts';
 
-/** The segment that is written to. */
+/** The segment currently being written. */
 export interface ActiveSegment {
   readonly name: SegmentName;
   readonly file: DiskFile;
@@ -27,7 +27,7 @@ export class SegmentFiles {
   readonly #options: SegmentFilesOptions;
   readonly #disk: Disk;
   readonly #spare: Spare;
-  /** Segments before the active one that were not released, in order. */
+  /** Closed segments that have not been released, oldest first. */
   readonly #closed: SegmentName[];
   #active: ActiveSegment | undefined;
   #releasing: Promise<void> = Promise.resolve();
@@ -47,7 +47,7 @@ export class SegmentFiles {
     this.#spare.prepare((position + sizeBytes) / active.sizeBytes, sizeBytes);
   }
 
-  /** Begins a segment with its header and first group. */
+  /** Starts a segment by writing its header and first group, then seals the previous one. */
   async begin(start: SegmentStart, firstGroup: readonly Uint8Array[]): Promise<void> {
     const { crash, directory } = this.#options;
     const { header, seal } = start;
@@ -74,12 +74,12 @@ export class SegmentFiles {
   }
 
   /**
-   * Removes segments without live entries above `index`, oldest first, each durably before the
-   * next, so that a crash leaves no gap. One release at a time.
+   * Removes segments with no live entries above `index`. They are removed oldest first, with a sync
+   * after each, so that a crash leaves no gap. Releases are serialized.
    */
   release(index: number): Promise<void> {
     const released = this.#releasing.then(() => this.#release(index));
-    // The caller gets the error; the chain only keeps the order.
+    // The caller handles the error; this promise chain only serializes releases.
     this.#releasing = released.catch(() => {});
     return released;
   }
@@ -112,7 +112,7 @@ export class SegmentFiles {
   }
 
   /**
-   * How many of the oldest segments a later one makes superfluous: live entries before it are all
+   * Counts the oldest segments that are obsolete, given that all live entries before a segment are
    * below its first index.
    */
   #countReleasable(index: number): number {

@@ -12,15 +12,15 @@ async function listOf(names: readonly string[], logger = silentLogger): Promise<
 
 const name = (sequence: number, firstIndex: number): string => segmentName(sequence, firstIndex).name;
 
-test('names are etcd’s: sequence and first index in sixteen hex digits', () => {
+test('names segments like etcd: sequence and first index as 16 hex digits each', () => {
   expect(name(10, 2 ** 53 - 1)).toBe('000000000000000a-001fffffffffffff.wal');
 });
 
-test('segments are listed by sequence, from wherever the log begins', async () => {
+test('lists segments in sequence order from any starting sequence', async () => {
   expect(await listOf([name(11, 1), name(10, 300), name(9, 200)])).toEqual([name(9, 200), name(10, 300), name(11, 1)]);
 });
 
-test('what may lie beside a log is passed over silently', async () => {
+test('silently ignores temporary and torn-tail files', async () => {
   const logged: string[] = [];
   const logger = { ...silentLogger, warn: (message: string) => logged.push(message) };
   expect(await listOf([name(0, 1), `${name(0, 1)}.torn`, `${name(1, 5)}.tmp`, 'spare.tmp'], logger)).toEqual([
@@ -29,7 +29,7 @@ test('what may lie beside a log is passed over silently', async () => {
   expect(logged).toEqual([]);
 });
 
-test('unknown names are passed over with a line in the log', async () => {
+test('ignores unknown files and logs a warning', async () => {
   const logged: (Facts | undefined)[] = [];
   const logger = { ...silentLogger, warn: (_: string, facts?: Facts) => logged.push(facts) };
   expect(await listOf(['lost+found', name(0, 1), 'a.txt'], logger)).toEqual([name(0, 1)]);
@@ -39,10 +39,10 @@ test('unknown names are passed over with a line in the log', async () => {
 describe('refused:', () => {
   for (const [what, names] of Object.entries({
     'a short name': ['1-1.wal'],
-    'upper case digits': [name(10, 1).replace('a', 'A')],
-    'something before the name': [`copy-${name(0, 1)}`],
-    'digits that are none': [name(0, 1).replace('1', 'g')],
-    'two segments of one sequence': [name(3, 1), name(3, 2)],
+    'uppercase digits': [name(10, 1).replace('a', 'A')],
+    'a prefix before the name': [`copy-${name(0, 1)}`],
+    'non-hex digits': [name(0, 1).replace('1', 'g')],
+    'two segments with the same sequence': [name(3, 1), name(3, 2)],
     'a gap in the sequence': [name(3, 1), name(5, 2)],
   })) {
     test(what, async () => {
@@ -51,7 +51,7 @@ describe('refused:', () => {
   }
 });
 
-test('anything that claims to be a segment makes a log; a half-made one does not', () => {
+test('any .wal file counts as a log, but a temporary file does not', () => {
   expect(hasSegments(['lost+found', 'spare.tmp', `${name(0, 1)}.tmp`])).toBe(false);
   expect(hasSegments([name(0, 1)])).toBe(true);
   expect(hasSegments(['1-1.wal'])).toBe(true);

@@ -1,21 +1,21 @@
 /**
- * Names and lists the files in the log's directory: `<sequence>-<first index>.wal` in hex as
- * etcd's, and what may lie beside them.
+ * Names and lists the files in the WAL directory. As in etcd, segments are named `<sequence>-<first
+ * index>.wal` in hex.
  */
 import { type CorruptionError, type Disk, joinPath, type Logger } from '@quorate/base';
 
-/** A segment file as listed. */
+/** A parsed segment file name. */
 export interface SegmentName {
   readonly name: string;
   readonly sequence: number;
   readonly firstIndex: number;
 }
 
-/** A file that is not part of the log yet. All of them go when a log is opened. */
+/** Suffix of files that are not part of the log yet. They are removed when the log is opened. */
 export const temporarySuffix = '.tmp';
-/** A file with the bytes cut off a segment, kept until the segment is deleted. */
+/** Suffix of the file that holds a segment's torn tail. It is kept until the segment is deleted. */
 export const tornSuffix = '.torn';
-/** The segment prepared for the next cut. */
+/** Name of the segment preallocated for the next rotation. */
 export const spareName: string = `spare${temporarySuffix}`;
 
 const segmentSuffix = '.wal';
@@ -26,20 +26,20 @@ export function segmentName(sequence: number, firstIndex: number): SegmentName {
   return { name: `${hex(sequence)}-${hex(firstIndex)}${segmentSuffix}`, sequence, firstIndex };
 }
 
-/** Whether a file is a part of the log, or claims to be one. */
+/** Returns whether a file has the segment extension, even if the rest of its name is malformed. */
 export function isSegment(name: string): boolean {
   return name.endsWith(segmentSuffix);
 }
 
-/** Whether a directory holds a log, or something that claims to be a part of one. */
+/** Returns whether a directory listing contains any segment file. */
 export function hasSegments(names: readonly string[]): boolean {
   return names.some(isSegment);
 }
 
 /**
- * The segments of a directory in order, sequences without gaps. Other names are passed over, with a
- * log line when unknown; a name that looks like a segment's and is none is refused, because an
- * operator may have renamed a part of the log.
+ * Lists the segments of a directory in order and checks for gaps. Other files are ignored, with a
+ * warning if they are unknown. A malformed segment name is rejected, because an operator may have
+ * renamed part of the log.
  */
 export async function listSegments(
   options: { readonly disk: Disk; readonly directory: string; readonly logger: Logger },

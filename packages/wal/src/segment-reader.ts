@@ -1,7 +1,7 @@
 /**
- * Reads one segment, checks the checksum of record after record, and says how far it is sound;
- * what follows from that: `log-reader.ts`. It judges nothing and changes nothing: opening and
- * verifying both stand on it, so they cannot disagree.
+ * Reads one segment, verifies each record's checksums, and reports how far the segment is valid. It
+ * modifies nothing and leaves the interpretation to the caller. Both opening and verifying a log
+ * use it, so they cannot disagree.
  */
 import { crcOfWords } from './crc.ts';
 import {
@@ -26,41 +26,43 @@ import {
 } from './format.ts';
 import type { SegmentBytes } from './segment-bytes.ts';
 
-/** Why reading went no further, and where. */
+/** Where and why reading stopped. */
 interface Stop {
   readonly offset: number;
   readonly lsn: number;
   readonly reason: string;
   readonly expected?: string;
   readonly actual?: string;
-  /** The checksums say that it was written so: no crash explains it. */
+  /** True if the checksums are valid, so a crash cannot explain the problem. */
   readonly isIntact: boolean;
-  /** Written so by a version that knows more kinds of records, or flags. */
+  /** True if the record has a type or flag from a newer version. */
   readonly isUnknown?: boolean;
 }
 
-/** How far a segment is sound. */
+/** The extent of the valid part of a segment. */
 export interface SegmentEnd {
-  /** Behind the last whole group. */
+  /** Offset after the last complete group. */
   readonly offset: number;
   readonly lsn: number;
-  /** Number of the last whole group; one below the segment's first when there is none. */
+  /**
+   * Number of the last complete group, or the segment's first group number minus 1 if there is
+   * none.
+   */
   readonly group: number;
-  /** Whether the last whole group holds data, so that only a successor would prove it durable. */
+  /** Whether the last complete group holds data and so needs a successor to prove it durable. */
   readonly holdsData: boolean;
   readonly chain: number;
-  /** Whether the seal follows. */
+  /** Whether a seal follows the last complete group. */
   readonly isSealed: boolean;
-  /** Behind the last byte that is not zero, at least `offset` and what of the seal there is. */
+  /** Offset after the last nonzero byte, but at least the end of the last group or the seal. */
   readonly usedBytes: number;
-  /** The bytes behind the last whole group (and seal); undefined when they are all zeros. */
+  /**
+   * Describes invalid bytes after the last complete group or the seal. Undefined if all are zero.
+   */
   readonly stop: Stop | undefined;
 }
 
-/**
- * Reads a segment whose header is `header`. `onRecords` is told, once, where the records of all
- * whole groups begin.
- */
+/** Reads a segment and calls `onRecords` once with the record offsets of all complete groups. */
 export function readSegment(
   read: SegmentBytes,
   header: SegmentHeader,
@@ -73,8 +75,8 @@ export function readSegment(
 }
 
 /**
- * Offset of the first record header, from `from` on, that belongs to a later group than `group`: it
- * was written here, in this life of the file, and only after the sync of `group` had returned.
+ * Returns the offset of the first valid record header at or after `from` that belongs to a group
+ * after `group`. Such a record proves that the sync of `group` had returned.
  */
 export function findLaterGroup(
   { bytes, usedBytes }: SegmentBytes,
@@ -104,10 +106,10 @@ class SegmentReader {
   readonly #usedBytes: number;
   readonly #header: SegmentHeader;
   readonly #seed: number;
-  /** Position of the next record, and the chain before it. */
+  /** Offset of the next record, and the chain value before it. */
   #at = segmentHeaderBytes;
   #chain: number;
-  /** Where records begin; those behind {@link #wholeCount} are of a group that is not whole yet. */
+  /** Record offsets. Those from {@link #wholeCount} on belong to an incomplete group. */
   readonly #records: number[] = [];
   #wholeCount = 0;
   #end: Omit<SegmentEnd, 'isSealed' | 'usedBytes' | 'stop'>;
@@ -137,16 +139,15 @@ class SegmentReader {
     }
   }
 
-  /** After {@link read}: where the records of whole groups begin. */
+  /** Returns the record offsets of complete groups. Call it after {@link read}. */
   wholeGroups(): readonly number[] {
     this.#records.length = this.#wholeCount;
     return this.#records;
   }
 
   /**
-   * Takes entries and hard states as long as they are sound, as nearly all records of a log are. A
-   * start waits for this: it is one loop, which V8 compiles once and soon. The rest is for
-   * {@link #next}.
+   * Fast path for valid entry and hard state records, which make up nearly all of a log. Startup
+   * waits for it, so it is a single loop that V8 optimizes early. {@link #next} handles the rest.
    */
   #takeUsual(): void {
     const view = this.#view;
@@ -170,7 +171,7 @@ class SegmentReader {
     this.#chain = chain;
   }
 
-  /** Takes the record at the present position, or says why it is none. */
+  /** Consumes the record at the current offset, or returns why it is invalid. */
   #next(): 'record' | 'seal' | Stop {
     const bytes = this.#bytes;
     const at = this.#at;
@@ -185,8 +186,8 @@ class SegmentReader {
   }
 
   /**
-   * A sound header of this segment, but of another place or group: misdirected, duplicated, or with
-   * a predecessor gone. A torn write leaves nothing of the kind.
+   * Detects a valid header with the wrong LSN or group, caused by a misdirected or duplicated write
+   * or a lost predecessor. A torn write cannot produce this.
    */
   #placeProblem(header: RecordHeader): Stop | undefined {
     const lsn = lsnAt(this.#header, this.#at);
@@ -198,10 +199,7 @@ class SegmentReader {
     return undefined;
   }
 
-  /**
-   * Where the header is sound, a kind or flag we do not know was meant, by a version we do not
-   * know.
-   */
+  /** Checks the type and flags. In a valid header, an unknown value comes from a newer version. */
   #meaningProblem(header: RecordHeader): Stop | undefined {
     const { type, flags } = header;
     if (!knownTypes.has(type)) return { ...this.#stop('unknown record type', { actual: type }, true), isUnknown: true };
@@ -238,7 +236,7 @@ class SegmentReader {
     this.#endGroup(this.#at, header.group, header.chain, header.type !== RecordType.crc);
   }
 
-  /** A group is whole, and ends at `offset`. */
+  /** Records that a complete group ends at `offset`. */
   #endGroup(offset: number, group: number, chain: number, holdsData: boolean): void {
     this.#wholeCount = this.#records.length;
     this.#end = {

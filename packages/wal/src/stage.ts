@@ -1,9 +1,7 @@
 /**
- * Turns appended entries into the bytes to be written, with their place, group and checksums; the
- * disk is synced in `wal.ts`. Everything is decided when it is appended: its group, its LSN, its
- * place in which segment, its checksums. So the work is done while the disk is busy with the group
- * before, and when the disk is free the next group is ready to be written as it is. Synchronous;
- * touches no file.
+ * Encodes appends into groups that are ready to write. The group, LSN, segment position and
+ * checksums are all computed at append time, which overlaps with the sync of the previous group.
+ * This module is synchronous and does no I/O.
  */
 import { invariant, type Random, randomId } from '@quorate/base';
 import { type Entry, HardState, Metadata, SnapshotMark } from '@quorate/proto';
@@ -28,26 +26,26 @@ import type { LogShape } from './log-shape.ts';
 import { encodeIdleMark, encodeSeal } from './seals.ts';
 
 /**
- * A group takes no more appends beyond this size: the first in it should not wait for too many
- * bytes. One append is never split.
+ * Size beyond which a group accepts no more appends, to bound the latency of the first. A single
+ * append is never split.
  */
 const groupBytesMax = 4 * 1024 * 1024;
 /**
- * Data of at least this size is written from where it is; below, copying is cheaper than another
- * piece to write.
+ * Data of at least this size is written without copying. For less, a copy is cheaper than an extra
+ * chunk.
  */
 const largeDataBytes = 16 * 1024;
 const stagingBytes = 64 * 1024;
-/** Staging buffers kept for the next groups: one is being written while the other is filled. */
+/** Number of staging buffers kept for reuse: one is written while the other is filled. */
 const sparesMax = 2;
-/** Encoded: three varints with tags. */
+/** Maximum encoded size of a hard state: three tagged varints. */
 const hardStateBytesMax = 3 * 11;
 
-/** Where the log ends and what it holds, so that it can be continued. */
+/** The state at the end of a log that is needed to continue it. */
 export interface LogEnd {
-  /** The segment that is written to; undefined for a log that is about to begin. */
+  /** Header of the active segment, or undefined for a new log. */
   readonly segment: SegmentHeader | undefined;
-  /** Offset in its file where the next group goes. */
+  /** File offset of the next group. */
   readonly position: number;
   readonly lsn: number;
   /** Number of the next group. */
@@ -69,14 +67,14 @@ export class Stage {
   readonly #shape: LogShape;
   #segment: SegmentHeader | undefined;
   #seed: number;
-  /** Where the next group begins, in the file and in the log. */
+  /** File offset of the next group. */
   #position: number;
   #nextGroup: number;
   #lsn: number;
   #chain: number;
   #hardState: HardState | undefined;
   #mark: SnapshotMark | undefined;
-  /** The group that takes what is appended; undefined while there is nothing in it. */
+  /** The group that receives new appends, or undefined if it would be empty. */
   #open: Group | undefined = undefined;
   readonly #sealed: Group[] = [];
   readonly #spares: Buffer[] = [];
@@ -100,14 +98,14 @@ export class Stage {
     return this.#shape.lastIndex;
   }
 
-  /** The group that holds what was appended last; undefined when all groups were taken. */
+  /** The group with the most recent append, or undefined if all groups have been taken. */
   get newest(): Group | undefined {
     return this.#open ?? this.#sealed.at(-1);
   }
 
   /**
-   * One append: the mark, then the entries behind it, then the hard state. All in one group, so all
-   * or nothing survives.
+   * Stages a snapshot mark, entries and a hard state, in that order. They share one group, so they
+   * are durable atomically.
    */
   append(hardState: HardState | undefined, entries: readonly Entry[], mark: SnapshotMark | undefined): void {
     const bytesMax = appendBytesMax(hardState, entries, mark);
@@ -131,8 +129,8 @@ export class Stage {
   }
 
   /**
-   * A group without data: once durable it proves that the one before was. The first group of a new
-   * segment does so too, when there is no room left here.
+   * Stages an empty group, which proves on recovery that the previous group was durable. If the
+   * segment is full, the first group of a new segment serves that purpose.
    */
   appendIdleMark(): void {
     this.#sealOpen();
@@ -153,19 +151,19 @@ export class Stage {
     this.#sealOpen();
   }
 
-  /** The next group to be written, in order; undefined when there is nothing. */
+  /** Removes and returns the next group to write, or undefined if there is none. */
   take(): Group | undefined {
     if (this.#sealed.length === 0) this.#sealOpen();
     return this.#sealed.shift();
   }
 
-  /** Everything that was not taken, for telling those who wait that it never will be written. */
+  /** Removes and returns all unwritten groups, so that their waiters can be rejected. */
   drain(): Group[] {
     this.#sealOpen();
     return this.#sealed.splice(0);
   }
 
-  /** Takes the staging buffer of a group back once it is durable. */
+  /** Keeps the staging buffer of a durable group for reuse. */
   recycle(group: Group): void {
     if (this.#spares.length < sparesMax && group.staging.length <= groupBytesMax) this.#spares.push(group.staging);
   }
@@ -178,8 +176,7 @@ export class Stage {
   }
 
   /**
-   * Ends the open group when it is full, and the segment when it has no room for `bytes` and the
-   * seal.
+   * Closes the open group if it is full, and rotates the segment if `bytes` and a seal do not fit.
    */
   #makeRoom(bytes: number): void {
     const open = this.#open?.sizeBytes ?? 0;
@@ -212,8 +209,8 @@ export class Stage {
   }
 
   /**
-   * A new segment with room for `bytes` behind its first group, which repeats what a reader needs
-   * who has none of the segments before. The group that is next goes there.
+   * Starts a segment with space for `bytes` after its first group. That group repeats the metadata,
+   * snapshot mark and hard state, so that earlier segments can be deleted.
    */
   #beginSegment(bytes: number): void {
     const { metadata, segmentSizeBytes, random } = this.#options;
@@ -268,7 +265,7 @@ export class Stage {
     this.#finishRecord(group, { type, length: payload.length, copied: payload.length, chain: this.#chain });
   }
 
-  /** The hot path: prefix and data go where they are written from, once. */
+  /** Encodes an entry directly into the write buffer. This is the hot path. */
   #entry(group: Group, entry: Entry): void {
     const { data } = entry;
     const isLarge = data.length >= largeDataBytes;
@@ -287,8 +284,9 @@ export class Stage {
   }
 
   /**
-   * Header and padding of the record whose copied payload stands behind `group.used`, and the large
-   * part that follows it. `chain` covers what of the payload is not copied, or nothing yet.
+   * Writes the header and padding of the record whose payload is staged after `group.used`, and
+   * inserts its large part, if any. With a large part, `chain` already covers the whole payload;
+   * otherwise it covers none of it.
    */
   #finishRecord(
     group: Group,
@@ -299,7 +297,7 @@ export class Stage {
     const at = group.used;
     const payloadEnd = at + recordHeaderBytes + copied;
     const end = payloadEnd + aligned(length) - length;
-    // At most seven bytes: a call would cost more.
+    // Padding is at most seven bytes, so a loop is cheaper than fill().
     for (let i = payloadEnd; i < end; i++) group.staging[i] = 0;
     const start = large === undefined ? at + recordHeaderBytes : payloadEnd;
     this.#chain = crc(group.staging.subarray(start, end), record.chain);
@@ -313,7 +311,7 @@ export class Stage {
   }
 }
 
-/** No record of such an append takes more. */
+/** Returns an upper bound on the on-disk size of an append. */
 function appendBytesMax(
   hardState: HardState | undefined,
   entries: readonly Entry[],

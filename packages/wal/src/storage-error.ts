@@ -1,7 +1,7 @@
-/** Turns errors of the disk into StorageError, with what failed. */
+/** Wraps disk errors in StorageError. */
 import { FatalError, StorageError, type StorageVerb } from '@quorate/base';
 
-/** Runs a disk operation on `file` and names it in what it throws. */
+/** Runs a disk operation and adds the operation and file name to any error. */
 export async function onDisk<T>(verb: StorageVerb, file: string, run: () => Promise<T>): Promise<T> {
   try {
     return await run();

@@ -1,36 +1,31 @@
-/** Checks a log without changing it, for `kvctl verify`, with the verdicts of a start. */
+/** Read-only WAL verification for `kvctl verify`, with the same checks as startup. */
 import { readLog } from './log-reader.ts';
 import type { WalKnowledge, WalMetadata, WalPlace } from './options.ts';
 
-/** A log that opening would accept. */
+/** Summary of a valid log. */
 export interface WalReport {
   readonly metadata: WalMetadata;
   readonly segments: readonly WalSegmentReport[];
-  /** The log begins behind this index. */
+  /** Index of the snapshot mark, after which the log starts. */
   readonly snapshotIndex: number;
   readonly lastIndex: number;
   readonly commitIndex: number;
-  /**
-   * Bytes that opening would cut behind the last whole group, none of them acknowledged; 0 when the
-   * log is clean.
-   */
+  /** Size of the unacknowledged torn tail that opening would truncate, or 0 for a clean log. */
   readonly tornBytes: number;
-  /** Term of the entry at `index`, or of the mark there; undefined where the log says nothing. */
+  /** Returns the term of the entry or snapshot mark at `index`, or undefined outside the log. */
   readonly termAt: (index: number) => number | undefined;
 }
 
-/** One segment of it. */
+/** Summary of one segment. */
 export interface WalSegmentReport {
   readonly name: string;
   readonly sizeBytes: number;
-  /** Bytes of header and whole groups. */
+  /** Size of the header and all complete groups. */
   readonly usedBytes: number;
   readonly isSealed: boolean;
 }
 
-/**
- * Reads everything and judges as opening would, with CorruptionError for what that would refuse.
- */
+/** Reads and validates the whole log. Throws CorruptionError if opening it would fail. */
 export async function verifyWal(place: WalPlace, knowledge: WalKnowledge = {}): Promise<WalReport> {
   const { metadata, replayed, segments, tornBytes } = await readLog(place, knowledge);
   const snapshotIndex = replayed.snapshot?.index ?? 0;

@@ -34,7 +34,7 @@ async function namesIn(disk: FaultDisk, suffix: string): Promise<string[]> {
   return (await disk.memory.list('wal')).filter((name) => name.endsWith(suffix));
 }
 
-/** Holds every sync back until it is released; counts those that wait. */
+/** Blocks every sync until it is released, and counts the blocked syncs. */
 function holdSyncs(disk: FaultDisk): { waiting: number; most: number; letOne(): void; letAll(): void } {
   const held: Deferred<void>[] = [];
   let isOpen = false;
@@ -58,13 +58,13 @@ function holdSyncs(disk: FaultDisk): { waiting: number; most: number; letOne(): 
   return gate;
 }
 
-/** Lets everything run that does not wait for time or for a held sync. */
+/** Runs all work that is not waiting for a timer or a blocked sync. */
 async function settle(): Promise<void> {
   for (let i = 0; i < 50; i++) await Promise.resolve();
 }
 
-describe('a log', () => {
-  test('a log gives back what was synced, byte for byte', async () => {
+describe('Wal', () => {
+  test('recovers synced data byte for byte', async () => {
     const options = walOptions(new FaultDisk());
     const wal = await Wal.create(options, metadata);
     wal.append({ term: 1, vote: 7n, commit: 0 }, [entry(1), { ...entry(2), type: 2 }]);
@@ -78,7 +78,7 @@ describe('a log', () => {
     expect(recovery.tornBytes).toBe(0);
   });
 
-  test('a log that was only created is empty', async () => {
+  test('a new log is empty', async () => {
     const options = walOptions(new FaultDisk());
     await Wal.create(options, metadata);
     const { wal, recovery } = await Wal.open(options);
@@ -86,7 +86,7 @@ describe('a log', () => {
     expect([wal.lastIndex, wal.durableIndex]).toEqual([0, 0]);
   });
 
-  test('a log goes on over many segments and many starts', async () => {
+  test('continues across many segments and restarts', async () => {
     const options = walOptions(new FaultDisk());
     let wal = await Wal.create(options, metadata);
     for (let i = 1; i <= 300; i++) {
@@ -100,7 +100,7 @@ describe('a log', () => {
     expect(await contentOf(options)).toEqual(outline(entries(1, 300, 100)));
   });
 
-  test('starting again and again without work does not make it grow', async () => {
+  test('does not grow when reopened repeatedly without writes', async () => {
     const options = walOptions(new FaultDisk());
     await save(await Wal.create(options, metadata), [entry(1)]);
     const used: number[] = [];
@@ -111,7 +111,7 @@ describe('a log', () => {
     expect(new Set(used).size).toBe(1);
   });
 
-  test('a log replaces entries of the same and of higher indices', async () => {
+  test('an appended entry replaces those at the same and higher indexes', async () => {
     const options = walOptions(new FaultDisk());
     const wal = await Wal.create(options, metadata);
     await save(wal, entries(1, 5));
@@ -120,7 +120,7 @@ describe('a log', () => {
     expect(await contentOf(options)).toEqual(outline([entry(1), entry(2), entry(3, 5, 2)]));
   });
 
-  test('a log gives an append that fits into no segment one of its own', async () => {
+  test('gives an oversized append its own segment', async () => {
     const disk = new FaultDisk();
     const options = walOptions(disk);
     const wal = await Wal.create(options, metadata);
@@ -133,14 +133,14 @@ describe('a log', () => {
     expect(await contentOf(options)).toEqual(outline([entry(1), ...entries(2, 3, 30_000), entry(5)]));
   });
 
-  test('a log gathers any number of small entries in one group', async () => {
+  test('batches any number of small entries into one group', async () => {
     const options = walOptions(new FaultDisk(), { segmentSizeBytes: 1_000_000 });
     const wal = await Wal.create(options, metadata);
     await save(wal, entries(1, 2000, 200));
     expect(await contentOf(options)).toEqual(outline(entries(1, 2000, 200)));
   });
 
-  test('a log does not copy large data on the way to the disk', async () => {
+  test('writes large payloads without copying them', async () => {
     const disk = new FaultDisk();
     const written: Uint8Array[] = [];
     const options = walOptions({
@@ -155,14 +155,14 @@ describe('a log', () => {
     expect(written).not.toContain(small.data);
   });
 
-  test('a log is refused when there is one already, and when there is none', async () => {
+  test('create() fails if a log exists, and open() fails if none does', async () => {
     const options = walOptions(new FaultDisk());
     await expect(Wal.open(options)).rejects.toThrow('no segment found');
     await Wal.create(options, metadata);
     await expect(Wal.create(options, metadata)).rejects.toThrow('there is a log already');
   });
 
-  test('a log does not exist while its creation is unfinished, and is then created from scratch', async () => {
+  test('treats an interrupted creation as no log and creates it again', async () => {
     const disk = new FaultDisk();
     const options = walOptions(disk);
     expect(await Wal.exists(options)).toBe(false);
@@ -175,7 +175,7 @@ describe('a log', () => {
 });
 
 describe('group commit', () => {
-  test('one sync is in flight; what is appended meanwhile is the next group', async () => {
+  test('keeps one sync in flight and batches concurrent appends into the next group', async () => {
     const disk = new FaultDisk();
     const wal = await Wal.create(walOptions(disk, { segmentSizeBytes: 1_000_000 }), metadata);
     const gate = holdSyncs(disk);
@@ -198,7 +198,7 @@ describe('group commit', () => {
     expect(wal.durableIndex).toBe(100);
   });
 
-  test('a sync with nothing appended waits for what is in flight, or for nothing', async () => {
+  test('sync() without new appends waits only for the in-flight write, if any', async () => {
     const disk = new FaultDisk();
     const wal = await Wal.create(walOptions(disk), metadata);
     const { count } = disk;
@@ -218,7 +218,7 @@ describe('group commit', () => {
     expect(wal.durableIndex).toBe(1);
   });
 
-  test('an append of nothing is nothing', async () => {
+  test('an empty append writes nothing', async () => {
     const disk = new FaultDisk();
     const wal = await Wal.create(walOptions(disk), metadata);
     const { count } = disk;
@@ -227,7 +227,7 @@ describe('group commit', () => {
     expect(disk.count).toBe(count);
   });
 
-  test('a group takes no more than 4 MiB of appends, so that the first of them need not wait for all', async () => {
+  test('limits a group to 4 MiB of appends to bound latency', async () => {
     const disk = new FaultDisk();
     const wal = await Wal.create(walOptions(disk, { segmentSizeBytes: 32_000_000 }), metadata);
     const writes: number[] = [];
@@ -241,7 +241,7 @@ describe('group commit', () => {
     expect(wal.durableIndex).toBe(12);
   });
 
-  test('a stalled disk shows since when', async () => {
+  test('reports the start time of a stalled sync', async () => {
     const disk = new FaultDisk();
     const clock = new ManualClock();
     const wal = await Wal.create(walOptions(disk, { clock }), metadata);
@@ -259,7 +259,7 @@ describe('group commit', () => {
     expect(wal.syncStartedAtMs).toBeUndefined();
   });
 
-  test('durations and bytes are counted under etcd’s names, and slow writes beside the others', async () => {
+  test('records durations and bytes under etcd’s metric names and counts slow writes', async () => {
     const disk = new FaultDisk();
     const clock = new ManualClock();
     const seen: [string, number][] = [];
@@ -288,7 +288,7 @@ describe('group commit', () => {
 });
 
 describe('the idle mark', () => {
-  test('the idle mark is written once after 100 ms of silence, and then no timer is left', async () => {
+  test('is written once after 100 ms of inactivity and leaves no timer', async () => {
     const disk = new FaultDisk();
     const clock = new ManualClock();
     const wal = await Wal.create(walOptions(disk, { clock, segmentSizeBytes: 65_536 }), metadata);
@@ -311,7 +311,7 @@ describe('the idle mark', () => {
     expect(disk.count).toBe(count + 2);
   });
 
-  test('the idle mark does not wake again and again for a rest of time that a clock cannot count', async () => {
+  test('does not spin on a remaining delay below the clock resolution', async () => {
     const delays: number[] = [];
     let nowMs = 123_456.789;
     let fire = (): void => {};
@@ -332,7 +332,7 @@ describe('the idle mark', () => {
     expect(delays).toEqual([100, 1]);
   });
 
-  test('the idle mark does not stand in the way of the next append', async () => {
+  test('does not block the next append', async () => {
     const disk = new FaultDisk();
     const clock = new ManualClock();
     const options = walOptions(disk, { clock });
@@ -349,7 +349,7 @@ describe('the idle mark', () => {
     expect(await contentOf(options)).toEqual(outline(entries(1, 2)));
   });
 
-  test('the idle mark begins a page of its own, which damage to the page before does not reach', async () => {
+  test('starts a new page, so it survives corruption of the previous page', async () => {
     const disk = new FaultDisk();
     const clock = new ManualClock();
     const wal = await Wal.create(walOptions(disk, { clock, segmentSizeBytes: 1_000_000 }), metadata);
@@ -367,7 +367,7 @@ describe('the idle mark', () => {
     expect(marks.every((end) => end % 4096 === 40)).toBe(true);
   });
 
-  test('the idle mark that cannot be written ends the log, although nobody waits', async () => {
+  test('fails the log if it cannot be written, even with no waiting caller', async () => {
     const disk = new FaultDisk();
     const clock = new ManualClock();
     const failures: FatalError[] = [];
@@ -385,7 +385,7 @@ describe('the idle mark', () => {
 });
 
 describe('closing', () => {
-  test('closing makes durable what was appended, once', async () => {
+  test('close() syncs pending appends once', async () => {
     const options = walOptions(new FaultDisk());
     const wal = await Wal.create(options, metadata);
     wal.append(undefined, entries(1, 3));
@@ -394,7 +394,7 @@ describe('closing', () => {
     expect(await contentOf(options)).toEqual(outline(entries(1, 3)));
   });
 
-  test('closing waits for what is in flight, and leaves no timer and no spare', async () => {
+  test('close() waits for the in-flight write and leaves no timer or spare segment', async () => {
     const disk = new FaultDisk();
     const clock = new ManualClock();
     const wal = await Wal.create(walOptions(disk, { clock }), metadata);
@@ -409,7 +409,7 @@ describe('closing', () => {
     expect(await namesIn(disk, '.tmp')).toEqual([]);
   });
 
-  test('closing is final', async () => {
+  test('close() is final', async () => {
     const wal = await Wal.create(walOptions(new FaultDisk()), metadata);
     await wal.close();
     expect(() => wal.append(undefined, [entry(1)])).toThrow(FatalError);
@@ -418,7 +418,7 @@ describe('closing', () => {
   });
 });
 
-describe('a disk that says no poisons the log for ever:', () => {
+describe('a disk error fails the log permanently:', () => {
   async function expectPoisoned(disk: FaultDisk, wal: Wal, failures: readonly Error[]): Promise<void> {
     disk.before = () => {};
     const { count } = disk;
@@ -431,7 +431,7 @@ describe('a disk that says no poisons the log for ever:', () => {
   }
 
   for (const kind of ['write', 'sync', 'create', 'rename', 'syncDirectory', 'close'] as const) {
-    test(`${kind} during a cut poisons the log`, async () => {
+    test(`a ${kind} error during rotation fails the log`, async () => {
       const disk = new FaultDisk();
       const failures: Error[] = [];
       const options = walOptions(disk, { onFailure: (error) => void failures.push(error), segmentSizeBytes: 4096 });
@@ -446,7 +446,7 @@ describe('a disk that says no poisons the log for ever:', () => {
     });
   }
 
-  test('a sync that fails once is not tried again, and all that wait are told', async () => {
+  test('never retries a failed sync and rejects all waiters', async () => {
     const disk = new FaultDisk();
     const failures: Error[] = [];
     const wal = await Wal.create(walOptions(disk, { onFailure: (error) => void failures.push(error) }), metadata);
@@ -463,7 +463,7 @@ describe('a disk that says no poisons the log for ever:', () => {
     await expectPoisoned(disk, wal, failures);
   });
 
-  test('a release that fails', async () => {
+  test('a failed release', async () => {
     const disk = new FaultDisk();
     const failures: Error[] = [];
     const wal = await Wal.create(walOptions(disk, { onFailure: (error) => void failures.push(error) }), metadata);
@@ -477,7 +477,7 @@ describe('a disk that says no poisons the log for ever:', () => {
     await expectPoisoned(disk, wal, failures);
   });
 
-  test('an append that breaks an invariant leaves nothing of itself on disk', async () => {
+  test('an append that violates an invariant writes nothing to disk', async () => {
     const disk = new FaultDisk();
     const options = walOptions(disk);
     const wal = await Wal.create(options, metadata);
@@ -488,14 +488,14 @@ describe('a disk that says no poisons the log for ever:', () => {
     expect(await contentOf(options)).toEqual([]);
   });
 
-  test('a commit index beyond the log is refused before it is written', async () => {
+  test('rejects a commit index beyond the log before writing it', async () => {
     const wal = await Wal.create(walOptions(new FaultDisk()), metadata);
     expect(() => wal.append({ term: 1, vote: 0n, commit: 2 }, [entry(1)])).toThrow('commit index beyond the log');
   });
 });
 
-describe('the next segment', () => {
-  test('the next segment is prepared once a quarter of the present one is used', async () => {
+describe('segment preallocation', () => {
+  test('starts once the current segment is 25% full', async () => {
     const disk = new FaultDisk();
     const wal = await Wal.create(walOptions(disk), metadata);
     await save(wal, [entry(1, 1500)]);
@@ -513,7 +513,7 @@ describe('the next segment', () => {
     expect(await namesIn(disk, '.wal')).toHaveLength(2);
   });
 
-  test('the next segment that cannot be prepared ahead of time is no reason to stop, until it is needed', async () => {
+  test('a preallocation failure is not fatal until the segment is needed', async () => {
     const disk = new FaultDisk();
     const warned: string[] = [];
     const logger = { ...silentLogger, warn: (message: string) => void warned.push(message) };
@@ -542,7 +542,7 @@ describe('snapshot marks and release', () => {
     return wal;
   }
 
-  test('a mark that fits the log cuts what is before it', async () => {
+  test('a matching mark drops the entries before it', async () => {
     const disk = new FaultDisk();
     const wal = await filled(disk);
     wal.append(undefined, [], mark(40));
@@ -552,7 +552,7 @@ describe('snapshot marks and release', () => {
     expect(outline(recovery.entries)).toEqual(outline(entries(41, 60, 400)));
   });
 
-  test('a mark that does not fit the log replaces it', async () => {
+  test('a mismatched mark replaces the log', async () => {
     const disk = new FaultDisk();
     const wal = await filled(disk);
     wal.append({ term: 3, vote: 0n, commit: 40 }, [entry(41, 10, 3)], mark(40, 3));
@@ -574,7 +574,7 @@ describe('snapshot marks and release', () => {
     expect(recovery.entries).toEqual([]);
   });
 
-  test('segments wholly below a released index go, with what was torn off them; nothing else does', async () => {
+  test('release removes only segments entirely below the index, with their torn-tail files', async () => {
     const disk = new FaultDisk();
     const wal = await filled(disk);
     const before = await namesIn(disk, '.wal');
@@ -593,7 +593,7 @@ describe('snapshot marks and release', () => {
     expect(await contentOf(walOptions(disk))).toEqual(outline(entries(41, 60, 400)));
   });
 
-  test('one segment goes after the other, each durably', async () => {
+  test('removes segments one at a time, syncing after each', async () => {
     const disk = new FaultDisk();
     const wal = await filled(disk);
     wal.append(undefined, [], mark(100));
@@ -607,7 +607,7 @@ describe('snapshot marks and release', () => {
     expect(done.every((kind, i) => kind === (i % 2 === 0 ? 'remove' : 'syncDirectory'))).toBe(true);
   });
 
-  test('a segment whose entries were replaced by lower ones in a later segment goes with them', async () => {
+  test('releases a segment whose entries were overwritten by a later segment', async () => {
     const disk = new FaultDisk();
     const wal = await filled(disk);
     for (const one of entries(60, 60, 400, 2)) await save(wal, [one]);
@@ -618,7 +618,7 @@ describe('snapshot marks and release', () => {
     expect(await contentOf(walOptions(disk))).toEqual(outline(entries(71, 49, 400, 2)));
   });
 
-  test('release behind the durable mark is a programming error', async () => {
+  test('releasing beyond the durable mark violates an invariant', async () => {
     const disk = new FaultDisk();
     const wal = await filled(disk);
     wal.append(undefined, [], mark(40));
@@ -627,7 +627,7 @@ describe('snapshot marks and release', () => {
     await wal.release(40);
   });
 
-  test('marks above what the caller allows are passed over, as long as the entries are there', async () => {
+  test('ignores marks above snapshotAtMost if the entries are still present', async () => {
     const disk = new FaultDisk();
     const wal = await filled(disk);
     wal.append(undefined, [], mark(40));
@@ -645,7 +645,7 @@ describe('snapshot marks and release', () => {
 });
 
 describe('crash points', () => {
-  test('crash points stand where the write path says they do', async () => {
+  test('crash points are hit in the documented order', async () => {
     const disk = new FaultDisk();
     const hits: CrashPointName[] = [];
     const options = walOptions(disk, { crash: { hit: (name) => void hits.push(name) } });
@@ -678,7 +678,7 @@ describe('crash points', () => {
   });
 });
 
-/** The methods of a disk as properties of their own, so that some can be replaced. */
+/** Copies a disk's methods to own properties so that they can be overridden. */
 function spread(disk: FaultDisk): WalOptions['disk'] {
   return {
     open: (path, options) => disk.open(path, options),

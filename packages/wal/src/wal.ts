@@ -1,9 +1,8 @@
 /**
- * The write-ahead log: appends entries and syncs them to disk in groups. Exactly one write is in
- * flight; entries appended meanwhile form the next group, so the busier the member, the larger the
- * groups, without any timer. Any error of the disk ends the log for good: nothing is retried,
- * because a sync that succeeds after one that failed proves nothing, and every later call fails
- * with the same error until the process ends.
+ * The write-ahead log, with group commit. At most one write is in flight, and entries appended in
+ * the meantime form the next group, so batches grow with load without a timer. Any disk error is
+ * permanent and is never retried, because a successful sync after a failed one proves nothing. All
+ * later calls fail with the same error.
  */
 import {
   type Counter,
@@ -31,30 +30,30 @@ import { type LogEnd, Stage } from './stage.ts';
 import { onDisk } from './storage-error.ts';
 import { WritePace } from './write-pace.ts';
 
-/** The contents of a log when it was opened. */
+/** The state recovered when a log is opened. */
 export interface WalRecovery {
   readonly metadata: WalMetadata;
-  /** All zero when none was recorded. */
+  /** The last hard state, or all zeros if none was recorded. */
   readonly hardState: HardState;
   /**
-   * Behind the snapshot mark, in order and without gaps; what was overwritten is gone. Their data
-   * is the caller's.
+   * Contiguous entries after the snapshot mark, excluding overwritten ones. The caller owns their
+   * data.
    */
   readonly entries: Entry[];
-  /** The newest mark: the log begins behind it. Undefined when it begins at index 1. */
+  /** The latest snapshot mark, or undefined if the log starts at index 1. */
   readonly snapshot: SnapshotMark | undefined;
-  /** Bytes of a torn tail that were cut, none of them acknowledged. */
+  /** Size of the unacknowledged torn tail that was truncated. */
   readonly tornBytes: number;
 }
 
 /**
- * Silence after which an empty group is written, in milliseconds. The last group with data then has
- * a successor that proves it durable, so that damage to it can no longer pass for a torn tail.
+ * Idle time after which an empty group is written. It proves that the last data group was durable,
+ * so corruption of that group can no longer be mistaken for a torn tail.
  */
 const idleMarkAfterMs = 100;
 
 export class Wal {
-  /** How long the last writes took. */
+  /** Latency statistics of recent writes. */
   readonly pace: WritePace = new WritePace();
   readonly #options: WalOptions;
   readonly #crash: CrashPoints;
@@ -63,12 +62,12 @@ export class Wal {
   readonly #metrics: Metrics;
   #inFlight: Group | undefined = undefined;
   #isFlushing = false;
-  /** Resolves when nothing is written any more. */
+  /** Resolves when no write is in progress. */
   #flushed: Promise<void> = Promise.resolve();
   #durableIndex: number;
-  /** Newest snapshot mark that is durable: nothing behind it may be released. */
+  /** Index of the latest durable snapshot mark. Entries after it must not be released. */
   #durableMark: number;
-  /** The group made durable last needs a successor. */
+  /** Whether the last durable group still needs a successor. */
   #needsIdleMark = false;
   #idleTimer: Timer | undefined = undefined;
   #lastSyncMs = 0;
@@ -88,7 +87,7 @@ export class Wal {
   }
 
   /**
-   * Whether there is a log to open. Remains of an interrupted first start do not count; create()
+   * Returns whether a log exists. Leftovers of an interrupted creation do not count; create()
    * removes them.
    */
   static async exists(place: WalPlace): Promise<boolean> {
@@ -97,8 +96,8 @@ export class Wal {
   }
 
   /**
-   * A new log. It is durable when this resolves; a crash before leaves no log, or an empty one.
-   * Refuses when there is one.
+   * Creates a log, which is durable once this resolves. A crash before then leaves no log or an
+   * empty one. Fails if a log already exists.
    */
   static async create(options: WalOptions, metadata: WalMetadata): Promise<Wal> {
     const { disk, directory } = options;
@@ -122,8 +121,8 @@ export class Wal {
   }
 
   /**
-   * Opens an existing log. A torn tail is copied aside and cut; for corruption it throws
-   * CorruptionError with nothing changed. When this resolves, everything it returns is durable.
+   * Opens an existing log, saving and truncating any torn tail. On corruption, throws
+   * CorruptionError without modifying anything. All returned state is durable.
    */
   static async open(
     options: WalOptions,
@@ -152,32 +151,31 @@ export class Wal {
     return { wal, recovery: { metadata, ...replayed, tornBytes } };
   }
 
-  /** Index of the last entry appended; that of the snapshot mark when there is none behind it. */
+  /** Index of the last appended entry, or of the snapshot mark if no entries follow it. */
   get lastIndex(): number {
     return this.#stage.lastIndex;
   }
 
   /**
-   * {@link lastIndex} as of the last group that is durable. It goes back when entries are
-   * overwritten.
+   * The {@link lastIndex} as of the last durable group. It decreases when entries are overwritten.
    */
   get durableIndex(): number {
     return this.#durableIndex;
   }
 
   /**
-   * Since when a write has been under way, on the options' clock; undefined while none is. For
-   * noticing a disk that hangs.
+   * Start time of the in-flight write on the injected clock, or undefined if there is none. Used to
+   * detect a stalled disk.
    */
   get syncStartedAtMs(): number | undefined {
     return this.#syncStartedAtMs;
   }
 
   /**
-   * Stages, in this order: a snapshot mark, entries behind it, the hard state. Durable once a later
-   * sync() resolved, all or nothing of it. Entries replace those of the same and of higher indices.
-   * A mark says that a snapshot at its index is durable; one that does not fit the log replaces it.
-   * The data of entries must not change any more. Throws when the log has failed.
+   * Stages a snapshot mark, entries and a hard state, in that order. They become durable atomically
+   * when a later sync() resolves. Entries replace those at the same and higher indexes. A mark
+   * asserts that a snapshot at its index is durable, and replaces the log if it does not match it.
+   * Entry data must not be modified afterward. Throws if the log has failed.
    */
   append(hardState: HardState | undefined, entries: readonly Entry[], mark?: SnapshotMark): void {
     this.#mustWork();
@@ -185,15 +183,14 @@ export class Wal {
     try {
       this.#stage.append(hardState, entries, mark);
     } catch (error) {
-      // Half an append is staged; it must never reach the disk.
+      // A partial append is staged and must never reach the disk.
       this.#fail(error);
       throw error;
     }
   }
 
   /**
-   * Resolves when everything appended before this call is durable. Rejects when the log failed, now
-   * or at any time before.
+   * Resolves when everything appended before this call is durable. Rejects if the log has failed.
    */
   sync(): Promise<void> {
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
@@ -206,8 +203,8 @@ export class Wal {
   }
 
   /**
-   * Drops segments that hold nothing above `index`. A snapshot mark at `index` or behind it must be
-   * durable already: the mark is what says where the log begins.
+   * Deletes segments with no entries above `index`. A snapshot mark at or after `index` must
+   * already be durable, because it defines where the log starts.
    */
   async release(index: number): Promise<void> {
     this.#mustWork();
@@ -224,8 +221,8 @@ export class Wal {
   }
 
   /**
-   * Makes durable what was appended, ends the log with an idle mark and closes its files. Of a
-   * failed log it only closes the files.
+   * Syncs pending appends, writes an idle mark and closes the files. A failed log only closes its
+   * files.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -242,16 +239,13 @@ export class Wal {
       }
     } finally {
       this.#isClosed = true;
-      // A file must not be closed under a write: its number may belong to another one by then.
+      // Never close a file during a write, because its descriptor could be reused for another file.
       await this.#flushed;
       await this.#files.close();
     }
   }
 
-  /**
-   * Writes group after group until there is none. Errors end in {@link Wal.#fail}, never in the
-   * promise.
-   */
+  /** Writes groups until none remain. Errors go to {@link Wal.#fail}; the promise never rejects. */
   async #flush(): Promise<void> {
     this.#isFlushing = true;
     try {
@@ -295,16 +289,16 @@ export class Wal {
   }
 
   /**
-   * A busy log has one timer at a time, which looks every {@link idleMarkAfterMs}; an idle one has
-   * none once its mark is written.
+   * Writes the idle mark or rearms the timer. A busy log has one timer, which fires every
+   * {@link idleMarkAfterMs}. An idle log has none once its mark is written.
    */
   #onIdleTimer(): void {
     this.#idleTimer = undefined;
     if (this.#isFlushing || this.#isClosed || this.#failure !== undefined) return;
     const silentMs = this.#options.clock.nowMs() - this.#lastSyncMs;
     if (silentMs < idleMarkAfterMs) {
-      // Rounded up: a rest too small for the clock's fractions would come round again and again at
-      // the same time.
+      // Round up, because a delay below the clock's resolution would fire repeatedly without time
+      // advancing.
       this.#armIdleTimer(Math.ceil(idleMarkAfterMs - silentMs));
       return;
     }
@@ -312,7 +306,7 @@ export class Wal {
     this.#flushed = this.#flush();
   }
 
-  /** Ends the log. Callers that wait for a group get the error; staged entries are not written. */
+  /** Fails the log permanently, rejecting all waiters and discarding staged entries. */
   #fail(error: unknown): void {
     if (this.#failure !== undefined) return;
     const failure =
@@ -330,7 +324,9 @@ export class Wal {
   }
 }
 
-/** etcd's names. Write and sync are one call here, so both durations are of that call. */
+/**
+ * WAL metrics, with etcd's names. Write and sync are a single call, so both histograms measure it.
+ */
 class Metrics {
   readonly #fsyncSeconds: Histogram;
   readonly #writeSeconds: Histogram;

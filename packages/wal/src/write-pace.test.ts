@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { WritePace } from './write-pace.ts';
 
-test('slow writes are counted among those of the last two minutes', () => {
+test('counts slow writes over the last two minutes', () => {
   const pace = new WritePace();
   for (const tookMs of [2, 3, 400]) pace.wrote(100_000, tookMs);
   expect(pace.recent(100_000)).toEqual({ writes: 3, slow: 1, longestMs: 400, tookMs: 405 });

@@ -1,15 +1,15 @@
-/** Remembers how long recent writes took, to notice a slow disk. */
+/** Tracks recent write latencies to detect a slow disk. */
 
-/** Writes and how many of them were slow. */
+/** Counts and durations of recent writes. */
 export interface Pace {
   writes: number;
   slow: number;
   longestMs: number;
-  /** All together. */
+  /** Total duration of all writes. */
   tookMs: number;
 }
 
-/** A tenth of the usual election time-out. */
+/** Threshold for a slow write: 10% of the default election timeout. */
 const slowWriteMs = 100;
 const minuteMs = 60_000;
 const none: Pace = { writes: 0, slow: 0, longestMs: 0, tookMs: 0 };
@@ -28,7 +28,7 @@ export class WritePace {
     if (tookMs > now.longestMs) now.longestMs = tookMs;
   }
 
-  /** Of the minute under way and the one before. */
+  /** Returns the statistics of the current and the previous one-minute window. */
   recent(nowMs: number): Pace {
     this.#turnAt(nowMs);
     const [before, now] = [this.#before, this.#now];

@@ -20,7 +20,7 @@ async function isZero(file: DiskFile, size: number): Promise<boolean> {
   return (await file.size()) === size && (await file.read(0, size)).equals(Buffer.alloc(size));
 }
 
-test('zeros are written from start to end, in pieces', async () => {
+test('writes zeros over the whole range in chunks', async () => {
   const disk = new FaultDisk();
   const file = await disk.create('f');
   await file.write(0, Buffer.alloc(10, 1));
@@ -35,7 +35,7 @@ test('zeros are written from start to end, in pieces', async () => {
   expect(sizes).toHaveLength(3);
 });
 
-test('filling ahead makes one piece durable at a time and pauses in between', async () => {
+test('background filling syncs one chunk at a time and pauses between chunks', async () => {
   const disk = new FaultDisk();
   const clock = new ManualClock();
   const spare = spareOn(disk, clock, 3 * piece + 8);
@@ -57,7 +57,7 @@ test('filling ahead makes one piece durable at a time and pauses in between', as
   expect(await isZero(await spare.take(3 * piece + 8), 3 * piece + 8)).toBe(true);
 });
 
-test('when the log is quicker than it, pieces are larger, and it does not pause until it is ahead again', async () => {
+test('uses larger chunks and skips pauses while the log grows faster than the fill', async () => {
   const disk = new FaultDisk();
   const clock = new ManualClock();
   const spare = spareOn(disk, clock, 64 * piece);
@@ -80,7 +80,7 @@ test('when the log is quicker than it, pieces are larger, and it does not pause 
   expect(sizes.slice(9)).toEqual([...Array(7).fill(4), 1, 1, 1]);
 });
 
-test('a log of large groups gets a sparse file', async () => {
+test('uses a sparse file when groups are large', async () => {
   const disk = new FaultDisk();
   const spare = spareOn(disk, new ManualClock(), 8 * piece);
   const done: string[] = [];
@@ -92,7 +92,7 @@ test('a log of large groups gets a sparse file', async () => {
   expect(await isZero(file, 8 * piece)).toBe(true);
 });
 
-test('who needs it now waits for one pause at most', async () => {
+test('take() waits for at most one pause', async () => {
   const disk = new FaultDisk();
   const clock = new ManualClock();
   const spare = spareOn(disk, clock, 8 * piece);
@@ -103,7 +103,7 @@ test('who needs it now waits for one pause at most', async () => {
   expect(await isZero(await taken, 8 * piece)).toBe(true);
 });
 
-test('one of another size is made from it; without one it is made at once', async () => {
+test('resizes the spare for another size, and creates a file immediately without a spare', async () => {
   const disk = new FaultDisk();
   const clock = new ManualClock();
   const spare = spareOn(disk, clock, 4096);
@@ -112,7 +112,7 @@ test('one of another size is made from it; without one it is made at once', asyn
   expect(await isZero(await spare.take(5000), 5000)).toBe(true);
 });
 
-test('closing stops it in the middle and removes the file', async () => {
+test('close() aborts filling and removes the file', async () => {
   const disk = new FaultDisk();
   const clock = new ManualClock();
   const spare = spareOn(disk, clock, segmentSizeDefault);
@@ -125,7 +125,7 @@ test('closing stops it in the middle and removes the file', async () => {
   expect(clock.timerCount).toBe(0);
 });
 
-test('a directory in which not even removing works is left to the next cut', async () => {
+test('defers the error to the next rotation when even cleanup fails', async () => {
   const disk = new FaultDisk();
   const spare = spareOn(disk, new ManualClock(), 4096);
   disk.before = ({ kind }) => {

@@ -1,22 +1,21 @@
 /**
- * Prepares the next file of the log, filled with zeros. Later writes then hit blocks that are
- * allocated and initialised, and making them durable changes no metadata. The next segment is
- * filled in the background, in small pieces that are each made durable, so that the sync of a group
- * never waits for much of it.
+ * Preallocates the next segment by filling it with zeros. Later writes then hit allocated,
+ * initialized blocks, so syncing them changes no metadata. The fill runs in the background in
+ * small, individually synced chunks, so a group commit never waits for much of it.
  *
- * Commits of 4 KiB while 64 MB are filled beside them, p50 / p99 / max in us (nothing beside them:
- * 46 / 71 / 4,660):
+ * Latency of 4 KiB commits during a 64 MB fill, p50 / p99 / max in µs (46 / 71 / 4,660 without a
+ * fill):
  *
- * | how                                    | takes  | commits          |
- * |----------------------------------------|--------|------------------|
- * | 1 MiB pieces, one sync at the end      | 54 ms  | 411 / 8,934 / 21,601 |
- * | 1 MiB pieces, 5 ms apart, sync at end  | 347 ms | 43 / 209 / 16,687 |
- * | 1 MiB pieces, 5 ms apart, each synced  | 324 ms | 48 / 293 / 2,688 |
- * | 256 KiB pieces, 5 ms apart, each synced | 1.3 s  | 41 / 134 / 4,523 |
+ * | strategy                                | fill time | commit latency       |
+ * |-----------------------------------------|-----------|----------------------|
+ * | 1 MiB chunks, one sync at the end       | 54 ms     | 411 / 8,934 / 21,601 |
+ * | 1 MiB chunks, 5 ms apart, sync at end   | 347 ms    | 43 / 209 / 16,687    |
+ * | 1 MiB chunks, 5 ms apart, each synced   | 324 ms    | 48 / 293 / 2,688     |
+ * | 256 KiB chunks, 5 ms apart, each synced | 1.3 s     | 41 / 134 / 4,523     |
  *
- * That is quicker than most logs grow. For one that is quicker still, with large values, pieces are
- * larger and pauses left out, or cutting a segment would wait for what is missing (values of 16
- * KiB, 100 callers: 30 ms, six times a second).
+ * The last strategy outpaces most logs. When large values make the log grow faster, the fill uses
+ * larger chunks and skips pauses. Otherwise rotation would wait for it (30 ms, six times per
+ * second, with 16 KiB values and 100 clients).
  */
 import { type Clock, type Disk, type DiskFile, joinPath, type Logger, sleep } from '@quorate/base';
 import { orClose } from './open-file.ts';
@@ -26,26 +25,26 @@ import { onDisk } from './storage-error.ts';
 const pieceBytes = 256 * 1024;
 const pauseMs = 5;
 /**
- * What is written at a time when the log is quicker: each piece takes a turn of the event loop,
- * which is long then.
+ * Chunk size when the fill is lagging. Each chunk costs an event loop iteration, and those are long
+ * under such load.
  */
 const hastyPieceBytes = 1024 * 1024;
 /**
- * The next segment is begun when the log has filled this share of the present one, and is to be
- * ready at {@link readyAt}.
+ * Fraction of the current segment at which preallocation starts. It should finish by
+ * {@link readyAt}.
  */
 const beginAt = 1 / 4;
 const readyAt = 3 / 4;
 /**
- * With groups of this size on average, the next segment is not filled: it becomes a sparse file,
- * which reads as zeros. To allocate blocks during a sync then costs less than to write each byte
- * twice (values of 60 KiB, 100 callers: half as many puts again).
+ * Average group size from which the next segment is a sparse file instead of being filled.
+ * Allocating blocks during a sync is then cheaper than writing every byte twice (50% more puts with
+ * 60 KiB values and 100 clients).
  */
 const largeGroupBytes = 64 * 1024;
-/** The average moves this share of the way to each new group. */
+/** Smoothing factor of the moving average of group sizes. */
 const averageShare = 1 / 16;
 
-/** Writes zeros to [start, end). Not synced. */
+/** Writes zeros to [start, end) without syncing. */
 export async function writeZeros(file: DiskFile, start: number, end: number): Promise<void> {
   const zeros = Buffer.alloc(Math.max(0, Math.min(pieceBytes, end - start)));
   for (let at = start; at < end; at += zeros.length) {
@@ -65,9 +64,11 @@ export interface SpareOptions {
 export class Spare {
   readonly #options: SpareOptions;
   readonly #path: string;
-  /** Settles with the filled file, or with undefined when filling it ahead of time did not work. */
+  /** Resolves to the filled file, or to undefined if preallocation failed. */
   #job: Promise<DiskFile | undefined> | undefined = undefined;
-  /** Share that should be filled by now; without pauses while it is not. 1: somebody waits. */
+  /**
+   * Target fill fraction. Pauses are skipped while the fill lags it. 1 means a caller is waiting.
+   */
   #due = 0;
   #groupBytes = 0;
   #isStopped = false;
@@ -77,14 +78,14 @@ export class Spare {
     this.#path = joinPath(options.directory, spareName);
   }
 
-  /** Path of the file that {@link take} gives, until it is renamed. */
+  /** Path of the file returned by {@link take}, until it is renamed. */
   get path(): string {
     return this.#path;
   }
 
   /**
-   * Fills one in the background, in step with the log, which has filled this share of the present
-   * segment with a group of so many bytes.
+   * Starts or paces the background fill. `share` is the used fraction of the current segment, and
+   * `groupBytes` is the size of the group just written.
    */
   prepare(share: number, groupBytes: number): void {
     this.#groupBytes += (groupBytes - this.#groupBytes) * averageShare;
@@ -93,7 +94,7 @@ export class Spare {
     this.#job ??= this.#fillAhead();
   }
 
-  /** A file of `sizeBytes` zeros; the prepared one if there is one. */
+  /** Returns a file of `sizeBytes` zeros, using the preallocated one if available. */
   async take(sizeBytes: number): Promise<DiskFile> {
     this.#due = 1;
     const prepared = await this.#job;
@@ -105,7 +106,7 @@ export class Spare {
     });
   }
 
-  /** Removes what was prepared. */
+  /** Stops filling and removes the preallocated file. */
   async close(): Promise<void> {
     this.#isStopped = true;
     const prepared = await this.#job;
@@ -128,8 +129,8 @@ export class Spare {
   }
 
   /**
-   * The one place where a full disk is no reason to stop: there is room in the present segment
-   * still.
+   * Fills the file in the background. A full disk is not fatal here, because the current segment
+   * still has space.
    */
   async #fillAhead(): Promise<DiskFile | undefined> {
     const { disk, logger } = this.#options;
@@ -149,8 +150,7 @@ export class Spare {
       await file?.close();
       await disk.remove(this.#path);
     } catch {
-      // The half-filled file stays until the segment is needed; whatever is wrong with the disk
-      // shows then.
+      // The partial file stays until the segment is needed, when the disk error will surface.
     }
     return undefined;
   }

@@ -1,7 +1,6 @@
 /**
- * Damage to a log, and what must follow from it. The verdict is computed from what was written
- * where and which bytes were changed, not from what the log's own reader thinks: groups, seals and
- * records are noted as they are written to the disk.
+ * Corrupts logs and computes the expected outcome of opening them. The oracle is independent of the
+ * WAL reader: it records groups as they are written to disk and compares the changed bytes.
  */
 import { MemoryDisk, type Random, SeededRandom } from '@quorate/base';
 import type { Entry } from '@quorate/proto';
@@ -16,11 +15,11 @@ interface WrittenGroup {
   readonly path: string;
   readonly start: number;
   readonly end: number;
-  /** Entries durable once it is. */
+  /** Number of entries that are durable once this group is. */
   readonly entryCount: number;
 }
 
-/** A log and everything that was written to make it. */
+/** A sample log and the writes that produced it. */
 export interface SampleLog {
   readonly files: Files;
   readonly paths: readonly string[];
@@ -28,14 +27,16 @@ export interface SampleLog {
   readonly entries: readonly Entry[];
 }
 
-/** The required result of opening a damaged log: a refusal, or the first so many entries. */
+/**
+ * The expected outcome of opening a corrupted log: rejection, or the number of recovered entries.
+ */
 export type Verdict = 'refused' | number;
 
 const segmentHeaderBytes = 96;
 
 /**
- * A log over several segments. `isMarked`: it ended with an idle mark, as after 100 ms of silence;
- * else its process was killed.
+ * Writes a multi-segment log. With `isMarked`, it ends with an idle mark; otherwise its process is
+ * killed.
  */
 export async function writeSampleLog(seed: number, isMarked: boolean): Promise<SampleLog> {
   const random = new SeededRandom(seed);
@@ -45,7 +46,7 @@ export async function writeSampleLog(seed: number, isMarked: boolean): Promise<S
   const entries: Entry[] = [];
   let durable = 0;
   disk.before = ({ kind, path, position, bytes }) => {
-    // A segment's first group is written before the segment has its name.
+    // A segment's first group is written before the file is renamed.
     if (kind === 'rename') groups.push({ ...groups.pop()!, path });
     if (kind !== 'write' || position === undefined || bytes === undefined) return;
     groups.push({ path, start: position, end: position + bytes, entryCount: durable });
@@ -58,7 +59,7 @@ export async function writeSampleLog(seed: number, isMarked: boolean): Promise<S
     wal.append({ term: 1, vote: 1n, commit: durable }, list);
     durable = entries.length;
     await wal.sync();
-    // The background work on the spare segment ends before the next group.
+    // Let background preallocation finish before the next group.
     for (let i = 0; i < 20; i++) await Promise.resolve();
   }
   if (isMarked) await wal.close();
@@ -69,7 +70,7 @@ export async function writeSampleLog(seed: number, isMarked: boolean): Promise<S
   return { files: named, paths, groups: groups.filter((group) => named.has(group.path)), entries };
 }
 
-/** The verdict on `damaged`, which differs from the log by content, length or presence of files. */
+/** Returns the expected outcome for a copy of the log with modified, resized or missing files. */
 export function verdictOn(log: SampleLog, damaged: Files): Verdict {
   const everything = log.entries.length;
   for (const path of log.paths) {
@@ -83,7 +84,7 @@ export function verdictOn(log: SampleLog, damaged: Files): Verdict {
   return verdictOnNewest(log, newest, damaged.get(newest)!) ?? everything;
 }
 
-/** Undefined when nothing is lost. */
+/** Returns the expected outcome for the newest segment, or undefined if no entries are lost. */
 function verdictOnNewest(log: SampleLog, path: string, bytes: Buffer): Verdict | undefined {
   const original = log.files.get(path)!;
   const groups = log.groups.filter((group) => group.path === path).sort((a, b) => a.start - b.start);
@@ -91,8 +92,7 @@ function verdictOnNewest(log: SampleLog, path: string, bytes: Buffer): Verdict |
   const at = hit < 0 ? groups.at(-1)!.end : firstDamagedRecord(original, bytes, groups[hit]!);
   if (hit === 0 || isMovedRecord(log, original, bytes, at)) return 'refused';
   if (hit < 0) return undefined;
-  // The sync of this group had returned before anything of a later one was written: a whole header
-  // of one proves it.
+  // An intact header from a later group proves that this group's sync had returned.
   const isProven = groups.slice(hit + 1).some((later) =>
     recordsOf(original, later).some(({ start }) => {
       return bytes.subarray(start, start + 32).equals(original.subarray(start, start + 32));
@@ -119,10 +119,7 @@ function firstDamagedRecord(original: Buffer, bytes: Buffer, group: WrittenGroup
   return damaged?.start ?? group.start;
 }
 
-/**
- * Whether the bytes at a place where a record should be are the whole header of another record of
- * the same segment.
- */
+/** Returns whether the bytes at `at` are the header of a different record from the same segment. */
 function isMovedRecord(log: SampleLog, original: Buffer, bytes: Buffer, at: number): boolean {
   const header = bytes.subarray(at, at + 32);
   return log.groups.some(
@@ -134,11 +131,11 @@ function isMovedRecord(log: SampleLog, original: Buffer, bytes: Buffer, at: numb
   );
 }
 
-/** A damaged copy and how it came about. */
+/** A corrupted copy of a log and a description of the corruption. */
 interface Damaged {
   readonly what: string;
   readonly files: Files;
-  /** Set where changed bytes do not tell the verdict: files renamed, exchanged, added. */
+  /** Overrides the computed outcome when files are renamed, swapped or added. */
   readonly verdict?: Verdict;
 }
 
@@ -165,18 +162,18 @@ function changed(log: SampleLog, path: string, change: (bytes: Buffer) => void):
   return withFile(log.files, path, bytes);
 }
 
-/** Any segment, the newest more often: that is where verdicts differ. */
+/** Picks a random segment, favoring the newest, where outcomes vary most. */
 function anyPath(log: SampleLog, random: Random): string {
   return random.below(2) === 0 ? log.paths.at(-1)! : pick(log.paths, random);
 }
 
-/** Somewhere in the used part of a file, or a little behind it. */
+/** Picks a random offset in the used part of a file or slightly past it. */
 function anyOffset(log: SampleLog, path: string, random: Random): number {
   const end = Math.max(...log.groups.filter((group) => group.path === path).map((group) => group.end));
   return random.below(Math.min(end + 600, log.files.get(path)!.length));
 }
 
-/** Ways in which a disk, or a person with a shell, damages files. */
+/** Kinds of corruption that a disk or an operator can cause. */
 export const damagers: Readonly<Record<string, Damager>> = {
   flippedBit: (log, random) => {
     const path = anyPath(log, random);
@@ -238,7 +235,7 @@ export const damagers: Readonly<Record<string, Damager>> = {
       log.paths.filter((path) => path !== a),
       random,
     );
-    return { what: `${a} in the place of ${b}`, files: withFile(log.files, b, log.files.get(a)), verdict: 'refused' };
+    return { what: `${b} overwritten by ${a}`, files: withFile(log.files, b, log.files.get(a)), verdict: 'refused' };
   },
   renamed: (log, random) => {
     const path = pick(log.paths, random);
@@ -252,7 +249,7 @@ export const damagers: Readonly<Record<string, Damager>> = {
     const path = pick(log.paths, random);
     const name = path.replace(/-.*/, '-00000000000000ff.wal');
     return {
-      what: `${path} also as ${name}`,
+      what: `${path} copied to ${name}`,
       files: withFile(log.files, name, log.files.get(path)),
       verdict: 'refused',
     };
@@ -266,7 +263,7 @@ export const damagers: Readonly<Record<string, Damager>> = {
   },
 };
 
-/** A disk that holds these files, durably. */
+/** Returns an in-memory disk on which the given files are durable. */
 export async function diskWith(files: Files): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
   for (const [path, bytes] of files) {

@@ -1,11 +1,11 @@
 /**
- * A disk in memory whose every operation can be watched, held back, refused, or be the last one
- * before the power goes. Groups are written in two steps, as a real disk does: first into the
- * cache, then made durable, so a power failure can strike in between.
+ * An in-memory disk on which any operation can be observed, delayed, failed or interrupted by a
+ * power failure. As on a real disk, a write goes to the cache and is synced separately, so the
+ * power can fail in between.
  */
 import { type Disk, type DiskFile, MemoryDisk } from '@quorate/base';
 
-/** One thing the disk was asked to do. `bytes` where something is written. */
+/** A disk operation. `bytes` is set for writes. */
 export interface Operation {
   readonly kind:
     | 'open'
@@ -25,7 +25,7 @@ export interface Operation {
   readonly bytes?: number;
 }
 
-/** Thrown by every operation once the power is gone. */
+/** Thrown by every operation after a power failure. */
 export class PowerFailure extends Error {
   constructor() {
     super('the power is gone');
@@ -35,7 +35,7 @@ export class PowerFailure extends Error {
 
 export class FaultDisk implements Disk {
   readonly memory: MemoryDisk;
-  /** Asked before each operation; what it throws is the result, what it returns is waited for. */
+  /** Hook called and awaited before each operation. If it throws, the operation fails. */
   before: (operation: Operation, nth: number) => Promise<void> | void = () => {};
   #count = 0;
   /** Files that are open. */
@@ -45,7 +45,7 @@ export class FaultDisk implements Disk {
     this.memory = memory;
   }
 
-  /** Operations so far. */
+  /** Number of operations so far. */
   get count(): number {
     return this.#count;
   }
@@ -56,8 +56,8 @@ export class FaultDisk implements Disk {
   }
 
   /**
-   * The power fails at the `nth` operation from now on, which is still carried out in the cache
-   * when `isCarriedOut`. A sync is not: half of one is what a crash makes of the unsynced sectors.
+   * Fails the power at the `nth` operation from now. With `isCarriedOut`, that operation still
+   * reaches the cache, unless it is a sync: partial syncs are modeled by the crash itself.
    */
   failPowerAt(nth: number, isCarriedOut: boolean): void {
     const last = this.#count + nth;
@@ -68,8 +68,8 @@ export class FaultDisk implements Disk {
   }
 
   /**
-   * Ends the process this disk belongs to: nothing it still has under way gets through. A next one
-   * gets a disk of its own.
+   * Simulates killing the process, so that all further operations fail. The next process needs a
+   * new FaultDisk.
    */
   kill(): void {
     this.before = () => {
@@ -121,7 +121,7 @@ export class FaultDisk implements Disk {
     await this.memory.syncDirectory(path);
   }
 
-  /** Counts an operation and lets {@link before} have its say. */
+  /** Counts an operation and runs the {@link before} hook. */
   async ask(operation: Operation): Promise<void> {
     this.#count++;
     await this.before(operation, this.#count);
@@ -141,7 +141,7 @@ export class FaultDisk implements Disk {
 
 class FaultFile implements DiskFile {
   readonly path: string;
-  /** Where it is by now, which is what operations on it are reported under. */
+  /** The file's current path, which follows renames and is used to report operations. */
   name: string;
   readonly #disk: FaultDisk;
   readonly #file: DiskFile;

@@ -1,6 +1,5 @@
 /**
- * Logs for tests: options on a disk in memory, entries that can be told apart, and comparisons that
- * are fast.
+ * WAL test fixtures: options for an in-memory disk, distinguishable entries and fast comparisons.
  */
 import { noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
@@ -11,7 +10,7 @@ import type { WalOptions } from '../options.ts';
 const directory = 'wal';
 export const metadata = { memberId: 0x1234_5678_9abc_def0n, clusterId: 0xffff_ffff_ffff_ffffn, incarnation: 1n };
 
-/** Options with a stopped clock and small segments. */
+/** Returns options with a manual clock and small segments. */
 export function walOptions(disk: WalOptions['disk'], changes: Partial<WalOptions> = {}): WalOptions {
   return {
     disk,
@@ -26,7 +25,7 @@ export function walOptions(disk: WalOptions['disk'], changes: Partial<WalOptions
   };
 }
 
-/** An entry whose data says which it is, in every byte. */
+/** Builds an entry whose data is filled with a byte derived from its index and term. */
 export function entry(index: number, sizeBytes = 20, term = 1): Entry {
   return { term, index, type: 0, data: Buffer.alloc(sizeBytes, 1 + ((index * 7 + term) % 255)) };
 }
@@ -41,7 +40,7 @@ export function outline(list: readonly Entry[]): string[] {
   return list.map(({ term, index, type, data }) => `${index}@${term}/${type}:${data.length}#${crc(data, 0)}`);
 }
 
-/** Names of the files whose bytes differ between two pictures of a disk. */
+/** Returns the names of the files that differ between two disk snapshots. */
 export function changedFiles(before: ReadonlyMap<string, Buffer>, after: ReadonlyMap<string, Buffer>): string[] {
   const paths = new Set([...before.keys(), ...after.keys()]);
   return [...paths].filter((path) => {

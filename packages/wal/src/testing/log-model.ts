@@ -1,4 +1,4 @@
-/** The expected contents of a log: everything in memory, and every state it ever had. */
+/** An in-memory reference model of a log's contents. */
 import type { Entry, HardState, SnapshotMark } from '@quorate/proto';
 import { outline } from './fixture.ts';
 
@@ -7,7 +7,7 @@ export class LogModel {
   mark: SnapshotMark | undefined = undefined;
   entries: Entry[] = [];
 
-  /** Continues from what a log said. */
+  /** Creates a model from a recovered state. */
   static of(state: {
     readonly hardState: HardState;
     readonly snapshot: SnapshotMark | undefined;
@@ -45,7 +45,7 @@ export class LogModel {
     if (hardState !== undefined) this.hardState = hardState;
   }
 
-  /** All of it, for comparing. */
+  /** Serializes the whole state for comparison. */
   toString(): string {
     const { term, vote, commit } = this.hardState;
     const mark =

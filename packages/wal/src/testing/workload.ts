@@ -1,4 +1,4 @@
-/** Random but lawful work for a log: what raft may do, in every order. */
+/** Generates random WAL workloads that follow Raft's rules. */
 import { type Random, SimulatedCrash } from '@quorate/base';
 import type { Entry, HardState, SnapshotMark } from '@quorate/proto';
 import type { Wal } from '../wal.ts';
@@ -46,14 +46,14 @@ function randomSize(random: Random): number {
   return kind < 5 ? random.below(3000) : random.below(200);
 }
 
-/** A log under work, and all states it went through. */
+/** Runs a random workload on a log and records every state it passes through. */
 export class Workload {
   readonly #wal: Wal;
   readonly #random: Random;
   readonly #model: LogModel;
-  /** State after each append, the first from before all of them. */
+  /** The initial state, followed by the state after each append. */
   readonly states: string[];
-  /** Position in {@link states} of the newest that was acknowledged. */
+  /** Position in {@link states} of the latest acknowledged state. */
   acknowledged = 0;
 
   constructor(wal: Wal, model: LogModel, random: Random) {
@@ -63,7 +63,9 @@ export class Workload {
     this.states = [model.toString()];
   }
 
-  /** Appends, syncs and releases until done or until something fails; true when nothing did. */
+  /**
+   * Appends, syncs and releases until done or until an operation fails. Returns true on success.
+   */
   async run(appends: number): Promise<boolean> {
     const pending: Promise<unknown>[] = [];
     let isFine = true;
