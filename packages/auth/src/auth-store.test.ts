@@ -29,7 +29,7 @@ const perm = (key: string, rangeEnd = '', permType: number = READ): Permission =
 const range = (role: string, key: string, rangeEnd = ''): AuthRequests['authRoleRevokePermission'] =>
   AuthRoleRevokePermissionRequest.create({ role, key: Buffer.from(key), rangeEnd: Buffer.from(rangeEnd) });
 
-/** Carries a request out: the revision after it, or why it was refused. */
+/** Applies a request and returns the new revision or the error code. */
 function change<Name extends keyof AuthRequests>(name: Name, request: AuthRequests[Name]): string | number {
   const before = auth.revision;
   try {
@@ -42,19 +42,19 @@ function change<Name extends keyof AuthRequests>(name: Name, request: AuthReques
   }
 }
 
-/** Everything that is stored about users and roles. */
+/** Returns all stored auth data. */
 function rows(): unknown[] {
   return [buckets.auth, buckets.authUsers, buckets.authRoles].flatMap((bucket) => backend.range(bucket, { from: '' }));
 }
 
-test('a store without users has revision 1, and nothing is written to it', () => {
+test('a new store has revision 1 and writes nothing', () => {
   expect([auth.enabled, auth.revision, rows()]).toEqual([false, 1, []]);
   expect(change('authDisable', {})).toBe(1);
   expect(change('authEnable', {})).toBe('rootUserNotExist');
   expect(rows()).toEqual([]);
 });
 
-test('authentication needs the user root with the role root, and keeps both while it is on', () => {
+test('enabling auth requires the root user with the root role, and protects both while enabled', () => {
   expect(change('authUserAdd', user('root'))).toBe(2);
   expect(change('authEnable', {})).toBe('rootRoleNotExist');
   // The role need not exist.
@@ -92,7 +92,7 @@ test('users', () => {
   expect(auth.userNames).toEqual(['card']);
 });
 
-test('roles of users are kept in order; what is granted already changes nothing', () => {
+test('keeps a user’s roles sorted and ignores duplicate grants', () => {
   change('authUserAdd', user('u'));
   change('authRoleAdd', { name: 'b' });
   change('authRoleAdd', { name: 'a' });
@@ -123,7 +123,7 @@ test('permissions', () => {
   expect(change('authRoleGrantPermission', { name: 'r', perm: perm('b', '\0') })).toBe(3);
   expect(change('authRoleGrantPermission', { name: 'r', perm: perm('a') })).toBe(4);
   expect(change('authRoleGrantPermission', { name: 'r', perm: perm('a', 'b', READWRITE) })).toBe(5);
-  // The same keys again: the type is another one now.
+  // Granting the same range again replaces the permission type.
   expect(change('authRoleGrantPermission', { name: 'r', perm: perm('a', 'b', WRITE) })).toBe(6);
   expect(auth.roles.get('r')!.keyPermission).toEqual([perm('a'), perm('a', 'b', WRITE), perm('b', '\0')]);
   expect(change('authRoleRevokePermission', range('x', 'a'))).toBe('roleNotFound');
@@ -140,7 +140,7 @@ test('keeps a replaced permission in its position, as etcd does', () => {
   expect(auth.roles.get('r')!.keyPermission).toEqual([perm('a', 'c', WRITE), perm('a', 'b'), perm('a')]);
 });
 
-test('rights follow every change at once', () => {
+test('permission changes take effect immediately', () => {
   const mayRead = (): boolean | undefined => auth.rightsOf('u')?.read.covers('a', '');
   expect(mayRead()).toBeUndefined();
   change('authUserAdd', user('u'));
@@ -155,7 +155,7 @@ test('rights follow every change at once', () => {
   expect(mayRead()).toBeUndefined();
 });
 
-test('a store opened again has the same users and roles; lists are in the order of bytes', () => {
+test('users and roles survive a reopen and are listed in byte order', () => {
   for (const name of ['b', 'a', '\u{1f600}', '\uffee', 'root']) change('authUserAdd', user(name));
   for (const name of ['z', 'Z', 'é']) change('authRoleAdd', { name });
   change('authRoleGrantPermission', { name: 'é', perm: perm('k', '\0', READWRITE) });
@@ -172,7 +172,7 @@ test('a store opened again has the same users and roles; lists are in the order 
   expect(again.rightsOf('a')!.write.covers('z', '')).toBe(true);
 });
 
-test('a row that is no user is damage', () => {
+test('reports an undecodable user row as corruption', () => {
   backend.put(buckets.authUsers, 'u', Buffer.from([0xff]));
   expect(() => open()).toThrow(CorruptionError);
 });

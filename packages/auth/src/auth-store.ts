@@ -1,8 +1,6 @@
 /**
- * Stores users, roles and whether authentication is on; how they may be changed is in `changes.ts`,
- * the hashing of passwords in `runtime/src/passwords.ts`. It is a part of the replicated state,
- * changed only by entries of the log and staged into the same batch as everything else an entry
- * does.
+ * Stores users, roles and whether authentication is enabled. This is replicated state: only log
+ * entries change it, in the same backend batch as their other effects.
  *
  * | bucket | key | value |
  * |---|---|---|
@@ -11,7 +9,7 @@
  * | authUsers | name | authpb.User |
  * | authRoles | name | authpb.Role |
  *
- * As in etcd. Nothing is stored before the first change.
+ * The layout matches etcd's. Nothing is stored before the first change.
  */
 import { type Backend, type Bucket, buckets } from '@quorate/backend';
 import { CorruptionError, type Gauge, type Key, keyFromBytes, type LeaseId, type Meter } from '@quorate/base';
@@ -22,13 +20,13 @@ import { mergeRights, type Rights } from './rights.ts';
 
 const enabledKey = 'authEnabled';
 const revisionKey = 'authRevision';
-/** Before the first change. */
+/** Auth revision of a store that was never changed. */
 const firstRevision = 1;
 
 export interface AuthStoreOptions {
   readonly backend: Backend;
   readonly meter: Meter;
-  /** The keys that hang on a lease, in no order. */
+  /** Returns the keys attached to a lease, in no particular order. */
   readonly keysOf: (lease: LeaseId) => Iterable<Key>;
 }
 
@@ -39,7 +37,7 @@ export class AuthStore implements AuthTables, AuthView {
   readonly #backend: Backend;
   readonly #users: Map<string, User>;
   readonly #roles: Map<string, Role>;
-  /** Of users that were asked for since the last change. */
+  /** Cache of merged permissions by user, cleared on every change. */
   readonly #rights = new Map<string, Rights>();
   readonly #gauge: Gauge;
   #enabled: boolean;
@@ -61,22 +59,22 @@ export class AuthStore implements AuthTables, AuthView {
     this.#gauge.set(this.#revision);
   }
 
-  /** Reads the users and roles that the backend holds. Throws CorruptionError. */
+  /** Loads users and roles from the backend. Throws CorruptionError for an invalid row. */
   static open(options: AuthStoreOptions): AuthStore {
     return new AuthStore(options);
   }
 
-  /** Whether callers must say who they are. */
+  /** Whether authentication is enabled. */
   get enabled(): boolean {
     return this.#enabled;
   }
 
-  /** Starts at 1; goes up with every change but that authentication is switched on. */
+  /** The auth revision. It starts at 1 and increases with every change except enabling auth. */
   get revision(): number {
     return this.#revision;
   }
 
-  /** Undefined for a user that does not exist. */
+  /** Returns a user's merged permissions, or undefined if the user does not exist. */
   rightsOf(name: string): Rights | undefined {
     const known = this.#rights.get(name);
     if (known !== undefined) return known;
@@ -88,7 +86,7 @@ export class AuthStore implements AuthTables, AuthView {
     return rights;
   }
 
-  /** Names in the order in which etcd lists them. */
+  /** User names in byte order, as etcd lists them. */
   get userNames(): string[] {
     return [...this.#users.keys()].sort(byBytes);
   }
@@ -98,8 +96,8 @@ export class AuthStore implements AuthTables, AuthView {
   }
 
   /**
-   * Carries a request of the log out, and returns what changed. Throws KvError when it is refused,
-   * having changed nothing.
+   * Applies a committed request and returns the change. If the request is rejected, throws KvError
+   * without changing anything.
    */
   apply<Name extends keyof AuthRequests>(name: Name, request: AuthRequests[Name]): AuthChange {
     const change = changeOf(this, name, request);

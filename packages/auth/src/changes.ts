@@ -1,7 +1,6 @@
 /**
- * Checks and computes changes to users and roles, such as a new user or a granted permission;
- * `auth-store.ts` stores the result. Each is a pure function of the present ones and a request.
- * Rules, their order and their answers are those of etcd 3.7 (server/auth/store.go).
+ * Validates auth requests and computes their effect on users and roles, as pure functions of the
+ * current state. The checks, their order and their errors match etcd 3.7 (server/auth/store.go).
  */
 import {
   type AuthDisableRequest,
@@ -31,25 +30,25 @@ export interface AuthTables {
 
 /** The effect of a request on users, roles and authentication. */
 export interface AuthChange {
-  /** Switches authentication on or off. */
+  /** Enables or disables authentication. */
   readonly enabled?: boolean;
-  /** Users as they are from now on; undefined for one that is deleted. */
+  /** New values of changed users; undefined for a deleted user. */
   readonly users?: ReadonlyMap<string, User | undefined>;
-  /** The same of roles. */
+  /** New values of changed roles; undefined for a deleted role. */
   readonly roles?: ReadonlyMap<string, Role | undefined>;
-  /** The user whose tokens end. */
+  /** The user whose tokens are invalidated. */
   readonly logsOut?: string;
-  /** Whether a user loses a permission. */
+  /** Whether any user may lose a permission. */
   readonly narrows?: boolean;
 }
 
-/** Nothing is to be done, and that is no error. */
+/** The result of a request that succeeds without effect. */
 export const noChange: AuthChange = {};
 
-/** Longest name of a user or role, in bytes: names are keys of the store. */
+/** Maximum length of a user or role name in bytes. Names are used as backend keys. */
 export const nameBytesMax = 1024;
 
-/** The requests that change users and roles, by their field in a log entry. */
+/** The requests that change users and roles, keyed by their log entry field. */
 export interface AuthRequests {
   readonly authEnable: AuthEnableRequest;
   readonly authDisable: AuthDisableRequest;
@@ -82,12 +81,11 @@ const rules: Rules = {
   authRoleRevokePermission: revokePermission,
 };
 
-/** Names of all such requests. */
+/** Log entry field names of all auth requests. */
 export const authRequestNames = Object.keys(rules) as readonly (keyof AuthRequests)[];
 
 /**
- * Validates a request against the present `tables` and returns its effect. Throws KvError when it
- * is refused.
+ * Validates a request against `tables` and returns its effect. Throws KvError if it is rejected.
  */
 export function changeOf<Name extends keyof AuthRequests>(
   tables: AuthTables,
@@ -105,7 +103,7 @@ function enable({ enabled, users }: AuthTables): AuthChange {
   return { enabled: true, narrows: true };
 }
 
-/** The password comes hashed: in clear it must not reach the log. */
+/** Adds a user. The password is already hashed, because plaintext must not reach the log. */
 function addUser({ users }: AuthTables, { name, options, hashedPassword }: AuthUserAddRequest): AuthChange {
   if (name === '') throw new KvError('userEmpty');
   mustBeStorable(name);
@@ -127,7 +125,7 @@ function changePassword({ users }: AuthTables, request: AuthUserChangePasswordRe
   return { ...toUser(name, { ...user, password }), logsOut: name };
 }
 
-/** The role `root` need not exist. */
+/** Grants a role to a user. The `root` role can be granted without being created. */
 function grantRole({ users, roles }: AuthTables, { user: name, role }: AuthUserGrantRoleRequest): AuthChange {
   const user = mustFind(users, name, 'userNotFound');
   if (role !== rootName) mustFind(roles, role, 'roleNotFound');
@@ -149,7 +147,7 @@ function addRole({ roles }: AuthTables, { name }: AuthRoleAddRequest): AuthChang
   return toRole(name, { name: Buffer.from(name), keyPermission: [] });
 }
 
-/** Users lose the role, too. */
+/** Deletes a role and revokes it from all users. */
 function deleteRole({ enabled, users, roles }: AuthTables, { role }: AuthRoleDeleteRequest): AuthChange {
   if (enabled && role === rootName) throw new KvError('invalidAuthManagement');
   mustFind(roles, role, 'roleNotFound');
@@ -161,7 +159,7 @@ function deleteRole({ enabled, users, roles }: AuthTables, { role }: AuthRoleDel
   };
 }
 
-/** A grant for the same keys takes the place of the one before. */
+/** Grants a permission, replacing any existing one for the same range. */
 function grantPermission({ roles }: AuthTables, { name, perm }: AuthRoleGrantPermissionRequest): AuthChange {
   if (perm === undefined) throw new KvError('permissionNotGiven');
   const { key, rangeEnd } = perm;
@@ -206,7 +204,9 @@ function withoutRole(user: User, role: string): User {
   return User.create({ ...user, roles: user.roles.filter((one) => one !== role) });
 }
 
-/** Not empty: one key, or an end behind it, or the end `\0`, which is none. */
+/**
+ * Returns whether a range is nonempty: a single key, an end after the key, or the open end `\0`.
+ */
 function isRange(key: Buffer, rangeEnd: Buffer): boolean {
   if (key.length === 0) return false;
   return rangeEnd.length === 0 || rangeEnd.compare(key) > 0 || (rangeEnd.length === 1 && rangeEnd[0] === 0);
@@ -221,7 +221,7 @@ function isSameRange(a: Range, b: Range): boolean {
   return a.key.equals(b.key) && a.rangeEnd.equals(b.rangeEnd);
 }
 
-/** The order of names in lists: that of their UTF-8, as Go compares them. */
+/** Compares names by their UTF-8 bytes, as Go does. */
 export function byBytes(a: string, b: string): number {
   return Buffer.from(a).compare(Buffer.from(b));
 }

@@ -53,47 +53,47 @@ const logged = InternalRaftRequest.create;
 const txnOf = (op: Partial<RequestOp>): TxnRequest => TxnRequest.create({ failure: [RequestOp.create(op)] });
 const compares = TxnRequest.create({ compare: [Compare.create({ key, rangeEnd })] });
 
-// The expected decision for each caller, in the order above: . allowed, d permission denied, e no
-// user, n not found.
+// Expected result for each caller above: . allowed, d permission denied, e empty user, n user not
+// found.
 const cases: readonly { readonly [A in Action]: [string, A, Subjects[A], string] }[Action][] = [
   ['a put', 'propose', logged({ put: put() }), 'edd..d.'],
-  ['a put that asks for the version before', 'propose', logged({ put: put({ prevKv: true }) }), 'eddd.d.'],
-  ['a put that keeps the value', 'propose', logged({ put: put({ ignoreValue: true }) }), 'edd..d.'],
+  ['a put with prevKv', 'propose', logged({ put: put({ prevKv: true }) }), 'eddd.d.'],
+  ['a put with ignoreValue', 'propose', logged({ put: put({ ignoreValue: true }) }), 'edd..d.'],
   ['a put with a lease whose keys the caller may write', 'propose', logged({ put: put({ lease: 2n }) }), 'edd..d.'],
-  ['a put with a lease that has a key of others', 'propose', logged({ put: put({ lease: 3n }) }), 'eddddd.'],
+  ['a put with a lease that holds an inaccessible key', 'propose', logged({ put: put({ lease: 3n }) }), 'eddddd.'],
   ['a range', 'range', { key, rangeEnd }, 'ed.d.d.'],
-  ['a range beyond the grant', 'range', { key, rangeEnd: Buffer.from('c') }, 'eddddd.'],
+  ['a range beyond the granted keys', 'range', { key, rangeEnd: Buffer.from('c') }, 'eddddd.'],
   ['a delete', 'propose', logged({ deleteRange: DeleteRangeRequest.create({ key, rangeEnd }) }), 'edd..d.'],
   [
-    'a delete with what was there',
+    'a delete with prevKv',
     'propose',
     logged({ deleteRange: DeleteRangeRequest.create({ key, rangeEnd, prevKv: true }) }),
     'eddd.d.',
   ],
   ['a transaction that writes', 'propose', logged({ txn: txnOf({ requestPut: put() }) }), 'edd..d.'],
-  ['a range through the log', 'propose', logged({ range: RangeRequest.create({ key }) }), 'ed.d.d.'],
-  ['to revoke a lease', 'propose', logged({ leaseRevoke: LeaseRevokeRequest.create({ id: 3n }) }), 'eddddd.'],
-  ['a new lease', 'propose', logged({ leaseGrant: LeaseGrantRequest.create() }), 'e......'],
+  ['a range proposed through the log', 'propose', logged({ range: RangeRequest.create({ key }) }), 'ed.d.d.'],
+  ['a lease revocation', 'propose', logged({ leaseRevoke: LeaseRevokeRequest.create({ id: 3n }) }), 'eddddd.'],
+  ['a lease grant', 'propose', logged({ leaseGrant: LeaseGrantRequest.create() }), 'e......'],
   ['a compaction', 'propose', logged({ compaction: CompactionRequest.create() }), 'endddd.'],
   ['an empty transaction', 'txn', TxnRequest.create(), '.......'],
-  ['a condition', 'txn', compares, 'ed.d.d.'],
-  ['a transaction that may range', 'txn', txnOf({ requestRange: RangeRequest.create({ key }) }), 'ed.d.d.'],
-  ['a transaction that may put', 'txn', txnOf({ requestPut: put() }), 'edd..d.'],
-  ['a put in a transaction with the version before', 'txn', txnOf({ requestPut: put({ prevKv: true }) }), 'eddd.d.'],
-  ['a put in a transaction with a lease of others', 'txn', txnOf({ requestPut: put({ lease: 3n }) }), 'eddddd.'],
+  ['a comparison', 'txn', compares, 'ed.d.d.'],
+  ['a transaction with a range', 'txn', txnOf({ requestRange: RangeRequest.create({ key }) }), 'ed.d.d.'],
+  ['a transaction with a put', 'txn', txnOf({ requestPut: put() }), 'edd..d.'],
+  ['a put with prevKv in a transaction', 'txn', txnOf({ requestPut: put({ prevKv: true }) }), 'eddd.d.'],
+  ['a put in a transaction with a lease that holds an inaccessible key', 'txn', txnOf({ requestPut: put({ lease: 3n }) }), 'eddddd.'],
   ['a delete in a transaction', 'txn', txnOf({ requestDeleteRange: DeleteRangeRequest.create({ key }) }), 'edd..d.'],
   ['a nested transaction', 'txn', txnOf({ requestTxn: txnOf({ requestTxn: compares }) }), 'ed.d.d.'],
-  ['to end a lease without keys', 'changeLease', 1n, 'e......'],
-  ['to end a lease with keys', 'changeLease', 2n, 'edd..d.'],
-  ['to end a lease that is not there', 'changeLease', 9n, 'e......'],
-  ['to be told of keys', 'readKeys', [key, Buffer.from('a2')], 'ed.d.d.'],
-  ['to be told of no keys', 'readKeys', [], 'e......'],
-  ['to list leases', 'readLeases', [1n, 2n], 'ed.d.d.'],
-  ['to list leases, one with a key of others', 'readLeases', [2n, 3n], 'eddddd.'],
-  ['to read a user', 'readUser', 'reader', 'en.ddd.'],
-  ['to read a role', 'readRole', 'readers', 'en.ddd.'],
-  ['what everybody may', 'anything', undefined, 'e......'],
-  ['what is left to root', 'administer', undefined, 'endddd.'],
+  ['revoking a lease without keys', 'changeLease', 1n, 'e......'],
+  ['revoking a lease with keys', 'changeLease', 2n, 'edd..d.'],
+  ['revoking a nonexistent lease', 'changeLease', 9n, 'e......'],
+  ['reading key names', 'readKeys', [key, Buffer.from('a2')], 'ed.d.d.'],
+  ['reading an empty list of key names', 'readKeys', [], 'e......'],
+  ['listing leases', 'readLeases', [1n, 2n], 'ed.d.d.'],
+  ['listing leases when one holds an inaccessible key', 'readLeases', [2n, 3n], 'eddddd.'],
+  ['reading a user', 'readUser', 'reader', 'en.ddd.'],
+  ['reading a role', 'readRole', 'readers', 'en.ddd.'],
+  ['an action open to all users', 'anything', undefined, 'e......'],
+  ['a root-only action', 'administer', undefined, 'endddd.'],
 ];
 const letters: Readonly<Partial<Record<KvErrorCode, string>>> = {
   permissionDenied: 'd',
@@ -112,17 +112,17 @@ test.each(cases)('%s', (...one) => {
   expect(verdicts(auth, callers, one as (typeof cases)[number])).toBe(one[3]);
 });
 
-test('everybody may do everything while authentication is off', () => {
+test('allows everything while authentication is disabled', () => {
   for (const one of cases) expect(verdicts({ ...auth, enabled: false }, callers, one)).toBe('.......');
 });
 
-test('a caller of an older revision is told so where keys are concerned, root too', () => {
+test('rejects key access with an old auth revision, even for root', () => {
   const late = callers.map((caller) => ({ ...caller, authRevision: Math.max(caller.authRevision - 1, 0) }));
   expect(verdicts(auth, late, cases[0]!)).toBe('eoooooo');
   expect(verdicts(auth, late, cases.at(-1)!)).toBe('endddd.');
 });
 
-test('a permission for every key holds at its own revision, and for its own kind of access', () => {
+test('a permission on all keys applies only to the current revision and the granted access type', () => {
   const every = (permType: number): Rights => mergeRights(['every'], [grant(permType, '\0', '\0')]);
   const view: AuthView = { ...auth, rightsOf: (user) => ({ w: every(WRITE), rw: every(READWRITE) })[user] };
   const verdict = (username: string, authRevision: number, request: PutRequest): KvErrorCode | undefined =>
@@ -135,8 +135,8 @@ test('a permission for every key holds at its own revision, and for its own kind
   expect(verdict('gone', revision, put())).toBe('permissionDenied');
 });
 
-test('a method for readers and writers needs both rights for the keys of its request', () => {
-  // As if proto/methods.json said it of a request that goes through the log.
+test('a readersAndWriters method requires both permissions on the requested keys', () => {
+  // Pretend that proto/methods.json declares this for a proposed request.
   const { range } = services.kv.methods as { range: { mayCall: string } };
   const { mayCall } = range;
   try {

@@ -1,8 +1,7 @@
 /**
- * Decides which user may make which request, and for which keys; who the caller is:
- * `server/src/services/auth-access.ts`. Asked where a request comes in, and again by every member
- * when the request is applied: its answer depends on nothing but its arguments. The rules are those
- * of etcd 3.7 (server/auth/store.go, server/etcdserver/apply/auth.go).
+ * Authorizes requests by user, action and key range. The check runs when a request arrives and
+ * again on every member when it is applied, so it depends only on its arguments. The rules match
+ * etcd 3.7 (server/auth/store.go, server/etcdserver/apply/auth.go).
  */
 import { type Key, type LeaseId, noLease, unreachable } from '@quorate/base';
 import {
@@ -18,32 +17,32 @@ import {
 } from '@quorate/proto';
 import type { KeySet, Rights } from './rights.ts';
 
-/** On whose behalf a request is made; fields as in the header of a log entry. */
+/** The identity behind a request, with the same fields as a log entry header. */
 export interface Caller {
-  /** Empty for nobody. */
+  /** User name, or empty for an anonymous caller. */
   readonly username: string;
   /**
-   * The auth revision at which it was found out who that is; 0 for nobody. What was decided at an
-   * older revision than the present one does not hold.
+   * Auth revision at which the caller was authenticated, or 0 if anonymous. Authentication at an
+   * older revision than the current one is stale.
    */
   readonly authRevision: number;
 }
 
-/** A caller that gave no credentials. */
+/** A caller without credentials. */
 export const nobody: Caller = { username: '', authRevision: 0 };
 
-/** The users and roles, and which keys hang on a lease. */
+/** The state needed for authorization: users, roles and the keys attached to leases. */
 export interface AuthView {
   readonly enabled: boolean;
-  /** Counts the changes to users and roles. */
+  /** The auth revision, which increases when users or roles change. */
   readonly revision: number;
-  /** Undefined for a user that does not exist. */
+  /** Returns a user's merged permissions, or undefined if the user does not exist. */
   rightsOf(user: string): Rights | undefined;
-  /** The keys of a lease; none for one that does not exist. */
+  /** Returns the keys attached to a lease, or none if the lease does not exist. */
   keysOf(lease: LeaseId): Iterable<Key>;
 }
 
-/** Keys in the form of a request. */
+/** A key range as it appears in requests. */
 export interface KeyRange {
   readonly key: Buffer;
   readonly rangeEnd: Buffer;
@@ -51,26 +50,26 @@ export interface KeyRange {
 
 /** Actions that need a permission, each with its subject. */
 export interface Subjects {
-  /** To have a request carried out by the log: what its own kind needs. */
+  /** Proposing a request to the log. The required permission depends on the request type. */
   readonly propose: InternalRaftRequest;
-  /** To read or to watch keys. */
+  /** Reading or watching keys. */
   readonly range: KeyRange;
   readonly txn: TxnRequest;
-  /** To end or to renew a lease, which needs the right to write all its keys. */
+  /** Revoking or renewing a lease, which requires write permission on all its keys. */
   readonly changeLease: LeaseId;
-  /** To see the names of these keys. */
+  /** Seeing the names of the given keys. */
   readonly readKeys: readonly Buffer[];
-  /** To list these leases: as in etcd, that needs the right to read all their keys. */
+  /** Listing leases. As in etcd, this requires read permission on all their keys. */
   readonly readLeases: readonly LeaseId[];
-  /** To read a user's roles: root may, and the user itself. */
+  /** Reading a user's roles, which is allowed for root and for that user. */
   readonly readUser: string;
-  /** To read a role's permissions: root may, and users that have the role. */
+  /** Reading a role's permissions, which is allowed for root and for users with that role. */
   readonly readRole: string;
-  /** Allowed without a login, though not with a token that is not valid. */
+  /** Allowed without authentication, but not with an invalid token. */
   readonly unguarded: undefined;
-  /** Allowed to every user. */
+  /** Allowed for any authenticated user. */
   readonly anything: undefined;
-  /** Allowed to root only: users, roles, members, maintenance, compaction. */
+  /** Allowed for root only: managing users, roles and members, maintenance and compaction. */
   readonly administer: undefined;
 }
 
@@ -78,13 +77,13 @@ export type Action = keyof Subjects;
 
 const methods = [...methodsByPath.values()];
 
-/** For each field of a log entry, the method whose request it holds. */
+/** Maps each log entry field to the RPC method whose request it holds. */
 const proposers = InternalRaftRequest.fields.flatMap(({ property, message }) => {
   const method = methods.find(({ request }) => request === message?.());
   return method === undefined ? [] : [[property as keyof InternalRaftRequest, method] as const];
 });
 
-/** What a caller must be allowed to do with the keys of a request, by who may call its method. */
+/** Permissions required on a request's keys, by the method's `mayCall` value. */
 const keyRights: Readonly<Partial<Record<AnyMethod['mayCall'], readonly Right[]>>> = {
   readers: ['read'],
   writers: ['write'],
@@ -93,7 +92,7 @@ const keyRights: Readonly<Partial<Record<AnyMethod['mayCall'], readonly Right[]>
 
 type Right = 'read' | 'write';
 
-/** Why `caller` may not do it; undefined when it may. */
+/** Returns the error code if `caller` may not perform the action, or undefined if it is allowed. */
 export function decide<A extends Action>(
   auth: AuthView,
   caller: Caller,
@@ -104,7 +103,7 @@ export function decide<A extends Action>(
   return new Decision(auth, caller).on(action, subject);
 }
 
-/** One question, with what is looked up once for it. */
+/** A single authorization check, which looks up the caller's permissions once. */
 class Decision {
   private readonly auth: AuthView;
   private readonly caller: Caller;
@@ -155,7 +154,9 @@ class Decision {
     return field === undefined ? this.root() : this.declared(method!, request[field] as Partial<KeyRange>);
   }
 
-  /** What proto/methods.json says of a method that needs no more than that. */
+  /**
+   * Applies the access rule that proto/methods.json declares for a method without special rules.
+   */
   private declared({ mayCall }: AnyMethod, { key, rangeEnd = emptyBytes }: Partial<KeyRange>): KvErrorCode | undefined {
     if (mayCall === 'users') return this.somebody();
     const rights = keyRights[mayCall];
@@ -186,14 +187,17 @@ class Decision {
     return this.mayAll(right) ? undefined : this.keys(right, key.toString('latin1'), '');
   }
 
-  /** Whether the keys do not matter: to make strings of them takes longer than all the rest. */
+  /**
+   * Returns whether the caller has access to all keys. This fast path avoids converting keys to
+   * strings, which costs more than the rest of the check.
+   */
   private mayAll(right: Right): boolean {
     const { auth, caller, rights } = this;
     if (rights === undefined || caller.authRevision < auth.revision) return false;
     return rights.isRoot || rights[right].isEverything;
   }
 
-  /** For callers that may not have all keys: root never comes here. */
+  /** Checks a key range for a caller that did not pass the fast path. */
   private keys(right: Right, start: Key, end: Key): KvErrorCode | undefined {
     const { auth, caller, rights } = this;
     if (caller.authRevision === 0) return 'userEmpty';
@@ -203,7 +207,9 @@ class Decision {
     return granted.covers(start, end) ? undefined : 'permissionDenied';
   }
 
-  /** Attaching a key needs the right to revoke the lease: revoking deletes the key too. */
+  /**
+   * Attaching a key requires permission to revoke the lease, because revoking it deletes the key.
+   */
   private put({ key, lease, prevKv }: PutRequest): KvErrorCode | undefined {
     return (
       this.key('write', key) ??
@@ -242,7 +248,7 @@ class Decision {
     return this.somebody();
   }
 
-  /** Both branches count, whichever is taken, else a refusal would tell of values. */
+  /** Checks both branches regardless of which is taken, so that a denial does not leak values. */
   private txn({ compare, success, failure }: TxnRequest): KvErrorCode | undefined {
     for (const range of compare) {
       const refusal = this.range('read', range);

@@ -19,7 +19,7 @@ test.each([
   { grants: [['b', '\0']], asked: ['c', '\0'], isCovered: true },
   { grants: [['b', '\0']], asked: ['a', '\0'], isCovered: false },
   { grants: [['\0', '\0']], asked: ['\0', '\0'], isCovered: true },
-  // Grants side by side are one; a gap is a gap.
+  // Adjacent grants merge, but gaps are not covered.
   {
     grants: [
       ['a', 'b'],
@@ -48,7 +48,7 @@ test.each([
   expect(new KeySet(grants.map(([key, rangeEnd]) => grant(key, rangeEnd))).covers(start, end)).toBe(isCovered);
 });
 
-test('a range is covered exactly when every key of it is granted', () => {
+test('a range is covered if and only if every key in it is granted', () => {
   const letters = [...'abcdef'];
   const anyLetter = fc.constantFrom(...letters);
   const anyRange = fc.tuple(anyLetter, fc.constantFrom('', '\0', ...letters, 'g'));
@@ -56,7 +56,7 @@ test('a range is covered exactly when every key of it is granted', () => {
     end === '' ? key === start : key >= start && (end === '\0' || key < end);
   fc.assert(
     fc.property(fc.array(anyRange, { maxLength: 5 }), anyRange, (grants, asked) => {
-      // Between two letters lie more keys, and behind the last one, too.
+      // There are more keys between any two letters and after the last one.
       const keys = [...letters, 'g'].flatMap((letter) => [letter, `${letter}1`]);
       const wanted = keys.filter((key) => has(asked, key));
       fc.pre(wanted.length > 0);
@@ -69,7 +69,7 @@ test('a range is covered exactly when every key of it is granted', () => {
   );
 });
 
-test('a permission counts for reading, for writing or for both, and one of an unknown type for neither', () => {
+test('a permission grants read, write or both, and an unknown type grants neither', () => {
   const { READ, WRITE, READWRITE } = PermissionType;
   const rights = mergeRights(
     ['r'],

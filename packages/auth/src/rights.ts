@@ -1,22 +1,24 @@
 /**
- * Merges the key permissions of all roles of a user, and tells whether they cover a range. Ranges
- * that touch or overlap count as one, so a request may cross the border between two grants.
+ * Merges the key permissions of a user's roles and checks whether they cover a range. Adjacent and
+ * overlapping ranges are merged, so a request may span several grants.
  */
 import { type Key, keyFromBytes } from '@quorate/base';
 import { type Permission, PermissionType } from '@quorate/proto';
 
-/** As a range end: no end, every key from the first one on. */
+/** Range end that selects all keys from the start key on. */
 const openEnd = '\0';
 
-/** Keys as sorted, separate, half-open ranges. */
+/** A set of keys, stored as sorted, disjoint, half-open ranges. */
 export class KeySet {
   readonly #starts: Key[] = [];
-  /** Undefined for a range without an end, which can only be the last. */
+  /** Range ends. Undefined means unbounded, which only the last range can be. */
   readonly #ends: (Key | undefined)[] = [];
-  /** Whether it has every key there can be. */
+  /** Whether the set contains every possible key. */
   readonly isEverything: boolean;
 
-  /** Of the ranges that `permissions` name; a permission without an end is one key. */
+  /**
+   * Builds the union of the ranges in `permissions`. A permission without an end is a single key.
+   */
   constructor(permissions: readonly Permission[]) {
     const ranges = permissions.map(({ key, rangeEnd }) => rangeOf(keyFromBytes(key), keyFromBytes(rangeEnd)));
     ranges.sort((a, b) => (a.start < b.start ? -1 : a.start > b.start ? 1 : 0));
@@ -25,8 +27,8 @@ export class KeySet {
   }
 
   /**
-   * Whether it has all keys of a range in the form of a request: no `end` is one key, `\0` is every
-   * key from `start` on. A range that ends before it begins needs its first key, as in etcd.
+   * Returns whether the set contains a whole request range. An empty `end` means a single key, and
+   * `\0` means all keys from `start` on. As in etcd, an inverted range requires only its start key.
    */
   covers(start: Key, end: Key): boolean {
     const at = this.#lastFrom(start);
@@ -47,7 +49,7 @@ export class KeySet {
     this.#ends.push(end);
   }
 
-  /** Index of the last range that begins at `key` or before it; -1 when there is none. */
+  /** Returns the index of the last range that starts at or before `key`, or -1. */
   #lastFrom(key: Key): number {
     let low = 0;
     let high = this.#starts.length;
@@ -67,14 +69,14 @@ function rangeOf(start: Key, end: Key): { readonly start: Key; readonly end: Key
 
 /** The permissions of one user, valid until a user or role changes. */
 export interface Rights {
-  /** Has the role `root`: may do everything. */
+  /** Whether the user has the `root` role, which allows everything. */
   readonly isRoot: boolean;
   readonly roles: readonly string[];
   readonly read: KeySet;
   readonly write: KeySet;
 }
 
-/** Merges the permissions of a user's roles. Those of an unknown type allow nothing. */
+/** Merges the permissions of a user's roles, ignoring those of an unknown type. */
 export function mergeRights(roles: readonly string[], permissions: readonly Permission[]): Rights {
   const { READ, WRITE, READWRITE } = PermissionType;
   const ofType = (type: number): KeySet =>
@@ -82,5 +84,7 @@ export function mergeRights(roles: readonly string[], permissions: readonly Perm
   return { isRoot: roles.includes(rootName), roles, read: ofType(READ), write: ofType(WRITE) };
 }
 
-/** The user that must exist while authentication is on, and the role that allows everything. */
+/**
+ * Name of the user that must exist while auth is enabled, and of the role that allows everything.
+ */
 export const rootName = 'root';
