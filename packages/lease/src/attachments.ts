@@ -1,26 +1,26 @@
 /**
- * Which keys are attached to which lease. One map finds both: the keys of a lease are a list
- * through its entries, so that a lease without keys, of which there may be very many, takes no
- * memory for them.
+ * Tracks which keys are attached to which lease. One map serves both directions: a lease's keys
+ * form an intrusive linked list through the map entries, so leases without keys need no extra
+ * memory.
  */
 import { type Key, KeyMap } from '@quorate/base';
 
-/** Something that keys hang on. The field belongs to {@link Attachments}. */
+/** An object that keys can be attached to. {@link Attachments} manages its field. */
 export interface Holder {
-  /** The key that was attached last. */
+  /** The most recently attached key. */
   lastKey: Attachment | undefined;
 }
 
-/** One key on its holder. */
+/** A key's node in its holder's linked list. */
 interface Attachment {
   readonly key: Key;
   readonly holder: Holder;
-  /** Those of the same holder that were attached before and after it. */
+  /** The previous and next keys of the same holder, in attachment order. */
   earlier: Attachment | undefined;
   later: Attachment | undefined;
 }
 
-/** Keys, each on one holder at most. */
+/** Maps each key to at most one holder. */
 export class Attachments<H extends Holder> {
   readonly #byKey = new KeyMap<Attachment>();
 
@@ -32,7 +32,7 @@ export class Attachments<H extends Holder> {
     return this.#byKey.get(key)?.holder as H | undefined;
   }
 
-  /** Moves a key to `holder`. */
+  /** Attaches a key to `holder`, detaching it from any previous holder. */
   attach(holder: H, key: Key): void {
     this.detach(key);
     const attachment: Attachment = { key, holder, earlier: holder.lastKey, later: undefined };
@@ -41,7 +41,7 @@ export class Attachments<H extends Holder> {
     this.#byKey.set(key, attachment);
   }
 
-  /** Takes a key off its holder; fine when it has none. */
+  /** Detaches a key from its holder, if it has one. */
   detach(key: Key): void {
     const attachment = this.#byKey.get(key);
     if (attachment === undefined) return;
@@ -53,7 +53,7 @@ export class Attachments<H extends Holder> {
   }
 }
 
-/** The keys of a holder; they must not change meanwhile. */
+/** Iterates over a holder's keys, which must not change during iteration. */
 export function* keysOf(holder: Holder): Generator<Key> {
   for (let at = holder.lastKey; at !== undefined; at = at.earlier) yield at.key;
 }

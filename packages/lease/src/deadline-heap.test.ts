@@ -11,7 +11,7 @@ const operations = fc.array(
   { maxLength: 200 },
 );
 
-test('hands out whatever was set and not deleted, by when it falls due', () => {
+test('yields all remaining items in deadline order', () => {
   fc.assert(
     fc.property(operations, (steps) => {
       const queue = new DeadlineHeap<Item>();

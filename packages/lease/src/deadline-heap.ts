@@ -1,28 +1,28 @@
 /**
- * A priority queue of deadlines, with which `lease-expiry.ts` finds the lease that ends next. It is
- * a binary heap over the items themselves, each of which knows its place, so that moving one, which
- * every renewal does, costs a few swaps and no search.
+ * A priority queue of deadlines, used to find the next lease to expire. It is an intrusive binary
+ * heap: each item stores its own position, so updating it on renewal takes a few swaps and no
+ * search.
  */
 
-/** An item that can stand in one queue at a time. The fields belong to the queue. */
+/** An item that can be in one queue at a time. The queue manages these fields. */
 export interface Queued {
-  /** Clock milliseconds at which it falls due. */
+  /** Deadline in clock milliseconds. */
   dueMs: number;
-  /** Undefined when it stands in none. */
+  /** The queue that holds the item, if any. */
   queue: { delete(item: Queued): void } | undefined;
-  /** Where it stands in the heap of its queue. */
+  /** Position of the item in its queue's heap. */
   place: number;
 }
 
 export class DeadlineHeap<Item extends Queued> {
   readonly #heap: Item[] = [];
 
-  /** The item that falls due first. */
+  /** The item with the earliest deadline. */
   get first(): Item | undefined {
     return this.#heap[0];
   }
 
-  /** Puts an item where `dueMs` belongs, whether it stands here, elsewhere or nowhere. */
+  /** Inserts an item or updates its deadline, removing it from any other queue. */
   set(item: Item, dueMs: number): void {
     if (item.queue !== this) {
       item.queue?.delete(item);
@@ -35,7 +35,7 @@ export class DeadlineHeap<Item extends Queued> {
     this.#down(item.place);
   }
 
-  /** Takes an item out; fine when it is not in. */
+  /** Removes an item if it is in this queue. */
   delete(item: Item): void {
     if (item.queue !== this) return;
     const at = item.place;

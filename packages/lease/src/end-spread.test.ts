@@ -5,7 +5,7 @@ import { EndSpread } from './end-spread.ts';
 const ends = fc.array(fc.integer({ min: 0, max: 20_000 }), { maxLength: 200 });
 const secondOf = (ms: number): number => Math.floor(ms / 1000);
 
-/** The seconds that are taken when the earliest is placed first, as one would do it by hand. */
+/** Reference implementation: assigns seconds in order, earliest expiry first. */
 function naive(wanted: readonly number[], perSecond: number): number[] {
   const taken: number[] = [];
   for (const second of wanted.map(secondOf).sort((a, b) => a - b)) {
@@ -16,7 +16,7 @@ function naive(wanted: readonly number[], perSecond: number): number[] {
   return taken.sort((a, b) => a - b);
 }
 
-test('nobody ends early, none later than it must, and no second takes more than its share', () => {
+test('delays expiries as little as possible within the per-second limit, and never advances them', () => {
   fc.assert(
     fc.property(ends, fc.integer({ min: 1, max: 5 }), (wanted, perSecond) => {
       const spread = new EndSpread(perSecond);
@@ -30,7 +30,7 @@ test('nobody ends early, none later than it must, and no second takes more than 
   );
 });
 
-test('a hundred thousand that want the same second are placed one after the other', () => {
+test('spreads 100,000 expiries in the same second over consecutive seconds', () => {
   const spread = new EndSpread(750);
   let last = 0;
   for (let i = 0; i < 100_000; i++) last = spread.place(5_000);

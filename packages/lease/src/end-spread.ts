@@ -1,20 +1,21 @@
 /**
- * Spreads the ends of leases after a change of leader, so that they do not all have to be revoked
- * at once. No second takes more than so many of them, and who finds its second full ends whole
- * seconds later, in the first one with room. Leases come in any order; which seconds are taken in
- * the end is the same for every order.
+ * Spreads lease expiries after a leader change, so that they are not all revoked at the same time.
+ * Each second has a limited capacity, and an expiry that does not fit is delayed by whole seconds
+ * to the first one that has capacity. The resulting distribution is independent of insertion order.
  */
 export class EndSpread {
   readonly #perSecond: number;
   readonly #taken = new Map<number, number>();
-  /** For a full second, one behind it up to which all are full. */
+  /** Maps a full second to a later second, such that all seconds in between are full. */
   readonly #behind = new Map<number, number>();
 
   constructor(perSecond: number) {
     this.#perSecond = perSecond;
   }
 
-  /** When a lease ends that is to end at `endsMs`: then, or whole seconds later. */
+  /**
+   * Reserves a slot and returns the expiry time: `expiryMs`, or a whole number of seconds later.
+   */
   place(endsMs: number): number {
     const wanted = Math.floor(endsMs / 1000);
     const second = this.#firstWithRoom(wanted);
@@ -25,8 +26,8 @@ export class EndSpread {
   }
 
   /**
-   * Shortens the way for who comes next, so that all of them together take little more than one
-   * look each.
+   * Finds the first second with capacity. Path compression keeps the amortized cost nearly
+   * constant.
    */
   #firstWithRoom(wanted: number): number {
     let second = wanted;

@@ -1,50 +1,47 @@
 /**
- * Counts down the time of leases, on the leader only: a new one gives each lease its whole time
- * again, or what was left at its last checkpoint (`rules.ts` says when one is made). Starting and
- * stopping cost the same for one lease as for a million: a start begins a new tenure, and a lease
- * joins it at its next request, or step by step. Until then it cannot expire.
+ * Tracks lease expiry on the leader. A new leader gives each lease its full TTL, or the remaining
+ * TTL from its last checkpoint. Promotion and demotion take constant time: promotion starts a new
+ * epoch, and each lease is scheduled in it lazily, on its next request or in background batches. A
+ * lease cannot expire until it is scheduled.
  */
 import type { Clock, LeaseId } from '@quorate/base';
 import { DeadlineHeap, type Queued } from './deadline-heap.ts';
 import { EndSpread } from './end-spread.ts';
 import { checkpointAfterMs, checkpointAgainMs, checkpointTtlMin, promotedPerSecond } from './rules.ts';
 
-/** Leases sorted by how late they are at a time: a millisecond or two of work. */
+/** Maximum number of expired leases prioritized per call, which takes 1 to 2 ms. */
 const sortedPerTake = 2_000;
 
 export interface TimedLease extends Queued {
   readonly id: LeaseId;
-  /** Seconds. */
+  /** Granted TTL in seconds. */
   readonly ttl: number;
-  /** Seconds left at the last checkpoint; 0 when there is none. */
+  /** Remaining TTL in seconds at the last checkpoint, or 0 if there is none. */
   remainingTtl: number;
-  /** When this member learned `remainingTtl`. */
+  /** Local time at which this member applied or loaded `remainingTtl`. */
   checkpointedAtMs: number;
-  /**
-   * When this primary proposed a checkpoint that may still stand in the log; undefined when there
-   * is none.
-   */
+  /** Time at which this primary proposed a checkpoint that may not be applied yet, if any. */
   proposedMs: number | undefined;
   /**
-   * The tenure in which it was counted in; what `endsMs`, `dueMs` and `proposedMs` say, and its
-   * place, are of that one alone.
+   * The epoch in which the lease was last scheduled. `expiryMs`, `dueMs`, `proposedMs` and the heap
+   * position are only valid in that epoch.
    */
   tenure: number;
-  /** When it ends. */
+  /** Expiry time in clock milliseconds. */
   endsMs: number;
 }
 
 export class LeaseExpiry<Lease extends TimedLease> {
   readonly #clock: Pick<Clock, 'nowMs'>;
-  /** Grows whenever counting begins or ceases. */
+  /** Incremented on every promotion and demotion. */
   #tenure = 0;
-  /** Those that are counted in, by when their end is to be proposed (again). */
+  /** Scheduled leases, ordered by when their revocation is next proposed. */
   #running = new DeadlineHeap<Lease>();
-  /** Those whose end is to be proposed now, by when it is late for their time to live. */
+  /** Expired leases awaiting a revocation proposal, ordered by expiry time plus TTL. */
   #over = new DeadlineHeap<Lease>();
-  /** When counting began; undefined while this member does not. */
+  /** Time of promotion and the TTL extension. Undefined unless this member is the primary. */
   #begun: { readonly atMs: number; readonly extendMs: number } | undefined;
-  /** While leases are left to be counted in: where that has got to, and where their ends go. */
+  /** State of the background scheduling pass after a promotion. Undefined once it is complete. */
   #countingIn: { readonly left: Iterator<Lease>; readonly spread: EndSpread } | undefined;
 
   constructor(clock: Pick<Clock, 'nowMs'>) {
@@ -56,9 +53,9 @@ export class LeaseExpiry<Lease extends TimedLease> {
   }
 
   /**
-   * Every one of `leases` gets its remaining time, plus `extendMs` for the time in which it could
-   * not be renewed. Those that would all end at once end one second after the other, as fast as
-   * they can be revoked. {@link countNext} is to be called until it is done.
+   * Starts tracking expiry. Each lease gets its remaining TTL plus `extendMs`, which covers the
+   * time in which it could not be renewed. Simultaneous expiries are spread out at a rate that can
+   * be revoked. Call {@link scheduleNext} until it returns false.
    */
   begin(leases: Iterable<Lease>, extendMs: number): void {
     this.#beginTenure();
@@ -72,10 +69,7 @@ export class LeaseExpiry<Lease extends TimedLease> {
     this.#countingIn = undefined;
   }
 
-  /**
-   * Counts in up to `max` leases after the beginning: no other's end is ever due. True while there
-   * are more.
-   */
+  /** Schedules up to `max` more leases after a promotion. Returns true while any remain. */
   countNext(max: number): boolean {
     if (this.#countingIn === undefined) return false;
     for (let i = 0; i < max; i++) {
@@ -90,8 +84,8 @@ export class LeaseExpiry<Lease extends TimedLease> {
   }
 
   /**
-   * Milliseconds until the lease ends, negative when it is overdue; Infinity unless this member is
-   * the primary.
+   * Returns the milliseconds until the lease expires: negative if overdue, and Infinity unless this
+   * member is the primary.
    */
   leftMs(lease: Lease): number {
     if (!this.isRunning) return Number.POSITIVE_INFINITY;
@@ -99,12 +93,12 @@ export class LeaseExpiry<Lease extends TimedLease> {
     return lease.endsMs - this.#clock.nowMs();
   }
 
-  /** The lease has its whole time to live from now on. */
+  /** Resets the lease to its full TTL. */
   startAnew(lease: Lease): void {
     if (this.isRunning) this.#endAt(lease, this.#clock.nowMs() + lease.ttl * 1000);
   }
 
-  /** A checkpoint of the lease was applied, or, when it has none now, taken back. */
+  /** Updates the expiry after a checkpoint of the lease was applied or cleared. */
   checkpointed(lease: Lease): void {
     const isCounted = this.#isCounted(lease);
     const isOwn = isCounted && lease.proposedMs !== undefined;
@@ -112,26 +106,26 @@ export class LeaseExpiry<Lease extends TimedLease> {
     if (!this.isRunning) return;
     if (lease.remainingTtl === 0) this.startAnew(lease);
     else if (!isCounted) this.#countIn(lease);
-    // The former leader's checkpoint, which this one had not applied when its term began. An own
-    // checkpoint may be behind a renewal under way.
+    // This is the previous leader's checkpoint, applied after the promotion. The primary's own
+    // checkpoints are skipped, because they may predate a renewal in progress.
     else if (!isOwn) this.#endAt(lease, Math.min(lease.endsMs, this.#endFromRest(lease)));
   }
 
-  /** The lease is gone. */
+  /** Stops tracking a revoked lease. */
   drop(lease: Lease): void {
     if (this.#isCounted(lease)) lease.queue?.delete(lease);
   }
 
-  /** Whether any end is to be proposed now. */
+  /** Whether any revocation is due to be proposed. */
   get hasDue(): boolean {
     const { first } = this.#running;
     return this.#over.first !== undefined || (first !== undefined && first.dueMs <= this.#clock.nowMs());
   }
 
   /**
-   * Up to `max` leases whose time is over; each is given again after `againMs` while it is not
-   * gone. First come those that are late by the greatest part of their time to live: a lock with a
-   * lease of two seconds is not to wait behind thousands of longer leases.
+   * Returns up to `max` expired leases. Each is returned again after `againMs` unless it was
+   * revoked. Short leases have priority, so that a lock with a two-second TTL does not wait behind
+   * thousands of longer leases.
    */
   takeDue(max: number, againMs: number): LeaseId[] {
     const nowMs = this.#clock.nowMs();
@@ -149,8 +143,8 @@ export class LeaseExpiry<Lease extends TimedLease> {
   }
 
   /**
-   * Up to `max` long leases whose checkpoint is missing or old, with the seconds they have left;
-   * they count as proposed.
+   * Returns up to `max` long leases whose checkpoint is missing or old, with their remaining TTL,
+   * and marks those checkpoints as proposed.
    */
   takeCheckpoints(leases: Iterable<Lease>, max: number): { readonly id: LeaseId; readonly remainingTTL: number }[] {
     const nowMs = this.#clock.nowMs();
@@ -171,7 +165,7 @@ export class LeaseExpiry<Lease extends TimedLease> {
     this.#over = new DeadlineHeap();
   }
 
-  /** Whether this primary knows when it ends. */
+  /** Returns whether the lease is scheduled in the current epoch. */
   #isCounted(lease: Lease): boolean {
     return this.isRunning && lease.tenure === this.#tenure;
   }
@@ -191,7 +185,7 @@ export class LeaseExpiry<Lease extends TimedLease> {
     this.#running.set(lease, endsMs);
   }
 
-  /** When a lease ends whose time goes on from where counting began, or from a checkpoint. */
+  /** Computes a lease's expiry from its checkpoint, or from the promotion time if it has none. */
   #endFromRest(lease: Lease): number {
     const { atMs, extendMs } = this.#begun!;
     const endsMs =

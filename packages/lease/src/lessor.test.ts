@@ -25,7 +25,7 @@ beforeEach(async () => {
   lessor = Lessor.open({ backend, clock, meter: silentMeter });
 });
 
-/** The outcome of `run` as text: its KvError's code, or `ok`. */
+/** Returns the KvError code that `run` throws, or `ok`. */
 function outcome(run: () => unknown): string {
   try {
     run();
@@ -36,13 +36,13 @@ function outcome(run: () => unknown): string {
   }
 }
 
-/** Promotes a member and lets it count in all its leases at once. */
+/** Promotes a member and schedules all its leases immediately. */
 function promote(member: Lessor, extendMs: number): void {
   member.promote(extendMs);
   while (member.countNext(7));
 }
 
-/** The same leases and keys after a restart. */
+/** Reopens the lessor with the same leases and keys, as after a restart. */
 function reopened(keys: readonly (readonly [string, LeaseId])[]): Lessor {
   const other = Lessor.open({ backend, clock, meter: silentMeter });
   for (const [key, lease] of keys) other.attach(lease, key);
@@ -50,7 +50,7 @@ function reopened(keys: readonly (readonly [string, LeaseId])[]): Lessor {
 }
 
 describe('grants', () => {
-  test('an id is granted once, until it is revoked', () => {
+  test('rejects a duplicate lease id until it is revoked', () => {
     expect(outcome(() => lessor.grant(7n, 10))).toBe('ok');
     expect(outcome(() => lessor.grant(7n, 20))).toBe('leaseExist');
     expect(lessor.ttlOf(7n)).toBe(10);
@@ -59,26 +59,26 @@ describe('grants', () => {
     expect(outcome(() => lessor.grant(7n, 20))).toBe('ok');
   });
 
-  test('ids are any 64 bits but 0, and come back from the store', () => {
+  test('accepts any nonzero 64-bit id and persists it', () => {
     const ids = [1n, 2n ** 53n - 1n, 2n ** 53n + 1n, 2n ** 63n - 1n, 2n ** 63n, 2n ** 64n - 1n];
     for (const id of ids) lessor.grant(id, 60);
     expect(outcome(() => lessor.grant(0n, 60))).toBe('leaseNotFound');
     expect(reopened([]).list()).toEqual(ids);
   });
 
-  test('the longest time to live is 9,000,000,000 seconds', () => {
+  test('the maximum TTL is 9,000,000,000 seconds', () => {
     expect(outcome(() => lessor.grant(1n, leaseTtlMax))).toBe('ok');
     expect(outcome(() => lessor.grant(2n, leaseTtlMax + 1))).toBe('leaseTtlTooLarge');
     expect(lessor.has(2n)).toBe(false);
   });
 
-  test('the shortest is one and a half election time-outs, in whole seconds', () => {
+  test('the minimum TTL is 1.5 election timeouts, rounded up to seconds', () => {
     expect([1_000, 100, 1_334, 5_000, 50_000].map(minimumTtl)).toEqual([2, 1, 3, 8, 75]);
   });
 });
 
 describe('time', () => {
-  test('times to live beyond 2^31 milliseconds are none the shorter', () => {
+  test('does not truncate TTLs above 2^31 milliseconds', () => {
     const ttls = [2 ** 31 / 1000, 2 ** 32, leaseTtlMax].map(Math.floor);
     for (const [i, ttl] of ttls.entries()) lessor.grant(BigInt(i + 1), ttl);
     promote(lessor, 1_000);
@@ -89,14 +89,14 @@ describe('time', () => {
     expect(lessor.takeDue(10, 1)).toEqual([1n]);
   });
 
-  test('nothing falls due where nobody counts', () => {
+  test('leases do not expire on a non-primary', () => {
     lessor.grant(1n, 2);
     clock.ms += 1e12;
     expect(lessor.hasDue).toBe(false);
     expect(lessor.renew(1n)).toEqual({ is: 'notPrimary' });
   });
 
-  test('a promotion gives every lease its time and the extension, a grant after it just its time', () => {
+  test('promotion extends existing leases but not those granted later', () => {
     lessor.grant(1n, 10);
     promote(lessor, 1_000);
     lessor.grant(2n, 10);
@@ -109,7 +109,7 @@ describe('time', () => {
     expect(lessor.takeDue(10, 100)).toEqual([1n]);
   });
 
-  test('what is left is never negative and never more than was granted', () => {
+  test('the remaining TTL is between 0 and the granted TTL', () => {
     lessor.grant(1n, 10);
     promote(lessor, 5_000);
     expect(lessor.remainingOf(1n)).toBe(10);
@@ -119,7 +119,7 @@ describe('time', () => {
     expect(lessor.remainingOf(1n)).toBe(0);
   });
 
-  test('the end of a lease is proposed again while it is not gone', () => {
+  test('proposes an expired lease again until it is revoked', () => {
     lessor.grant(1n, 2);
     promote(lessor, 0);
     clock.ms += 2_000;
@@ -132,7 +132,7 @@ describe('time', () => {
     expect(lessor.hasDue).toBe(false);
   });
 
-  test('of many leases that are over, those end first that are late for their time to live', () => {
+  test('prioritizes short leases when many have expired', () => {
     promote(lessor, 0);
     for (let i = 1; i <= 100; i++) lessor.grant(BigInt(i), 60);
     clock.ms += 59_000;
@@ -144,7 +144,7 @@ describe('time', () => {
     expect(lessor.takeDue(100, 7_000)).toHaveLength(90);
   });
 
-  test('10,000 leases that a new leader finds do not end all at once, and all of them end', () => {
+  test('a new leader spreads the expiry of 10,000 leases and expires all of them', () => {
     for (let i = 1; i <= 10_000; i++) lessor.grant(BigInt(i), 10);
     promote(lessor, 1_000);
     clock.ms += 11_000;
@@ -159,7 +159,7 @@ describe('time', () => {
     expect(lessor.size).toBe(0);
   });
 
-  test('a lease that is not counted in yet has its time all the same, and none ends before it is', () => {
+  test('an unscheduled lease reports its TTL and does not expire until it is scheduled', () => {
     for (let i = 1; i <= 10; i++) lessor.grant(BigInt(i), 10);
     lessor.promote(1_000);
     expect(lessor.countNext(4)).toBe(true);
@@ -168,7 +168,7 @@ describe('time', () => {
     expect(lessor.remainingOf(8n)).toBe(6);
     lessor.revoke(7n);
     clock.ms += 6_000;
-    // Counted in so far: the first four and the one that was asked about.
+    // Scheduled so far: the first four leases and the one that was queried.
     expect(lessor.takeDue(10, 1_000_000).sort()).toEqual([1n, 2n, 3n, 4n, 8n]);
     expect(lessor.renew(6n)).toEqual({ is: 'expired' });
     expect(lessor.countNext(10)).toBe(false);
@@ -177,7 +177,7 @@ describe('time', () => {
     expect(lessor.takeDue(10, 1_000_000)).toEqual([9n]);
   });
 
-  test('what a member counted before it was deposed is forgotten', () => {
+  test('discards expiry times on demotion', () => {
     lessor.grant(1n, 10);
     promote(lessor, 0);
     clock.ms += 10_000;
@@ -193,7 +193,7 @@ describe('time', () => {
     expect(lessor.takeCheckpoints(1)).toEqual([]);
   });
 
-  test('those that end first are listed first', () => {
+  test('lists leases in expiry order', () => {
     lessor.grant(1n, 30);
     lessor.grant(2n, 10);
     lessor.grant(3n, 20);
@@ -208,7 +208,7 @@ describe('time', () => {
 });
 
 describe('renewals', () => {
-  test('begin the time anew', () => {
+  test('reset the TTL', () => {
     lessor.grant(1n, 10);
     promote(lessor, 0);
     for (let i = 0; i < 5; i++) {
@@ -219,7 +219,7 @@ describe('renewals', () => {
     expect(lessor.takeDue(1, 1)).toEqual([1n]);
   });
 
-  test('a lease whose time is over is not renewed, and whoever asked is told when its end is decided', () => {
+  test('does not renew an expired lease, and notifies the caller when it is revoked', () => {
     lessor.grant(1n, 2);
     promote(lessor, 0);
     clock.ms += 2_000;
@@ -234,7 +234,7 @@ describe('renewals', () => {
     expect(told).toBe(2);
   });
 
-  test('whoever waits for an end is told when nobody counts any more', () => {
+  test('notifies waiters on demotion', () => {
     lessor.grant(1n, 2);
     promote(lessor, 0);
     let told = 0;
@@ -251,7 +251,7 @@ describe('renewals', () => {
 });
 
 describe('checkpoints', () => {
-  test('are taken of long leases that have run for a while, and again much later', () => {
+  test('are taken for long leases after a delay, then at a longer interval', () => {
     lessor.grant(1n, 600);
     lessor.grant(2n, 300);
     promote(lessor, 0);
@@ -267,7 +267,7 @@ describe('checkpoints', () => {
     expect(lessor.takeCheckpoints(10)).toEqual([{ id: 1n, remainingTTL: 290 }]);
   });
 
-  test('are kept over a restart', () => {
+  test('survive a restart', () => {
     lessor.grant(1n, 600);
     lessor.checkpoint(1n, 100);
     const other = reopened([]);
@@ -276,7 +276,7 @@ describe('checkpoints', () => {
     expect(other.ttlOf(1n)).toBe(600);
   });
 
-  test('let every member count: a new leader goes on where the lease stands', () => {
+  test('let a new leader continue from the remaining TTL', () => {
     lessor.grant(1n, 600);
     lessor.checkpoint(1n, 590);
     clock.ms += 400_000;
@@ -284,7 +284,7 @@ describe('checkpoints', () => {
     expect(lessor.remainingOf(1n)).toBe(191);
   });
 
-  test('are taken back before a renewal counts', () => {
+  test('are cleared before a renewal succeeds', () => {
     lessor.grant(1n, 600);
     promote(lessor, 0);
     lessor.checkpoint(1n, 100);
@@ -297,14 +297,14 @@ describe('checkpoints', () => {
     expect(lessor.remainingOf(1n)).toBe(600);
   });
 
-  test('that may still stand in the log are taken back too', () => {
+  test('that are proposed but not yet applied are cleared too', () => {
     lessor.grant(1n, 600);
     promote(lessor, 0);
     clock.ms += 20_000;
     lessor.takeCheckpoints(1);
     expect(lessor.renew(1n)).toEqual({ is: 'checkpointed' });
-    // The own one is applied behind the renewal: it must not end the lease before the renewal is
-    // through.
+    // The primary's own checkpoint is applied after the renewal starts and must not expire the
+    // lease.
     lessor.checkpoint(1n, 1);
     clock.ms += 5_000;
     expect(lessor.hasDue).toBe(false);
@@ -313,14 +313,14 @@ describe('checkpoints', () => {
     expect(lessor.renew(1n)).toEqual({ is: 'renewed', ttl: 600 });
   });
 
-  test('of the leader before, applied after the promotion, are believed', () => {
+  test('from the previous leader are honored when applied after promotion', () => {
     lessor.grant(1n, 600);
     promote(lessor, 1_000);
     lessor.checkpoint(1n, 100);
     expect(lessor.remainingOf(1n)).toBe(101);
   });
 
-  test('of leases that are gone, and of more than is possible, do no harm', () => {
+  test('for revoked leases or above the granted TTL are harmless', () => {
     lessor.checkpoint(9n, 5);
     lessor.grant(1n, 10);
     lessor.checkpoint(1n, 1e9);
@@ -330,7 +330,7 @@ describe('checkpoints', () => {
     expect(lessor.renew(1n)).toEqual({ is: 'renewed', ttl: 10 });
   });
 
-  test('a new leader every minute does not reset a lease of ten minutes', async () => {
+  test('a leader change every minute does not reset a ten-minute lease', async () => {
     const tenureMs = 60_000;
     const electionMs = 1_000;
     const members = await Promise.all(
@@ -359,7 +359,7 @@ describe('checkpoints', () => {
 });
 
 describe('keys', () => {
-  test('move from lease to lease, and go with their detachment', () => {
+  test('move between leases and are removed on detach', () => {
     lessor.grant(1n, 10);
     lessor.grant(2n, 10);
     lessor.attach(1n, 'b');
@@ -375,11 +375,11 @@ describe('keys', () => {
     expect(lessor.leaseOf('b')).toBe(0n);
   });
 
-  test('detaching from a lease that is not there is nothing', () => {
+  test('detaching from a nonexistent lease is a no-op', () => {
     expect(() => lessor.detach(9n, 'a')).not.toThrow();
   });
 
-  test('attaching to a lease that is not there, or dropping one with keys, breaks the state', () => {
+  test('attaching to a nonexistent lease or revoking one with keys violates an invariant', () => {
     expect(() => lessor.attach(9n, 'a')).toThrow(FatalError);
     lessor.grant(1n, 10);
     lessor.attach(1n, 'a');
@@ -403,16 +403,13 @@ describe('laws', () => {
     fc.record({ do: fc.constant('countNext' as const), max: fc.nat({ max: 3 }) }),
   );
 
-  /**
-   * Leases as one would write them down: when each was last granted or renewed, and what hangs on
-   * it.
-   */
+  /** Reference model: each lease's last grant or renewal time and its attached keys. */
   interface Model {
     readonly leases: Map<LeaseId, { ttl: number; sinceMs: number }>;
     readonly keys: Map<string, LeaseId>;
   }
 
-  test('leases, keys and times are those of a naive model, and a restart finds the same', async () => {
+  test('leases, keys and TTLs match a naive model, also after a restart', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 80 }), async (steps) => {
         backend = await openBackend();
@@ -440,7 +437,7 @@ describe('laws', () => {
     );
   });
 
-  /** Every lease without further renewals ends, none of them early. */
+  /** Without further renewals, every lease expires, and none expires early. */
   function expectAllToEnd(model: Model): void {
     while (lessor.countNext(1));
     for (let passes = 0; model.leases.size > 0 && passes < 10; passes++) {
@@ -520,7 +517,7 @@ describe('laws', () => {
   }
 });
 
-test('a row that is no lease, or another lease than its key says, is corruption', () => {
+test('reports an undecodable lease row or a mismatched id as corruption', () => {
   const key = '\0\0\0\0\0\0\0\x01';
   backend.put(buckets.lease, key, Buffer.from([0xff]));
   expect(() => reopened([])).toThrow(CorruptionError);
@@ -528,7 +525,7 @@ test('a row that is no lease, or another lease than its key says, is corruption'
   expect(() => reopened([])).toThrow(CorruptionError);
 });
 
-test('metrics count grants, revocations, renewals that were granted, and the times to live asked for', async () => {
+test('metrics count grants, revocations, successful renewals and granted TTLs', async () => {
   const figures = new Map<string, number[]>();
   const note = (name: string, value: number): void => void figures.set(name, [...(figures.get(name) ?? []), value]);
   const meter: Meter = {

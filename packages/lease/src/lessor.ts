@@ -1,19 +1,15 @@
 /**
- * The leases of a member: granting, renewing, revoking, and which keys are attached to them;
- * those keys are deleted by `apply/src/backend-applier.ts`, and renewals arrive in
- * `server/src/leases`. Which leases there are, their times to live and checkpoints are
- * replicated: changed only by entries of the log, staged into the same batch as everything else
- * an entry does, loaded at start. The keys attached to them are derived from the keys' newest
- * versions, which the store reports when it opens and on every change.
+ * Grants, renews and revokes leases and tracks their attached keys. The caller deletes those keys.
+ * Leases, their TTLs and their checkpoints are replicated state: only log entries change them, in
+ * the same backend batch as their other effects. Attachments are derived from the latest version of
+ * each key, which the store reports on open and on every change.
  *
- * Time is counted by one member, the leader, called the primary; nothing that is replicated
- * depends on its clock. A row of the lease bucket is the id, 8 bytes big endian, to an
- * internalpb.LeaseRecord.
+ * Only the leader, called the primary, tracks expiry, and no replicated state depends on its clock.
+ * The lease bucket maps an id (8 bytes, big-endian) to an internalpb.LeaseRecord.
  *
- * A checkpoint says how much of a lease was left when it was taken. All members begin to count
- * down from there by their own clocks when they apply it, and a renewal takes it back through
- * the log before it is answered; so a new leader continues the countdown, and never ends a lease
- * early.
+ * A checkpoint records a lease's remaining TTL. Each member counts down from it on its own clock
+ * once it is applied, and a renewal clears it through the log before responding. A new leader
+ * therefore continues the countdown and never expires a lease early.
  */
 import { type Backend, buckets } from '@quorate/backend';
 import {
@@ -41,7 +37,7 @@ export interface LessorOptions {
 
 interface Lease extends TimedLease, Holder {}
 
-/** Rows read in one go at start. */
+/** Number of rows read per batch at startup. */
 const restoreChunk = 10_000;
 
 export class Lessor {
@@ -49,7 +45,7 @@ export class Lessor {
   readonly #clock: Pick<Clock, 'nowMs'>;
   readonly #leases = new Map<LeaseId, Lease>();
   readonly #attachments = new Attachments<Lease>();
-  /** Called when a lease is gone or was renewed, or when this member stops counting. */
+  /** Callbacks to run when a lease is revoked or renewed, or when this member is demoted. */
   readonly #waiting = new Map<LeaseId, Set<() => void>>();
   readonly #metrics: LeaseMetrics;
   readonly #expiry: LeaseExpiry<Lease>;
@@ -62,7 +58,8 @@ export class Lessor {
   }
 
   /**
-   * Reads the leases `backend` holds; their keys come by {@link attach}. Throws CorruptionError.
+   * Loads the leases from `backend`. Their keys are added with {@link attach}. Throws
+   * CorruptionError for an invalid row.
    */
   static open(options: LessorOptions): Lessor {
     const lessor = new Lessor(options);
@@ -79,7 +76,7 @@ export class Lessor {
     return this.#leases.size;
   }
 
-  /** Whether this member counts the time. */
+  /** Whether this member tracks lease expiry. */
   get isPrimary(): boolean {
     return this.#expiry.isRunning;
   }
@@ -88,11 +85,11 @@ export class Lessor {
     return this.#leases.has(id);
   }
 
-  // Changes from the log.
+  // Replicated changes.
 
   /**
-   * Adds a lease of `ttl` seconds. Throws KvError leaseNotFound (for no id), leaseTtlTooLarge,
-   * leaseExist.
+   * Adds a lease with a TTL of `ttl` seconds. Throws KvError leaseNotFound (for id 0),
+   * leaseTtlTooLarge or leaseExist.
    */
   grant(id: LeaseId, ttl: number): void {
     if (id === noLease) throw new KvError('leaseNotFound');
@@ -105,7 +102,7 @@ export class Lessor {
     this.#expiry.startAnew(lease);
   }
 
-  /** Removes a lease whose keys were deleted before. Throws KvError leaseNotFound. */
+  /** Removes a lease whose keys have already been deleted. Throws KvError leaseNotFound. */
   revoke(id: LeaseId): void {
     const lease = this.#mustHave(id);
     invariant(lease.lastKey === undefined, 'lease revoked before its keys', { id: formatId(id) });
@@ -117,8 +114,8 @@ export class Lessor {
   }
 
   /**
-   * Notes that `remainingTtl` seconds are left, or, with 0, that the lease was renewed. A lease
-   * that is gone is passed over.
+   * Records a remaining TTL in seconds, or clears the checkpoint if it is 0. Unknown leases are
+   * ignored.
    */
   checkpoint(id: LeaseId, remainingTtl: number): void {
     const lease = this.#leases.get(id);
@@ -132,16 +129,16 @@ export class Lessor {
 
   // Keys attached to leases.
 
-  /** The lease of a key; 0n for none. */
+  /** Returns the lease that a key is attached to, or 0n. */
   leaseOf(key: Key): LeaseId {
-    // Most stores have no lease at all, and finding nothing costs the hash of the key.
+    // Most stores have no leases, so skip hashing the key.
     if (this.#attachments.size === 0) return noLease;
     return this.#attachments.holderOf(key)?.id ?? noLease;
   }
 
   /**
-   * Moves a key to a lease. The lease exists: what lets a key name it was checked before. Throws
-   * FatalError.
+   * Attaches a key to a lease. The caller must have checked that the lease exists; otherwise this
+   * throws FatalError.
    */
   attach(id: LeaseId, key: Key): void {
     const lease = this.#leases.get(id);
@@ -149,22 +146,22 @@ export class Lessor {
     this.#attachments.attach(lease, key);
   }
 
-  /** Fine when the key does not hang on the lease, or there is no such lease. */
+  /** Detaches a key from a lease. Does nothing if it is not attached to that lease. */
   detach(id: LeaseId, key: Key): void {
     if (this.#attachments.holderOf(key)?.id === id) this.#attachments.detach(key);
   }
 
-  /** The keys of a lease in byte order. Throws KvError leaseNotFound. */
+  /** Returns the keys of a lease in byte order. Throws KvError leaseNotFound. */
   keysOf(id: LeaseId): Key[] {
     return this.attachedTo(id).sort();
   }
 
-  /** The same in no order: sorting very many takes long. */
+  /** Returns the keys of a lease unsorted, which is faster for large leases. */
   attachedTo(id: LeaseId): Key[] {
     return [...keysOf(this.#mustHave(id))];
   }
 
-  /** The same to look at, not to keep; none for a lease that does not exist. */
+  /** Iterates over the keys of a lease without copying them. An unknown lease has none. */
   eachKeyOf(id: LeaseId): Iterable<Key> {
     const lease = this.#leases.get(id);
     return lease === undefined ? [] : keysOf(lease);
@@ -172,22 +169,22 @@ export class Lessor {
 
   // Remaining time.
 
-  /** Seconds it was granted for. Throws KvError leaseNotFound. */
+  /** Returns the granted TTL in seconds. Throws KvError leaseNotFound. */
   ttlOf(id: LeaseId): number {
     return this.#mustHave(id).ttl;
   }
 
-  /** Whole seconds until it ends, from 0 to what it was granted; counted on the primary only. */
+  /**
+   * Returns the remaining TTL in whole seconds, from 0 to the granted TTL. Only the primary counts
+   * down.
+   */
   remainingOf(id: LeaseId): number {
     const lease = this.#mustHave(id);
     const left = Math.floor(this.#expiry.leftMs(lease) / 1000);
     return Math.min(lease.ttl, Math.max(left, 0));
   }
 
-  /**
-   * All ids, those that end first in front; unless this member is the primary, those with the
-   * shortest time to live.
-   */
+  /** Returns all lease ids, sorted by expiry on the primary and by TTL on other members. */
   list(): LeaseId[] {
     this.countNext(Number.POSITIVE_INFINITY);
     const byEnd = (a: Lease, b: Lease): number => (this.isPrimary ? compare(a.endsMs, b.endsMs) : 0);
@@ -195,11 +192,11 @@ export class Lessor {
     return [...this.#leases.values()].sort(order).map((lease) => lease.id);
   }
 
-  // The primary.
+  // Primary-only operations.
 
   /**
-   * Begins to count, see {@link LeaseExpiry.begin}; {@link countNext} is to be called until it is
-   * done.
+   * Makes this member the primary; see {@link LeaseExpiry.begin}. Call {@link scheduleNext} until
+   * it returns false.
    */
   promote(extendMs: number): void {
     this.#expiry.begin(this.#leases.values(), extendMs);
@@ -210,20 +207,20 @@ export class Lessor {
     return this.#expiry.countNext(max);
   }
 
-  /** Stops the countdown. Callers that wait for the end of a lease are informed. */
+  /** Stops tracking expiry and notifies all waiters. */
   demote(): void {
     this.#expiry.cease();
     for (const id of [...this.#waiting.keys()]) this.#tell(id);
   }
 
-  /** Renews a lease, if that can be answered now. */
+  /** Renews a lease, or reports why it cannot be renewed now. */
   renew(id: LeaseId): Renewal {
     if (!this.isPrimary) return { is: 'notPrimary' };
     const lease = this.#leases.get(id);
     if (lease === undefined) return { is: 'unknown' };
     if (this.#expiry.leftMs(lease) <= 0) return { is: 'expired' };
-    // Even when a checkpoint must be taken back before this counts: its end must not be proposed
-    // meanwhile.
+    // Reset the expiry even if a checkpoint must be cleared first, so that the lease is not revoked
+    // in the meantime.
     this.#expiry.startAnew(lease);
     const isCheckpointed = lease.remainingTtl > 0 || lease.proposedMs !== undefined;
     if (isCheckpointed) return { is: 'checkpointed' };
@@ -232,9 +229,9 @@ export class Lessor {
   }
 
   /**
-   * Calls `fn` once when the lease is gone or was renewed, or when this member stops counting; at
-   * once when it is gone or this member is not the primary. Returns a function that cancels the
-   * call.
+   * Calls `fn` once when the lease is revoked or renewed, or when this member is demoted. Calls it
+   * immediately if the lease does not exist or this member is not the primary. Returns a function
+   * that cancels the callback.
    */
   whenSettled(id: LeaseId, fn: () => void): () => void {
     if (!this.#leases.has(id) || !this.isPrimary) {

@@ -1,4 +1,4 @@
-/** Metrics of leases, under etcd's names. */
+/** Lease metrics, with etcd's names. */
 import { type Counter, exponentialBuckets, type Histogram, type Meter } from '@quorate/base';
 
 export interface LeaseMetrics {

@@ -1,39 +1,36 @@
 /**
- * Limits of leases: the longest TTL, beyond which `lessor.ts` refuses, the shortest, to which
- * `server/src/leases/lease-server.ts` raises, and when checkpoints are made.
+ * TTL limits and checkpoint intervals for leases. A TTL above the maximum is rejected, and one
+ * below the minimum is raised to it.
  */
 
-/** Longest time to live that may be asked for, in seconds (etcd: MaxLeaseTTL). */
+/** Maximum lease TTL in seconds (etcd: MaxLeaseTTL). */
 export const leaseTtlMax = 9_000_000_000;
 
 /**
- * Leases granted for longer than this many seconds have their time checkpointed (etcd:
- * leaseCheckpointInterval).
+ * Only leases with a TTL above this many seconds are checkpointed (etcd: leaseCheckpointInterval).
  */
 export const checkpointTtlMin = 300;
 
 /**
- * Milliseconds a long lease runs, since its grant or last renewal, before its first checkpoint. It
- * is the most that a change of leaders gives such a lease beyond an election time-out: after the
- * first checkpoint every member counts.
+ * Delay from a long lease's grant or last renewal to its first checkpoint. A leader change extends
+ * such a lease by at most this delay plus an election timeout.
  */
 export const checkpointAfterMs = 10_000;
 
 /**
- * Milliseconds between two checkpoints of a lease without renewals; only a restart needs the later
- * ones.
+ * Interval between checkpoints of a lease that is not renewed. Checkpoints after the first only
+ * matter after a restart.
  */
 export const checkpointAgainMs = 300_000;
 
 /**
- * Leases whose end falls into one second after a change of leaders: fewer than an idle cluster can
- * revoke.
+ * Maximum lease expiries per second after a leader change, below what an idle cluster can revoke.
  */
 export const promotedPerSecond = 3_000;
 
 /**
- * Seconds below which no lease is granted: one and a half election time-outs, so that a fail-over
- * can pass in between.
+ * Returns the minimum TTL in seconds: 1.5 election timeouts, so that a lease can survive a
+ * failover.
  */
 export function minimumTtl(electionMs: number): number {
   return Math.ceil((3 * electionMs) / 2 / 1000);
@@ -41,15 +38,15 @@ export function minimumTtl(electionMs: number): number {
 
 /** The result of a renewal. */
 export type Renewal =
-  /** Starts again, for `ttl` seconds. */
+  /** The lease was reset to `ttl` seconds. */
   | { readonly is: 'renewed'; readonly ttl: number }
   | { readonly is: 'unknown' }
-  /** Its time is over and its end is being decided: ask again once it is. */
+  /** The lease has expired and its revocation is pending. Retry once that is settled. */
   | { readonly is: 'expired' }
   /**
-   * A checkpoint says less than a renewal would grant: it must be taken back first, or the next
-   * leader believes it.
+   * The lease has a checkpoint, which must be cleared first, or the next leader would use its
+   * shorter TTL.
    */
   | { readonly is: 'checkpointed' }
-  /** This member does not count the time of leases. */
+  /** This member is not the primary. */
   | { readonly is: 'notPrimary' };
