@@ -14,7 +14,7 @@ async function memory(): Promise<Backend> {
 const alarm = (memberID: bigint, type: number): AlarmMember => ({ memberID, alarm: type });
 
 describe('AlarmStore', () => {
-  test('raising an alarm twice is one alarm, answered both times', async () => {
+  test('raising an alarm twice stores it once and returns it both times', async () => {
     const backend = await memory();
     const alarms = AlarmStore.open(backend);
     expect(alarms.activate(5n, NOSPACE)).toEqual(alarm(5n, NOSPACE));
@@ -24,7 +24,7 @@ describe('AlarmStore', () => {
     expect(alarms.list()).toEqual([alarm(5n, NOSPACE)]);
   });
 
-  test('taking an alarm back answers with it once, then with nothing', async () => {
+  test('disarming an alarm returns it the first time only', async () => {
     const alarms = AlarmStore.open(await memory());
     alarms.activate(5n, NOSPACE);
     expect(alarms.deactivate(5n, CORRUPT)).toBe(undefined);
@@ -44,7 +44,7 @@ describe('AlarmStore', () => {
     expect(alarms.list()).toEqual([alarm(5n, CORRUPT)]);
   });
 
-  test('an alarm stands while any member has it', async () => {
+  test('an alarm is active while any member has raised it', async () => {
     const alarms = AlarmStore.open(await memory());
     alarms.activate(1n, NOSPACE);
     alarms.activate(2n, NOSPACE);
@@ -55,7 +55,7 @@ describe('AlarmStore', () => {
     expect(alarms.any(NOSPACE)).toBe(false);
   });
 
-  test('AlarmStore lists by type, then member, all or one type', async () => {
+  test('lists all alarms or one type, sorted by type and member', async () => {
     const alarms = AlarmStore.open(await memory());
     for (const id of [2n ** 64n - 1n, 3n, 2n ** 63n]) alarms.activate(id, NOSPACE);
     alarms.activate(9n, CORRUPT);
@@ -66,7 +66,7 @@ describe('AlarmStore', () => {
     expect(alarms.list(7)).toEqual([]);
   });
 
-  test('a row is the encoded alarm as key, as in etcd', async () => {
+  test('uses the encoded alarm as the row key, as etcd does', async () => {
     const backend = await memory();
     AlarmStore.open(backend).activate(300n, NOSPACE);
     const [row] = backend.range(buckets.alarm, { from: '' });
@@ -74,7 +74,7 @@ describe('AlarmStore', () => {
     expect(row!.value.length).toBe(0);
   });
 
-  test('AlarmStore is a set of pairs, the same after every restart', async () => {
+  test('behaves as a set of pairs that survives restarts', async () => {
     const id = fc.constantFrom(0n, 1n, 2n, 2n ** 53n + 1n, 2n ** 64n - 1n);
     const type = fc.constantFrom<number>(NONE, NOSPACE, CORRUPT, 17);
     const step = fc.record({ do: fc.constantFrom('activate', 'deactivate', 'reopen'), id, type });
@@ -103,7 +103,7 @@ describe('AlarmStore', () => {
   });
 });
 
-test('every alarm is shown by member and kind, and no more once disarmed, or when its state is replaced', async () => {
+test('exports a gauge per member and type, and clears it on disarm and on close', async () => {
   const shown = new Map<string, number>();
   const meter: Meter = {
     ...silentMeter,

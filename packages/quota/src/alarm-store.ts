@@ -1,10 +1,9 @@
 /**
- * Stores the active alarms, NOSPACE and CORRUPT, and the members that raised them. A set of pairs
- * (type, member), changed only by entries of the log, staged into the same batch as everything else
- * an entry does, loaded at start.
+ * Stores the active NOSPACE and CORRUPT alarms as a set of (type, member) pairs. This is replicated
+ * state: only log entries change it, in the same backend batch as their other effects.
  *
- * A row of the alarm bucket is its key alone: the encoded etcdserverpb.AlarmMember, as in etcd. The
- * value is empty.
+ * As in etcd, a row of the alarm bucket has the encoded etcdserverpb.AlarmMember as its key and an
+ * empty value.
  */
 import { type Backend, buckets } from '@quorate/backend';
 import {
@@ -21,11 +20,11 @@ import { AlarmMember, AlarmType } from '@quorate/proto';
 
 const noValue = Buffer.alloc(0);
 
-/** The alarms that stand. */
+/** The set of active alarms. */
 export class AlarmStore {
   readonly #backend: Backend;
   readonly #logger: Logger;
-  /** Type to the members that raised it. No set is empty. */
+  /** Maps each active alarm type to the nonempty set of members that raised it. */
   readonly #members = new Map<number, Set<MemberId>>();
 
   readonly #meter: Meter;
@@ -36,7 +35,7 @@ export class AlarmStore {
     this.#meter = meter;
   }
 
-  /** Reads the alarms `backend` holds. Throws DecodeError for a row that is no alarm. */
+  /** Loads the alarms from `backend`. Throws DecodeError for an invalid row. */
   static open(backend: Backend, logger: Logger = silentLogger, meter: Meter = silentMeter): AlarmStore {
     const store = new AlarmStore(backend, logger, meter);
     for (const row of backend.range(buckets.alarm, { from: '' })) {
@@ -51,14 +50,14 @@ export class AlarmStore {
     return this.#members.has(type);
   }
 
-  /** Whether this member raised an alarm of this type. */
+  /** Returns whether the given member raised an alarm of this type. */
   has(memberId: MemberId, type: number): boolean {
     return this.#members.get(type)?.has(memberId) === true;
   }
 
   /**
-   * The alarms of one type, or all of them for NONE, by type and member. The messages belong to the
-   * caller.
+   * Returns the alarms of one type, or all alarms for NONE, sorted by type and member. The caller
+   * owns the result.
    */
   list(type: number = AlarmType.NONE): AlarmMember[] {
     const types = type === AlarmType.NONE ? [...this.#members.keys()].sort((a, b) => a - b) : [type];
@@ -68,12 +67,12 @@ export class AlarmStore {
     });
   }
 
-  /** Another state takes the place of this one: its alarms are shown no more. */
+  /** Clears the alarm gauges before this store is replaced. */
   close(): void {
     for (const { memberID, alarm } of this.list()) this.#show(memberID, alarm, 0);
   }
 
-  /** Raises an alarm. Returns it, raised before or not; undefined for NONE, which is no alarm. */
+  /** Raises an alarm and returns it, even if it was already active. Returns undefined for NONE. */
   activate(memberId: MemberId, type: number): AlarmMember | undefined {
     if (type === AlarmType.NONE) return undefined;
     const alarm = AlarmMember.create({ memberID: memberId, alarm: type });
@@ -85,8 +84,8 @@ export class AlarmStore {
   }
 
   /**
-   * Takes an alarm back. Returns it; undefined when it did not stand. Type NONE and member 0 match
-   * nothing but themselves.
+   * Disarms an alarm and returns it, or undefined if it was not active. Type NONE and member 0 are
+   * not wildcards.
    */
   deactivate(memberId: MemberId, type: number): AlarmMember | undefined {
     const members = this.#members.get(type);
@@ -99,7 +98,7 @@ export class AlarmStore {
     return alarm;
   }
 
-  /** Returns whether it is new. */
+  /** Adds an alarm to the set and returns whether it is new. */
   #add(memberId: MemberId, type: number): boolean {
     const members = this.#members.get(type);
     if (members === undefined) this.#members.set(type, new Set([memberId]));

@@ -25,13 +25,13 @@ const putOp = (requestPut: PutRequest): RequestOp => RequestOp.create({ requestP
 const txnOp = (requestTxn: TxnRequest): RequestOp => RequestOp.create({ requestTxn });
 
 describe('costs', () => {
-  test('a put costs 256 bytes and its key and value, a lease 64', () => {
+  test('a put costs its key and value plus 256 bytes, and a lease costs 64', () => {
     expect(putCost(put(3, 10))).toBe(269);
     expect(putCost(put(1, 0))).toBe(257);
     expect(leaseGrantCost).toBe(64);
   });
 
-  test('a transaction costs the puts of its dearer branch', () => {
+  test('a transaction costs the puts of its more expensive branch', () => {
     const two = [putOp(put(1, 1)), putOp(put(2, 2))];
     const one = [putOp(put(1, 1000))];
     expect(txnCost(TxnRequest.create({ success: two, failure: one }))).toBe(1257);
@@ -39,7 +39,7 @@ describe('costs', () => {
     expect(txnCost(TxnRequest.create({ failure: two }))).toBe(258 + 260);
   });
 
-  test('what writes no value costs nothing', () => {
+  test('operations that write no value cost nothing', () => {
     const ops = [
       RequestOp.create({ requestRange: RangeRequest.create({ key: Buffer.from('a') }) }),
       RequestOp.create({ requestDeleteRange: DeleteRangeRequest.create({ key: Buffer.from('a') }) }),
@@ -49,7 +49,7 @@ describe('costs', () => {
     expect(txnCost(TxnRequest.create({ success: ops, failure: ops }))).toBe(0);
   });
 
-  test('nested transactions count, however deep, as the dearer branch at each level', () => {
+  test('nested transactions cost the more expensive branch at every level', () => {
     interface Tree {
       puts: number[];
       yes: Tree[];
@@ -57,8 +57,7 @@ describe('costs', () => {
     }
     const puts = fc.array(fc.nat(1000), { maxLength: 3 });
     const no = fc.array(fc.nat(3000), { maxLength: 2 });
-    // Each level names its own end: a branching process left to chance now and then outgrows the
-    // stack.
+    // Bound the depth explicitly, because unbounded random branching can overflow the stack.
     const { tree } = fc.letrec<{ tree: Tree }>((tie) => ({
       tree: fc.oneof(
         { maxDepth: 8 },
@@ -83,27 +82,27 @@ describe('costs', () => {
   });
 });
 
-describe('the limit', () => {
-  test('a limit of 0 is 2 GiB, a positive one is taken as it is, a negative one switches it off', () => {
+describe('Quota', () => {
+  test('0 means 2 GiB, a positive limit is used as is, and a negative one disables the quota', () => {
     expect(defaultQuotaBytes).toBe(2 * gib);
     expect(quota(0).limitBytes).toBe(2 * gib);
     expect(quota(12_345).limitBytes).toBe(12_345);
     expect(quota(-1).limitBytes).toBe(0);
   });
 
-  test('the limit must stay above size and cost together', () => {
+  test('allows a request only if size plus cost stays below the limit', () => {
     const q = quota(1000);
     expect(q.allows(257, 742)).toBe(true);
     expect(q.allows(257, 743)).toBe(false);
     expect(q.allows(257, 5000)).toBe(false);
   });
 
-  test('the limit does not stop what costs nothing, and stops nothing when it is off', () => {
+  test('always allows zero-cost requests, and all requests when disabled', () => {
     expect(quota(1000).allows(0, 5000)).toBe(true);
     expect(quota(-1).allows(2 ** 50, 2 ** 50)).toBe(true);
   });
 
-  test('the limit draws near in steps of 80, 90 and 100 per cent', () => {
+  test('reports pressure at 80%, 90% and 100% of the limit', () => {
     const q = quota(1000);
     expect([0, 799, 800, 899, 900, 999, 1000, 2000].map((size) => q.pressure(size))).toEqual([
       'none',
@@ -118,7 +117,7 @@ describe('the limit', () => {
     expect(quota(-1).pressure(2 ** 50)).toBe('none');
   });
 
-  test('the limit is logged, with a warning when off or above 8 GiB, and shown as a metric', () => {
+  test('logs and exports the limit, and warns when it is disabled or above 8 GiB', () => {
     const lines: string[] = [];
     const logger: Logger = {
       ...silentLogger,

@@ -1,25 +1,22 @@
 /**
- * The default of `--quota-backend-bytes`, what each request costs of it, and whether it still fits;
- * the size in use: `backend/src/lmdb/lmdb-backend.ts`, the refusal:
- * `server/src/state/space-gate.ts`. The decision is made once, by the member that receives a
- * request and before it is proposed; what does not fit raises the NOSPACE alarm through the log,
- * and from there on the replicated alarm alone decides, equally on every member. (etcd also decides
- * at apply, by each member's own file size, and then executes the write that it answers with an
- * error; here a write that gets `noSpace` never happened.)
+ * The space quota (`--quota-backend-bytes`): estimates the cost of each request and checks whether
+ * it fits. The check runs once, on the receiving member, before the request is proposed. A request
+ * that does not fit raises the NOSPACE alarm through the log, and from then on only the replicated
+ * alarm matters. A write that fails with `noSpace` is therefore never applied. (etcd also checks
+ * each member's file size at apply time, and executes the write despite returning an error.)
  *
- * Sizes are bytes in use: pages that compaction freed count as free, and what is staged but not
- * committed counts already. etcd measures the file, so that there space comes back only by
- * defragmentation.
+ * Sizes are bytes in use: pages freed by compaction do not count, and staged writes do. etcd
+ * measures the file size, so it only regains space through defragmentation.
  */
 import type { Logger, Meter } from '@quorate/base';
 import type { PutRequest, RequestOp, TxnRequest } from '@quorate/proto';
 
-/** The limit when none is given: 2 GiB. */
+/** Default quota: 2 GiB. */
 export const defaultQuotaBytes: number = 2 * 1024 ** 3;
-/** Above this the limit is granted with a warning: 8 GiB. */
+/** Recommended maximum quota: 8 GiB. A larger value is accepted with a warning. */
 export const recommendedQuotaBytesMax: number = 8 * 1024 ** 3;
 
-/** Charged for a put besides its key and value, for the record around them. */
+/** Record overhead charged for a put in addition to its key and value. */
 const putOverheadBytes = 256;
 
 /** Cost of granting a lease. */
@@ -31,20 +28,20 @@ export function putCost(put: PutRequest): number {
 }
 
 /**
- * Cost of a transaction: the puts of its dearer branch, whichever will be taken, nested
- * transactions alike.
+ * Returns the cost of a transaction: the puts of its more expensive branch, including nested
+ * transactions.
  */
 export function txnCost(txn: TxnRequest): number {
   return Math.max(branchCost(txn.success), branchCost(txn.failure));
 }
 
-/** How near the limit is. */
+/** How close the store is to its quota. */
 export type QuotaPressure = 'none' | 'high' | 'critical' | 'exceeded';
 
-/** Parts of the limit from which on {@link Quota.pressure} is `high` and `critical`. */
+/** Fractions of the quota at which {@link Quota.pressure} becomes `high` and `critical`. */
 export const pressureFractions = { high: 0.8, critical: 0.9 } as const;
 
-/** Part of the limit up to which there is room: see {@link Quota.hasRoom}. */
+/** Fraction of the quota up to which {@link Quota.hasHeadroom} is true. */
 const roomFraction = 0.95;
 
 export interface QuotaOptions {
@@ -54,12 +51,12 @@ export interface QuotaOptions {
   readonly meter: Meter;
 }
 
-/** The limit of one member. */
+/** The space quota of one member. */
 export class Quota {
-  /** The limit in force; 0 when there is none. */
+  /** The effective limit, or 0 if the quota is disabled. */
   readonly limitBytes: number;
 
-  /** Logs what limit it is, with a warning when it is none or beyond the recommended. */
+  /** Logs the limit, with a warning if it is disabled or above the recommended maximum. */
   constructor({ limitBytes, logger, meter }: QuotaOptions) {
     this.limitBytes = limitBytes < 0 ? 0 : limitBytes === 0 ? defaultQuotaBytes : limitBytes;
     if (limitBytes < 0) {
@@ -74,24 +71,24 @@ export class Quota {
   }
 
   /**
-   * Whether something of `cost` fits on top of `sizeBytes`, the bytes in use and staged. What costs
-   * nothing always fits.
+   * Returns whether a request of `cost` bytes fits, given `sizeBytes` used and staged. Zero-cost
+   * requests always fit.
    */
   allows(cost: number, sizeBytes: number): boolean {
     return cost === 0 || this.limitBytes === 0 || sizeBytes + cost < this.limitBytes;
   }
 
   /**
-   * Whether so much is free that a lack of space is over, and that there is no need yet to prevent
-   * one: a twentieth of the limit.
+   * Returns whether at least 5% of the quota is free, which is enough to consider a space shortage
+   * resolved and not imminent.
    */
   hasRoom(sizeBytes: number): boolean {
     return this.limitBytes === 0 || sizeBytes <= roomFraction * this.limitBytes;
   }
 
   /**
-   * How near `sizeBytes` is to the limit: what health and metrics say long before writes are
-   * refused.
+   * Classifies how close `sizeBytes` is to the limit, so that health checks and metrics can warn
+   * before writes are rejected.
    */
   pressure(sizeBytes: number): QuotaPressure {
     if (this.limitBytes === 0) return 'none';

@@ -4,7 +4,7 @@ import { excessOf } from './history-limit.ts';
 
 const limit = { countMax: 1_000, sizeBytesMax: 50_000 };
 
-test('history within both limits stays, and half of a limit when it is beyond one', () => {
+test('keeps history within both limits, and cuts it to half of an exceeded limit', () => {
   expect(excessOf({ count: 0, sizeBytes: 0 }, limit)).toBe(0);
   expect(excessOf({ count: 1_000, sizeBytes: 50_000 }, limit)).toBe(0);
   expect(excessOf({ count: 1_200, sizeBytes: 10 }, limit)).toBe(700);
@@ -12,7 +12,7 @@ test('history within both limits stays, and half of a limit when it is beyond on
   expect(excessOf({ count: 4_000, sizeBytes: 100_000 }, limit)).toBe(3_500);
 });
 
-test('of versions of one size, what is left keeps to the limit, and is not much less than half of it', () => {
+test('with equal-sized versions, the remainder is within the limit and close to half of it', () => {
   const size = fc.record({ count: fc.integer({ min: 1, max: 10_000_000 }), each: fc.integer({ min: 1, max: 5_000 }) });
   fc.assert(
     fc.property(size, ({ count, each }) => {
