@@ -20,7 +20,7 @@ export interface FormingSettings {
   readonly expected: number;
   /** `--rejoin-after-data-loss`: whether it takes the place of its former self. */
   readonly rejoins: boolean;
-  /** The initial members are listed in `--initial-cluster`, so the cluster ID follows etcd's rule. */
+  /** `--initial-cluster` lists the initial members, so the cluster ID follows etcd's rule. */
   readonly isStatic?: boolean;
 }
 

@@ -22,7 +22,7 @@ function formingCluster(seed: number, isStatic = false) {
   return { cluster, machine };
 }
 
-/** Runs until `isDone`, while `held` take part in the agreement but crash before they write a WAL. */
+/** Runs until `isDone`. The `held` members agree, but crash before they write a WAL. */
 async function holdBack(cluster: SimCluster, held: readonly SimMember[], isDone: () => boolean): Promise<void> {
   const step = (): boolean => {
     for (const member of held.filter(({ alive }) => !alive)) {

@@ -53,8 +53,8 @@ export class PinnedDirectory {
   }
 
   /**
-   * Treats this directory as replaced when its subdirectory `name` is, which may be a mount point of
-   * its own. A subdirectory that does not exist yet is pinned by the first check that finds it.
+   * Treats this directory as replaced when its subdirectory `name` is, which may be a separate
+   * mount point. A subdirectory that does not exist yet is pinned by the first check that finds it.
    */
   watchSubdirectory(name: string): void {
     if (!this.#subdirectories.has(name)) this.#subdirectories.set(name, this.#pinIfPresent(name));
