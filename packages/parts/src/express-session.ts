@@ -46,14 +46,16 @@ export class SessionStore extends Store {
     callBack(this.#sessions.touch(id, session), callback);
   }
 
-  /** Destroys a session. Writes to its id, as from a request in flight, are ignored for 24 hours. */
+  /**
+   * Destroys a session. Writes to its id, as from a request in flight, are ignored for 24 hours.
+   */
   destroy(id: string, callback?: Callback<void>): void {
     callBack(this.#sessions.delete(id), callback);
   }
 
   /**
-   * Logs a user out everywhere: destroys every stored session for which `userOf` returned `user`, and
-   * returns their number. A request in flight cannot restore such a session.
+   * Logs a user out everywhere: destroys every stored session for which `userOf` returned `user`,
+   * and returns their number. A request in flight cannot restore such a session.
    */
   endSessionsOf(user: string | number, limits?: Limits): Promise<number> {
     return this.#sessions.endSessionsOf(user, limits);

@@ -2,7 +2,7 @@
  * The exports for programs that are only clients: a module of its own, so that they do not load the
  * server.
  */
-export { h2ClientContext, h2ConnectOptions } from '@quorate/rpc/tls';
+
 export type {
   CallEnd,
   CallListener,
@@ -16,3 +16,4 @@ export type { RpcStatus } from './error-status.ts';
 export { connectH2 } from './h2/client/client-connection.ts';
 export { type H2Limits, h2Limits } from './h2/connection-limits.ts';
 export { HostNames } from './host-names.ts';
+export { h2ClientContext, h2ConnectOptions } from './tls/index.ts';

@@ -18,5 +18,7 @@ export interface Found<Value> {
 
 /** Marks a value that was loaded during an outage. It is kept in memory until it expires. */
 export const offlineRevision = 0;
-/** Marks a value that the cluster did not store. No event would invalidate it, so it is not kept. */
+/**
+ * Marks a value that the cluster did not store. No event would invalidate it, so it is not kept.
+ */
 export const unstoredRevision = -1;

@@ -20,7 +20,9 @@ export type UserId = string | number;
 /** Options of a session store. */
 // biome-ignore lint/suspicious/noExplicitAny: applications declare the fields of their sessions.
 export interface SessionStoreOptions<Session = any> extends Pick<CallOptions, 'retry' | 'timeoutMs'> {
-  /** Idle timeout in seconds for sessions whose cookie has no `maxAge`. Default: 86,400 (one day). */
+  /**
+   * Idle timeout in seconds for sessions whose cookie has no `maxAge`. Default: 86,400 (one day).
+   */
   readonly ttl?: number;
   /**
    * Returns the logged-in user, so that `endSessionsOf` finds the session. Return undefined, null
@@ -54,7 +56,9 @@ const tombstone = 'null';
 const tombstoneTtl = 86_400;
 const ended = 'ended';
 const ttlDefault = 86_400;
-/** `touch` skips the write within this fraction of the TTL, so sessions are kept that much longer. */
+/**
+ * `touch` skips the write within this fraction of the TTL, so sessions are kept that much longer.
+ */
 const touchSlack = 0.05;
 const lastWritesMax = 10_000;
 
