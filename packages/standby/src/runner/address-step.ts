@@ -16,7 +16,7 @@ interface InterfaceAddress {
 }
 
 /**
- * Names the scripts' arguments. Names the scripts' arguments. `shared` is `true` if the host has its own address in a network
+ * Names the scripts' arguments. `shared` is `true` if the host has its own address in a network
  * that contains the whole subnet.
  */
 const prelude = `address=$1 prefix=$2 device=$3 shared=$4
