@@ -13,6 +13,7 @@ import {
   readFileSync,
   rmSync,
   statSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -287,8 +288,15 @@ describe('in a folder made as README says', needs('mkdir'), () => {
         await db.close();
       });`;
     writeFileSync(join(app, 'standalone.mjs'), source);
-    // Outside the application, where no node_modules can be found.
-    const output = { file: join(folder, format === 'es' ? 'bundle.mjs' : 'bundle.cjs'), format, codeSplitting: false };
+    // Deployed outside the application, with no package but lmdb.
+    const deployed = join(folder, `deployed-${format}`);
+    mkdirSync(join(deployed, 'node_modules'), { recursive: true });
+    symlinkSync(join(app, 'node_modules', 'lmdb'), join(deployed, 'node_modules', 'lmdb'), 'junction');
+    const output = {
+      file: join(deployed, format === 'es' ? 'bundle.mjs' : 'bundle.cjs'),
+      format,
+      codeSplitting: false,
+    };
     await build({
       input: join(app, 'standalone.mjs'),
       platform: 'node',
@@ -296,7 +304,7 @@ describe('in a folder made as README says', needs('mkdir'), () => {
       output,
       logLevel: 'silent',
     });
-    expect(node(folder, output.file)).toMatchObject({ status: 0, stderr: '', stdout: '200 ada\n' });
+    expect(node(deployed, output.file)).toMatchObject({ status: 0, stderr: '', stdout: '200 ada\n' });
   });
 
   test('every program of examples/ does what it says', async () => {
