@@ -45,7 +45,7 @@ test('the data of kvd 0.1.0 open whole, and only an alarm without a reason is re
   expect(alarm).toHaveLength(1);
   before.delete(alarm[0]!);
   // Alone in its cluster, the member raises the cluster version and marks the legacy history.
-  before.set('4 clusterVersion', Buffer.from('3.7.0+history').toString('hex'));
+  before.set('4 clusterVersion', Buffer.from('3.7.0-history').toString('hex'));
   expect(after).toEqual(before);
   expect(readdirSync(join(directory, 'wal')).filter((name) => name.endsWith('.wal'))).toEqual([segment.slice(4)]);
   const log = readFileSync(join(directory, segment));

@@ -121,9 +121,9 @@ test('the cluster version is kept', () => {
 test.each([
   [undefined, '3.7.0', false],
   ['3.7.0', '3.8.0', false],
-  ['3.6.0', '3.7.0+history', true],
-  ['3.7.0+history+kvd.0.2.0', '3.8.0+history', true],
-  ['3.7.0+history', '3.6.0', true],
+  ['3.6.0', '3.7.0-history', true],
+  ['3.7.0-history+kvd.0.2.0', '3.8.0-history', true],
+  ['3.7.0-history', '3.6.0', true],
 ])('carries legacy history from cluster version %s to %s', (from, to, hasLegacyHistory) => {
   if (from !== undefined) members.setClusterVersion(from);
   const clusterVersion = to.slice(0, 5);

@@ -17,8 +17,8 @@
  * know the second. Where the two differ, such a member was given entries that it passed over: its
  * store lacks what they changed, and is damaged.
  *
- * A cluster upgraded from a release before 0.5.0 has `+history` after its version: `3.7.0+history`.
- * Every release replicates that as semver build metadata, so it needs no feature gate.
+ * A cluster upgraded from a release before 0.5.0 has `-history` after its version: `3.7.0-history`.
+ * Every release parses and replicates that as a semver prerelease tag, so it needs no feature gate.
  */
 import { type Backend, type Bucket, buckets, type Row, refuseOldMembers } from '@quorate/backend';
 import { CorruptionError, formatId, type MemberId, parseId, UnsupportedError, unreachable } from '@quorate/base';
@@ -33,7 +33,7 @@ export const neededVersionKey = 'neededVersion';
  * versions are compared.
  */
 const neededMark = '+kvd.';
-const historyMark = '+history';
+const historyMark = '-history';
 /** Releases before 0.5.0 identify as etcd 3.6, so their clusters never reach this version. */
 const compactingVersion = '3.7.0';
 const downgradeKey = 'downgrade';

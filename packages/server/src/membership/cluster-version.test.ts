@@ -75,7 +75,7 @@ test('marks legacy history that is found only by replaying the log after a crash
   Object.assign(members, { clusterVersion: '3.6.0', hasLegacyHistory: true });
   core.appliedIndex = 5;
   tick();
-  expect(applied()).toEqual(['3.7.0+history in term 7']);
+  expect(applied()).toEqual(['3.7.0-history in term 7']);
 });
 
 test('only the leader decides the version of the cluster', () => {
