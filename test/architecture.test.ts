@@ -7,6 +7,7 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
+import { cyclesOf, importGraph } from './support/import-graph.ts';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 /**
@@ -186,6 +187,37 @@ describe('packages', () => {
     expect(users.filter((source) => !source.isTest).map((source) => source.path)).toEqual([
       'packages/backend/src/lmdb/lmdb-backend.ts',
     ]);
+  });
+});
+
+describe('import cycles', () => {
+  const exempt = [
+    'backup',
+    'client',
+    'dashboard',
+    'kvd',
+    'mvcc',
+    'parts',
+    'proto',
+    'quorate',
+    'raft',
+    'rpc',
+    'server',
+    'standby',
+  ];
+
+  test.each(packageNames.filter((name) => !exempt.includes(name)))('%s has none between files or folders', (name) => {
+    expect(cyclesOf(importGraph(join(root, 'packages', name, 'src')))).toEqual([]);
+  });
+
+  test('are found between files, and between folders whose files have none', () => {
+    const cycles = cyclesOf([
+      ['a/one.ts', 'a/two.ts'],
+      ['a/two.ts', 'a/one.ts'],
+      ['b/one.ts', 'top.ts'],
+      ['top.ts', 'b/two.ts'],
+    ]);
+    expect(cycles).toEqual(['a/one.ts → a/two.ts, a/two.ts → a/one.ts', 'b/one.ts → top.ts, top.ts → b/two.ts']);
   });
 });
 
