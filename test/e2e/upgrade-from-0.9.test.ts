@@ -45,7 +45,7 @@ async function contentsOf(db: Quorate, oldRevision: number) {
 test('a data directory opens whole, after a clean stop and after a crash', withHistory, async () => {
   const directory = temporaryDirectory();
   const [stopped, crashed] = [join(directory, 'stopped'), join(directory, 'crashed')];
-  // Small segments, so that the WAL has several; rare commits, so that a crash leaves writes in it alone.
+  // Several WAL segments, and rare commits so that a crash leaves the store behind the WAL.
   const tuning = {
     walSegmentBytes: 64 * 1024,
     backendBatchIntervalMs: 60_000,
