@@ -16,10 +16,10 @@ import { bytes, del, get, op, put, txn } from './testing/requests.ts';
 const alarm = { memberID: 5n, alarm: AlarmType.NOSPACE };
 const activate = AlarmRequest.create({ ...alarm, action: AlarmRequestAlarmAction.ACTIVATE });
 
-/** A value whose cost alone would be noticed. */
+/** A value large enough that its cost is significant. */
 const heavy = 'x'.repeat(1000);
 
-/** What `backend-applier.test.ts` has no example of. */
+/** Cases that `backend-applier.test.ts` does not cover. */
 const requests: Record<string, Partial<InternalRaftRequest>> = {
   'txn that puts': { txn: txn(op.put('a')) },
   'txn that puts in the branch not taken': {
@@ -44,7 +44,7 @@ function verdict(applier: Applier, fields: Partial<InternalRaftRequest>): string
   }
 }
 
-describe('what each alarm refuses, and what it lets pass', () => {
+describe('requests that each alarm rejects and allows', () => {
   test.each(Object.keys(requests))('%s', (name) => {
     const request = requests[name]!;
     const noSpace = new AlarmGuard(lets, standing(AlarmType.NOSPACE));
@@ -58,12 +58,12 @@ describe('what each alarm refuses, and what it lets pass', () => {
   });
 });
 
-test('under both alarms a put is answered as corrupt', () => {
+test('a put fails with corrupt when both alarms are active', () => {
   const both = new AlarmGuard(lets, standing(AlarmType.NOSPACE, AlarmType.CORRUPT));
   expect(verdict(both, { put: put('a') })).toBe('corrupt');
 });
 
-test('an alarm of any member counts, from the entry that raises it until the one that takes it back', async () => {
+test('an alarm from any member applies from the entry that raises it until it is disarmed', async () => {
   const machine = await Machine.open();
   const deactivate = AlarmRequest.create({ ...alarm, action: AlarmRequestAlarmAction.DEACTIVATE });
   machine.do({ put: put('a') });
@@ -76,7 +76,7 @@ test('an alarm of any member counts, from the entry that raises it until the one
   machine.do({ put: put('a') });
 });
 
-test('the alarm comes before what else is wrong with a put, as in etcd', async () => {
+test('the alarm error takes precedence over other put errors, as in etcd', async () => {
   const machine = await Machine.open({ leases: knownLeases });
   machine.do({ alarm: activate });
   expect(machine.propose({ put: put('missing', '', { ignoreValue: true, lease: 99n }) })).toEqual(
@@ -84,7 +84,7 @@ test('the alarm comes before what else is wrong with a put, as in etcd', async (
   );
 });
 
-test('the size of a member plays no part in what it applies', async () => {
+test('a member’s database size does not affect what it applies', async () => {
   const small = await Machine.open();
   const large = await Machine.open({ memberId: 1n });
   large.backend.sizeInUseBytes = () => 2 ** 50;
@@ -94,7 +94,7 @@ test('the size of a member plays no part in what it applies', async () => {
   expect(large.alarms.list()).toEqual([]);
 });
 
-test('a NOSPACE alarm survives a restart with everything it refuses', async () => {
+test('a NOSPACE alarm still rejects requests after a restart', async () => {
   const machine = await Machine.open();
   machine.do({ alarm: activate });
   machine.backend.commit();

@@ -1,10 +1,8 @@
 /**
- * Refuses requests while an alarm (NOSPACE, CORRUPT) is active; who raises them:
- * `server/src/state/space-gate.ts`, `server/src/corruption/corruption-monitor.ts`. Decided by the
- * replicated alarms alone, so all members refuse the same entries; how full a member's disk is
- * plays no part here (the edge measures that and raises the alarm). What each alarm refuses follows
- * from `cost` and `touchesData` in `request-kinds.ts`; both at once answer as CORRUPT. Plain ranges
- * and transactions that only read never come here.
+ * Rejects requests while a NOSPACE or CORRUPT alarm is active. The decision depends only on the
+ * replicated alarms, never on local disk usage, so all members reject the same entries. Each
+ * request kind's `cost` and `touchesData` determine which alarm applies, and CORRUPT takes
+ * precedence. Ranges and read-only transactions served outside the log bypass this guard.
  */
 import { AlarmType, type InternalRaftRequest, KvError } from '@quorate/proto';
 import type { AlarmBook, Applier, Outcome, Unfinished } from './applier.ts';

@@ -4,7 +4,7 @@ import { encodeOutcome } from './answer.ts';
 
 const headerPrefix = encodeHeaderPrefix({ clusterId: 0xcafe_f00d_0000_0001n, memberId: 7n, raftTerm: 3 });
 
-test('a put answers with the same message and bytes', () => {
+test('a put’s response message matches its encoded bytes', () => {
   const applied = encodeOutcome({ op: 'put', revision: 2 ** 40, prevKv: undefined }, headerPrefix);
   expect(applied.message).toEqual(PutResponse.decode(applied.response));
   expect(applied.message).toEqual(
@@ -14,7 +14,7 @@ test('a put answers with the same message and bytes', () => {
   );
 });
 
-test('one that brings the version before comes as bytes alone', () => {
+test('a put with prevKv returns only encoded bytes', () => {
   const prevKv = Buffer.from([0x0a, 1, 0x6b]);
   const applied = encodeOutcome({ op: 'put', revision: 5, prevKv }, headerPrefix);
   expect(applied.message).toBeUndefined();

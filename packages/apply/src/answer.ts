@@ -1,4 +1,4 @@
-/** Encodes the response to a request that was applied, with this member's header. */
+/** Encodes the response to an applied request, with this member's header. */
 import {
   encodeDeleteRangeResponse,
   encodeHeaderResponse,
@@ -12,31 +12,27 @@ import {
 } from '@quorate/proto';
 import type { Outcome } from './applier.ts';
 
-/** A request that was carried out. */
+/** The result of a successfully applied request. */
 export interface Applied {
   /** Encoded response message, header included. */
   readonly response: Buffer;
   /**
-   * The same message for callers without a wire between; undefined where it is put together from
-   * stored bytes.
+   * The response as an object, for in-process callers. Undefined if it is assembled from stored
+   * bytes.
    */
   readonly message?: unknown;
-  /** The revision in its header. */
+  /** The revision in the response header. */
   readonly revision: number;
   /**
-   * Of a compaction only: settles when this member has removed what the compaction forgets (see
-   * mvcc's Compaction).
+   * Set for compactions only. Settles when this member has physically removed the compacted rows.
    */
   readonly physical: Promise<void> | undefined;
 }
 
-/** The answer to a caller: the response, or the reason for the refusal. */
+/** The result for a caller: a response, or the error that rejected the request. */
 export type ApplyResult = Applied | KvError;
 
-/**
- * A put that answers with nothing but a header: made into what its caller takes, bytes or a
- * message.
- */
+/** A put response with only a header, built lazily as bytes or as a message. */
 class AppliedPut implements Applied {
   readonly revision: number;
   readonly physical = undefined;
@@ -59,7 +55,7 @@ class AppliedPut implements Applied {
   }
 }
 
-/** Encodes an outcome; that of a plain put is encoded when it is sent. */
+/** Encodes an outcome as a response. Encoding of a plain put is deferred until it is sent. */
 export function encodeOutcome(outcome: Outcome, headerPrefix: HeaderPrefix): Applied {
   if (outcome.op === 'put' && outcome.prevKv === undefined) return new AppliedPut(outcome.revision, headerPrefix);
   const physical = outcome.op === 'compaction' ? outcome.physical : undefined;
@@ -84,7 +80,7 @@ function encodeResponse(outcome: Outcome, headerPrefix: HeaderPrefix): Buffer {
       return encodeTxnResponse({ headerPrefix, revision, succeeded, responses });
     }
     case 'message':
-      // Fields of a message may be encoded apart and joined.
+      // Protobuf fields can be encoded separately and concatenated.
       return Buffer.concat([encodeHeaderResponse({ headerPrefix, revision }), outcome.encode()]);
     default:
       return encodeHeaderResponse({ headerPrefix, revision });

@@ -1,49 +1,47 @@
 /**
- * The interfaces of appliers, which carry out committed requests; the work itself is in
- * `backend-applier.ts`. Appliers are wrapped around each other: guards outside, the one that works
- * on the state innermost. The rule for all of them: the outcome is a function of the replicated
- * state and the request, never of time, configuration, or whether a caller of this member waits for
- * the answer.
+ * Interfaces of the appliers that execute committed requests. Appliers are decorators: guards wrap
+ * the one that changes the state. An outcome must depend only on the replicated state and the
+ * request, never on time, configuration or whether a local caller is waiting.
  */
 import type { Key, LeaseId, Steps } from '@quorate/base';
 import type { Compaction, ReadTxn, WriteTxn } from '@quorate/mvcc';
 import type { AlarmMember, Codec, InternalRaftRequest, OpParts } from '@quorate/proto';
 
-/** The effects of a request, as far as an answer needs them. */
+/** The result of a request, with the data needed to build its response. */
 export type Outcome =
   | OpParts
   | { readonly op: 'compaction'; readonly revision: number; readonly physical: Promise<void> }
-  /** The response; its header is added when a caller gets it. */
+  /** A response message, whose header is added on delivery. */
   | { readonly op: 'message'; readonly revision: number; readonly encode: () => Buffer }
-  /** Done; there is nothing to tell but the revision. */
+  /** A result that consists only of the revision. */
   | { readonly op: 'done'; readonly revision: number };
 
-/** An outcome with the fields of a response. */
+/** Creates an outcome from the fields of a response message. */
 export function messageOutcome<T>(revision: number, codec: Codec<T>, fields: Partial<T>): Outcome {
   return { op: 'message', revision, encode: () => codec.encode(codec.create(fields)) };
 }
 
 /**
- * A long request under way: its outcome is known after the last step. Nothing else may be applied
- * before.
+ * A long-running request whose outcome is known after its last step. No other request may be
+ * applied until then.
  */
 export interface Unfinished {
   readonly op: 'steps';
-  /** May throw what {@link Applier.apply} may. */
+  /** The remaining steps, which may throw the same errors as {@link Applier.apply}. */
   readonly steps: Steps<Outcome>;
 }
 
-/** Carries requests out. */
+/** Executes committed requests. */
 export interface Applier {
   /**
-   * Throws KvError when the request is refused, having changed nothing then; any other error means
-   * the state can no longer be trusted. With `answered` false no caller waits for the outcome:
-   * reads that only feed the answer may be left out, and with them their parts of the outcome.
+   * Applies a request. If it is rejected, throws KvError without changing anything; any other error
+   * means that the state can no longer be trusted. When `hasCaller` is false, reads that only serve
+   * the response may be skipped and omitted from the outcome.
    */
   apply(request: InternalRaftRequest, answered: boolean): Outcome | Unfinished;
 }
 
-/** The part of the store that is replicated: what appliers read and write. */
+/** The replicated key-value store that appliers read and write. */
 export interface ReplicatedStore {
   readonly currentRevision: number;
   read(): ReadTxn;
@@ -51,31 +49,31 @@ export interface ReplicatedStore {
   compact(revision: number): Compaction;
 }
 
-/** Which leases exist. */
+/** Checks whether a lease exists. */
 export interface LeaseLookup {
   has(lease: LeaseId): boolean;
 }
 
-/** The leases there are, and how they change; all of it replicated. Seconds throughout. */
+/** The replicated set of leases. All TTLs are in seconds. */
 export interface LeaseTable extends LeaseLookup {
-  /** Throws KvError leaseNotFound (for no id), leaseTtlTooLarge, leaseExist. */
+  /** Adds a lease. Throws KvError leaseNotFound (for id 0), leaseTtlTooLarge or leaseExist. */
   grant(lease: LeaseId, ttl: number): void;
-  /** The keys attached, in no order, for the caller to change. Throws KvError leaseNotFound. */
+  /** Returns a new, unsorted array of the attached keys. Throws KvError leaseNotFound. */
   attachedTo(lease: LeaseId): Key[];
   /** Removes a lease without keys. Throws KvError leaseNotFound. */
   revoke(lease: LeaseId): void;
-  /** Notes what is left of a lease; 0: it was renewed. A lease that is gone is passed over. */
+  /** Records a lease's remaining TTL, or clears its checkpoint if 0. Unknown leases are ignored. */
   checkpoint(lease: LeaseId, remainingTtl: number): void;
 }
 
-/** The alarms that stand, and how they change; all of it replicated. */
+/** The replicated set of active alarms. */
 export interface AlarmBook {
-  /** Whether any member raised an alarm of this type (a number of AlarmType). */
+  /** Returns whether any member raised an alarm of this AlarmType. */
   any(type: number): boolean;
   /** Alarms of one type, or all of them for NONE. */
   list(type?: number): AlarmMember[];
-  /** Returns the alarm as it stands now, raised before or not. */
+  /** Raises an alarm and returns it, even if it was already active. */
   activate(memberId: bigint, type: number): AlarmMember | undefined;
-  /** Returns the alarm taken back; undefined when there was none. */
+  /** Disarms an alarm and returns it, or undefined if it was not active. */
   deactivate(memberId: bigint, type: number): AlarmMember | undefined;
 }

@@ -1,6 +1,6 @@
 /**
- * Wraps the appliers around each other, in etcd's order: alarms outside permissions outside the
- * state, and the measurement of time outermost.
+ * Builds the applier chain in etcd's order. From the outside in: metrics, alarms, authorization and
+ * the backend applier.
  */
 import type { Clock, Meter } from '@quorate/base';
 import { AlarmGuard } from './alarm-guard.ts';
@@ -9,8 +9,8 @@ import { BackendApplier, type ReplicatedState } from './backend-applier.ts';
 import { MeteredApplier } from './metered-applier.ts';
 
 /**
- * The chain that applies requests to `state`, long ones in steps of about `keysMax` keys; `clock`
- * and `meter` only tell how long that took.
+ * Returns the chain that applies requests to `state`, splitting long ones into steps of about
+ * `keysMax` keys. `clock` and `meter` are only used for metrics.
  */
 export function buildApplyChain(
   state: ReplicatedState & AuthApplierOptions,

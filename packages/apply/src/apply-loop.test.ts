@@ -43,19 +43,19 @@ const { ENTRY_NORMAL, ENTRY_CONF_CHANGE, ENTRY_CONF_CHANGE_V2 } = EntryType;
 const { CONF_CHANGE_ADD_NODE, CONF_CHANGE_ADD_LEARNER_NODE, CONF_CHANGE_REMOVE_NODE, CONF_CHANGE_UPDATE_NODE } =
   ConfChangeType;
 
-/** One of every kind of entry, accepted and refused. */
+/** One example of every entry kind, both accepted and rejected. */
 const kinds: Record<string, { readonly type: number; readonly data: Buffer }> = {
   'an empty entry': { type: ENTRY_NORMAL, data: Buffer.alloc(0) },
   'a put': { type: ENTRY_NORMAL, data: request({ put: put('a') }) },
-  'a refused put': { type: ENTRY_NORMAL, data: request({ put: put('a', '', { lease: 99n }) }) },
+  'a rejected put': { type: ENTRY_NORMAL, data: request({ put: put('a', '', { lease: 99n }) }) },
   'a delete that matches nothing': { type: ENTRY_NORMAL, data: request({ deleteRange: del('x') }) },
   'a transaction': { type: ENTRY_NORMAL, data: request({ txn: txn(op.put('a'), op.get('a')) }) },
   'a read-only transaction': { type: ENTRY_NORMAL, data: request({ txn: txn(op.get('a')) }) },
-  'a refused transaction': { type: ENTRY_NORMAL, data: request({ txn: txn(op.get('a', '', { revision: 99 })) }) },
+  'a rejected transaction': { type: ENTRY_NORMAL, data: request({ txn: txn(op.get('a', '', { revision: 99 })) }) },
   'a range': { type: ENTRY_NORMAL, data: request({ range: get('a') }) },
   'a compaction': { type: ENTRY_NORMAL, data: request({ compaction: { revision: 1, physical: false } }) },
-  'a refused compaction': { type: ENTRY_NORMAL, data: request({ compaction: { revision: 99, physical: false } }) },
-  'a list of alarms': { type: ENTRY_NORMAL, data: request({ alarm: AlarmRequest.create() }) },
+  'a rejected compaction': { type: ENTRY_NORMAL, data: request({ compaction: { revision: 99, physical: false } }) },
+  'an alarm list request': { type: ENTRY_NORMAL, data: request({ alarm: AlarmRequest.create() }) },
   'an alarm': {
     type: ENTRY_NORMAL,
     data: request({ alarm: AlarmRequest.create({ action: 1, memberID: 1n, alarm: 1 }) }),
@@ -70,30 +70,30 @@ const kinds: Record<string, { readonly type: number; readonly data: Buffer }> = 
     data: InternalRaftRequest.encode(InternalRaftRequest.create({ put: put('a') })),
   },
   'a new member': { type: ENTRY_CONF_CHANGE, data: confChange(CONF_CHANGE_ADD_NODE, 7n) },
-  'a refused removal': { type: ENTRY_CONF_CHANGE, data: confChange(CONF_CHANGE_REMOVE_NODE, 9n) },
-  'the end of a joint configuration': { type: ENTRY_CONF_CHANGE_V2, data: Buffer.alloc(0) },
+  'a rejected removal': { type: ENTRY_CONF_CHANGE, data: confChange(CONF_CHANGE_REMOVE_NODE, 9n) },
+  'leaving a joint configuration': { type: ENTRY_CONF_CHANGE_V2, data: Buffer.alloc(0) },
 };
 
-/** Field `number` with the value 1, behind a message. */
+/** Appends field `number` with the value 1 to an encoded message. */
 const withField = (message: Buffer, number: number): Buffer => {
   const writer = new Writer(sizeUint32(number * 8) + 1);
   writer.uint32(number * 8);
   writer.byte(1);
   return Buffer.concat([message, writer.finish()]);
 };
-/** A message as field `number` of a request that has nothing else but a header. */
+/** Builds a request with only a header and a message as field `number`. */
 const nested = (number: number, message: Buffer): Buffer =>
   Buffer.concat([request({}), Buffer.from([number * 8 + 2, message.length]), message]);
 
-/** Entries that members of this version never propose, with the error that they cause. */
+/** Entries that this version never proposes, with the expected errors. */
 const later: Record<string, { readonly type?: number; readonly data: Buffer; readonly said: string }> = {
-  'no kind at all': { data: request({}), said: 'a log entry that asks for nothing known' },
+  'a request with no kind': { data: request({}), said: 'a log entry that asks for nothing known' },
   'an unknown kind': { data: withField(request({}), 1100), said: 'a log entry with the unknown field 1100' },
   'an unknown field of a delete': {
     data: nested(5, withField(DeleteRangeRequest.encode(del('a')), 9)),
     said: 'a log entry with the unknown field deleteRange.9',
   },
-  'an unknown field of a put behind one that is known': {
+  'an unknown field after a known one in a put': {
     data: nested(4, withField(PutRequest.encode(put('a')), 12)),
     said: 'a log entry with the unknown field put.12',
   },
@@ -109,15 +109,15 @@ const later: Record<string, { readonly type?: number; readonly data: Buffer; rea
     ),
     said: 'a log entry with the unknown field 20',
   },
-  'two configuration changes at once': {
+  'two configuration changes in one entry': {
     type: ENTRY_CONF_CHANGE_V2,
     data: ConfChangeV2.encode(ConfChangeV2.create({ changes: [7n, 8n].map((nodeId) => ({ type: 0, nodeId })) })),
     said: 'several configuration changes in one log entry',
   },
-  'an unknown type of entry': { type: 3, data: Buffer.alloc(0), said: 'a log entry of the unknown type 3' },
+  'an unknown entry type': { type: 3, data: Buffer.alloc(0), said: 'a log entry of the unknown type 3' },
 };
 
-describe('what only a later version knows ends the member, which stands before it', () => {
+describe('an entry from a newer version stops the member before it is applied', () => {
   test.each(Object.keys(later))('%s', async (name) => {
     const machine = await Machine.open();
     machine.do({ put: put('before') });
@@ -136,7 +136,7 @@ describe('what only a later version knows ends the member, which stands before i
   });
 });
 
-describe('every kind of entry moves the consistent index by exactly one', () => {
+describe('every entry kind advances the consistent index by exactly one', () => {
   test.each(Object.keys(kinds))('%s', async (name) => {
     const machine = await Machine.open();
     machine.do({ put: put('before') });
@@ -146,7 +146,7 @@ describe('every kind of entry moves the consistent index by exactly one', () => 
     expect(readConsistentIndex(machine.backend)).toMatchObject({ index: 2, term: 5 });
   });
 
-  test('every kind of entry moves the consistent index by exactly one, in any order', async () => {
+  test('advances the consistent index by exactly one per entry, in any order', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(fc.constantFrom(...Object.values(kinds))), async (log) => {
         const machine = await Machine.open();
@@ -159,7 +159,7 @@ describe('every kind of entry moves the consistent index by exactly one', () => 
 });
 
 describe('order', () => {
-  test('what is applied already is skipped, once and in one call', async () => {
+  test('skips entries that are already applied', async () => {
     const machine = await Machine.open();
     const log = ['a', 'b', 'c'].map((key, i) => entry(i + 1, request({ put: put(key) })));
     machine.loop.apply(log.slice(0, 2));
@@ -174,7 +174,7 @@ describe('order', () => {
     expect(() => machine.loop.apply([entry(2, request({ put: put('a') }))])).toThrow(FatalError);
   });
 
-  test('a term that goes back is an error', async () => {
+  test('a decreasing term is an error', async () => {
     const machine = await Machine.open();
     machine.loop.apply([entry(1, Buffer.alloc(0), ENTRY_NORMAL, 4)]);
     expect(() => machine.loop.apply([entry(2, Buffer.alloc(0), ENTRY_NORMAL, 3)])).toThrow(FatalError);
@@ -182,7 +182,7 @@ describe('order', () => {
 });
 
 describe('answers', () => {
-  test('answers go only to proposals of this member, under their id, in order, with this member’s header', async () => {
+  test('responds only to local proposals, by request id, in order and with the local header', async () => {
     const machine = await Machine.open({ memberId: 1n });
     machine.loop.apply([
       entry(1, request({ put: put('a') }, { id: 11, proposer: 2n })),
@@ -202,7 +202,7 @@ describe('answers', () => {
     expect(refused).toEqual(new KvError('leaseNotFound'));
   });
 
-  test('when the caller is told, the entry is whole and can be committed', async () => {
+  test('an entry is fully staged before its caller gets the response', async () => {
     const machine = await Machine.open();
     const set = machine.results.set.bind(machine.results);
     machine.results.set = (id, result) => {
@@ -223,7 +223,7 @@ describe('configuration changes', () => {
   const change = (machine: Machine, type: number, id: bigint, record: Partial<MemberRecord> = {}): void =>
     void machine.loop.apply([machine.nextEntry(confChange(type, id, record), ENTRY_CONF_CHANGE)]);
 
-  test('configuration changes reach the members, then raft, and the configuration is stored with the index', async () => {
+  test('update the member list, then Raft, and store the configuration with the index', async () => {
     const machine = await open();
     expect(machine.members.list().map((member) => member.id)).toEqual([1n, 2n]);
     expect(machine.confChanges).toEqual([1, 2]);
@@ -232,7 +232,7 @@ describe('configuration changes', () => {
     expect(readConsistentIndex(machine.backend)).toMatchObject({ index: 2, confState: { voters: [1n, 2n] } });
   });
 
-  test('configuration changes are answered to their proposer once, with what came of them, on every application', async () => {
+  test('return their result to the proposer once per application', async () => {
     const machine = await Machine.open({ memberId: 1n });
     const added = (index: number, id: bigint, change: { requestId: number; proposer: bigint }): Entry => {
       const record = MemberRecord.create({ id, proposer: change.proposer, peerUrls: [`http://m${id}`] });
@@ -253,7 +253,7 @@ describe('configuration changes', () => {
     expect(machine.results.size).toBe(2);
   });
 
-  test('configuration changes keep of a member only what it is', async () => {
+  test('store only a member’s persistent fields', async () => {
     const machine = await open();
     change(machine, CONF_CHANGE_ADD_LEARNER_NODE, 3n, {
       peerUrls: ['http://m3'],
@@ -268,7 +268,7 @@ describe('configuration changes', () => {
     );
   });
 
-  test('configuration changes add a learner, promote it, move it, remove it', async () => {
+  test('add, promote, update and remove a learner', async () => {
     const machine = await open();
     change(machine, CONF_CHANGE_ADD_LEARNER_NODE, 3n, { peerUrls: ['http://m3'] });
     expect(machine.members.get(3n)).toMatchObject({ isLearner: true });
@@ -281,7 +281,7 @@ describe('configuration changes', () => {
     expect(machine.confChanges).toHaveLength(6);
   });
 
-  test('configuration changes against the rules are unknown to raft and change nothing', async () => {
+  test('that are invalid never reach Raft and change nothing', async () => {
     const machine = await open();
     const before = machine.describe().split('\n').slice(1);
     change(machine, CONF_CHANGE_ADD_NODE, 3n, { peerUrls: ['http://m2'] });
@@ -292,14 +292,14 @@ describe('configuration changes', () => {
     expect(machine.membersChangedCount).toBe(2);
   });
 
-  test('configuration changes are told of, and so is what a member says of itself', async () => {
+  test('trigger membersChanged, as do member attribute updates', async () => {
     const machine = await open();
     machine.do({ memberAttributesSet: MemberAttributesSet.create({ memberId: 1n, name: 'm1', incarnation: 7n }) });
     expect(machine.membersChangedCount).toBe(3);
     expect(machine.members.incarnationOf(1n)).toBe(7n);
   });
 
-  test('configuration changes in the general form mean the same; one without a description knows the id only', async () => {
+  test('work in V2 form, and use only the id when there is no context', async () => {
     const machine = await open();
     const v2 = (fields: Partial<ConfChangeV2>): void =>
       void machine.loop.apply([
@@ -311,21 +311,21 @@ describe('configuration changes', () => {
     expect(machine.confChanges).toEqual([1, 2, 3, 4]);
   });
 
-  test('configuration changes that describe another member are damage', async () => {
+  test('whose context describes another member are corruption', async () => {
     const machine = await open();
     expect(() => change(machine, CONF_CHANGE_ADD_NODE, 3n, { id: 4n })).toThrow(CorruptionError);
   });
 });
 
-describe('what is no refusal ends the process, with nothing of the entry left to commit', () => {
+describe('an unexpected error is fatal and commits nothing of the entry', () => {
   const putEntry = entry(2, request({ txn: txn(op.put('a'), op.put('b')) }, { id: 5, proposer: 1n }));
 
   test.each<[string, (machine: Machine) => void]>([
     ['an error before the first write', (machine) => breakOnce(machine, 'read', new TypeError('boom'))],
     ['an error in the middle of a transaction', (machine) => breakWrite(machine, 2, new TypeError('boom'))],
-    ['a refusal in the middle of a transaction', (machine) => breakWrite(machine, 2, new KvError('compacted'))],
+    ['a KvError in the middle of a transaction', (machine) => breakWrite(machine, 2, new KvError('compacted'))],
     [
-      'damage found by the store',
+      'corruption detected by the store',
       (machine) => breakOnce(machine, 'read', new CorruptionError('backend', 'bad row', {})),
     ],
   ])('%s', async (_name, sabotage) => {
@@ -346,7 +346,7 @@ describe('what is no refusal ends the process, with nothing of the entry left to
     expect(restarted.results.get(5)).toMatchObject({ revision: 3 });
   });
 
-  test('an error says which entry it was and keeps its cause', async () => {
+  test('an error identifies the entry and keeps its cause', async () => {
     const machine = await Machine.open();
     const cause = new TypeError('boom');
     breakOnce(machine, 'read', cause);
@@ -357,8 +357,8 @@ describe('what is no refusal ends the process, with nothing of the entry left to
   test.each([
     ['a request', ENTRY_NORMAL],
     ['a configuration change', ENTRY_CONF_CHANGE],
-    ['a general configuration change', ENTRY_CONF_CHANGE_V2],
-  ])('bytes that are not %s are damage', async (_name, type) => {
+    ['a V2 configuration change', ENTRY_CONF_CHANGE_V2],
+  ])('reports bytes that do not decode as %s as corruption', async (_name, type) => {
     const machine = await Machine.open();
     expect(() => machine.loop.apply([entry(1, Buffer.from([0xff, 0xff]), type)])).toThrow(CorruptionError);
     expect(machine.backend.dump()).toBe('');
@@ -368,7 +368,7 @@ describe('what is no refusal ends the process, with nothing of the entry left to
 test.each([
   ['in its term', 5, undefined],
   ['but not in a later one', 6, new KvError('leaderChanged')],
-])('what the leader of a term decides holds %s', async (_name, term, refusal) => {
+])('a request tied to a leader term is valid %s', async (_name, term, refusal) => {
   const machine = await Machine.open({ leases: [7n] });
   const data = request({ leaseRevoke: { id: 7n } }, { id: 77, proposer: 1n, leaderTerm: 5 });
   machine.loop.apply([entry(1, data, ENTRY_NORMAL, term)]);
@@ -378,7 +378,7 @@ test.each([
   expect(put7 instanceof KvError).toBe(refusal === undefined);
 });
 
-test('crash points stand between the steps, in this order', async () => {
+test('crash points are hit in order between the steps', async () => {
   const hits: CrashPointName[] = [];
   const machine = await Machine.open({ crash: { hit: (name) => hits.push(name) } });
   const own = request({ put: put('a') }, { id: 1, proposer: 1n });
@@ -387,7 +387,7 @@ test('crash points stand between the steps, in this order', async () => {
   expect(hits).toEqual([...start, 'applyBeforeRespond', 'applyBetweenEntries', ...start, 'applyBetweenEntries']);
 });
 
-test('a simulated crash passes through as it is', async () => {
+test('a simulated crash propagates unchanged', async () => {
   const machine = await Machine.open({
     crash: {
       hit: (name) => {
@@ -398,7 +398,7 @@ test('a simulated crash passes through as it is', async () => {
   expect(() => machine.loop.apply([entry(1, request({ put: put('a') }))])).toThrow(SimulatedCrash);
 });
 
-/** The next call of a method of the store throws. */
+/** Makes the next call to a store method throw. */
 function breakOnce(machine: Machine, method: 'read', error: Error): void {
   const { store } = machine;
   const original = store[method].bind(store);
@@ -408,7 +408,7 @@ function breakOnce(machine: Machine, method: 'read', error: Error): void {
   };
 }
 
-/** The `count`th put of the next write transaction throws. */
+/** Makes the `count`th put of the next write transaction throw. */
 function breakWrite(machine: Machine, count: number, error: Error): void {
   const { store } = machine;
   const write = store.write.bind(store);

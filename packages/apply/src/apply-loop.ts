@@ -1,27 +1,27 @@
 /**
- * Applies committed entries to the state: each exactly once, in order, atomically, and one that
- * changes very many keys in slices. Every entry, whatever its kind and outcome, moves the
- * consistent index by exactly one, in the same commit as what it changed. The index is staged once
- * for all entries of a call; commits that are asked for during the call wait for its end.
+ * Applies committed entries to the state machine exactly once, in order and atomically. Every
+ * entry, whatever its kind and outcome, advances the consistent index by one in the same backend
+ * commit as its changes. The index is staged once per call, and commits requested during a call
+ * wait until it returns.
  *
- * An entry that changes very many keys is applied over several calls, a few milliseconds in each.
- * It stages nothing before its last step, so that reads, commits, snapshots and compaction
- * meanwhile see the state before it.
+ * An entry that changes many keys is applied over several calls of a few milliseconds each. It
+ * stages nothing before its last step, so concurrent reads, commits, snapshots and compactions see
+ * the previous state.
  *
- * An entry runs through these steps; a crash between any two of them loses the entry or nothing,
- * and the restart applies it:
+ * Each entry goes through the steps below. A crash between any two loses either the whole entry or
+ * none of it, and a lost entry is reapplied on restart.
  *
- * | step | crash point behind it |
+ * | step | crash point after it |
  * |---|---|
- * | skip what the consistent index covers | applyBeforeEntry |
- * | decode; guards; state | applyAfterDataBeforeIndex |
- * | consistent index | applyAfterEntry |
- * | encode the answer, if its caller is here | applyBeforeRespond |
- * | tell the caller | applyBetweenEntries |
+ * | skip entries covered by the consistent index | applyBeforeEntry |
+ * | decode, run guards, change the state | applyAfterDataBeforeIndex |
+ * | advance the consistent index | applyAfterEntry |
+ * | encode the response if the caller is local | applyBeforeRespond |
+ * | respond to the caller | applyBetweenEntries |
  *
- * A refusal (KvError) is the outcome of an entry like any other. Any other error means that this
- * member's state can no longer be trusted, or, with an UnsupportedError, that it is too old for the
- * entry: it ends the process, and nothing is committed any more.
+ * A rejection (KvError) is a normal outcome. Any other error is fatal and stops all further
+ * commits: either the state can no longer be trusted or, for UnsupportedError, this version is too
+ * old for the entry.
  */
 import type { AuthStore } from '@quorate/auth';
 import type { Backend } from '@quorate/backend';
@@ -54,25 +54,25 @@ import { changeOriginOf, membershipChangeOf } from './membership-change.ts';
 import type { MembershipStore } from './membership-store.ts';
 import type { MeteredApplier } from './metered-applier.ts';
 
-/** Callbacks of the apply loop to the rest of the member. */
+/** Callbacks from the apply loop to the rest of the server. */
 export interface ApplyHooks {
   /**
-   * The request this member proposed under `requestId` was applied, or refused. Called for entries
-   * replayed after a restart too, whose callers are gone. `nowMs`, if the clock was looked at.
+   * Delivers the result of the local proposal `requestId`. Also called for entries replayed after a
+   * restart, whose callers are gone. `nowMs` is the latest clock reading, if one was taken.
    */
   resolve(requestId: number, result: ApplyResult, nowMs?: number): void;
-  /** The header of answers but for the revision, asked for each time one is encoded. */
+  /** Returns the response header fields other than the revision. Called for every response. */
   headerPrefix(): HeaderPrefix;
-  /** Gives an accepted configuration change to raft and returns the configuration after it. */
+  /** Passes an accepted configuration change to Raft and returns the new configuration. */
   applyConfChange(entry: Entry): ConfState;
-  /** The list of members changed, or what is known of one: its URLs, its data directory. */
+  /** Called when the member list or a member's attributes change. */
   membersChanged(): void;
 }
 
 export interface ApplyLoopOptions {
-  /** This member: the callers of its proposals wait here. */
+  /** Id of the local member, used to recognize its own proposals. */
   readonly memberId: MemberId;
-  /** The one the rest of the state works on. */
+  /** The backend shared by all parts of the state. */
   readonly backend: Backend;
   readonly store: ReplicatedStore;
   readonly alarms: AlarmBook;
@@ -80,7 +80,7 @@ export interface ApplyLoopOptions {
   readonly leases: LeaseTable;
   readonly auth: AuthStore;
   readonly authListener?: AuthListener | undefined;
-  /** Only to tell how long requests took: nothing that is applied depends on it. */
+  /** Used only to measure durations. Applied state never depends on it. */
   readonly clock: Clock;
   readonly meter: Meter;
   readonly crash: CrashPoints;
@@ -88,14 +88,14 @@ export interface ApplyLoopOptions {
   readonly slice?: ApplySlice | undefined;
 }
 
-/** How long entries are applied in slices. No result depends on it. */
+/** Time slicing for long entries. It does not affect results. */
 export interface ApplySlice {
   /**
-   * Milliseconds that one call of {@link ApplyLoop.apply} gives such an entry; 0 for a single step.
+   * Time budget of one {@link ApplyLoop.apply} call for a long entry, or 0 for a single step.
    * Default 4.
    */
   readonly ms: number;
-  /** Keys in a step, about. Default 500. */
+  /** Approximate number of keys per step. Default 500. */
   readonly keys: number;
 }
 
@@ -103,7 +103,7 @@ export interface ApplySlice {
 interface OpenEntry {
   readonly entry: Entry;
   readonly request: InternalRaftRequest;
-  /** Whether the caller waits here. */
+  /** Whether the request was proposed by the local member. */
   readonly answered: boolean;
   readonly steps: Unfinished['steps'];
 }
@@ -119,10 +119,10 @@ export class ApplyLoop {
   readonly #hooks: ApplyHooks;
   readonly #clock: Clock;
   readonly #sliceMs: number;
-  /** The entry that the next call goes on with. */
+  /** The partially applied entry that the next call resumes. */
   #open: OpenEntry | undefined;
 
-  /** Starts where the backend stands. Throws CorruptionError. */
+  /** Resumes from the backend's consistent index. Throws CorruptionError if it is invalid. */
   constructor(options: ApplyLoopOptions) {
     const { memberId, backend, store, alarms, members, leases, clock, meter, crash, hooks, slice } = options;
     this.#memberId = memberId;
@@ -150,21 +150,21 @@ export class ApplyLoop {
     return this.#index.term;
   }
 
-  /** Whether an entry was begun that the next call of {@link apply} goes on with. */
+  /** Whether an entry is partially applied and the next call to {@link apply} resumes it. */
   get isWithinEntry(): boolean {
     return this.#open !== undefined;
   }
 
-  /** The configuration of the cluster after the last entry applied. */
+  /** The cluster configuration as of the last applied entry. */
   get confState(): ConfState {
     return this.#index.confState;
   }
 
   /**
-   * Applies committed entries; those the consistent index covers already are skipped, the rest must
-   * follow it without a gap. Returns whether all of them are applied. When not, one takes long:
-   * call this with the same entries again, on a later turn of the event loop. Throws FatalError and
-   * its kinds only; the loop is of no use afterwards.
+   * Applies committed entries, skipping those covered by the consistent index. The rest must follow
+   * it without a gap. Returns false if a long entry is unfinished; call again with the same entries
+   * on a later event loop iteration. Throws only FatalError and its subclasses, after which the
+   * loop is unusable.
    */
   apply(entries: readonly Entry[]): boolean {
     if (this.#open === undefined) this.#chain.begin();
@@ -193,7 +193,7 @@ export class ApplyLoop {
     this.#crash.hit('applyBetweenEntries');
   }
 
-  /** An empty entry is what a new leader begins its term with. */
+  /** Applies a normal entry. An empty one is the no-op that starts a leader's term. */
   #applyNormal(entry: Entry): void {
     if (entry.data.length === 0) {
       this.#finishEntry(entry);
@@ -210,7 +210,9 @@ export class ApplyLoop {
     }
   }
 
-  /** Takes steps of an entry until it is whole or the time is up. Returns whether it is whole. */
+  /**
+   * Runs steps of an entry until it completes or the time slice ends. Returns whether it completed.
+   */
   #goOn({ entry, request, answered, steps }: OpenEntry): boolean {
     const outcome = this.#takeSteps(entry, steps);
     if (outcome === undefined) return false;
@@ -222,7 +224,7 @@ export class ApplyLoop {
 
   #complete(entry: Entry, request: InternalRaftRequest, answered: boolean, outcome: Outcome | KvError): void {
     this.#finishEntry(entry);
-    // Members may be too old for what was decided.
+    // A member's version may now be below the one that the cluster requires.
     if (request.memberAttributesSet !== undefined || request.clusterVersionSet !== undefined) {
       this.#hooks.membersChanged();
     }
@@ -249,7 +251,7 @@ export class ApplyLoop {
     }
   }
 
-  /** Undefined when the time is up. */
+  /** Runs steps and returns the outcome, or undefined if the time slice ended first. */
   #takeSteps(entry: Entry, steps: Unfinished['steps']): Outcome | KvError | undefined {
     const startedMs = this.#clock.nowMs();
     try {
@@ -263,7 +265,7 @@ export class ApplyLoop {
     }
   }
 
-  /** A change against the rules is refused as a whole, before raft gets it. */
+  /** Applies a configuration change. An invalid one is rejected before it reaches Raft. */
   #applyConfChange(entry: Entry): void {
     const outcome = this.#changeMembers(entry);
     const isAccepted = !(outcome instanceof KvError);
@@ -299,15 +301,14 @@ export class ApplyLoop {
 }
 
 /**
- * Refuses decisions that only the leader of another term could make. A leader that was deposed
- * without noticing may still propose them, and its successor may accept them into the log. Throws
- * KvError leaderChanged.
+ * Throws KvError leaderChanged for a leader-only request from another term. A deposed leader may
+ * still propose such a request, and its successor may append it to the log.
  */
 function checkTerm({ term }: Entry, { header }: InternalRaftRequest): void {
   if (header !== undefined && header.leaderTerm !== 0 && header.leaderTerm !== term) throw new KvError('leaderChanged');
 }
 
-/** A KvError is an outcome. Throws FatalError for all else. */
+/** Returns a KvError as the entry's outcome, and throws any other error as a FatalError. */
 function refusalOf({ index, term }: Entry, error: unknown): KvError {
   if (error instanceof KvError) return error;
   if (error instanceof FatalError) throw error;
@@ -315,9 +316,9 @@ function refusalOf({ index, term }: Entry, error: unknown): KvError {
 }
 
 /**
- * The proposer encoded a valid request, so an entry that cannot be decoded is damaged, and other
- * members may have read it well. Unknown fields come from a later version, whose members act on
- * them.
+ * Converts a decode error to a fatal one. The proposer encoded a valid request, so an undecodable
+ * entry is corrupt locally and other members may have applied it. Unknown fields come from a newer
+ * version, whose members act on them.
  */
 function asFatal({ index, term }: Entry, error: unknown): unknown {
   if (error instanceof UnknownFieldError) {

@@ -30,13 +30,13 @@ const login = (name: string): Partial<InternalRaftRequest> => ({
   authenticate: Authentication.create({ name, simpleToken: 'letters' }),
 });
 
-/** The answer to a request of `username`, by default at the present auth revision. */
+/** Returns the result of a request from `username`, by default at the current auth revision. */
 function ask(username: string, fields: Partial<InternalRaftRequest>, authRevision = machine.auth.revision): string {
   const result = machine.propose(fields, { username, authRevision: username === '' ? 0 : authRevision });
   return result instanceof KvError ? result.code : 'ok';
 }
 
-/** Root, and `u` who may write `a`. */
+/** Creates root and a user `u` with write permission on `a`. */
 function enable(): void {
   for (const name of ['root', 'u']) machine.do(user(name));
   machine.do({ authUserGrantRole: { user: 'root', role: 'root' } });
@@ -47,7 +47,7 @@ function enable(): void {
   machine.do({ authEnable: {} });
 }
 
-test('while authentication is on, an entry does what its caller may do when it is applied', () => {
+test('with auth enabled, checks the caller’s permissions at apply time', () => {
   machine.do({ put });
   enable();
   const range = RangeRequest.create({ key });
@@ -65,7 +65,7 @@ test('while authentication is on, an entry does what its caller may do when it i
   expect(told('root')).toEqual(requests.map(() => 'ok'));
 });
 
-test('an entry decided on before users or roles changed is refused', () => {
+test('rejects an entry authorized at an older auth revision', () => {
   enable();
   const { revision } = machine.auth;
   expect(ask('u', { put }, revision)).toBe('ok');
@@ -75,7 +75,7 @@ test('an entry decided on before users or roles changed is refused', () => {
   expect(ask('', { put })).toBe('ok');
 });
 
-test('a login gives a token with the index of its entry', () => {
+test('authentication returns a token that contains the entry index', () => {
   machine.do(user('u'));
   expect(machine.propose(login('u'))).toEqual(new KvError('authNotEnabled'));
   machine.do({ authUserDelete: { name: 'u' } });
@@ -87,7 +87,7 @@ test('a login gives a token with the index of its entry', () => {
   expect(machine.logins).toEqual([`u ${token}`]);
 });
 
-test('who listens is told when tokens end and when somebody may do less', () => {
+test('notifies the listener when tokens are invalidated or permissions are reduced', () => {
   enable();
   machine.logins.length = 0;
   ask('root', { authUserChangePassword: { name: 'u', password: '', hashedPassword: '' } });

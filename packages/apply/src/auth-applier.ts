@@ -1,7 +1,7 @@
 /**
- * Checks permissions again when a request is applied, and carries out changes of users and roles;
- * the rules are in package auth. Where a request came in, the same was decided before; a user that
- * lost a permission in between is refused here, on every member alike.
+ * Rechecks permissions at apply time and applies changes to users and roles. Requests are first
+ * authorized on arrival; if the user lost a permission since then, every member rejects the request
+ * here.
  */
 import { type AuthRequests, type AuthStore, authRequestNames, decide, nobody } from '@quorate/auth';
 import {
@@ -14,16 +14,13 @@ import {
 import { type Applier, messageOutcome, type Outcome, type ReplicatedStore, type Unfinished } from './applier.ts';
 import { kindOf } from './request-kinds.ts';
 
-/**
- * Receives logins and logouts from the log, for the callers of this member. No result of an entry
- * depends on it.
- */
+/** Receives authentication events from the log. Entry results never depend on it. */
 export interface AuthListener {
-  /** From now on `token` stands for `user`, on every member. */
+  /** Called on every member when `token` is issued to `user`. */
   loggedIn(user: string, token: string): void;
-  /** The tokens of one user end, or all of them. */
+  /** Called when the tokens of one user, or of all users, are invalidated. */
   loggedOut(user?: string): void;
-  /** A user has lost a permission. */
+  /** Called when a user may have lost a permission. */
   narrowed(): void;
 }
 
@@ -33,7 +30,7 @@ export interface AuthApplierOptions {
   readonly auth: AuthStore;
   readonly listener?: AuthListener | undefined;
   readonly store: Pick<ReplicatedStore, 'currentRevision'>;
-  /** Of the entry that is being applied. */
+  /** Returns the index of the entry being applied. */
   readonly entryIndex: () => number;
 }
 
@@ -67,7 +64,8 @@ export class AuthApplier implements Applier {
   }
 
   /**
-   * The password was checked before, at a revision that the caller compares with the present one.
+   * Issues a token. The password was verified before the proposal, at an auth revision that the
+   * caller compares with the current one.
    */
   #logIn({ name, simpleToken }: Authentication): Outcome {
     const { auth, store, entryIndex } = this.#options;
@@ -80,7 +78,7 @@ export class AuthApplier implements Applier {
   }
 }
 
-/** The field of a request that changes users or roles. */
+/** Returns the name of the auth field that is set in a request. */
 function authRequestIn(request: InternalRaftRequest): keyof AuthRequests {
   return authRequestNames.find((name) => request[name] !== undefined)!;
 }

@@ -27,11 +27,11 @@ beforeEach(async () => {
 
 const header = (revision: number): unknown => ({ clusterId: 1n, memberId: 2n, raftTerm: 3, revision });
 
-/** Those of users and roles are carried out by the AuthApplier. */
+/** AuthApplier handles the user and role requests. */
 type Kind = Exclude<keyof InternalRaftRequest, 'header' | 'authenticate' | keyof AuthRequests>;
 type Refusal = 'noSpace' | 'corrupt';
 
-/** Of each kind, a request that is carried out, and how it is refused while alarms are active. */
+/** A valid request of each kind, and its expected errors while alarms are active. */
 const examples: { readonly [K in Kind]: readonly [NonNullable<InternalRaftRequest[K]>, ...Refusal[]] } = {
   put: [put('a'), 'noSpace', 'corrupt'],
   txn: [txn(op.put('a')), 'noSpace', 'corrupt'],
@@ -47,7 +47,7 @@ const examples: { readonly [K in Kind]: readonly [NonNullable<InternalRaftReques
   downgradeInfoSet: [{ enabled: true, targetVersion: '3.5.0' }],
 };
 
-test.each(Object.entries(examples))('%s is carried out, unless an alarm forbids it', async (kind, example) => {
+test.each(Object.entries(examples))('applies %s unless an alarm forbids it', async (kind, example) => {
   const [request, ...refusals] = example;
   const outcomeUnder = async (alarm: number): Promise<string> => {
     const machine = await Machine.open({ leases: knownLeases });
@@ -66,7 +66,7 @@ test.each(Object.entries(examples))('%s is carried out, unless an alarm forbids 
 });
 
 describe('puts and deletes', () => {
-  test('a put answers with its revision, and with what was there when asked', () => {
+  test('a put returns its revision, and the previous value on request', () => {
     const first = machine.do({ put: put('a', '1', { prevKv: true }) });
     expect(PutResponse.decode(first.response)).toEqual({ header: header(2), prevKv: undefined });
     const second = PutResponse.decode(machine.do({ put: put('a', '2', { prevKv: true }) }).response);
@@ -74,7 +74,7 @@ describe('puts and deletes', () => {
     expect(PutResponse.decode(machine.do({ put: put('a', '3') }).response).prevKv).toBeUndefined();
   });
 
-  test('what is to be kept is kept: the value, the lease, or both; the rest is replaced', () => {
+  test('ignoreValue and ignoreLease keep the value or lease and replace the rest', () => {
     const now = (): unknown => RangeResponse.decode(machine.do({ range: get('a') }).response).kvs[0];
     machine.do({ put: put('a', '1', { lease: 7n }) });
     machine.do({ put: put('a', '', { ignoreValue: true }) });
@@ -87,23 +87,23 @@ describe('puts and deletes', () => {
   });
 
   test.each<[string, Partial<InternalRaftRequest>, KvError]>([
-    ['keeping what is not there', { put: put('x', '', { ignoreValue: true }) }, new KvError('keyNotFound')],
+    ['ignoreValue on a missing key', { put: put('x', '', { ignoreValue: true }) }, new KvError('keyNotFound')],
     ['an unknown lease', { put: put('x', '', { lease: 99n }) }, new KvError('leaseNotFound')],
     [
-      'both: the lease is named first',
+      'both errors: the lease error wins',
       { put: put('x', '', { lease: 99n, ignoreValue: true }) },
       new KvError('leaseNotFound'),
     ],
     ['a put without a key', { put: put('') }, new KvError('emptyKey')],
     ['a delete without a key', { deleteRange: del('') }, new KvError('emptyKey')],
     ['a range without a key', { range: get('') }, new KvError('emptyKey')],
-    ['a range in the future', { range: get('a', '', { revision: 9 }) }, new KvError('futureRev')],
-  ])('%s is refused', (_name, request, error) => {
+    ['a range at a future revision', { range: get('a', '', { revision: 9 }) }, new KvError('futureRev')],
+  ])('rejects %s', (_name, request, error) => {
     expect(machine.propose(request)).toEqual(error);
     expect(machine.store.currentRevision).toBe(1);
   });
 
-  test('a delete answers with how many and, when asked, which', () => {
+  test('a delete returns the count, and the deleted pairs on request', () => {
     for (const key of ['a', 'b', 'c']) machine.do({ put: put(key, key) });
     const { response } = machine.do({ deleteRange: del('a', 'c', { prevKv: true }) });
     const answer = DeleteRangeResponse.decode(response);
@@ -114,7 +114,7 @@ describe('puts and deletes', () => {
   });
 });
 
-test('a compaction answers at once and tells apart when its rows are gone', async () => {
+test('a compaction responds immediately and signals physical removal separately', async () => {
   for (const value of ['1', '2', '3']) machine.do({ put: put('a', value) });
   const { response, physical } = machine.do({ compaction: { revision: 4, physical: true } });
   expect(CompactionResponse.decode(response)).toEqual({ header: header(4) });
@@ -135,7 +135,7 @@ describe('alarms', () => {
     AlarmResponse.decode(machine.do({ alarm: AlarmRequest.create({ action, memberID, alarm }) }).response).alarms;
   const alarm = (memberID: bigint, type: number): AlarmMember => AlarmMember.create({ memberID, alarm: type });
 
-  test('alarms are a set of pairs; raising twice and taking back what is not there are fine', () => {
+  test('alarms are a set of pairs, and raising or disarming is idempotent', () => {
     expect(ask(GET, 0n, NONE)).toEqual([]);
     expect(ask(ACTIVATE, 5n, NOSPACE)).toEqual([alarm(5n, NOSPACE)]);
     expect(ask(ACTIVATE, 5n, NOSPACE)).toEqual([alarm(5n, NOSPACE)]);
@@ -148,7 +148,7 @@ describe('alarms', () => {
     expect(ask(GET, 0n, NONE)).toEqual([alarm(0n, NOSPACE), alarm(5n, CORRUPT)]);
   });
 
-  test('NONE is neither an alarm nor all of them', () => {
+  test('NONE is neither an alarm nor a wildcard', () => {
     ask(ACTIVATE, 5n, NOSPACE);
     expect(ask(ACTIVATE, 5n, NONE)).toEqual([]);
     expect(ask(DEACTIVATE, 5n, NONE)).toEqual([]);
@@ -156,14 +156,14 @@ describe('alarms', () => {
     expect(ask(GET, 0n, NONE)).toEqual([alarm(5n, NOSPACE)]);
   });
 
-  test('the answer has the header of this member', () => {
+  test('the response has the local member’s header', () => {
     machine.do({ put: put('a') });
     const { response } = machine.do({ alarm: AlarmRequest.create({ action: ACTIVATE, memberID: 5n, alarm: NOSPACE }) });
     expect(AlarmResponse.decode(response)).toEqual({ header: header(2), alarms: [alarm(5n, NOSPACE)] });
   });
 });
 
-test('the keys of a lease go in one revision and in byte order, however a member came to know them', async () => {
+test('revoking a lease deletes its keys in one revision and in byte order, regardless of attach order', async () => {
   machine = await Machine.open({ leases: [7n], leaseKeys: ['b', 'c', 'a'] });
   for (const key of ['a', 'b', 'c']) machine.do({ put: put(key, '1') });
   machine.do({ leaseRevoke: LeaseRevokeRequest.create({ id: 7n }) });

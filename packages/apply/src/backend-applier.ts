@@ -1,8 +1,7 @@
 /**
- * Carries out each kind of committed request on the state: puts, deletes, transactions,
- * compactions, alarms, leases, attributes of members. One method per kind of request. A kind this
- * version does not know ends the member: those that know it carry it out, and this one would go on
- * without.
+ * Applies committed requests to the state: puts, deletes, transactions, compactions, alarms, leases
+ * and member attributes. An unknown request kind is fatal, because skipping it would make this
+ * member diverge from those that apply it.
  */
 import type { AuthRequests } from '@quorate/auth';
 import { type Key, type LeaseId, noLease, type Steps, UnsupportedError } from '@quorate/base';
@@ -47,10 +46,10 @@ import {
   needsPrevious,
 } from './write-ops.ts';
 
-/** Keys that are sorted in the time of deleting one. */
+/** Number of keys that can be sorted in the time it takes to delete one. */
 const sortedPerKey = 10;
 
-/** The replicated state, in its parts. */
+/** The components of the replicated state. */
 export interface ReplicatedState {
   readonly store: ReplicatedStore;
   readonly alarms: AlarmBook;
@@ -58,7 +57,7 @@ export interface ReplicatedState {
   readonly leases: LeaseTable;
 }
 
-/** Every kind but the frequent ones, and those that the AuthApplier carries out. */
+/** All request kinds except the hot-path ones and those that AuthApplier handles. */
 type OtherRequests = Omit<
   Defined<InternalRaftRequest>,
   'header' | 'put' | 'txn' | 'deleteRange' | 'authenticate' | keyof AuthRequests
@@ -75,8 +74,8 @@ export class BackendApplier implements Applier {
   readonly #others: readonly (readonly [keyof OtherRequests, (request: never) => Outcome | Unfinished])[];
 
   /**
-   * Requests that may cover very many keys are split into steps of about `keysMax` keys: two
-   * milliseconds by default.
+   * Requests that may cover many keys run in steps of about `keysMax` keys. The default step takes
+   * about 2 ms.
    */
   constructor(state: ReplicatedState, keysMax = 500) {
     this.#state = state;
@@ -110,10 +109,7 @@ export class BackendApplier implements Applier {
     throw new UnsupportedError('a log entry that asks for nothing known');
   }
 
-  /**
-   * The lease before the key, as etcd's plain put does it; in a transaction it is the other way
-   * round.
-   */
+  /** Applies a put, checking the lease before the key as etcd does. */
   #put(request: PutRequest, answered: boolean): Outcome {
     mustHaveKey(request.key);
     if (request.lease !== noLease) checkLease(request, this.#leases);
@@ -133,8 +129,8 @@ export class BackendApplier implements Applier {
   }
 
   /**
-   * Readers see it at once; `physical` is when the rows are gone here. Throws KvError compacted,
-   * futureRev.
+   * Compacts the store. Reads see the effect immediately, and `physical` resolves once the rows are
+   * removed locally. Throws KvError compacted or futureRev.
    */
   #compaction(request: CompactionRequest): Outcome {
     const { done } = this.#store.compact(request.revision);
@@ -142,8 +138,8 @@ export class BackendApplier implements Applier {
   }
 
   /**
-   * GET goes through the log like the others, as in etcd. Raising what stands answers with it
-   * again; taking back what does not stand, and anything with NONE, answers with no alarm. An
+   * Applies an alarm request. As in etcd, GET also goes through the log. Raising an active alarm
+   * returns it again. Disarming an inactive one, or raising or disarming NONE, returns no alarm. An
    * unknown action does nothing.
    */
   #alarm({ action, memberID, alarm }: AlarmRequest): Outcome {
@@ -159,8 +155,8 @@ export class BackendApplier implements Applier {
   }
 
   /**
-   * Id and time to live were chosen before the request was proposed. Throws KvError
-   * leaseTtlTooLarge, leaseExist.
+   * Grants a lease whose id and TTL were chosen before the proposal. Throws KvError
+   * leaseTtlTooLarge or leaseExist.
    */
   #leaseGrant({ id, ttl }: LeaseGrantRequest): Outcome {
     this.#leases.grant(id, ttl);
@@ -168,8 +164,8 @@ export class BackendApplier implements Applier {
   }
 
   /**
-   * The keys go in one revision, in byte order; without keys there is none. Throws KvError
-   * leaseNotFound.
+   * Revokes a lease and deletes its keys in byte order in one revision. A lease without keys
+   * creates no revision. Throws KvError leaseNotFound.
    */
   *#leaseRevoke(id: LeaseId): Steps<Outcome> {
     const keys = this.#leases.attachedTo(id);
@@ -208,12 +204,12 @@ export class BackendApplier implements Applier {
   }
 }
 
-/** The edge refuses empty keys; an entry that has one all the same must not reach the index. */
+/** Rejects an empty key. The API layer already does, but one must never reach the index. */
 function mustHaveKey(key: Buffer): void {
   if (key.length === 0) throw new KvError('emptyKey');
 }
 
-/** Takes the first step, which is the only one of nearly all requests. */
+/** Runs the first step, which completes nearly all requests. */
 function begin(steps: Steps<Outcome>): Outcome | Unfinished {
   const { done, value } = steps.next();
   return done === true ? value : { op: 'steps', steps };
@@ -227,7 +223,7 @@ function* deleteKeys(txn: WriteTxn, keys: Iterable<Key>, keysMax: number): Steps
   }
 }
 
-/** Keys in byte order. */
+/** Sorts keys in byte order, in steps. */
 function* inOrder(keys: Key[], keysMax: number): Steps<Iterable<Key>> {
   if (keys.length <= keysMax) return keys.sort();
   const sort = new SlicedSort(keys.length, (a, b) => (keys[a]! < keys[b]! ? -1 : 1));

@@ -23,7 +23,7 @@ import {
 import { txnRequests } from './testing/arbitraries.ts';
 import { bytes, del, get, nestedTxn, op, put, txn } from './testing/requests.ts';
 
-/** The code of the refusal, or 'ok'. Anything else that is thrown fails the test. */
+/** Returns the KvError code, or 'ok'. Any other exception fails the test. */
 function verdict(check: () => void): KvErrorCode | 'ok' {
   try {
     check();
@@ -41,11 +41,11 @@ describe('ranges, puts and deletes', () => {
   test.each([
     ['a key', get('a'), 'ok'],
     ['no key', get(''), 'emptyKey'],
-    ['a sort order beyond the enumeration', get('a', '', { sortOrder: 3 }), 'invalidSortOption'],
+    ['an out-of-range sort order', get('a', '', { sortOrder: 3 }), 'invalidSortOption'],
     ['a negative sort order', get('a', '', { sortOrder: -1 }), 'invalidSortOption'],
-    ['a sort target beyond the enumeration', get('a', '', { sortTarget: 5 }), 'invalidSortOption'],
-    ['both faults: the key is named first', get('', '', { sortTarget: 5 }), 'emptyKey'],
-    ['a future revision is for the store to judge', get('a', '', { revision: 1e9 }), 'ok'],
+    ['an out-of-range sort target', get('a', '', { sortTarget: 5 }), 'invalidSortOption'],
+    ['both errors, reporting the key first', get('', '', { sortTarget: 5 }), 'emptyKey'],
+    ['a future revision, which the store checks later', get('a', '', { revision: 1e9 }), 'ok'],
   ])('a range with %s', (_name, request, expected) => {
     expect(verdict(() => checkRangeRequest(request))).toBe(expected);
   });
@@ -54,12 +54,12 @@ describe('ranges, puts and deletes', () => {
     ['a key and a value', put('a', 'v'), 'ok'],
     ['an empty value', put('a'), 'ok'],
     ['no key', put('', 'v'), 'emptyKey'],
-    ['a value although it is to be kept', put('a', 'v', { ignoreValue: true }), 'valueProvided'],
-    ['a lease although it is to be kept', put('a', '', { lease: 7n, ignoreLease: true }), 'leaseProvided'],
-    ['a lease and the value to be kept', put('a', '', { lease: 7n, ignoreValue: true }), 'ok'],
-    ['all faults: the key is named first', put('', 'v', { ignoreValue: true }), 'emptyKey'],
+    ['a value and ignoreValue', put('a', 'v', { ignoreValue: true }), 'valueProvided'],
+    ['a lease and ignoreLease', put('a', '', { lease: 7n, ignoreLease: true }), 'leaseProvided'],
+    ['a lease and ignoreValue', put('a', '', { lease: 7n, ignoreValue: true }), 'ok'],
+    ['all errors, reporting the key first', put('', 'v', { ignoreValue: true }), 'emptyKey'],
     [
-      'two faults: the value is named first',
+      'two errors, reporting the value first',
       put('a', 'v', { lease: 7n, ignoreValue: true, ignoreLease: true }),
       'valueProvided',
     ],
@@ -76,7 +76,7 @@ describe('ranges, puts and deletes', () => {
 describe('transactions', () => {
   const many = (count: number): RequestOp[] => Array.from({ length: count }, (_, i) => op.put(`k${i}`));
 
-  test('conditions and each branch may have as many operations as allowed, not more', () => {
+  test('limits the number of comparisons and of operations in each branch', () => {
     expect(txnVerdict(txn(...many(128)))).toBe('ok');
     expect(txnVerdict(txn(...many(129)))).toBe('tooManyOps');
     expect(txnVerdict(TxnRequest.create({ success: many(128), failure: many(128) }))).toBe('ok');
@@ -85,28 +85,28 @@ describe('transactions', () => {
     expect(txnVerdict(TxnRequest.create({ compare }))).toBe('tooManyOps');
   });
 
-  test('a nested transaction has what the one around it left over', () => {
+  test('a nested transaction gets the remainder of its parent’s operation budget', () => {
     expect(txnVerdict(txn(op.txn(many(3)), op.get('x')), 5)).toBe('ok');
     expect(txnVerdict(txn(op.txn(many(4)), op.get('x')), 5)).toBe('tooManyOps');
   });
 
   test.each([
-    ['an operation that is none', txn(RequestOp.create()), 'keyNotFound'],
+    ['an empty operation', txn(RequestOp.create()), 'keyNotFound'],
     ['a range without a key', txn(op.get('')), 'emptyKey'],
     [
       'a bad sort order in the branch not taken',
       TxnRequest.create({ failure: [op.get('a', '', { sortOrder: 9 })] }),
       'invalidSortOption',
     ],
-    ['a put with a value it must not have', txn(op.put('a', 'v', { ignoreValue: true })), 'valueProvided'],
+    ['a put with both a value and ignoreValue', txn(op.put('a', 'v', { ignoreValue: true })), 'valueProvided'],
     ['a delete without a key, nested', txn(op.txn([op.del('')])), 'emptyKey'],
-    ['a condition without a key', TxnRequest.create({ compare: [Compare.create()] }), 'emptyKey'],
-    ['nothing at all', txn(), 'ok'],
+    ['a comparison without a key', TxnRequest.create({ compare: [Compare.create()] }), 'emptyKey'],
+    ['an empty transaction', txn(), 'ok'],
   ])('%s', (_name, request, expected) => {
     expect(txnVerdict(request)).toBe(expected);
   });
 
-  // Each line was tried on etcd 3.5.30.
+  // Each case was verified against etcd 3.5.30.
   test.each<[string, RequestOp[], string]>([
     ['put, put of one key', [op.put('a'), op.put('a')], 'duplicateKey'],
     ['put, put of two keys', [op.put('a'), op.put('b')], 'ok'],
@@ -115,13 +115,13 @@ describe('transactions', () => {
     ['a put inside a deleted range', [op.del('a', 'c'), op.put('b')], 'duplicateKey'],
     ['a put at the end of a deleted range', [op.del('a', 'b'), op.put('b')], 'ok'],
     ['overlapping deletes', [op.del('a', 'c'), op.del('b', 'd'), op.del('b')], 'ok'],
-    ['a put beside a delete without end', [op.del('a', '\0'), op.put('b')], 'ok'],
-    ['a put beside an empty range deleted', [op.del('c', 'a'), op.put('b')], 'ok'],
+    ['a put and an open-ended delete', [op.del('a', '\0'), op.put('b')], 'ok'],
+    ['a put and a delete of an empty range', [op.del('c', 'a'), op.put('b')], 'ok'],
     ['two nested puts of one key', [op.txn([op.put('a')]), op.txn([op.put('a')])], 'duplicateKey'],
     ['a nested put and a put of one key', [op.txn([op.put('a')]), op.put('a')], 'duplicateKey'],
     ['one key put in both branches', [op.txn([op.put('a')], [op.put('a')])], 'ok'],
-    ['one key put in both branches and beside', [op.txn([op.put('a')], [op.put('a')]), op.put('a')], 'duplicateKey'],
-    ['a key put in one branch and beside', [op.put('a'), op.txn([], [op.put('a')])], 'duplicateKey'],
+    ['one key put in both nested branches and in the parent', [op.txn([op.put('a')], [op.put('a')]), op.put('a')], 'duplicateKey'],
+    ['one key put in a nested branch and in the parent', [op.put('a'), op.txn([], [op.put('a')])], 'duplicateKey'],
     ['a nested put, then a nested delete', [op.txn([op.put('a')]), op.txn([op.del('a')])], 'ok'],
     ['a nested delete, then a nested put', [op.txn([op.del('a')]), op.txn([op.put('a')])], 'duplicateKey'],
     [
@@ -129,9 +129,9 @@ describe('transactions', () => {
       [op.txn([], [op.del('a')]), op.txn([op.put('a')])],
       'duplicateKey',
     ],
-    ['put and delete in branches of one', [op.txn([op.del('a')], [op.put('a')])], 'ok'],
-    ['a nested put beside a delete, in whatever order', [op.txn([op.put('a')]), op.del('a')], 'duplicateKey'],
-    ['a put beside a nested delete', [op.put('a'), op.txn([op.del('a')])], 'duplicateKey'],
+    ['put and delete in opposite branches of one transaction', [op.txn([op.del('a')], [op.put('a')])], 'ok'],
+    ['a nested put and a top-level delete, in either order', [op.txn([op.put('a')]), op.del('a')], 'duplicateKey'],
+    ['a top-level put and a nested delete', [op.put('a'), op.txn([op.del('a')])], 'duplicateKey'],
     ['three levels down', [op.txn([op.txn([op.txn([op.put('a')])])]), op.put('a')], 'duplicateKey'],
     ['a put twice inside one nested transaction', [op.txn([op.put('a'), op.put('a')])], 'duplicateKey'],
   ])('%s', (_name, ops, expected) => {
@@ -140,11 +140,11 @@ describe('transactions', () => {
     expect(txnVerdict(txn(op.txn(ops)))).toBe(expected);
   });
 
-  test('success and failure do not meet each other', () => {
+  test('the success and failure branches never conflict', () => {
     expect(txnVerdict(TxnRequest.create({ success: [op.put('a')], failure: [op.del('a'), op.get('a')] }))).toBe('ok');
   });
 
-  test('nesting deeper than the limit is refused however large the budget is, without using up the stack', () => {
+  test('rejects nesting beyond the depth limit for any budget, without overflowing the stack', () => {
     const leaf = op.put('a');
     expect(txnVerdict(nestedTxn(txnDepthMax, leaf))).toBe('ok');
     for (const depth of [txnDepthMax + 1, 100, 5_000]) {
@@ -152,21 +152,20 @@ describe('transactions', () => {
     }
   });
 
-  test('the deepest transaction allowed survives the way through the log and back', () => {
-    // Two messages per level, one for the operation inside, one for the envelope.
+  test('the deepest allowed transaction round-trips through a log entry', () => {
+    // Two messages per level, plus the innermost operation and the envelope.
     expect(2 * txnDepthMax + 2).toBeLessThan(nestingMax);
   });
 });
 
-test('checks throw nothing but refusals, whatever was decoded', () => {
+test('checks throw only KvError for any decoded input', () => {
   const codecs = [
     { decode: RangeRequest.decode, check: checkRangeRequest },
     { decode: PutRequest.decode, check: checkPutRequest },
     { decode: DeleteRangeRequest.decode, check: checkDeleteRangeRequest },
     { decode: TxnRequest.decode, check: (request: TxnRequest) => checkTxnRequest(request, 128) },
   ] as const;
-  // Bytes that mostly decode: a valid transaction with some of them changed, read as each of the
-  // messages.
+  // Mutate a valid transaction so that it usually still decodes, and read it as each message type.
   const damaged = fc.tuple(
     txnRequests,
     fc.array(fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 })), { maxLength: 3 }),
@@ -180,7 +179,7 @@ test('checks throw nothing but refusals, whatever was decoded', () => {
         try {
           message = decode(encoded);
         } catch {
-          continue; // Undecodable input is the decoder's affair.
+          continue; // Undecodable input is the decoder's responsibility.
         }
         verdict(() => check(message as never));
       }
@@ -189,7 +188,7 @@ test('checks throw nothing but refusals, whatever was decoded', () => {
   );
 });
 
-test('only a transaction of ranges alone reads only', () => {
+test('a transaction is read-only only if it contains only ranges', () => {
   const cases: [TxnRequest, boolean][] = [
     [txn(), true],
     [txn(op.get('a')), true],
@@ -200,7 +199,7 @@ test('only a transaction of ranges alone reads only', () => {
   for (const [request, readonly] of cases) expect(isReadonlyTxn(request)).toBe(readonly);
 });
 
-test('only a transaction whose ranges all ask for it is serializable', () => {
+test('a transaction is serializable only if all its ranges are', () => {
   const serializable = op.get('a', '', { serializable: true });
   expect(isSerializableTxn(txn())).toBe(true);
   expect(isSerializableTxn(txn(serializable, serializable))).toBe(true);

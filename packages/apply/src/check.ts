@@ -1,10 +1,8 @@
 /**
- * Validates requests before they are proposed: keys, sort options, the number of operations and
- * duplicate keys of a transaction; the limits stand in `server/src/config.ts`, and the size is
- * checked in `server/src/consensus/proposals.ts`. The rules are those of etcd's API layer
- * (server/etcdserver/api/v3rpc/key.go of 3.7), in its order, because which of two faults is
- * reported is visible. Pure: the verdict depends on the request and, for transactions, on the
- * limit given. Nothing here throws anything but KvError, whatever was decoded.
+ * Validates requests before they are proposed: keys, sort options, and the operation count and
+ * duplicate keys of transactions. The rules and their order match etcd 3.7
+ * (server/etcdserver/api/v3rpc/key.go), because clients can observe which error is reported first.
+ * The checks are pure and throw only KvError for any decoded input.
  */
 import type { Key } from '@quorate/base';
 import {
@@ -21,34 +19,34 @@ import { KeyIntervals } from './key-intervals.ts';
 import { keyOf } from './keys.ts';
 
 /**
- * Transactions inside each other, the outermost included. etcd is bounded by its operation budget
- * alone (128 levels by default); here a request must also stay within what every decoder accepts
- * (100 nested messages, two per level), with room for the envelope it travels in through the log.
+ * Maximum transaction nesting depth, including the outermost. etcd is limited only by its operation
+ * budget (128 levels by default). Here, a request and its log envelope must also fit the decoder
+ * limit of 100 nested messages, at two per level.
  */
 export const txnDepthMax = 32;
 
-/** Throws emptyKey, invalidSortOption. */
+/** Validates a range request. Throws KvError emptyKey or invalidSortOption. */
 export function checkRangeRequest(request: RangeRequest): void {
   if (request.key.length === 0) throw new KvError('emptyKey');
   if (!hasKnownSort(request)) throw new KvError('invalidSortOption');
 }
 
-/** Throws emptyKey, valueProvided, leaseProvided. */
+/** Validates a put request. Throws KvError emptyKey, valueProvided or leaseProvided. */
 export function checkPutRequest(request: PutRequest): void {
   if (request.key.length === 0) throw new KvError('emptyKey');
   if (request.ignoreValue && request.value.length > 0) throw new KvError('valueProvided');
   if (request.ignoreLease && request.lease !== 0n) throw new KvError('leaseProvided');
 }
 
-/** Throws emptyKey. */
+/** Validates a delete request. Throws KvError emptyKey. */
 export function checkDeleteRangeRequest(request: DeleteRangeRequest): void {
   if (request.key.length === 0) throw new KvError('emptyKey');
 }
 
 /**
- * Throws tooManyOps, emptyKey, keyNotFound (an operation that is none), what the checks of its
- * operations throw, and duplicateKey. `opsMax` limits the operations of each level; levels below
- * have what the ones above left over (etcd: --max-txn-ops).
+ * Validates a transaction. Throws KvError tooManyOps, emptyKey, keyNotFound (for an empty
+ * operation), duplicateKey, or the error of an invalid operation. `opsMax` limits the operations
+ * per level, and nested levels get the remaining budget (etcd: --max-txn-ops).
  */
 export function checkTxnRequest(request: TxnRequest, opsMax: number): void {
   checkTxnLevel(request, opsMax, 1);
@@ -56,9 +54,7 @@ export function checkTxnRequest(request: TxnRequest, opsMax: number): void {
   checkDuplicates(request.failure);
 }
 
-/**
- * True when the sort order and target are ones of the API; numbers beyond it pass through decoding.
- */
+/** Returns whether the sort order and target are valid. The decoder accepts unknown enum values. */
 export function hasKnownSort(request: RangeRequest): boolean {
   const { sortOrder, sortTarget } = request;
   return (
@@ -70,14 +66,14 @@ export function hasKnownSort(request: RangeRequest): boolean {
 }
 
 /**
- * Only ranges, in both branches: such a transaction needs no log. One that holds a transaction
- * counts as a write, as in etcd.
+ * Returns whether both branches contain only ranges, so that the transaction can bypass the log. As
+ * in etcd, a nested transaction counts as a write.
  */
 export function isReadonlyTxn(request: TxnRequest): boolean {
   return request.success.every(isRange) && request.failure.every(isRange);
 }
 
-/** Only ranges that ask for no read index. True for a transaction without operations. */
+/** Returns whether all operations are serializable ranges. True if there are no operations. */
 export function isSerializableTxn(request: TxnRequest): boolean {
   return request.success.every(isSerializableRange) && request.failure.every(isSerializableRange);
 }
@@ -109,25 +105,25 @@ function checkOp(op: RequestOp, opsLeft: number, depth: number): void {
 }
 
 /**
- * Keys a list of operations may put, and ranges it may delete, its nested transactions included.
+ * The keys that a list of operations may put and the ranges it may delete, including nested
+ * transactions.
  */
 interface Touched {
   readonly puts: Set<Key>;
   readonly deletes: KeyIntervals;
 }
 
-/** The common lists, where nothing can meet anything, cost nothing. */
+/** Checks for conflicting keys, skipping the common case of a single non-nested operation. */
 function checkDuplicates(ops: readonly RequestOp[]): void {
   if (ops.length > 1 || ops[0]?.requestTxn !== undefined) collectTouched(ops);
 }
 
 /**
- * No key is put twice, and none is both put and deleted, in one run of the list. Two of etcd's gaps
- * are kept, because clients may lean on them (both seen on etcd 3.5.30):
- * - Among nested transactions side by side, a put is only held against deletes of earlier ones:
- *   `txn{put a}, txn{delete a}`
- *   passes and the reverse does not.
- * - The end `\0` (no end) is taken literally here, so a delete from a key onwards meets no put.
+ * Checks that no execution of the list puts a key twice, or both puts and deletes it. Two gaps in
+ * etcd's check (observed on 3.5.30) are kept, because clients may rely on them:
+ * - Among sibling nested transactions, a put is only checked against earlier deletes. `txn{put a},
+ *   txn{delete a}` passes, but the reverse does not.
+ * - The open range end `\0` is taken literally, so an open-ended delete conflicts with no put.
  */
 function collectTouched(ops: readonly RequestOp[]): Touched {
   const touched: Touched = { puts: new Set(), deletes: new KeyIntervals() };

@@ -1,12 +1,11 @@
 /**
- * Evaluates the comparisons of a transaction, those of whole ranges and of missing keys too (etcd
- * server/etcdserver/txn). A key that does not exist compares as a record of zeros; its value
- * compares as nothing at all: no condition on it holds, NOT_EQUAL neither. A condition on a range
- * holds when it does for every key of it; an empty range is one key that does not exist.
+ * Evaluates transaction comparisons as etcd does (server/etcdserver/txn). A missing key compares as
+ * an all-zero record, except that every value comparison fails, even NOT_EQUAL. A comparison on a
+ * range must hold for every key in it, and an empty range counts as one missing key.
  *
- * Kept from etcd because clients may lean on it (seen on 3.5.30): an operator outside the
- * enumeration always holds, a target outside it compares 0 with 0, an operand of another kind than
- * the target counts as zero or empty.
+ * These etcd 3.5.30 quirks are kept because clients may rely on them: an unknown operator always
+ * holds, an unknown target compares 0 with 0, and an operand that does not match the target counts
+ * as zero or empty.
  */
 import type { Key, Steps } from '@quorate/base';
 import type { KeyVersion, ReadTxn } from '@quorate/mvcc';
@@ -24,14 +23,14 @@ import {
 import { keyOf, rangeEndOf } from './keys.ts';
 
 /**
- * Records of a range looked at before asking for more: a condition that fails early need not read
- * all of a large range.
+ * Number of records read per chunk, so that a comparison that fails early does not read a whole
+ * large range.
  */
 const chunkRowsMax = 256;
 
 /**
- * What a condition on a version compares: a field of this name in the index and in the condition,
- * and in a record what `read` finds.
+ * A numeric comparison target. `name` is its field in both the index and the comparison, and `read`
+ * extracts it from an encoded record.
  */
 interface VersionField {
   readonly name: keyof KeyVersion;
@@ -44,7 +43,10 @@ const versionFields: Readonly<Partial<Record<number, VersionField>>> = {
   [CompareCompareTarget.MOD]: { name: 'modRevision', read: readKeyValueModRevision },
 };
 
-/** Whether all conditions hold; true for none. Large ranges take steps. */
+/**
+ * Returns whether all comparisons hold, which is true for an empty list. Large ranges take several
+ * steps.
+ */
 export function* compareAll(view: ReadTxn, compares: readonly Compare[]): Steps<boolean> {
   for (const compare of compares) {
     const isTrue = compare.rangeEnd.length === 0 ? holdsForKey(view, compare) : yield* holdsForAll(view, compare);
@@ -56,7 +58,7 @@ export function* compareAll(view: ReadTxn, compares: readonly Compare[]): Steps<
 function holdsForKey(view: ReadTxn, compare: Compare): boolean {
   const field = versionFields[compare.target];
   if (field !== undefined) {
-    // The index knows versions: a large value need not be read.
+    // Use the index, which avoids reading a possibly large value.
     const found = view.versionOf(keyOf(compare.key))?.[field.name] ?? 0;
     return holdsInOrder(found - (compare[field.name] ?? 0), compare);
   }
@@ -82,7 +84,7 @@ function* holdsForAll(view: ReadTxn, compare: Compare): Steps<boolean> {
   return exists || holdsForNone(compare);
 }
 
-/** `record`: an encoded KeyValue; empty bytes are one whose fields are all zero. */
+/** Evaluates a comparison on an encoded KeyValue. An empty buffer is an all-zero record. */
 function holdsFor(record: Buffer, compare: Compare): boolean {
   return holdsInOrder(orderOf(record, compare), compare);
 }
@@ -103,8 +105,8 @@ function holdsInOrder(order: number, compare: Compare): boolean {
 }
 
 /**
- * Negative when what the record holds is less than the operand, 0 when equal, positive when
- * greater.
+ * Compares the record's field with the operand and returns a negative number, 0 or a positive
+ * number.
  */
 function orderOf(record: Buffer, compare: Compare): number {
   const field = versionFields[compare.target];
@@ -119,7 +121,7 @@ function orderOf(record: Buffer, compare: Compare): number {
   }
 }
 
-/** Lease ids are unsigned here and int64 on the wire, which is how etcd orders them. */
+/** Compares lease ids as signed int64, as etcd does. They are unsigned internally. */
 function leaseOrder(a: bigint, b: bigint): number {
   const left = BigInt.asIntN(64, a);
   const right = BigInt.asIntN(64, b);

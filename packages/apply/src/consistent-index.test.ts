@@ -8,7 +8,7 @@ import { TestBackend } from './testing/test-backend.ts';
 
 const large = 2 ** 52;
 
-/** As it is stored: twice, the second time inverted. */
+/** Builds the stored form: the value followed by its bitwise inverse. */
 function rowOf(index: number, term: number): Buffer {
   const row = Buffer.alloc(16);
   row.writeBigUInt64BE(BigInt(index), 0);
@@ -16,11 +16,11 @@ function rowOf(index: number, term: number): Buffer {
   return Buffer.concat([row, row.map((byte) => ~byte)]);
 }
 
-test('a store nothing was applied to stands at 0', () => {
+test('a new store is at index 0', () => {
   expect(readConsistentIndex(new TestBackend())).toEqual({ index: 0, term: 0, confState: ConfState.create() });
 });
 
-test('a step that nobody staged is not in the store, and staging twice stages once', () => {
+test('writes the index only when staged, and only once per change', () => {
   const backend = new TestBackend();
   const index = new ConsistentIndex(backend);
   index.stage();
@@ -33,7 +33,7 @@ test('a step that nobody staged is not in the store, and staging twice stages on
   expect(backend.get(buckets.meta, 'consistent_index')).toBe(staged);
 });
 
-test('what was staged last is what a store, or a view of it, says', async () => {
+test('the store and its views return the last staged index', async () => {
   const backend = new TestBackend();
   const index = new ConsistentIndex(backend);
   index.moveTo({ index: 1, term: 3 });
@@ -48,7 +48,7 @@ test('what was staged last is what a store, or a view of it, says', async () => 
   expect({ index: reopened.index, term: reopened.term, confState: reopened.confState }).toEqual(stands);
 });
 
-test('indices and terms of any size come back', () => {
+test('indexes and terms of any size round-trip', () => {
   fc.assert(
     fc.property(fc.integer({ min: 1, max: large }), fc.integer({ min: 1, max: large }), (index, term) => {
       const backend = new TestBackend();
@@ -64,9 +64,9 @@ test('indices and terms of any size come back', () => {
 test.each([
   ['skips an entry', { index: 3, term: 1 }],
   ['stays', { index: 1, term: 1 }],
-  ['goes back', { index: 0, term: 1 }],
-  ['goes back in term', { index: 2, term: 0 }],
-])('an index that %s is an error, and nothing is staged', (_name, to) => {
+  ['decreases', { index: 0, term: 1 }],
+  ['has a lower term', { index: 2, term: 0 }],
+])('an index that %s is an error and stages nothing', (_name, to) => {
   const backend = new TestBackend();
   const index = new ConsistentIndex(backend);
   index.moveTo({ index: 1, term: 1 });
@@ -78,15 +78,15 @@ test.each([
 test.each([
   ['too short', rowOf(7, 1).subarray(1)],
   ['too long', Buffer.concat([rowOf(7, 1), Buffer.alloc(1)])],
-  ['there once only', rowOf(7, 1).subarray(0, 16)],
-  ['beyond what can be counted', Buffer.concat([Buffer.alloc(16, 0xff), Buffer.alloc(16)])],
+  ['missing its inverted copy', rowOf(7, 1).subarray(0, 16)],
+  ['beyond the safe integer range', Buffer.concat([Buffer.alloc(16, 0xff), Buffer.alloc(16)])],
 ])('a stored index that is %s is corruption', (_name, row) => {
   const backend = new TestBackend();
   backend.put(buckets.meta, 'consistent_index', row);
   expect(() => readConsistentIndex(backend)).toThrow(CorruptionError);
 });
 
-test('any flipped bit of a stored index is corruption, and so is a configuration whose index is gone', () => {
+test('a flipped bit in the stored index, or a configuration without an index, is corruption', () => {
   const row = rowOf(1_000, 7);
   for (let bit = 0; bit < row.length * 8; bit++) {
     const backend = new TestBackend();

@@ -1,19 +1,17 @@
 /**
- * The consistent index: up to which log entry everything is in the store, so that a restart applies
- * no entry twice. `apply-loop.ts` stages it before anything can commit what the entries up to it
- * changed, so one commit takes both or neither, and a restart knows where to go on. The
- * configuration of the cluster at that entry is kept beside it, for raft to start from.
+ * The consistent index is the last log entry whose effects are in the store, and ensures that a
+ * restart applies no entry twice. It is committed atomically with those effects. The cluster
+ * configuration at that entry is stored with it, for Raft to restart from.
  *
- * Rows in the bucket `meta`:
+ * Rows in the `meta` bucket:
  *
  * | key | value |
  * |---|---|
- * | `consistent_index` | index, then term, 8 bytes each, big endian; then the same 16 bytes with all bits inverted |
+ * | `consistent_index` | index and term, 8 bytes each, big-endian, then the same 16 bytes inverted |
  * | `conf_state` | raftpb.ConfState; absent before the first configuration change |
  *
- * The inverted copy is there because lmdb has no checksums: a store that says that it stands
- * elsewhere than it does would be given entries twice, or not at all, and answer wrongly ever
- * after.
+ * The inverted copy detects corruption, because LMDB has no checksums. With a wrong index, entries
+ * would be applied twice or skipped, and the member would silently diverge.
  */
 import { type Backend, buckets, type Row } from '@quorate/backend';
 import { CorruptionError, invariant, type Key } from '@quorate/base';
@@ -21,20 +19,20 @@ import { ConfState } from '@quorate/proto';
 
 const indexKey = 'consistent_index';
 const confStateKey = 'conf_state';
-/** Index and term; as many bytes again behind them. */
+/** Size of the index and term, not counting the inverted copy. */
 const indexBytes = 16;
 const twoTo32 = 0x1_0000_0000;
 
-/** Where a stored state stands. */
+/** The log position of a stored state. */
 export interface StoredIndex {
-  /** Index of the last entry applied; 0 for a store nothing was ever applied to. */
+  /** Index of the last applied entry, or 0 for a new store. */
   readonly index: number;
   readonly term: number;
-  /** The configuration after that entry. */
+  /** The cluster configuration as of that entry. */
   readonly confState: ConfState;
 }
 
-/** Reads where a store, or a view of one, stands. Throws CorruptionError. */
+/** Reads the consistent index of a store or view. Throws CorruptionError if it is invalid. */
 export function readConsistentIndex(store: Pick<Backend, 'range'>): StoredIndex {
   const row = rowOf(store, indexKey);
   const conf = rowOf(store, confStateKey);
@@ -60,7 +58,7 @@ export class ConsistentIndex implements StoredIndex {
   #stagedIndex: number;
   #confState: ConfState;
 
-  /** Starts from what `backend` holds. Throws CorruptionError. */
+  /** Loads the index from `backend`. Throws CorruptionError if it is invalid. */
   constructor(backend: Backend) {
     const { index, term, confState } = readConsistentIndex(backend);
     this.#backend = backend;
@@ -89,8 +87,8 @@ export class ConsistentIndex implements StoredIndex {
   }
 
   /**
-   * Moves to `entry`, the next one, whose changes are staged as a whole; {@link stage} comes before
-   * anything is committed. Throws FatalError.
+   * Advances to `entry` after all its changes are staged. Call {@link stage} before the next
+   * commit. Throws FatalError if `entry` is not the next one.
    */
   moveTo(entry: { readonly index: number; readonly term: number }): void {
     this.mustBeFollowedBy(entry);
@@ -98,10 +96,7 @@ export class ConsistentIndex implements StoredIndex {
     this.#term = entry.term;
   }
 
-  /**
-   * Stages where the state stands, unless that is what was staged last. Once for many entries: it
-   * is the last one that counts.
-   */
+  /** Stages the current index if it has changed. One call covers any number of entries. */
   stage(): void {
     const index = this.#index;
     if (index === this.#stagedIndex) return;
@@ -110,14 +105,14 @@ export class ConsistentIndex implements StoredIndex {
     this.#backend.put(buckets.meta, key, value);
   }
 
-  /** Stages another configuration; in the same step as the entry that changed it. */
+  /** Stages a new configuration. Call it while applying the entry that changed it. */
   setConfState(confState: ConfState): void {
     this.#confState = confState;
     this.#backend.put(buckets.meta, confStateKey, ConfState.encode(confState));
   }
 }
 
-/** The row of `meta` that says where a store stands. */
+/** Encodes the `meta` row that holds the consistent index. */
 export function consistentIndexRow({ index, term }: { readonly index: number; readonly term: number }): Row {
   const value = Buffer.allocUnsafe(2 * indexBytes);
   writeUint64(value, index, 0);
@@ -130,7 +125,7 @@ function rowOf(store: Pick<Backend, 'range'>, key: Key): Row | undefined {
   return store.range(buckets.meta, { from: key, to: `${key}\0`, limit: 1 })[0];
 }
 
-/** Whether both copies are there and say the same. */
+/** Returns whether the value and its inverted copy are both present and agree. */
 function isWhole(value: Buffer): boolean {
   if (value.length !== 2 * indexBytes) return false;
   for (let i = 0; i < indexBytes; i++) {

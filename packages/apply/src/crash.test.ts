@@ -1,6 +1,5 @@
 /**
- * Dying anywhere, and being one of several: what is on disk is always the result of a whole prefix
- * of the log.
+ * Crash consistency and determinism: the state on disk is always the result of a prefix of the log.
  */
 import { type Backend, MemoryBackendFactory } from '@quorate/backend';
 import { CorruptionError, type CrashPoints, SimulatedCrash } from '@quorate/base';
@@ -17,7 +16,7 @@ function open<Behind extends Backend = TestBackend>(options: MachineOptions<Behi
   return Machine.open({ leases: knownLeases, ...options });
 }
 
-/** The state after each prefix of the log, from the empty one on. */
+/** Returns the state after each prefix of the log, starting with the empty one. */
 async function statesOf(log: readonly Entry[]): Promise<string[]> {
   const machine = await open({});
   const states = [machine.describe()];
@@ -29,8 +28,8 @@ async function statesOf(log: readonly Entry[]): Promise<string[]> {
 }
 
 /**
- * Counts what a member does to its disk and the crash points it passes, and dies at one of them. At
- * each point it may commit, as the code called from there could.
+ * Counts disk operations and crash points and crashes at one of them. It may commit at any point,
+ * as real code could.
  */
 class Fate implements CrashPoints {
   readonly #backend: TestBackend;
@@ -63,8 +62,8 @@ class Fate implements CrashPoints {
 }
 
 /**
- * Applies the log until death, entries in batches of `batch`, compaction running between them.
- * Returns the moments lived.
+ * Applies the log in batches of `batch`, with compaction in between, until the crash. Returns the
+ * number of points passed.
  */
 async function live(log: readonly Entry[], backend: TestBackend, fate: Fate, batch: number): Promise<void> {
   const machine = await open({ backend, crash: fate });
@@ -87,7 +86,7 @@ function isCrash(error: unknown): boolean {
   return error instanceof SimulatedCrash || (error instanceof Error && error.cause instanceof SimulatedCrash);
 }
 
-test('after dying at any operation, the state is the log up to its index, and the rest leads to the same end', async () => {
+test('a crash at any operation leaves a log prefix applied, and replay reaches the same final state', async () => {
   const runs = randomRuns(50);
   let deaths = 0;
   await fc.assert(
@@ -118,7 +117,7 @@ test('after dying at any operation, the state is the log up to its index, and th
   expect(deaths).toBeGreaterThan(6 * runs);
 }, 60_000);
 
-test('the index is written once per call, and by nothing else', async () => {
+test('writes the index exactly once per call', async () => {
   await fc.assert(
     fc.asyncProperty(logs(12), fc.integer({ min: 1, max: 5 }), async (log, batch) => {
       const backend = new TestBackend();
@@ -142,7 +141,7 @@ test('the index is written once per call, and by nothing else', async () => {
   );
 });
 
-test('when an entry fails, nothing of the call is committed, and a restart applies the entries before it again', async () => {
+test('a failed entry commits nothing from its batch, and a restart reapplies the earlier entries', async () => {
   const good = (index: number): Entry => ({
     index,
     term: 1,
@@ -159,7 +158,7 @@ test('when an entry fails, nothing of the call is committed, and a restart appli
   expect(restarted.store.currentRevision).toBe(3);
 });
 
-test('a loss of power leaves the result of a prefix too, whatever commits were under way', async () => {
+test('a power failure during commits also leaves a log prefix applied', async () => {
   const schedule = fc.array(fc.constantFrom('apply', 'apply', 'ask', 'step', 'settle'), { maxLength: 30 });
   await fc.assert(
     fc.asyncProperty(logs(12), schedule, fc.integer({ min: 0, max: 3 }), async (log, actions, keepUnflushed) => {
@@ -172,7 +171,7 @@ test('a loss of power leaves the result of a prefix too, whatever commits were u
         else if (action === 'ask') machine.backend.commit();
         else if (action === 'settle') machine.settle();
         else steps.shift()?.();
-        // The next commit in line starts when promises run.
+        // The next queued commit starts on a microtask.
         for (let i = 0; i < 5; i++) await Promise.resolve();
       }
       stores.crash({ keepUnflushed });
@@ -186,7 +185,7 @@ test('a loss of power leaves the result of a prefix too, whatever commits were u
   );
 }, 60_000);
 
-test('two members that apply the same log hold the same bytes, whoever of them proposed it', async () => {
+test('two members that apply the same log store identical bytes, regardless of the proposer', async () => {
   await fc.assert(
     fc.asyncProperty(logs(25), fc.integer({ min: 1, max: 5 }), async (log, batch) => {
       const one = await open({ memberId: 1n });

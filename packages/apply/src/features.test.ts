@@ -11,7 +11,7 @@ import { expect, test } from 'vitest';
 import { type Feature, isAtLeast, newFields, release, versionFor } from './features.ts';
 import { logFieldsOf050, logKindsOf050 } from './testing/log-fields.ts';
 
-test('versions compare by number; a member that says none has 0.1.0', () => {
+test('compares versions numerically and treats a missing version as 0.1.0', () => {
   expect(isAtLeast('0.10.0', '0.9.3')).toBe(true);
   expect(isAtLeast('1.0.0', '0.9.3')).toBe(true);
   expect(isAtLeast('0.9.3', '0.9.3')).toBe(true);
@@ -20,7 +20,7 @@ test('versions compare by number; a member that says none has 0.1.0', () => {
   expect(isAtLeast('', '0.1.1')).toBe(false);
 });
 
-test('a request needs the latest version of all features it has', () => {
+test('a request requires the highest version among the features it uses', () => {
   const since = (version: string, revision: number): Feature => ({
     name: `compaction beyond ${revision}`,
     since: version,
@@ -32,7 +32,7 @@ test('a request needs the latest version of all features it has', () => {
   expect([1, 2, 3, 4].map(needs)).toEqual([undefined, '0.2.0', '0.9.0', '0.10.0']);
 });
 
-test('users and roles need 0.3.0, keys do not', () => {
+test('auth requests require 0.3.0, and key requests do not', () => {
   const needs = (fields: Partial<InternalRaftRequest>): string | undefined =>
     versionFor(InternalRaftRequest.create(fields), release.features);
   expect(needs({ authRoleAdd: { name: 'r' } })).toBe('0.3.0');
@@ -40,7 +40,7 @@ test('users and roles need 0.3.0, keys do not', () => {
   expect(needs({ put: PutRequest.create() })).toBeUndefined();
 });
 
-test('every kind of request that came after 0.1.0 says with which version', () => {
+test('every request kind added after 0.1.0 declares its version', () => {
   const ofFirstVersion = [
     ...['range', 'put', 'deleteRange', 'txn', 'compaction', 'leaseGrant', 'leaseRevoke', 'leaseCheckpoint', 'alarm'],
     ...['clusterVersionSet', 'memberAttributesSet', 'downgradeInfoSet'],
@@ -55,7 +55,7 @@ test('every kind of request that came after 0.1.0 says with which version', () =
   expect(withoutVersion).toEqual([]);
 });
 
-test('a kind of request that came after 0.5.0 does not say that 0.5.0 knows it', () => {
+test('request kinds added after 0.5.0 declare a version above 0.5.0', () => {
   const later = InternalRaftRequest.fields.filter(({ property }) => !logKindsOf050.includes(property));
   for (const { property, message } of later) {
     const since = versionFor(InternalRaftRequest.create({ [property]: message!().create() }), release.features);
@@ -63,9 +63,9 @@ test('a kind of request that came after 0.5.0 does not say that 0.5.0 knows it',
   }
 });
 
-test('every field of the log that came after 0.5.0 says with which version', () => {
+test('every log field added after 0.5.0 declares its version', () => {
   const later = [...loggedMessages()].flatMap(({ name, fields }) => {
-    // The version of a new message is that of its kind of request.
+    // A new message inherits the version of its request kind.
     const known = logFieldsOf050[name]?.split(' ');
     return known === undefined
       ? []
@@ -74,14 +74,14 @@ test('every field of the log that came after 0.5.0 says with which version', () 
   expect(later.sort()).toEqual(Object.keys(newFields).sort());
 });
 
-/** What goes through the log: these messages, and all that are inside of them. */
+/** The log contains these messages and all messages nested in them. */
 function loggedMessages(): Set<Codec<unknown>> {
   const found = new Set([InternalRaftRequest, MemberRecord] as unknown[] as Codec<unknown>[]);
   for (const { fields } of found) for (const { message } of fields) if (message !== undefined) found.add(message());
   return found;
 }
 
-test('this release has the version of the published package, and no feature of a later one', () => {
+test('the release version matches the package, and no feature requires a later one', () => {
   const manifest = readFileSync(new URL('../../../package.json', import.meta.url), 'utf8');
   expect(release.version).toBe((JSON.parse(manifest) as { version: string }).version);
   for (const { name, since } of release.features) expect(isAtLeast(release.version, since), name).toBe(true);

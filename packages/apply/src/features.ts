@@ -1,36 +1,31 @@
 /**
- * Lists the requests and fields that need a minimum version of kvd on every member;
- * `server/src/membership/feature-gate.ts` enforces it. Members of 0.1.0 pass over requests and
- * fields that they do not know, and count them as applied; later ones end. Either way a cluster
- * must not get one before all its members can carry it out. docs/internals/versions.md says how a
- * row is added.
+ * Lists the requests and fields that require a minimum kvd version on every member. Version 0.1.0
+ * silently skips unknown requests and fields, and later versions exit on them, so neither may be
+ * proposed until all members support it. See docs/internals/versions.md to add a feature.
  */
 import { ownVersion } from '@quorate/base';
 import type { InternalRaftRequest } from '@quorate/proto';
 import { kindOf, type Novelty, novelties } from './request-kinds.ts';
 
-/** Something that goes through the log and came after 0.1.0. */
+/** A log feature added after 0.1.0, with a way to detect its use. */
 export interface Feature extends Novelty {
-  /** Whether `request` is of a kind, or has a field or a value, that came with it. */
+  /** Returns whether `request` uses a kind, field or value introduced by this feature. */
   readonly isIn: (request: InternalRaftRequest) => boolean;
 }
 
-/** A version of kvd and what it can do. */
+/** A kvd version and the features that it supports. */
 export interface Release {
   readonly version: string;
   readonly features: readonly Feature[];
 }
 
-/** The version whose members do not say which one they are. */
+/** The version assumed for members that do not report one. */
 export const firstVersion = '0.1.0';
 
-/**
- * Fields that came after 0.5.0, by their names in the .proto files, of everything that goes through
- * the log; a test asks for their rows.
- */
+/** Log fields added after 0.5.0, keyed by their .proto names. A test requires an entry for each. */
 export const newFields: Readonly<Record<string, Feature>> = {};
 
-/** This one. */
+/** The current release. */
 export const release: Release = {
   version: ownVersion,
   features: [
@@ -39,10 +34,7 @@ export const release: Release = {
   ],
 };
 
-/**
- * Whether a member of kvd `version` (empty: it does not say) does for a cluster that needs
- * `needed`.
- */
+/** Returns whether kvd `version` is at least `needed`. An empty version means 0.1.0. */
 export function isAtLeast(version: string, needed: string): boolean {
   const [has, must] = [version || firstVersion, needed].map((text) => text.split('.').map(Number));
   const at = must!.findIndex((number, i) => number !== has![i]);
@@ -50,7 +42,8 @@ export function isAtLeast(version: string, needed: string): boolean {
 }
 
 /**
- * The version that all members must at least have to carry `request` out; undefined when any does.
+ * Returns the minimum version that all members need for `request`, or undefined if any version
+ * works.
  */
 export function versionFor(request: InternalRaftRequest, features: readonly Feature[]): string | undefined {
   let needed: string | undefined;

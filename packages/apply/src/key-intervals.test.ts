@@ -5,7 +5,7 @@ import { KeyIntervals } from './key-intervals.ts';
 const key = fc.string({ unit: fc.constantFrom('a', 'b', '\0', '\xff'), maxLength: 3 });
 const intervals = fc.array(fc.tuple(key, key), { maxLength: 8 });
 
-test('a key is covered exactly when one of the ranges added holds it', () => {
+test('covers a key if and only if an added range contains it', () => {
   fc.assert(
     fc.property(intervals, fc.array(key, { minLength: 1 }), (added, asked) => {
       const set = new KeyIntervals();
@@ -18,7 +18,7 @@ test('a key is covered exactly when one of the ranges added holds it', () => {
   );
 });
 
-test('adding a set covers what both cover', () => {
+test('addAll() produces the union of two sets', () => {
   fc.assert(
     fc.property(intervals, intervals, key, (left, right, asked) => {
       const joined = new KeyIntervals();

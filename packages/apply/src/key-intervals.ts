@@ -1,20 +1,17 @@
-/**
- * A set of half-open key ranges that answers whether a key is in any of them; kept sorted and
- * merged, so a look-up is a search.
- */
+/** A set of half-open key ranges, kept sorted and merged so that a lookup is a binary search. */
 import type { Key } from '@quorate/base';
 
 interface KeyInterval {
   readonly from: Key;
-  /** Exclusive. */
+  /** Exclusive end of the range. */
   readonly to: Key;
 }
 
 export class KeyIntervals {
-  /** Ascending, apart from each other. */
+  /** Disjoint intervals in ascending order. */
   #merged: KeyInterval[] = [];
 
-  /** Adds [from, to); nothing when that is empty. */
+  /** Adds [from, to). An empty range is ignored. */
   add(from: Key, to: Key): void {
     if (from >= to) return;
     const first = this.#firstEndingAtOrAfter(from);
@@ -35,8 +32,7 @@ export class KeyIntervals {
   }
 
   covers(key: Key): boolean {
-    // The interval that ends exactly at the key does not hold it, so look for one that ends after
-    // it.
+    // Ends are exclusive, so look for the first interval that ends after the key.
     const found = this.#merged[this.#firstEndingAtOrAfter(`${key}\0`)];
     return found !== undefined && found.from <= key;
   }

@@ -1,15 +1,15 @@
-/** Converts the keys and range ends of requests to those of the store. */
+/** Converts request keys and range ends to store keys. */
 import type { Key } from '@quorate/base';
 
 /**
- * One byte per character. Not keyFromBytes: a Buffer needs no second view of itself (60 against 110
- * ns).
+ * Converts bytes to a latin1 key. Unlike keyFromBytes, it creates no extra Buffer view (60 ns
+ * instead of 110 ns).
  */
 export function keyOf(bytes: Buffer): Key {
   return bytes.toString('latin1');
 }
 
-/** A range end: undefined for a single key. */
+/** Converts a range end, returning undefined for a single-key request. */
 export function rangeEndOf(bytes: Buffer): Key | undefined {
   return bytes.length === 0 ? undefined : bytes.toString('latin1');
 }

@@ -1,4 +1,4 @@
-/** Translates configuration changes in raft's log into changes of the list of members. */
+/** Translates Raft configuration change entries into membership changes. */
 import { CorruptionError, type MemberId, noMember, UnsupportedError } from '@quorate/base';
 import {
   ConfChange,
@@ -10,9 +10,9 @@ import {
   MemberRecord,
 } from '@quorate/proto';
 
-/** One change of the list of members. */
+/** A single change to the member list. */
 export type MembershipChange =
-  /** `learnersMax`: most learners there may be after it; 0 for any number. */
+  /** `learnersMax` is the maximum number of learners after the change, or 0 for no limit. */
   | { readonly kind: 'add'; readonly member: MemberRecord; readonly learnersMax: number }
   | { readonly kind: 'promote'; readonly id: MemberId }
   | { readonly kind: 'update'; readonly id: MemberId; readonly peerUrls: readonly string[] }
@@ -25,8 +25,8 @@ export interface ChangeOrigin {
 }
 
 /**
- * Origin of the change in the entry; undefined when no caller waits for it. Throws CorruptionError
- * like {@link membershipChangeOf}.
+ * Returns the origin of the change in `entry`, or undefined if no caller waits for it. Throws
+ * CorruptionError like {@link membershipChangeOf}.
  */
 export function changeOriginOf(entry: Entry): ChangeOrigin | undefined {
   if (entry.type !== EntryType.ENTRY_CONF_CHANGE) return undefined;
@@ -36,9 +36,10 @@ export function changeOriginOf(entry: Entry): ChangeOrigin | undefined {
 }
 
 /**
- * Reads the change out of the entry; undefined for one that concerns raft alone (leaving a joint
- * configuration). Throws UnsupportedError and UnknownFieldError for what no member of this version
- * proposes, such as several changes at once, and CorruptionError when the entry says two things.
+ * Decodes the membership change in `entry`. Returns undefined for leaving a joint configuration,
+ * which only affects Raft. Throws UnsupportedError or UnknownFieldError for changes that this
+ * version never proposes, such as several in one entry, and CorruptionError for an inconsistent
+ * entry.
  */
 export function membershipChangeOf(entry: Entry): MembershipChange | undefined {
   if (entry.type === EntryType.ENTRY_CONF_CHANGE) {
@@ -55,7 +56,7 @@ export function membershipChangeOf(entry: Entry): MembershipChange | undefined {
   return changeOf(change.type, change.nodeId, recordOf(entry, change.nodeId, context));
 }
 
-/** The context describes the member; without one only its id is known. */
+/** Decodes the member record in a change's context. Without a context, only the id is known. */
 function recordOf(entry: Entry, id: MemberId, context: Buffer): MemberRecord {
   if (context.length === 0) return MemberRecord.create({ id });
   const record = decodeWhole(MemberRecord, context);
@@ -86,7 +87,7 @@ function changeOf(type: number, id: MemberId, record: MemberRecord): MembershipC
 }
 
 /**
- * The stored record of an added member, without the fields that only the change needs and those
+ * Builds the record to store for a new member, omitting fields that only the change needs and those
  * that the member publishes itself.
  */
 function newMember({ id, name, peerUrls, clientUrls }: MemberRecord, isLearner: boolean): MemberRecord {

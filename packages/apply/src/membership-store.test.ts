@@ -32,7 +32,7 @@ function change(one: MembershipChange): void {
   members.apply(one);
 }
 
-test('members are listed by id, the name of one not started is empty', () => {
+test('lists members by id, with an empty name for unstarted ones', () => {
   members.setAttributes(MemberAttributesSet.create({ memberId: 1n, name: 'one', clientUrls: ['http://c1'] }));
   expect(members.list()).toEqual([
     Member.create({ id: 1n, name: 'one', peerURLs: ['http://m1'], clientURLs: ['http://c1'] }),
@@ -45,18 +45,18 @@ test('members are listed by id, the name of one not started is empty', () => {
   expect(members.wasRemoved(1n)).toBe(false);
 });
 
-describe('changes against the rules', () => {
+describe('invalid changes', () => {
   test.each<[string, MembershipChange, KvErrorCode]>([
-    ['a member twice', add(1n, { peerUrls: ['http://new'] }), 'memberExist'],
-    ['one that was removed', add(4n, { peerUrls: ['http://new'] }), 'memberNotFound'],
+    ['adding a member twice', add(1n, { peerUrls: ['http://new'] }), 'memberExist'],
+    ['re-adding a removed member', add(4n, { peerUrls: ['http://new'] }), 'memberNotFound'],
     ['a peer URL in use', add(5n, { peerUrls: ['http://new', 'http://m2'] }), 'peerUrlExist'],
     ['removing an unknown member', { kind: 'remove', id: 9n }, 'memberNotFound'],
     ['removing a member again', { kind: 'remove', id: 4n }, 'memberNotFound'],
     ['promoting a voter', { kind: 'promote', id: 1n }, 'memberNotLearner'],
     ['promoting an unknown member', { kind: 'promote', id: 9n }, 'memberNotFound'],
     ['URLs for an unknown member', { kind: 'update', id: 9n, peerUrls: [] }, 'memberNotFound'],
-    ['a learner too many', add(5n, { isLearner: true }, 1), 'tooManyLearners'],
-    ['URLs that another has', { kind: 'update', id: 1n, peerUrls: ['http://m2'] }, 'peerUrlExist'],
+    ['exceeding the learner limit', add(5n, { isLearner: true }, 1), 'tooManyLearners'],
+    ['URLs that another member uses', { kind: 'update', id: 1n, peerUrls: ['http://m2'] }, 'peerUrlExist'],
   ])('%s', (_name, one, code) => {
     const before = backend.dump();
     expect(() => members.check(one)).toThrow(new KvError(code));
@@ -64,7 +64,7 @@ describe('changes against the rules', () => {
   });
 });
 
-test('the last voter cannot be removed, whatever learners there are', () => {
+test('rejects removing the last voter, even if learners remain', () => {
   change({ kind: 'remove', id: 1n });
   expect(() => members.check({ kind: 'remove', id: 2n })).toThrow(new KvError('notEnoughStarted'));
   change({ kind: 'promote', id: 3n });
@@ -72,14 +72,14 @@ test('the last voter cannot be removed, whatever learners there are', () => {
   expect(members.list().map((member) => member.id)).toEqual([3n]);
 });
 
-test('learners are counted against the limit that comes with the change, voters are not', () => {
+test('counts learners, but not voters, against the limit in the change', () => {
   change(add(5n, { isLearner: true }, 2));
   change(add(6n));
   change(add(7n, { isLearner: true }));
   expect(() => members.check(add(8n, { isLearner: true }, 3))).toThrow(new KvError('tooManyLearners'));
 });
 
-test('the first data directory a member names stays; another under its id is refused, and none named changes nothing', () => {
+test('keeps a member’s first incarnation, rejects a different one and ignores a missing one', () => {
   const says = (incarnation: bigint, name: string): void =>
     members.setAttributes(MemberAttributesSet.create({ memberId: 1n, name, incarnation }));
   expect(members.incarnationOf(1n)).toBe(0n);
@@ -91,19 +91,19 @@ test('the first data directory a member names stays; another under its id is ref
   expect(MembershipStore.open(backend).incarnationOf(1n)).toBe(77n);
 });
 
-test('a learner whose peer URLs change is a learner still', () => {
+test('a learner stays a learner when its peer URLs change', () => {
   change({ kind: 'update', id: 3n, peerUrls: ['http://moved'] });
   expect(members.get(3n)).toMatchObject({ isLearner: true, peerURLs: ['http://moved'] });
 });
 
-test('a promoted learner votes, new peer URLs replace the old, its own may be among them', () => {
+test('promotes a learner, and replaces peer URLs even if they overlap the member’s old ones', () => {
   change({ kind: 'promote', id: 3n });
   change({ kind: 'update', id: 1n, peerUrls: ['http://m1', 'http://m1b'] });
   expect(members.get(3n)).toMatchObject({ isLearner: false });
   expect(members.get(1n)).toMatchObject({ peerURLs: ['http://m1', 'http://m1b'] });
 });
 
-test('the last word of a removed member is passed over, that of an unknown one refused', () => {
+test('ignores attributes from a removed member and rejects those from an unknown one', () => {
   const before = backend.dump();
   members.setAttributes(MemberAttributesSet.create({ memberId: 4n, name: 'late' }));
   expect(() => members.setAttributes(MemberAttributesSet.create({ memberId: 9n }))).toThrow(
@@ -112,7 +112,7 @@ test('the last word of a removed member is passed over, that of an unknown one r
   expect(backend.dump()).toBe(before);
 });
 
-test('the cluster version is kept', () => {
+test('persists the cluster version', () => {
   expect(members.clusterVersion).toBeUndefined();
   members.setClusterVersion('3.6.0');
   expect(MembershipStore.open(backend).clusterVersion).toBe('3.6.0');
@@ -132,10 +132,10 @@ test.each([
   expect(MembershipStore.open(backend)).toMatchObject({ clusterVersion, hasLegacyHistory });
 });
 
-describe('the version of kvd that members must have', () => {
+describe('the minimum kvd version', () => {
   const kvd2 = (): MembershipStore => MembershipStore.open(backend, '0.2.0');
 
-  test('the version of kvd that members must have is kept beside the version of the cluster, whatever becomes of that, and never falls', () => {
+  test('is stored independently of the cluster version and never decreases', () => {
     members = kvd2();
     expect(members.neededVersion).toBe('0.1.0');
     members.setClusterVersion('3.6.0+kvd.0.2.0');
@@ -146,7 +146,7 @@ describe('the version of kvd that members must have', () => {
     }
   });
 
-  test('the version of kvd that members must have ends a member that has an older one, when it is decided and when the store is opened', () => {
+  test('stops an older member, both when it is set and when the store is opened', () => {
     const text = 'written by a later version: the cluster needs kvd 0.2.0; install a version that knows it';
     const before = backend.dump();
     expect(() => MembershipStore.open(backend, '0.1.9').setClusterVersion('3.6.0+kvd.0.2.0')).toThrow(text);
@@ -155,14 +155,14 @@ describe('the version of kvd that members must have', () => {
     expect(() => MembershipStore.open(backend, '0.1.9')).toThrow(text);
   });
 
-  test('the version of kvd that members must have tells a store on which kvd 0.1.0 passed over what the cluster used: that kept the text and no more', () => {
+  test('detects a store on which kvd 0.1.0 skipped newer entries', () => {
     backend.put(buckets.cluster, 'clusterVersion', Buffer.from('3.6.0+kvd.0.2.0'));
     expect(kvd2).toThrow(CorruptionError);
     expect(kvd2).toThrow('kvd 0.1.0 ran on this store and left out what it does not know (decided=0.2.0, kept=0.1.0)');
   });
 });
 
-test('a downgrade is kept in etcd’s form until it ends', () => {
+test('stores a downgrade in etcd’s format until it ends', () => {
   expect(members.downgrade).toEqual({ enabled: false, targetVersion: '' });
   members.setDowngrade({ enabled: true, targetVersion: '3.5.0' });
   expect(backend.get(buckets.cluster, 'downgrade')?.toString()).toBe('{"target-version":"3.5.0","enabled":true}');
@@ -171,12 +171,12 @@ test('a downgrade is kept in etcd’s form until it ends', () => {
   expect(MembershipStore.open(backend).downgrade).toEqual({ enabled: false, targetVersion: '' });
 });
 
-test('a list handed out is the caller’s to change', () => {
+test('list() returns a copy', () => {
   members.list()[0]!.peerURLs.push('http://other');
   expect(members.get(1n)?.peerURLs).toEqual(['http://m1']);
 });
 
-test('any history of accepted changes reads back from the backend as it stands in memory', () => {
+test('the backend matches the in-memory state after any sequence of accepted changes', () => {
   const id = fc.bigInt({ min: 1n, max: 5n }).map((small) => (small === 5n ? 2n ** 64n - 1n : small));
   const url = fc.constantFrom('http://a', 'http://b', 'http://c');
   const changes: fc.Arbitrary<MembershipChange> = fc.oneof(
@@ -206,24 +206,24 @@ test('any history of accepted changes reads back from the backend as it stands i
       const ids = [1n, 2n, 3n, 4n, 2n ** 64n - 1n];
       expect(ids.map((one) => reopened.wasRemoved(one))).toEqual(ids.map((one) => store.wasRemoved(one)));
       const urls = store.list().flatMap((member) => member.peerURLs);
-      expect(new Set(urls).size, 'peer URLs in use by one member each').toBe(
+      expect(new Set(urls).size, 'each peer URL belongs to one member').toBe(
         store.list().reduce((sum, member) => sum + new Set(member.peerURLs).size, 0),
       );
     }),
   );
 });
 
-test('a row that is no member is corruption', () => {
+test('reports an invalid member row as corruption', () => {
   backend.put(buckets.members, 'not hex', MemberRecord.encode(record(1n)));
   expect(() => MembershipStore.open(backend)).toThrow(CorruptionError);
 });
 
-test('a row that is no downgrade is corruption', () => {
+test('reports an invalid downgrade row as corruption', () => {
   backend.put(buckets.cluster, 'downgrade', Buffer.from('{"enabled"'));
   expect(() => MembershipStore.open(backend)).toThrow(CorruptionError);
 });
 
-test('what a member says of itself is kept, and in the list of members', () => {
+test('persists published member attributes and includes them in the member list', () => {
   const namesIn = ({ fields }: Pick<Codec<never>, 'fields'>): string[] => fields.map(({ json }) => json.toLowerCase());
   const said = namesIn(MemberAttributesSet).filter((name) => name !== 'memberid');
   expect(namesIn(MemberRecord)).toEqual(expect.arrayContaining(said));

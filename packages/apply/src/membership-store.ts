@@ -29,8 +29,8 @@ import type { MembershipChange } from './membership-change.ts';
 export const clusterVersionKey = 'clusterVersion';
 export const neededVersionKey = 'neededVersion';
 /**
- * Between the version of the cluster and that of kvd; the part behind a plus is ignored when
- * versions are compared.
+ * Separates the cluster version from the minimum kvd version. Semver comparisons ignore everything
+ * after the plus sign.
  */
 const neededMark = '+kvd.';
 const historyMark = '-history';
@@ -41,9 +41,9 @@ const removedMark = Buffer.from('removed');
 
 export class MembershipStore {
   readonly #backend: Backend;
-  /** Of this member's kvd. */
+  /** The kvd version of the local member. */
   readonly #ownVersion: string;
-  /** Ascending by id. */
+  /** Member records by id. */
   readonly #members: Map<MemberId, MemberRecord>;
   readonly #removed: Set<MemberId>;
   #clusterVersion: string | undefined;
@@ -71,30 +71,30 @@ export class MembershipStore {
       );
     }
     this.#mustDoFor(this.#neededVersion);
-    // A state that was received, or restored, does not say so yet.
+    // A store received as a snapshot or restored from a backup may not have this marker yet.
     if (decided !== firstVersion) refuseOldMembers(backend, decided);
     this.#downgrade = downgradeOf(backend.get(buckets.cluster, downgradeKey));
   }
 
   /**
-   * Reads what `backend` holds. Throws CorruptionError, and UnsupportedError when members must have
-   * a later version of kvd.
+   * Loads the membership from `backend`. Throws CorruptionError for invalid rows, and
+   * UnsupportedError if the cluster requires a newer kvd version.
    */
   static open(backend: Backend, ownVersion: string = release.version): MembershipStore {
     return new MembershipStore(backend, ownVersion);
   }
 
-  /** How many members there are, learners among them. */
+  /** Number of members, including learners. */
   get count(): number {
     return this.#members.size;
   }
 
-  /** All members, ascending by id. The name of one that has not started yet is empty. */
+  /** Returns all members by ascending id. Members that have not started yet have an empty name. */
   list(): Member[] {
     return this.records().map(memberOf);
   }
 
-  /** All members with everything known of them, ascending by id. */
+  /** Returns the full records of all members by ascending id. */
   records(): MemberRecord[] {
     const ids = [...this.#members.keys()].sort((a, b) => (a < b ? -1 : 1));
     return ids.map((id) => ({ ...this.#members.get(id)! }));
@@ -114,14 +114,14 @@ export class MembershipStore {
     return this.#removed.has(id);
   }
 
-  /** All ids that were removed. */
+  /** Returns the ids of all removed members. */
   removedIds(): MemberId[] {
     return [...this.#removed];
   }
 
   /**
-   * Which data directory the member named as its own when it first ran; 0n before, and for
-   * strangers.
+   * Returns the data directory incarnation that the member first published, or 0n if it has not
+   * published one or is unknown.
    */
   incarnationOf(id: MemberId): bigint {
     return this.#members.get(id)?.incarnation ?? 0n;
@@ -134,7 +134,7 @@ export class MembershipStore {
     return MemberAttributesSet.encode(known).equals(MemberAttributesSet.encode(attributes));
   }
 
-  /** As decided by the cluster, `3.6.0`; undefined before the first decision. */
+  /** The cluster version, such as `3.6.0`, or undefined until it is first set. */
   get clusterVersion(): string | undefined {
     return this.#clusterVersion?.replace(historyMark, '');
   }
@@ -148,19 +148,19 @@ export class MembershipStore {
     return version !== undefined && (version.endsWith(historyMark) || !isAtLeast(version, compactingVersion));
   }
 
-  /** The version of kvd that members must have at least, for what the cluster uses. Never falls. */
+  /** Minimum kvd version required by the features that the cluster uses. Never decreases. */
   get neededVersion(): string {
     return this.#neededVersion;
   }
 
-  /** The downgrade that goes on; not enabled when there is none. */
+  /** The downgrade state. `enabled` is false when no downgrade is in progress. */
   get downgrade(): DowngradeInfo {
     return { ...this.#downgrade };
   }
 
   /**
-   * Throws KvError memberNotFound, memberExist, peerUrlExist, memberNotLearner, tooManyLearners, or
-   * notEnoughStarted for the last voter, when the change is against the rules.
+   * Validates a change. Throws KvError memberNotFound, memberExist, peerUrlExist, memberNotLearner,
+   * tooManyLearners, or notEnoughStarted when removing the last voter.
    */
   check(change: MembershipChange): void {
     switch (change.kind) {
@@ -183,7 +183,7 @@ export class MembershipStore {
     }
   }
 
-  /** Stages a change that {@link check} let pass. */
+  /** Stages a change that passed {@link check}. */
   apply(change: MembershipChange): void {
     switch (change.kind) {
       case 'add':
@@ -204,9 +204,9 @@ export class MembershipStore {
   }
 
   /**
-   * Stages what a member says of itself. One that was removed meanwhile is passed over: its last
-   * word may be on the way still. Throws KvError memberNotFound for one never heard of, memberExist
-   * for one whose data directory is another than at first.
+   * Stages the attributes that a member publishes. Those of a removed member are ignored, because
+   * they may have been in flight during the removal. Throws KvError memberNotFound for an unknown
+   * member, and memberExist if its data directory incarnation has changed.
    */
   setAttributes({ memberId, ...attributes }: MemberAttributesSet): void {
     if (this.#removed.has(memberId)) return;
@@ -218,8 +218,8 @@ export class MembershipStore {
   }
 
   /**
-   * Stages the version the cluster runs as, and with {@link withNeeded} that members must have a
-   * version of kvd. Throws UnsupportedError when this one has not.
+   * Stages the cluster version and any minimum kvd version added by {@link withNeeded}. Throws
+   * UnsupportedError if the local version is too old.
    */
   setClusterVersion(decided: string): void {
     const [version, needed = firstVersion] = splitVersion(decided);
@@ -233,7 +233,7 @@ export class MembershipStore {
     this.#backend.put(buckets.cluster, clusterVersionKey, Buffer.from(withNeeded(version!, this.#neededVersion)));
   }
 
-  /** Stages that a downgrade begins or ends. */
+  /** Stages the start or end of a downgrade. */
   setDowngrade(info: DowngradeInfo): void {
     this.#downgrade = info.enabled ? { ...info } : DowngradeInfo.create();
     const { enabled, targetVersion } = this.#downgrade;
@@ -247,7 +247,7 @@ export class MembershipStore {
   }
 
   #checkAdd(member: MemberRecord): void {
-    // The same answer as for an unknown member, as etcd gives it.
+    // etcd returns the same error as for an unknown member.
     if (this.#removed.has(member.id)) throw new KvError('memberNotFound');
     if (this.#members.has(member.id)) throw new KvError('memberExist');
     this.#checkUrls(member.id, member.peerUrls);
@@ -289,7 +289,7 @@ export class MembershipStore {
   }
 }
 
-/** A version of the cluster that also says which version of kvd its members must have. */
+/** Appends the minimum kvd version to a cluster version. */
 export function withNeeded(clusterVersion: string, needed: string): string {
   return needed === firstVersion ? clusterVersion : `${clusterVersion}${neededMark}${needed}`;
 }
@@ -305,10 +305,10 @@ function splitVersion(text = ''): readonly [clusterVersion: string | undefined, 
   return [clusterVersion || undefined, needed];
 }
 
-/** What a record says beyond a change. */
+/** The persistent fields of a member record. */
 type MemberFields = Omit<MemberRecord, 'isPromote' | 'proposer' | 'learnersMax'>;
 
-/** The member as the API has it. */
+/** Converts a member record to the API's Member message. */
 export function memberOf({ peerUrls, clientUrls, ...rest }: MemberFields): Member {
   return Member.create({ ...rest, peerURLs: [...peerUrls], clientURLs: [...clientUrls] });
 }

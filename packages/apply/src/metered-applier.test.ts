@@ -6,7 +6,7 @@ import { MeteredApplier } from './metered-applier.ts';
 import { Machine } from './testing/machine.ts';
 import { del, put } from './testing/requests.ts';
 
-test('every request is timed under its kind, refused ones apart, and a series is made when there is something in it', async () => {
+test('records durations by operation and success, creating series lazily', async () => {
   const observed: string[] = [];
   const made: string[] = [];
   const meter: Meter = {
@@ -28,7 +28,7 @@ test('every request is timed under its kind, refused ones apart, and a series is
   expect(made).toEqual(['Put true', 'DeleteRange true', 'Put false', 'LeaseGrant true']);
 });
 
-test('a request takes from the end of the one before, or the beginning of its batch', () => {
+test('times a request from the end of the previous one or the start of its batch', () => {
   const seconds: number[] = [];
   const meter: Meter = { ...silentMeter, histogram: () => ({ observe: (value) => void seconds.push(value) }) };
   let nowMs = 1_000;

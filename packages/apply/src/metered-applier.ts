@@ -1,13 +1,10 @@
-/**
- * Measures how long each kind of request takes to apply (`etcd_server_apply_duration_seconds`); the
- * warning about slow ones: `server/src/state/slow-applies.ts`.
- */
+/** Records the apply duration of each request kind in `etcd_server_apply_duration_seconds`. */
 import { type Clock, exponentialBuckets, type Histogram, type Meter } from '@quorate/base';
 import { type InternalRaftRequest, KvError } from '@quorate/proto';
 import type { Applier, Outcome, Unfinished } from './applier.ts';
 import { kindOf } from './request-kinds.ts';
 
-/** From 0.1 ms to 53 s, as etcd has them. */
+/** etcd's histogram buckets, from 0.1 ms to 53 s. */
 const secondsBuckets = exponentialBuckets(0.0001, 2, 20);
 
 export class MeteredApplier implements Applier {
@@ -15,8 +12,7 @@ export class MeteredApplier implements Applier {
   readonly #clock: Clock;
   readonly #meter: Meter;
   /**
-   * Made when there is something to tell, as in etcd: by op, first of those done, then of those
-   * refused.
+   * Histograms by operation, for successful and for rejected requests. Created lazily, as in etcd.
    */
   readonly #seconds = [new Map<string, Histogram>(), new Map<string, Histogram>()] as const;
   #sinceMs: number;
@@ -28,14 +24,14 @@ export class MeteredApplier implements Applier {
     this.#sinceMs = clock.nowMs();
   }
 
-  /** The end of the last request, or the beginning of its batch. */
+  /** The time at which the last request finished or the current batch started. */
   get nowMs(): number {
     return this.#sinceMs;
   }
 
   /**
-   * A batch of requests follows. Each is timed from the end of the one before: reading the clock
-   * takes as long as guarding a put.
+   * Starts a batch. Each request is timed from the end of the previous one, which saves a clock
+   * read that costs as much as the guards of a put.
    */
   begin(): void {
     this.#sinceMs = this.#clock.nowMs();
@@ -52,7 +48,7 @@ export class MeteredApplier implements Applier {
     }
   }
 
-  /** All steps of a request that took long are taken. */
+  /** Records a multi-step request after its last step. */
   finished(request: InternalRaftRequest, isDone: boolean): void {
     this.#observe(request, isDone);
   }

@@ -6,7 +6,7 @@ import { del, get, put } from './testing/requests.ts';
 
 let machine: Machine;
 
-/** Keys a to e. Revisions: a 2 and 7, b 3, c 4, d 5, e 6; values run against the keys. */
+/** Keys a to e. Revisions: a 2 and 7, b 3, c 4, d 5, e 6. Values sort in reverse key order. */
 beforeAll(async () => {
   machine = await Machine.open();
   for (const [key, value] of ['a9', 'b8', 'c7', 'd6', 'e5', 'a1'].map((pair) => [...pair])) {
@@ -25,19 +25,19 @@ describe('limits', () => {
     [5, 'abcde', false],
     [6, 'abcde', false],
     [Number.MAX_SAFE_INTEGER, 'abcde', false],
-  ])('a range with limit %d has so many rows, and the count of all', (limit, found, more) => {
+  ])('a range with limit %d returns at most that many rows and the total count', (limit, found, more) => {
     const parts = range({ limit });
     expect(keys(parts)).toBe(found);
     expect(parts).toMatchObject({ more, count: 5 });
   });
 
-  test('the count is of the whole range, also for a later page at an old revision', () => {
+  test('the count covers the whole range, also for a later page at an old revision', () => {
     const parts = rangeParts(machine.store.read(), get('b\0', 'z', { limit: 2, revision: 6 }));
     expect(keys(parts)).toBe('cd');
     expect(parts).toMatchObject({ more: true, count: 3, revision: 7 });
   });
 
-  test('only the count comes when only it is asked for, whatever the limit', () => {
+  test('countOnly returns only the count, regardless of the limit', () => {
     expect(range({ countOnly: true, limit: 1 })).toMatchObject({ kvs: [], more: false, count: 5 });
   });
 });
@@ -48,15 +48,15 @@ describe('order', () => {
   test.each([
     ['key ascending', { sortTarget: key, sortOrder: ascend }, 'abcde'],
     ['key descending', { sortTarget: key, sortOrder: descend }, 'edcba'],
-    ['version, equal ones in key order', { sortTarget: version, sortOrder: ascend }, 'bcdea'],
-    ['version descending, equal ones in key order', { sortTarget: version, sortOrder: descend }, 'abcde'],
+    ['version, with ties in key order', { sortTarget: version, sortOrder: ascend }, 'bcdea'],
+    ['version descending, with ties in key order', { sortTarget: version, sortOrder: descend }, 'abcde'],
     ['create revision descending', { sortTarget: create, sortOrder: descend }, 'edcba'],
     ['mod revision', { sortTarget: mod, sortOrder: ascend }, 'bcdea'],
     ['value', { sortTarget: value, sortOrder: ascend }, 'aedcb'],
-    ['a target without an order is ascending', { sortTarget: value, sortOrder: none }, 'aedcb'],
+    ['a sort target without an order sorts ascending', { sortTarget: value, sortOrder: none }, 'aedcb'],
     ['the last keys, limited', { sortTarget: key, sortOrder: descend, limit: 2 }, 'ed'],
-    ['with an order the limit comes after sorting', { sortTarget: mod, sortOrder: ascend, limit: 2 }, 'bc'],
-    ['without an order the limit comes before sorting', { sortTarget: value, sortOrder: none, limit: 2 }, 'ac'],
+    ['with a sort order, applies the limit after sorting', { sortTarget: mod, sortOrder: ascend, limit: 2 }, 'bc'],
+    ['without a sort order, applies the limit before sorting', { sortTarget: value, sortOrder: none, limit: 2 }, 'ac'],
   ])('%s', (_name, options, found) => {
     const parts = range(options);
     expect(keys(parts)).toBe(found);
@@ -66,12 +66,12 @@ describe('order', () => {
 
 describe('filters', () => {
   test.each([
-    ['from a mod revision on', { minModRevision: 5 }, 'ade', false],
-    ['up to a mod revision', { maxModRevision: 4 }, 'bc', false],
+    ['minimum mod revision', { minModRevision: 5 }, 'ade', false],
+    ['maximum mod revision', { maxModRevision: 4 }, 'bc', false],
     ['by create revision', { minCreateRevision: 2, maxCreateRevision: 3 }, 'ab', false],
-    ['a negative bound is one', { maxModRevision: -1 }, '', false],
-    ['the limit counts what passed', { minModRevision: 5, limit: 2 }, 'ad', true],
-    ['no more when exactly the limit passed', { minModRevision: 5, limit: 3 }, 'ade', false],
+    ['a negative bound still filters', { maxModRevision: -1 }, '', false],
+    ['the limit applies after filtering', { minModRevision: 5, limit: 2 }, 'ad', true],
+    ['more is false when the matches equal the limit', { minModRevision: 5, limit: 3 }, 'ade', false],
     ['descending', { minModRevision: 5, limit: 2, sortOrder: 2 }, 'ed', true],
   ])('%s', (_name, options, found, more) => {
     const parts = range(options);
@@ -80,27 +80,27 @@ describe('filters', () => {
   });
 });
 
-test('keys only: everything but the value', () => {
+test('keysOnly returns every field but the value', () => {
   const parts = range({ keysOnly: true, sortTarget: 4, sortOrder: 1, limit: 2 });
   expect(keys(parts)).toBe('ae');
   expect(parts.kvs.map((kv) => readKeyValueValue(kv).length)).toEqual([0, 0]);
 });
 
 test.each([
-  ['the future', { revision: 8 }, 'futureRev'],
-  ['the future, counted', { revision: 8, countOnly: true }, 'futureRev'],
-  ['an unknown order', { sortOrder: 7 }, 'invalidSortOption'],
-])('%s is refused', (_name, options, code) => {
+  ['a future revision', { revision: 8 }, 'futureRev'],
+  ['a future revision with countOnly', { revision: 8, countOnly: true }, 'futureRev'],
+  ['an unknown sort order', { sortOrder: 7 }, 'invalidSortOption'],
+])('rejects %s', (_name, options, code) => {
   expect(() => range(options)).toThrow(new KvError(code as 'futureRev'));
 });
 
-test('an end at or below the key is an empty range, but the revision is looked at', () => {
+test('an end at or below the key is an empty range, but the revision is still validated', () => {
   const view = machine.store.read();
   expect(rangeParts(view, get('c', 'a'))).toMatchObject({ kvs: [], count: 0, more: false });
   expect(() => rangeParts(view, get('c', 'a', { revision: 99 }))).toThrow(new KvError('futureRev'));
 });
 
-test('below the compact revision nothing is read, at it and for any negative revision it is', async () => {
+test('rejects revisions below the compact revision, but not that revision or negative ones', async () => {
   const compacted = await Machine.open();
   for (const value of ['1', '2', '3']) compacted.do({ put: put('a', value) });
   compacted.do({ compaction: { revision: 3, physical: false } });
@@ -112,7 +112,7 @@ test('below the compact revision nothing is read, at it and for any negative rev
   expect(() => valueAt(2)).toThrow(new KvError('compacted'));
 });
 
-describe('in slices of one row, whatever the order and limit, the answer is the same', () => {
+describe('scanning one row per step gives the same response for any order and limit', () => {
   const options = [{}, { minModRevision: 4 }, { keysOnly: true }, { countOnly: true }, { revision: 4 }];
   const orders = [0, 1, 2].flatMap((sortOrder) => [0, 4].map((sortTarget) => ({ sortOrder, sortTarget })));
   test.each(orders.flatMap((order) => options.map((option) => ({ ...order, ...option }))))('%o', (option) => {
@@ -135,7 +135,7 @@ describe('in slices of one row, whatever the order and limit, the answer is the 
   });
 });
 
-test('a scan that a compaction overtakes ends with the answer for it', async () => {
+test('a scan overtaken by a compaction fails with compacted', async () => {
   const other = await Machine.open();
   for (const key of ['a', 'b', 'c']) other.do({ put: put(key) });
   const scan = new RangeScan(other.store.read(), get('a', 'z'));
@@ -145,7 +145,7 @@ test('a scan that a compaction overtakes ends with the answer for it', async () 
   expect(() => scan.step({ sizeBytesMax: 1 })).toThrow(new KvError('compacted'));
 });
 
-test('a step asks for few keys, whether they lived at the revision or not, and the steps together give the answer', async () => {
+test('each step visits a bounded number of live or deleted keys, and the steps add up to the full response', async () => {
   const other = await Machine.open();
   for (const key of ['a', 'm', 'z']) other.do({ put: put(key) });
   const revision = other.store.currentRevision;
@@ -160,11 +160,13 @@ test('a step asks for few keys, whether they lived at the revision or not, and t
   }
 });
 
-describe('a client that reads page by page', () => {
+describe('paginated reads', () => {
   const pageKeys = 50;
   const name = (i: number): string => `k${String(i).padStart(6, '0')}`;
 
-  /** Steps that all pages take together, while others write everywhere. */
+  /**
+   * Returns the total number of steps for all pages, with concurrent writes across the key space.
+   */
   async function stepsFor(keyCount: number, more: Partial<RangeRequest>): Promise<number> {
     const { store } = await Machine.open();
     const write = (keys: readonly number[]): void => {
@@ -191,8 +193,8 @@ describe('a client that reads page by page', () => {
 
   test.each([
     ['at one revision', {}],
-    ['at one revision and through a filter', { minCreateRevision: 1 }],
-  ])('%s costs the same a key, however many there are and others write', async (_name, more) => {
+    ['at one revision with a filter', { minCreateRevision: 1 }],
+  ])('%s has a constant cost per key under concurrent writes', async (_name, more) => {
     const few = (await stepsFor(1_000, more)) / 1_000;
     const many = (await stepsFor(20_000, more)) / 20_000;
     expect(many).toBeLessThan(1.2 * few);

@@ -1,23 +1,23 @@
 /**
- * Answers a range request: limit, sorting, filters by revision, `keys_only`, `count_only`. Plain
- * ranges and the ranges of transactions go through here alike. Stored bytes are copied into the
- * answer as they are; a single field of a record is read only where a filter or a sort needs it.
+ * Executes range requests, standalone or in a transaction: limit, sorting, revision filters,
+ * `keys_only` and `count_only`. Stored records are copied into the response verbatim, and a field
+ * is only decoded when a filter or sort needs it.
  *
- * How the rows that are asked of the store follow from the request:
+ * The request determines which rows are read from the store:
  *
- * | filters | sorted by | order | rows asked | then |
+ * | filters | sort target | order | rows read | then |
  * |---|---|---|---|---|
  * | no | key | any | limit, in that order | – |
- * | no | another field | none | limit + 1 by key | sorted ascending, cut: etcd's order of things, see below |
- * | no | another field | given | all | sorted, cut |
- * | yes | key | any | all, until one more than the limit passed | filtered, cut |
- * | yes | another field | any | all | filtered, sorted, cut |
+ * | no | other | none | limit + 1, by key | sort ascending, truncate |
+ * | no | other | given | all | sort, truncate |
+ * | yes | key | any | until limit + 1 match | filter, truncate |
+ * | yes | other | any | all | filter, sort, truncate |
  *
- * The second line is how etcd does it (server/etcdserver/txn): without a sort order the limit is
- * taken before sorting.
+ * The second row follows etcd (server/etcdserver/txn), which applies the limit before sorting when
+ * no order is given.
  *
- * Sorting is stable: records equal in the field sorted by stay in ascending key order, whichever
- * way the field is sorted. etcd promises nothing for them and does the same for short answers.
+ * Sorting is stable: ties stay in ascending key order in both directions. etcd does not guarantee
+ * this, but behaves the same for short responses.
  */
 import type { Key, Steps } from '@quorate/base';
 import type { RangeRest, RangeResult, ReadTxn } from '@quorate/mvcc';
@@ -37,16 +37,16 @@ import { hasKnownSort } from './check.ts';
 import { keyOf, rangeEndOf } from './keys.ts';
 import { RowSorter } from './row-sorter.ts';
 
-/** The parts of an answer to a range. */
+/** The components of a range response. */
 export type RangeOp = Extract<OpParts, { readonly op: 'range' }>;
 
-/** The encoded RangeResponse. Throws KvError compacted, futureRev, invalidSortOption. */
+/** Returns the encoded RangeResponse. Throws KvError compacted, futureRev or invalidSortOption. */
 export function rangeResponse(view: ReadTxn, request: RangeRequest, headerPrefix: HeaderPrefix): Buffer {
   const { revision, kvs, more, count } = rangeParts(view, request);
   return encodeRangeResponse({ headerPrefix, revision, kvs, more, count });
 }
 
-/** The whole answer at once. Throws as {@link rangeResponse}. */
+/** Executes a range in one step. Throws the same errors as {@link rangeResponse}. */
 export function rangeParts(view: ReadTxn, request: RangeRequest): RangeOp {
   if (!isPlain(request)) {
     const scan = new RangeScan(view, request);
@@ -70,35 +70,34 @@ export function* rangeInSteps(view: ReadTxn, request: RangeRequest, keysMax: num
   return scan.parts();
 }
 
-/** How much a step of a scan may do. */
+/** Work limits for one step of a scan. */
 export interface ScanStep {
-  /** Bytes of records read, about. */
+  /** Approximate maximum size of the records read. */
   readonly sizeBytesMax?: number;
-  /** Keys looked at, and rows sorted. */
+  /** Maximum number of keys visited or rows sorted. */
   readonly keysMax?: number;
 }
 
 /**
- * A range in slices, for answers too long to be made in one turn of the event loop: call
- * {@link step} until it is done, and {@link take} the rows in between or at the end. All slices are
- * of one revision, the view's or the one asked for; a compaction that overtakes it between two of
- * them ends the scan with `compacted`.
+ * An incremental range scan, for responses too large for one event loop iteration. Call
+ * {@link step} until it returns true, and {@link take} rows between steps or at the end. All steps
+ * read the same revision. If a compaction passes that revision, the scan fails with `compacted`.
  */
 export class RangeScan {
   readonly #view: ReadTxn;
   readonly #request: RangeRequest;
   readonly #descending: boolean;
-  /** Sorts in memory; undefined when the store's order is the one wanted. */
+  /** In-memory sorter, or undefined if the store's key order is already correct. */
   readonly #sorter: RowSorter | undefined;
   readonly #filtered: boolean;
-  /** Most rows of the answer. */
+  /** Maximum number of rows in the response. */
   readonly #most: number;
   #key: Key;
   #end: Key | undefined;
-  /** Rows still to be asked of the store; 0 means all. */
+  /** Number of rows left to read from the store, or 0 for no limit. */
   #limit: number;
   /**
-   * Rows of the answer not yet taken, in its order, from `#taken` on; unused when rows are sorted.
+   * Response rows in order, of which those from `#taken` on are not yet taken. Unused when sorting.
    */
   #ready: Buffer[] = [];
   #taken = 0;
@@ -131,21 +130,21 @@ export class RangeScan {
   }
 
   /**
-   * Goes on, by default to the end. True once everything is read and in order. Throws KvError
-   * compacted, futureRev.
+   * Runs one step, by default without limits. Returns true once all rows are read and sorted.
+   * Throws KvError compacted or futureRev.
    */
   step(limits: ScanStep = {}): boolean {
     if (this.#phase === 'start') this.#begin(limits.keysMax);
     if (this.#phase === 'count') this.#countOn();
-    // Where the count ends, reading begins: looking at keys takes little beside it.
+    // Start reading in the step that finishes the count, since counting is comparatively cheap.
     if (this.#phase === 'rows') this.#read(limits);
     else if (this.#phase === 'sort') this.#sortOn(limits.keysMax);
     return this.#phase === 'done';
   }
 
   /**
-   * What is left to read, where that goes into the answer as it is stored and in the order of the
-   * store, so that others may read it; else undefined.
+   * The unread remainder of the range, so that another thread can read it. Undefined unless its
+   * rows go into the response unfiltered and in store order.
    */
   get rest(): RangeRest | undefined {
     if (this.#phase !== 'rows' || !this.#isCounted || this.#sorter !== undefined || this.#filtered) return undefined;
@@ -159,7 +158,7 @@ export class RangeScan {
     };
   }
 
-  /** The next rows of the answer that are known and not yet taken, at most `most`. */
+  /** Removes and returns up to `most` response rows that are ready. */
   take(most: number = Number.POSITIVE_INFINITY): Buffer[] {
     const from = this.#taken;
     const end = from + Math.min(most, this.readyCount);
@@ -172,7 +171,7 @@ export class RangeScan {
     return this.#request.keysOnly ? rows.map(keyValueWithoutValue) : rows;
   }
 
-  /** Rows that {@link take} would give. */
+  /** Number of rows that {@link take} can return. */
   get readyCount(): number {
     if (this.#sorter === undefined) return this.#ready.length - this.#taken;
     return this.#phase === 'done' ? Math.min(this.#sorter.length, this.#most) - this.#taken : 0;
@@ -184,25 +183,26 @@ export class RangeScan {
   }
 
   /**
-   * Keys in the range, and whether the answer leaves rows out; meaningful once {@link step}
+   * The total key count, and whether the limit truncated the response. Valid once {@link step} has
    * returned true.
    */
   get summary(): { readonly count: number; readonly more: boolean } {
-    // Rows cut off here, or by the store, which then counted more of them than it was asked for.
+    // Filters are applied here, so use the local match count. Otherwise, use the store's count.
     const total = this.#filtered ? this.#passed : this.#count;
     return { count: this.#count, more: !this.#request.countOnly && total > this.#most };
   }
 
   /**
-   * The answer; meaningful once {@link step} returned true and nothing was taken before. Call once.
+   * Returns the complete response. Call it once, after {@link step} has returned true and without
+   * calling {@link take} first.
    */
   parts(): RangeOp {
     return { op: 'range', revision: this.#headerRevision, kvs: this.take(), ...this.summary };
   }
 
   /**
-   * Old revisions are counted in steps first: where keys have changed since, each must be looked
-   * at, and the cost of the first step must not depend on the length of the range.
+   * Starts the scan. Old revisions are counted incrementally first, because keys changed since then
+   * must be visited one by one, and no step's cost may depend on the size of the range.
    */
   #begin(keysMax: number | undefined): void {
     const { revision } = this.#request;
@@ -243,7 +243,7 @@ export class RangeScan {
     this.#moveOn(result);
   }
 
-  /** Once, for as many rows as there can be. */
+  /** Reserves sorter capacity once, for the maximum possible number of rows. */
   #makeRoom(): void {
     this.#hasRoom = true;
     if (this.#request.countOnly) return;
@@ -261,8 +261,7 @@ export class RangeScan {
 
   #moveOn({ rows, next }: RangeResult): void {
     const isFull = this.#limit > 0 && rows.length >= this.#limit;
-    // One row more than the answer has says that there are more; behind filters none else is
-    // needed.
+    // One extra match is enough to set `more`, so a filtered scan can stop there.
     const isFound = this.#sorter === undefined && this.#passed > this.#most;
     if (next === undefined || isFull || isFound) {
       this.#allRead();
@@ -275,7 +274,7 @@ export class RangeScan {
 
   #allRead(): void {
     this.#phase = this.#sorter === undefined ? 'done' : 'sort';
-    // Short answers are sorted in the same step: they are not worth another turn.
+    // Sort short responses in the same step, since yielding would cost more.
     if (this.#sorter !== undefined && this.#sorter.length <= shortSort) this.#sortOn(undefined);
   }
 
@@ -284,10 +283,10 @@ export class RangeScan {
   }
 }
 
-/** Rows that are sorted in the step that read them. */
+/** Maximum number of rows that are sorted in the step that reads them. */
 const shortSort = 1_024;
 
-/** Nothing but key, end, revision and limit: what most ranges are. */
+/** Returns whether a request uses only key, end, revision and limit, which is the common case. */
 function isPlain(request: RangeRequest): boolean {
   return (
     request.sortTarget === RangeRequestSortTarget.KEY &&
@@ -298,7 +297,10 @@ function isPlain(request: RangeRequest): boolean {
   );
 }
 
-/** 0 switches a filter off; anything else, negative too, is a bound. */
+/**
+ * Returns whether any revision filter is set. 0 disables a filter; any other value, even a negative
+ * one, is a bound.
+ */
 function hasFilter(request: RangeRequest): boolean {
   return (
     request.minModRevision !== 0 ||

@@ -9,7 +9,7 @@ interface Logged {
   readonly method: AnyMethod;
 }
 
-/** Requests of clients that go through the log as they are, each with its method. */
+/** Client requests that are proposed unchanged, each with its RPC method. */
 const logged: readonly Logged[] = Object.values<ServiceInfo>(services)
   .flatMap((service) => Object.values(service.methods))
   .flatMap((method) => {
@@ -19,7 +19,7 @@ const logged: readonly Logged[] = Object.values<ServiceInfo>(services)
     return [{ field: field.property, kind: kind!, method }];
   });
 
-test('who may make a request by its keys is asked again when it is applied: the right may be gone', () => {
+test('requests authorized by key are rechecked at apply time', () => {
   const byKeys: readonly AnyMethod['mayCall'][] = ['readers', 'writers', 'readersAndWriters'];
   const askedOnce = logged.filter(
     ({ kind, method }) => byKeys.includes(method.mayCall) && kind.mustStillBeAllowed !== 'propose',
@@ -28,13 +28,13 @@ test('who may make a request by its keys is asked again when it is applied: the 
   expect(logged.map(({ field }) => field)).toContain('put');
 });
 
-test('a request about keys or leases is declared as one: a damaged store must refuse it', () => {
+test('key and lease requests declare touchesData, so the CORRUPT alarm rejects them', () => {
   const aboutData = logged.filter(({ method }) => method.namesKeys || /\.(KV|Lease)\//.test(method.path));
   expect(aboutData.filter(({ kind }) => !kind.touchesData).map(({ field }) => field)).toEqual([]);
   expect(aboutData.map(({ field }) => field)).toContain('compaction');
 });
 
-test('only what adds nothing costs no space: a store at its quota refuses the others', () => {
+test('only requests that add no data have zero quota cost', () => {
   const free = logged.filter(({ field, kind, method }) => {
     const request = InternalRaftRequest.create({ [field]: method.request.create() });
     return kind.touchesData && kind.cost(request) === 0;

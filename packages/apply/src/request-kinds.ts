@@ -1,33 +1,35 @@
 /**
- * Declares each kind of request that goes through the log, and what follows from it: alarms, the
- * second permission check, the metric, and which versions know it. A field of InternalRaftRequest
- * without a row here does not compile. Who may make a request is decided in package auth.
+ * Declares the properties of each replicated request kind: which alarms block it, its apply-time
+ * permission check, its metric label and its minimum version. Adding a field to InternalRaftRequest
+ * without an entry here is a compile error.
  */
 import type { InternalRaftRequest } from '@quorate/proto';
 import { leaseGrantCost, putCost, txnCost } from '@quorate/quota';
 
-/** What came after 0.1.0: its name, for people, and the first version of kvd that has it. */
+/** A feature added after 0.1.0: its display name and the first kvd version that supports it. */
 export interface Novelty {
   readonly name: string;
   readonly since: string;
 }
 
 export interface RequestKind {
-  /** etcd's name for it in `etcd_server_apply_duration_seconds`. */
+  /** The `op` label in `etcd_server_apply_duration_seconds`, as in etcd. */
   readonly op: string;
-  /** It reads or changes keys or leases, so it is refused while the alarm CORRUPT is active. */
+  /**
+   * Whether the request reads or changes keys or leases, and is rejected during a CORRUPT alarm.
+   */
   readonly touchesData: boolean;
   /**
-   * Bytes by which it may make the store larger: a member takes it when they fit, and it is refused
-   * while the alarm NOSPACE is active.
+   * Returns the number of bytes that the request may add, for the quota check. Requests with a
+   * nonzero cost are rejected during a NOSPACE alarm.
    */
   readonly cost: (request: InternalRaftRequest) => number;
   /**
-   * What the caller must still be allowed to do when the request is applied. A user can lose a
-   * right after the request came in, where it was decided first.
+   * The action to authorize again at apply time, because the user may have lost a permission since
+   * the request arrived.
    */
   readonly mustStillBeAllowed: 'propose' | 'administer' | undefined;
-  /** A cluster gets such requests only when all members know them. */
+  /** The feature that all members must support before this request can be proposed. */
   readonly cameWith: Novelty | undefined;
 }
 
@@ -36,27 +38,27 @@ const usersAndRoles: Novelty = { name: 'users and roles', since: '0.3.0' };
 type Cost = RequestKind['cost'];
 const free: Cost = () => 0;
 
-/** About keys or leases. */
+/** Declares a request that accesses keys or leases. */
 function data(op: string, cost: Cost, fields: Partial<RequestKind> = {}): RequestKind {
   return { op, cost, touchesData: true, mustStillBeAllowed: 'propose', cameWith: undefined, ...fields };
 }
 
-/** About the cluster itself; its members make these requests. */
+/** Declares a cluster management request, which members issue themselves. */
 function cluster(op: string): RequestKind {
   return { op, touchesData: false, cost: free, mustStillBeAllowed: undefined, cameWith: undefined };
 }
 
-/** Changes users or roles. */
+/** Declares a request that changes users or roles. */
 function account(op: string): RequestKind {
   return { ...cluster(op), mustStillBeAllowed: 'administer', cameWith: usersAndRoles };
 }
 
 /**
- * No permission on keys depends on these, so they are checked only where they come in, as in etcd.
+ * For requests that depend on no key permission. As in etcd, they are authorized only on arrival.
  */
 const checkedOnce = { mustStillBeAllowed: undefined };
 
-/** The frequent ones first: they are looked for in this order. */
+/** All request kinds. Lookup is linear, so the most frequent come first. */
 const kinds = {
   put: data('Put', ({ put }) => putCost(put!)),
   txn: data('Txn', ({ txn }) => txnCost(txn!)),
@@ -86,10 +88,10 @@ const kinds = {
 
 const rows = Object.entries(kinds) as readonly (readonly [keyof typeof kinds, RequestKind])[];
 
-/** Everything that a cluster with older members must not get. */
+/** The features required by any request kind. */
 export const novelties: readonly Novelty[] = [...new Set(rows.flatMap(([, { cameWith }]) => cameWith ?? []))];
 
-/** Undefined for a request that asks for nothing known. */
+/** Returns the kind of a request, or undefined if it has no known field. */
 export function kindOf(request: InternalRaftRequest): RequestKind | undefined {
   for (const [field, kind] of rows) if (request[field] !== undefined) return kind;
   return undefined;

@@ -1,7 +1,6 @@
 /**
- * Sorts the rows of a range by one of their fields, such as the value. Rows are copied into large
- * chunks and sorted by number: a million Buffers on the heap would keep the garbage collector busy
- * for longer than the sorting takes.
+ * Sorts the rows of a range by one field, such as the value. Rows are copied into large chunks and
+ * sorted by index, because garbage collecting a million Buffers would take longer than the sort.
  */
 import {
   RangeRequestSortTarget,
@@ -22,20 +21,17 @@ export class RowSorter {
   /** Free bytes at the end of the last chunk. */
   #free = 0;
   #length = 0;
-  /** By number of the row: its chunk, and where in it the row begins and ends. */
+  /** The chunk and the start and end offsets of each row. */
   #chunkOf: Uint32Array = new Uint32Array(firstRoom);
   #starts: Uint32Array = new Uint32Array(firstRoom);
   #ends: Uint32Array = new Uint32Array(firstRoom);
-  /** The sort key: a number, or where the value begins and ends in the chunk. */
+  /** The sort key of each row: a number, or the bounds of the value in its chunk. */
   #numbers: Float64Array;
   #valueStarts: Uint32Array;
   #valueEnds: Uint32Array;
   #sort: SlicedSort | undefined;
 
-  /**
-   * `target` is one of RangeRequestSortTarget. Rows that are equal in it keep the order in which
-   * they were added.
-   */
+  /** `target` is a RangeRequestSortTarget. Ties keep their insertion order. */
   constructor(target: number, descending: boolean) {
     const byValue = target === RangeRequestSortTarget.VALUE;
     this.#target = target;
@@ -46,8 +42,8 @@ export class RowSorter {
   }
 
   /**
-   * Makes room for `count` rows: growing with that many in place would copy megabytes in one turn.
-   * Call before adding any.
+   * Reserves capacity for `count` rows, to avoid copying megabytes in one step as the arrays grow.
+   * Call it before adding rows.
    */
   reserve(count: number): void {
     if (count > this.#starts.length) this.#resize(count);
@@ -80,16 +76,15 @@ export class RowSorter {
   }
 
   /**
-   * Sorts on, moving about `count` rows; nothing may be added any more. True once all are in order.
+   * Continues sorting, moving about `count` rows, and returns true when done. No rows may be added
+   * after the first step.
    */
   step(count?: number): boolean {
     this.#sort ??= new SlicedSort(this.#length, this.#comparison());
     return this.#sort.step(count);
   }
 
-  /**
-   * The rows from place `from` up to but without `to`; meaningful once {@link step} returned true.
-   */
+  /** Returns the sorted rows [from, to). Valid once {@link step} has returned true. */
   slice(from: number, to: number): Buffer[] {
     if (to <= from) return [];
     const order = this.#sort!.order;

@@ -1,4 +1,4 @@
-/** Everything the KV service does, held against the plain reference over random histories. */
+/** Differential test of the KV service against a simple reference model, over random histories. */
 import { finishSteps } from '@quorate/base';
 import { randomRuns } from '@quorate/base/testing';
 import {
@@ -29,10 +29,7 @@ import { readonlyTxnResponse } from './txn.ts';
 
 type Answer = { readonly refused: string } | { header: ResponseHeader | undefined };
 
-/**
- * The answer of the implementation, by the way the server takes: checks at the edge, then the log
- * or a view.
- */
+/** Runs a request through the server's path: validation, then the log or a read view. */
 function actual(machine: Machine, { kind, request }: KvRequest): Answer {
   try {
     switch (kind) {
@@ -65,7 +62,7 @@ function decoded<T extends Answer>(result: ApplyResult, decode: (bytes: Buffer) 
   return answer;
 }
 
-/** The answer of the reference; the edge's checks are tested on their own. */
+/** Runs a request on the reference model. Validation is tested separately. */
 function expected(reference: Reference, { kind, request }: KvRequest): Answer {
   try {
     switch (kind) {
@@ -87,14 +84,14 @@ function expected(reference: Reference, { kind, request }: KvRequest): Answer {
   }
 }
 
-/** Ids and term of the outer header are this member's business. */
+/** The ids and term in the outer header are specific to the member. */
 function withoutMember(answer: Answer): Answer {
   if (!('header' in answer) || answer.header === undefined) return answer;
   expect(answer.header).toMatchObject({ clusterId: 1n, memberId: 2n, raftTerm: 3 });
   return { ...answer, header: { ...answer.header, clusterId: 0n, memberId: 0n, raftTerm: 0 } };
 }
 
-test('any history of requests is answered as the reference answers it', async () => {
+test('matches the reference model for any history of requests', async () => {
   const histories = fc.array(kvRequests, { minLength: 5, maxLength: 30 });
   await fc.assert(
     fc.asyncProperty(histories, fc.boolean(), async (history, compactAtOnce) => {
@@ -113,7 +110,7 @@ test('any history of requests is answered as the reference answers it', async ()
   );
 }, 60_000);
 
-test('a range read in slices answers as one read at once, whatever is written meanwhile', async () => {
+test('an incremental range scan matches a one-step read despite concurrent writes', async () => {
   const histories = fc.array(kvRequests, { minLength: 5, maxLength: 20 });
   await fc.assert(
     fc.asyncProperty(

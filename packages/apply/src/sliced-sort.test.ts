@@ -5,7 +5,7 @@ import { SlicedSort } from './sliced-sort.ts';
 const keysOf = (length: number, seed: number, range: number): number[] =>
   Array.from({ length }, (_, i) => Math.abs(Math.imul(i + 1, seed) >> 3) % range);
 
-test('a sort in slices orders as the engine does, however it is interrupted', () => {
+test('matches the built-in sort for any step size', () => {
   fc.assert(
     fc.property(
       fc.integer({ min: 0, max: 5_000 }),
@@ -27,7 +27,7 @@ test('a sort in slices orders as the engine does, however it is interrupted', ()
   );
 });
 
-test('a step compares little, also in a sort of many', () => {
+test('bounds the comparisons per step, even for large inputs', () => {
   const keys = keysOf(100_000, 7_919, 1_000_003);
   let compared = 0;
   const sort = new SlicedSort(keys.length, (a, b) => {
@@ -44,7 +44,7 @@ test('a step compares little, also in a sort of many', () => {
   expect([...sort.order].map((i) => keys[i])).toEqual([...keys].sort((a, b) => a - b));
 });
 
-test('nothing and one are in order at once', () => {
+test('empty and single-element inputs are sorted in one step', () => {
   expect(new SlicedSort(0, () => 0).step(1)).toBe(true);
   const one = new SlicedSort(1, () => 0);
   expect(one.step(1)).toBe(true);

@@ -1,44 +1,44 @@
 /**
- * A merge sort that can be interrupted: each step does about as much work as asked and returns
- * whether it is done. So an answer of a million rows can be sorted without delaying heartbeats. It
- * sorts indices, not the rows themselves.
+ * An incremental merge sort over indexes. Each step does a bounded amount of work, so a response
+ * with a million rows can be sorted without delaying heartbeats.
  */
 
-/** Numbers sorted in one go to begin with; below this the engine's own sort is quickest. */
+/** Length of the initial runs. Up to this size, the built-in sort is fastest. */
 const runLength = 1_024;
 
 export class SlicedSort {
   readonly #compare: (a: number, b: number) => number;
   #from: Uint32Array;
   #to: Uint32Array;
-  /** Length of the runs that are in order; 0 until the first ones are made. */
+  /** Length of the sorted runs, or 0 until the initial runs are built. */
   #width = 0;
-  /** Where making runs, or merging pairs of them, has got to. */
+  /** Current output position while building or merging runs. */
   #at = 0;
-  /** Positions in the two runs that are being merged, and where the second begins. */
+  /** Cursors into the two runs being merged, and the start of the second run. */
   #left = 0;
   #right = 0;
   #middle = 0;
 
   /**
-   * Sorts the numbers from 0 to `length` - 1. `compare` as for Array.prototype.sort; it must not
-   * call two numbers equal.
+   * Sorts the indexes from 0 to `length` - 1. `compare` works as in Array.prototype.sort, but must
+   * never return 0 for different indexes.
    */
   constructor(length: number, compare: (a: number, b: number) => number) {
     this.#compare = compare;
-    // Filled run by run: a million numbers in one go hold the event loop for 35 ms.
+    // Initialized one run at a time, because filling a million elements blocks the event loop for
+    // 35 ms.
     this.#from = new Uint32Array(length);
     this.#to = new Uint32Array(length > runLength ? length : 0);
   }
 
-  /** Moves about `count` numbers. True once everything is in order. */
+  /** Moves about `count` elements. Returns true once the sort is complete. */
   step(count: number = Number.POSITIVE_INFINITY): boolean {
     let left = count;
     while (left > 0 && !this.#isDone) left -= this.#width === 0 ? this.#makeRun() : this.#merge(left);
     return this.#isDone;
   }
 
-  /** The numbers in order; meaningful once {@link step} returned true. */
+  /** The sorted indexes. Valid once {@link step} has returned true. */
   get order(): Uint32Array {
     return this.#from;
   }
@@ -57,7 +57,7 @@ export class SlicedSort {
     return made;
   }
 
-  /** Merges on, at most `count` numbers. */
+  /** Continues merging for at most `count` elements. */
   #merge(count: number): number {
     const from = this.#from;
     const to = this.#to;

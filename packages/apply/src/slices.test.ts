@@ -1,4 +1,4 @@
-/** Long entries are applied in slices, but appear atomic to all others. */
+/** Long entries are applied incrementally but must appear atomic. */
 import { DeleteRangeResponse, type Entry, InternalRaftRequest, RequestHeader, TxnResponse } from '@quorate/proto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
@@ -7,7 +7,7 @@ import { logs } from './testing/logs.ts';
 import { Machine } from './testing/machine.ts';
 import { del, op, put, txn } from './testing/requests.ts';
 
-/** Two keys in a step, one step in a slice. */
+/** Two keys per step and one step per slice. */
 const slice = { ms: 0, keys: 2 };
 const keys = Array.from({ length: 12 }, (_, i) => `k${String(i).padStart(2, '0')}`);
 
@@ -36,7 +36,7 @@ const transaction = {
 test.each([
   ['a delete', deletion],
   ['a transaction', transaction],
-])('%s of many keys is seen, committed and survived as a whole or not at all', async (_name, fields) => {
+])('%s of many keys is atomic for reads, commits and crashes', async (_name, fields) => {
   const machine = await filled();
   const before = machine.describe();
   const entries = [entry(13, 50, fields), entry(14, 51, { put: put('behind') })];
@@ -60,7 +60,7 @@ test.each([
   expect(machine.results.get(50)).toEqual(atOnce.results.get(50));
 });
 
-test('what a delete in slices returns is what was there', async () => {
+test('an incremental delete returns the previous key-value pairs', async () => {
   const machine = await filled();
   while (!machine.loop.apply([entry(13, 50, deletion)]));
   const { response } = machine.results.get(50) as { response: Buffer };
@@ -81,7 +81,7 @@ test('the store may be compacted between slices', async () => {
   expect(machine.fatals).toEqual([]);
 });
 
-test('any log leads to the same bytes and answers, in slices or at once', async () => {
+test('incremental and one-step apply produce the same state and responses for any log', async () => {
   await fc.assert(
     fc.asyncProperty(logs(20), fc.integer({ min: 1, max: 3 }), async (log, keysMax) => {
       const atOnce = await Machine.open({ leases: knownLeases });

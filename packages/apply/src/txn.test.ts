@@ -1,6 +1,6 @@
 /**
- * The corners of transactions as examples; the bulk is in semantics.test.ts. Seen alike on etcd
- * 3.5.30 unless it says otherwise.
+ * Transaction edge cases; semantics.test.ts has the randomized tests. Results match etcd 3.5.30
+ * unless noted.
  */
 import { finishSteps } from '@quorate/base';
 import {
@@ -56,25 +56,25 @@ describe('conditions', () => {
     ['lease', compare('b', lease, equal, { lease: 7n }), true],
     ['lease, ordered as signed numbers', compare('b', lease, greater, { lease: 2n ** 64n - 1n }), true],
     ['no lease is lease 0', compare('a', lease, equal), true],
-    ['a missing key was created at 0', compare('x', create, equal, { createRevision: 0 }), true],
+    ['a missing key has create revision 0', compare('x', create, equal, { createRevision: 0 }), true],
     ['a missing key has version 0', compare('x', version, less, { version: 1 }), true],
-    ['the value of a missing key is equal to nothing', compare('x', value, equal, { value: bytes('') }), false],
-    ['and unequal to nothing', compare('x', value, notEqual, { value: bytes('1') }), false],
-    ['a range: every key must do', compare('a', version, greater, { rangeEnd: bytes('z'), version: 1 }), false],
-    ['a range: every key does', compare('a', version, greater, { rangeEnd: bytes('z'), version: 0 }), true],
+    ['EQUAL on the value of a missing key is false', compare('x', value, equal, { value: bytes('') }), false],
+    ['NOT_EQUAL on the value of a missing key is false', compare('x', value, notEqual, { value: bytes('1') }), false],
+    ['a range fails if any key does not match', compare('a', version, greater, { rangeEnd: bytes('z'), version: 1 }), false],
+    ['a range succeeds if every key matches', compare('a', version, greater, { rangeEnd: bytes('z'), version: 0 }), true],
     ['an empty range is a missing key', compare('c', create, equal, { rangeEnd: bytes('d') }), true],
-    ['so is a range turned around', compare('c', create, equal, { rangeEnd: bytes('a') }), true],
+    ['an inverted range is a missing key', compare('c', create, equal, { rangeEnd: bytes('a') }), true],
     ['the value of an empty range', compare('c', value, notEqual, { rangeEnd: bytes('d') }), false],
-    ['an operand of another kind counts as zero', compare('a', value, equal, { createRevision: 2 }), false],
-    ['no operand is zero', compare('x', mod, equal), true],
+    ['an operand of the wrong type counts as zero', compare('a', value, equal, { createRevision: 2 }), false],
+    ['a missing operand counts as zero', compare('x', mod, equal), true],
     ['an unknown operator holds', compare('a', mod, 9, { modRevision: 77 }), true],
-    ['an unknown target is 0 against 0', compare('a', 9, equal, { modRevision: 77 }), true],
-    ['an unknown target is not unequal', compare('a', 9, notEqual, { modRevision: 77 }), false],
+    ['an unknown target compares 0 with 0', compare('a', 9, equal, { modRevision: 77 }), true],
+    ['NOT_EQUAL on an unknown target is false', compare('a', 9, notEqual, { modRevision: 77 }), false],
   ])('%s', (_name, condition, succeeded) => {
     expect(run(TxnRequest.create({ compare: [condition] })).succeeded).toBe(succeeded);
   });
 
-  test('a range of more keys than are looked at in one go is judged to its end', () => {
+  test('evaluates a comparison over a range larger than one chunk', () => {
     for (let i = 0; i < 600; i++)
       machine.do({ put: put(`k${String(i).padStart(3, '0')}`, i === 599 ? 'odd' : 'even') });
     const all = (text: string): Compare => compare('k', value, equal, { rangeEnd: bytes('l'), value: bytes(text) });
@@ -83,14 +83,14 @@ describe('conditions', () => {
     expect(run(TxnRequest.create({ compare: [all('even')] })).succeeded).toBe(true);
   });
 
-  test('all must hold; none is enough', () => {
+  test('all comparisons must hold, and an empty list succeeds', () => {
     const yes = compare('x', version, equal);
     const no = compare('x', version, notEqual);
     expect(run(TxnRequest.create({ compare: [yes, no] })).succeeded).toBe(false);
     expect(run(TxnRequest.create({ compare: [] })).succeeded).toBe(true);
   });
 
-  test('conditions of nested transactions see the state before everything', () => {
+  test('nested comparisons see the state from before the transaction', () => {
     const nested = TxnRequest.create({
       compare: [compare('new', create, equal)],
       success: [op.put('seen', 'before')],
@@ -114,7 +114,7 @@ describe('operations', () => {
     expect(machine.store.currentRevision).toBe(5);
   });
 
-  test('each answers with the revision it saw, a nested transaction with none', () => {
+  test('each operation reports the revision it saw, and a nested transaction reports none', () => {
     const { responses } = run(txn(op.del('none'), op.get('a'), op.put('c'), op.del('none'), op.txn([op.get('c')])));
     expect(
       responses.map((one) => one.responseDeleteRange ?? one.responseRange ?? one.responsePut ?? one.responseTxn),
@@ -128,53 +128,52 @@ describe('operations', () => {
     expect(run(txn())).toMatchObject({ header: { revision: 4 }, succeeded: true, responses: [] });
   });
 
-  test('only the branch taken is carried out, and only what it holds can be refused', () => {
+  test('validates and executes only the branch taken', () => {
     const untaken = [op.get('a', '', { revision: 99 }), op.put('x', '', { lease: 99n })];
     expect(run(TxnRequest.create({ success: [op.put('c')], failure: untaken })).succeeded).toBe(true);
   });
 
-  test('the deepest nesting that is let in is carried out', () => {
+  test('executes the deepest allowed nesting', () => {
     const response = run(nestedTxn(32, op.put('deep')));
     expect(response.header!.revision).toBe(5);
   });
 });
 
-describe('refusals leave everything as it was', () => {
+describe('rejected transactions change nothing', () => {
   test.each<[string, TxnRequest, KvErrorCode]>([
     ['a future revision', txn(op.put('c'), op.get('a', '', { revision: 5 })), 'futureRev'],
     ['the revision being written', txn(op.put('c'), op.get('c', '', { revision: 5 })), 'futureRev'],
     ['an unknown lease', txn(op.put('c'), op.put('d', '', { lease: 99n })), 'leaseNotFound'],
-    ['a version to keep that is not there', txn(op.put('c'), op.put('d', '', { ignoreValue: true })), 'keyNotFound'],
+    ['ignoreValue on a missing key', txn(op.put('c'), op.put('d', '', { ignoreValue: true })), 'keyNotFound'],
     [
-      'both of one put: the lease is named first',
+      'two errors in one put: the lease error wins',
       txn(op.put('c', '', { lease: 99n, ignoreValue: true })),
       'leaseNotFound',
     ],
     [
-      'two puts: the first is named',
+      'two invalid puts: the first error wins',
       txn(op.put('c', '', { ignoreValue: true }), op.put('d', '', { lease: 99n })),
       'keyNotFound',
     ],
     [
-      'a range and a put behind it: the range is named',
+      'an invalid range before an invalid put: the range error wins',
       txn(op.get('a', '', { revision: 9 }), op.txn([op.put('d', '', { lease: 99n })])),
       'futureRev',
     ],
     [
-      'two ranges: the first is named, nested or not',
+      'two invalid ranges: the first error wins, nested or not',
       txn(op.txn([op.get('a', '', { revision: 9 })]), op.get('a', '', { revision: -2 })),
       'futureRev',
     ],
     ['nested', txn(op.put('c'), op.txn([op.txn([op.get('a', '', { revision: 9 })])])), 'futureRev'],
-    // etcd 3.5.30 panics here: its check against deleting and putting one key does not know an end
-    // of "\0".
+    // etcd 3.5.30 panics here, because its duplicate key check does not handle a range end of "\0".
     [
-      'keeping what the transaction deletes',
+      'ignoreValue on a key that the transaction deletes',
       txn(op.del('a', '\0'), op.put('a', '', { ignoreValue: true })),
       'keyNotFound',
     ],
-    // These come from no edge; the log is trusted for order, not for sense.
-    ['an operation that is none', txn(op.put('c'), RequestOp.create()), 'keyNotFound'],
+    // The API layer never proposes these, but apply must not assume that entries are valid.
+    ['an empty operation', txn(op.put('c'), RequestOp.create()), 'keyNotFound'],
     ['a put without a key', txn(op.put('c'), op.put('')), 'emptyKey'],
     ['a range without a key', txn(op.put('c'), op.get('')), 'emptyKey'],
     ['a delete without a key', txn(op.put('c'), op.del('')), 'emptyKey'],
@@ -183,7 +182,7 @@ describe('refusals leave everything as it was', () => {
     expect(refusal(request)).toBe(code);
   });
 
-  test('a negative revision counts as compacted where a plain range takes it for the current one', () => {
+  test('a negative revision counts as compacted, unlike in a plain range', () => {
     expect(refusal(txn(op.get('a', '', { revision: -1 })))).toBeUndefined();
     expect(refusal(txn(op.get('a', '', { revision: -2 })))).toBe('compacted');
     machine.do({ compaction: { revision: 0, physical: false } });
@@ -194,14 +193,14 @@ describe('refusals leave everything as it was', () => {
     ).toThrow(new KvError('compacted'));
   });
 
-  test('a range below the compact revision refuses the transaction, also beside a write', () => {
+  test('a range below the compact revision rejects the transaction, even if it also writes', () => {
     machine.do({ compaction: { revision: 3, physical: false } });
     expect(refusal(txn(op.put('c'), op.get('a', '', { revision: 2 })))).toBe('compacted');
     expect(refusal(txn(op.put('c'), op.get('a', '', { revision: 3 })))).toBeUndefined();
   });
 });
 
-test('a read-only transaction answers from a view as it would through the log', () => {
+test('a read-only transaction gives the same response from a view as through the log', () => {
   const request = TxnRequest.create({
     compare: [Compare.create({ key: bytes('a'), target: 0, result: 1, version: 1 })],
     success: [op.get('a', '\0', { limit: 1 }), op.get('b', '', { revision: 3 })],
@@ -211,7 +210,7 @@ test('a read-only transaction answers from a view as it would through the log', 
   );
 });
 
-test('a transaction comes out the same whether or not somebody waits for it', async () => {
+test('a transaction has the same effect whether or not a caller is waiting', async () => {
   const requests = fc.array(txnRequests, { minLength: 1, maxLength: 6 });
   await fc.assert(
     fc.asyncProperty(requests, fc.integer({ min: 0, max: 4 }), async (history, compactTo) => {

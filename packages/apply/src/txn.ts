@@ -1,11 +1,11 @@
 /**
- * Carries out transactions: all conditions first (`compare.ts`), then every check that can refuse,
- * then the operations of the branches taken, all at one revision. The order is etcd's: nested
- * conditions are judged against the state before, too; each operation sees the ones before it.
- * After the first write nothing can be refused any more; an error there ends the process.
+ * Executes transactions in etcd's order: first all comparisons, then all checks that can reject the
+ * request, then the operations of the taken branches, all at one revision. Nested comparisons also
+ * see the initial state, while each operation sees the earlier ones. Any error after the first
+ * write is fatal.
  *
- * Operations on ranges take steps of about `keysMax` keys: 128 operations on large ranges would
- * hold the event loop for minutes.
+ * Range operations run in steps of about `keysMax` keys, because 128 operations on large ranges
+ * could block the event loop for minutes.
  */
 import type { Key, Steps } from '@quorate/base';
 import type { ReadTxn, WriteTxn } from '@quorate/mvcc';
@@ -33,17 +33,14 @@ import {
   type PartsOf,
 } from './write-ops.ts';
 
-/**
- * The branch a transaction takes, with those of the transactions among its operations, in their
- * order.
- */
+/** The branch that a transaction takes, and the branches of its nested transactions in order. */
 interface Branch {
   readonly succeeded: boolean;
   readonly ops: readonly RequestOp[];
   readonly nested: readonly Branch[];
 }
 
-/** Applies a transaction. Throws KvError when it is refused, having written nothing. */
+/** Applies a transaction. If it is rejected, throws KvError without writing anything. */
 export function* applyTxn(
   { store, leases }: { readonly store: ReplicatedStore; readonly leases: LeaseLookup },
   request: TxnRequest,
@@ -63,8 +60,8 @@ export function* applyTxn(
 }
 
 /**
- * The encoded TxnResponse of a transaction that only reads (see isReadonlyTxn): it needs no log.
- * Throws KvError compacted, futureRev.
+ * Executes a read-only transaction (see isReadonlyTxn) outside the log and returns the encoded
+ * TxnResponse. Throws KvError compacted or futureRev.
  */
 export function* readonlyTxnResponse(
   view: ReadTxn,
@@ -87,14 +84,14 @@ function* resolve(view: ReadTxn, request: TxnRequest): Steps<Branch> {
 }
 
 /**
- * Everything that can refuse a transaction, over the branches taken. Requests passed the checks of
- * the edge before they were proposed; what would break the execution is refused here again, because
- * the log is trusted for order and not for sense.
+ * Runs every check that can reject a transaction on the taken branches. Requests are validated
+ * before they are proposed, but anything that would break execution is checked again, because apply
+ * must not assume that entries are valid.
  */
 class Checks {
   readonly #view: ReadTxn;
   readonly #leases: LeaseLookup;
-  /** Deletes met so far, in order. */
+  /** Deletes seen so far, in order. */
   readonly #deletes: { readonly from: Key; readonly end: Key | undefined }[] = [];
   /** Whether any operation may write. */
   writes = false;
@@ -104,7 +101,9 @@ class Checks {
     this.#leases = leases;
   }
 
-  /** In the order of the operations, as in etcd: which of two faults is reported is visible. */
+  /**
+   * Checks operations in order, as etcd does, because clients can observe which error comes first.
+   */
   check({ ops, nested }: Branch): void {
     let nestedSeen = 0;
     for (const op of ops) {
@@ -117,9 +116,9 @@ class Checks {
   }
 
   /**
-   * A plain range takes a negative revision for the current one; here it is compared first, so it
-   * is refused below the compact revision, which is -1 before the first compaction (etcd 13871,
-   * kept).
+   * Checks a range operation. Unlike in a plain range, a negative revision is rejected if it is
+   * below the compact revision, which is -1 before the first compaction. This matches etcd (issue
+   * 13871).
    */
   #range(request: RangeRequest): void {
     if (request.key.length === 0) throw new KvError('emptyKey');
@@ -137,8 +136,8 @@ class Checks {
     checkLease(request, this.#leases);
     if (needsPrevious(request)) {
       checkPrevious(request, this.#view);
-      // The rules against deleting and putting one key let an end of "\0" pass, and etcd 3.5 panics
-      // on what then follows.
+      // The duplicate key check misses deletes with a range end of "\0". etcd 3.5 panics in this
+      // case.
       if (this.#wasDeleted(keyOf(request.key))) throw new KvError('keyNotFound');
     }
   }
@@ -193,7 +192,9 @@ function* executeBranch(txn: WriteTxn, branch: Branch, answered: boolean, keysMa
   return responses;
 }
 
-/** Each range ends a step, so that many short ones together are not one long one. */
+/**
+ * Executes a range and yields afterward, so that many short ranges do not add up to one long step.
+ */
 function* executeRange(view: ReadTxn, request: RangeRequest, keysMax: number): Steps<OpParts> {
   if (request.rangeEnd.length === 0) return rangeParts(view, request);
   const parts = yield* rangeInSteps(view, request, keysMax);

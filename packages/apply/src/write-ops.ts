@@ -1,7 +1,7 @@
 /**
- * Puts and deletes, alone or inside a transaction: `prev_kv`, `ignore_value`, `ignore_lease`, and
- * leases that do not exist. What can be refused is refused before a write transaction begins; from
- * then on nothing may fail any more.
+ * Executes puts and deletes, standalone or in a transaction, including `prev_kv`, `ignore_value`,
+ * `ignore_lease` and lease checks. All validation happens before the write transaction begins,
+ * because nothing may fail after that.
  */
 import { FatalError, invariant, noLease, type Steps } from '@quorate/base';
 import type { ReadTxn, WriteTxn } from '@quorate/mvcc';
@@ -18,13 +18,12 @@ import type { LeaseLookup, ReplicatedStore } from './applier.ts';
 import { keyOf, rangeEndOf } from './keys.ts';
 import { rangeInSteps } from './range.ts';
 
-/** The parts of an answer to one kind of operation. */
+/** The response components for one kind of operation. */
 export type PartsOf<Op extends OpParts['op']> = Extract<OpParts, { readonly op: Op }>;
 
 /**
- * Runs `write` in a write transaction of its own. Any error in it is fatal, an answer too: the
- * index already holds part of the transaction, and neither it nor what was staged may be built
- * upon.
+ * Runs `write` in its own write transaction. Any error, even a KvError, is fatal, because the index
+ * already holds part of the transaction.
  */
 export function inWriteTxn<Request, Parts>(
   store: ReplicatedStore,
@@ -42,7 +41,7 @@ export function inWriteTxn<Request, Parts>(
   }
 }
 
-/** Like {@link inWriteTxn} for what may take long, in steps of about `keysMax` keys. */
+/** Like {@link inWriteTxn}, but for long writes that run in steps of about `keysMax` keys. */
 export function* inLongWriteTxn<Parts>(
   store: ReplicatedStore,
   write: (txn: WriteTxn) => Steps<Parts>,
@@ -58,7 +57,7 @@ export function* inLongWriteTxn<Parts>(
   }
 }
 
-/** Whether the put takes its value or lease from the version before. */
+/** Returns whether the put reuses the value or lease of the previous version. */
 export function needsPrevious(request: PutRequest): boolean {
   return request.ignoreValue || request.ignoreLease;
 }
@@ -68,13 +67,13 @@ export function checkLease(request: PutRequest, leases: LeaseLookup): void {
   if (request.lease !== noLease && !leases.has(request.lease)) throw new KvError('leaseNotFound');
 }
 
-/** Throws KvError keyNotFound when the put needs a version before it and `view` has none. */
+/** Throws KvError keyNotFound if the put needs a previous version and `view` has none. */
 export function checkPrevious(request: PutRequest, view: ReadTxn): void {
   if (!needsPrevious(request)) return;
   if (view.range(keyOf(request.key), undefined, { countOnly: true }).count === 0) throw new KvError('keyNotFound');
 }
 
-/** Puts. `answered` false leaves the previous version out of the parts. */
+/** Executes a put. The previous version is omitted from the result unless `hasCaller` is true. */
 export function executePut(txn: WriteTxn, request: PutRequest, answered: boolean): PartsOf<'put'> {
   const key = keyOf(request.key);
   const wantsPrevious = answered && request.prevKv;
@@ -92,8 +91,8 @@ export function executePut(txn: WriteTxn, request: PutRequest, answered: boolean
 }
 
 /**
- * Deletes, in steps of about `keysMax` keys. `answered` false leaves the deleted versions out of
- * the parts.
+ * Executes a delete in steps of about `keysMax` keys. The deleted versions are omitted from the
+ * result unless `hasCaller` is true.
  */
 export function* executeDeleteRange(
   txn: WriteTxn,

@@ -1,4 +1,4 @@
-/** Random requests over few keys, so that they meet. */
+/** Generators of random requests over a small key space, so that they interact. */
 import {
   CompactionRequest,
   Compare,
@@ -10,10 +10,10 @@ import {
 } from '@quorate/proto';
 import fc from 'fast-check';
 
-/** Keys with the edges of byte order among them. */
+/** Keys that include byte order edge cases. */
 const keys = ['a', 'b', 'c', 'ab', 'a\0', '\xff'];
 const ends = ['', '', '', '\0', 'a', 'b', 'bb', 'd', '\xff'];
-/** Leases that exist, one that does not, and one that is negative on the wire. */
+/** Existing leases, one of which is negative as an int64. The generators add a nonexistent one. */
 export const knownLeases: readonly bigint[] = [7n, 0xffff_ffff_ffff_fff0n];
 const leases = [0n, 0n, 0n, 0n, ...knownLeases, 99n];
 
@@ -26,7 +26,7 @@ const lease = fc.constantFrom(...leases);
 const often = (flag: fc.Arbitrary<boolean>): fc.Arbitrary<boolean> =>
   fc.oneof(fc.constant(false), fc.constant(false), flag);
 const flag = often(fc.boolean());
-/** A revision near those a short history has. */
+/** A revision in or near the range of a short history. */
 const revision = fc.oneof(fc.constant(0), fc.constant(0), fc.integer({ min: -2, max: 14 }));
 const bound = fc.oneof(fc.constant(0), fc.constant(0), fc.constant(0), fc.integer({ min: -1, max: 9 }));
 
@@ -48,7 +48,7 @@ export const rangeRequests: fc.Arbitrary<RangeRequest> = fc
   })
   .map((fields) => RangeRequest.create(fields));
 
-/** Some keep the value or the lease of the version before, and then bring none along. */
+/** Put requests. Those with ignoreValue or ignoreLease omit that field. */
 const putRequests: fc.Arbitrary<PutRequest> = fc
   .record({ key, value, lease, prevKv: fc.boolean(), ignoreValue: flag, ignoreLease: flag })
   .map((fields) => {
@@ -66,7 +66,7 @@ const compactionRequests: fc.Arbitrary<CompactionRequest> = fc
   .record({ revision: fc.integer({ min: -1, max: 12 }), physical: fc.boolean() })
   .map((fields) => CompactionRequest.create(fields));
 
-/** Operands fit the target or do not; operators and targets go one beyond the enumerations. */
+/** Comparisons, including mismatched operands and out-of-range operators and targets. */
 const compares: fc.Arbitrary<Compare> = fc
   .record({
     key,
@@ -101,7 +101,7 @@ export const txnRequests: fc.Arbitrary<TxnRequest> = fc.letrec<{ txn: TxnRequest
     .map((fields) => TxnRequest.create(fields)),
 })).txn;
 
-/** One request of any kind of the KV service. */
+/** Any request of the KV service. */
 export type KvRequest =
   | { readonly kind: 'range'; readonly request: RangeRequest }
   | { readonly kind: 'put'; readonly request: PutRequest }

@@ -1,6 +1,6 @@
 /**
- * The fields of all messages that go through the log, as they were in kvd 0.5.0. Never add to them:
- * a field that is missing here came later.
+ * The fields of all log messages as of kvd 0.5.0. Never extend this list: tests treat any field
+ * missing from it as newer.
  */
 export const logFieldsOf050: Readonly<Record<string, string>> = {
   'internalpb.RequestHeader': 'id username auth_revision proposer leader_term',
@@ -35,7 +35,7 @@ export const logFieldsOf050: Readonly<Record<string, string>> = {
   'internalpb.MemberRecord': 'id name peer_urls client_urls is_learner is_promote proposer learners_max incarnation',
 };
 
-/** The kinds of requests that it knows. */
+/** The request kinds that kvd 0.5.0 supports. */
 export const logKindsOf050: readonly string[] = [
   'header range put deleteRange txn compaction leaseGrant leaseRevoke alarm leaseCheckpoint authEnable',
   'authDisable authenticate authUserAdd authUserDelete authUserChangePassword authUserGrantRole',

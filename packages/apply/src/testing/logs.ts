@@ -1,4 +1,4 @@
-/** Random logs: committed entries of every kind, proposed by several members. */
+/** Generators of random logs, with committed entries of every kind from several proposers. */
 import {
   AlarmRequest,
   ConfChange,
@@ -72,7 +72,7 @@ const confChanges: fc.Arbitrary<Content> = fc
 
 const empty = fc.constant<Content>({ type: EntryType.ENTRY_NORMAL, data: Buffer.alloc(0) });
 
-/** Entries from index 1 on, with a term that rises now and then. */
+/** Generates entries starting at index 1, with occasional term changes. */
 export function logs(lengthMax: number): fc.Arbitrary<Entry[]> {
   const content = fc.oneof(
     { weight: 10, arbitrary: normal },

@@ -1,7 +1,4 @@
-/**
- * A member's replicated state without the member: everything applyable, on a test backend, driven
- * entry by entry.
- */
+/** A standalone replicated state machine on a test backend, driven one entry at a time. */
 import { AuthStore } from '@quorate/auth';
 import { type Backend, buckets } from '@quorate/backend';
 import {
@@ -42,19 +39,19 @@ export interface MachineOptions<Behind extends Backend = TestBackend> {
   readonly memberId?: MemberId;
   readonly crash?: CrashPoints;
   readonly leases?: readonly LeaseId[];
-  /** Keys of each lease, in the order in which this member learned of them. Default: none. */
+  /** Keys of each lease, in attach order. Default: none. */
   readonly leaseKeys?: readonly Key[];
   /** Default: no keys. */
   readonly keysOf?: (lease: LeaseId) => Iterable<Key>;
-  /** Default: one that forgets. */
+  /** Default: a no-op meter. */
   readonly meter?: Meter;
-  /** Default: everything in one go, as no time passes. */
+  /** Default: entries complete in one call, because the clock does not advance. */
   readonly slice?: ApplySlice;
 }
 
 /**
- * Leases that all have the same keys, or none: some that are always there at first, and what rows
- * of the lease bucket say of them and others.
+ * A fake lease table in which all leases share the same keys. It starts with a fixed set of leases
+ * and records grants and revocations in the lease bucket.
  */
 export class TestLeases implements LeaseTable {
   readonly #first: ReadonlySet<LeaseId>;
@@ -89,14 +86,14 @@ export class TestLeases implements LeaseTable {
   checkpoint(): void {}
 }
 
-/** The header prefix of a machine's answers: cluster 1, member 2, term 3. */
+/** The response header prefix for tests: cluster 1, member 2, term 3. */
 export const testPrefix: ReturnType<typeof encodeHeaderPrefix> = encodeHeaderPrefix({
   clusterId: 1n,
   memberId: 2n,
   raftTerm: 3,
 });
 
-/** All keys. */
+/** A range request for all keys. */
 const everything: RangeRequest = RangeRequest.create({ key: Buffer.from([0]), rangeEnd: Buffer.from([0]) });
 
 export class Machine<Behind extends Backend = TestBackend> {
@@ -108,11 +105,11 @@ export class Machine<Behind extends Backend = TestBackend> {
   readonly clock: ManualClock;
   readonly fatals: unknown[];
   readonly auth: AuthStore;
-  /** Calls about tokens and rights. */
+  /** Recorded calls to the auth listener. */
   readonly logins: string[] = [];
-  /** Answers to callers, by request id. */
+  /** Results by request id. */
   readonly results: Map<number, ApplyResult> = new Map();
-  /** Configuration changes given to raft, by index. */
+  /** Indexes of the configuration changes passed to Raft. */
   readonly confChanges: number[] = [];
   membersChangedCount = 0;
   #nextId = 1;
@@ -191,12 +188,12 @@ export class Machine<Behind extends Backend = TestBackend> {
     return new Machine({ backend, store: await opening, clock, fatals, options });
   }
 
-  /** The entry after the last one applied. */
+  /** Builds the entry that follows the last applied one. */
   nextEntry(data: Buffer, type: number = EntryType.ENTRY_NORMAL): Entry {
     return { index: this.loop.appliedIndex + 1, term: Math.max(this.loop.appliedTerm, 1), type, data };
   }
 
-  /** Applies a request of this member's own, and returns the answer to its caller. */
+  /** Applies a request as a local proposal and returns its result. */
   propose(fields: Partial<InternalRaftRequest>, caller: Partial<RequestHeader> = {}): ApplyResult {
     const id = this.#nextId++;
     const header = RequestHeader.create({ ...caller, id, proposer: 1n });
@@ -216,7 +213,7 @@ export class Machine<Behind extends Backend = TestBackend> {
     this.clock.drain();
   }
 
-  /** The whole replicated state at the consistent index, as text. */
+  /** Returns the whole replicated state as text. */
   describe(): string {
     const { store, alarms, members, loop } = this;
     const { compactRevision, currentRevision } = store;
@@ -235,7 +232,7 @@ export class Machine<Behind extends Backend = TestBackend> {
   }
 }
 
-/** A checksum good enough for tests. */
+/** A simple checksum for tests. */
 function byteSum(bytes: Uint8Array, seed: number): number {
   let sum = seed;
   for (const byte of bytes) sum = (Math.imul(sum, 31) + byte) | 0;

@@ -1,9 +1,8 @@
 /**
- * etcd's key-value semantics once more, as plainly as possible: one array of everything that ever
- * happened, full scans, decoded messages, no sharing with the code under test. Held against a real
- * etcd 3.5.30 when it was written, over 35,000 random requests: equal but for two things of 3.5,
- * which names another error first when a transaction deserves several, and panics where `gone`
- * below decides.
+ * A naive reference model of etcd's key-value semantics: one history array, full scans, decoded
+ * messages and no code shared with the implementation. It was compared with etcd 3.5.30 on 35,000
+ * random requests and differs in two ways: etcd 3.5 reports a different error first for a
+ * transaction with several, and it panics in the `gone` case below.
  */
 import {
   CompactionResponse,
@@ -23,7 +22,7 @@ import {
   TxnResponse,
 } from '@quorate/proto';
 
-/** A refusal. */
+/** Thrown when the model rejects a request. */
 export class Refused extends Error {
   readonly code: KvErrorCode;
   constructor(code: KvErrorCode) {
@@ -80,7 +79,7 @@ export class Reference {
     return CompactionResponse.create({ header: headerOf(this.revision) });
   }
 
-  /** All keys at every revision that can still be read. */
+  /** Returns all keys at every uncompacted revision, as text. */
   dump(): string {
     const lines = [`revision ${this.revision} compacted ${this.compacted}`];
     for (let at = Math.max(1, this.compacted); at <= this.revision; at++) {
@@ -89,7 +88,7 @@ export class Reference {
     return lines.join('\n');
   }
 
-  /** The next revision is used up only if something happened in it. */
+  /** Runs a write, consuming a revision only if it changes something. */
   #commit<T>(run: (revision: number) => T): T {
     const revision = this.revision + 1;
     const result = run(revision);
@@ -101,7 +100,7 @@ export class Reference {
     return this.#history.some((item) => item.revision === revision);
   }
 
-  /** All living keys at a revision, ascending. */
+  /** Returns all live keys at a revision in ascending order. */
   #all(at: number): KeyValue[] {
     const latest = new Map<string, KeyValue | undefined>();
     for (const { revision, key, kv } of this.#history) if (revision <= at) latest.set(key, kv);
@@ -169,7 +168,7 @@ export class Reference {
     return DeleteRangeResponse.create({ header, deleted: found.length, prevKvs: request.prevKv ? found : [] });
   }
 
-  /** In the order in which transactions are met when walking down the branches taken. */
+  /** Returns the branch taken by each transaction, in depth-first order. */
   #takenBranches(request: TxnRequest): boolean[] {
     const succeeded = request.compare.every((compare) => this.#holds(compare));
     const nested = (succeeded ? request.success : request.failure).flatMap((op) =>
@@ -196,7 +195,7 @@ export class Reference {
     }
   }
 
-  /** In the order in which they will run. */
+  /** Returns the operations of the taken branches in execution order. */
   #takenOps(request: TxnRequest, taken: boolean[]): RequestOp[] {
     return takeBranch(request, taken).flatMap((op) =>
       op.requestTxn === undefined ? [op] : this.#takenOps(op.requestTxn, taken),
@@ -209,7 +208,7 @@ export class Reference {
       const gone = deleted.some(({ key, rangeEnd }) =>
         this.#inRange(key, rangeEnd, this.revision).some((kv) => kv.key.equals(put.key)),
       );
-      // Real etcd panics where `gone` decides.
+      // etcd 3.5 panics when `gone` is true.
       if (gone || !this.#get(put.key)) throw new Refused('keyNotFound');
     }
   }

@@ -1,4 +1,4 @@
-/** Requests by hand, from text. */
+/** Builders that create requests from strings. */
 import { DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest } from '@quorate/proto';
 
 export function bytes(text: string): Buffer {
@@ -17,7 +17,7 @@ export function del(key: string, rangeEnd = '', more: Partial<DeleteRangeRequest
   return DeleteRangeRequest.create({ key: bytes(key), rangeEnd: bytes(rangeEnd), ...more });
 }
 
-/** Operations of transactions. */
+/** Builders for transaction operations. */
 export const op = {
   put: (...args: Parameters<typeof put>): RequestOp => RequestOp.create({ requestPut: put(...args) }),
   get: (...args: Parameters<typeof get>): RequestOp => RequestOp.create({ requestRange: get(...args) }),
@@ -26,12 +26,12 @@ export const op = {
     RequestOp.create({ requestTxn: TxnRequest.create({ success, failure }) }),
 };
 
-/** A transaction without conditions. */
+/** Builds a transaction without comparisons. */
 export function txn(...success: RequestOp[]): TxnRequest {
   return TxnRequest.create({ success });
 }
 
-/** A transaction in `depth` others. */
+/** Builds a transaction nested `depth` levels deep. */
 export function nestedTxn(depth: number, innermost: RequestOp): TxnRequest {
   let ops = [innermost];
   for (let i = 1; i < depth; i++) ops = [op.txn(ops)];

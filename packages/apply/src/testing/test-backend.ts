@@ -1,6 +1,6 @@
 /**
- * A backend for tests: rows in maps, commits at once, a look at everything, and a copy of what a
- * crash would leave.
+ * An in-memory backend for tests. It commits synchronously, can dump its contents, and can produce
+ * the state that a crash would leave.
  */
 import {
   allBuckets,
@@ -84,7 +84,7 @@ export class TestBackend implements Backend {
     }
   }
 
-  /** Throws what went wrong in {@link atomically}. */
+  /** Commits staged rows, or rethrows an earlier error from {@link atomically}. */
   commit(): Commit {
     if (this.#isChanging) {
       this.#mustCommit = true;
@@ -130,7 +130,7 @@ export class TestBackend implements Backend {
     return Promise.resolve();
   }
 
-  /** The store as a restart finds it if the process dies now. */
+  /** Returns the store that a restart would find if the process crashed now. */
   afterCrash(): TestBackend {
     return new TestBackend(this.#committed);
   }
