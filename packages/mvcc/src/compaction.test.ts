@@ -18,7 +18,7 @@ async function compactAndWait(f: Fixture, revision: number): Promise<void> {
   await f.clock.settle(f.store.compact(revision).done);
 }
 
-describe('what compaction keeps', () => {
+describe('compaction retains', () => {
   test('the newest version at or before the revision, and everything after', async () => {
     const f = await Fixture.open();
     for (const value of ['2', '3', '4', '5']) f.put('a', value);
@@ -53,7 +53,7 @@ describe('what compaction keeps', () => {
     expect(rows(f)).toEqual(['4']);
   });
 
-  test('of a key put and deleted in one transaction, the tombstone', async () => {
+  test('only the tombstone of a key put and deleted in one transaction', async () => {
     const f = await Fixture.open();
     const txn = f.store.write();
     txn.put('a', Buffer.from('1'), 0n);
@@ -64,7 +64,7 @@ describe('what compaction keeps', () => {
     expect(rows(f)).toEqual(['2.1t', '2.2']);
   });
 
-  test('of a key that came back, its new life alone', async () => {
+  test('only the new generation of a recreated key', async () => {
     const f = await Fixture.open();
     f.put('a');
     f.delete('a');
@@ -75,7 +75,7 @@ describe('what compaction keeps', () => {
     expect([...f.store.dumpIndex()]).toEqual(['"a" 4.0(4,1) 5.0(4,2)']);
   });
 
-  test('a tombstone between two lives goes although the second is newer than the revision', async () => {
+  test('no tombstone between two generations, even if the second is newer than the revision', async () => {
     const f = await Fixture.open();
     f.put('a');
     f.delete('a');
@@ -88,8 +88,8 @@ describe('what compaction keeps', () => {
   });
 });
 
-describe('asking for compaction', () => {
-  test('moves the compact revision at once and refuses what is not above it or not yet there', async () => {
+describe('requesting a compaction', () => {
+  test('updates the compact revision immediately and rejects compacted or future revisions', async () => {
     const f = await Fixture.open();
     f.put('a', '2');
     f.put('a', '3');
@@ -115,7 +115,7 @@ describe('asking for compaction', () => {
     expect(f.store.currentRevision).toBe(1);
   });
 
-  test('that left no row, as one of etcd may, is where revisions go on', async () => {
+  test('that left no rows, as etcd’s can, still determines the next revision', async () => {
     const f = await Fixture.open();
     for (const mark of Object.values(compactionMarks)) f.backend.put(buckets.meta, mark, encodeMark(7));
     await f.reopen();
@@ -129,7 +129,7 @@ describe('asking for compaction', () => {
     expect(() => f.store.compact(2)).toThrow('compaction inside a write transaction');
   });
 
-  test('is over when its end is on record: the next start finds nothing to do', async () => {
+  test('records its completion, so a restart has nothing to resume', async () => {
     const f = await Fixture.open();
     for (let i = 0; i < 5; i++) f.put('a');
     await compactAndWait(f, 4);
@@ -138,7 +138,7 @@ describe('asking for compaction', () => {
     expect(f.store.compactRevision).toBe(4);
   });
 
-  test('several at once are done one after another', async () => {
+  test('several times runs the compactions sequentially', async () => {
     const f = await Fixture.open({ compaction: { batchLimit: 1 } });
     for (let i = 0; i < 6; i++) f.put('a', String(i));
     const order: number[] = [];
@@ -148,7 +148,7 @@ describe('asking for compaction', () => {
     expect(rows(f)).toEqual(['7']);
   });
 
-  test('a reader pinned before it gets an answer or `compacted`, never wrong data', async () => {
+  test('gives an earlier reader correct data or `compacted`, never wrong data', async () => {
     const f = await Fixture.open();
     f.put('a', '2');
     const pinned = f.store.read();
@@ -163,14 +163,14 @@ describe('asking for compaction', () => {
   });
 });
 
-describe('compaction in slices', () => {
+describe('batched compaction', () => {
   async function longHistory(): Promise<Fixture> {
     const f = await Fixture.open({ compaction: { batchLimit: 10, sleepMs: 10 } });
     for (let i = 0; i < 35; i++) f.put('a', String(i));
     return f;
   }
 
-  test('removes a batch, pauses, and goes on', async () => {
+  test('pauses between batches', async () => {
     const f = await longHistory();
     f.store.compact(36);
     const counts: number[] = [];
@@ -184,7 +184,7 @@ describe('compaction in slices', () => {
     expect(times).toEqual([0, 10, 20, 30]);
   });
 
-  test('in a hurry makes no pauses, and is faster than who writes meanwhile', async () => {
+  test('skips pauses and outpaces writers when expedited', async () => {
     const f = await longHistory();
     f.store.hurryCompaction(true);
     const startedMs = f.clock.nowMs();
@@ -195,12 +195,12 @@ describe('compaction in slices', () => {
       counts.push(f.store.historyCount);
       for (let i = 0; i < 20; i++) f.put('a', String(i));
     }
-    // Ten first, then twice what came since; what was written after the compaction stays.
+    // Ten rows first, then twice the number written since. Writes after the compaction are kept.
     expect(counts).toEqual([124, 104, 84, 64, 80]);
     expect(f.clock.nowMs()).toBe(startedMs);
   });
 
-  test('waits for the commit of many removals: a single one of all of them would look like a disk that hangs', async () => {
+  test('waits for a commit after many removals, so that one huge commit does not look like a disk stall', async () => {
     const f = await Fixture.open();
     for (let i = 0; i < 30_000; i++) f.put('a');
     await f.commit();
@@ -215,7 +215,7 @@ describe('compaction in slices', () => {
     expect(stagedMost).toBeLessThanOrEqual(11_000);
   });
 
-  test('stops when the store closes, and the next start goes on', async () => {
+  test('stops when the store closes and resumes on restart', async () => {
     const f = await longHistory();
     const first = f.store.compact(36).done;
     f.clock.step();
@@ -232,7 +232,7 @@ describe('compaction in slices', () => {
     expect(rows(f)).toEqual(['36']);
   });
 
-  test('a failing backend is reported once and stops it', async () => {
+  test('stops on a backend error and reports it once', async () => {
     const f = await longHistory();
     const error = new Error('disk on fire');
     f.backend.remove = () => {
@@ -244,7 +244,7 @@ describe('compaction in slices', () => {
     expect(f.fatals).toEqual([error]);
   });
 
-  test('a failing commit at its end is reported', async () => {
+  test('reports a failure of the final commit', async () => {
     const f = await longHistory();
     const error = new Error('disk full');
     f.backend.commit = () => ({ done: Promise.reject(error), durable: Promise.resolve() });
@@ -306,7 +306,7 @@ describe('a crash during compaction', () => {
     }
   }
 
-  test('that loses the compaction altogether leaves the store as it was', async () => {
+  test('that loses the whole compaction leaves the store unchanged', async () => {
     const f = await Fixture.open();
     f.put('a', '2');
     f.put('a', '3');

@@ -1,14 +1,12 @@
 /**
- * Deletes old revisions after a compaction, in slices with pauses (`--compaction-batch-limit`); who
- * asks for compactions: `server/src/state`. By the time a compaction is scheduled here its revision
- * is the store's compact revision and no reader looks below it any more, so versions and rows go
- * slice by slice, with pauses, one compaction after another.
+ * Physically removes compacted revisions, in batches with pauses (`--compaction-batch-limit`) and
+ * one compaction at a time. The store's compact revision has already advanced when a compaction is
+ * scheduled, so new reads never see the rows being removed.
  *
- * The marks in the meta bucket say how far things are: `scheduledCompactRev` is staged with the log
- * entry that asked for the compaction, `finishedCompactRev` behind the last removal. A crash in
- * between leaves rows that should be gone; the next start finds the marks different and resumes.
- * Rows of a key go oldest first, so that whatever prefix of the removals survives, a deleted key
- * cannot come back.
+ * Two marks in the meta bucket track progress: `scheduledCompactRev` is staged with the log entry
+ * that requested the compaction, and `finishedCompactRev` after the last removal. If they differ
+ * after a crash, the compaction resumes. A key's rows are removed oldest first, so a partial
+ * compaction cannot resurrect a deleted key.
  *
  * Hashes and pinned reads need versions that a later compaction removes. While one is in progress,
  * compactions beyond its compact revision wait. Those that start later do not delay them further.
@@ -22,20 +20,20 @@ import { decodeMark, encodeMark } from './revision.ts';
 import type { RowStore } from './row-store.ts';
 import type { Compaction, CompactionOptions } from './types.ts';
 
-/** Keys of the marks in the meta bucket, named as etcd names them. */
+/** Keys of the compaction marks in the meta bucket, with etcd's names. */
 export const compactionMarks = { scheduled: 'scheduledCompactRev', finished: 'finishedCompactRev' } as const;
 
 /**
- * Changes that may wait for a commit when rows go on being removed. A commit reads a page of each
- * large value that it removes: of a million it takes minutes, and the member ends as if its disk
- * hung.
+ * Number of staged changes at which compaction waits for a commit. A commit reads one page of each
+ * large value that it removes, so a million would take minutes and be mistaken for a fatal disk
+ * stall.
  */
 const stagedMax = 10_000;
 
 /** The compact revision of a store that was never compacted. */
 export const neverCompacted = -1;
 
-/** What the marks of a store say; while they differ, a compaction has rows to remove yet. */
+/** Reads the compaction marks of a store. They differ while a compaction is unfinished. */
 export function readCompactionMarks(backend: Pick<Backend, 'get'>): Record<keyof typeof compactionMarks, number> {
   const read = (name: string): number => {
     const mark = backend.get(buckets.meta, name);
@@ -62,16 +60,13 @@ interface Job {
   readonly done: Deferred<void>;
   startedMs: number;
   removed: number;
-  /** Versions in the store after the last slice. */
+  /** Number of versions in the store after the last batch. */
   left: number;
 }
 
 /** Runs compactions in order. */
 export class Compactor {
-  /**
-   * Whether to go on without pauses, and to remove more than writers add meanwhile: for when they
-   * wait for the space.
-   */
+  /** Whether to skip pauses and outpace writers. Set when writes are waiting for free space. */
   hurries = false;
   readonly #parts: CompactorParts;
   readonly #waiting = new Fifo<Job>();
@@ -87,12 +82,12 @@ export class Compactor {
     this.#parts = parts;
   }
 
-  /** Whether a compaction has rows to remove yet, or to commit the removal. */
+  /** Whether a compaction still has rows to remove or removals to commit. */
   get isBusy(): boolean {
     return this.#unfinished > 0;
   }
 
-  /** Queues the removal of what compaction to `revision` forgets. */
+  /** Queues the removal of the rows made obsolete by a compaction to `revision`. */
   schedule(revision: number): Compaction {
     const job = { revision, done: new Deferred<void>(), startedMs: 0, removed: 0, left: 0 };
     this.#waiting.push(job);
@@ -111,7 +106,7 @@ export class Compactor {
     this.#maybeStart();
   }
 
-  /** Leaves everything as it is, for the next start to go on with. */
+  /** Stops compacting. Unfinished work resumes on the next startup. */
   stop(): void {
     this.#stopped = true;
     this.#pause?.cancel();
@@ -137,7 +132,7 @@ export class Compactor {
     try {
       this.#removeSome(job);
     } catch (error) {
-      // A timer called us: there is nobody above to throw to.
+      // This runs from a timer, so there is no caller to throw to.
       this.#fail(job, error);
     }
   }

@@ -14,7 +14,7 @@ function applyOperation(txn: WriteTxn, operation: string): void {
   else txn.deleteRange(keyOf(key), keyOf(third));
 }
 
-/** A history with versions, tombstones and a second life on both sides of revision 6. */
+/** A history with versions, tombstones and recreated keys on both sides of revision 6. */
 async function history(batchLimit = 1000): Promise<Fixture> {
   const f = await Fixture.open({ compaction: { batchLimit } });
   f.put('a', '1');
@@ -27,8 +27,8 @@ async function history(batchLimit = 1000): Promise<Fixture> {
   return f;
 }
 
-describe('the hash of the history', () => {
-  test('is the one etcd answers, at every revision, before and after compactions', async () => {
+describe('HashKV', () => {
+  test('matches etcd at every revision, before and after compactions', async () => {
     const f = await Fixture.open();
     let hashesCompared = 0;
     for (const line of etcdHashes.replaceAll('\\\n', '').trim().split('\n')) {
@@ -54,7 +54,7 @@ describe('the hash of the history', () => {
     expect(hashesCompared).toBeGreaterThan(100);
   });
 
-  test('is the same while compaction has not begun, is half done, and is through', async () => {
+  test('is the same before, during and after physical compaction', async () => {
     const f = await history(1);
     f.store.compact(6);
     const before = await f.clock.settle(f.store.hashKv(0));
@@ -110,15 +110,15 @@ describe('the hash of the history', () => {
     expect([slices, f.fatals]).toEqual([1, []]);
   });
 
-  test('revision 0 means the current revision, and up to a negative one there is nothing', async () => {
+  test('revision 0 means the current revision, and a negative one hashes no rows', async () => {
     const f = await history();
     const current = await f.clock.settle(f.store.hashKv(8));
     expect(await f.clock.settle(f.store.hashKv(0))).toEqual(current);
-    // The sum of the bucket's name alone, as etcd answers it.
+    // The checksum of the bucket name alone, as in etcd.
     expect(await f.clock.settle(f.store.hashKv(-5))).toMatchObject({ hash: 1_084_519_789, hashRevision: -5 });
   });
 
-  test('below the compact revision and in the future there is none', async () => {
+  test('rejects compacted and future revisions', async () => {
     const f = await history();
     f.store.compact(5);
     await expect(f.store.hashKv(4)).rejects.toThrow(new KvError('compacted'));
@@ -126,7 +126,7 @@ describe('the hash of the history', () => {
     await expect(f.clock.settle(f.store.hashKv(5))).resolves.toMatchObject({ hashRevision: 5, compactRevision: 5 });
   });
 
-  test('closing the store ends it', async () => {
+  test('fails when the store closes', async () => {
     const f = await history();
     const hashing = f.store.hashKv(0);
     f.store.close();
@@ -134,7 +134,7 @@ describe('the hash of the history', () => {
     expect(f.fatals).toEqual([]);
   });
 
-  test('a long history is hashed over several turns', async () => {
+  test('hashes a long history over several event loop iterations', async () => {
     const f = await Fixture.open();
     const txn = f.store.write();
     for (let i = 0; i < 5000; i++) txn.put(`k${i}`, Buffer.from('v'), 0n);

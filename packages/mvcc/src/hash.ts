@@ -1,12 +1,12 @@
 /**
- * HashKV: the hash of the history up to a revision, by which members compare themselves. It is
- * CRC-32C over the bucket's name, then key and record of each row in order, exactly as etcd defines
- * it (server/storage/mvcc/hash.go), so the figures are etcd's.
+ * Computes HashKV, the hash of the history up to a revision that members use to detect divergence.
+ * It is the CRC-32C of the bucket name followed by each row's key and record, and equals etcd's
+ * hash (server/storage/mvcc/hash.go).
  *
- * Rows that compaction has passed count only if they are what their key was at the hashed revision,
- * whether the compactor has removed the others yet or not. etcd makes one exception, which leaves
- * traces in the figure: when no key at all is alive at the hashed revision it counts every row that
- * compaction leaves; so do we.
+ * A row at or below the compact revision is included only if it is its key's current version at the
+ * hashed revision, regardless of how far physical removal has progressed. One etcd quirk is
+ * reproduced: if no key is live at the hashed revision, every row that compaction retains is
+ * included.
  */
 import { type Clock, keyToBytes, nextTurn } from '@quorate/base';
 import { readKeyValueKey } from '@quorate/proto';
@@ -16,29 +16,29 @@ import type { StoredRow } from './row-checksum.ts';
 import type { RowStore } from './row-store.ts';
 import type { Checksum, HashResult } from './types.ts';
 
-/** Rows per slice: a few milliseconds of work. */
+/** Limits of one slice, which takes a few milliseconds. */
 const slice = { rowsMax: 1000, sizeBytes: 1024 * 1024 } as const;
 
 /**
- * Dependencies of hashing. Until it ended, no compaction beyond `compactRevision` may remove
- * anything.
+ * Dependencies of hashing. No compaction beyond `compactRevision` may remove rows until it
+ * finishes.
  */
 export interface HashParts {
   readonly index: TreeIndex;
   readonly rows: RowStore;
   readonly clock: Clock;
   readonly checksum: Checksum;
-  /** Called between slices; throws when hashing must not go on. */
+  /** Called between slices. Throws to abort the hash. */
   readonly checkOpen: () => void;
 }
 
-/** Hashes rows up to `revision`, with a turn of the event loop between slices. */
+/** Hashes the rows up to `revision`, yielding to the event loop between slices. */
 export async function hashHistory(
   parts: HashParts,
   { revision, compactRevision }: { readonly revision: number; readonly compactRevision: number },
 ): Promise<HashResult> {
   const { index, rows, checksum } = parts;
-  // Of the rows behind the compact revision, the ones that are current here are counted.
+  // Rows at or below the compact revision are included if they are current at this revision.
   const keptAt = anyAlive(index, revision) ? revision : compactRevision;
   let hash = checksum(Buffer.from('key'), 0);
   const visit = (row: StoredRow): void => {

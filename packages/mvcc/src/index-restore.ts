@@ -1,10 +1,8 @@
 /**
- * Builds the key index from the rows when a store opens, and verifies each; backups are restored in
- * `server/src/offline/restore.ts`. The rows are shown while the backend is opened, if that reads
- * through the store, or are scanned afterwards. It takes time by the number of versions, not keys,
- * so it goes in slices with a turn of the event loop between them. Where the index was written down
- * ({@link Store.imageOfIndex}), its pieces take the place of the rows that were there then, and
- * only those behind them are read.
+ * Rebuilds the key index from the rows when a store opens, verifying each row. Rows are either
+ * visited while the backend is opened or scanned afterward. The cost is proportional to the number
+ * of versions, so the work yields to the event loop between slices. With a saved index
+ * ({@link Store.imageOfIndex}), only the rows written after it are read.
  */
 import type { ByteRange, Row, RowVisitor } from '@quorate/backend';
 import {
@@ -30,19 +28,19 @@ import type { Checksum, LeaseBook } from './types.ts';
 /** Tags of the fields of mvccpb.KeyValue that the index needs. */
 const Tag = { key: 0x0a, createRevision: 0x10, version: 0x20, lease: 0x30 } as const;
 
-/** Rows per turn of the event loop. */
+/** Limits of the rows read per event loop iteration. */
 const chunkLimits = { rowsMax: 1_000, sizeBytes: 4 * 1024 * 1024 } as const;
 
 /** Rows compared with a saved index at each sampled revision. */
 const sampleLimits = { rowsMax: 8, sizeBytes: 64 * 1024 } as const;
 
-/** Takes all rows in order of their revisions. For one opening of a store. */
+/** Builds an index from all rows in revision order. Each instance serves one store open. */
 export class IndexRestore implements RowVisitor {
   readonly index: TreeIndex = new TreeIndex();
   readonly #loader = new IndexLoader(this.index.versions);
   readonly #reader: RowReader;
   #hasAll = false;
-  /** The error of the first damaged row. */
+  /** The error for the first corrupt row. */
   #damage: unknown;
 
   constructor(checksum: Checksum) {
@@ -50,8 +48,8 @@ export class IndexRestore implements RowVisitor {
   }
 
   /**
-   * Whether all rows are here, shown while the backend was opened. Throws what is wrong with the
-   * first damaged row.
+   * Whether all rows were visited while the backend was opened. Throws the error for the first
+   * corrupt row, if any.
    */
   get hasAll(): boolean {
     if (this.#damage !== undefined) throw this.#damage;
@@ -59,8 +57,8 @@ export class IndexRestore implements RowVisitor {
   }
 
   /**
-   * A damaged row is reported when the store is opened, and not before: the whole store may be
-   * replaced until then.
+   * Adds a row. Corruption is only reported when the store is opened, because a snapshot may
+   * replace the store before then.
    */
   row(key: ByteRange, value: ByteRange): void {
     if (this.#damage !== undefined) return;
@@ -75,7 +73,7 @@ export class IndexRestore implements RowVisitor {
     this.#hasAll = true;
   }
 
-  /** {@link row} for one that comes from elsewhere than a file. */
+  /** Like {@link row}, for a row that is not read from a file. */
   take(row: Row): void {
     if (this.#damage !== undefined) return;
     try {
@@ -85,14 +83,14 @@ export class IndexRestore implements RowVisitor {
     }
   }
 
-  /** Takes a row that is verified. */
+  /** Adds a verified row. */
   add(row: SoundRow): void {
     const { from, to, facts } = readRow(row);
     this.#loader.add(row.record, from, to, facts);
   }
 
   /**
-   * What {@link index} adopts, made a slice at each step; calls `attach` for each living key with a
+   * Builds the data for {@link index} incrementally, calling `attach` for each live key with a
    * lease.
    */
   build(attach: (lease: LeaseId, key: Key) => void): Generator<void, LoadedIndex> {
@@ -100,30 +98,30 @@ export class IndexRestore implements RowVisitor {
   }
 }
 
-/** Takes all pieces of an index that was written down. For one opening of a store. */
+/** Loads a saved index from its pieces. Each instance serves one store open. */
 export class WrittenIndex {
   readonly index: TreeIndex = new TreeIndex();
   readonly #image = new IndexImage(this.index.versions);
   #versionCount = 0;
-  /** Whether the rows behind it follow from it, and {@link index} has them now. */
+  /** Whether the saved index matched the store and {@link index} now includes the later rows. */
   isOfStore = false;
 
-  /** The revision it is of. */
+  /** The revision at which the index was saved. */
   get revision(): number {
     return this.#image.through;
   }
 
-  /** The key from which on rows are read when a store opens with it. */
+  /** Key of the first row to read when a store opens with this index. */
   get firstRowToRead(): Key {
     return rowKey(this.revision, 0, false);
   }
 
-  /** Versions that it had when it was written down. */
+  /** Number of versions in the index when it was saved. */
   get versionCount(): number {
     return this.#versionCount;
   }
 
-  /** `piece` must not change afterwards. */
+  /** Adds a piece, which must not be modified afterward. */
   add(piece: Buffer): void {
     this.#image.add(piece);
   }
@@ -143,8 +141,8 @@ interface World {
 }
 
 /**
- * The index of all rows, and each living key attached to the lease its newest version names. Rows
- * are read from `rows` unless `known` has them already. Rejects with CorruptionError.
+ * Builds the index of all rows and attaches each live key to its lease. Reads from `rows` whatever
+ * `known` does not already cover. Rejects with CorruptionError for a corrupt row.
  */
 export async function restoreIndex(
   known: IndexRestore | WrittenIndex | undefined,
@@ -177,8 +175,8 @@ async function adopt(
 }
 
 /**
- * Adds the rows behind a written index to it. Undefined when they contradict it: then it is of
- * another store.
+ * Extends a saved index with the rows written after it. Returns undefined if they are inconsistent
+ * with it, which means that it belongs to a different store.
  */
 async function continueIndex(
   written: WrittenIndex,
@@ -189,7 +187,7 @@ async function continueIndex(
   const leaseOf = new KeyMap<LeaseId>();
   await adopt(written, clock, (lease, key) => leaseOf.set(key, lease));
   if (!matchesSamples(index, rows, revision)) return undefined;
-  // The rows of its last revision show that the store has come as far.
+  // Rows at the index's last revision prove that the store has reached that revision.
   let isReached = revision === 0;
   let fits = true;
   const add = (row: SoundRow): void => {
@@ -241,7 +239,10 @@ function isIndexed(index: TreeIndex, row: SoundRow): boolean {
   );
 }
 
-/** Adds a row as the write did that it is of. False when it cannot have followed what is there. */
+/**
+ * Replays a row into the index. Returns false if it is inconsistent with the key's earlier
+ * versions.
+ */
 function addLater(index: TreeIndex, row: SoundRow, leaseOf: KeyMap<LeaseId>): boolean {
   const { from, to, facts } = readRow(row);
   const { main, sub, generation, lease, sizeBytes } = facts;
@@ -258,7 +259,7 @@ function addLater(index: TreeIndex, row: SoundRow, leaseOf: KeyMap<LeaseId>): bo
   );
 }
 
-/** What the index needs of a row, and where its key lies in the record. */
+/** Extracts the fields that the index needs, and the key's offsets in the record. */
 function readRow(row: SoundRow): { readonly from: number; readonly to: number; readonly facts: RowFacts } {
   const { main, sub, record } = row;
   const reader = new Reader(record);
@@ -267,8 +268,8 @@ function readRow(row: SoundRow): { readonly from: number; readonly to: number; r
   let created = 0;
   let version = 0;
   let lease: LeaseId = noLease;
-  // The value, most of the record, is passed over: KeyValue.decode would make a view of it and of
-  // the key.
+  // Parse manually and skip the value. KeyValue.decode would allocate views of the key and the
+  // value.
   while (reader.pos < record.length) {
     const tag = reader.tag();
     if (tag === Tag.key) {

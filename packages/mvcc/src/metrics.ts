@@ -1,6 +1,4 @@
-/**
- * The store's metrics under etcd's names; handles are made once.
- */
+/** Store metrics, with etcd's names. */
 import { type Counter, exponentialBuckets, type Gauge, type Histogram, type Meter } from '@quorate/base';
 
 /** Values that are read only when the metrics are collected. */
@@ -11,7 +9,7 @@ export interface ObservedValues {
   readonly historyBytes: number;
 }
 
-/** Handles of one store. */
+/** The metric handles of one store. */
 export class StoreMetrics {
   readonly ranges: Counter;
   readonly puts: Counter;
@@ -22,7 +20,7 @@ export class StoreMetrics {
   readonly compactionPauseMs: Histogram;
   readonly compactionTotalMs: Histogram;
   readonly hashSeconds: Histogram;
-  /** Bytes of keys and values put since the start. */
+  /** Total size of the keys and values put since startup. */
   putBytes = 0;
 
   constructor(meter: Meter, observed: ObservedValues) {
@@ -31,7 +29,7 @@ export class StoreMetrics {
     const rangesHelp = 'Ranges seen by this member.';
     const ranges = counter('etcd_mvcc_range_total', rangesHelp);
     const debuggingRanges = counter('etcd_debugging_mvcc_range_total', rangesHelp);
-    // The older name of the same: etcd still has both.
+    // etcd exports this counter under both its current and its legacy name.
     this.ranges = {
       add: (amount) => {
         ranges.add(amount);

@@ -1,4 +1,4 @@
-/** The store against a naive model, through any sequence of operations, restarts and crashes. */
+/** Compares the store with a naive model across random operations, restarts and crashes. */
 import { buckets } from '@quorate/backend';
 import { randomRuns } from '@quorate/base/testing';
 import { KvError } from '@quorate/proto';
@@ -21,7 +21,9 @@ const write: fc.Arbitrary<ModelWrite> = fc.oneof(
 const range = fc.record({
   key,
   end,
-  /** Per cent of the way from just compacted to just future; 0 and −1 are asked for as they are. */
+  /**
+   * Percentage of the range from just compacted to just in the future. 0 and −1 are used literally.
+   */
   revision: fc.oneof(fc.constantFrom(0, -1), fc.integer({ min: 1, max: 100 })),
   limit: fc.constantFrom(0, -1, 1, 2, 3, 100),
   countOnly: fc.boolean(),
@@ -49,7 +51,7 @@ const step = fc.oneof(
 type Step = typeof step extends fc.Arbitrary<infer T> ? T : never;
 type Range = typeof range extends fc.Arbitrary<infer T> ? T : never;
 
-/** An index that is written down, a piece between two steps: the store changes meanwhile. */
+/** An index image being saved, one piece per step, while the store keeps changing. */
 interface Image {
   readonly pieces: Buffer[];
   readonly rest: Iterator<Buffer | undefined>;
@@ -58,7 +60,7 @@ interface Image {
   isWhole: boolean;
 }
 
-/** The store, the model beside it, and the model as it was when the backend last committed. */
+/** The store, its model, and a copy of the model as of the last backend commit. */
 class Pair {
   committed = new Model();
   model = new Model();
@@ -85,7 +87,7 @@ class Pair {
 
   async run(step: Step): Promise<void> {
     const { fixture, model } = this;
-    // What is written right after an image began must not be in it.
+    // Writes made after an image starts must not appear in it.
     if (step.do !== 'txn') this.writeNextPiece();
     switch (step.do) {
       case 'txn':
@@ -116,7 +118,8 @@ class Pair {
       }
       case 'restart': {
         fixture.store.close();
-        // Some find the index as it is now, amid a compaction too, and some an earlier one.
+        // Some restarts use a current image, possibly taken during a compaction, and some an older
+        // one.
         if (this.image?.isWhole !== true) this.image = this.imageNow();
         const written = this.writtenIndex();
         fixture.clock.forget();
@@ -155,16 +158,16 @@ class Pair {
     return { pieces, rest: [].values(), revision, compacted, isWhole: true };
   }
 
-  /** What a start finds: the index written last, unless the store was compacted beyond it since. */
+  /** Returns the last saved index, unless the store has since been compacted beyond it. */
   writtenIndex(): WrittenIndex | undefined {
     if (this.image?.isWhole !== true) return undefined;
     const written = new WrittenIndex();
-    // Copied, as they are read from a file each time.
+    // Copy the pieces, as reading them from a file would.
     for (const piece of this.image.pieces) written.add(Buffer.from(piece));
     return readCompactionMarks(this.fixture.backend).scheduled <= written.revision ? written : undefined;
   }
 
-  /** Keeps the model of what each commit takes; the compactor commits too, when it is through. */
+  /** Records the model at each commit, including the compactor's final one. */
   watchCommits(): void {
     const { backend } = this.fixture;
     const commit = backend.commit.bind(backend);
@@ -179,7 +182,7 @@ class Pair {
     const before = model.clone();
     const txn = fixture.store.write();
     writes.forEach((one, i) => {
-      // All writes so far carry one revision: the model does them again, together.
+      // All writes so far share one revision, so replay them on the model as one transaction.
       const after = before.clone();
       const counts = after.write(writes.slice(0, i + 1));
       if (one.put !== undefined) {
@@ -190,7 +193,7 @@ class Pair {
       expect(txn.revision).toBe(after.current);
       expect(txn.changed).toBe(after.current > before.current);
       expect(text(txn.range('\0', '\0').rows)).toBe(text(after.alive('\0', '\0', after.current).map(recordOf)));
-      // No other reader sees any of it yet.
+      // Other readers must not see the open transaction.
       expect(fixture.store.read().range('\0', '\0').count).toBe(before.alive('\0', '\0', before.current).length);
     });
     model.write(writes);
@@ -262,8 +265,8 @@ class Pair {
   }
 
   /**
-   * Lets all compaction finish, then compares rows and index with the model and with an index
-   * rebuilt from the rows.
+   * Finishes all compactions, then compares the rows and index with the model and with a rebuilt
+   * index.
    */
   async finish(): Promise<void> {
     const { fixture, model } = this;
@@ -289,13 +292,13 @@ class Pair {
   }
 }
 
-/** Lets a commit that was begun come to its end. */
+/** Let any pending commit finish. */
 async function microtasks(): Promise<void> {
   for (let i = 0; i < 20; i++) await Promise.resolve();
 }
 
 describe('Store', () => {
-  test('does what the naive model does, at every revision, through compactions, restarts and crashes', async () => {
+  test('matches the naive model at every revision across compactions, restarts and crashes', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.integer({ min: 1, max: 5 }),
@@ -313,7 +316,7 @@ describe('Store', () => {
   }, 60_000);
 });
 
-test('decoding a stored row gives what was put', async () => {
+test('a stored row decodes to the value that was put', async () => {
   const f = await Fixture.open();
   f.put('a', 'x', 2n ** 63n);
   expect(decode(f.store.read().range('a', '').rows)).toEqual([

@@ -1,6 +1,6 @@
 /**
- * A read transaction that spans turns of the event loop. Compactions still take effect for new
- * reads, but the removal of their rows waits until the pin is released.
+ * A read transaction that spans event loop iterations. Compactions still take effect for new reads,
+ * but physical removal waits until the pin is released.
  */
 import { invariant } from '@quorate/base';
 import type { Compactor } from './compaction.ts';
@@ -12,7 +12,7 @@ import type { ReadTxn } from './types.ts';
 export interface PinnedRead extends ReadTxn {
   /** Locates rows for another thread to read. Requires the pin. */
   places(range: RangeRest, limits: PlaceLimits): RowPlaces;
-  /** Reads rows that {@link places} located. Requires the pin. Throws CorruptionError. */
+  /** Reads rows found by {@link locate}. Requires the pin. Throws CorruptionError. */
   recordsAt(revisions: readonly number[]): Buffer[];
   /** Lets compaction proceed; the view continues as an ordinary {@link ReadTxn}. Idempotent. */
   release(): void;

@@ -8,7 +8,7 @@ const keyCount = 600;
 const looksMax = 50;
 const keyOf = (i: number): string => `k${String(i).padStart(5, '0')}`;
 
-/** An index whose keys were all written, and then again and deleted here and there. */
+/** Builds an index whose keys were all written and then partly updated or deleted. */
 function filled(): { readonly index: TreeIndex; readonly revision: number; change(key: number): void } {
   const index = new TreeIndex();
   let main = 1;
@@ -21,7 +21,7 @@ function filled(): { readonly index: TreeIndex; readonly revision: number; chang
   return { index, revision, change };
 }
 
-/** Keys looked at one by one since the last call. */
+/** Returns the number of keys scanned since the last call. */
 function counter(index: TreeIndex): () => number {
   let looks = 0;
   const at = index.versions.at.bind(index.versions);
@@ -36,8 +36,8 @@ function counter(index: TreeIndex): () => number {
   };
 }
 
-describe('counts of ranges at old revisions', () => {
-  test('are right, whatever was counted before and changes meanwhile', () => {
+describe('range counts at old revisions', () => {
+  test('are correct regardless of cached counts and concurrent changes', () => {
     const place = fc.nat(keyCount + 5);
     const asked = fc.record({
       from: place,
@@ -67,7 +67,7 @@ describe('counts of ranges at old revisions', () => {
   test.each([
     ['up', (page: number): Partial<IndexRange> => ({ from: keyOf(page * 10) })],
     ['down', (page: number): Partial<IndexRange> => ({ to: keyOf(keyCount - page * 10) })],
-  ])('page by page %s look at what lies between two pages, for each of many clients', (_name, page) => {
+  ])('with %s pagination scan only the keys between two pages, for many clients', (_name, page) => {
     const { index, revision, change } = filled();
     const counts = new RangeCounts(index);
     for (let i = 0; i < keyCount; i++) change(i);
@@ -86,7 +86,7 @@ describe('counts of ranges at old revisions', () => {
     }
   });
 
-  test('that cost little are not kept, so that they push none away that took long', () => {
+  test('are not cached when cheap, so they do not evict expensive ones', () => {
     const { index, revision, change } = filled();
     const counts = new RangeCounts(index);
     for (let i = 0; i < keyCount; i++) change(i);

@@ -1,20 +1,17 @@
 /**
- * Counts the keys of ranges at old revisions, and remembers counts that took long. Every answer to
- * a range says how many keys there are in all of it, and a client that reads page by page at one
- * revision asks for as many ranges, each a little shorter than the one before. The index has the
- * number of keys where nothing has changed since; elsewhere it looks at each, and to do so for all
- * that follow every page would take a time that grows with the square of the keys. So counts that
- * took long are remembered, and the next page takes off what lies between.
+ * Counts the keys in ranges at old revisions and caches expensive counts. Every range response
+ * includes the total count, and a paginating client requests ever shorter ranges at one revision.
+ * Keys changed since that revision must be scanned, so recounting the remainder for each page would
+ * be quadratic. Instead, each page subtracts the keys between it and a cached range.
  *
- * What was alive at a revision does not change, so a count stays right until its revision is
- * compacted.
+ * History is immutable, so a cached count is valid until its revision is compacted.
  */
 import type { Key, Steps } from '@quorate/base';
 import type { IndexRange, TreeIndex } from './index/tree-index.ts';
 
-/** Most counts remembered: this many clients may read page by page at once. */
+/** Maximum number of cached counts, and so of clients that can paginate efficiently at one time. */
 const countsMax = 512;
-/** Most bytes of their keys, unless a single count has more. */
+/** Maximum total key size in the cache. The newest count is always kept. */
 const keyBytesMax = 4 * 1024 * 1024;
 
 interface CountedRange extends IndexRange {
@@ -23,7 +20,7 @@ interface CountedRange extends IndexRange {
 
 export class RangeCounts {
   readonly #index: TreeIndex;
-  /** Oldest first. */
+  /** Cached counts, oldest first. */
   readonly #counted: CountedRange[] = [];
   #keyBytes = 0;
 
@@ -32,8 +29,8 @@ export class RangeCounts {
   }
 
   /**
-   * Keys alive in a range. A step looks at about `looksMax` of them, the first one at twice as
-   * many.
+   * Counts the live keys in a range. Each step scans about `looksMax` keys, and the first up to
+   * twice as many.
    */
   *count(range: IndexRange, looksMax: number): Steps<number> {
     const first = this.#index.count(range, looksMax);
@@ -58,7 +55,7 @@ export class RangeCounts {
     return keys;
   }
 
-  /** The shortest range counted that holds this one and begins or ends with it. */
+  /** Returns the shortest cached range that contains `range` and shares its start or end. */
   #shortestAround(range: IndexRange): CountedRange | undefined {
     let shortest: CountedRange | undefined;
     for (const counted of this.#counted) {
@@ -86,7 +83,7 @@ function isEndAtOrBehind(end: Key | undefined, other: Key | undefined): boolean 
   return end === undefined || (other !== undefined && end >= other);
 }
 
-/** What `longer` has and `range` has not, when they begin or end alike. */
+/** Returns the part of `longer` outside `range`. They must share their start or end. */
 function differenceOf(longer: IndexRange, range: IndexRange): IndexRange {
   return longer.to === range.to ? { ...range, from: longer.from, to: range.from } : { ...longer, from: range.to! };
 }

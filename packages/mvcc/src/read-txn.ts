@@ -1,6 +1,6 @@
 /**
- * Finds the keys of a range at a revision; limits, sorting and filters are in `apply/src/range.ts`.
- * The rows are fetched by whoever asks, and a read transaction is nothing but a revision.
+ * Reads key ranges at a revision. A read transaction is just a revision number and holds no
+ * resources.
  */
 import type { Key, Steps } from '@quorate/base';
 import { KvError } from '@quorate/proto';
@@ -22,20 +22,20 @@ export interface StoreParts {
   readonly compactRevision: number;
 }
 
-/** Where a range reads. */
+/** The data source of a range read. */
 export interface RangeSource {
   readonly index: TreeIndex;
-  /** The newest revision that may be asked for, and the one that is read when none is. */
+  /** The latest readable revision, which is also the default. */
   readonly revision: number;
   readonly compactRevision: number;
-  /** The record of a version in the index. */
+  /** Returns the record of the version with this id. */
   record(id: number): Buffer;
 }
 
 const noRows: readonly Buffer[] = [];
 const noOptions: RangeOptions = {};
 
-/** A view at the revision that was current when it was made. */
+/** A read view at the revision that was current when it was created. */
 export class StoreReadTxn implements ReadTxn, RangeSource {
   readonly revision: number;
   readonly index: TreeIndex;
@@ -72,7 +72,7 @@ export class StoreReadTxn implements ReadTxn, RangeSource {
   }
 }
 
-/** Answers {@link ReadTxn.versionOf}. */
+/** Implements {@link ReadTxn.versionOf}. */
 export function versionOf(source: RangeSource, key: Key): KeyVersion | undefined {
   const { index, revision, compactRevision } = source;
   if (revision < compactRevision) throw new KvError('compacted');
@@ -82,7 +82,7 @@ export function versionOf(source: RangeSource, key: Key): KeyVersion | undefined
   return { createRevision: versions.created(id), modRevision: versions.main(id), version: versions.version(id) };
 }
 
-/** Answers a range (conventions and errors: {@link ReadTxn.range}). */
+/** Implements {@link ReadTxn.range}. */
 export function rangeOf(source: RangeSource, key: Key, end: Key | undefined, options: RangeOptions): RangeResult {
   const at = revisionOf(source, options.revision ?? 0);
   if (end === undefined || end === '') return single(source, key, at, options);
@@ -112,7 +112,7 @@ export function rangeOf(source: RangeSource, key: Key, end: Key | undefined, opt
   return { rows, count, revision, next: next ?? stopped };
 }
 
-/** Answers {@link ReadTxn.countInSteps}. */
+/** Implements {@link ReadTxn.countInSteps}. */
 export function* countInSteps(
   source: RangeSource,
   counts: RangeCounts,
@@ -129,7 +129,7 @@ export function* countInSteps(
   }
 }
 
-/** The revision to read at when `asked` is asked for. */
+/** Resolves and validates a requested revision. */
 function revisionOf({ revision, compactRevision }: RangeSource, asked: number): number {
   if (asked > revision) throw new KvError('futureRev');
   const at = asked > 0 ? asked : revision;

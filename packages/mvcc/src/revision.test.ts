@@ -7,7 +7,7 @@ const main = fc.oneof(fc.nat(), fc.maxSafeNat(), fc.constantFrom(0, 1, 2 ** 31, 
 const sub = fc.oneof(fc.nat(300), fc.nat(2 ** 31 - 1), fc.constantFrom(2 ** 31, 2 ** 32 - 1));
 const revision = fc.record({ main, sub });
 
-test('a row key is etcd’s: 8 bytes, underscore, 8 bytes, t for tombstones', () => {
+test('row keys use etcd’s layout: 8 bytes, underscore, 8 bytes, and t for tombstones', () => {
   expect(Buffer.from(rowKey(0x0102030405, 0x0a0b, false), 'latin1').toString('hex')).toBe(
     '0000000102030405' + '5f' + '0000000000000a0b',
   );
@@ -16,7 +16,7 @@ test('a row key is etcd’s: 8 bytes, underscore, 8 bytes, t for tombstones', ()
   );
 });
 
-test('a row key gives its revision back, as string and as bytes', () => {
+test('a revision round-trips through its row key, as a string and as bytes', () => {
   fc.assert(
     fc.property(revision, fc.boolean(), (rev, tombstone) => {
       const key = rowKey(rev.main, rev.sub, tombstone);
@@ -31,7 +31,7 @@ test('a row key gives its revision back, as string and as bytes', () => {
   );
 });
 
-test('row keys sort as revisions do', () => {
+test('row keys sort in revision order', () => {
   fc.assert(
     fc.property(revision, revision, (a, b) => {
       const left = rowKey(a.main, a.sub, false);
@@ -42,7 +42,7 @@ test('row keys sort as revisions do', () => {
   );
 });
 
-test('anything but a row key is refused', () => {
+test('rejects malformed row keys', () => {
   const good = rowKey(5, 1, true);
   const bad = [
     '',
@@ -60,6 +60,6 @@ test('anything but a row key is refused', () => {
   }
 });
 
-test('a compaction mark gives its revision back', () => {
+test('a compaction mark round-trips', () => {
   for (const value of [0, 1, 255, 2 ** 40]) expect(decodeMark(encodeMark(value))).toBe(value);
 });

@@ -19,7 +19,7 @@ export interface Revision {
   readonly sub: number;
 }
 
-/** Bytes of a row key; a tombstone's has one more. */
+/** Length of a row key. A tombstone's key is one byte longer. */
 export const revisionKeyLength = 17;
 
 const twoTo32 = 0x1_0000_0000;
@@ -30,7 +30,7 @@ const tombstoneMark = 0x74;
 function revisionKey(main: number, sub: number): Key {
   const high = Math.floor(main / twoTo32);
   const low = main >>> 0;
-  // One call with all characters takes 45 ns, a trip through a Buffer 90.
+  // One fromCharCode call takes 45 ns, compared with 90 ns via a Buffer.
   return String.fromCharCode(
     high >>> 24,
     (high >>> 16) & 0xff,
@@ -57,9 +57,7 @@ export function rowKey(main: number, sub: number, tombstone: boolean): Key {
   return tombstone ? `${revisionKey(main, sub)}t` : revisionKey(main, sub);
 }
 
-/**
- * Writes the key of a row into the first bytes of `target`, which has 18. Returns how many it took.
- */
+/** Writes a row key to the start of `target`, which must hold 18 bytes, and returns its length. */
 export function writeRowKey(target: Buffer, main: number, sub: number, tombstone: boolean): number {
   target.writeUInt32BE(Math.floor(main / twoTo32), 0);
   target.writeUInt32BE(main >>> 0, 4);
@@ -71,12 +69,12 @@ export function writeRowKey(target: Buffer, main: number, sub: number, tombstone
   return revisionKeyLength + 1;
 }
 
-/** Whether the key of a row, which {@link parseRowKey} accepts, is a tombstone's. */
+/** Returns whether a valid row key belongs to a tombstone. */
 export function isTombstoneKey(key: Key): boolean {
   return key.length === revisionKeyLength + 1;
 }
 
-/** The revision in the key of a row. Throws CorruptionError for anything but such a key. */
+/** Parses the revision in a row key. Throws CorruptionError if the key is malformed. */
 export function parseRowKey(key: Key): Revision {
   const length = key.length;
   const wellFormed =
@@ -92,7 +90,7 @@ export function parseRowKey(key: Key): Revision {
   return { main, sub };
 }
 
-/** The same where its bytes lie. */
+/** Like {@link parseRowKey}, but reads the key in place from a byte range. */
 export function readRowKey(place: ByteRange): Revision {
   const { bytes, at, end } = place;
   const length = end - at;
@@ -104,13 +102,13 @@ export function readRowKey(place: ByteRange): Revision {
   return isPlain ? { main, sub: bytes.readUInt32BE(at + 13) } : parseRowKey(bytes.toString('latin1', at, end));
 }
 
-/** A revision number as the 17 bytes etcd keeps it in, for the compaction marks. */
+/** Encodes a revision in etcd's 17-byte format, for the compaction marks. */
 export function encodeMark(main: number): Buffer {
   invariant(main >= 0, 'negative compaction mark', { main });
   return Buffer.from(revisionKey(main, 0), 'latin1');
 }
 
-/** Reads what {@link encodeMark} wrote. */
+/** Decodes a mark written by {@link encodeMark}. */
 export function decodeMark(bytes: Buffer): number {
   return parseRowKey(bytes.toString('latin1')).main;
 }

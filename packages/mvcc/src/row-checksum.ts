@@ -1,15 +1,13 @@
 /**
- * Writes and verifies the checksums of stored key-value pairs. A row is written once, and bytes
- * that come back different from how they were written must never reach a client or another member,
- * so each carries a checksum that is verified at every read.
+ * Checksums for stored key-value pairs. LMDB has none of its own, and corrupt data must never reach
+ * a client or a peer, so each row has a checksum that is verified on every read.
  *
  * | bytes | content |
  * |---|---|
- * | 0–3 | CRC-32C of the row's key followed by the record, big endian |
- * | 4– | the record: an encoded mvccpb.KeyValue; of a tombstone just its key |
+ * | 0–3 | CRC-32C of the row key followed by the record, big-endian |
+ * | 4– | the record: an encoded mvccpb.KeyValue, with only the key for a tombstone |
  *
- * The row's key (see revision.ts) is part of the checksum: rows that changed places are noticed
- * too. lmdb has no checksum of its own.
+ * The checksum covers the row key, so swapped rows are detected too.
  */
 import type { ByteRange, Row } from '@quorate/backend';
 import { CorruptionError, type Key } from '@quorate/base';
@@ -17,16 +15,16 @@ import type { Slab } from '@quorate/proto';
 import { isTombstoneKey, parseRowKey, type Revision, readRowKey, revisionKeyLength, writeRowKey } from './revision.ts';
 import type { Checksum } from './types.ts';
 
-/** Bytes before the record. */
+/** Size of the checksum that precedes the record. */
 export const checksumBytes = 4;
 
-/** A row that was verified. */
+/** A row whose checksum was verified. */
 export interface SoundRow extends Revision {
   readonly tombstone: boolean;
   readonly record: Buffer;
 }
 
-/** One that a scan found. */
+/** A verified row with its row key, as returned by a scan. */
 export interface StoredRow extends SoundRow {
   readonly rowKey: Key;
 }
@@ -34,7 +32,7 @@ export interface StoredRow extends SoundRow {
 /** Reads rows and verifies them. */
 export class RowReader {
   readonly #checksum: Checksum;
-  // The key of the row under the hands, as bytes for the checksum.
+  // Scratch buffer for the current row's key, used as checksum input.
   readonly #keyBytes = Buffer.alloc(revisionKeyLength + 1);
   readonly #shortKeyBytes = this.#keyBytes.subarray(0, revisionKeyLength);
 
@@ -42,14 +40,14 @@ export class RowReader {
     this.#checksum = checksum;
   }
 
-  /** The row with its record, a view of its value. Throws CorruptionError. */
+  /** Parses and verifies a row. The record is a view into its value. Throws CorruptionError. */
   read(row: Row): StoredRow {
     const { main, sub } = parseRowKey(row.key);
     const tombstone = isTombstoneKey(row.key);
     return { rowKey: row.key, main, sub, tombstone, record: this.verify(main, sub, tombstone, row.value) };
   }
 
-  /** The same for a row that lies somewhere. */
+  /** Like {@link read}, for a row given as byte ranges. */
   readAt(key: ByteRange, { bytes, at, end }: ByteRange): SoundRow {
     const { main, sub } = readRowKey(key);
     const tombstone = key.end - key.at > revisionKeyLength;
@@ -59,7 +57,7 @@ export class RowReader {
     return { main, sub, tombstone, record };
   }
 
-  /** The record in the row of a version, a view of it. Throws CorruptionError. */
+  /** Verifies a version's row and returns a view of its record. Throws CorruptionError. */
   verify(main: number, sub: number, tombstone: boolean, row: Buffer): Buffer {
     mustHoldChecksum(main, sub, row.length);
     const record = recordOf(row);
@@ -85,8 +83,8 @@ function mustHoldChecksum(main: number, sub: number, sizeBytes: number): void {
 }
 
 /**
- * Throws CorruptionError for a row that is not as it was written: for those who pass rows on and do
- * not look into them.
+ * Throws CorruptionError if a row's checksum is invalid. For callers that forward rows without
+ * decoding them.
  */
 export function mustBeSound({ key, value }: Row, checksum: Checksum): void {
   if (isSound({ key, value }, checksum)) return;
@@ -95,13 +93,13 @@ export function mustBeSound({ key, value }: Row, checksum: Checksum): void {
   });
 }
 
-/** Whether a row is as it was written. */
+/** Returns whether a row's checksum is valid. */
 export function isSound({ key, value }: Row, checksum: Checksum): boolean {
   if (value.length < checksumBytes) return false;
   return value.readUInt32BE(0) === checksum(recordOf(value), checksum(Buffer.from(key, 'latin1'), 0)) >>> 0;
 }
 
-/** The stored form under `key` of a record that was encoded elsewhere, in memory of `slab`. */
+/** Builds the checksummed row for an encoded record under `key`, allocating from `slab`. */
 export function sealRecord(key: Key, record: Buffer, checksum: Checksum, slab: Slab): Buffer {
   const row = slab.allocate(checksumBytes + record.length);
   row.writeUInt32BE(checksum(record, checksum(Buffer.from(key, 'latin1'), 0)) >>> 0, 0);
@@ -109,12 +107,12 @@ export function sealRecord(key: Key, record: Buffer, checksum: Checksum, slab: S
   return row;
 }
 
-/** The record in a row: a view. */
+/** Returns a view of the record in a row. */
 export function recordOf(row: Buffer): Buffer {
   return row.subarray(checksumBytes);
 }
 
-/** How long the record in a row of `rowBytes` is. */
+/** Returns the size of the record in a row of `rowBytes` bytes. */
 export function recordBytesOf(rowBytes: number): number {
   return Math.max(0, rowBytes - checksumBytes);
 }

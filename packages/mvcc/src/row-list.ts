@@ -1,9 +1,8 @@
 /**
- * Encodes the rows of a long list, in a thread that reads them from the file of the store. What
- * comes out is a piece of a RangeResponse (`encodeRangePiece`), written in place: each row is read
- * to where it will stay, its checksum verified there and then overwritten. Rows that are not in the
- * file, because no commit has taken them yet, and damaged ones are left to the thread that has the
- * store, which has them, or knows what to do.
+ * Encodes the rows of a large range on a worker thread that reads the store's file. The output is
+ * part of a RangeResponse (`encodeRangePiece`), built in place: each row is copied to its final
+ * position, where its checksum is verified and then overwritten. Uncommitted and corrupt rows are
+ * skipped and left to the thread that owns the store.
  */
 import { buckets } from '@quorate/backend';
 import { keyValueWithoutValue, sizeRangeRowHead, writeRangeRowHead } from '@quorate/proto';
@@ -11,34 +10,33 @@ import { revisionKeyLength, writeRowKey } from './revision.ts';
 import { checksumBytes, RowReader } from './row-checksum.ts';
 import type { Checksum } from './types.ts';
 
-/** Committed rows, found by bucket and key: `RowFinder`. */
+/** Looks up committed rows by bucket and key. `RowFinder` implements it. */
 export interface CommittedRows {
   find(key: Buffer): boolean;
-  /** Of the row found last. */
+  /** Size of the last row found. */
   readonly sizeBytes: number;
   copyTo(target: Buffer, at: number): void;
 }
 
-/** Which rows to encode. */
+/** The rows to encode. */
 export interface WantedRows {
-  /** Main and sub revision of each, one after the other. */
+  /** The main and sub revision of each row, as a flat list of pairs. */
   readonly revisions: ArrayLike<number>;
-  /** Bytes of the rows, in all. */
+  /** Total size of the rows. */
   readonly sizeBytes: number;
   readonly keysOnly: boolean;
 }
 
-/** Rows as they stand in a RangeResponse. */
+/** Rows encoded as they appear in a RangeResponse. */
 export interface RowList {
   readonly bytes: Buffer;
   /**
-   * Two numbers for each row that is left out: its position among the wanted ones, and where in
-   * `bytes` it belongs.
+   * Two numbers per skipped row: its position in the request and its insertion offset in `bytes`.
    */
   readonly missing: readonly number[];
 }
 
-/** Most bytes that stand before a record. */
+/** Maximum size of the tag and length before a record. */
 const headBytesMax = 6;
 
 export class RowListEncoder {
@@ -52,7 +50,7 @@ export class RowListEncoder {
 
   encode(rows: CommittedRows, { revisions, sizeBytes, keysOnly }: WantedRows): RowList {
     const count = revisions.length / 2;
-    // The checksum of the first row may begin before its place.
+    // Reserve space in front, because the first row's checksum may start before the output.
     const target = Buffer.allocUnsafeSlow(checksumBytes + sizeBytes + count * headBytesMax);
     const missing: number[] = [];
     let at = checksumBytes;
@@ -62,11 +60,11 @@ export class RowListEncoder {
       else at = end;
     }
     const bytes = target.subarray(checksumBytes, at);
-    // Of keys alone, most of the memory is not needed.
+    // With keysOnly, most of the buffer is unused, so copy the result out.
     return { bytes: keysOnly ? copyOf(bytes) : bytes, missing };
   }
 
-  /** Returns where the row ends; undefined when it cannot be read. */
+  /** Encodes one row and returns its end offset, or undefined if it cannot be read. */
   #put(
     rows: CommittedRows,
     main: number,
@@ -76,7 +74,7 @@ export class RowListEncoder {
     keysOnly: boolean,
   ): number | undefined {
     writeRowKey(this.#revisionKey, main, sub, false);
-    // Two bytes before the place belong to the row before, and lie under the checksum of this one.
+    // This row's checksum may overwrite the last two bytes of the previous row, so save them.
     const before = target.readUInt16LE(at - 2);
     try {
       if (!rows.find(this.#key)) return undefined;
@@ -99,7 +97,7 @@ export class RowListEncoder {
 
 function putCopy(record: Buffer, target: Buffer, at: number): number {
   const recordAt = at + sizeRangeRowHead(record.length);
-  // It may be a view of what lies there.
+  // The record may overlap the target, so write it before the header.
   target.set(record, recordAt);
   writeRangeRowHead(target, at, record.length);
   return recordAt + record.length;

@@ -2,30 +2,30 @@
 import type { Key } from '@quorate/base';
 import type { TreeIndex } from './index/tree-index.ts';
 
-/** What is left of a range: rows of [key, end) as they were at revision `at`. */
+/** The unread remainder of a range: the rows in [key, end) at revision `at`. */
 export interface RangeRest {
   readonly key: Key;
-  /** Undefined: no upper bound. */
+  /** Exclusive end, or undefined for no upper bound. */
   readonly end: Key | undefined;
   readonly at: number;
-  /** Most rows; 0 means all. */
+  /** Maximum number of rows, or 0 for no limit. */
   readonly limit: number;
   readonly descending: boolean;
 }
 
-/** How much is found at once: it ends with the row that reaches one of them. */
+/** Limits of one batch, which ends with the row that reaches either of them. */
 export interface PlaceLimits {
   readonly keysMax: number;
   readonly sizeBytesMax: number;
 }
 
-/** Where rows are. */
+/** The locations of a batch of rows. */
 export interface RowPlaces {
-  /** Main and sub revision of each, one after the other. */
+  /** The main and sub revision of each row, as a flat list of pairs. */
   readonly revisions: readonly number[];
-  /** Bytes of the rows. */
+  /** Total size of the rows. */
   readonly sizeBytes: number;
-  /** What is behind them; undefined at the end. */
+  /** The remainder of the range after this batch, or undefined at the end. */
   readonly rest: RangeRest | undefined;
 }
 

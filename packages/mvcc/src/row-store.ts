@@ -1,4 +1,4 @@
-/** Writes key-value pairs to the store and reads them back; their checksums: `row-checksum.ts`. */
+/** Reads and writes checksummed key-value rows in the backend. */
 import { type Backend, buckets, type ManyPuts } from '@quorate/backend';
 import { CorruptionError, type Key } from '@quorate/base';
 import {
@@ -14,19 +14,19 @@ import { revisionKeyLength, rowKey, writeRowKey } from './revision.ts';
 import { checksumBytes, RowReader, type StoredRow } from './row-checksum.ts';
 import type { Checksum } from './types.ts';
 
-/** Fields of a tombstone beside its key. */
+/** The fields of a tombstone other than its key. */
 const deleted = { createRevision: 0, modRevision: 0, version: 0, value: emptyBytes, lease: 0n };
 
-/** How much a scan takes at once: a chunk ends with the row that reaches one of them. */
+/** Limits of one scan chunk, which ends with the row that reaches either of them. */
 export interface ScanLimits {
   readonly rowsMax: number;
   readonly sizeBytes: number;
 }
 
-/** What was in a chunk of a scan. */
+/** The size of a scan chunk. */
 export interface ChunkSize {
   readonly rows: number;
-  /** With checksums, without keys. */
+  /** Total row size, including checksums but not row keys. */
   readonly sizeBytes: number;
 }
 
@@ -36,10 +36,7 @@ export class RowStore {
   readonly #checksum: Checksum;
   readonly #reader: RowReader;
   readonly #slab = slabForKept();
-  /**
-   * The key of the row that is being built, and views of it without the end that the row begins
-   * with.
-   */
+  /** Scratch buffer for the key of the row being built, and views that omit its last four bytes. */
   readonly #keyBytes = Buffer.alloc(revisionKeyLength + 1);
   readonly #keyStart = this.#keyBytes.subarray(0, revisionKeyLength - checksumBytes);
   readonly #tombstoneKeyStart = this.#keyBytes.subarray(0, revisionKeyLength + 1 - checksumBytes);
@@ -50,7 +47,9 @@ export class RowStore {
     this.#reader = new RowReader(checksum);
   }
 
-  /** The verified record of a version. Throws CorruptionError when it is missing or damaged. */
+  /**
+   * Returns the verified record of a version. Throws CorruptionError if it is missing or corrupt.
+   */
   read(main: number, sub: number): Buffer {
     const key = rowKey(main, sub, false);
     const row = this.#backend.get(buckets.key, key);
@@ -84,10 +83,10 @@ export class RowStore {
   }
 
   /**
-   * Shows `visit` all rows in order of their revisions, from main revision `start`, there from
-   * `sub`, up to and without `end`, verified. Their records are the store's memory and change when
-   * `visit` returns. Yields after each chunk how much was in it, and ends with the first that is
-   * not full, however fast rows are added meanwhile. Rows may be added and removed between chunks.
+   * Visits verified rows in revision order, from revision (`start`, `sub`) up to but excluding main
+   * revision `end`. A record is only valid during its `visit` call. Yields the size of each chunk,
+   * and stops after the first partial chunk, even if rows are still being added. Rows may be added
+   * and removed between chunks.
    */
   *scan(end: number, limits: ScanLimits, visit: (row: StoredRow) => void, start = 0, sub = 0): Generator<ChunkSize> {
     const to = end > Number.MAX_SAFE_INTEGER ? undefined : rowKey(end, 0, false);
@@ -111,8 +110,8 @@ export class RowStore {
   }
 
   /**
-   * In place of its checksum the row begins with the end of its key, so that it can be summed up as
-   * it lies, behind the rest of the key.
+   * Encodes a row. The checksum field temporarily holds the last four bytes of the row key, so that
+   * the row can be checksummed in place after the rest of the key.
    */
   #encode(main: number, sub: number, tombstone: boolean, kv: KeyValueFields): Buffer {
     const writer = new Writer(checksumBytes + sizeKeyValue(kv), this.#slab);
@@ -125,7 +124,7 @@ export class RowStore {
     const row = writer.finish();
     const restOfKey = tombstone ? this.#tombstoneKeyStart : this.#keyStart;
     const sum = this.#checksum(row, this.#checksum(restOfKey, 0));
-    // Not by writeUInt32BE, which takes 8 ns for it.
+    // Faster than writeUInt32BE, which takes 8 ns.
     row[0] = sum >>> 24;
     row[1] = sum >>> 16;
     row[2] = sum >>> 8;
@@ -134,7 +133,7 @@ export class RowStore {
   }
 }
 
-/** The record of a delete as events carry it: key and mod revision. */
+/** Encodes the record of a delete event, which has only the key and mod revision. */
 export function encodeDeleted(key: Key, modRevision: number): Buffer {
   return encodeKeyValue({ ...deleted, key, modRevision });
 }

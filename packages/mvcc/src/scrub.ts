@@ -1,10 +1,9 @@
 /**
- * Searches the store for damage in rows that are never read; how often and how fast:
- * `server/src/corruption/scrubber.ts`. Every row is read twice, in both ways of readers: in order,
- * as hashes, watches and the next start do, with its checksum, and held against the index; and by
- * its revision from the index, as ranges do, which finds rows that are there and cannot be reached.
- * Rows of other buckets, which are read at a start alone, are read once, with the checksum that the
- * backend gives them. Slice by slice, while the store is written and compacted.
+ * Scans the store for latent corruption, incrementally and concurrently with writes and compaction.
+ * Key rows are read through both access paths. A sequential scan, as used by hashes, watches and
+ * startup, verifies checksums and compares each row with the index. Lookups by revision, as used by
+ * ranges, detect rows that exist but are unreachable. Rows of other buckets are read once and
+ * verified by the backend's checksum.
  */
 import { allBuckets, type Backend, buckets, type RowRun } from '@quorate/backend';
 import { CorruptionError, type Key } from '@quorate/base';
@@ -16,14 +15,12 @@ import type { StoredRow } from './row-checksum.ts';
 import type { RowStore } from './row-store.ts';
 import type { ScrubSlice } from './types.ts';
 
-/** A slice is a quarter of a millisecond of work, which a put that meets it hardly feels. */
+/** Limits of one slice, which takes about 0.25 ms and barely affects put latency. */
 const slice = { rowsMax: 64, sizeBytes: 64 * 1024 } as const;
-/**
- * Keys looked at in one slice of the second half, which ends sooner when their versions are many.
- */
+/** Maximum keys per slice in the lookup pass. A slice ends sooner if they have many versions. */
 const keysPerSlice = 64;
 
-/** The store to search. */
+/** The store to scrub. */
 export interface ScrubParts {
   readonly index: TreeIndex;
   readonly rows: RowStore;
@@ -31,10 +28,7 @@ export interface ScrubParts {
   readonly compactRevision: number;
 }
 
-/**
- * Looks through all buckets but that of keys once. Throws CorruptionError for what is not as it was
- * written.
- */
+/** Reads every bucket except the key bucket once. Throws CorruptionError for a corrupt row. */
 export function* scrubOthers(backend: Backend): Generator<ScrubSlice> {
   for (const bucket of allBuckets) {
     if (bucket.id === buckets.key.id) continue;
@@ -46,21 +40,18 @@ export function* scrubOthers(backend: Backend): Generator<ScrubSlice> {
   }
 }
 
-/**
- * Looks through all versions of keys once. Throws CorruptionError for what is not as it was
- * written.
- */
+/** Checks all key versions once. Throws CorruptionError for a corrupt, missing or unindexed row. */
 export function* scrub(parts: ScrubParts): Generator<ScrubSlice> {
   let last: Key = '';
   const visit = (row: StoredRow): void => {
     mustBeIndexed(parts, row);
     last = row.rowKey;
   };
-  // Rows that come meanwhile are for the next pass: there are writers that outrun this one.
+  // Leave newer rows to the next pass, because writers can outpace the scrubber.
   for (const read of parts.rows.scan(parts.currentRevision + 1, slice, visit)) {
     yield { ...read, next: () => [{ ...slice, from: `${last}\0` }] };
   }
-  // Behind the newest revision there are none, or they are not in the index.
+  // There should be no rows beyond the current revision. Any found there are not in the index.
   yield* parts.rows.scan(Number.POSITIVE_INFINITY, slice, visit, parts.currentRevision + 1);
   for (let place: Place | undefined = { key: '', at: undefined }; place !== undefined; ) {
     const read: Read = { rows: 0, sizeBytes: 0, row: (main, sub) => parts.rows.read(main, sub) };
@@ -70,7 +61,7 @@ export function* scrub(parts: ScrubParts): Generator<ScrubSlice> {
   }
 }
 
-/** The rows of the slice that begins at `place`. */
+/** Returns the rows of the slice that starts at `cursor`. */
 function rowsAt(parts: ScrubParts, place: Place): RowRun[] {
   const runs: RowRun[] = [];
   const row = (main: number, sub: number): number =>
@@ -80,22 +71,25 @@ function rowsAt(parts: ScrubParts, place: Place): RowRun[] {
 }
 
 /**
- * Where a walk through the versions of all keys goes on: in the midst of `key`, at what it was at a
- * revision, or in front of it.
+ * The resume point of the lookup pass: the version of `key` at revision `at`, or the start of `key`
+ * if `at` is undefined.
  */
 interface Place {
   readonly key: Key;
   readonly at: number | undefined;
 }
 
-/** The progress of a slice, and what it does with each row. */
+/** The progress of a slice and its per-row callback. */
 interface Read {
   rows: number;
   sizeBytes: number;
   readonly row: (main: number, sub: number) => unknown;
 }
 
-/** Compacted versions may be missing in the index while they are still in the store. */
+/**
+ * Checks that a row is in the index. Compacted rows are exempt, because they may leave the index
+ * first.
+ */
 function mustBeIndexed({ index, compactRevision }: ScrubParts, row: StoredRow): void {
   if (row.main <= compactRevision) return;
   const { main, sub } = row;
@@ -105,8 +99,8 @@ function mustBeIndexed({ index, compactRevision }: ScrubParts, row: StoredRow): 
 }
 
 /**
- * Reads versions that compaction has not passed, key by key, a slice of them; returns where to go
- * on, undefined at the end.
+ * Reads one slice of uncompacted versions in key order. Returns the resume point, or undefined at
+ * the end.
  */
 function readVersions(parts: ScrubParts, { key, at }: Place, read: Read): Place | undefined {
   const { index } = parts;
@@ -128,9 +122,9 @@ function readVersions(parts: ScrubParts, { key, at }: Place, read: Read): Place 
 }
 
 /**
- * Reads the version `newest` of a key and those before it that compaction has not passed. Returns
- * the revision at which to go on when the slice is full, undefined when the key is done. Changes of
- * one revision are read together.
+ * Reads version `newest` of a key and its older uncompacted versions. Returns the revision to
+ * resume at if the slice is full, or undefined when the key is done. A revision is never split
+ * across slices.
  */
 function readKey({ index, compactRevision }: ScrubParts, newest: number, read: Read): number | undefined {
   const { versions } = index;

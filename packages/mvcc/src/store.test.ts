@@ -7,7 +7,7 @@ import type { Store } from './store.ts';
 import { decode, Fixture, text } from './testing/fixture.ts';
 import type { Change, LeaseBook, RangeOptions } from './types.ts';
 
-/** a=2 b=3 c=4 d=5 e=6, one revision each, from 2 on. */
+/** One key per revision: a=2 b=3 c=4 d=5 e=6. */
 async function fiveKeys(): Promise<Fixture> {
   const f = await Fixture.open();
   for (const key of 'abcde') f.put(key, String(f.store.currentRevision + 1));
@@ -23,14 +23,14 @@ describe('revisions', () => {
     expect(store.read().range('\0', '\0')).toEqual({ rows: [], count: 0, revision: 1, next: undefined });
   });
 
-  test('the first write gets revision 2, each further transaction one more', async () => {
+  test('the first write gets revision 2, and each transaction increments it', async () => {
     const f = await Fixture.open();
     expect(f.put('a')).toBe(2);
     expect(f.put('a')).toBe(3);
     expect(f.store.currentRevision).toBe(3);
   });
 
-  test('all changes of a transaction share one revision and count up subs', async () => {
+  test('all changes in a transaction share a main revision and get consecutive sub revisions', async () => {
     const f = await Fixture.open();
     f.put('x');
     const txn = f.store.write();
@@ -50,7 +50,7 @@ describe('revisions', () => {
     expect(f.values('\0', '\0')).toEqual(['a=3']);
   });
 
-  test('a transaction that changes nothing takes no revision', async () => {
+  test('a transaction without changes does not consume a revision', async () => {
     const f = await fiveKeys();
     const heard: number[] = [];
     f.store.onChanges((revision) => heard.push(revision));
@@ -66,7 +66,7 @@ describe('revisions', () => {
     expect(f.backend.stagedCount).toBe(5);
   });
 
-  test('version, create and mod revision follow the life of a key', async () => {
+  test('tracks version, create revision and mod revision across a key’s lifetime', async () => {
     const f = await Fixture.open();
     f.put('a', '2');
     f.put('a', '3');
@@ -82,7 +82,7 @@ describe('revisions', () => {
 });
 
 describe('ranges', () => {
-  test('versions are known without their rows, as long as compaction leaves them', async () => {
+  test('returns uncompacted version metadata without reading rows', async () => {
     const f = await Fixture.open();
     f.put('a');
     f.put('a');
@@ -99,7 +99,7 @@ describe('ranges', () => {
     expect(() => before.versionOf('a')).toThrow(new KvError('compacted'));
   });
 
-  test('follow the conventions of key and range end', async () => {
+  test('follow etcd’s key and range end conventions', async () => {
     const f = await fiveKeys();
     const keys = (key: Key, end?: Key): string =>
       decode(f.store.read().range(key, end).rows)
@@ -116,7 +116,7 @@ describe('ranges', () => {
     expect(keys('a\0', 'b\0')).toBe('b');
   });
 
-  test('limit rows, not the count, and name the key to go on with', async () => {
+  test('limit the rows but not the count, and return the next key', async () => {
     const f = await fiveKeys();
     const range = (options: RangeOptions): unknown[] => {
       const { rows, count, next } = f.store.read().range('a', '\0', options);
@@ -138,7 +138,7 @@ describe('ranges', () => {
     expect(range({ limit: 2, revision: 4 })).toEqual(['ab', 3, 'c']);
   });
 
-  test('stop after the row that reaches the size asked for', async () => {
+  test('stop after the row that reaches the size limit', async () => {
     const f = await Fixture.open();
     for (const key of 'abcd') f.put(key, 'x'.repeat(100));
     const take = (sizeBytesMax: number): number => f.store.read().range('a', '\0', { sizeBytesMax }).rows.length;
@@ -146,20 +146,20 @@ describe('ranges', () => {
     expect([1, one, one + 1, 2 * one, 100 * one].map(take)).toEqual([1, 1, 2, 2, 4]);
   });
 
-  test('carry the current revision, also when they read an old one', async () => {
+  test('report the current revision even when reading an old one', async () => {
     const f = await fiveKeys();
     expect(f.store.read().range('a', '\0', { revision: 3 }).revision).toBe(6);
     expect(f.store.read().range('a', '', { revision: 3 }).revision).toBe(6);
   });
 
-  test('at revision 0 and below read the current one, beyond it they fail', async () => {
+  test('read the current revision for 0 or less, and reject future revisions', async () => {
     const f = await fiveKeys();
     for (const revision of [0, -1, -(2 ** 53) + 1]) expect(f.values('e', '', revision)).toEqual(['e=6']);
     for (const revision of [7, 2 ** 53 - 1])
       expect(() => f.values('e', '', revision)).toThrow(new KvError('futureRev'));
   });
 
-  test('pages at a pinned revision put together are the whole, or a compaction says that it is gone', async () => {
+  test('pages at a fixed revision add up to the full range or fail with compacted', async () => {
     const write = fc.tuple(fc.nat(300), fc.constantFrom('put', 'put', 'put', 'delete', 'compact'));
     await fc.assert(
       fc.asyncProperty(
@@ -200,7 +200,7 @@ describe('ranges', () => {
     );
   }, 60_000);
 
-  test('keys are bytes: zeros, 0xff, prefixes of each other and long ones keep their order', async () => {
+  test('orders keys bytewise, including zeros, 0xff, prefixes and long keys', async () => {
     const f = await Fixture.open();
     const keys = [
       '\0',
@@ -225,7 +225,7 @@ describe('ranges', () => {
 });
 
 describe('write transactions', () => {
-  test('see what they wrote; nobody else does before their end', async () => {
+  test('read their own writes, which stay invisible to others until they end', async () => {
     const f = await fiveKeys();
     const before = f.store.read();
     const txn = f.store.write();
@@ -242,7 +242,7 @@ describe('write transactions', () => {
     expect(f.values('\0', '\0')).toEqual(['a=new', 'c=4', 'd=5', 'e=6', 'f=7']);
   });
 
-  test('one torn apart leaves nothing in the backend, and no other begins', async () => {
+  test('an aborted transaction leaves nothing in the backend and blocks further writes', async () => {
     const f = await fiveKeys();
     await f.commit();
     const before = f.backend.range(buckets.key, { from: '' });
@@ -256,7 +256,7 @@ describe('write transactions', () => {
     expect(f.values('\0', '\0')).toEqual(['a=2', 'b=3', 'c=4', 'd=5', 'e=6']);
   });
 
-  test('are over after their end', async () => {
+  test('cannot be used after they end', async () => {
     const f = await Fixture.open();
     const txn = f.store.write();
     txn.put('a', Buffer.alloc(0), 0n);
@@ -267,7 +267,7 @@ describe('write transactions', () => {
     expect(() => txn.range('a', '')).toThrow('used after its end');
   });
 
-  test('the bytes of a value may be reused after the put', async () => {
+  test('the value buffer can be reused after a put', async () => {
     const f = await Fixture.open();
     const value = Buffer.from('first');
     const txn = f.store.write();
@@ -279,7 +279,7 @@ describe('write transactions', () => {
 });
 
 describe('changes', () => {
-  test('are told in order at the end of the transaction, when their revision can be read', async () => {
+  test('are delivered in order when the transaction ends and its revision is readable', async () => {
     const f = await Fixture.open();
     const heard: [number, readonly Change[], string[]][] = [];
     const off = f.store.onChanges((revision, changes) =>
@@ -321,7 +321,7 @@ describe('leases', () => {
     }
   }
 
-  test('a put sets the lease of its key to exactly the one given, a delete takes it off', async () => {
+  test('a put replaces its key’s lease, and a delete detaches it', async () => {
     const leases = new Book();
     const f = await Fixture.open({ leases });
     f.put('a', '', 1n);
@@ -333,7 +333,7 @@ describe('leases', () => {
     expect(leases.log).toEqual(['+1:a', '-1:a', '+2:a', '-2:a', '+3:b', '-3:b']);
   });
 
-  test('opening attaches the keys that live on one, whatever it is', async () => {
+  test('opening the store attaches every live key that has a lease', async () => {
     const f = await Fixture.open();
     const ids = [1n, 2n ** 53n - 1n, 2n ** 53n + 1n, 2n ** 63n - 1n, 2n ** 63n, 2n ** 64n - 1n];
     for (const [i, id] of ids.entries()) f.put(`k${i}`, '', id);
@@ -358,13 +358,13 @@ describe('damage', () => {
     return f;
   }
 
-  /** Everything is on the disk, and read while that is opened. */
+  /** All rows are on disk and are visited while the backend opens. */
   async function startAgain(f: Fixture): Promise<Store> {
     await f.backend.close();
     return f.openAsAtStart();
   }
 
-  test('any flipped bit of a row is found at the next read', async () => {
+  test('detects any flipped bit in a row on the next read', async () => {
     const f = await fiveKeys();
     const [row] = f.backend.range(buckets.key, { from: '' });
     for (let bit = 0; bit < row!.value.length * 8; bit++) {
@@ -375,7 +375,7 @@ describe('damage', () => {
     }
   });
 
-  test('rows that changed places are found, at reads and at the start', async () => {
+  test('detects swapped rows on reads and at startup', async () => {
     const f = await damaged(([a, b], { backend }) => {
       backend.put(buckets.key, a!.key, b!.value);
       backend.put(buckets.key, b!.key, a!.value);
@@ -385,7 +385,7 @@ describe('damage', () => {
     await expect(startAgain(f)).rejects.toThrow('row does not match its checksum');
   });
 
-  test('a row that is gone or cut off is found', async () => {
+  test('detects a missing or truncated row', async () => {
     const f = await damaged(([a, b], { backend }) => {
       backend.remove(buckets.key, a!.key);
       backend.put(buckets.key, b!.key, b!.value.subarray(0, 3));
@@ -394,13 +394,13 @@ describe('damage', () => {
     expect(() => f.values('b')).toThrow('row is too short');
   });
 
-  test('a key that is no revision stops the start', async () => {
+  test('a malformed row key fails startup', async () => {
     const f = await damaged((_, { backend }) => backend.put(buckets.key, 'junk', Buffer.alloc(9)));
     await expect(f.reopen()).rejects.toThrow('not the key of a revision');
     await expect(startAgain(f)).rejects.toThrow('not the key of a revision');
   });
 
-  test('any row that is damaged, exchanged, gone, or of nobody is found by a scrub, and nothing else is', async () => {
+  test('a scrub reports corrupt, swapped, missing and orphaned rows, with no false positives', async () => {
     const rows = (f: Fixture) => f.backend.range(buckets.key, { from: '' });
     const history = async (): Promise<Fixture> => {
       const f = await fiveKeys();
@@ -415,7 +415,8 @@ describe('damage', () => {
     const sound = await history();
     const count = rows(sound).length;
     const total = [...sound.store.scrub()].reduce((sum, slice) => sum + slice.rows, 0);
-    // Puts are read twice, by order and by key; tombstones, and what only the past has, once.
+    // Puts are read twice, sequentially and by key. Tombstones and versions of deleted keys are
+    // read once.
     expect(total).toBeGreaterThanOrEqual(count + sound.store.keyCount);
     for (let i = 0; i < count; i++) {
       const f = await history();
@@ -445,7 +446,7 @@ describe('damage', () => {
     expect(rows()).toBe(before + 601);
   });
 
-  test('a scrub goes on through writes and compactions between its slices', async () => {
+  test('a scrub continues across writes and compactions between its slices', async () => {
     const f = await Fixture.open({ compaction: { batchLimit: 50, sleepMs: 1 } });
     for (let i = 0; i < 2_000; i++) f.put(`key ${i % 300}`, 'x'.repeat(100));
     let slices = 0;
@@ -459,7 +460,7 @@ describe('damage', () => {
     expect(slices).toBeGreaterThan(10);
   });
 
-  test('a scrub of a key that was written all the time takes slices no larger than others', async () => {
+  test('scrubbing a key with many versions keeps slices within the limits', async () => {
     const f = await Fixture.open();
     for (let i = 0; i < 3_000; i++) {
       f.put('hot', `${i}`);
@@ -471,7 +472,7 @@ describe('damage', () => {
     expect(slices.reduce((sum, rows) => sum + rows, 0)).toBe(2 * (currentRevision - 1));
   });
 
-  test('each slice of a scrub says which rows the next one reads', async () => {
+  test('each scrub slice predicts the rows that the next one reads', async () => {
     const f = await Fixture.open();
     for (let i = 0; i < 400; i++) f.put(`key ${(i * 7) % 150}`, 'x'.repeat(i % 10 === 0 ? 20_000 : 10));
     const all = f.backend.range(buckets.key, { from: '' }).map(({ key }) => key);
@@ -484,7 +485,7 @@ describe('damage', () => {
         }
       }
     }
-    // All but the first slice of each half.
+    // All but the first slice of each pass.
     const [inOrder, byIndex] = [
       told.slice(0, told.indexOf(all.at(-1)!) + 1),
       told.slice(told.indexOf(all.at(-1)!) + 1),
@@ -494,7 +495,7 @@ describe('damage', () => {
     for (const half of [inOrder, byIndex]) expect(half.length).toBeGreaterThanOrEqual(all.length - 64);
   });
 
-  test('met while hashing it is answered and reported', async () => {
+  test('corruption found while hashing is returned to the caller and reported as fatal', async () => {
     const f = await damaged(([a], { backend }) => backend.put(buckets.key, a!.key, Buffer.alloc(20)));
     await expect(f.clock.settle(f.store.hashKv(0))).rejects.toThrow(CorruptionError);
     expect(f.fatals).toEqual([expect.any(CorruptionError)]);
@@ -502,7 +503,7 @@ describe('damage', () => {
 });
 
 describe('opening', () => {
-  test('a long history is restored over several turns, equal to what it was', async () => {
+  test('restores a long history exactly, over several event loop iterations', async () => {
     const f = await Fixture.open();
     const txn = f.store.write();
     for (let i = 0; i < 12_000; i++) txn.put(`key${i % 9000}`, Buffer.from(`${i}`), 0n);
@@ -521,7 +522,7 @@ describe('opening', () => {
     expect(f.store.currentRevision).toBe(2);
   });
 
-  test('big rows make small chunks', async () => {
+  test('large rows are restored in smaller chunks', async () => {
     const f = await Fixture.open();
     for (let i = 0; i < 300; i++) f.put(`key${i}`, 'x'.repeat(20_000));
     const chunks: number[] = [];
@@ -549,7 +550,7 @@ describe('opening', () => {
     expect(f.store.read().range('a', '', { revision: 6 }).count).toBe(0);
   });
 
-  test('a closed store is over', async () => {
+  test('a closed store cannot be used', async () => {
     const f = await Fixture.open();
     f.store.close();
     f.store.close();

@@ -1,10 +1,9 @@
 /**
- * The store of keys with their history: its current and its compact revision, reads, writes,
- * compactions. Rows live in the backend, the index in memory; opening rebuilds the index from the
- * rows.
+ * The MVCC key-value store: reads, writes and compactions over a revision history. Rows live in the
+ * backend. The index is in memory and is rebuilt on open.
  *
- * All of it is synchronous but opening, the background part of compaction, and hashing. One write
- * transaction is open at a time, from write() to its end(), with no await in between.
+ * Everything is synchronous except opening, physical compaction and hashing. Only one write
+ * transaction is open at a time, with no await between write() and end().
  */
 import { type Backend, buckets, type LentFile } from '@quorate/backend';
 import { invariant, type Key, type LeaseId } from '@quorate/base';
@@ -36,10 +35,10 @@ import type {
 import { readChanges, readRest } from './watch/changes.ts';
 import { StoreWriteTxn } from './write-txn.ts';
 
-/** etcd's: --compaction-batch-limit, --compaction-sleep-interval. */
+/** etcd's defaults for --compaction-batch-limit and --compaction-sleep-interval. */
 const compactionDefaults: CompactionOptions = { batchLimit: 1000, sleepMs: 10 };
 
-/** The revision of a store nothing was ever written to. */
+/** The revision of an empty store. */
 const firstRevision = 1;
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
@@ -75,9 +74,9 @@ export class Store {
   }
 
   /**
-   * Rebuilds the index from the rows of `backend`, attaches keys to their leases, and resumes a
-   * compaction that a crash or stop interrupted. `known` may have seen these rows while the backend
-   * was opened, or those up to some revision. Throws CorruptionError for damaged rows.
+   * Rebuilds the index from `backend`, attaches keys to their leases and resumes any interrupted
+   * compaction. `known` is an index built while the backend was opened, or a saved one. Throws
+   * CorruptionError for corrupt rows.
    */
   static async open(options: StoreOptions, known?: IndexRestore | WrittenIndex): Promise<Store> {
     const { backend, checksum, clock } = options;
@@ -95,34 +94,34 @@ export class Store {
     return this.#parts.currentRevision;
   }
 
-  /** Reads below it are refused; -1 when never compacted. */
+  /** The oldest readable revision, or -1 if the store was never compacted. */
   get compactRevision(): number {
     return this.#parts.compactRevision;
   }
 
-  /** Living keys. */
+  /** Number of live keys. */
   get keyCount(): number {
     return this.#parts.index.keyCount;
   }
 
-  /** Versions of all keys, and tombstones: as many as rows. */
+  /** Number of versions and tombstones, which equals the number of rows. */
   get versionCount(): number {
     return this.#parts.index.versions.size;
   }
 
-  /** Versions behind newer ones, and tombstones, until a compaction has removed them. */
+  /** Number of superseded versions and tombstones that compaction has not removed yet. */
   get historyCount(): number {
     return this.#parts.index.historyCount;
   }
 
-  /** Bytes of their rows. */
+  /** Total row size of superseded versions and tombstones. */
   get historyBytes(): number {
     return this.#parts.index.historyBytes;
   }
 
   /**
-   * The revision to compact to for the oldest `count` of these versions to go; the current one when
-   * there are not so many.
+   * Returns the revision to compact to in order to remove the oldest `count` superseded versions,
+   * or the current revision if there are fewer.
    */
   revisionOfHistory(count: number): number {
     return this.#parts.index.revisionOfHistory(count) ?? this.currentRevision;
@@ -133,7 +132,7 @@ export class Store {
     return this.#compactor.isBusy;
   }
 
-  /** A view at the current revision. Nothing to close. */
+  /** Returns a view at the current revision. It does not need to be closed. */
   read(): ReadTxn {
     this.#checkOpen();
     return new StoreReadTxn(this.#parts);
@@ -145,13 +144,16 @@ export class Store {
     return new StorePinnedRead(this.#parts, this.#compactor);
   }
 
-  /** Where the committed rows are, for other threads; undefined for a store that is in no file. */
+  /**
+   * Lends the backend's file to other threads for reading committed rows. Returns undefined for an
+   * in-memory backend.
+   */
   lendFile(): LentFile | undefined {
     this.#checkOpen();
     return this.#backend.lendFile();
   }
 
-  /** Begins the one write transaction. */
+  /** Begins a write transaction. Only one may be open at a time. */
   write(): WriteTxn {
     this.#checkOpen();
     invariant(this.#writing === undefined, 'write transaction begun before the one before it ended');
@@ -161,9 +163,9 @@ export class Store {
   }
 
   /**
-   * Forgets history: reads below `revision` fail from now on. Throws KvError `compacted` when it is
-   * not above the compact revision and `futureRev` when it is above the current one. (So compacting
-   * a fresh store to 0 works once, as in etcd.)
+   * Compacts the history, so that reads below `revision` fail. Throws KvError `compacted` if it is
+   * not above the compact revision, and `futureRev` if it is above the current revision. As in
+   * etcd, compacting a new store to 0 succeeds once.
    */
   compact(revision: number): Compaction {
     this.#checkOpen();
@@ -178,20 +180,17 @@ export class Store {
     return compaction;
   }
 
-  /**
-   * Lets compactions go on without pauses, and faster than writers add to the history, until it is
-   * taken back.
-   */
+  /** Enables or disables expedited compaction, which skips pauses and outpaces writers. */
   hurryCompaction(hurries: boolean): void {
     this.#compactor.hurries = hurries;
   }
 
   /**
-   * Hashes the history up to `revision` (0: the current one; up to a negative one there is
-   * nothing), in slices. Equal on members with equal revision and compact revision, however far
-   * their compactors are. Rejects with KvError `compacted`, `futureRev`, or `stopped` when the
-   * store closes meanwhile; a corrupt row also goes to onFatal. `checkCanceled` runs between slices
-   * and aborts the hash by throwing a KvError.
+   * Hashes the history up to `revision` incrementally. 0 means the current revision, and a negative
+   * revision covers no rows. Members with the same revision and compact revision get the same hash,
+   * regardless of physical compaction progress. Rejects with KvError `compacted`, `futureRev`, or
+   * `stopped` if the store closes. A corrupt row is also reported to onFatal. `checkCanceled` runs
+   * between slices and aborts the hash by throwing a KvError.
    */
   async hashKv(revision: number, checkCanceled?: () => void): Promise<HashResult> {
     this.#checkOpen();
@@ -209,8 +208,8 @@ export class Store {
     try {
       return await hashHistory(parts, { revision: revision === 0 ? currentRevision : revision, compactRevision });
     } catch (error) {
-      // The caller gets the error as an answer; damage must be reported to the process all the
-      // same.
+      // The caller only turns the error into a response, so corruption must also be reported as
+      // fatal.
       if (!(error instanceof KvError)) onFatal(error);
       throw error;
     } finally {
@@ -220,8 +219,8 @@ export class Store {
   }
 
   /**
-   * Looks through all rows once, a slice at each step: take the next when there is time. Its steps
-   * throw CorruptionError for rows that are damaged, missing, or not where the index says.
+   * Checks all rows once, one slice per step, at the caller's pace. A step throws CorruptionError
+   * for a row that is corrupt, missing or inconsistent with the index.
    */
   *scrub(): Generator<ScrubSlice> {
     for (const slices of [scrub(this.#parts), scrubOthers(this.#backend)]) {
@@ -233,8 +232,8 @@ export class Store {
   }
 
   /**
-   * Calls `listener` at the end of every transaction that changes something. Returns what takes it
-   * off again.
+   * Calls `listener` at the end of every transaction with changes. Returns a function that removes
+   * it.
    */
   onChanges(listener: ChangeListener): () => void {
     this.#listeners.add(listener);
@@ -242,9 +241,9 @@ export class Store {
   }
 
   /**
-   * Changes of whole revisions from `from` on, about as many as `limits` allows, in order; of a
-   * revision that is larger than that the first ones. `from` must not be below the compact
-   * revision; beyond the current one there is nothing.
+   * Returns the changes of complete revisions starting at `from`, in order and approximately within
+   * `limits`. If the first revision alone exceeds the limits, returns its first changes. `from`
+   * must not be below the compact revision; a future one yields no changes.
    */
   changesFrom(from: number, limits: ScanLimits): PastChanges {
     this.#checkOpen();
@@ -253,7 +252,9 @@ export class Store {
     return readChanges(this.#parts.rows, { from, through: currentRevision }, limits);
   }
 
-  /** The changes of a large revision from position `sub` on, about as many as `limits` allows. */
+  /**
+   * Returns the changes of a large revision from position `sub` on, approximately within `limits`.
+   */
   changesOf(main: number, sub: number, limits: ScanLimits): PastChanges {
     this.#checkOpen();
     return readRest(this.#parts.rows, { main, sub }, limits);
@@ -265,8 +266,8 @@ export class Store {
   }
 
   /**
-   * The record of `key` as it was at `revision`; undefined when it did not exist or compaction has
-   * passed that.
+   * Returns the record of `key` at `revision`, or undefined if it did not exist or that revision is
+   * compacted.
    */
   recordAt(key: Key, revision: number): Buffer | undefined {
     this.#checkOpen();
@@ -277,10 +278,10 @@ export class Store {
   }
 
   /**
-   * The index as it is now in pieces, for a {@link WrittenIndex} of a later opening, and undefined
-   * between two where others may run. Of a store that is closed too. No version may be removed
-   * until it is complete; it is good as long as no compaction goes beyond its revision, behind
-   * which keys may have been deleted without a trace. Undefined while a transaction is open.
+   * Serializes the current index for a later {@link SavedIndex}, yielding pieces, or undefined at
+   * points where the caller may pause. Works on a closed store, but returns undefined while a write
+   * transaction is open. No version may be removed until it finishes. The image is valid until a
+   * compaction passes its revision, since that can erase the tombstones of later deletes.
    */
   imageOfIndex(): Generator<Buffer | undefined> | undefined {
     if (this.#writing !== undefined) return undefined;
@@ -292,7 +293,7 @@ export class Store {
     return encodeIndex(index, (key, id, isNewest) => (isNewest ? leases.leaseOf(key) : before(id)));
   }
 
-  /** Every key in the index with its versions, as text: for tests and for looking into a store. */
+  /** Returns every key in the index with its versions as text, for tests and debugging. */
   dumpIndex(): Iterable<string> {
     return this.#parts.index.dump();
   }
@@ -303,7 +304,7 @@ export class Store {
     this.#compactor.stop();
   }
 
-  /** A function of its own, because one made for every transaction would be garbage after it. */
+  /** Shared completion callback, which avoids allocating a closure per transaction. */
   readonly #finishTxn = (txn: WriteTxn): void => {
     this.#writing = undefined;
     if (!txn.changed) return;
@@ -311,7 +312,7 @@ export class Store {
     for (const listener of this.#listeners) listener(this.currentRevision, txn.changes);
   };
 
-  /** Goes on from what the index and the marks in the backend say. */
+  /** Restores the revisions from the index and the compaction marks, and resumes compaction. */
   #resume(startedMs: number): void {
     const { clock, logger } = this.#options;
     const { versions } = this.#parts.index;
@@ -319,7 +320,7 @@ export class Store {
     const compactRevision = Math.max(scheduled, finished);
     this.#parts.compactRevision = compactRevision;
     this.#parts.currentRevision = Math.max(firstRevision, versions.newestMain, compactRevision);
-    // An index that was written down may have versions whose rows are gone: they go as all others.
+    // A saved index may contain versions whose rows were already compacted, so remove those too.
     if (scheduled > finished || this.#parts.index.hasToCollect(finished)) this.#compactor.schedule(scheduled);
     logger.info('restored key-value store', {
       revision: this.currentRevision,

@@ -1,24 +1,18 @@
-/**
- * The interface of the store of keys: read and write transactions, changes, options. The classes
- * behind these live in store.ts, read-txn.ts and write-txn.ts.
- */
+/** Interfaces of the MVCC store: read and write transactions, changes and options. */
 import type { Backend, RowRun } from '@quorate/backend';
 import type { Clock, CrashPoints, Key, LeaseId, Logger, Meter, Steps } from '@quorate/base';
 
 /**
- * CRC-32C (Castagnoli) of `bytes`, continuing from `seed` (0 to begin), as any 32-bit integer,
- * signed or not.
+ * Returns the CRC-32C (Castagnoli) of `bytes`, continuing from `seed` (initially 0), as a signed or
+ * unsigned 32-bit integer.
  */
 export type Checksum = (bytes: Buffer, seed: number) => number;
 
-/** Options of a range besides its keys. */
+/** Options for a range read. */
 export interface RangeOptions {
   /** Revision to read at; absent, 0 or negative means the transaction's own. */
   readonly revision?: number | undefined;
-  /**
-   * Most rows to return; absent, 0 or negative means all. The count is of the whole range all the
-   * same.
-   */
+  /** Maximum number of rows; absent, 0 or negative means no limit. It does not affect the count. */
   readonly limit?: number | undefined;
   /**
    * Stop after the row that reaches this many bytes of records: at least one row is returned.
@@ -26,41 +20,38 @@ export interface RangeOptions {
    */
   readonly sizeBytesMax?: number | undefined;
   /**
-   * Stop after looking at so many keys, whether they live at the revision read or not: there may be
-   * no rows, and more to come. Absent means no such limit.
+   * Stop after visiting this many keys, live or not, so a result may be empty yet incomplete.
+   * Absent means no limit.
    */
   readonly keysMax?: number | undefined;
-  /** Only the count; no rows. */
+  /** Return only the count, without rows. */
   readonly countOnly?: boolean | undefined;
-  /** Leave `count` at 0: for the later slices of a range whose count is already known. */
+  /** Leave `count` at 0, for later slices of a range whose count is already known. */
   readonly skipCount?: boolean | undefined;
-  /** Rows in descending key order. */
+  /** Return rows in descending key order. */
   readonly descending?: boolean | undefined;
 }
 
-/** The answer to a range. */
+/** The result of a range read. */
 export interface RangeResult {
   /**
-   * Encoded mvccpb.KeyValue messages in key order, checksum verified and taken off. Never changed
-   * by anyone.
+   * Encoded mvccpb.KeyValue messages in key order, with checksums verified and stripped. They must
+   * not be modified.
    */
   readonly rows: readonly Buffer[];
-  /** Keys alive in the whole range at the revision read, whatever the limits. */
+  /** Number of live keys in the whole range at the revision read, regardless of limits. */
   readonly count: number;
-  /**
-   * The store's (inside a write transaction: the transaction's) revision, never an older one that
-   * was asked for.
-   */
+  /** The current revision of the view or write transaction, even if an older one was read. */
   readonly revision: number;
   /**
-   * Where to go on after what the limits left out, undefined when that is nothing. An ascending
-   * range goes on with `range(next, end, …)`, a descending one with `range(key, next + '\0', …)`,
-   * at the same explicit revision.
+   * The key to resume from if a limit truncated the result, or undefined. Continue an ascending
+   * range with `range(next, end, …)` and a descending one with `range(key, next + '\0', …)`, at the
+   * same explicit revision.
    */
   readonly next: Key | undefined;
 }
 
-/** What the index knows of a version of a key. */
+/** The metadata of a key version that is available from the index. */
 export interface KeyVersion {
   readonly createRevision: number;
   readonly modRevision: number;
@@ -68,56 +59,56 @@ export interface KeyVersion {
 }
 
 /**
- * A view at one revision. It stays valid across turns: writes that come later are invisible, and
- * once a compaction passes the revision its reads throw KvError `compacted`.
+ * A read view at one revision. It stays valid across event loop iterations: later writes are
+ * invisible, and once its revision is compacted, reads throw KvError `compacted`.
  */
 export interface ReadTxn {
   /** The revision of the view. */
   readonly revision: number;
-  /** The store's compact revision now; -1 when never compacted. */
+  /** The store's current compact revision, or -1 if it was never compacted. */
   readonly compactRevision: number;
   /**
-   * Keys from `key` up to but without `end`, in byte order. `end` absent or empty: just `key`;
-   * `'\0'`: no upper bound; an end at or below `key`: nothing. Throws KvError `compacted` and
-   * `futureRev`, CorruptionError for a row that is missing or damaged.
+   * Reads the keys in [key, end) in byte order. An absent or empty `end` selects only `key`, `'\0'`
+   * means no upper bound, and an end at or below `key` selects nothing. Throws KvError `compacted`
+   * or `futureRev`, and CorruptionError for a missing or corrupt row.
    */
   range(key: Key, end: Key | undefined, options?: RangeOptions): RangeResult;
   /**
-   * The `count` of such a range at `revision` in steps that look at about `keysMax` keys: what
-   * changed since takes time. Throws as {@link range}, at any step.
+   * Counts the keys of a range at `revision`, in steps of about `keysMax` keys, because keys
+   * changed since then must be scanned. Any step may throw the errors of {@link range}.
    */
   countInSteps(key: Key, end: Key, revision: number, keysMax: number): Steps<number>;
   /**
-   * What {@link range} would find out about one key, without a look at its row; undefined when
-   * there is none. Throws KvError `compacted`.
+   * Returns a key's metadata without reading its row, or undefined if the key does not exist.
+   * Throws KvError `compacted`.
    */
   versionOf(key: Key): KeyVersion | undefined;
 }
 
 /**
- * The one writer. Its own reads see what it has written so far. Nothing reaches the backend before
- * {@link end}, so a transaction that an error tears apart leaves no trace there; the store refuses
- * to begin another after it.
+ * The store's single write transaction. It reads its own writes. Nothing reaches the backend before
+ * {@link end}, so a transaction aborted by an error leaves no trace there, and the store does not
+ * allow another one afterward.
  */
 export interface WriteTxn extends ReadTxn {
   /**
-   * The revision reads see: the store's until the first change, then the one all changes of this
-   * transaction carry.
+   * The revision that reads see: the store's until the first change, then the transaction's new
+   * revision.
    */
   readonly revision: number;
   /**
-   * Writes one version of `key` and sets its lease to exactly `lease` (0n: none). Returns the
-   * revision of the transaction.
+   * Writes a version of `key` and replaces its lease with `lease` (0n for none). Returns the
+   * transaction's revision.
    */
   put(key: Key, value: Uint8Array, lease: LeaseId): number;
   /**
-   * Deletes the keys of a range (conventions of {@link ReadTxn.range}) in key order. Returns how
-   * many there were.
+   * Deletes the keys of a range, given as in {@link ReadTxn.range}, in key order. Returns the
+   * number deleted.
    */
   deleteRange(key: Key, end: Key | undefined): number;
   /**
-   * The same in steps of about `keysMax` keys. Between them the store may be read and compacted,
-   * and goes on to show what was before.
+   * Like {@link deleteRange}, in steps of about `keysMax` keys. Between steps, the store can be
+   * read and compacted, and readers see the previous state.
    */
   deleteInSteps(key: Key, end: Key | undefined, keysMax: number): Steps<number>;
   /** Whether anything was written or deleted. */
@@ -125,21 +116,21 @@ export interface WriteTxn extends ReadTxn {
   /** The changes so far, in order. */
   readonly changes: readonly Change[];
   /**
-   * Stages the rows, moves the store's revision if anything changed, tells the listeners. Call
-   * once.
+   * Stages the rows and, if anything changed, advances the store's revision and notifies listeners.
+   * Call it once.
    */
   end(): void;
-  /** {@link end} in steps of `rowsMax` rows; the last one lets everybody see the transaction. */
+  /** Like {@link end}, in steps of `rowsMax` rows. The last step makes the transaction visible. */
   endInSteps(rowsMax: number): Steps<void>;
 }
 
-/** One change of a key: the raw material of watch events. */
+/** A change to one key, from which watch events are built. */
 export interface Change {
   readonly type: 'put' | 'delete';
   readonly key: Key;
   /**
-   * Encoded mvccpb.KeyValue: the new version, or for a delete just key and mod revision, as etcd's
-   * events carry it.
+   * The encoded mvccpb.KeyValue of the new version. For a delete, it has only the key and mod
+   * revision, as in etcd's events.
    */
   readonly record: Buffer;
   readonly modRevision: number;
@@ -148,17 +139,14 @@ export interface Change {
 }
 
 /**
- * A stretch of history: all changes of whole revisions, or the next ones of a revision that is too
- * large for one.
+ * A batch of history: the changes of complete revisions, or part of a revision that is too large
+ * for one batch.
  */
 export interface PastChanges {
   readonly changes: readonly Change[];
-  /** The last revision covered, whether it has a change here or not. */
+  /** The last revision covered, even if it has no change in this batch. */
   readonly through: number;
-  /**
-   * Position in the revision `through` at which its changes go on; undefined when they are all
-   * here.
-   */
+  /** The sub revision at which `through` continues, or undefined if it is complete. */
   readonly rest: number | undefined;
 }
 
@@ -168,7 +156,7 @@ export interface PastChanges {
  */
 export type ChangeListener = (revision: number, changes: readonly Change[]) => void;
 
-/** Which lease a key hangs on. Kept elsewhere; the store says what changes. */
+/** Tracks which lease each key is attached to. The store reports changes to it. */
 export interface LeaseBook {
   /** The lease of a key, 0n for none. */
   leaseOf(key: Key): LeaseId;
@@ -176,10 +164,10 @@ export interface LeaseBook {
   detach(lease: LeaseId, key: Key): void;
 }
 
-/** A book for stores without leases: forgets everything it is told. */
+/** A no-op implementation for stores without leases. */
 export const noLeases: LeaseBook = { leaseOf: () => 0n, attach: () => {}, detach: () => {} };
 
-/** How compaction takes its time. */
+/** Pacing options for physical compaction. */
 export interface CompactionOptions {
   /** Versions removed per slice. Default 1,000 (etcd: --compaction-batch-limit). */
   readonly batchLimit: number;
@@ -187,31 +175,31 @@ export interface CompactionOptions {
   readonly sleepMs: number;
 }
 
-/** A compaction under way. */
+/** A compaction in progress. */
 export interface Compaction {
   /**
-   * Everything the compaction forgets is gone from the backend, committed. Rejects with KvError
-   * `stopped` when the store closes first. (What readers see changed at once; only a `physical`
-   * request waits for this.)
+   * Resolves when the removal of all compacted rows is committed, or rejects with KvError `stopped`
+   * if the store closes first. Only `physical` requests wait for this; readers see the compaction
+   * immediately.
    */
   readonly done: Promise<void>;
 }
 
-/** The hash of the history, as Maintenance.HashKV answers it. */
+/** The hash of the history, as returned by Maintenance.HashKV. */
 export interface HashResult {
   /** CRC-32C, unsigned. */
   readonly hash: number;
   /** The revision hashed. */
   readonly hashRevision: number;
-  /** The compact revision the hash is for; -1 when never compacted. */
+  /** The compact revision used for the hash, or -1 if the store was never compacted. */
   readonly compactRevision: number;
 }
 
-/** A step of looking for damage. */
+/** The result of one scrub step. */
 export interface ScrubSlice {
   readonly rows: number;
   readonly sizeBytes: number;
-  /** Which rows the next step will read, as far as that can be said. */
+  /** Predicts the rows that the next step will read. */
   readonly next?: () => RowRun[];
 }
 
@@ -225,6 +213,6 @@ export interface StoreOptions {
   readonly leases: LeaseBook;
   readonly checksum: Checksum;
   readonly compaction?: Partial<CompactionOptions> | undefined;
-  /** Told when background work (compaction, hashing) met an error the process must not survive. */
+  /** Called when compaction or hashing hits a fatal error. */
   readonly onFatal: (error: unknown) => void;
 }

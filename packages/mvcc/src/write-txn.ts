@@ -1,8 +1,8 @@
 /**
- * The write transaction of the store: puts and deletes at the next revision. The index learns of
- * each change at once, so that the transaction's own reads see it (readers at the current revision
- * do not: its versions carry the next one). The rows wait here until end() stages them all:
- * whatever goes wrong in between, no half of a transaction can reach the backend.
+ * The store's write transaction, which puts and deletes at the next revision. The index is updated
+ * immediately so that the transaction reads its own writes; other readers ignore them because of
+ * their revision. Rows are buffered until end() stages them all, so a partial transaction never
+ * reaches the backend.
  */
 import { finishSteps, invariant, type Key, type LeaseId, noLease, type Steps } from '@quorate/base';
 import type { Position } from './index/btree.ts';
@@ -15,10 +15,7 @@ import type { Change, KeyVersion, LeaseBook, RangeOptions, RangeResult, WriteTxn
 
 const noOptions: RangeOptions = {};
 
-/**
- * A change and its row. Most changes have nobody who looks at their record, so that it is made when
- * somebody does.
- */
+/** A change and its row. The record is built lazily, because most changes have no watcher. */
 class StagedChange implements Change {
   readonly type: 'put' | 'delete';
   readonly key: Key;
@@ -40,21 +37,21 @@ class StagedChange implements Change {
 }
 
 /**
- * The initial list of changes of a transaction: most have one change, and a list that grows from
- * nothing makes room for seventeen.
+ * Shared initial list of changes. Most transactions have one change, and V8 would allocate 17 slots
+ * on the first push to an empty array.
  */
 const noChanges: StagedChange[] = [];
 
 /**
- * Made by Store.write() alone. Private by keyword and not by #, as Writer is: one is made per
- * write.
+ * Created only by Store.write(). One is allocated per write, so it uses the `private` keyword
+ * instead of # fields.
  */
 export class StoreWriteTxn implements WriteTxn, RangeSource {
   readonly index: TreeIndex;
   changes: StagedChange[] = noChanges;
   private readonly parts: StoreParts;
   private readonly leases: LeaseBook;
-  /** Tells the store that the transaction is over. */
+  /** Notifies the store that the transaction has ended. */
   private readonly finish: (txn: StoreWriteTxn) => void;
   private readonly main: number;
   private open = true;
@@ -170,12 +167,14 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
   }
 
   private tell(): void {
-    // etcd counts a transaction as one only when it did more than one thing.
+    // etcd only counts transactions with more than one operation.
     if (this.operations > 1) this.parts.metrics.transactions.add();
     this.finish(this);
   }
 
-  /** A step begins with the key after the last one: the index may have changed since. */
+  /**
+   * Deletes a range in steps. Each step seeks again, because the index may have changed in between.
+   */
   private *deleteAll(key: Key, end: Key, keysMax: number): Steps<number> {
     const to = end === '\0' ? undefined : end;
     let count = 0;

@@ -1,38 +1,35 @@
-/** Builds a B+ tree (btree.ts) from sorted keys, when a store opens. */
+/** Bulk-loads a B+ tree from sorted keys when a store opens. */
 import { invariant, type Key } from '@quorate/base';
 import { Inner, Leaf, type Node } from './btree-node.ts';
 import type { KeyPlace } from './key-run.ts';
 import { NodeMemory } from './node-memory.ts';
 
-/**
- * Keys of a leaf and children of an inner node: three quarters of what they take, so that a few
- * more do not split them.
- */
+/** Entries per node: 75% of capacity, so that a few inserts do not cause splits. */
 const nodeFill = 48;
 
-/** Inner nodes made between two chances to let others run. */
+/** Number of inner nodes built between yields. */
 const parentsPerSlice = 200;
 
-/** A whole tree, for BTree to take. */
+/** A complete tree for BTree to adopt. */
 export interface BuiltTree {
   readonly memory: NodeMemory;
   readonly root: Node;
-  /** Inner levels above the leaves. */
+  /** Number of inner levels above the leaves. */
   readonly height: number;
   readonly size: number;
 }
 
-/** Takes keys one by one. */
+/** Builds a tree from keys added in ascending order. */
 export class BTreeBuilder {
   readonly #memory = new NodeMemory();
   readonly #leaves: Leaf[] = [];
-  /** The lowest key of each. */
+  /** The lowest key of each leaf. */
   readonly #lowest: Key[] = [];
-  /** The one that is being filled. */
+  /** The leaf being filled. */
   readonly #filling = new Leaf(this.#memory);
   #size = 0;
 
-  /** Adds a key above all before. `stamp`: no change of it carried a higher one. */
+  /** Adds a key greater than all previous ones. `stamp` is an upper bound on its last change. */
   add(key: KeyPlace, value: number, stamp: number): void {
     const filling = this.#filling;
     if (filling.count === nodeFill) this.#endLeaf();
@@ -41,7 +38,7 @@ export class BTreeBuilder {
     this.#size++;
   }
 
-  /** The tree, a slice at each step: it takes time by the number of leaves. */
+  /** Builds the inner levels incrementally, in time proportional to the number of leaves. */
   *finish(): Generator<void, BuiltTree> {
     if (this.#filling.count > 0 || this.#size === 0) this.#endLeaf();
     this.#filling.release();
@@ -64,7 +61,7 @@ export class BTreeBuilder {
     return { memory: this.#memory, root: level[0]!, height, size: this.#size };
   }
 
-  /** The parent of the nodes [from, to); `lowest` has the lowest key of each. */
+  /** Builds the parent of nodes [from, to). `lowest` holds the lowest key of each node. */
   #parentOf(
     nodes: readonly Node[],
     lowest: readonly Key[],
@@ -96,7 +93,7 @@ export class BTreeBuilder {
   }
 }
 
-/** Where groups of about equal size begin. */
+/** Returns the start offsets that divide `count` nodes into groups of about equal size. */
 function startsOfGroups(count: number): number[] {
   const groups = Math.ceil(count / nodeFill);
   return Array.from({ length: groups }, (_, i) => Math.floor((i * count) / groups));

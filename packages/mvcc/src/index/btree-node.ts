@@ -1,27 +1,24 @@
-/**
- * What the nodes of the B+ tree hold; when they are split and merged is decided in `btree.ts`. Only
- * BTree and its builder change them.
- */
+/** Leaf and inner nodes of the B+ tree. Only BTree and its builder modify them. */
 import type { Key } from '@quorate/base';
 import { PackedKeys, packedMax } from './packed-keys.ts';
 
-/** Keys next to each other; the values are the tree's. */
+/** A leaf node, which holds consecutive keys and their values. */
 export class Leaf extends PackedKeys {
-  /** Living keys: values that are 0 or more. */
+  /** Number of live keys, which are those with a nonnegative value. */
   live = 0;
-  /** No change carried a higher stamp. May be higher than needed. */
+  /** Upper bound on the stamp of any change to this leaf. */
   stamp = 0;
   next: Leaf | undefined = undefined;
   previous: Leaf | undefined = undefined;
 
-  /** Values that stand for a living key. */
+  /** Counts the live keys by scanning the values. */
   countLive(): number {
     let live = 0;
     for (let i = 0; i < this.count; i++) if (this.valueAt(i) >= 0) live++;
     return live;
   }
 
-  /** Moves the keys from `index` on to a leaf behind this one. */
+  /** Moves the keys from `index` on to a new right sibling. */
   split(index: number): Leaf {
     const right = new Leaf(this.memory);
     this.moveTo(right, index);
@@ -35,7 +32,7 @@ export class Leaf extends PackedKeys {
     return right;
   }
 
-  /** Takes this leaf out of the chain, too. */
+  /** Frees the leaf and unlinks it from its siblings. */
   override release(): void {
     super.release();
     if (this.previous !== undefined) this.previous.next = this.next;
@@ -44,18 +41,18 @@ export class Leaf extends PackedKeys {
 }
 
 /**
- * Children, and between each two of them the lowest key of the right one (or one that once was): a
- * separator. Values mean nothing. Of a long key only the packed bytes are kept; where these do not
- * decide, the lowest key that is there now does.
+ * An inner node. Its keys are separators, each the current or a former lowest key of the child to
+ * its right; its values are unused. Long separators are truncated, and ties are resolved with the
+ * child's current lowest key.
  */
 export class Inner extends PackedKeys {
   children: Node[] = [];
-  /** Living keys below. */
+  /** Number of live keys in this subtree. */
   live = 0;
-  /** No change below carried a higher stamp. May be higher than needed. */
+  /** Upper bound on the stamp of any change in this subtree. */
   stamp = 0;
 
-  /** Takes these children, which it has none of yet. */
+  /** Sets the children of an empty node. */
   take(children: Node[]): void {
     this.children = children;
     for (const child of children) {
@@ -64,7 +61,7 @@ export class Inner extends PackedKeys {
     }
   }
 
-  /** Makes `lowest`, the lowest key of the child at `index + 1`, the separator before it. */
+  /** Inserts `lowest`, the lowest key of child `index + 1`, as the separator before that child. */
   separate(index: number, lowest: Key): void {
     this.insert(index, lowest.slice(0, packedMax), 0);
   }
@@ -74,9 +71,9 @@ export class Inner extends PackedKeys {
   }
 
   /**
-   * How many bytes `key` shares with all keys of the child at `slot`, where a descent for `key`
-   * left this node and `known` were shared with its own. Only a child between two keys is known to
-   * share what these two do.
+   * Returns the prefix length that the search key shares with all keys in the child at `slot`,
+   * given the `known` length for this node. Only a child between two separators is guaranteed to
+   * share their common prefix.
    */
   knownBelow(slot: number, known: number): number {
     return slot > 0 && slot < this.count ? this.skip : known;
@@ -85,7 +82,7 @@ export class Inner extends PackedKeys {
 
 export type Node = Leaf | Inner;
 
-/** The lowest key under a node that has any. */
+/** Returns the lowest key in a nonempty subtree. */
 function lowestOf(node: Node): Key {
   let at = node;
   while (at instanceof Inner) at = at.children[0]!;

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { BTree, type KeyCount } from './btree.ts';
 import type { Leaf } from './btree-node.ts';
 
-/** The naive form: a sorted array of entries, and each key's aliveness over time. */
+/** Reference model: a sorted array of entries, and each key's liveness over time. */
 class SortedArray {
   entries: { key: string; value: number; history: [stamp: number, alive: boolean][] }[] = [];
 
@@ -44,7 +44,7 @@ function walk(tree: BTree, from: string): [string, number][] {
   return found;
 }
 
-/** Goes on counting from where each step ends. */
+/** Counts in steps, resuming where each one stops. */
 function countInSteps(step: (from: string) => KeyCount, start: string): number {
   let keys = 0;
   for (let from: string | undefined = start; from !== undefined; ) {
@@ -55,7 +55,7 @@ function countInSteps(step: (from: string) => KeyCount, start: string): number {
   return keys;
 }
 
-/** A cheap expect for what happens thousands of times. */
+/** A cheap assertion for checks that run thousands of times. */
 function same<T>(actual: T, expected: T): void {
   if (actual !== expected) expect(actual).toBe(expected);
 }
@@ -63,11 +63,11 @@ function same<T>(actual: T, expected: T): void {
 const key = fc.oneof(
   fc.nat(400).map((n) => n.toString(36)),
   fc.uint8Array({ maxLength: 6 }).map((bytes) => Buffer.from(bytes).toString('latin1')),
-  // Long beginnings in common, and keys that differ by zeros at their end only: what nodes skip,
-  // and heads cannot tell apart.
+  // Long shared prefixes and keys that differ only by trailing zeros, to exercise prefix skipping
+  // and equal heads.
   fc.nat(300).map((n) => `registry/${'pods/'.repeat(n % 3)}${String(n).padStart(9, '0')}${'\0'.repeat(n % 5)}`),
   fc.tuple(fc.nat(20), fc.nat(6)).map(([n, zeros]) => `a${n}${'\0'.repeat(zeros)}`),
-  // Longer than what nodes keep of them, and different only behind that.
+  // Keys that differ only beyond the part stored in nodes.
   fc.nat(400).map((n) => `${'long/'.repeat(110 - (n % 3) * 7)}${n}`),
 );
 const operation = fc.oneof(
@@ -77,7 +77,7 @@ const operation = fc.oneof(
 );
 
 describe('BTree', () => {
-  test('behaves as a sorted array, and counts as it does at every stamp', () => {
+  test('matches a sorted array model, including counts at every stamp', () => {
     fc.assert(
       fc.property(
         fc.array(operation, { minLength: 1, maxLength: 900, size: 'max' }),
@@ -121,7 +121,7 @@ describe('BTree', () => {
   test.each([
     ['short', ''],
     ['long', 'x'.repeat(600)],
-  ])('grows by several levels in any order of arrival and shrinks back to nothing: %s keys', (_name, prefix) => {
+  ])('grows by several levels and shrinks back to empty: %s keys', (_name, prefix) => {
     const name = (i: number): string => prefix + String(i).padStart(5, '0');
     const orders: Record<string, (i: number) => number> = {
       ascending: (i) => i,
@@ -144,7 +144,7 @@ describe('BTree', () => {
     }
   });
 
-  test('keys of many kilobytes are found among short ones', () => {
+  test('finds multi-kilobyte keys among short ones', () => {
     const tree = new BTree();
     const long = (i: number): string => `${String(i).padStart(4, '0')}${'x'.repeat((i % 7) * 9_000)}`;
     for (let i = 0; i < 300; i++) tree.exchange(long((i * 7) % 300), (i * 7) % 300, i);
@@ -166,7 +166,7 @@ describe('BTree', () => {
     expect(leaves).toBe(1);
   });
 
-  test('counting an unchanged range asks about no single key', () => {
+  test('counts an unchanged range without visiting individual keys', () => {
     const tree = new BTree();
     for (let i = 0; i < 10_000; i++) tree.exchange(String(i).padStart(5, '0'), i, i);
     let asked = 0;

@@ -1,11 +1,10 @@
 /**
- * The B+ tree of the key index: finding, inserting with the splitting of full nodes, deleting, and
- * counting the keys of a range.
+ * The B+ tree of the key index, with lookup, insertion, deletion and range counting.
  *
- * The sign of a value says whether its key is alive (>= 0) or a tombstone (< 0), and every node
- * knows how many living keys are below it and the highest stamp (revision) any change below it
- * carried. So the keys alive in a range are counted in the time of two descents, and even at an
- * older revision only the parts that changed since then are looked at one by one.
+ * A value's sign marks its key as live (>= 0) or deleted (< 0). Each node tracks the number of live
+ * keys below it and the highest stamp (revision) of any change there. Counting the live keys in a
+ * range therefore takes two descents, and at an older revision only the subtrees changed since then
+ * are scanned.
  */
 import { invariant, type Key } from '@quorate/base';
 import type { BuiltTree } from './btree-builder.ts';
@@ -13,10 +12,10 @@ import { Inner, Leaf, type Node } from './btree-node.ts';
 import { NodeMemory } from './node-memory.ts';
 import { nodeMax } from './packed-keys.ts';
 
-/** A node smaller than this is merged with a neighbour when both fit into one. */
+/** A node smaller than this is merged with a sibling if both fit in one node. */
 const nodeMin = nodeMax / 4;
 
-/** A place between keys: at the key `index` of `leaf`, or behind the last key of the last leaf. */
+/** A cursor at key `index` of `leaf`, or just past the last key of the last leaf. */
 export class Position {
   leaf: Leaf;
   index: number;
@@ -26,45 +25,44 @@ export class Position {
     this.index = index;
   }
 
-  /** The key there. Makes a string: for those who need it. */
+  /** The key at this position. Allocates a string. */
   get key(): Key {
     return this.leaf.keyAt(this.index);
   }
 }
 
-/** Some of the living keys of a range, or all. */
+/** A partial or complete count of the live keys in a range. */
 export interface KeyCount {
   readonly keys: number;
-  /** The first key that is not counted yet; undefined when there is none. */
+  /** The first uncounted key, or undefined if the count is complete. */
   readonly next: Key | undefined;
 }
 
-/** What a tree takes. */
+/** The size of a tree. */
 export interface TreeSize {
-  /** Inner levels above the leaves. */
+  /** Number of inner levels above the leaves. */
   readonly height: number;
   readonly nodes: number;
   /** Bytes of the nodes and the keys in them. */
   readonly bytes: number;
 }
 
-/** The map. Stamps must not decrease from one {@link exchange} to the next. */
+/**
+ * An ordered map from keys to integers. Stamps must not decrease between calls to {@link exchange}.
+ */
 export class BTree {
   #memory = new NodeMemory();
   #root: Node = new Leaf(this.#memory);
-  /** Inner levels above the leaves. */
+  /** Number of inner levels above the leaves. */
   #height = 0;
   #size = 0;
-  // The way of the last descent: inner nodes from the root down, and which child was taken.
+  // The path of the last descent: its inner nodes from the root, and the child taken at each.
   readonly #path: Inner[] = [];
   readonly #slots: number[] = [];
-  /**
-   * Characters that the key of the last descent shares with all keys of the leaf it came to, as far
-   * as that is known.
-   */
+  /** Known length of the prefix that the last search key shares with all keys in its leaf. */
   #known = 0;
 
-  /** Takes the place of an empty tree. */
+  /** Replaces this empty tree with a bulk-loaded one. */
   adopt({ memory, root, height, size }: BuiltTree): void {
     invariant(this.#size === 0, 'a tree with keys is replaced', { size: this.#size });
     this.#memory = memory;
@@ -73,12 +71,12 @@ export class BTree {
     this.#size = size;
   }
 
-  /** Keys, dead ones included. */
+  /** Number of keys, including deleted ones. */
   get size(): number {
     return this.#size;
   }
 
-  /** Living keys. */
+  /** Number of live keys. */
   get live(): number {
     return this.#root.live;
   }
@@ -90,7 +88,7 @@ export class BTree {
     return index >= 0 ? leaf.valueAt(index) : undefined;
   }
 
-  /** Sets the value of `key` and returns the one before, undefined when there was none. */
+  /** Sets the value of `key` and returns the previous value, or undefined if it was absent. */
   exchange(key: Key, value: number, stamp: number): number | undefined {
     const leaf = this.#descend(key);
     const found = leaf.find(key, this.#known);
@@ -114,7 +112,7 @@ export class BTree {
     return old;
   }
 
-  /** Takes `key` out. Returns whether it was there. */
+  /** Removes `key` and returns whether it was present. */
   delete(key: Key): boolean {
     const leaf = this.#descend(key);
     const index = leaf.find(key, this.#known);
@@ -130,14 +128,14 @@ export class BTree {
     return true;
   }
 
-  /** Where `key` is, or the first key above it. */
+  /** Returns the position of the first key at or after `key`. */
   seek(key: Key): Position {
     const leaf = this.#descend(key);
     const index = leaf.lowerBound(key, this.#known);
     return index === leaf.count && leaf.next !== undefined ? new Position(leaf.next, 0) : new Position(leaf, index);
   }
 
-  /** Behind the last key. */
+  /** Returns the position after the last key. */
   end(): Position {
     let node = this.#root;
     for (let level = this.#height; level > 0; level--) node = (node as Inner).children.at(-1)!;
@@ -146,9 +144,9 @@ export class BTree {
   }
 
   /**
-   * Counts the keys in [from, to) alive at stamp `at`; `to` undefined means no upper bound.
-   * `aliveAt` judges a value whose leaf changed after `at`. Stops after it has looked at about
-   * `looksMax` keys one by one.
+   * Counts the keys in [from, to) that are live at stamp `at`. An undefined `to` means no upper
+   * bound. `aliveAt` checks each value in leaves that changed after `at`. Stops after scanning
+   * about `looksMax` keys.
    */
   count(
     from: Key,
@@ -163,8 +161,8 @@ export class BTree {
   }
 
   /**
-   * Throws FatalError when the structure contradicts itself. Looks at everything: for tests and
-   * expensive invariants.
+   * Checks all structural invariants and throws FatalError on a violation. Visits every node, so it
+   * is only for tests and expensive checks.
    */
   audit(): TreeSize {
     const found = auditNode(this.#root, this.#height, undefined, undefined);
@@ -197,18 +195,18 @@ export class BTree {
     return node as Leaf;
   }
 
-  /** `index` is where the key that made it too big went. */
+  /** Splits an overfull leaf. `index` is the position of the key just inserted. */
   #splitLeaf(leaf: Leaf, index: number): void {
-    // Keys that arrive in order at the right edge would leave half-empty leaves behind: there the
-    // old leaf stays full.
+    // When appending at the right edge, keep the old leaf full. Otherwise, sequential inserts would
+    // leave every leaf half empty.
     const appended = leaf.next === undefined && index === leaf.count - 1;
     const right = leaf.split(appended ? index : leaf.count >>> 1);
     this.#addChild(this.#height - 1, leaf, right.keyAt(0), right);
   }
 
   /**
-   * Puts `right` behind `left` into the inner node at `depth` of the last descent; at -1 the tree
-   * grows a level.
+   * Inserts `right` after `left` in the inner node at `depth` of the last descent. Depth -1 adds a
+   * new root.
    */
   #addChild(depth: number, left: Node, separator: Key, right: Node): void {
     if (depth < 0) {
@@ -235,7 +233,8 @@ export class BTree {
   }
 
   /**
-   * After a removal below the last descent: drops empty nodes, merges small ones, lowers the tree.
+   * Rebalances along the last descent after a removal: drops empty nodes, merges small ones and
+   * reduces the height.
    */
   #shrink(leaf: Leaf): void {
     let node: Node = leaf;
@@ -261,12 +260,12 @@ export class BTree {
   }
 }
 
-/** Keys in a leaf, children of an inner node. */
+/** Returns the number of keys in a leaf, or of children in an inner node. */
 function fill(node: Node): number {
   return node instanceof Leaf ? node.count : node.children.length;
 }
 
-/** Takes an empty child out. */
+/** Removes an empty child. */
 function dropChild(parent: Inner, slot: number): void {
   const [child] = parent.children.splice(slot, 1);
   if (parent.count > 0) parent.remove(Math.max(slot - 1, 0));
@@ -299,11 +298,13 @@ interface Counting extends KeyCount {
   readonly aliveAt: (value: number) => boolean;
   keys: number;
   next: Key | undefined;
-  /** Keys that may be looked at before it stops. */
+  /** Number of keys that may still be scanned. */
   looksLeft: number;
 }
 
-/** `from` and `to` are undefined where the node's own bounds are inside the range. */
+/**
+ * Counts the keys in a subtree. `from` or `to` is undefined if the subtree is within that bound.
+ */
 function countBelow(node: Node, height: number, count: Counting, from: Key | undefined, to: Key | undefined): void {
   const unchanged = node.stamp <= count.at;
   if (unchanged && from === undefined && to === undefined) {
@@ -339,7 +340,7 @@ function countIn(leaf: Leaf, unchanged: boolean, count: Counting, from: Key | un
   count.looksLeft -= end - start;
 }
 
-/** Checks a subtree whose keys must lie in [from, to); returns what is in it. */
+/** Checks a subtree whose keys must be in [from, to) and returns its totals. */
 function auditNode(
   node: Node,
   height: number,

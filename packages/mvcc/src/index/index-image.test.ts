@@ -13,7 +13,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ compactBack: fc.nat(30), most: fc.nat(40) }) },
 );
 
-/** An index as writers and compactions leave it, and the leases of its keys. */
+/** Builds an index from writes and compactions, along with the leases of its keys. */
 function grown(steps: readonly (typeof step extends fc.Arbitrary<infer S> ? S : never)[]): {
   readonly index: TreeIndex;
   readonly leases: Map<string, bigint>;
@@ -38,7 +38,7 @@ function grown(steps: readonly (typeof step extends fc.Arbitrary<infer S> ? S : 
   return { index, leases, main };
 }
 
-/** What readers see, what compactions forget, in order, and what is left after each. */
+/** Describes an index by its reads, and by what successive compactions remove and retain. */
 function life(index: TreeIndex, last: number): string[] {
   const { versions } = index;
   const lines: string[] = [];
@@ -56,13 +56,13 @@ function life(index: TreeIndex, last: number): string[] {
   return lines;
 }
 
-test('an index that was written down and read again goes on as the one that it is of', () => {
+test('a saved and reloaded index behaves like the original', () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const { index, leases, main } = grown(steps);
       const read = new TreeIndex();
       const image = new IndexImage(read.versions);
-      // As from a file: a piece may lie at any place in memory.
+      // Pieces read from a file can have any alignment.
       for (const piece of encodeIndex(index, (name) => leases.get(name) ?? 0n)) {
         if (piece !== undefined) image.add(Buffer.concat([Buffer.alloc(3), piece]).subarray(3));
       }

@@ -1,20 +1,21 @@
 /**
- * Encodes the key index, so that a later start need not read all rows again, and decodes it; the
- * file is `server/src/state/index-file.ts`. The index may be written to meanwhile, but not
- * compacted: the image is of the revision at which it began.
+ * Serializes and loads the key index, so that startup does not have to read every row. Writes may
+ * continue during encoding, but compaction may not. The image reflects the revision at which
+ * encoding started.
  *
- * It comes in pieces of a megabyte at most, so that others can run in between. A piece begins with
- * its kind and a number, as words of 32 bits; numbers are as this machine has them, little endian.
+ * The image consists of pieces of up to about 1 MiB, so that encoding can yield between them. Each
+ * starts with its kind and a number as 32-bit words. All numbers are little-endian, the host byte
+ * order.
  *
  * | kind | number | content |
  * |---|---|---|
- * | totals | | as words of 64 bits: the revision, blocks of versions, bytes of rows that are history |
- * | block | of the block | ids and their versions (version-table.ts), also such as came later |
- * | superseding | how many | versions with an older one behind them, in order of time |
- * | keys | how many | in order: the newest version, or the complement of a tombstone; the key |
- * | longKeys | how many | the same of keys longer than a node of the tree keeps |
- * | tombstones | how many | in order of time: the version; its key |
- * | leases | how many | the lease; a key that hangs on it |
+ * | totals | | 64-bit words: revision, number of version blocks, size of history rows |
+ * | block | block number | a block of the version table, possibly including later versions |
+ * | superseding | count | versions that supersede an older one, in revision order |
+ * | keys | count | in key order: latest version id (complemented for a tombstone), key |
+ * | longKeys | count | as above, for keys too long to store in a tree node |
+ * | tombstones | count | in revision order: version id, key |
+ * | leases | count | lease id, attached key |
  */
 import { invariant, type Key, KeyMap, type LeaseId, noLease } from '@quorate/base';
 import { BTreeBuilder } from './btree-builder.ts';
@@ -27,21 +28,21 @@ const Kind = { totals: 1, block: 2, superseding: 3, keys: 4, longKeys: 5, tombst
 type Kind = (typeof Kind)[keyof typeof Kind];
 
 const headBytes = 8;
-/** Versions in a piece of those with older ones. */
+/** Maximum number of versions in a `superseding` piece. */
 const versionsMax = 1 << 15;
-/** A piece of keys ends with the one that reaches this. */
+/** Target size of a piece of keys. */
 const keysBytes = 1024 * 1024;
-/** Keys looked at between two chances to let others run. */
+/** Number of keys visited between yields. */
 const keysPerSlice = 1_000;
-/** Before a key: a number of 64 bits, and the length. */
+/** Size of the header before each key: a 64-bit number and a 32-bit length. */
 const keyHeadBytes = 12;
 
-/** The lease of a key at the revision of the image, where `id` is its version. */
+/** Returns the lease of a key at the image's revision, where its version is `id`. */
 export type LeaseAt = (key: Key, id: number, isNewest: boolean) => LeaseId;
 
 /**
- * All pieces of `index` as it is now, at the call, and undefined wherever others may run although
- * no piece is complete. No transaction may be open.
+ * Encodes `index` as of this call. Yields each piece, or undefined at points where the caller may
+ * yield to the event loop. No write transaction may be open.
  */
 export function encodeIndex(index: TreeIndex, leaseAt: LeaseAt): Generator<Buffer | undefined> {
   const { versions, supersedingCount, tombstoneCount, historyBytes } = index;
@@ -49,7 +50,7 @@ export function encodeIndex(index: TreeIndex, leaseAt: LeaseAt): Generator<Buffe
   return encodeFrom(index, { totals, supersedingCount, tombstoneCount }, leaseAt);
 }
 
-/** What there was when the image began. */
+/** The index's counters when encoding started. */
 interface Beginning extends Pick<TreeIndex, 'supersedingCount' | 'tombstoneCount'> {
   readonly totals: Totals;
 }
@@ -117,7 +118,7 @@ function* encodeKeys(index: TreeIndex, through: number, leaseAt: LeaseAt): Gener
   yield* leases.end();
 }
 
-/** Pieces of one kind with a number and a key for each. */
+/** Builds pieces of one kind from (number, key) pairs. */
 class KeyPieces {
   readonly #kind: Kind;
   #bytes = Buffer.alloc(0);
@@ -142,7 +143,7 @@ class KeyPieces {
     this.#count++;
   }
 
-  /** The last piece. */
+  /** Flushes the current piece, if it is nonempty. */
   *end(): Generator<Buffer> {
     if (this.#count === 0) return;
     yield withHead(this.#bytes.subarray(0, this.#at), this.#kind, this.#count);
@@ -158,7 +159,7 @@ function withHead(piece: Buffer, kind: Kind, number: number): Buffer {
   return piece;
 }
 
-/** Takes the pieces in order, then gives the index that they are of. */
+/** Rebuilds an index from its pieces, which must be added in order. */
 export class IndexImage {
   readonly #versions: VersionTable;
   readonly #builder = new BTreeBuilder();
@@ -168,18 +169,18 @@ export class IndexImage {
   readonly #leases: { readonly lease: LeaseId; readonly key: Key }[] = [];
   #totals: Totals = { through: 0, blocks: 0, historyBytes: 0 };
 
-  /** `versions` is empty. */
+  /** `versions` must be empty. */
   constructor(versions: VersionTable) {
     invariant(versions.size === 0, 'the index is loaded twice');
     this.#versions = versions;
   }
 
-  /** The revision that the image is of. */
+  /** The revision at which the image was taken. */
   get through(): number {
     return this.#totals.through;
   }
 
-  /** `piece` must not change afterwards. */
+  /** Adds a piece, which must not be modified afterward. */
   add(piece: Buffer): void {
     const kind = piece.readUInt32LE(0) as Kind;
     const number = piece.readUInt32LE(4);
@@ -191,7 +192,7 @@ export class IndexImage {
     else this.#addKeys(kind, piece, number);
   }
 
-  /** Calls `attach` for each living key with a lease. */
+  /** Builds the index, calling `attach` for each live key with a lease. */
   *build(attach: (lease: LeaseId, key: Key) => void): Generator<void, LoadedIndex> {
     const { blocks, historyBytes } = this.#totals;
     this.#versions.restoreVacant(blocks);
@@ -205,7 +206,7 @@ export class IndexImage {
     };
   }
 
-  /** The table keeps the memory of the piece, where numbers can lie in it as they are. */
+  /** Restores a version block, using the piece's memory without a copy if it is aligned. */
   #addBlock(number: number, piece: Buffer): void {
     const at = piece.byteOffset + headBytes;
     const isAligned = at % 8 === 0;
@@ -232,13 +233,13 @@ export class IndexImage {
     }
   }
 
-  /** A long key that is deleted again and again is kept once. */
+  /** Adds a tombstone. Repeated deletes of a long key share one string. */
   #addTombstone(id: number, key: Key): void {
     this.#tombstones.push({ key: this.#longKeys.get(key)?.key ?? key, id, main: this.#versions.main(id) });
   }
 }
 
-/** As they lie in the piece, where numbers can lie there. */
+/** Returns the ids in a piece, without copying if they are aligned. */
 function idsIn(piece: Buffer, count: number): Int32Array {
   const at = piece.byteOffset + headBytes;
   if (at % 4 === 0) return new Int32Array(piece.buffer, at, count);

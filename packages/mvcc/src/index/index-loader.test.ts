@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { IndexLoader } from './index-loader.ts';
 import { TreeIndex } from './tree-index.ts';
 
-/** Keys that share beginnings, end inside each other, and differ by zeros at their end only. */
+/** Keys that share prefixes, are prefixes of each other, or differ only by trailing zeros. */
 const key = fc.oneof(
   fc.nat(60).map((n) => `registry/pods/default/${n}`),
   fc.constantFrom('', '\0', '\0\0', 'a', 'a\0', 'a\0\0\0\0\0\0\0', 'aaaaaaaaaaaaaaaaaa', '\xff', '\xff\xff\0'),
@@ -12,7 +12,7 @@ const key = fc.oneof(
 );
 const change = fc.record({ key, isDelete: fc.boolean(), lease: fc.nat(3) });
 
-/** A write, in order; without deletes of missing keys. */
+/** A write in revision order. Missing keys are never deleted. */
 interface Written {
   readonly key: string;
   readonly main: number;
@@ -38,7 +38,7 @@ function writtenBy(changes: readonly { key: string; isDelete: boolean; lease: nu
   });
 }
 
-/** Another for every revision. */
+/** Differs for every revision. */
 const sizeOf = (main: number): number => 100 + main;
 
 function load(written: readonly Written[], rowsPerRun: number): { index: TreeIndex; leases: Map<string, bigint> } {
@@ -68,7 +68,7 @@ function put(written: readonly Written[]): { index: TreeIndex; leases: Map<strin
   return { index, leases };
 }
 
-/** Everything that compactions of it forget, in order, and what is left after each. */
+/** Describes what successive compactions remove and retain. */
 function life(index: TreeIndex, last: number): string[] {
   const history = (): string => `${index.historyCount} behind, of ${index.historyBytes} bytes`;
   const lines = [...index.dump(), `${index.keyCount} living`, history()];
@@ -79,8 +79,8 @@ function life(index: TreeIndex, last: number): string[] {
   return lines;
 }
 
-describe('an index that was loaded', () => {
-  test('is the one that the same changes made one by one, leases and the order of compaction included', () => {
+describe('a bulk-loaded index', () => {
+  test('equals one built incrementally, including leases and compaction order', () => {
     fc.assert(
       fc.property(
         fc.array(change, { maxLength: 400, size: 'max' }),
@@ -98,7 +98,7 @@ describe('an index that was loaded', () => {
     );
   });
 
-  test('goes on like one that grew', () => {
+  test('handles later writes like an incrementally built one', () => {
     const count = 5_000;
     const changes = Array.from({ length: count }, (_, i) => ({
       key: `k${(i * 7919) % count}`,
@@ -114,7 +114,7 @@ describe('an index that was loaded', () => {
     expect(index.count({ from: 'k1', to: 'k2', at: 4 * count }).keys).toBe(555 + 1111 + 1);
   });
 
-  test('has keys of any length', () => {
+  test('supports keys of any length', () => {
     const long = 'x'.repeat(6 * 1024 * 1024);
     const changes = [`${long}b`, `${long}a`, 'y', long].map((name) => ({ key: name, isDelete: false, lease: 0 }));
     const { index } = load(writtenBy(changes), 100);

@@ -1,11 +1,9 @@
 /**
- * Builds the key index from all rows at once, when a store opens: keys are collected as bytes in
- * runs, the runs are sorted and merged, and the tree is built from its leaves upwards. Against
- * putting one key after the other into a growing tree it takes a third of the time, and makes no
- * strings.
+ * Bulk-loads the key index when a store opens: collects keys as bytes in runs, sorts and merges the
+ * runs, and builds the tree bottom-up. This takes a third of the time of inserting keys one by one
+ * and allocates no strings for them.
  *
- * Keys too long to lie in a node are kept once each, not for every row that names them, and put
- * into the tree at the end.
+ * Keys too long for a node are deduplicated and inserted at the end.
  */
 import { invariant, type Key, KeyMap, type LeaseId, noLease } from '@quorate/base';
 import { BTreeBuilder, type BuiltTree } from './btree-builder.ts';
@@ -14,7 +12,7 @@ import { compareBytes, type KeyPlace, KeyRun, runRowsMax } from './key-run.ts';
 import { packedMax } from './packed-keys.ts';
 import { type Generation, none, type VersionTable } from './version-table.ts';
 
-/** The fields of a row besides its key. */
+/** The fields of a row other than its key. */
 export interface RowFacts {
   readonly main: number;
   readonly sub: number;
@@ -24,7 +22,7 @@ export interface RowFacts {
   readonly sizeBytes: number;
 }
 
-/** A tombstone that no compaction has taken yet. */
+/** A tombstone that has not been compacted yet. */
 export interface Tombstone {
   readonly key: Key;
   readonly id: number;
@@ -34,32 +32,32 @@ export interface Tombstone {
 /** A key longer than {@link packedMax}. */
 export interface LongKey {
   readonly key: Key;
-  /** Its newest version or tombstone. */
+  /** Id of the key's latest version or tombstone. */
   newest: number;
 }
 
-/** What of the versions a compaction can take. */
+/** The part of the history that compaction can remove. */
 interface LoadedHistory {
-  /** Those that have an older one behind them, in order of time. */
+  /** Ids of the versions that supersede an older one, in revision order. */
   readonly superseding: readonly Int32Array[];
   readonly sizeBytes: number;
 }
 
 /** The parts of the index. */
 export interface LoadedIndex {
-  /** Has all keys but these. */
+  /** The tree, which holds all keys except `longKeys`. */
   readonly tree: BuiltTree;
   readonly longKeys: readonly LongKey[];
-  /** In order of time. */
+  /** Tombstones in revision order. */
   readonly tombstones: readonly Tombstone[];
-  /** Or how many versions there are, where they have the ids from 0 on in order of time. */
+  /** The history, or just the number of versions if their ids count up from 0 in revision order. */
   readonly history: LoadedHistory | number;
 }
 
-/** Rows between two chances to let others run. */
+/** Number of rows processed between yields. */
 const sliceRows = 10_000;
 
-/** Takes all rows in order of their revisions, then builds. */
+/** Collects all rows in revision order and then builds the index. */
 export class IndexLoader {
   readonly #versions: VersionTable;
   readonly #rowsPerRun: number;
@@ -67,11 +65,11 @@ export class IndexLoader {
   #run: KeyRun | undefined;
   readonly #longKeys = new KeyMap<LongKey>();
   readonly #tombstones: Tombstone[] = [];
-  /** Of versions that name a lease. */
+  /** Lease ids by version id, for versions that have a lease. */
   readonly #leases = new Map<number, LeaseId>();
   #count = 0;
 
-  /** `versions` is empty. */
+  /** `versions` must be empty. */
   constructor(versions: VersionTable, rowsPerRun: number = runRowsMax) {
     invariant(versions.size === 0, 'the index is loaded twice');
     this.#versions = versions;
@@ -98,8 +96,8 @@ export class IndexLoader {
   }
 
   /**
-   * Chains the versions of each key and builds the tree, a slice at each step; calls `attach` for
-   * each living key with a lease.
+   * Links the versions of each key and builds the tree incrementally, calling `attach` for each
+   * live key with a lease.
    */
   *build(attach: (lease: LeaseId, key: Key) => void): Generator<void, LoadedIndex> {
     this.#run?.sort();
@@ -134,7 +132,7 @@ export class IndexLoader {
     return { tree: yield* builder.finish(), longKeys, tombstones: this.#tombstones, history: this.#count };
   }
 
-  /** Adds a version to a long key. Returns the key as it is kept. */
+  /** Adds a version of a long key and returns the shared key string. */
   #addLong(key: Key, id: number): Key {
     const known = this.#longKeys.get(key);
     if (known === undefined) {
@@ -146,7 +144,7 @@ export class IndexLoader {
     return known.key;
   }
 
-  /** The run that the next key, of `keyBytes`, goes to. */
+  /** Returns a run with space for a key of `keyBytes` bytes. */
   #runFor(keyBytes: number): KeyRun {
     if (this.#run?.fits(keyBytes) !== true) {
       this.#run?.sort();

@@ -5,7 +5,7 @@ import { IntervalTree, unbounded } from './interval-tree.ts';
 const anyKey = fc.string({ unit: fc.constantFrom('a', 'b', 'c', '\0', '\xff'), maxLength: 3 });
 const anyInterval = fc.tuple(anyKey, fc.oneof(anyKey, fc.constant(unbounded)));
 
-test('a key finds the intervals that hold it, in order, whatever was added and removed before', () => {
+test('finds the intervals containing a key, in order, after any additions and removals', () => {
   const step = fc.record({ interval: anyInterval, add: fc.boolean() });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), fc.array(anyKey, { minLength: 1 }), (steps, keys) => {
@@ -35,7 +35,7 @@ test('a key finds the intervals that hold it, in order, whatever was added and r
   );
 });
 
-test('a hundred thousand intervals in order make no deep tree, and a key looks at few of them', () => {
+test('stays balanced with 100,000 sorted intervals, and a lookup visits few of them', () => {
   const tree = new IntervalTree<number>();
   const name = (i: number): string => String(i).padStart(6, '0');
   for (let i = 0; i < 100_000; i++) tree.add(name(i), name(i + 1), i);

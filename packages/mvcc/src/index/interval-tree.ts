@@ -1,12 +1,14 @@
 /**
- * Finds the watched ranges that hold a key. It is a tree ordered by (from, to) whose nodes know the
- * greatest `to` below them, so that whole subtrees that end too early are passed over. It is a
- * treap; the priorities are a scrambled count, which needs no source of randomness and is as good
- * here, since a client gains nothing from a deep tree of its own watches.
+ * An interval tree that finds the watched ranges containing a key. It is a treap ordered by (from,
+ * to), and each node stores its subtree's maximum `to`, so subtrees that end before the key are
+ * skipped. Priorities are a hashed counter. That needs no random source and suffices, since a
+ * client gains nothing from unbalancing the tree of its own watches.
  */
 import type { Key } from '@quorate/base';
 
-/** As `to`: no end. Greater than every key, because keys have one byte per character. */
+/**
+ * The `to` value of an unbounded interval. It exceeds every key, because keys are latin1 strings.
+ */
 export const unbounded: Key = '\uffff';
 
 interface Node<T> {
@@ -20,12 +22,12 @@ interface Node<T> {
   max: Key;
 }
 
-/** Values by interval, one each. */
+/** Maps each interval to one value. */
 export class IntervalTree<T> {
   #root: Node<T> | undefined;
   #added = 0;
 
-  /** The value of exactly this interval. */
+  /** Returns the value stored for exactly this interval. */
   get(from: Key, to: Key): T | undefined {
     let node = this.#root;
     while (node !== undefined) {
@@ -35,21 +37,21 @@ export class IntervalTree<T> {
     return undefined;
   }
 
-  /** Adds an interval that is not there yet. */
+  /** Adds an interval, which must not already be present. */
   add(from: Key, to: Key, value: T): void {
     const priority = scramble(++this.#added);
     const node: Node<T> = { from, to, value, priority, left: undefined, right: undefined, max: to };
     this.#root = insert(this.#root, node);
   }
 
-  /** Removes an interval; fine when it is absent. */
+  /** Removes an interval if it is present. */
   remove(from: Key, to: Key): void {
     this.#root = removed(this.#root, from, to);
   }
 
   /**
-   * Calls `visit` for every interval with from <= key < to, in order. The tree must not change
-   * meanwhile.
+   * Calls `visit` in order for every interval with from <= key < to. `visit` must not modify the
+   * tree.
    */
   stab(key: Key, visit: (value: T) => void): void {
     stabNode(this.#root, key, visit);
@@ -60,7 +62,7 @@ function stabNode<T>(node: Node<T> | undefined, key: Key, visit: (value: T) => v
   let at = node;
   while (at !== undefined && at.max > key) {
     stabNode(at.left, key, visit);
-    // Everything to the right begins even later.
+    // All intervals in the right subtree start even later.
     if (at.from > key) return;
     if (at.to > key) visit(at.value);
     at = at.right;
@@ -84,7 +86,7 @@ function insert<T>(into: Node<T> | undefined, node: Node<T>): Node<T> {
   return measured(into);
 }
 
-/** Parts a subtree into what is before the interval and what is not. */
+/** Splits a subtree into the intervals at or before (from, to) and those after it. */
 function split<T>(node: Node<T> | undefined, from: Key, to: Key): [Node<T> | undefined, Node<T> | undefined] {
   if (node === undefined) return [undefined, undefined];
   if (isBefore(from, to, node)) {
@@ -105,7 +107,7 @@ function removed<T>(node: Node<T> | undefined, from: Key, to: Key): Node<T> | un
   return measured(node);
 }
 
-/** Joins two subtrees of which `left` is before `right`. */
+/** Joins two subtrees, where every interval in `left` precedes those in `right`. */
 function joined<T>(left: Node<T> | undefined, right: Node<T> | undefined): Node<T> | undefined {
   if (left === undefined) return right;
   if (right === undefined) return left;
@@ -117,7 +119,7 @@ function joined<T>(left: Node<T> | undefined, right: Node<T> | undefined): Node<
   return measured(right);
 }
 
-/** Brings `max` up to date after the children changed. */
+/** Recomputes `max` after the children changed. */
 function measured<T>(node: Node<T>): Node<T> {
   let max = node.to;
   if (node.left !== undefined && node.left.max > max) max = node.left.max;
@@ -126,7 +128,7 @@ function measured<T>(node: Node<T>): Node<T> {
   return node;
 }
 
-/** A bijection of 32-bit numbers without pattern (the finisher of MurmurHash3). */
+/** Hashes a 32-bit integer with the MurmurHash3 finalizer, which is a bijection. */
 function scramble(count: number): number {
   let bits = count;
   bits = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b);

@@ -1,15 +1,15 @@
 /**
- * Four bytes of keys as a number, which is quicker to compare and sorts as they do. Missing ones
- * count as zeros.
+ * A key's head is four of its bytes packed into an integer, which preserves their order and is
+ * faster to compare. Bytes past the end of the key count as zero.
  */
 import type { Key } from '@quorate/base';
 
 /** Bytes in a head. */
 const headLength = 4;
-/** Turns the order of unsigned numbers into that of signed ones. */
+/** XOR mask that maps unsigned order to signed order. */
 const signBit = -0x8000_0000;
 
-/** The head of `key` behind its first `at` characters. */
+/** Returns the head of `key` starting at offset `at`. */
 export function headOfKey(key: Key, at: number): number {
   const length = key.length;
   if (at + headLength <= length) {

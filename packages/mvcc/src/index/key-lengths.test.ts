@@ -1,5 +1,6 @@
 /**
- * Memory, height and work of the index grow with the bytes of its keys, whatever these look like.
+ * The memory, height and work of the index must be proportional to the total key size, for any key
+ * shape.
  */
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -9,14 +10,14 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { IndexLoader } from './index-loader.ts';
 import { TreeIndex } from './tree-index.ts';
 
-/** Most bytes, and most keys, of a wave. */
+/** Maximum bytes and keys per wave. */
 const waveBytes = 3_000_000;
 const waveKeys = 400;
 
-/** Keys of one kind that arrive in some order; some of them are deleted later. */
+/** A batch of similar keys inserted in some order. Some are deleted later. */
 interface Wave {
   readonly length: number;
-  /** How much of it comes before the number that tells the keys apart. */
+  /** Share of the key that precedes its distinguishing number. */
   readonly shared: number;
   readonly order: 'ascending' | 'descending' | 'scattered';
   readonly deletedPercent: number;
@@ -39,7 +40,7 @@ function keysOf({ length, shared, order }: Wave): Key[] {
   });
 }
 
-/** Bytes that were moved within buffers, copied between them, and made into strings. */
+/** Counts bytes moved within buffers, copied between them and converted to strings. */
 let copied = 0;
 const { copy, copyWithin, toString: text } = Buffer.prototype;
 
@@ -75,11 +76,11 @@ function expectSound(index: TreeIndex, living: KeyMap<true>): void {
   const found: Key[] = [];
   index.ascend({ from: '', to: undefined, at: Number.MAX_SAFE_INTEGER }, (_id, { key }) => found.push(key) > 0);
   expect(found.length).toBe(keys.length);
-  // Not by toEqual: the difference between long keys is nothing to print.
+  // Avoid toEqual, which would print huge diffs for long keys.
   expect(found.findIndex((key, i) => key !== keys[i])).toBe(-1);
 }
 
-test('keys of any length, in any order, with deletes and compactions between, cost what they have of bytes', () => {
+test('cost is proportional to key bytes for any length and order, with deletes and compactions', () => {
   fc.assert(
     fc.property(fc.array(wave, { minLength: 1, maxLength: 3 }), (waves) => {
       const index = new TreeIndex();
@@ -109,7 +110,7 @@ test('keys of any length, in any order, with deletes and compactions between, co
   );
 }, 60_000);
 
-describe('a long key is held once', () => {
+describe('a long key is stored once', () => {
   const key = Buffer.alloc(1_000_000, 'x');
 
   function heldAfter(use: (i: number) => void): number {
@@ -122,7 +123,7 @@ describe('a long key is held once', () => {
     return getHeapStatistics().used_heap_size - before;
   }
 
-  test('however often it is deleted and put again', () => {
+  test('however often it is deleted and recreated', () => {
     const index = new TreeIndex();
     const held = heldAfter((i) => {
       index.put(key.toString('latin1'), 2 * i + 2, 0);
@@ -132,7 +133,7 @@ describe('a long key is held once', () => {
     expect(index.audit().bytes).toBeGreaterThan(1_000_000);
   });
 
-  test('however many rows name it', () => {
+  test('however many rows contain it', () => {
     const index = new TreeIndex();
     const loader = new IndexLoader(index.versions);
     const held = heldAfter((i) => {

@@ -1,13 +1,13 @@
 /**
- * Merges sorted runs of keys (key-run.ts) when a store opens: by key, and rows of one key by their
- * order in time. A heap holds the runs by the row each is at; what is compared first is a number,
- * six bytes of the key behind what all keys share, which lies in the heap itself.
+ * A k-way merge of sorted key runs, ordered by key and then by revision. A heap holds one cursor
+ * per run. Cursors are first compared by a cached number: the six key bytes after the prefix that
+ * all keys share.
  */
 import { compareBytes, type KeyPlace, type KeyRun } from './key-run.ts';
 
 const headBytes = 6;
 
-/** One run and the row it is at. */
+/** A cursor over one run. */
 class Cursor implements KeyPlace {
   readonly bytes: Buffer;
   start = 0;
@@ -25,7 +25,7 @@ class Cursor implements KeyPlace {
     this.#shared = shared;
   }
 
-  /** Goes to the next row; false when there is none. */
+  /** Moves to the next row. Returns false at the end. */
   advance(): boolean {
     if (++this.#position >= this.#run.count) return false;
     const row = this.#run.rowAt(this.#position);
@@ -39,7 +39,7 @@ class Cursor implements KeyPlace {
     return true;
   }
 
-  /** Whether this row comes before the one of `other`. Ids tell the order in time. */
+  /** Returns whether this row sorts before `other`. Ids break ties in revision order. */
   isBefore(other: Cursor): boolean {
     if (this.head !== other.head) return this.head < other.head;
     const order = compareBytes(this, other);
@@ -47,19 +47,19 @@ class Cursor implements KeyPlace {
   }
 }
 
-/** The position of the merge: the row of {@link KeyMerge.current}. */
+/** A row produced by {@link KeyMerge.current}. */
 export interface MergedRow extends KeyPlace {
   readonly id: number;
-  /** Equal for equal keys, and mostly different for others. */
+  /** A key fingerprint that is equal for equal keys and usually differs otherwise. */
   readonly head: number;
 }
 
-/** Sorted runs as one. */
+/** Iterates over several sorted runs in merged order. */
 export class KeyMerge {
-  /** By order of their rows; a run that is at its end is not here. */
+  /** Min-heap of the cursors that are not exhausted. */
   readonly #heap: Cursor[] = [];
 
-  /** `runs` are sorted. */
+  /** Each of `runs` must be sorted. */
   constructor(runs: readonly KeyRun[]) {
     const shared = sharedByAll(runs);
     for (const run of runs) {
@@ -69,12 +69,12 @@ export class KeyMerge {
     for (let i = (this.#heap.length >>> 1) - 1; i >= 0; i--) this.#sink(i);
   }
 
-  /** The row it is at, valid until {@link advance}; undefined at the end. */
+  /** The current row, valid until {@link advance}, or undefined at the end. */
   get current(): MergedRow | undefined {
     return this.#heap[0];
   }
 
-  /** Goes to the next row. */
+  /** Moves to the next row. */
   advance(): void {
     const heap = this.#heap;
     if (!heap[0]!.advance()) {
@@ -101,7 +101,7 @@ export class KeyMerge {
   }
 }
 
-/** Bytes that all keys begin with: those that the lowest and the highest of all runs do. */
+/** Returns the length of the prefix shared by all keys, from the first and last key of each run. */
 function sharedByAll(runs: readonly KeyRun[]): number {
   const ends = runs.filter((run) => run.count > 0).flatMap((run) => [placeAt(run, 0), placeAt(run, run.count - 1)]);
   const [first] = ends;

@@ -1,24 +1,20 @@
 /**
- * Collects and sorts keys when a store opens, a limited number in each run. Keys lie one behind the
- * other in one piece of memory, and what is sorted are numbers: of a stretch of keys that begin
- * alike, the five bytes behind what they share, with the place of the key below them in the same 64
- * bits. Keys whose numbers agree in these five bytes make a stretch of their own. A million keys
- * are sorted in a tenth of the time that comparing strings takes, which wait for memory at every
- * step.
+ * Collects and sorts a bounded run of keys when a store opens. Keys are stored contiguously and
+ * sorted as 64-bit integers, each holding the five key bytes after the common prefix and the row
+ * number. Rows that tie on those bytes are sorted recursively. This sorts a million keys ten times
+ * faster than string comparisons, which miss the cache at every step.
  */
 import { invariant } from '@quorate/base';
 import { packedMax } from './packed-keys.ts';
 
-/** Rows of a run: sorting them takes one turn of the event loop a few milliseconds. */
+/** Maximum rows per run. Sorting a run blocks the event loop for a few milliseconds. */
 export const runRowsMax: number = 1 << 16;
-/** Bytes of keys of a run. */
+/** Maximum total key size per run. */
 const runBytesMax = 4 * 1024 * 1024;
 
-/**
- * Stretches up to this length are sorted by comparing: that is cheaper than reading their numbers.
- */
+/** Ranges up to this length use insertion sort, which is cheaper than building their sort keys. */
 const shortStretch = 8;
-/** Bytes of a key in a number; the place of the key has the other three. */
+/** Bits of a sort key that hold the row number. The other 40 hold key bytes. */
 const placeBits = 24;
 const placeMask = (1 << placeBits) - 1;
 
@@ -30,26 +26,26 @@ interface Stretch {
 }
 
 /**
- * Keys of rows in order of time, each of at most {@link packedMax} bytes. Add, then sort, then
- * read.
+ * Row keys in revision order, each at most {@link packedMax} bytes long. Add all keys, then sort,
+ * then read.
  */
 export class KeyRun {
-  /** All keys, one behind the other. */
+  /** All keys, concatenated. */
   readonly bytes: Buffer;
   readonly #rowsMax: number;
-  /** Where the key of each row begins; one more for the end of the last. */
+  /** Start offset of each row's key, plus the end offset of the last. */
   readonly #starts: Uint32Array;
   /** Ids of the versions that the rows describe. */
   readonly #ids: Int32Array;
   #count = 0;
-  /** Bytes that all keys begin with. */
+  /** Length of the prefix shared by all keys. */
   #shared = 0;
   /**
-   * One number for each row: five bytes of its key, then its place. Once sorted, the places alone
-   * matter.
+   * The sort key of each row: five key bytes and the row number. After sorting, only the row
+   * numbers matter.
    */
   #numbers = new BigUint64Array(0);
-  /** The same memory: the low half of a number, then the high half. */
+  /** A 32-bit view of the sort keys, with the low half of each first. */
   #halves = new Uint32Array(0);
 
   /** Holds up to `rowsMax` rows. */
@@ -61,26 +57,25 @@ export class KeyRun {
     this.#ids = new Int32Array(rowsMax);
   }
 
-  /** Rows. */
+  /** Number of rows. */
   get count(): number {
     return this.#count;
   }
 
-  /** Whether a key of `keyBytes` has room. */
+  /** Returns whether a key of `keyBytes` bytes fits in this run. */
   fits(keyBytes: number): boolean {
     return this.#count < this.#rowsMax && this.#starts[this.#count]! + keyBytes <= this.bytes.length;
   }
 
-  /** Adds bytes [from, to) of `source` as the key of the next row, that of version `id`. */
+  /** Adds a row for version `id`, whose key is bytes [from, to) of `source`. */
   add(id: number, source: Buffer, from: number, to: number): void {
     this.#ids[this.#count] = id;
     const start = this.#starts[this.#count]!;
     const { bytes } = this;
-    // By hand: most keys are so short that a call of copy() takes longer.
+    // Copy in a loop, because most keys are too short to justify a call to copy().
     for (let i = from, at = start; i < to; i++, at++) bytes[at] = source[i]!;
     this.#starts[++this.#count] = start + to - from;
-    // Here, where the key is at hand: in sort() it would have to be fetched from memory for this
-    // alone.
+    // Update the shared prefix while the key is in the CPU cache, which saves a pass in sort().
     if (this.#count === 1) this.#shared = to - from;
     const end = Math.min(this.#shared, to - from);
     let shared = 0;
@@ -88,12 +83,12 @@ export class KeyRun {
     this.#shared = shared;
   }
 
-  /** Where the key of `row` begins in {@link bytes}. */
+  /** Returns the start offset of a row's key in {@link bytes}. */
   start(row: number): number {
     return this.#starts[row]!;
   }
 
-  /** Where it ends. */
+  /** Returns the end offset of a row's key in {@link bytes}. */
   end(row: number): number {
     return this.#starts[row + 1]!;
   }
@@ -107,11 +102,10 @@ export class KeyRun {
     return this.#halves[2 * position]! & placeMask;
   }
 
-  /** Sorts rows by their keys, those of one key by their order in time. No more rows may come. */
+  /** Sorts rows by key and then by revision. No rows may be added afterward. */
   sort(): void {
     const count = this.#count;
-    // This machine is little endian, as lmdb's file is (lmdb-page.ts): the low half of a number
-    // comes first.
+    // Assumes a little-endian host, as the LMDB file format does, so the low half comes first.
     this.#numbers = new BigUint64Array(count);
     this.#halves = new Uint32Array(this.#numbers.buffer);
     for (let row = 0; row < count; row++) this.#halves[2 * row] = row;
@@ -125,7 +119,7 @@ export class KeyRun {
     }
     const { lo: first, hi } = stretch;
     const depth = this.#sharedIn(stretch);
-    // Keys that end here are all the same key, in order of time already; they come first.
+    // Keys that end at this depth are identical and already in revision order. They sort first.
     const lo = this.#endedFirst({ lo: first, hi, depth });
     for (let i = lo; i < hi; i++) this.#setNumber(i, depth);
     this.#numbers.subarray(lo, hi).sort();
@@ -140,7 +134,7 @@ export class KeyRun {
     }
   }
 
-  /** By insertion. */
+  /** Sorts a short range by insertion sort. */
   #sortShort({ lo, hi, depth }: Stretch): void {
     const halves = this.#halves;
     for (let i = lo + 1; i < hi; i++) {
@@ -157,8 +151,8 @@ export class KeyRun {
   }
 
   /**
-   * Moves the rows whose key ends at `depth` to the front, in the order they are in; returns where
-   * they end.
+   * Stably moves the rows whose key ends at `depth` to the front and returns the position after
+   * them.
    */
   #endedFirst({ lo, hi, depth }: Stretch): number {
     const ended: number[] = [];
@@ -176,8 +170,7 @@ export class KeyRun {
   }
 
   /**
-   * How many bytes all keys of a stretch share; at least its depth, at most the length of the
-   * shortest.
+   * Returns the length of the prefix shared by all keys in a range, which is at least its depth.
    */
   #sharedIn({ lo, hi, depth }: Stretch): number {
     const { bytes } = this;
@@ -215,14 +208,14 @@ export class KeyRun {
   }
 }
 
-/** A key where it lies. */
+/** A key referenced in place in a buffer. */
 export interface KeyPlace {
   readonly bytes: Buffer;
   readonly start: number;
   readonly end: number;
 }
 
-/** Negative, 0 or positive, as the first key is below, equal to, or above the second. */
+/** Compares two keys bytewise and returns a negative number, 0 or a positive number. */
 export function compareBytes(a: KeyPlace, b: KeyPlace): number {
   const length = Math.min(a.end - a.start, b.end - b.start);
   for (let i = 0; i < length; i++) {

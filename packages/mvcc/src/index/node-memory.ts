@@ -1,35 +1,37 @@
 /**
- * Memory for the nodes of a B+ tree, in blocks of many. A piece of memory of its own for every node
- * would be three objects to the garbage collector, and as many trips to memory for a look-up; a
- * block is the same for hundreds of nodes.
+ * A slab allocator for B+ tree nodes. A separate buffer per node would cost three garbage-collected
+ * objects and as many memory accesses per lookup, while one block serves hundreds of nodes.
  */
 import { invariant } from '@quorate/base';
 
-/** Bytes of a node. */
+/** Size of a node. */
 const nodeBytes = 1536;
-/** Nodes of a block: 384 KiB are allocated fast enough for one turn. */
+/**
+ * Log2 of the nodes per block. A 384 KiB block is small enough to allocate without a noticeable
+ * pause.
+ */
 const blockShift = 8;
 const blockMask = (1 << blockShift) - 1;
 
-/** The same memory, as words of 32 bits and as bytes. */
+/** A block of memory, viewed as 32-bit words and as bytes. */
 export interface NodeBlock {
   readonly words: Int32Array;
   readonly bytes: Buffer;
 }
 
-/** Gives out pieces of {@link nodeBytes} and takes them back. */
+/** Allocates and frees slots of {@link nodeBytes} bytes. */
 export class NodeMemory {
   static readonly nodeBytes: number = nodeBytes;
   readonly #blocks: NodeBlock[] = [];
   readonly #free: number[] = [];
   #taken = 0;
 
-  /** Pieces that are given out. */
+  /** Number of allocated slots. */
   get inUse(): number {
     return this.#taken - this.#free.length;
   }
 
-  /** A piece; what is in it has no meaning. */
+  /** Allocates an uninitialized slot. */
   take(): number {
     const free = this.#free.pop();
     if (free !== undefined) return free;
@@ -40,7 +42,7 @@ export class NodeMemory {
     return this.#taken++;
   }
 
-  /** Gives a piece back. */
+  /** Frees a slot. */
   give(piece: number): void {
     invariant(piece < this.#taken, 'memory of a node was never taken', { piece });
     this.#free.push(piece);
@@ -50,7 +52,7 @@ export class NodeMemory {
     return this.#blocks[piece >>> blockShift]!;
   }
 
-  /** Where the piece begins in its block, in bytes. */
+  /** Returns the byte offset of a slot in its block. */
   startOf(piece: number): number {
     return (piece & blockMask) * nodeBytes;
   }

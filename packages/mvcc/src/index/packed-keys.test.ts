@@ -6,8 +6,8 @@ import { nodeMax, PackedKeys } from './packed-keys.ts';
 type Entry = readonly [key: string, value: number];
 
 /**
- * Keys that share beginnings of every length, end inside each other, differ by zeros alone, or are
- * too long for a node's own memory.
+ * Keys that share prefixes of every length, are prefixes of each other, differ only by zeros, or
+ * are too long to store inline.
  */
 const key = fc.oneof(
   fc.nat(500).map((n) => `registry/pods/default/${n}`),
@@ -48,7 +48,7 @@ function keep(model: Map<string, number>, entries: readonly Entry[]): void {
 }
 
 describe('packed keys', () => {
-  test('are the keys and values of a sorted map, found where they are, whatever is done to them', () => {
+  test('match a sorted map model under any sequence of operations', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 120, size: 'max' }), fc.array(key, { maxLength: 10 }), (steps, asked) => {
         const memory = new NodeMemory();
@@ -93,7 +93,7 @@ describe('packed keys', () => {
     );
   });
 
-  test('give back the memory of keys that were taken out', () => {
+  test('free the memory of removed keys', () => {
     const keys = new PackedKeys(new NodeMemory());
     const { sizeBytes } = keys;
     for (let i = 0; i < nodeMax; i++)
@@ -109,7 +109,7 @@ describe('packed keys', () => {
     expect([keys.keyAt(0), keys.sizeBytes]).toEqual(['000', sizeBytes]);
   });
 
-  test.each(['remove', 'cut'] as const)('that were all taken out (%s) leave nothing to a long key', (how) => {
+  test.each(['remove', 'cut'] as const)('that were all removed (%s) leave no stale state for a long key', (how) => {
     const memory = new NodeMemory();
     const [loose, keys] = [new PackedKeys(memory), new PackedKeys(memory)];
     for (let i = 0; i < 2; i++) loose.insert(i, `registry/pods/${i}`, i);
@@ -121,7 +121,7 @@ describe('packed keys', () => {
     expect([keys.keyAt(0), keys.find(long), keys.isSound()]).toEqual([long, 0, true]);
   });
 
-  test('that shared less for a while are packed again when they are cut', () => {
+  test('are repacked with a longer shared prefix when truncated', () => {
     const keys = new PackedKeys(new NodeMemory());
     for (let i = 0; i < 9; i++) keys.insert(i, `registry/pods/${i}`, i);
     keys.insert(9, 'z', 9);
@@ -132,7 +132,7 @@ describe('packed keys', () => {
   });
 });
 
-test('the memory of nodes is given out again, and new blocks are taken when all is in use', () => {
+test('reuses freed node memory and allocates a new block only when all is in use', () => {
   const memory = new NodeMemory();
   const pieces = Array.from({ length: 600 }, () => memory.take());
   expect(new Set(pieces.map((piece) => `${piece >>> 8} ${memory.startOf(piece)}`)).size).toBe(600);

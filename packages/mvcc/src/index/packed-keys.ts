@@ -1,59 +1,57 @@
 /**
- * The memory of a node of the B+ tree: its keys, with a number for each, out of the garbage
- * collector's sight. With a string per key, five million keys are as many things to mark, every
- * other second under load, and each comparison waits for a string to come from wherever it lies;
- * here a look-up reads a few numbers side by side, and mostly one key.
+ * Stores the keys and values of a B+ tree node outside the JavaScript heap. With one string per
+ * key, the garbage collector would mark five million objects every few seconds under load, and
+ * every comparison would risk a cache miss. Here, a lookup reads a few adjacent integers and
+ * usually one key.
  *
- * | words (32 bits each) | content |
+ * | 32-bit words | content |
  * |---|---|
- * | 0 – 64 | heads: of each key the four bytes behind what all share, as a number that sorts like them |
- * | 65 – 129 | where each key's part ends, counted from the first of the bytes |
+ * | 0 – 64 | heads: the four bytes of each key after the shared prefix, as a sortable integer |
+ * | 65 – 129 | end offset of each key's suffix in the byte area |
  * | 130 – 194 | values |
  *
- * Behind the words, or in a place of their own when they are many, are bytes: the `skip` bytes that
- * all keys begin with, once, then of one key after the other what comes behind them. `skip` may be
- * less than what the keys share, never more. Missing bytes count as zeros in a head, so heads of
- * different keys may be equal whatever `skip` is; only keys whose heads are equal are looked at.
+ * The byte area follows the words, or is a separate buffer if it is large. It holds the shared
+ * prefix of `skip` bytes once, then each key's suffix. `skip` may be shorter than the actual common
+ * prefix, but never longer. Heads are zero-padded, so different keys can have equal heads; only
+ * then are suffixes compared.
  *
- * Of a key longer than 512 bytes only these are here, and the whole is a string beside them, which
- * is looked at when they are equal. So a node has a limited size and many keys, whatever their
- * length, and what an insertion moves does not depend on how long its neighbours are.
+ * For keys longer than 512 bytes, only the first 512 are packed, and the full key is kept as a
+ * string to break ties. This bounds the size of a node and the cost of an insertion regardless of
+ * key length.
  */
 import type { Key } from '@quorate/base';
 import { headOfBytes, headOfKey } from './key-head.ts';
 import type { KeyPlace } from './key-run.ts';
 import { NodeMemory } from './node-memory.ts';
 
-/** Most keys in a node. */
+/** Maximum number of keys in a node. */
 export const nodeMax = 64;
 
-/** One more than fits, which is there for as long as it takes to split the node. */
+/** Includes one extra slot, which is used just before a node splits. */
 const slots = nodeMax + 1;
 const endsAt = slots;
 const valuesAt = 2 * slots;
 const wordsBytes = 3 * slots * 4;
-/** Bytes that have room behind the words. */
+/** Capacity of the inline byte area. */
 const inlineBytes = NodeMemory.nodeBytes - wordsBytes;
-/** Most bytes of a key that lie with those of others: a full node has 32 KiB. */
+/** Maximum number of packed bytes per key, which limits a full node to 32 KiB. */
 export const packedMax = 512;
-/** Keys are packed again when they turn out to share this many bytes more than are skipped. */
+/** Keys are repacked when their common prefix exceeds `skip` by this many bytes. */
 const skipSlack = 2;
-/** How much more than they need bytes in a place of their own get. */
+/** Growth factor of an external byte area. */
 const roomier = 1.5;
-/** They are packed again when they fill less than this part of it. */
+/** An external byte area is repacked when its utilization falls below this fraction. */
 const usedMin = 1 / 4;
 
-/**
- * The keys of a node that are longer than {@link packedMax}, by index; empty for a node of others.
- */
+/** The full keys longer than {@link packedMax}, by index. Empty if the node has none. */
 type LongKeys = readonly (Key | undefined)[];
 const noLongKeys: LongKeys = [];
 
-/** Keys in order, and their values. */
+/** Sorted keys and their values. */
 export class PackedKeys {
-  /** Keys. */
+  /** Number of keys. */
   count = 0;
-  /** Bytes that all keys begin with; none without keys. */
+  /** Length of the stored common prefix, or 0 if there are no keys. */
   skip = 0;
   readonly memory: NodeMemory;
   #piece: number;
@@ -63,7 +61,7 @@ export class PackedKeys {
   #bytes: Buffer;
   /** Index of the first byte. */
   #at: number;
-  /** Bytes that there are. */
+  /** Capacity of the byte area. */
   #room: number = inlineBytes;
   #long = noLongKeys;
 
@@ -78,21 +76,20 @@ export class PackedKeys {
     this.#at = start + wordsBytes;
   }
 
-  /** Gives the memory back; the keys are not used any more. */
+  /** Frees the node's memory. The node must not be used afterward. */
   release(): void {
     this.memory.give(this.#piece);
   }
 
-  /** All memory that it holds. */
+  /** Total memory held by the node. */
   get sizeBytes(): number {
     const longBytes = this.#long.reduce((sum, key) => sum + (key?.length ?? 0), 0);
     return NodeMemory.nodeBytes + (this.#room > inlineBytes ? this.#room : 0) + longBytes;
   }
 
-  // ── looking
-  // ────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── lookup ──
 
-  /** The key at `index`: a copy that holds on to nothing. */
+  /** Returns the key at `index` as a string that does not reference the node's memory. */
   keyAt(index: number): Key {
     const long = this.#long.length > 0 ? this.#long[index] : undefined;
     if (long !== undefined) return long;
@@ -106,8 +103,8 @@ export class PackedKeys {
   }
 
   /**
-   * The index of `key`, or when it is not here the complement (~) of the index of the first key
-   * above it. `known`: bytes that `key` is known to share with all keys here.
+   * Returns the index of `key` or, if it is absent, the complement (~) of its insertion point.
+   * `known` is the length of a prefix that `key` is known to share with all keys in the node.
    */
   find(key: Key, known = 0): number {
     const { skip, count } = this;
@@ -148,18 +145,18 @@ export class PackedKeys {
     return at < 0 ? ~at : at + 1;
   }
 
-  /** The whole of the key at `index`, which has at least {@link packedMax} bytes. */
+  /** Returns the full key at `index`, which is at least {@link packedMax} bytes long. */
   longKeyAt(index: number): Key {
     return this.keyAt(index);
   }
 
-  /** The whole of the key at `index`. */
+  /** Returns the full key at `index`, whatever its length. */
   wholeKeyAt(index: number): Key {
     const key = this.keyAt(index);
     return key.length < packedMax ? key : this.longKeyAt(index);
   }
 
-  /** Whether order and heads of the keys are what they must be: for audits. */
+  /** Returns whether the keys are sorted and their heads are correct. Used by audits. */
   isSound(): boolean {
     const { skip, count } = this;
     for (let i = 0; i < count; i++) {
@@ -170,14 +167,13 @@ export class PackedKeys {
     return true;
   }
 
-  // ── changing
-  // ───────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── mutation ──
 
   setValue(index: number, value: number): void {
     this.#words[this.#first + valuesAt + index] = value;
   }
 
-  /** Puts `key` where it belongs. */
+  /** Inserts `key` at `index`, which must be its sorted position. */
   insert(index: number, key: Key, value: number): void {
     const packed = packedOf(key);
     const shared = this.#sharesSkipped(packed);
@@ -190,7 +186,7 @@ export class PackedKeys {
     if (key.length > packedMax || this.#long.length > 0) this.#keepLong(index, key);
   }
 
-  /** Appends a key that is above all here and has at most {@link packedMax} bytes. */
+  /** Appends a key that is greater than all others and at most {@link packedMax} bytes long. */
   push({ bytes, start, end }: KeyPlace, value: number): void {
     const { count, skip } = this;
     const at = this.#makeRoom(count, end - start - skip, value);
@@ -198,7 +194,7 @@ export class PackedKeys {
     this.#words[this.#first + count] = headOfBytes(bytes, start + skip, end);
   }
 
-  /** Takes the key at `index` out. */
+  /** Removes the key at `index`. */
   remove(index: number): void {
     const words = this.#words;
     const first = this.#first;
@@ -216,13 +212,13 @@ export class PackedKeys {
     if (this.#isRoomy) this.#become(this, 0, this.count, this.skip);
   }
 
-  /** Moves the keys from `index` on to `target`, which has none. */
+  /** Moves the keys from `index` on to the empty node `target`. */
   moveTo(target: PackedKeys, index: number): void {
     this.copyTo(target, index);
     this.cut(index);
   }
 
-  /** Takes out the keys from `index` on. */
+  /** Removes the keys from `index` on. */
   cut(index: number): void {
     if (index === 0) {
       this.clear();
@@ -234,31 +230,30 @@ export class PackedKeys {
     if (shared >= this.skip + skipSlack || this.#isRoomy) this.#become(this, 0, index, shared);
   }
 
-  /** Appends the keys of `other`, which are all above those here. */
+  /** Appends the keys of `other`, which must all be greater than this node's. */
   append(other: PackedKeys): void {
     for (let i = 0; i < other.count; i++) this.insert(this.count, other.keyAt(i), other.valueAt(i));
   }
 
-  /** Forgets all keys. */
+  /** Removes all keys. */
   clear(): void {
     this.count = 0;
     this.skip = 0;
     this.#long = noLongKeys;
   }
 
-  /** Makes the keys from `index` on those of `target` too, packed. */
+  /** Copies the keys from `index` on to `target`, repacking them. */
   copyTo(target: PackedKeys, index = 0): void {
     target.#become(this, index, this.count, this.#sharedFrom(index, this.count));
   }
 
-  // ── memory
-  // ─────────────────────────────────────────────────────────────────────────────────────────────────────────────────
+  // ── memory ──
 
   get #usedBytes(): number {
     return this.count === 0 ? this.skip : this.#end(this.count - 1);
   }
 
-  /** Whether most of a large place is empty. */
+  /** Whether an external byte area is mostly unused. */
   get #isRoomy(): boolean {
     return this.#room > inlineBytes && this.#usedBytes < this.#room * usedMin;
   }
@@ -271,15 +266,15 @@ export class PackedKeys {
     return this.#words[this.#first + endsAt + index]!;
   }
 
-  /** Notes which of the long keys `key` is, which was put at `index`; or that it is none. */
+  /** Updates the long key list after `key` was inserted at `index`. */
   #keepLong(index: number, key: Key): void {
     const before = this.#long.length > 0 ? this.#long : new Array<undefined>(this.count - 1).fill(undefined);
     this.#long = before.toSpliced(index, 0, key.length > packedMax ? key : undefined);
   }
 
   /**
-   * Negative, 0 or positive, as the packed bytes of the key at `index` are below, equal to or above
-   * those of one that begins with the skipped bytes.
+   * Compares the packed key at `index` with `key`, which must start with the shared prefix. Returns
+   * a negative number, 0 or a positive number.
    */
   #compare(index: number, key: Key): number {
     const bytes = this.#bytes;
@@ -296,7 +291,7 @@ export class PackedKeys {
     return length - otherLength;
   }
 
-  /** How many of the skipped bytes `key` begins with. */
+  /** Returns how many bytes of the shared prefix `key` starts with. */
   #sharesSkipped(key: Key): number {
     const { skip } = this;
     const end = key.length < skip ? key.length : skip;
@@ -305,7 +300,7 @@ export class PackedKeys {
     return i;
   }
 
-  /** Bytes that the keys [from, to) begin with: what the first and the last of them share. */
+  /** Returns the common prefix length of keys [from, to), by comparing the first and the last. */
   #sharedFrom(from: number, to: number): number {
     if (from >= to) return 0;
     const bytes = this.#bytes;
@@ -318,8 +313,7 @@ export class PackedKeys {
   }
 
   /**
-   * Moves what is at `index` and behind it, for a key with `lengthBytes` behind the skipped ones;
-   * returns where in {@link #bytes} these go.
+   * Opens a gap at `index` for a suffix of `lengthBytes` and returns its offset in {@link #bytes}.
    */
   #makeRoom(index: number, lengthBytes: number, value: number): number {
     const { count } = this;
@@ -343,8 +337,8 @@ export class PackedKeys {
   }
 
   /**
-   * Takes the keys [from, to) of `source` in place of its own, skips `skip` of their bytes, and has
-   * room for `addedBytes` more.
+   * Replaces this node's contents with keys [from, to) of `source`, repacked with a prefix of
+   * `skip` bytes and `addedBytes` of spare capacity.
    */
   #become(source: PackedKeys, from: number, to: number, skip: number, addedBytes = 0): void {
     const packed = new PackedKeys(this.memory);
@@ -363,27 +357,26 @@ export class PackedKeys {
     this.#long = source.#long.length === 0 ? noLongKeys : source.#long.slice(from, to);
   }
 
-  /** Gives the bytes, of which there are none yet, a place of their own. */
+  /** Moves the empty byte area to an external buffer. */
   #moveOut(roomBytes: number): void {
     this.#room = Math.ceil(roomBytes);
     this.#bytes = Buffer.allocUnsafeSlow(this.#room);
     this.#at = 0;
   }
 
-  /** Bytes that the keys [from, to) take when `skip` are skipped. */
+  /** Returns the packed size of keys [from, to) with a prefix of `skip` bytes. */
   #packedBytes(from: number, to: number, skip: number): number {
     if (from >= to) return 0;
     return skip + this.#end(to - 1) - this.#start(from) + (to - from) * (this.skip - skip);
   }
 
-  /** Writes the keys [from, to) into `target`, which is new. */
+  /** Writes keys [from, to) into the newly allocated `target`. */
   #packInto(target: PackedKeys, from: number, to: number, skip: number): void {
     if (from >= to) return;
     target.skip = skip;
     const bytes = this.#bytes;
     const at = this.#at;
-    // With a longer skip, the additional bytes are cut from each key; with a shorter one, they are
-    // put back.
+    // A longer prefix removes bytes from each suffix, and a shorter one adds them back.
     const less = Math.max(skip - this.skip, 0);
     const back = this.skip > skip;
     bytes.copy(target.#bytes, target.#at, at, at + Math.min(skip, this.skip));
@@ -403,7 +396,7 @@ export class PackedKeys {
   }
 }
 
-/** What lies in a node of a key. */
+/** Returns the part of a key that is stored in a node. */
 function packedOf(key: Key): Key {
   return key.length > packedMax ? key.slice(0, packedMax) : key;
 }

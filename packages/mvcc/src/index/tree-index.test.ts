@@ -10,8 +10,8 @@ interface Moment {
 }
 
 /**
- * Several leaves of keys, some with a long history, some dead, some gone: an index, and each key's
- * life said naively.
+ * Builds an index spanning several leaves, with updated, deleted and compacted keys, and a naive
+ * model of each key's history.
  */
 class Pair {
   readonly index = new TreeIndex();
@@ -30,7 +30,7 @@ class Pair {
     this.#record(key, false);
   }
 
-  /** Main revision of the version of `key` that lives at `at`. */
+  /** Returns the main revision of the version of `key` that is live at `at`. */
   aliveAt(key: string, at: number): number | undefined {
     const moment = this.lives.get(key)?.findLast(({ main }) => main <= at);
     return moment?.alive === true ? moment.main : undefined;
@@ -56,7 +56,7 @@ class Pair {
 const keyCount = 600;
 const keyOf = (n: number): string => `k${(n % keyCount).toString(36).padStart(3, '0')}`;
 const stretch = fc.record({
-  /** Puts or deletes of neighbours in the key space, or scattered over it. */
+  /** Puts or deletes on adjacent or scattered keys. */
   put: fc.boolean(),
   at: fc.nat(keyCount - 1),
   count: fc.integer({ min: 1, max: 250 }),
@@ -76,7 +76,7 @@ function collected(index: TreeIndex, compactRevision: number, max: number): numb
 }
 
 describe('TreeIndex', () => {
-  test('ranges over many leaves go up and down and count as a naive index does, before and after compaction', () => {
+  test('ascending scans, descending scans and counts match a naive index before and after compaction', () => {
     fc.assert(
       fc.property(
         fc.array(stretch, { minLength: 1, maxLength: 12 }),
@@ -122,7 +122,7 @@ describe('TreeIndex', () => {
     );
   }, 60_000);
 
-  test('a range over deleted keys passes over whole leaves', () => {
+  test('a range over deleted keys skips whole leaves', () => {
     const index = new TreeIndex();
     let main = 1;
     for (let n = 0; n < keyCount; n++) index.put(keyOf(n), ++main, 0);
@@ -139,7 +139,7 @@ describe('TreeIndex', () => {
     expect(asked).toBeLessThanOrEqual(64);
   });
 
-  test('compaction costs by what there is to forget, not by what there is', () => {
+  test('compaction cost depends on the versions removed, not on the index size', () => {
     const index = new TreeIndex();
     let main = 1;
     for (let n = 0; n < keyCount; n++) index.put(keyOf(n), ++main, 0);
@@ -154,7 +154,7 @@ describe('TreeIndex', () => {
     expect(calls).toBeLessThan(30);
   });
 
-  test('knows how much is history, and since when', () => {
+  test('tracks the size and age of the history', () => {
     const index = new TreeIndex();
     const told = (): number[] => [index.historyCount, index.historyBytes];
     for (const main of [2, 3, 4]) index.setSizeBytes(index.put('a', main, 0), 10 * main);
@@ -170,7 +170,7 @@ describe('TreeIndex', () => {
     expect(told()).toEqual([0, 0]);
   });
 
-  test('a key that died and lives again is found by every revision of its lives', () => {
+  test('finds a recreated key at every revision of each generation', () => {
     const index = new TreeIndex();
     index.put('a', 2, 0);
     index.tombstone('a', 3, 0);
@@ -181,7 +181,7 @@ describe('TreeIndex', () => {
     expect(index.find('b', 5)).toBe(none);
   });
 
-  test('a tombstone for a key that is not alive is a broken invariant', () => {
+  test('a tombstone for a key that is not live violates an invariant', () => {
     const index = new TreeIndex();
     expect(() => index.tombstone('a', 2, 0)).toThrow('tombstone for a key that is not there');
   });

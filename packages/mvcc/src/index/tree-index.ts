@@ -1,16 +1,14 @@
 /**
- * The key index: for every key its versions, in key order; what a compaction takes from it. Values
- * in the tree are ids of the newest version; a key whose newest version is a tombstone has the id's
- * complement, which is negative, so that the tree can count the living. There is no hash map beside
- * the tree: with a million keys it finds one sooner, but holds the event loop for 20 to 40 ms
- * whenever it doubles (measured from 500,000 keys on), and puts need the way down the tree anyway.
+ * The key index, which maps each key to its versions in key order. A tree value is the id of the
+ * latest version, complemented for a tombstone so that the tree can count live keys. There is no
+ * additional hash map: it would speed up lookups, but block the event loop for 20 to 40 ms on each
+ * resize above 500,000 keys, and puts must descend the tree anyway.
  *
- * Compaction to revision C forgets, for each key, everything behind its newest version at or before
- * C, and that one too when it is a tombstone before C (one at exactly C stays until the next
- * compaction, so that a watch from C still sees the delete). Reads at C or later never look at what
- * is forgotten, so forgetting may take its time. It costs by what there is to forget, not by what
- * there is: two queues remember, in order of time, which versions stand behind a newer one and
- * which are tombstones.
+ * Compaction to revision C removes each key's versions older than its latest one at or before C,
+ * and that one too if it is a tombstone before C. A tombstone at exactly C stays until the next
+ * compaction, so that a watch from C still sees the delete. Reads at or after C never need removed
+ * versions, so removal can be lazy. Two queues list superseding versions and tombstones in revision
+ * order, which makes the cost proportional to the number of versions removed.
  */
 import { Fifo, invariant, type Key } from '@quorate/base';
 import { BTree, type KeyCount, type Position, type TreeSize } from './btree.ts';
@@ -20,8 +18,8 @@ import { packedMax } from './packed-keys.ts';
 import { none, VersionTable } from './version-table.ts';
 
 /**
- * Called for keys of a range with the id of the version; false ends the walk. `place` is good for
- * the time of the call.
+ * Called with the version id of each key in a range. Returning false stops the scan. `position` is
+ * only valid during the call.
  */
 export type Visit = (id: number, place: Position) => boolean;
 
@@ -32,39 +30,39 @@ export interface IndexRange {
   readonly at: number;
 }
 
-/** Ids looked at between two chances to let others run. */
+/** Number of ids visited between yields. */
 const idsPerSlice = 100_000;
-/** Long keys put into the tree between two such chances. */
+/** Number of long keys inserted between yields. */
 const longKeysPerSlice = 1_000;
 
-/** Keys to versions. */
+/** Maps keys to their versions. */
 export class TreeIndex {
   readonly versions: VersionTable = new VersionTable();
   readonly #tree = new BTree();
-  /** Versions that have an older one behind them (or had), oldest first. */
+  /** Versions that superseded an older one, oldest first. */
   readonly #superseding = new Fifo<number>();
-  /** Tombstones that no compaction has taken yet, oldest first. */
+  /** Tombstones that have not been compacted yet, oldest first. */
   readonly #tombstones = new Fifo<Tombstone>();
   #historyBytes = 0;
 
-  /** Living keys. */
+  /** Number of live keys. */
   get keyCount(): number {
     return this.#tree.live;
   }
 
-  /** Versions behind newer ones, and tombstones: what compaction can forget. */
+  /** Number of superseded versions and tombstones, which compaction can remove. */
   get historyCount(): number {
     return this.versions.size - this.#tree.live;
   }
 
-  /** Bytes of the rows of these versions. */
+  /** Total row size of superseded versions and tombstones. */
   get historyBytes(): number {
     return this.#historyBytes;
   }
 
   /**
-   * The revision up to which the oldest `count` versions went behind newer ones; undefined when
-   * there are not so many.
+   * Returns the revision by which the oldest `count` versions were superseded, or undefined if
+   * there are fewer.
    */
   revisionOfHistory(count: number): number | undefined {
     const id = this.#superseding.at(count - 1);
@@ -90,14 +88,15 @@ export class TreeIndex {
     return id;
   }
 
-  /** Tells the size of the row of a version that was just added. */
+  /** Records the row size of a version that was just added. */
   setSizeBytes(id: number, sizeBytes: number): void {
     this.versions.setSizeBytes(id, sizeBytes);
     if (this.versions.isTombstone(id)) this.#historyBytes += sizeBytes;
   }
 
   /**
-   * Takes what a loader of {@link versions} built, a slice at each step. The index must be empty.
+   * Incrementally adopts the data that a loader built for {@link versions}. The index must be
+   * empty.
    */
   *adopt({ tree, longKeys, tombstones, history }: LoadedIndex): Generator<void> {
     this.#tree.adopt(tree);
@@ -123,7 +122,7 @@ export class TreeIndex {
     }
   }
 
-  /** The version of `key` that lives at revision `at`, or none. */
+  /** Returns the version of `key` that is live at revision `at`, or `none`. */
   find(key: Key, at: number): number {
     const id = this.findAny(key, at);
     return id === none || this.versions.isTombstone(id) ? none : id;
@@ -136,17 +135,17 @@ export class TreeIndex {
   }
 
   /**
-   * Counts the keys alive in a range. Looks only at those that lie near later changes; at about
-   * `looksMax` of these before it stops.
+   * Counts the live keys in a range. Only leaves changed after the revision are scanned, and the
+   * count stops after about `looksMax` such keys.
    */
   count({ from, to, at }: IndexRange, looksMax?: number): KeyCount {
     return this.#tree.count(from, to, at, (value) => this.#aliveAt(value, at) !== none, looksMax);
   }
 
   /**
-   * Visits the keys alive in a range in ascending order. The index must not change meanwhile. Stops
-   * after it has looked at `keysMax` keys, dead or alive, and returns the one to go on with;
-   * undefined when there is none, or `visit` ended the walk.
+   * Visits the live keys of a range in ascending order. `visit` must not modify the index. After
+   * `keysMax` live or deleted keys, returns the key to resume from. Returns undefined if the range
+   * is exhausted or `visit` stopped the scan.
    */
   ascend(range: IndexRange, visit: Visit, keysMax: number = Number.POSITIVE_INFINITY): Key | undefined {
     if (range.to !== undefined && range.to <= range.from) return undefined;
@@ -169,7 +168,7 @@ export class TreeIndex {
     return undefined;
   }
 
-  /** The same in descending order. */
+  /** Like {@link ascend}, but in descending order. */
   descend(range: IndexRange, visit: Visit, keysMax: number = Number.POSITIVE_INFINITY): Key | undefined {
     if (range.to !== undefined && range.to <= range.from) return undefined;
     let keysLeft = keysMax;
@@ -193,9 +192,9 @@ export class TreeIndex {
   }
 
   /**
-   * Forgets up to `max` versions that compaction to `compactRevision` drops, older ones of a key
-   * before newer ones, and tells `forget` before each. Returns how many; fewer than `max` means
-   * that all is done.
+   * Removes up to `max` versions made obsolete by a compaction to `compactRevision`, oldest first
+   * for each key, and calls `onRemove` before each. Returns the number removed; fewer than `max`
+   * means that it is finished.
    */
   collect(compactRevision: number, max: number, forget: (id: number) => void): number {
     let count = 0;
@@ -204,7 +203,7 @@ export class TreeIndex {
       if (id === undefined || this.versions.main(id) > compactRevision) break;
       this.#superseding.shift();
       const older = this.versions.older(id);
-      // A tombstone may have gone before, when an earlier compaction passed it.
+      // The older version may be a tombstone that an earlier compaction already removed.
       if (older === none) continue;
       invariant(this.versions.older(older) === none, 'versions are compacted out of order');
       forget(older);
@@ -217,8 +216,8 @@ export class TreeIndex {
       const tombstone = this.#tombstones.peek();
       if (tombstone === undefined || tombstone.main >= compactRevision) break;
       this.#tombstones.shift();
-      // Freed above with the versions behind newer ones, or even taken again since: then it carries
-      // another revision.
+      // Skip ids that were already freed as superseded versions, or reused since. Their revision no
+      // longer matches.
       if (this.versions.main(tombstone.id) !== tombstone.main) continue;
       forget(tombstone.id);
       this.#historyBytes -= this.versions.sizeBytes(tombstone.id);
@@ -229,7 +228,7 @@ export class TreeIndex {
     return count;
   }
 
-  /** Whether {@link collect} has something to forget. */
+  /** Returns whether {@link collect} has anything to remove. */
   hasToCollect(compactRevision: number): boolean {
     const superseding = this.#superseding.peek();
     const tombstone = this.#tombstones.peek();
@@ -239,29 +238,32 @@ export class TreeIndex {
     );
   }
 
-  /** Versions that have an older one behind them, or had: for {@link supersedingAt}. */
+  /** Number of superseding versions available through {@link supersedingAt}. */
   get supersedingCount(): number {
     return this.#superseding.length;
   }
 
-  /** One of them, the oldest at 0. */
+  /** Returns a superseding version by queue position, with the oldest at 0. */
   supersedingAt(place: number): number {
     return this.#superseding.at(place)!;
   }
 
-  /** Tombstones, also such as are gone: for {@link tombstoneAt}. */
+  /** Number of tombstones available through {@link tombstoneAt}, including stale ones. */
   get tombstoneCount(): number {
     return this.#tombstones.length;
   }
 
-  /** One of them, the oldest at 0. It is gone when its version carries another revision. */
+  /**
+   * Returns a tombstone by queue position, with the oldest at 0. It is stale if its version id now
+   * has a different revision.
+   */
   tombstoneAt(place: number): Tombstone {
     return this.#tombstones.at(place)!;
   }
 
   /**
-   * Shows `visit` the keys from `from` on, dead ones too, with their values in the tree at revision
-   * `at`, and whether that is the newest. Returns the key to go on with after `keysMax` keys.
+   * Visits the keys from `from` on, including deleted ones, with their tree value at revision `at`
+   * and whether that is the latest. Returns the key to resume from after `keysMax` keys.
    */
   eachAt(
     from: Key,
@@ -307,7 +309,7 @@ export class TreeIndex {
     }
   }
 
-  /** Makes `id` the newest version of `key`. Returns the one before, or none. */
+  /** Makes `id` the latest version of `key` and returns the previous one, or `none`. */
   #setNewest(key: Key, id: number, value: number, main: number): number {
     const old = this.#tree.exchange(key, value, main);
     if (old === undefined) return none;
@@ -322,7 +324,7 @@ export class TreeIndex {
     return id === none || this.versions.isTombstone(id) ? none : id;
   }
 
-  /** Takes a tombstone that is the oldest of its key out of the chain. */
+  /** Unlinks a tombstone that is the oldest version of its key. */
   #unlink(tombstone: Tombstone): void {
     const value = this.#tree.get(tombstone.key);
     invariant(value !== undefined, 'tombstone of an unknown key');
@@ -349,7 +351,7 @@ export class TreeIndex {
   }
 }
 
-/** False when every key of the leaf is dead at `at`: ranges pass over deleted keys in strides. */
+/** Returns false if no key in the leaf is live at `at`, so that scans can skip the whole leaf. */
 function mayLive(leaf: Leaf, at: number): boolean {
   return leaf.live > 0 || leaf.stamp > at;
 }

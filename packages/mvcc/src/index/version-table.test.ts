@@ -10,7 +10,7 @@ interface Naive {
   version: number;
 }
 
-/** Builds a chain from a history of puts (true) and deletes (false), and the same naively. */
+/** Builds a version chain and a naive model from a history of puts (true) and deletes (false). */
 function build(table: VersionTable, history: readonly boolean[]): { newest: number; naive: Naive[] } {
   let newest = none;
   const naive: Naive[] = [];
@@ -40,7 +40,7 @@ function describeVersion(table: VersionTable, id: number): Naive | undefined {
   };
 }
 
-/** Puts of as many keys, and their ids. */
+/** Puts the given number of distinct keys and returns their ids. */
 function takePuts(table: VersionTable, count: number): number[] {
   return Array.from({ length: count }, (_, i) => {
     const id = table.take();
@@ -74,7 +74,7 @@ describe('VersionTable', () => {
     expect(versions.reverse()).toEqual(['2:1', '2:2', 't', '11:1', 't']);
   });
 
-  test('freed ids are used again, and freeing twice is a broken invariant', () => {
+  test('reuses freed ids, and a double free violates an invariant', () => {
     const table = new VersionTable();
     const ids = takePuts(table, 20_000);
     for (const id of ids) table.free(id);
@@ -85,7 +85,7 @@ describe('VersionTable', () => {
     expect(Math.max(...again)).toBeLessThan(3 * 8_192);
   });
 
-  test('memory is given back with the versions in it, and what stays keeps its place', () => {
+  test('releases empty blocks without moving the remaining versions', () => {
     const table = new VersionTable();
     const ids = takePuts(table, 400_000);
     expect(table.capacity).toBeGreaterThanOrEqual(400_000);
@@ -114,7 +114,7 @@ describe('VersionTable', () => {
     expect(describeVersion(table, end)).toMatchObject({ sub: 2 ** 32 - 1, tombstone: true });
   });
 
-  test('a revision of a key with 20,000 versions is found in a few steps, put by put or loaded', () => {
+  test('finds a revision among 20,000 versions in a few steps, whether put or bulk-loaded', () => {
     const table = new CountingTable();
     const count = 20_000;
     const chains = [none, none];
@@ -132,12 +132,12 @@ describe('VersionTable', () => {
     for (const newest of chains) {
       table.looks = 0;
       for (let i = 1; i <= count; i += 100) expect(table.main(table.at(newest, 3 * i + 1))).toBe(3 * i);
-      // A walk along the chain looks at 10,000 versions each time.
+      // A linear walk would visit 10,000 versions on average.
       expect(table.looks / (count / 100)).toBeLessThan(300);
     }
   });
 
-  test('finds every revision that is left when the old end of a chain is compacted and its ids are taken again', () => {
+  test('finds every remaining revision after old versions are compacted and their ids reused', () => {
     const life = fc.record({ puts: fc.integer({ min: 1, max: 60 }), keep: fc.integer({ min: 1, max: 40 }) });
     fc.assert(
       fc.property(fc.array(life, { minLength: 1, maxLength: 6 }), (lives) => {
@@ -169,7 +169,7 @@ describe('VersionTable', () => {
   });
 });
 
-/** Counts the versions looked at. */
+/** Counts the versions visited. */
 class CountingTable extends VersionTable {
   looks = 0;
 

@@ -1,46 +1,44 @@
 /**
- * The revisions of all keys: for each key a chain from its newest version to its oldest. A
- * tombstone in the chain ends a generation, the life of a key between two deletes; the version
- * behind it (newer) begins the next one with version 1 and a new create revision.
+ * Stores the versions of all keys, as one chain per key from newest to oldest. A tombstone ends a
+ * generation (a key's lifetime from creation to deletion), and the next put starts a new one with
+ * version 1 and a new create revision.
  *
- * A key with one version must be cheap, and a million of them must not keep the garbage collector
- * busy. So a version is no object but an id: five numbers side by side in blocks of typed memory.
+ * To keep millions of keys cheap for the garbage collector, a version is not an object but an id
+ * into blocks of typed arrays, with five words each:
  *
  * | word | content |
  * |---|---|
- * | 0 | main; 0 when the id is free |
+ * | 0 | main revision; 0 if the id is free |
  * | 1 | create revision; 0 for a tombstone |
- * | 2 | version, the count of puts since the create revision; 0 for a tombstone |
- * | 3 | sub for a put, -1 - sub for a tombstone |
- * | 4 | id of the next older version of the key, or none; for a free id the next free one of its block |
+ * | 2 | version, the number of puts since creation; 0 for a tombstone |
+ * | 3 | sub revision for a put, -1 - sub for a tombstone |
+ * | 4 | id of the next older version, or none; for a free id, the next free id in its block |
  *
- * Compaction frees the versions of a time together, and with them whole blocks, whose memory is
- * given back.
+ * Compaction frees versions of similar age together, so whole blocks can be released.
  *
- * A key that is written all the time, as a lock or a leader's record is, has a chain of thousands
- * between two compactions, and readers of the past (reads of old revisions, watches that catch up,
- * hashes, scrubs) would walk all of it each time. So each version also leaps. One in sixteen is a
- * post, by a number drawn from its revision. Posts leap to the next older post of a higher number:
- * as in a treap, the way to a revision takes a number of steps like the chain's logarithm. The
- * others leap to the next older post, as the version before them does, so that a new version mostly
- * copies that and looks at no memory that is older.
+ * A hot key, such as a lock, accumulates thousands of versions between compactions, which
+ * historical reads, lagging watchers, hashes and scrubs would have to traverse. Each version
+ * therefore has a skip pointer. One version in sixteen is an anchor, chosen by a rank hashed from
+ * its revision. An anchor skips to the next older anchor of higher rank, which gives logarithmic
+ * searches as in a treap. Other versions skip to the next older anchor, so a new version can
+ * usually copy its predecessor's pointer without touching older memory.
  */
 import { invariant } from '@quorate/base';
 
-/** No version. */
+/** The id that stands for no version. */
 export const none = -1;
 
 const words = 5;
-/** Ids per block: blocks of 320 KiB are allocated fast enough for one turn and are never copied. */
+/** Log2 of the ids per block. A 320 KiB block is quick to allocate and is never copied. */
 const blockShift = 13;
 const blockIds = 1 << blockShift;
 const blockMask = blockIds - 1;
-/** Ids stay small integers. */
+/** Limit that keeps ids within V8's small integer range. */
 const idsMax = 2 ** 30;
-/** A post's rank has none of these bits. */
+/** A version is an anchor if its rank has none of these bits set. */
 const postMask = 15;
 
-/** The fields of a put besides its revision. */
+/** The create revision and version number of a put. */
 export interface Generation {
   /** Revision of the put that began the generation. */
   readonly created: number;
@@ -50,11 +48,11 @@ export interface Generation {
 
 /** A block of ids. */
 interface Block {
-  /** The words above, id after id. */
+  /** The five words of each id, stored consecutively. */
   readonly words: Float64Array;
   /**
-   * For each id the target of its leap, or none (it may be freed since, or taken again: see
-   * {@link VersionTable.#leap}), and the size of its row.
+   * Two integers per id: its skip pointer and its row size. The pointer may be `none` or stale; see
+   * {@link VersionTable.#skipTarget}.
    */
   readonly ints: Int32Array;
 }
@@ -69,46 +67,49 @@ function blockIn(memory: ArrayBuffer, at: number): Block {
   };
 }
 
-/** Stands for blocks that were given back: all of its ids are free, for those who leap there. */
+/**
+ * Shared placeholder for released blocks. Its ids all read as free, which invalidates skip pointers
+ * into it.
+ */
 const vacant: Block = { words: new Float64Array(words << blockShift), ints: new Int32Array(2 << blockShift) };
 
 /** All versions of all keys. */
 export class VersionTable {
   readonly #words: Float64Array[] = [];
   readonly #ints: Int32Array[] = [];
-  /** Of each block the first free id, or none, and how many are taken. */
+  /** For each block, the head of its free list and the number of allocated ids. */
   readonly #free: number[] = [];
   readonly #taken: number[] = [];
-  /** Numbers of blocks that were given back. */
+  /** Numbers of released blocks. */
   readonly #vacant: number[] = [];
-  /** The block that ids are taken from. */
+  /** The block that ids are currently allocated from. */
   #open = none;
   #size = 0;
-  /** Highest revision so far, and what that was when an id was freed last. */
+  /** The highest revision so far, and its value when an id was last freed. */
   #newestMain = 0;
   #freedAtMain = 0;
 
-  /** Versions and tombstones held. */
+  /** Number of versions, including tombstones. */
   get size(): number {
     return this.#size;
   }
 
-  /** Versions that fit into the memory held. */
+  /** Number of versions that fit in the allocated blocks. */
   get capacity(): number {
     return (this.#words.length - this.#vacant.length) << blockShift;
   }
 
-  /** Above all ids. */
+  /** Exclusive upper bound of all ids. */
   get idsEnd(): number {
     return this.#words.length << blockShift;
   }
 
-  /** The highest revision that a version was ever given; 0 before. */
+  /** The highest revision ever stored, initially 0. */
   get newestMain(): number {
     return this.#newestMain;
   }
 
-  /** 0 when the id is free. */
+  /** Returns the main revision of a version, or 0 if the id is free. */
   main(id: number): number {
     return this.#block(id)[(id & blockMask) * words]!;
   }
@@ -137,7 +138,7 @@ export class VersionTable {
     return this.#block(id)[(id & blockMask) * words + 4]!;
   }
 
-  /** Bytes of the version's row, as {@link setSizeBytes} was told. */
+  /** Returns the row size recorded by {@link setSizeBytes}. */
   sizeBytes(id: number): number {
     return this.#ints[id >>> blockShift]![((id & blockMask) << 1) + 1]!;
   }
@@ -147,8 +148,8 @@ export class VersionTable {
   }
 
   /**
-   * An id for a version that one of the three methods below will describe. They count up from 0
-   * while none is freed.
+   * Allocates an id, which one of the three setters below must initialize. Ids count up from 0
+   * until one is freed.
    */
   take(): number {
     let id = this.#open === none ? none : this.#free[this.#open]!;
@@ -160,8 +161,8 @@ export class VersionTable {
   }
 
   /**
-   * `id` is a put of a key whose newest version was `older` (none for a new key); its generation
-   * follows from that.
+   * Initializes `id` as a put that follows version `older` (`none` for a new key), deriving its
+   * create revision and version number.
    */
   setPut(id: number, main: number, sub: number, older: number): void {
     if (older === none || this.isTombstone(older)) this.#set(id, main, sub, older, main, 1);
@@ -169,23 +170,21 @@ export class VersionTable {
   }
 
   /**
-   * Like {@link setPut} where older versions of the generation may be compacted away and the record
-   * says what it was.
+   * Like {@link setPut}, but takes the generation from the stored record, because older versions
+   * may have been compacted.
    */
   setRestoredPut(id: number, main: number, sub: number, older: number, generation: Generation): void {
     this.#set(id, main, sub, older, generation.created, generation.version);
   }
 
-  /**
-   * `id` is the end of a generation whose last version is `older`, none if that is compacted away.
-   */
+  /** Initializes `id` as a tombstone that follows `older`, which is `none` if it was compacted. */
   setTombstone(id: number, main: number, sub: number, older: number): void {
     this.#set(id, main, -1 - sub, older, 0, 0);
   }
 
   /**
-   * The version of a chain that is current at revision `at`: the first one from `newest` on that is
-   * not newer; or none.
+   * Returns the latest version at or before revision `at` in the chain starting at `newest`, or
+   * `none`.
    */
   at(newest: number, at: number): number {
     let id = newest;
@@ -196,18 +195,18 @@ export class VersionTable {
     return id;
   }
 
-  /** Puts the chain that begins at `older` behind `id`, which had none behind it. */
+  /** Links the chain starting at `older` after `id`, which must have no older version yet. */
   chain(id: number, older: number): void {
     this.#block(id)[(id & blockMask) * words + 4] = older;
     this.#setLeap(id, older);
   }
 
-  /** Ends a chain at `id`. The caller must free the versions behind it. */
+  /** Truncates a chain after `id`. The caller must free the older versions. */
   cut(id: number): void {
     this.#block(id)[(id & blockMask) * words + 4] = none;
   }
 
-  /** Gives an id back. No chain may hold it any more. */
+  /** Frees an id, which must no longer be in any chain. */
   free(id: number): void {
     const block = this.#block(id);
     const at = (id & blockMask) * words;
@@ -221,15 +220,15 @@ export class VersionTable {
     if (--this.#taken[number]! === 0 && number !== this.#open) this.#vacate(number);
   }
 
-  /** Blocks, vacant ones too: for {@link copyBlock}. */
+  /** Number of blocks, including released ones. */
   get blockCount(): number {
     return this.#words.length;
   }
 
   /**
-   * The versions of a block as bytes, behind `headBytes` that are the caller's; undefined when
-   * there are none. Versions with a revision above that of {@link restoreBlock} may change
-   * meanwhile.
+   * Copies a block into a new buffer, after `headBytes` bytes reserved for the caller. Returns
+   * undefined for a released block. The copy may include newer versions, which {@link restoreBlock}
+   * discards.
    */
   copyBlock(number: number, headBytes: number): ArrayBuffer | undefined {
     if (this.#words[number] === vacant.words) return undefined;
@@ -241,8 +240,8 @@ export class VersionTable {
   }
 
   /**
-   * Takes the versions of a block up to revision `through`, from bytes at `at` in `memory`, which
-   * belongs to this table then. Blocks come in order; {@link restoreVacant} ends them.
+   * Restores a block's versions up to revision `through` from offset `at` of `memory`, and takes
+   * ownership of that memory. Restore blocks in order, then call {@link restoreVacant}.
    */
   restoreBlock(number: number, memory: ArrayBuffer, at: number, through: number): void {
     this.restoreVacant(number);
@@ -267,16 +266,18 @@ export class VersionTable {
     this.#free[number] = free;
     this.#taken[number] = taken;
     this.#size += taken;
-    // Leaps of before may lead to what was freed since.
+    // Restored skip pointers may refer to versions that have since been freed.
     this.#freedAtMain = this.#newestMain;
   }
 
-  /** The blocks before `end` that are not restored are vacant. */
+  /** Marks all unrestored blocks before `end` as released. */
   restoreVacant(end: number): void {
     for (let number = this.#words.length; number < end; number++) this.#vacate(number);
   }
 
-  /** Opens the next block with a free id, which it returns; a new one when there is none. */
+  /**
+   * Switches to the next block with a free id, allocating one if necessary, and returns that id.
+   */
   #openAnother(): number {
     if (this.#size < this.capacity) {
       do this.#open = (this.#open + 1) % this.#words.length;
@@ -285,7 +286,7 @@ export class VersionTable {
     return this.#free[this.#open]!;
   }
 
-  /** Makes a block whose ids are all free, the lowest first. Returns its number. */
+  /** Allocates a block with all ids free, lowest first, and returns its number. */
   #addBlock(): number {
     const number = this.#vacant.pop() ?? this.#words.length;
     const firstId = number << blockShift;
@@ -322,14 +323,12 @@ export class VersionTable {
     this.#setLeap(id, older);
   }
 
-  /**
-   * An older version of the same key for `id` to go on with, passing over those between; or none.
-   */
+  /** Returns the older version that `id` skips to, or `none` if its pointer is unset or stale. */
   #leap(id: number): number {
     const to = this.#leapOf(id);
     if (to === none) return none;
-    // Compaction frees the old end of a chain: such an id says 0, or a newer revision when it was
-    // taken again.
+    // Compaction may have freed the target, whose revision is then 0, or newer if the id was
+    // reused.
     const main = this.main(to);
     return main > 0 && main < this.main(id) ? to : none;
   }
@@ -339,7 +338,7 @@ export class VersionTable {
     if (older !== none) {
       const olderMain = this.main(older);
       if (!isPost(rankOf(olderMain))) {
-        // The target of the previous version's leap still exists, unless something was freed since.
+        // The previous version's pointer is still valid unless an id was freed after it was set.
         const isKept = olderMain > this.#freedAtMain;
         to = isKept ? this.#leapOf(older) : this.#leap(older);
       }
@@ -358,7 +357,7 @@ function isPost(rank: number): boolean {
   return (rank & postMask) === 0;
 }
 
-/** A number that looks drawn at random: MurmurHash3's last step, of a revision's lower 32 bits. */
+/** Returns a pseudorandom rank: the MurmurHash3 finalizer of the revision's low 32 bits. */
 function rankOf(main: number): number {
   let bits = main | 0;
   bits = Math.imul(bits ^ (bits >>> 16), 0x85ebca6b);

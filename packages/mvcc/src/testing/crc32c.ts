@@ -1,7 +1,4 @@
-/**
- * CRC-32C from its polynomial: slow, obvious, and independent of the library that production
- * injects.
- */
+/** A simple CRC-32C implementation for tests, independent of the one used in production. */
 
 const polynomial = 0x82f63b78;
 
@@ -11,7 +8,7 @@ const table = Uint32Array.from({ length: 256 }, (_, byte) => {
   return crc;
 });
 
-/** Continues from `seed`, 0 to begin. */
+/** Returns the CRC-32C of `bytes`, continuing from `seed` (initially 0). */
 export function crc32c(bytes: Uint8Array, seed: number): number {
   let crc = ~seed;
   for (const byte of bytes) crc = table[(crc ^ byte) & 0xff]! ^ (crc >>> 8);

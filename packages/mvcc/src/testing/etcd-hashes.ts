@@ -1,14 +1,14 @@
 /**
- * A history, and the figures a real etcd (3.5.30, restarted after each compaction so that it gives
- * no cached figure) answered to HashKV at every revision that could still be read.
+ * A history and the HashKV values that etcd 3.5.30 returned for every readable revision. etcd was
+ * restarted after each compaction to avoid cached hashes.
  *
  * | line | meaning |
  * |---|---|
- * | `write R OP…` | one transaction that leads to revision R; `put:KEY:VALUE:LEASE` or `del:KEY:END`, keys in hex |
- * | `compact R` | compaction to R, finished |
- * | `hash R H…` | the hash at revision R, R + 1, … up to the current one |
+ * | `write R OP…` | a transaction that ends at revision R; `put:KEY:VALUE:LEASE` or `del:KEY:END`, keys in hex |
+ * | `compact R` | a completed compaction to R |
+ * | `hash R H…` | the hashes at revisions R, R + 1, … up to the current one |
  *
- * A line that ends in a backslash goes on in the next.
+ * A trailing backslash continues a line.
  */
 export const etcdHashes: string = String.raw`
 write 2 del:62: put:61:v:0

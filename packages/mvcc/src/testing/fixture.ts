@@ -1,4 +1,4 @@
-/** A store over a backend in memory, for tests. */
+/** A test fixture with a store on an in-memory backend. */
 import { type Backend, MemoryBackendFactory } from '@quorate/backend';
 import {
   type CrashPointName,
@@ -46,10 +46,7 @@ export class Fixture {
     await this.backend.commit().durable;
   }
 
-  /**
-   * Opens a store on what the backend holds, staged rows included; `known` has all of it, or the
-   * rows up to some revision.
-   */
+  /** Opens a store on the backend, including staged rows. `known` is a prebuilt or saved index. */
   async reopen(known?: IndexRestore | WrittenIndex): Promise<Store> {
     const options: StoreOptions = {
       backend: this.backend,
@@ -68,8 +65,8 @@ export class Fixture {
   }
 
   /**
-   * The process dies; what was not committed is lost; the store opens again. `written` finds an
-   * index that was written down before.
+   * Simulates a crash that loses uncommitted rows, then reopens the store. `written` supplies a
+   * previously saved index.
    */
   async crash(written?: () => WrittenIndex | undefined): Promise<Store> {
     this.clock.forget();
@@ -79,7 +76,7 @@ export class Fixture {
     return this.reopen(written());
   }
 
-  /** The store sees the rows while the backend is opened. */
+  /** Reopens the store as at startup, building the index while the backend opens. */
   async openAsAtStart(): Promise<Store> {
     const indexRestore = new IndexRestore(crc32c);
     this.backend = await this.#disk.open('db', { visitor: indexRestore });
@@ -100,7 +97,7 @@ export class Fixture {
     return count;
   }
 
-  /** Values of a range, `key=value`. */
+  /** Returns the pairs in a range as `key=value` strings. */
   values(key: Key, end: Key = '', revision = 0, txn: ReadTxn = this.store.read()): string[] {
     return decode(txn.range(key, end, { revision }).rows).map((kv) => `${kv.key.toString('latin1')}=${kv.value}`);
   }
@@ -110,7 +107,7 @@ export function decode(rows: readonly Buffer[]): KeyValue[] {
   return rows.map((row) => KeyValue.decode(row));
 }
 
-/** Rows in a form that compares fast. */
+/** Joins rows into a string for fast comparison. */
 export function text(rows: readonly Buffer[]): string {
   return rows.map((row) => row.toString('latin1')).join('|');
 }

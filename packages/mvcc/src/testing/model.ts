@@ -32,7 +32,7 @@ export class Model {
     return copy;
   }
 
-  /** Returns per write the number of keys written or deleted. */
+  /** Applies writes as one transaction and returns the number of keys that each one affected. */
   write(writes: readonly ModelWrite[]): number[] {
     const main = this.current + 1;
     let sub = 0;
@@ -62,14 +62,14 @@ export class Model {
     return this.versions.findLast((v) => v.key === key && v.main <= at);
   }
 
-  /** Living keys of a range, in order. */
+  /** Returns the live keys of a range in order. */
   alive(key: Key, end: Key, at: number): ModelVersion[] {
     const inRange = (k: Key): boolean => (end === '' ? k === key : k >= key && (end === '\0' || k < end));
     const keys = [...new Set(this.versions.map((v) => v.key))].filter(inRange).sort((a, b) => (a < b ? -1 : 1));
     return keys.map((k) => this.newest(k, at)).filter((v): v is ModelVersion => v !== undefined && !v.tombstone);
   }
 
-  /** Versions that remain when compaction is through, in order of time. */
+  /** Returns the versions that survive compaction, in revision order. */
   retained(): ModelVersion[] {
     return this.versions.filter((v) => {
       if (v.main > this.compacted) return true;

@@ -1,6 +1,6 @@
 /**
- * Reads the events of past revisions from the store, for watchers that are behind. A revision is
- * split only when it alone is more than a slice.
+ * Reads the events of past revisions for unsynced watchers. A revision is only split if it alone
+ * exceeds a slice.
  */
 import { readKeyValueKey } from '@quorate/proto';
 import type { Revision } from '../revision.ts';
@@ -9,8 +9,8 @@ import { type ChunkSize, encodeDeleted, type RowStore, type ScanLimits } from '.
 import type { Change, PastChanges } from '../types.ts';
 
 /**
- * Changes of the revisions from `from` up to and with `through`, about as many as `limits` says.
- * Compaction must not have passed `from`.
+ * Reads the changes of revisions `from` to `through` inclusive, approximately within `limits`.
+ * `from` must not be compacted.
  */
 export function readChanges(
   rows: RowStore,
@@ -19,7 +19,7 @@ export function readChanges(
 ): PastChanges {
   const { changes, isFull } = readChunk(rows, { from, sub: 0, through }, limits);
   if (!isFull) return { changes, through, rest: undefined };
-  // The last revision seen may go on behind the chunk.
+  // The last revision may continue beyond this chunk.
   const { modRevision, sub } = changes.at(-1)!;
   if (changes[0]!.modRevision === modRevision) return { changes, through: modRevision, rest: sub + 1 };
   return {
@@ -29,7 +29,7 @@ export function readChanges(
   };
 }
 
-/** The changes of one revision from `sub` on, about as many as `limits` says. */
+/** Reads the changes of one revision from `sub` on, approximately within `limits`. */
 export function readRest(rows: RowStore, place: Revision, limits: ScanLimits): PastChanges {
   const { main, sub } = place;
   const { changes, isFull } = readChunk(rows, { from: main, sub, through: main }, limits);

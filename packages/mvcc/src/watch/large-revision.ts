@@ -1,7 +1,7 @@
 /**
- * Gathers the events of one revision that has too many for one turn, for its watchers. Their
- * clients are promised whole revisions, so the events are gathered over many turns, and then given
- * to one watcher in a turn: each response may be of many megabytes.
+ * Collects the events of a revision that is too large for one event loop iteration. Clients are
+ * guaranteed complete revisions, so the events are collected over several iterations and then sent
+ * to one watcher per iteration, since each response can be many megabytes.
  */
 import type { Key } from '@quorate/base';
 import { unbounded } from '../index/interval-tree.ts';
@@ -11,11 +11,13 @@ import { WatcherGroup } from './watcher-group.ts';
 
 export class LargeRevision {
   readonly revision: number;
-  /** Where its changes go on; undefined when all are gathered. */
+  /** The sub revision to read next, or undefined once all changes are collected. */
   rest: number | undefined;
-  /** The watchers that it is gathered for. Later ones read it themselves. */
+  /**
+   * The watchers that events are collected for. Watchers added later read the revision separately.
+   */
   readonly watchers: WatcherGroup<Watcher> = new WatcherGroup();
-  /** Those of them that events wait for. */
+  /** The watchers that have pending events. */
   readonly touched: Watcher[] = [];
 
   constructor(revision: number, watchers: Iterable<Watcher>) {
@@ -24,13 +26,13 @@ export class LargeRevision {
   }
 }
 
-/** Lowest and highest key of some changes. */
+/** The lowest and highest key in a set of changes. */
 export interface KeySpan {
   readonly low: Key;
   readonly high: Key;
 }
 
-/** The range of keys of `changes`, at least one. */
+/** Returns the key span of `changes`, which must not be empty. */
 export function spanOf(changes: readonly Change[]): KeySpan {
   let low = changes[0]!.key;
   let high = low;

@@ -1,10 +1,10 @@
 /**
- * Metrics of the time it took to give watchers their events, under etcd's names. It is measured for
- * all watchers of a transaction, or of a stretch of history, at once: there is one loop for all.
+ * Watch delivery latency metrics, with etcd's names. Each observation covers all watchers of a
+ * transaction or of a batch of history, because one loop serves them all.
  */
 import { type Clock, exponentialBuckets, type Histogram, type Meter } from '@quorate/base';
 
-/** From 1 ms to 8 s, as etcd has them. */
+/** etcd's histogram buckets, from 1 ms to 8 s. */
 export const sendLoopBuckets: readonly number[] = exponentialBuckets(0.001, 2, 14);
 
 export class SendTimes {

@@ -1,12 +1,12 @@
 /**
- * Encodes changes as watch events, once for all watchers. However many watchers want an event it is
- * encoded at most twice, once as it is and once with the key's previous record; and watchers that
- * get nothing else share the list with it, so that the encoder of responses can notice.
+ * Encodes changes as watch events shared by all watchers. An event is encoded at most twice, with
+ * and without the previous record. Watchers that receive only that event share one list, so the
+ * response encoder can reuse its output.
  */
 import { EventEventType, encodeEvent, readKeyValueCreateRevision } from '@quorate/proto';
 import type { Change } from '../types.ts';
 
-/** One change on its way to watchers. */
+/** A change to be delivered to watchers. */
 export class WatchEvent {
   readonly change: Change;
   readonly #previous: () => Buffer | undefined;
@@ -14,15 +14,14 @@ export class WatchEvent {
   #withPrevious: readonly Buffer[] | undefined;
 
   /**
-   * `previous` looks up the key's record before the change; it is called at most once, when a
-   * watcher wants it.
+   * `previous` looks up the key's record before the change. It is called lazily and at most once.
    */
   constructor(change: Change, previous: () => Buffer | undefined) {
     this.change = change;
     this.#previous = previous;
   }
 
-  /** The encoded mvccpb.Event, alone in a list that is the same each time. */
+  /** Returns the encoded mvccpb.Event in a cached single-element list. */
   alone(withPrevious: boolean): readonly Buffer[] {
     const { type, record } = this.change;
     const number = type === 'put' ? EventEventType.PUT : EventEventType.DELETE;
@@ -35,8 +34,8 @@ export class WatchEvent {
   }
 
   /**
-   * A key that one transaction deletes and puts again has a record from before, but it is not this
-   * key's life any more.
+   * Returns whether the change creates the key. A key deleted and recreated in one transaction has
+   * an earlier record, but it belongs to the previous generation.
    */
   #isCreation(): boolean {
     const { type, record, modRevision } = this.change;

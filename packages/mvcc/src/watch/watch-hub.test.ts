@@ -14,7 +14,7 @@ interface Given {
   readonly compactRevision: number;
 }
 
-/** A stream that remembers what it was given, and is full whenever `takes` says so. */
+/** A stream that records what it receives and reports backpressure according to `takes`. */
 class Recorder implements WatchSink {
   readonly given = new Map<Watcher, Given[]>();
   readonly compactedAt = new Map<Watcher, number>();
@@ -53,7 +53,7 @@ class Recorder implements WatchSink {
     this.onProgress(revision);
   }
 
-  /** `revision:key` of every event, with a minus for deletes; batches apart. */
+  /** Formats each event as `revision:key`, with a minus sign for deletes, grouped by batch. */
   lines(watcher: Watcher): string[] {
     return this.given.get(watcher)!.map(({ events }) => events.map(lineOf).join(' '));
   }
@@ -86,7 +86,7 @@ function record(): Recorder {
 }
 
 describe('a synced watcher', () => {
-  test('is given events at once, those of a revision together', () => {
+  test('receives events immediately, batched by revision', () => {
     const sink = record();
     const watcher = sink.watch({ key: 'a', end: 'c' });
     const txn = fixture.store.write();
@@ -98,7 +98,7 @@ describe('a synced watcher', () => {
     expect(sink.lines(watcher)).toEqual(['2:a 2:b', '3:-a']);
   });
 
-  test('is given a revision larger than a slice whole, a little later; others hear nothing of it', () => {
+  test('receives a revision larger than a slice in one delayed batch, without affecting other watchers', () => {
     const sink = record();
     const all = sink.watch({ key: 'a', end: 'z', prevKv: true });
     const one = sink.watch({ key: 'c' });
@@ -120,7 +120,7 @@ describe('a synced watcher', () => {
     expect([all.place, one.place]).toEqual(['synced', 'synced']);
   });
 
-  test('is spared what its filters exclude', () => {
+  test('does not receive filtered events', () => {
     const sink = record();
     const puts = sink.watch({ key: 'a', noDelete: true });
     const deletes = sink.watch({ key: 'a', noPut: true });
@@ -143,7 +143,7 @@ describe('a synced watcher', () => {
     expect(lists[0]).toBe(lists[1]);
   });
 
-  test('hears of the future when it comes', () => {
+  test('with a future start revision receives events once it is reached', () => {
     const sink = record();
     const watcher = sink.watch({ key: 'a', startRevision: 4 });
     for (let i = 0; i < 3; i++) fixture.put('a');
@@ -152,8 +152,8 @@ describe('a synced watcher', () => {
   });
 });
 
-describe('a watcher of the past', () => {
-  test('gets what happened since, and goes on', () => {
+describe('a watcher with a past start revision', () => {
+  test('catches up and then receives new events', () => {
     for (let i = 0; i < 10; i++) fixture.put('a');
     const sink = record();
     const watcher = sink.watch({ key: 'a', startRevision: 3 });
@@ -166,7 +166,7 @@ describe('a watcher of the past', () => {
     expect(hub.slowCount).toBe(0);
   });
 
-  test('gets a revision whole that is larger than any slice', () => {
+  test('receives a revision larger than a slice in one batch', () => {
     const txn = fixture.store.write();
     for (let i = 0; i < 50; i++) txn.put(`k${i}`, Buffer.alloc(50), 0n);
     txn.end();
@@ -195,7 +195,7 @@ describe('a watcher of the past', () => {
     expect(sink.given.get(after)![0]!.events[0]!.prevKv).toBeUndefined();
   });
 
-  test('gets no previous record with a key that its transaction deleted and put again', () => {
+  test('gets no previous record for a key deleted and recreated in one transaction', () => {
     fixture.put('a');
     const sink = record();
     const watcher = sink.watch({ key: 'a', prevKv: true });
@@ -207,7 +207,7 @@ describe('a watcher of the past', () => {
     expect([deleted!.prevKv?.modRevision, put!.prevKv]).toEqual([2, undefined]);
   });
 
-  test('is told when compaction has passed its start', () => {
+  test('is notified if its start revision is compacted', () => {
     for (let i = 0; i < 5; i++) fixture.put('a');
     fixture.store.compact(4);
     const sink = record();
@@ -221,7 +221,7 @@ describe('a watcher of the past', () => {
 });
 
 describe('a stream', () => {
-  test('chooses ids that are free, from 0 on, and lets clients choose', () => {
+  test('assigns free ids from 0 and accepts client-chosen ids', () => {
     const { stream } = record();
     const ids = [0n, 1n, 0n, 0n, -5n].map((id) => stream.watch({ id, key: 'a', startRevision: 0 }));
     expect(ids.map((watcher) => (watcher as Watcher).id)).toEqual([0n, 1n, 2n, 3n, -5n]);
@@ -236,11 +236,11 @@ describe('a stream', () => {
     { options: { key: 'b', startRevision: -1 }, refusal: 'compacted' },
     { options: { key: 'b', end: 'a', startRevision: -1 }, refusal: 'compacted' },
     { options: { key: 'b', startRevision: -(2 ** 53 - 1) }, refusal: 'compacted' },
-  ])('refuses $options as $refusal', ({ options, refusal }) => {
+  ])('rejects $options with $refusal', ({ options, refusal }) => {
     expect(record().stream.watch({ id: 0n, startRevision: 0, ...options })).toBe(refusal);
   });
 
-  test('that is full is given nothing until it resumes, then everything', () => {
+  test('receives nothing while blocked and catches up after resuming', () => {
     const full = record();
     full.takes = () => false;
     const slow = full.watch({ key: 'a' });
@@ -256,7 +256,7 @@ describe('a stream', () => {
     expect(full.lines(slow).join(' ')).toBe('2:a 3:a 4:a 5:a 6:a 7:a');
   });
 
-  test('counts with those behind among who still needs history', () => {
+  test('counts toward the oldest needed revision while blocked, like unsynced watchers', () => {
     const full = record();
     expect(hub.oldestMissed()).toBe(undefined);
     full.takes = () => false;
@@ -273,7 +273,7 @@ describe('a stream', () => {
     expect(hub.oldestMissed()).toBe(undefined);
   });
 
-  test('that is full while compaction passes is told so', () => {
+  test('is notified if it is compacted while blocked', () => {
     const full = record();
     full.takes = () => false;
     const slow = full.watch({ key: 'a' });
@@ -303,7 +303,7 @@ describe('a stream', () => {
 });
 
 describe('progress', () => {
-  test('is told at once when everything was given, and never without watchers', () => {
+  test('is sent immediately when all watchers are synced, and never without watchers', () => {
     const sink = record();
     sink.stream.requestProgress();
     fixture.put('b');
@@ -313,7 +313,7 @@ describe('progress', () => {
     expect(sink.progressed).toEqual([2]);
   });
 
-  test('waits for the watchers that are behind, for a full stream and for the future', () => {
+  test('waits for unsynced watchers, a blocked stream and future start revisions', () => {
     for (let i = 0; i < 9; i++) fixture.put('a');
     const sink = record();
     const past = sink.watch({ key: 'a', startRevision: 2 });
@@ -335,7 +335,7 @@ describe('progress', () => {
   });
 });
 
-test('metrics tell of streams, watchers, who is behind, what was given and what nobody reads', () => {
+test('metrics report streams, watchers, slow watchers, and sent and pending events', () => {
   const gauges = new Map<string, () => number>();
   let given = 0;
   const meter: Meter = {
@@ -367,7 +367,7 @@ test('metrics tell of streams, watchers, who is behind, what was given and what 
   expect(figures()).toMatchObject({ watch_stream: 1, watcher: 1, slow_watcher: 0, pending_events: 0 });
 });
 
-test('giving events is timed for all watchers of a transaction at once, and for what was missed', () => {
+test('times delivery once per transaction and once per catch-up batch', () => {
   const times = new Map<string, number[]>();
   const meter: Meter = {
     ...silentMeter,
@@ -392,7 +392,7 @@ test('giving events is timed for all watchers of a transaction at once, and for 
   expect(Object.fromEntries(times)).toEqual({ seconds: [0.024, 0.006], per_event_seconds: [0.006, 0.006] });
 });
 
-test('progress never passes what a watcher still had to see when compaction ended it', () => {
+test('progress never skips events that a compacted watcher missed', () => {
   for (let i = 0; i < 5; i++) fixture.put('a');
   fixture.store.compact(4);
   const told: string[] = [];
@@ -409,7 +409,7 @@ test('progress never passes what a watcher still had to see when compaction ende
   expect(told).toEqual(['compacted 4', 'progress 6']);
 });
 
-test('an error while history is read ends the process', () => {
+test('an error while reading history is fatal', () => {
   fixture.put('a');
   record().watch({ key: 'a', startRevision: 1 });
   fixture.store.close();
@@ -417,7 +417,7 @@ test('an error while history is read ends the process', () => {
   expect(fixture.fatals).toHaveLength(1);
 });
 
-// ---- everything at once, against a list of what happened
+// ---- randomized test against a recorded history
 
 const anyKey = fc.constantFrom('a', 'b', 'c', 'd');
 const anyRange = fc.tuple(anyKey, fc.constantFrom('', 'c', 'e', '\0'));
@@ -463,7 +463,7 @@ class World {
   readonly cancelled = new Set<Watcher>();
 
   constructor() {
-    // The changes must be complete before watchers get them.
+    // Record the changes before watchers receive them.
     hub.detach();
     this.#observe();
     hub.attach(fixture.store);
@@ -522,7 +522,7 @@ class World {
         .filter(({ modRevision }) => modRevision <= upTo)
         .map(({ type, key, modRevision }) => `${modRevision}:${type === 'delete' ? '-' : ''}${key}`),
     );
-    // Nothing is cancelled that could still be read.
+    // A watcher is only canceled if its next revision is compacted.
     if (compactedAt !== undefined) expect(Math.max(last + 1, from)).toBeLessThanOrEqual(compactedAt);
     let before = 0;
     for (const batch of batches) {
@@ -540,7 +540,7 @@ class World {
       (change) => change.key === key.toString('latin1') && change.modRevision < modRevision,
     );
     const isCreation = type === EventEventType.PUT && createRevision === modRevision;
-    // What is compacted may have been read before.
+    // Compacted events may have been read before the compaction.
     if (prevKv === undefined && modRevision - 1 < compactRevision) return;
     const isWanted = this.asked.get(watcher)!.prevKv && !isCreation;
     expect(prevKv?.modRevision).toBe(isWanted && earlier?.type === 'put' ? earlier.modRevision : undefined);
@@ -553,8 +553,8 @@ class World {
   #write(writes: readonly (readonly [readonly [Key, Key], boolean])[]): void {
     const txn = fixture.store.write();
     for (const [[key, end], isPut] of writes) {
-      // Requests cannot change a key twice in one revision: compaction would keep the last change
-      // only.
+      // Requests cannot change a key twice in one revision; compaction would keep only the last
+      // change.
       const again = txn.changes.some((change) => change.key === key || (!isPut && end !== ''));
       if (again) continue;
       if (isPut) txn.put(key, Buffer.from('value'), 0n);
@@ -592,7 +592,7 @@ class World {
     this.cancelled.add(watcher);
   }
 
-  /** The store is replaced by one that is `ahead` revisions ahead, as by a snapshot. */
+  /** Replace the store with one that is `ahead` revisions newer, as a snapshot would. */
   async #swap(ahead: number): Promise<void> {
     hub.detach();
     for (let i = 0; i < ahead; i++) fixture.put(i % 2 === 0 ? 'a' : 'c');
@@ -603,7 +603,7 @@ class World {
   }
 }
 
-test('whatever happens, each watcher gets each of its events once, in order, revisions whole, or is told of compaction', async () => {
+test('each watcher gets every event once, in order and in complete revisions, or a compaction error', async () => {
   await fc.assert(
     fc.asyncProperty(fc.array(anyStep, { minLength: 10, maxLength: 80 }), async (steps) => {
       await begin();

@@ -1,25 +1,23 @@
 /**
- * Delivers changes to watchers, those that are slow or begin in the past included; what a client
- * is told, also of compacted revisions: `server/src/services/watch-server.ts`. The hub gets every
- * transaction inside apply and gives its events at once to the watchers that are synced; for the
- * others it reads the history from the rows, in slices, until they are.
+ * Delivers changes to watchers. Synced watchers receive each transaction's events during apply.
+ * Slow watchers and those that start in the past catch up from the stored rows, in slices.
  *
- * | place | meaning | leaves to |
+ * | state | meaning | transition |
  * |---|---|---|
- * | synced | given everything that concerns it up to the store's revision | held, when its stream is full as something happens |
- * | behind | misses something from `next` on, waits for slices | synced, when a slice reaches the store's revision |
- * | held | misses something from `next` on, its stream is full | behind, when the stream has drained |
+ * | synced | has all its events up to the store's revision | blocked, on an event while its stream is full |
+ * | unsynced | needs history from `next` on | synced, when a slice reaches the store's revision |
+ * | blocked | needs history from `next` on, but its stream is full | unsynced, when the stream drains |
  *
- * A stream accepts every event, but once it reports that it is full it gets no more: later events
- * are not kept for it, but read from the rows when it has drained. So a client that does not read
- * costs the limit of its stream and one slice, however far it falls behind; and when compaction
- * overtakes it, it gets an error, never a gap.
+ * A stream accepts every batch, but gets no more once it reports that it is full. Later events are
+ * not buffered; they are read from the rows after it drains. A client that stops reading therefore
+ * costs only its stream's limit plus one slice. If compaction overtakes it, it gets an error, never
+ * a gap.
  *
- * A transaction with more changes than a slice is not delivered inside apply either: its watchers
- * are behind from there on, and get its events over many turns.
+ * A transaction larger than a slice is not delivered during apply. Its watchers become unsynced and
+ * receive it over several event loop iterations.
  *
- * The hub outlives stores. When a snapshot of the leader takes a store's place, every watcher goes
- * on from its own next revision in the new one.
+ * The hub outlives stores. When a snapshot replaces the store, each watcher resumes from its next
+ * revision in the new one.
  */
 import { type Clock, type Counter, invariant, type Meter } from '@quorate/base';
 import type { ScanLimits } from '../row-store.ts';
@@ -31,7 +29,7 @@ import { encodedEvents, WatchEvent } from './watch-events.ts';
 import { type StreamHost, type Watcher, type WatchSink, WatchStream } from './watch-stream.ts';
 import { WatcherGroup } from './watcher-group.ts';
 
-/** Limits of one slice of catching up: some milliseconds of work. */
+/** Default limits of one catch-up slice, which takes a few milliseconds. */
 const sliceDefault: ScanLimits = { rowsMax: 1000, sizeBytes: 512 * 1024 };
 
 /** Dependencies of a hub. */
@@ -39,7 +37,7 @@ export interface WatchHubOptions {
   readonly clock: Clock;
   readonly meter: Meter;
   readonly slice?: ScanLimits | undefined;
-  /** Called when reading history met an error the process must not survive. */
+  /** Called when reading history hits a fatal error. */
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -50,7 +48,7 @@ export class WatchHub {
   readonly #synced = new WatcherGroup<Watcher>();
   readonly #behind = new WatcherGroup<Watcher>();
   readonly #held = new Set<Watcher>();
-  /** Streams whose request for progress waits for an answer. */
+  /** Streams with a pending progress request. */
   readonly #awaiting = new Set<WatchStream>();
   readonly #events: Counter;
   readonly #times: SendTimes;
@@ -63,12 +61,9 @@ export class WatchHub {
   #pendingCount = 0;
   #watcherCount = 0;
   #sliceIsDue = false;
-  /** Slices read this before anything else. */
+  /** The large revision being delivered, which takes priority over other catch-up work. */
   #large: LargeRevision | undefined;
-  /**
-   * Slices begin with the watcher that is furthest behind and with the one that is least so in
-   * turn.
-   */
+  /** Alternates the start of slices between the most and the least lagging watcher. */
   #fromFurthest = true;
 
   constructor(options: WatchHubOptions) {
@@ -92,12 +87,14 @@ export class WatchHub {
     });
   }
 
-  /** Watchers that miss something. */
+  /** Number of watchers that are not synced. */
   get slowCount(): number {
     return this.#watcherCount - this.#synced.size;
   }
 
-  /** The oldest revision that a watcher still has to be given; undefined when there is none. */
+  /**
+   * Returns the oldest revision that a lagging watcher still needs, or undefined if all are synced.
+   */
   oldestMissed(): number | undefined {
     let oldest = Number.POSITIVE_INFINITY;
     for (const watchers of [this.#behind, this.#held]) {
@@ -114,7 +111,7 @@ export class WatchHub {
     return this.#streamCount;
   }
 
-  /** Serves from `store` from now on; its revision must not be behind what watchers were given. */
+  /** Switches to `store`, whose revision must be at least the last one delivered. */
   attach(store: Store): void {
     this.detach();
     const given = this.#revision;
@@ -129,7 +126,7 @@ export class WatchHub {
     this.#wake();
   }
 
-  /** Stops reading until the next {@link attach}; watchers stay. */
+  /** Stops reading until the next {@link attach}. Watchers are kept. */
   detach(): void {
     this.#detach?.();
     this.#detach = undefined;
@@ -138,7 +135,7 @@ export class WatchHub {
     this.#large = undefined;
   }
 
-  /** A new stream, whose watchers are given to `sink`. */
+  /** Opens a stream that delivers its watchers' events to `sink`. */
   open(sink: WatchSink): WatchStream {
     this.#streamCount++;
     return new WatchStream(this.#host, sink);
@@ -165,7 +162,7 @@ export class WatchHub {
     };
   }
 
-  /** Inside apply: `changes` are those of `revision`, the store's since a moment ago. */
+  /** Handles the changes of the store's new `revision`. Called during apply. */
   #notify(revision: number, changes: readonly Change[]): void {
     this.#revision = revision;
     if (this.#synced.size > 0 && changes.length > this.#slice.rowsMax) {
@@ -188,7 +185,10 @@ export class WatchHub {
     this.#times.end();
   }
 
-  /** Lets the watchers of `revision` read it from the rows. */
+  /**
+   * Marks the watchers affected by a large `revision` as unsynced, so that they read it from the
+   * rows.
+   */
   #postpone(revision: number, changes: readonly Change[]): void {
     const span = spanOf(changes);
     for (const watcher of [...this.#synced]) {
@@ -200,8 +200,8 @@ export class WatchHub {
   }
 
   /**
-   * Adds the event of `change` to what those of its watchers are about to be given whose next is at
-   * least `from`.
+   * Adds the event for `change` to the pending list of each matching watcher whose next revision is
+   * at least `from`.
    */
   #collect(
     { group, from }: { readonly group: WatcherGroup<Watcher>; readonly from: number },
@@ -219,7 +219,7 @@ export class WatchHub {
     });
   }
 
-  /** Gives a watcher its pending events. */
+  /** Sends a watcher its pending events. */
   #give(watcher: Watcher): void {
     const { pending, stream } = watcher;
     const events = encodedEvents(pending, watcher.prevKv);
@@ -229,13 +229,13 @@ export class WatchHub {
     watcher.wasGiven = true;
     if (stream.sink.events(watcher, { revision: this.#revision, events })) return;
     stream.block();
-    // A sink may end its watchers while it is given something.
+    // The sink may have canceled the watcher during delivery.
     if (watcher.place === 'gone') return;
     stream.pendingCount += events.length;
     this.#pendingCount += events.length;
   }
 
-  /** A synced watcher misses `revision`, because its stream is full. */
+  /** Blocks a synced watcher at `revision` because its stream is full. */
   #hold(watcher: Watcher, revision: number): void {
     watcher.pending.length = 0;
     watcher.next = revision;
@@ -293,7 +293,10 @@ export class WatchHub {
     stream.pendingCount = 0;
   }
 
-  /** The store is ahead of what synced watchers were given, which is everything up to `given`. */
+  /**
+   * Marks synced watchers as unsynced after the store jumped past `given`, the last revision
+   * delivered.
+   */
   #fallBehind(given: number): void {
     for (const watcher of [...this.#synced]) {
       watcher.next = Math.max(watcher.next, given + 1);
@@ -301,7 +304,7 @@ export class WatchHub {
     }
   }
 
-  /** Makes sure that a slice follows while a watcher is behind. */
+  /** Schedules a catch-up slice if any watcher is unsynced. */
   #wake(): void {
     if (this.#sliceIsDue || this.#behind.size === 0 || this.#store === undefined) return;
     this.#sliceIsDue = true;
@@ -310,15 +313,15 @@ export class WatchHub {
       try {
         this.#catchUp();
       } catch (error) {
-        // A timer called us: there is no caller that could catch the error.
+        // This runs from a timer, so there is no caller to throw to.
         this.#options.onFatal(error);
       }
     });
   }
 
   /**
-   * One slice: reads a stretch of history and gives it to all watchers whose next revision lies in
-   * it.
+   * Runs one catch-up slice: reads a batch of history and sends it to all watchers whose next
+   * revision is in it.
    */
   #catchUp(): void {
     const store = this.#store;
@@ -343,7 +346,10 @@ export class WatchHub {
     this.#gather(this.#large, changes, rest);
   }
 
-  /** The next slice of a large revision: reads on, or gives it to the next watcher. */
+  /**
+   * Runs the next slice of a large revision, either reading more of it or sending it to the next
+   * watcher.
+   */
   #goOn(store: Store, large: LargeRevision): void {
     const { revision, rest, touched, watchers } = large;
     if (watchers.size > 0 && rest !== undefined) {
@@ -360,7 +366,9 @@ export class WatchHub {
     this.#pass([...watchers], { from: 0, through: revision });
   }
 
-  /** Events are encoded here: later that would be done for all of them at once. */
+  /**
+   * Collects part of a large revision. Events are encoded now, to avoid one long pause at delivery.
+   */
   #gather(large: LargeRevision, changes: readonly Change[], rest: number | undefined): void {
     large.rest = rest;
     const group = { group: large.watchers, from: 0 };
@@ -370,14 +378,14 @@ export class WatchHub {
   #cancelCompacted(compactRevision: number): void {
     for (const watcher of this.#behind) {
       if (watcher.next >= compactRevision) continue;
-      // Called first: without the watcher its stream may be current, and progress must not be
-      // answered before.
+      // Notify before removing the watcher. Removal may make the stream current, and a progress
+      // response must not precede the compaction error.
       watcher.stream.sink.compacted(watcher, compactRevision);
       watcher.stream.remove(watcher);
     }
   }
 
-  /** Where the next slice begins; undefined when no watcher is behind. */
+  /** Returns the first revision of the next slice, or undefined if no watcher is unsynced. */
   #sliceStart(): number | undefined {
     let furthest = Number.POSITIVE_INFINITY;
     let nearest = 0;
@@ -397,7 +405,7 @@ export class WatchHub {
     this.#pass(this.#behind, { from, through });
   }
 
-  /** Gives watchers their pending events, which are all up to `through`. */
+  /** Sends unsynced watchers their pending events, which are complete up to `through`. */
   #giveBehind(watchers: readonly Watcher[], through: number): void {
     this.#times.begin();
     for (const watcher of watchers) {
@@ -413,7 +421,7 @@ export class WatchHub {
     this.#times.end();
   }
 
-  /** Watchers without events in a stretch have passed it as well. */
+  /** Advances watchers past a batch of history, including those that had no events in it. */
   #pass(watchers: Iterable<Watcher>, { from, through }: { from: number; through: number }): void {
     for (const watcher of watchers) {
       if (watcher.next >= from && watcher.next <= through) watcher.next = through + 1;

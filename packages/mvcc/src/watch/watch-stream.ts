@@ -1,6 +1,6 @@
 /**
- * The watchers of one stream: their ids, creating, cancelling, progress. `watch-hub.ts` decides
- * which events they get, and when.
+ * The watchers of one stream: id assignment, creation, cancellation and progress requests. WatchHub
+ * delivers their events.
  */
 import { invariant, type Key } from '@quorate/base';
 import { unbounded } from '../index/interval-tree.ts';
@@ -8,50 +8,48 @@ import type { WatchEvent } from './watch-events.ts';
 
 /** The keys and options of a watcher. */
 export interface WatchOptions {
-  /** 0n lets the stream choose. */
+  /** The watch id, or 0n to have the stream assign one. */
   readonly id: bigint;
   readonly key: Key;
-  /** Absent or empty: just `key`; `'\0'`: no upper bound. */
+  /** Range end. Absent or empty watches only `key`, and `'\0'` means no upper bound. */
   readonly end?: Key | undefined;
-  /** First revision whose events are wanted; 0 means the next one. */
+  /** First revision to deliver, or 0 for the next one. */
   readonly startRevision: number;
   readonly noPut?: boolean | undefined;
   readonly noDelete?: boolean | undefined;
-  /** Events carry the key's previous record, as far as compaction has left it. */
+  /** Include the key's previous record in events, unless it has been compacted. */
   readonly prevKv?: boolean | undefined;
 }
 
-/** Why a watcher cannot be. */
+/** The reason that a watcher could not be created. */
 export type WatchRefusal = 'emptyRange' | 'duplicateId' | 'compacted';
 
-/** Events delivered at once: whole revisions, in order. */
+/** A batch of events, in order and covering complete revisions. */
 export interface WatchBatch {
   /** The store's revision at the time of delivery; not below that of any event. */
   readonly revision: number;
-  /** Encoded events. Watchers that are given the very same may share the list. */
+  /** Encoded events. Watchers that receive identical events may share the list. */
   readonly events: readonly Buffer[];
 }
 
-/** Where a stream's answers go. Whatever is given is taken, in order. */
+/** Receives a stream's responses. It must accept all of them, in order. */
 export interface WatchSink {
-  /** False: taken, but give no more events before {@link WatchStream.resume}. */
+  /** Accepts a batch. Returns false to block further events until {@link WatchStream.resume}. */
   events(watcher: Watcher, batch: WatchBatch): boolean;
-  /** Compaction has passed what the watcher still had to see; it is gone. */
+  /** Reports that the watcher is canceled because events that it needed were compacted. */
   compacted(watcher: Watcher, compactRevision: number): void;
-  /**
-   * Answers a request for progress: all events of all watchers up to `revision` have been given.
-   */
+  /** Responds to a progress request: all watchers have received their events up to `revision`. */
   progress(revision: number): void;
 }
 
 /**
- * Where a watcher stands. `synced`: it has been given everything and hears of changes as they
- * happen; `behind`: it will be read the history from `next` on; `held`: as behind, but its stream
- * takes nothing at the moment.
+ * The state of a watcher. `synced`: it is caught up and receives changes as they happen.
+ * `unsynced`: it is catching up from `next`. `blocked`: it is unsynced and its stream is full.
+ * `canceled`: it was removed.
  */
 export type WatcherPlace = 'synced' | 'behind' | 'held' | 'gone';
 
-/** One watch. */
+/** A single watch on a key or range. */
 export class Watcher {
   readonly id: bigint;
   readonly key: Key;
@@ -61,12 +59,9 @@ export class Watcher {
   readonly #noPut: boolean;
   readonly #noDelete: boolean;
   place: WatcherPlace = 'synced';
-  /**
-   * First revision it has not been given. Of a synced watcher: nothing below concerns it, more may
-   * have passed.
-   */
+  /** The first revision not yet delivered. For a synced watcher, this is only a lower bound. */
   next: number;
-  /** Whether it got events since this was last set to false. */
+  /** Whether the watcher has received events since this flag was last cleared. */
   wasGiven = false;
   /** Events collected for the next delivery. */
   readonly pending: WatchEvent[] = [];
@@ -84,49 +79,46 @@ export class Watcher {
     this.next = next;
   }
 
-  /**
-   * Whether it was given everything up to the store's `revision`, and that is not before the one it
-   * waits for.
-   */
+  /** Returns whether the watcher is synced and the store's `revision` has reached its start. */
   isCurrent(revision: number): boolean {
     return this.place === 'synced' && this.next <= revision + 1;
   }
 
-  /** Whether its filters let the event through. */
+  /** Returns whether the watcher's filters allow this event type. */
   wants(type: 'put' | 'delete'): boolean {
     return type === 'put' ? !this.#noPut : !this.#noDelete;
   }
 }
 
-/** The hub as a stream sees it. */
+/** The hub operations that a stream uses. */
 export interface StreamHost {
   readonly revision: number;
-  /** A new watcher is to be placed. */
+  /** Registers a new watcher. */
   enter(watcher: Watcher): void;
-  /** A watcher is to be forgotten. */
+  /** Unregisters a watcher. */
   leave(watcher: Watcher): void;
-  /** The stream takes events again: its held watchers may catch up. */
+  /** Lets the blocked watchers of a resumed stream catch up. */
   release(stream: WatchStream): void;
-  /** A request for progress came, or may be answered by now. */
+  /** Registers a progress request and responds to it as soon as possible. */
   progressWanted(stream: WatchStream): void;
   streamClosed(stream: WatchStream): void;
 }
 
-/** The watchers of one client's stream, under ids of their own. */
+/** The watchers of one client stream, with ids scoped to that stream. */
 export class WatchStream {
   readonly sink: WatchSink;
   readonly #host: StreamHost;
   readonly #watchers = new Map<bigint, Watcher>();
   #nextId = 0n;
-  /** No revision before this one can be answered to a request for progress. */
+  /** Earliest revision at which a progress request can be fulfilled. */
   #currentFrom = 0;
   #closed = false;
   #blocked = false;
-  /** Watchers that are not synced. */
+  /** Number of watchers that are not synced. */
   behindCount = 0;
-  /** Events of the delivery that filled it, until it takes events again. */
+  /** Number of events in the batch that blocked the stream. Cleared when it resumes. */
   pendingCount = 0;
-  /** Watchers that missed something while the stream was blocked. */
+  /** Watchers that missed events while the stream was blocked. */
   readonly held: Set<Watcher> = new Set();
 
   constructor(host: StreamHost, sink: WatchSink) {
@@ -143,14 +135,14 @@ export class WatchStream {
     return this.#watchers.size;
   }
 
-  /** The sink takes no events at the moment. */
+  /** Whether the sink is applying backpressure. */
   get blocked(): boolean {
     return this.#blocked;
   }
 
   /**
-   * Begins to watch. Nothing is given to the sink before the caller's turn is over, or the caller
-   * writes.
+   * Creates a watcher. No events are delivered until the caller yields to the event loop or writes
+   * to the store.
    */
   watch(options: WatchOptions): Watcher | WatchRefusal {
     invariant(!this.#closed, 'watch on a closed stream');
@@ -165,14 +157,12 @@ export class WatchStream {
     return watcher;
   }
 
-  /** The watcher of an id. */
+  /** Returns the watcher with the given id. */
   find(id: bigint): Watcher | undefined {
     return this.#watchers.get(id);
   }
 
-  /**
-   * Ends a watcher: it is given nothing more, and its id is free. Fine when it has ended before.
-   */
+  /** Cancels a watcher and frees its id. Idempotent. */
   remove(watcher: Watcher): void {
     if (watcher.place === 'gone') return;
     this.#watchers.delete(watcher.id);
@@ -181,39 +171,36 @@ export class WatchStream {
   }
 
   /**
-   * Asks for {@link WatchSink.progress} as soon as every watcher has been given everything up to
-   * the store's revision, maybe at once. Without watchers there is no answer.
+   * Requests a call to {@link WatchSink.progress} once every watcher has caught up, which may be
+   * immediately. A stream without watchers gets no response.
    */
   requestProgress(): void {
     this.#host.progressWanted(this);
   }
 
-  /**
-   * Whether every watcher has been given everything there is, and none waits for a revision to
-   * come.
-   */
+  /** Returns whether every watcher is synced and none has a future start revision. */
   isCurrent(): boolean {
     if (this.behindCount > 0 || this.revision < this.#currentFrom) return false;
     for (const { next } of this.#watchers.values()) {
-      // Remembered, so that not every revision on the way has to look through all watchers again.
+      // Cache the bound to avoid rescanning all watchers at every revision until then.
       if (next > this.revision + 1) this.#currentFrom = Math.max(this.#currentFrom, next - 1);
     }
     return this.revision >= this.#currentFrom;
   }
 
-  /** The sink takes no events before {@link resume}. */
+  /** Stops event delivery until {@link resume}. */
   block(): void {
     this.#blocked = true;
   }
 
-  /** The sink takes events again. */
+  /** Resumes event delivery. */
   resume(): void {
     if (!this.#blocked || this.#closed) return;
     this.#blocked = false;
     this.#host.release(this);
   }
 
-  /** Ends all watchers. Idempotent. */
+  /** Cancels all watchers. Idempotent. */
   close(): void {
     if (this.#closed) return;
     this.#closed = true;

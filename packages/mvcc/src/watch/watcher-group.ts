@@ -1,19 +1,19 @@
 /**
- * Finds the watchers of a key that changed: single keys in a map, ranges in an interval tree, with
- * all watchers of one key or one range together, so that a thousand clients with the same prefix
- * are one interval.
+ * Finds the watchers of a changed key, using a map for single keys and an interval tree for ranges.
+ * Watchers of the same key or range are grouped, so a thousand watchers of one prefix are a single
+ * interval.
  */
 import { type Key, KeyMap } from '@quorate/base';
 import { IntervalTree } from '../index/interval-tree.ts';
 
-/** A member of a group. */
+/** The key or range that a watcher watches. */
 export interface Watching {
   readonly key: Key;
-  /** Where the range ends, `unbounded` for never; undefined: just the key. */
+  /** Exclusive range end, `unbounded` for no upper bound, or undefined for a single key. */
   readonly end: Key | undefined;
 }
 
-/** A set of watchers that can be asked who watches a key. */
+/** A set of watchers, indexed by the keys they watch. */
 export class WatcherGroup<W extends Watching> {
   readonly #keys = new KeyMap<Set<W>>();
   readonly #ranges = new IntervalTree<Set<W>>();
@@ -23,7 +23,7 @@ export class WatcherGroup<W extends Watching> {
     return this.#all.size;
   }
 
-  /** All of them, in the order they came in. The group may change while they are visited. */
+  /** Iterates over the watchers in insertion order. The group may change during iteration. */
   [Symbol.iterator](): IterableIterator<W> {
     return this.#all.values();
   }
@@ -47,7 +47,7 @@ export class WatcherGroup<W extends Watching> {
     else this.#ranges.remove(key, end);
   }
 
-  /** Calls `visit` for each watcher of `key`. The group must not change meanwhile. */
+  /** Calls `visit` for each watcher of `key`. `visit` must not modify the group. */
   match(key: Key, visit: (watcher: W) => void): void {
     const exact = this.#keys.get(key);
     if (exact !== undefined) for (const watcher of exact) visit(watcher);
