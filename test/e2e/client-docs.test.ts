@@ -30,7 +30,9 @@ function examplesOf(page: string): [Example, ...Example[]] {
 }
 
 const [connecting, ...others] = examplesOf('client.md');
-const [choosing, ...parts] = examplesOf('parts.md');
+const [choosing, ...recipes] = examplesOf('parts.md');
+const [queueSetup, ...queue] = examplesOf('queue.md');
+const parts = [...recipes, ...queue];
 const [opening, ...embedded] = examplesOf('embedding.md');
 
 /** The expected output: comments behind statements that print, and comments alone on their line. */
@@ -65,13 +67,15 @@ describe('with a cluster', () => {
 
   test.each(others)('docs/client.md: $name', (example) => expectPromised(connecting, example, 'client.close();'));
 
-  test('docs/parts.md has an example of every part that is published', () => {
+  test('the manual has an example of every published recipe', () => {
     const files = readdirSync(join(root, 'packages', 'parts', 'src')).filter((name) => /^[^.]+\.ts$/.test(name));
     const code = parts.map((part) => part.code).join('');
     expect(files.filter((name) => !code.includes(`from 'quorate/${name.slice(0, -3)}'`))).toEqual([]);
   });
 
-  test.each(parts)('docs/parts.md: $name', (example) => expectPromised(choosing, example, 'db.close();'));
+  test.each(recipes)('docs/parts.md: $name', (example) => expectPromised(choosing, example, 'db.close();'));
+
+  test.each(queue)('docs/queue.md: $name', (example) => expectPromised(queueSetup, example, 'db.close();'));
 });
 
 describe('docs/embedding.md', () => {

@@ -1,23 +1,30 @@
 /**
- * Queues of jobs on real members: embedded ones, kvd and etcd; and what becomes of jobs when their
- * worker or the leader is killed.
+ * Tests queues against embedded members, kvd and etcd: crashes, full stores, and rolling upgrades.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { Client, type ValueSpace } from '@quorate/client';
+import { needs } from '@quorate/base/testing';
+import { Client, KvError, op, type ValueSpace } from '@quorate/client';
 import { type Job, type JobFailure, Queue } from '@quorate/parts/queue';
 import { open } from 'quorate';
-import { describe, expect, test } from 'vitest';
+import { describe, expect, onTestFinished, test } from 'vitest';
 import { EtcdProcess, etcdsToCompare, needsEtcd } from '../support/etcd-process.ts';
 import { KvdCluster, waitFor } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
+import { releasedBuild } from '../support/released.ts';
 import { leaderOf } from '../support/storm.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
+const released = releasedBuild('514571d9');
+const needsRelease = needs('the git history of version 0.9.0', released !== undefined);
 
 interface Task {
   readonly n: number;
+  readonly padding?: string;
 }
 
 /** Resolves when the queue has nothing left to do. */
@@ -28,7 +35,7 @@ function idle(queue: Queue<Task>): Promise<true> {
   });
 }
 
-/** What a program does with a queue in its life. */
+/** Exercises priorities, delays, deduplication, retries and the dead-letter queue. */
 async function story(db: ValueSpace): Promise<void> {
   const queue = new Queue<Task>(db, 'tasks');
   await queue.addAll(
@@ -55,9 +62,9 @@ async function story(db: ValueSpace): Promise<void> {
   await waitFor('the first job', 60_000, async () => done[0]);
   workers.push(...[2, 10].map((concurrency) => queue.work(work, { ...options, concurrency })));
   await idle(queue);
-  // The store knows of the last failure before the worker has told of it.
+  // The last failure is stored before it is reported, and close waits for the report.
   await Promise.all(workers.map((worker) => worker.close()));
-  // On a busy machine, the delay of the other one is over before anybody works.
+  // On a busy machine, the delayed job is due before the first worker starts.
   expect(done.find((n) => n !== 1_001)).toBe(1_000);
   expect(done.toSorted((a, b) => a - b)).toEqual([...Array(300).keys(), 1_000, 1_001, 1_003].filter((n) => n !== 107));
   expect(tokens).toEqual([...new Set(tokens)].toSorted((a, b) => a - b));
@@ -69,14 +76,70 @@ async function story(db: ValueSpace): Promise<void> {
   expect(await db.text.map('queue/')).toEqual(new Map());
 }
 
-describe('a queue does every job', () => {
+/** Exercises lost responses, the outbox, pausing, results and clearing. */
+async function administration(db: ValueSpace): Promise<void> {
+  const queue = new Queue<Task>(db, 'admin');
+  const done: number[] = [];
+  const worker = queue.work(({ data }) => done.push(data.n) && data.n * 2);
+  const txn = db.kv.txn.bind(db.kv);
+  db.kv.txn = async (...args) => {
+    const response = await txn(...args);
+    if (!args[0].success?.[0]?.requestTxn?.success[0]?.requestPut) return response;
+    // The response to add is lost after the job has completed.
+    db.kv.txn = txn;
+    await idle(queue);
+    throw new KvError('leaderChanged');
+  };
+  await queue.add({ n: 1 }, { id: 'lost', ifExists: 'reject', timeoutMs: 60_000 });
+  const { ops } = queue.prepare({ n: 2 });
+  for (let i = 0; i < 2; i++) {
+    await db.kv.txn({ success: [op.put('order', 'paid'), ...ops] });
+    await idle(queue);
+  }
+  await queue.pause();
+  const id = await queue.add({ n: 3 }, { keepResultMs: 60_000 });
+  const result = queue.result(id);
+  expect(await queue.get(id)).toMatchObject({ state: 'ready' });
+  await queue.resume();
+  expect(await result).toBe(6);
+  await worker.close();
+  expect(done).toEqual([1, 2, 3]);
+  await queue.addAll([{ n: 4 }, { n: 5 }], { optionsFor: ({ n }) => ({ delayMs: n === 4 ? 0 : 60_000 }) });
+  expect(await queue.clear()).toBe(2);
+}
+
+/** Adds large jobs until the store rejects one. Returns the number that were added. */
+async function fill(queue: Pick<Queue<Task>, 'add'>): Promise<number> {
+  for (let n = 0; ; n++) {
+    try {
+      await queue.add({ n, padding: 'x'.repeat(50_000) });
+    } catch (error) {
+      expect(error).toMatchObject({ code: 'noSpace' });
+      return n;
+    }
+  }
+}
+
+/** Runs the backlog on two new workers, and checks that each job ran once. */
+async function expectDrained(queue: Queue<Task>): Promise<void> {
+  const { ready } = await queue.counts();
+  const done: number[] = [];
+  const workers = [1, 2].map(() => queue.work(({ data }) => done.push(data.n), { concurrency: 4, onProblem() {} }));
+  await idle(queue);
+  await Promise.all(workers.map((worker) => worker.close()));
+  expect(ready).toBeGreaterThan(10);
+  expect([done.length, new Set(done).size]).toEqual([ready, ready]);
+}
+
+describe('a queue processes every job', () => {
   test('on an embedded member', async () => {
     const db = await open({ inMemory: true });
     await story(db);
+    await administration(db);
     await db.close();
   });
 
-  test('also when more are due than a worker reads at once', async () => {
+  test('when more are due than fit in one page', async () => {
     const db = await open({ inMemory: true });
     const queue = new Queue<Task>(db, 'tasks');
     const tasks = Array.from({ length: 2_500 }, (_, n) => ({ n }));
@@ -90,7 +153,7 @@ describe('a queue does every job', () => {
     await db.close();
   });
 
-  test('an idle worker closes soon, though there is no majority', async () => {
+  test('and an idle worker closes promptly without a quorum', async () => {
     const ports = await freePorts(3);
     const members = Object.fromEntries(ports.map((port, i) => [`m${i}`, `http://127.0.0.1:${port}`]));
     const dbs = await Promise.all(
@@ -104,7 +167,7 @@ describe('a queue does every job', () => {
     await dbs[1]!.close();
     const startMs = performance.now();
     await worker.close();
-    // A second; calls without a limit wait for fifteen.
+    // It takes one second, whereas revoking a lease has a default timeout of 15 seconds.
     expect(performance.now() - startMs).toBeLessThan(10_000);
     await dbs[2]!.close();
   });
@@ -114,6 +177,7 @@ describe('a queue does every job', () => {
     const client = new Client({ endpoints: [etcd.endpoint] });
     try {
       await story(client.namespace('tenant/7/'));
+      await administration(client.namespace('tenant/8/'));
     } finally {
       client.close();
       etcd.stop();
@@ -121,7 +185,107 @@ describe('a queue does every job', () => {
   });
 });
 
-/** A process that works until it is killed, and notes each job that it may call done. */
+describe('a backlog', () => {
+  const quiet = { debug() {}, info() {}, warn() {}, error() {} };
+  const small = () => {
+    const dataDir = mkdtempSync(join(tmpdir(), 'quorate-queue-'));
+    onTestFinished(() => rmSync(dataDir, { recursive: true }));
+    return { dataDir, logger: quiet, tuning: { quotaBackendBytes: 3_000_000 } };
+  };
+
+  test('is capped before it fills the store', async () => {
+    const db = await open(small());
+    const queue = new Queue<Task>(db.namespace('tenant/'), 'tasks');
+    await fill(queue);
+    expect((await db.maintenance.alarmList()).alarms).toEqual([]);
+    await expectDrained(queue);
+    await queue.add({ n: 0 });
+    await db.close();
+  });
+
+  test.each(['drained', 'cleared'])('with which 0.9.0 filled the store can be %s', needsRelease, async (how) => {
+    const options = small();
+    const old = await (await released!.load<{ open: typeof open }>('quorate')).open(options);
+    const { Queue: OldQueue } = await released!.load<{ Queue: typeof Queue }>('parts/queue');
+    const count = await fill(new OldQueue<Task>(old, 'tasks'));
+    await old.close();
+    const db = await open(options);
+    await expect(db.lease.grant(10)).rejects.toMatchObject({ code: 'noSpace' });
+    const queue = new Queue<Task>(db, 'tasks');
+    if (how === 'drained') await expectDrained(queue);
+    else expect(await queue.clear()).toBe(count);
+    await db.compact();
+    await queue.add({ n: 0 });
+    await db.close();
+  });
+
+  test('is drained while etcd has a NOSPACE alarm', needsEtcd, async () => {
+    const flags = ['--quota-backend-bytes=3000000'];
+    const etcd = await EtcdProcess.start({ installation: etcdsToCompare().at(-1)!, flags });
+    const client = new Client({ endpoints: [etcd.endpoint] });
+    try {
+      const queue = new Queue<Task>(client, 'tasks');
+      await queue.addAll(Array.from({ length: 30 }, (_, n) => ({ n })));
+      await fill({ add: async ({ n, padding }) => String(await client.text.put(`other/${n}`, padding!)) });
+      await waitFor('the alarm', 30_000, async () => (await client.maintenance.alarmList()).alarms[0]);
+      await expect(new Queue(client, 'tasks').add({ n: 30 })).rejects.toMatchObject({ code: 'noSpace' });
+      await expectDrained(queue);
+    } finally {
+      client.close();
+      etcd.stop();
+    }
+  });
+});
+
+test('workers and producers of 0.9.0 share a queue with new ones', needsRelease, async () => {
+  const endpoint = `127.0.0.1:${(await freePorts(1))[0]}`;
+  const db = await open({ inMemory: true, listenClientUrls: [`http://${endpoint}`] });
+  const { Client: OldClient } = await released!.load<{ Client: typeof Client }>('client');
+  const { Queue: OldQueue } = await released!.load<{ Queue: typeof Queue }>('parts/queue');
+  const client = new OldClient({ endpoints: [endpoint] });
+  const queues = { old: new OldQueue<Task>(client, 'tasks'), new: new Queue<Task>(db, 'tasks') };
+  const tasks = (from: number) => Array.from({ length: 50 }, (_, i) => ({ n: from + i }));
+
+  // Each version leaves a dead job, and an active job of a worker that is gone.
+  for (const [i, queue] of [queues.old, queues.new].entries()) {
+    await queue.add({ n: -1 - 2 * i }, { id: `dead-${i}`, attempts: 1, priority: 1 });
+    await queue.add({ n: -2 - 2 * i }, { backoffMs: 1 });
+    let isStuck = false;
+    const handler = ({ id }: Job<Task>): Promise<never> => {
+      isStuck = !id.startsWith('dead-');
+      return isStuck ? new Promise(() => {}) : Promise.reject(new Error(`failed in ${i}`));
+    };
+    const worker = queue.work(handler, { ttl: 600, onFailed() {}, onProblem() {} });
+    await waitFor('an active job', 30_000, async () => (isStuck ? true : undefined));
+    void worker.close();
+  }
+  const { leases } = await db.lease.list();
+  await waitFor('two dead jobs', 30_000, async () => ((await queues.new.counts()).dead === 2 ? true : undefined));
+  expect([await queues.new.retry('dead-0'), await queues.old.retry('dead-1')]).toEqual([true, true]);
+
+  await queues.old.addAll(tasks(0), { backoffMs: 1 });
+  await queues.old.addAll(tasks(50), { backoffMs: 1, delayMs: 1, priority: 2 });
+  await queues.new.addAll(tasks(100), { backoffMs: 1, attemptTimeoutMs: 60_000 });
+  await db.kv.txn({ success: tasks(150).flatMap((task) => queues.new.prepare(task, { backoffMs: 1 }).ops) });
+  const done: { readonly n: number; readonly version: string }[] = [];
+  const workers = Object.entries(queues).map(([version, queue]) =>
+    queue.work(async ({ data: { n }, attempt }) => {
+      if (n >= 0 && n % 10 === 0 && attempt === 1) throw new Error('failed');
+      done.push({ n, version });
+      // Keeps one version from doing all the work.
+      await waitFor('both versions', 30_000, async () => done.find((other) => other.version !== version));
+    }),
+  );
+  for (const { id } of leases) await db.lease.revoke(id);
+  await idle(queues.new);
+  await Promise.all(workers.map((worker) => worker.close()));
+  expect(done.map(({ n }) => n).sort((a, b) => a - b)).toEqual(Array.from({ length: 204 }, (_, i) => i - 4));
+  expect(await queues.old.counts()).toEqual({ ready: 0, delayed: 0, active: 0, dead: 0 });
+  client.close();
+  await db.close();
+});
+
+/** Starts a worker process that commits each job's effect together with its completion. */
 function startWorker(endpoints: readonly string[]): ChildProcess {
   const program = `
     import { Client, op } from 'quorate/client';
@@ -136,7 +300,7 @@ function startWorker(endpoints: readonly string[]): ChildProcess {
   return spawn(process.execPath, ['--input-type=module', '-e', program], { cwd: root, stdio: 'inherit' });
 }
 
-test('jobs survive workers and a leader that are killed', async () => {
+test('jobs survive the crash of a worker and of the leader', async () => {
   const cluster = await KvdCluster.start(3);
   const client = new Client({ endpoints: cluster.endpoints });
   const workers = Array.from({ length: 3 }, () => startWorker(cluster.endpoints));
@@ -146,11 +310,11 @@ test('jobs survive workers and a leader that are killed', async () => {
     waitFor(`${count} jobs`, 60_000, async () => ((await doneCount()) >= count ? true : undefined));
   try {
     const queue = new Queue<Task>(client, 'tasks');
-    // A busy machine may hold up a worker for longer than its lease lives, again and again.
-    const patient = { attempts: 1_000, backoffMs: 100 };
+    // On a busy machine, a worker can repeatedly stall for longer than its lease's TTL.
+    const manyAttempts = { attempts: 1_000, backoffMs: 100 };
     await queue.addAll(
       Array.from({ length: 250 }, (_, n) => ({ n })),
-      patient,
+      manyAttempts,
     );
     await reach(50);
     workers[0]!.kill('SIGKILL');

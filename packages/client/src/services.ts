@@ -3,6 +3,7 @@
  * clients, embedded members, namespaces.
  */
 import type { Clock } from '@quorate/base';
+import { maintenanceService, type StatusResponse } from '@quorate/proto';
 import { Auth } from './auth.ts';
 import { type Bytes, toBuffer } from './bytes.ts';
 import type { Caller, CallOptions } from './call.ts';
@@ -51,6 +52,11 @@ export class KeyServices extends ValueSpace {
    */
   watch(key: Bytes, options?: WatchOptions): Watcher {
     return this.#watches.watch(key, options);
+  }
+
+  /** @internal Returns the status of whichever member serves the next request. */
+  memberStatus(): Promise<StatusResponse> {
+    return this.#caller.unary(maintenanceService.methods.status, {});
   }
 
   /** The keys that begin with `prefix`, without it, as if they were all there are. */

@@ -1,72 +1,100 @@
 /**
- * A queue of jobs for many workers, in one process and in many.
+ * A durable job queue with at-least-once delivery, retries and a dead-letter queue.
  *
  * @module queue
  */
 
 import { randomUUID } from 'node:crypto';
-import { compare, op, type RequestOp, type ValueSpace } from '@quorate/client';
-import { checkOnly, type OptionTable, putMany } from '@quorate/client/internal';
+import { setMaxListeners } from 'node:events';
+import { inspect } from 'node:util';
+import { unlessAborted } from '@quorate/base';
+import type { Limits, RequestOp, ValueSpace } from '@quorate/client';
+import { checkOnly, type OptionTable, putMany, within } from '@quorate/client/internal';
+import { DuplicateJobError } from './queue/errors.ts';
 import type { JobHandler, WorkOptions } from './queue/job.ts';
-import { QueueKeys } from './queue/keys.ts';
-import { MergedTxns } from './queue/merged-txns.ts';
-import { checkJobOptions, type JobError, type JobOptions, type StoredJob } from './queue/stored-job.ts';
+import { JobAdmin, type JobInfo } from './queue/job-admin.ts';
+import { type JobState, QueueKeys } from './queue/keys.ts';
+import { checkFunction, checkJobOptions, checkState, jobNames, limitNames, toJobId } from './queue/options.ts';
+import { type NewJob, Producer } from './queue/producer.ts';
+import { countKeys } from './queue/scans.ts';
+import type { JobError, JobOptions } from './queue/stored-job.ts';
 import { Worker } from './queue/worker.ts';
+import { checkArgumentCount } from './shared/arguments.ts';
 import { checkSpace } from './shared/check-space.ts';
+import { checkPartName } from './shared/part-name.ts';
 
+export { DuplicateJobError, JobFailedError, NoResultError } from './queue/errors.ts';
 export type { Job, JobFailure, JobHandler, WorkOptions } from './queue/job.ts';
-export type { JobError, JobOptions } from './queue/stored-job.ts';
+export type { JobInfo } from './queue/job-admin.ts';
+export type { JobState } from './queue/keys.ts';
+export type { JobError, JobErrorCause, JobOptions } from './queue/stored-job.ts';
 export { Worker } from './queue/worker.ts';
 
-/** A job to add. */
+/** Options of one new job. */
 export interface AddOptions extends JobOptions {
-  /**
-   * Names the job: while there is one of that name, waiting, active or dead, nothing is added.
-   * Default: a random one.
-   */
-  readonly id?: string;
+  /** No job is added while one with this id is waiting, active or dead. Default: a random UUID. */
+  readonly id?: string | null | undefined;
 }
 
-/** A job that is not added yet. */
+/** Options of {@link Queue.add}. */
+export interface AddCallOptions extends AddOptions, Limits {
+  /** `reject` rejects with {@link DuplicateJobError} if the id is in use. Default: `skip`. */
+  readonly ifExists?: 'skip' | 'reject' | undefined;
+}
+
+/** Options of {@link Queue.addAll}. `timeoutMs` limits the whole call. */
+export interface AddAllOptions<Data> extends JobOptions, Limits {
+  /** Returns the options of one job, which override the shared ones. */
+  readonly optionsFor?: ((data: Data) => AddOptions) | undefined;
+}
+
+/** Options of {@link Queue.list}. `timeoutMs` limits each request. */
+export interface ListOptions extends Limits {
+  /** The maximum number of jobs. Default: all. */
+  readonly limit?: number | undefined;
+}
+
+/** Options of {@link Queue.clear}. */
+export interface ClearOptions extends Limits {
+  /** Default: all states except `active`. */
+  readonly state?: JobState | undefined;
+}
+
+/** A job that is added by running its operations in a transaction. */
 export interface PreparedJob {
   readonly id: string;
   readonly ops: readonly RequestOp[];
 }
 
-/** A job that has failed for the last time. */
+/** A job in the dead-letter queue. */
 export interface DeadJob<Data> {
   readonly id: string;
   readonly data: Data;
-  /** How often it was tried. */
+  /** The number of failed attempts. */
   readonly attempts: number;
-  /** Of the last attempt. */
+  /** The error of the last attempt. */
   readonly error: JobError;
 }
 
-/** How many jobs there are. */
+/** The number of jobs in each state. */
 export interface JobCounts {
-  /** For a worker. */
+  /** Waiting for a worker. */
   readonly ready: number;
-  /** For their time, or for the next attempt. */
+  /** Added with a delay, snoozed, or waiting for a retry. */
   readonly delayed: number;
   readonly active: number;
   readonly dead: number;
 }
 
-type DeadRecord<Data> = StoredJob<Data> & Pick<DeadJob<Data>, 'error'>;
-
-const addNames: OptionTable<AddOptions> = {
-  id: true,
-  priority: 'number',
-  delayMs: 'number',
-  attempts: 'number',
-  backoffMs: 'number',
-};
+const addNames: OptionTable<AddCallOptions> = { ...jobNames, ...limitNames, ifExists: ['skip', 'reject'] };
+const addAllNames: OptionTable<AddAllOptions<unknown>> = { ...jobNames, ...limitNames, optionsFor: true };
+const listNames: OptionTable<ListOptions> = { ...limitNames, limit: 'number' };
+const clearNames: OptionTable<ClearOptions> = { ...limitNames, state: true };
 
 /**
- * Jobs that wait for workers, as long as it takes. Each is done by one worker; when that fails or
- * dies, the job is tried again, so a handler may see a job more than once. The type parameter is
- * that of the data of jobs, which is stored as JSON.
+ * A job queue shared by any number of producers and workers. A job is retried when its handler
+ * fails or its worker dies, so handlers may see a job more than once. `Data` is stored as JSON: a
+ * `Date`, for example, reaches the handler as a string.
  *
  * @example
  * ```ts
@@ -79,29 +107,38 @@ const addNames: OptionTable<AddOptions> = {
 export class Queue<Data = any> {
   readonly #db: ValueSpace;
   readonly #keys: QueueKeys;
-  readonly #txns: MergedTxns;
-  #lastMicros = 0;
+  readonly #producer: Producer;
+  readonly #admin: JobAdmin<Data>;
 
-  /** Queues of the same name are the same queue, in all processes. */
-  constructor(db: ValueSpace, name: string) {
+  /** Queues with the same name share their jobs, across all processes. */
+  constructor(db: ValueSpace, name: string);
+  constructor(db: ValueSpace, name: string, ...extra: unknown[]) {
     checkSpace('a queue', db);
+    checkArgumentCount('new Queue(db, name)', extra);
     this.#db = db;
-    this.#keys = new QueueKeys(name);
-    this.#txns = new MergedTxns(db);
-  }
-
-  /** Resolves with the id of the job when it is stored. */
-  async add(data: Data, options: AddOptions = {}): Promise<string> {
-    const { id, ops } = this.prepare(data, options);
-    await this.#txns.run({
-      compare: [compare.version(this.#keys.job(id), '=', 0), compare.version(this.#keys.dead(id), '=', 0)],
-      success: [...ops],
-    });
-    return id;
+    this.#keys = new QueueKeys(checkPartName('a queue', name));
+    this.#producer = new Producer(db, this.#keys);
+    this.#admin = new JobAdmin(db, this.#keys);
   }
 
   /**
-   * The operations that add a job, for a transaction with other changes: both happen, or neither.
+   * Stores a job and resolves with its id. One call never creates two jobs. It retries through an
+   * outage for `timeoutMs`, by default about 10 seconds, and then rejects with an unknown outcome.
+   * Rejects with KvError `noSpace` when the store is nearly full.
+   */
+  add(data: Data, options?: AddCallOptions): Promise<string>;
+  async add(data: Data, options: AddCallOptions = {}, ...extra: unknown[]): Promise<string> {
+    checkArgumentCount('add(data, options)', extra);
+    checkOnly('add', options, addNames);
+    const job = this.#build(data, options);
+    const isAdded = await this.#producer.add(job, options);
+    if (!isAdded && options.ifExists === 'reject') throw new DuplicateJobError(this.#keys.name, job.id);
+    return job.id;
+  }
+
+  /**
+   * Returns the operations that add a job, to commit atomically with other writes (a transactional
+   * outbox). They do nothing if the id is in use, or if they committed in the last ten minutes.
    *
    * @example
    * ```ts
@@ -109,22 +146,45 @@ export class Queue<Data = any> {
    * await db.kv.txn({ success: [op.put(`order/${order.id}`, 'paid'), ...ops] });
    * ```
    */
-  prepare(data: Data, options: AddOptions = {}): PreparedJob {
-    checkOnly('a job', options, addNames);
-    checkJobOptions(options);
-    const { id = randomUUID(), priority = 0, delayMs = 0, attempts = 5, backoffMs = 1_000 } = options;
-    const list = delayMs > 0 ? 'delayed' : 'ready';
-    const place = this.#keys.place({ list, priority, atMicros: this.#nowMicros() + Math.round(delayMs * 1_000), id });
-    return { id, ops: this.#puts(id, { data, priority, attempts, backoffMs, failed: 0, place }) };
-  }
-
-  /** Adds the jobs of an array, or of what a generator yields, a thousand at a time. */
-  async addAll(jobs: Iterable<Data> | AsyncIterable<Data>, options: JobOptions = {}): Promise<void> {
-    await putMany(jobs, (data) => this.add(data, options));
+  prepare(data: Data, options?: AddOptions): PreparedJob;
+  prepare(data: Data, options: AddOptions = {}, ...extra: unknown[]): PreparedJob {
+    checkArgumentCount('prepare(data, options)', extra);
+    checkOnly('prepare', options, jobNames);
+    const job = this.#build(data, options);
+    return { id: job.id, ops: [this.#producer.toOp(job)] };
   }
 
   /**
-   * Does the jobs of the queue with `handler`, until the worker that it returns is closed.
+   * Adds a job for each item, up to 1,000 concurrently. It is not atomic: after a rejection, some
+   * jobs may have been added.
+   */
+  addAll(jobs: Iterable<Data> | AsyncIterable<Data>, options?: AddAllOptions<Data>): Promise<void>;
+  async addAll(
+    jobs: Iterable<Data> | AsyncIterable<Data>,
+    options: AddAllOptions<Data> = {},
+    ...extra: unknown[]
+  ): Promise<void> {
+    checkArgumentCount('addAll(jobs, options)', extra);
+    checkOnly('addAll', options, addAllNames);
+    const { optionsFor, timeoutMs, signal: callerSignal, ...shared } = options;
+    checkFunction('optionsFor', optionsFor);
+    const add = (data: Data, limits: Limits): Promise<boolean> => {
+      const own = optionsFor?.(data) ?? {};
+      checkOnly('optionsFor', own, jobNames);
+      return this.#producer.add(this.#build(data, { ...shared, ...own }), limits);
+    };
+    // Limits cost a signal per job.
+    if (timeoutMs === undefined && callerSignal === undefined) return putMany(jobs, (data) => add(data, {}));
+    await this.#withLimits(options, (call) =>
+      unlessAborted(
+        putMany(jobs, (data) => add(data, call)),
+        call.signal,
+      ),
+    );
+  }
+
+  /**
+   * Starts a worker that passes jobs to `handler` until it is closed.
    *
    * @example
    * ```ts
@@ -132,12 +192,54 @@ export class Queue<Data = any> {
    * process.once('SIGTERM', () => worker.close());
    * ```
    */
-  work(handler: JobHandler<Data>, options: WorkOptions<Data> = {}): Worker<Data> {
+  work(handler: JobHandler<Data>, options?: WorkOptions<Data>): Worker<Data>;
+  work(handler: JobHandler<Data>, options: WorkOptions<Data> = {}, ...extra: unknown[]): Worker<Data> {
+    checkArgumentCount('work(handler, options)', extra);
     return new Worker(this.#db, this.#keys, handler, options);
   }
 
   /**
-   * The jobs that have failed for the last time, which stay until they are retried or removed.
+   * Waits for a job that was added with `keepResultMs`, and resolves with its handler's return
+   * value. Rejects with {@link JobFailedError} if the job is dead, and with {@link NoResultError}
+   * if there is no result to wait for. There is no default timeout.
+   */
+  result<Result = unknown>(id: string, limits?: Limits): Promise<Result>;
+  async result(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<unknown> {
+    const own = checkCall('result(id, options)', limits, extra);
+    return this.#withLimits(own, (call) => this.#admin.result(toJobId(id), call));
+  }
+
+  /** Returns a waiting, active or dead job. Completed jobs are deleted. */
+  get(id: string, limits?: Limits): Promise<JobInfo<Data> | undefined>;
+  async get(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<JobInfo<Data> | undefined> {
+    const own = checkCall('get(id, options)', limits, extra);
+    return this.#withLimits(own, (call) => this.#admin.get(toJobId(id), call));
+  }
+
+  /**
+   * Lists the jobs in one state: ready jobs by priority and age, delayed jobs by due time. The list
+   * is not a snapshot, so it may miss or repeat a job that changes state.
+   */
+  list(state: JobState, options?: ListOptions): AsyncGenerator<JobInfo<Data>, void, undefined>;
+  async *list(
+    state: JobState,
+    options: ListOptions = {},
+    ...extra: unknown[]
+  ): AsyncGenerator<JobInfo<Data>, void, undefined> {
+    checkCall('list(state, options)', options, extra, listNames);
+    checkState(state);
+    const { limit = Number.POSITIVE_INFINITY, ...call } = options;
+    if (!(Number.isInteger(limit) && limit > 0) && limit !== Number.POSITIVE_INFINITY)
+      throw new RangeError(`limit must be an integer above 0, not ${inspect(limit)}`);
+    let count = 0;
+    for await (const job of this.#admin.list(state, call)) {
+      yield job;
+      if (++count === limit) return;
+    }
+  }
+
+  /**
+   * Lists the dead-letter queue. Dead jobs stay until they are retried or removed.
    *
    * @example
    * ```ts
@@ -147,54 +249,95 @@ export class Queue<Data = any> {
    * }
    * ```
    */
-  async *dead(): AsyncGenerator<DeadJob<Data>, void, undefined> {
-    const prefix = this.#keys.list('dead');
-    for await (const [key, { data, failed, error }] of this.#db.json.scan<DeadRecord<Data>>(prefix))
-      yield { id: key.slice(prefix.length), data, attempts: failed, error };
+  dead(options?: ListOptions): AsyncGenerator<DeadJob<Data>, void, undefined>;
+  async *dead(options: ListOptions = {}, ...extra: unknown[]): AsyncGenerator<DeadJob<Data>, void, undefined> {
+    checkCall('dead(options)', options, extra, listNames);
+    for await (const { id, data, attempts, error } of this.list('dead', options))
+      yield { id, data, attempts, error: error! };
   }
 
-  /** Puts a dead job back, with all its attempts. Returns whether there was such a job. */
-  async retry(id: string): Promise<boolean> {
-    const dead = this.#keys.dead(id);
-    const { value, revision } = await this.#db.json.entry<DeadRecord<Data>>(dead);
-    if (value === undefined) return false;
-    const { error: _, ...job } = value;
-    const place = this.#keys.place({ list: 'ready', priority: job.priority, atMicros: this.#nowMicros(), id });
-    const { succeeded } = await this.#txns.run({
-      compare: [compare.modRevision(dead, '=', revision)],
-      success: [op.delete(dead), ...this.#puts(id, { ...job, failed: 0, place })],
+  /** Requeues a dead job and resets its attempts. Returns false if there is no such dead job. */
+  retry(id: string, limits?: Limits): Promise<boolean>;
+  async retry(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<boolean> {
+    const own = checkCall('retry(id, options)', limits, extra);
+    return this.#withLimits(own, (call) => this.#admin.retry(toJobId(id), call));
+  }
+
+  /** Deletes a waiting or dead job. Returns false if the job is active or does not exist. */
+  remove(id: string, limits?: Limits): Promise<boolean>;
+  async remove(id: string, limits: Limits = {}, ...extra: unknown[]): Promise<boolean> {
+    const own = checkCall('remove(id, options)', limits, extra);
+    return this.#withLimits(own, (call) => this.#admin.remove(toJobId(id), call));
+  }
+
+  /**
+   * Deletes all waiting and dead jobs, or those in one state, and returns their number. It works in
+   * a full store. Handlers of deleted active jobs keep running, but their `isOwner()` fails.
+   */
+  clear(options?: ClearOptions): Promise<number>;
+  async clear(options: ClearOptions = {}, ...extra: unknown[]): Promise<number> {
+    checkCall('clear(options)', options, extra, clearNames);
+    // Delayed jobs go first, because workers may promote them.
+    const states = options.state === undefined ? (['delayed', 'ready', 'dead'] as const) : [options.state];
+    for (const state of states) checkState(state);
+    return this.#withLimits(options, async (call) => {
+      let removed = 0;
+      for (const state of states) removed += await this.#admin.clear(state, call);
+      return removed;
     });
-    return succeeded;
   }
 
-  /** Deletes a job that is dead or waits. Returns false for one that is active, or not there. */
-  async remove(id: string): Promise<boolean> {
-    if (await this.#db.json.delete(this.#keys.dead(id))) return true;
-    const job = await this.#db.json.get<StoredJob<Data>>(this.#keys.job(id));
-    if (job === undefined) return false;
-    const { succeeded } = await this.#txns.run({
-      compare: [compare.version(job.place, '>', 0)],
-      success: [op.delete(job.place), op.delete(this.#keys.job(id))],
+  /** Stops all workers from claiming jobs. Running jobs finish, and jobs can still be added. */
+  pause(limits?: Limits): Promise<void>;
+  async pause(limits: Limits = {}, ...extra: unknown[]): Promise<void> {
+    checkCall('pause(options)', limits, extra);
+    await this.#db.kv.put(this.#keys.paused, '', {}, limits);
+  }
+
+  /** Lets workers claim jobs again after {@link pause}. */
+  resume(limits?: Limits): Promise<void>;
+  async resume(limits: Limits = {}, ...extra: unknown[]): Promise<void> {
+    checkCall('resume(options)', limits, extra);
+    await this.#db.kv.delete(this.#keys.paused, {}, limits);
+  }
+
+  /** Returns true between {@link pause} and {@link resume}. */
+  isPaused(limits?: Limits): Promise<boolean>;
+  async isPaused(limits: Limits = {}, ...extra: unknown[]): Promise<boolean> {
+    checkCall('isPaused(options)', limits, extra);
+    return (await this.#db.kv.get(this.#keys.paused, {}, limits)).count > 0;
+  }
+
+  /** Counts the jobs in each state, at one revision. */
+  counts(limits?: Limits): Promise<JobCounts>;
+  async counts(limits: Limits = {}, ...extra: unknown[]): Promise<JobCounts> {
+    checkCall('counts(options)', limits, extra);
+    const { job, ready, delayed, active, dead } = await countKeys(this.#db, this.#keys, limits);
+    // Jobs claimed in a full store have no active key.
+    return { ready, delayed, active: Math.max(active, job - ready - delayed), dead };
+  }
+
+  #build(data: Data, options: AddOptions): NewJob {
+    checkJobOptions(options);
+    return this.#producer.build(toJobId(options.id ?? randomUUID()), data, options);
+  }
+
+  /** Applies the limits to a whole operation. `timeoutMs` also overrides the client's default. */
+  #withLimits<T>(
+    { timeoutMs, signal }: Limits,
+    body: (call: Limits & { signal: AbortSignal }) => Promise<T>,
+  ): Promise<T> {
+    return within(this.#db, { timeoutMs, signal }, (limit) => {
+      setMaxListeners(0, limit);
+      return body({ timeoutMs, signal: limit });
     });
-    return succeeded;
   }
+}
 
-  /** How many jobs there are, by what they wait for. */
-  async counts(): Promise<JobCounts> {
-    const lists = ['ready', 'delayed', 'active', 'dead'] as const;
-    const count = (list: (typeof lists)[number]) => op.get(this.#keys.list(list), { prefix: true, countOnly: true });
-    const { responses } = await this.#db.kv.txn({ success: lists.map(count) });
-    const [ready, delayed, active, dead] = responses.map(({ responseRange }) => responseRange!.count);
-    return { ready: ready!, delayed: delayed!, active: active!, dead: dead! };
-  }
-
-  #puts(id: string, job: StoredJob<Data>): RequestOp[] {
-    return [op.put(this.#keys.job(id), JSON.stringify(job)), op.put(job.place, '')];
-  }
-
-  /** Jobs that one process adds are taken in their order. */
-  #nowMicros(): number {
-    this.#lastMicros = Math.max(Math.round(this.#db.clock.wallMs() * 1_000), this.#lastMicros + 1);
-    return this.#lastMicros;
-  }
+/** Returns the options, or none when `map` or `forEach` passed an index in their place. */
+function checkCall(signature: string, options: Limits, extra: readonly unknown[], names: object = limitNames): Limits {
+  checkArgumentCount(signature, extra);
+  if (typeof options === 'number' && Array.isArray(extra[0])) return {};
+  checkOnly(signature, options, { ...names });
+  return options;
 }

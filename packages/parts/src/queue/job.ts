@@ -1,83 +1,67 @@
-/** Jobs as handlers get them, and what programs say of how to do them. */
-import { type Compare, compare, type RequestOp } from '@quorate/client';
-import type { OptionTable } from '@quorate/client/internal';
-import type { Attempt, JobTransactions } from './job-transactions.ts';
+/** The public types of workers and their handlers. */
+import type { Compare, RequestOp } from '@quorate/client';
 
-/** A job, as a handler gets it. */
+/** One attempt of a job, as passed to a handler. */
 export interface Job<Data> {
   readonly id: string;
   readonly data: Data;
-  /** 1 for the first attempt. */
+  /** The number of this attempt, starting at 1. */
   readonly attempt: number;
   /**
-   * Higher with each attempt: what the handler writes to can refuse a lower one than it has seen,
-   * which comes from a worker that was given up.
+   * A fencing token that increases each time a worker claims the job. External systems can reject
+   * writes that carry a lower token than one they have seen.
    */
   readonly token: number;
-  /** Aborted when the job may be given to another worker, because this one lost the store. */
+  /**
+   * Aborted when the attempt times out, the worker loses its lease, or `Worker.close` reaches its
+   * deadline. Another worker may then run the job. Each attempt has its own signal.
+   */
   readonly signal: AbortSignal;
   /**
-   * A comparison for transactions that must not happen when the job was given to another worker:
+   * Returns a comparison that holds while this attempt owns the job:
    * `txn({ compare: [job.isOwner()], … })`.
    */
   isOwner(): Compare;
   /**
-   * The operations that end the job, for a transaction that stores its result: then it is not done
-   * again, even if this process dies before the handler has returned. They need `isOwner`:
+   * Returns the operations that complete the job, so that its effect and its completion commit
+   * atomically. `result` takes the place of the handler's return value. Guard them with `isOwner`:
    * `txn({ compare: [job.isOwner()], success: [op.put(…), ...job.finishOps()] })`.
    */
-  finishOps(): readonly RequestOp[];
+  finishOps(result?: unknown): readonly RequestOp[];
+  /**
+   * Runs the job again `delayMs` after the handler returns, instead of completing it. This does not
+   * use up an attempt, and has no effect if the handler throws.
+   */
+  snooze(delayMs: number): void;
 }
 
-/** Does a job. When it throws or rejects, the attempt has failed. */
+/** Processes a job. The attempt fails if it throws or rejects. */
 export type JobHandler<Data> = (job: Job<Data>) => unknown;
 
-/** An attempt that failed. */
+/** A failed attempt. */
 export interface JobFailure<Data> {
   readonly job: Job<Data>;
   readonly error: unknown;
-  /** Whether it was the last one. */
+  /** True if it was the last attempt and the job moved to the dead-letter queue. */
   readonly isDead: boolean;
 }
 
-/** How to do jobs. */
+/** Options of a worker. */
 export interface WorkOptions<Data> {
-  /** How many jobs are done at the same time; default 1. */
+  /** Maximum number of jobs that run concurrently; default 1. */
   readonly concurrency?: number | undefined;
-  /** Seconds after the death of this process until others take its jobs; default 10. */
+  /** Seconds after this process dies until other workers recover its jobs; default 10. */
   readonly ttl?: number | undefined;
+  /** Timeout in milliseconds for the attempts of jobs that do not set their own. Default: none. */
+  readonly attemptTimeoutMs?: number | undefined;
   /**
-   * Called after each attempt that failed. Default: a process warning for a job that is dead, which
-   * means that it is not tried again.
+   * Called after each failed attempt, including those of crashed workers whose jobs this worker
+   * recovers. Default: a process warning for each dead job.
    */
   readonly onFailed?: ((failure: JobFailure<Data>) => void) | undefined;
   /**
-   * Called when no jobs can be taken, and with undefined when they can again. Default: a process
-   * warning.
+   * Called with an error that impairs the worker, such as a full store or a missing permission, and
+   * with undefined once it is resolved. Default: a process warning.
    */
   readonly onProblem?: ((problem: unknown) => void) | undefined;
-}
-
-export const workNames: OptionTable<WorkOptions<unknown>> = {
-  concurrency: 'number',
-  ttl: 'number',
-  onFailed: true,
-  onProblem: true,
-};
-
-export function jobOf<Data>(
-  attempt: Attempt<Data>,
-  attempts: Pick<JobTransactions<Data>, 'finishOps'>,
-  signal: AbortSignal,
-): Job<Data> {
-  const { id, activeKey, stored, token } = attempt;
-  return {
-    id,
-    data: stored.data,
-    attempt: stored.failed + 1,
-    token,
-    signal,
-    isOwner: () => compare.createRevision(activeKey, '=', token),
-    finishOps: () => attempts.finishOps(attempt),
-  };
 }

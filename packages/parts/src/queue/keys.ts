@@ -1,42 +1,67 @@
 /**
- * The keys of a queue, all below `queue/NAME/`, so that a user can be given them:
+ * The key layout of a queue. It also runs in browsers, so it uses no Node.js API. All keys are
+ * under `queue/NAME/`, so that one permission covers them:
  *
- * - `job/ID` has the job;
- * - `ready/ORDER-ID` and `delayed/ORDER-ID` say that it waits, in the order in which jobs are taken;
- * - `active/WORKER/ID` says who does it;
- * - `dead/ID` has it in place of `job/ID` when it has failed for the last time;
- * - `worker/WORKER` lives as long as the worker.
+ * - `job/ID`: the record of a job that is waiting or active.
+ * - `ready/RANK-TIME-ID`, `delayed/TIME-RANK-ID`: indexes of the waiting jobs, in processing order.
+ * - `active/WORKER/ID`: a worker's claim on a job.
+ * - `dead/ID`: the record of a job that has used up its attempts, in place of `job/ID`.
+ * - `worker/WORKER`: a live worker, attached to its lease.
+ * - `held/ID`: marks a job that a live worker claimed while the store was full.
+ * - `result/ID`: the stored result of a completed job.
+ * - `expiry/TIME-NAME`: deleted after TIME, along with the result of the job that its value names.
+ * - `paused`: exists while the queue is paused.
  */
 
-import { checkPartName } from '../shared/part-name.ts';
+/** The state of a job. `ready` and `delayed` jobs are waiting for a worker. */
+export type JobState = 'ready' | 'delayed' | 'active' | 'dead';
 
-/** A job waits in one of these. */
-export type List = 'ready' | 'delayed';
+export type WaitingState = 'ready' | 'delayed';
 
-/** Where a job waits: the order of keys is that in which jobs are taken. */
-export interface Place {
-  readonly list: List;
+/** The contents of a key in the index of ready or delayed jobs. */
+export interface IndexEntry {
+  readonly state: WaitingState;
   readonly priority: number;
-  /** Microseconds since 1970: when it was added, or when it is due. */
+  /** When the job was added or becomes due, in microseconds since the Unix epoch. */
   readonly atMicros: number;
   readonly id: string;
 }
 
-/** Priorities go from the negative of it to it. */
+/** The prefix of all queues. The name of a queue is the next path segment. */
+export const queuesPrefix = 'queue/';
+export const jobStates: readonly JobState[] = ['ready', 'delayed', 'active', 'dead'];
+/** Priorities range from its negative to this value. */
 export const priorityMax = 4_999;
+/** A time in the year 2255. Later times are capped, because keys sort by a 16-digit time. */
+export const timeMicrosMax = 9e15;
+
 const timeDigits = 16;
-const priorityDigits = 4;
-const orderLength = timeDigits + priorityDigits + 2;
+const rankDigits = 4;
+/** Version 0.9.0 did not cap times, so they can be longer or have an exponent. */
+const orderPatterns = {
+  ready: /^(?<rank>\d{4})-(?<time>[\d.e+]+|0*Infinity)-/,
+  delayed: /^(?<time>[\d.e+]+|0*Infinity)-(?<rank>\d{4})-/,
+};
 
 export class QueueKeys {
+  readonly name: string;
   readonly prefix: string;
+  readonly paused: string;
 
+  /** `name` must not contain a slash. */
   constructor(name: string) {
-    this.prefix = `queue/${checkPartName('a queue', name)}/`;
+    this.name = name;
+    this.prefix = `${queuesPrefix}${name}/`;
+    this.paused = `${this.prefix}paused`;
+  }
+
+  /** Returns the prefix of one group of keys. */
+  list(group: JobState | 'job' | 'worker' | 'expiry'): string {
+    return `${this.prefix}${group}/`;
   }
 
   job(id: string): string {
-    return `${this.prefix}job/${id}`;
+    return `${this.list('job')}${id}`;
   }
 
   dead(id: string): string {
@@ -51,22 +76,54 @@ export class QueueKeys {
     return `${this.list('active')}${worker}/${id}`;
   }
 
-  list(list: List | 'active' | 'dead' | 'worker'): string {
-    return `${this.prefix}${list}/`;
+  held(id: string): string {
+    return `${this.prefix}held/${id}`;
   }
 
-  /** Ready jobs are in the order of their priorities, delayed ones in that of their times. */
-  place({ list, priority, atMicros, id }: Place): string {
-    const time = String(atMicros).padStart(timeDigits, '0');
-    const rank = String(priorityMax - priority).padStart(priorityDigits, '0');
-    return `${this.list(list)}${list === 'ready' ? `${rank}-${time}` : `${time}-${rank}`}-${id}`;
+  result(id: string): string {
+    return `${this.prefix}result/${id}`;
   }
 
-  /** Reads a key of {@link place}. */
-  placeOf(list: List, key: string): Place {
-    const order = key.slice(this.list(list).length);
-    const [first, second] = order.slice(0, orderLength - 1).split('-') as [string, string];
-    const [rank, time] = list === 'ready' ? [first, second] : [second, first];
-    return { list, priority: priorityMax - Number(rank), atMicros: Number(time), id: order.slice(orderLength) };
+  expiry(atMs: number, name: string): string {
+    return `${this.list('expiry')}${sortableTime(atMs * 1_000)}-${name}`;
   }
+
+  /** Returns the index key of a waiting job. Ready jobs sort by priority, delayed jobs by time. */
+  index({ state, priority, atMicros, id }: IndexEntry): string {
+    const time = sortableTime(atMicros);
+    const rank = String(priorityMax - priority).padStart(rankDigits, '0');
+    return `${this.list(state)}${state === 'ready' ? `${rank}-${time}` : `${time}-${rank}`}-${id}`;
+  }
+
+  /** Returns undefined for a key that is not an index key of this queue. */
+  parseIndex(key: string): IndexEntry | undefined {
+    const state = key.startsWith(this.list('ready')) ? 'ready' : 'delayed';
+    const prefix = this.list(state);
+    const match = key.startsWith(prefix) ? orderPatterns[state].exec(key.slice(prefix.length)) : null;
+    if (match === null) return undefined;
+    const { rank, time } = match.groups!;
+    const atMicros = Number(time) <= timeMicrosMax ? Number(time) : timeMicrosMax;
+    return { state, priority: priorityMax - Number(rank), atMicros, id: key.slice(prefix.length + match[0].length) };
+  }
+
+  /**
+   * Returns the keys under which a job may be indexed, given the `place` in its record. Workers
+   * promote due jobs to the ready index without rewriting their records.
+   */
+  indexKeys(place: string): string[] {
+    const entry = this.parseIndex(place);
+    if (entry === undefined) return [];
+    return entry.state === 'ready' ? [place] : [place, this.index({ ...entry, state: 'ready' })];
+  }
+
+  /** Splits a key under `active/`. */
+  parseActive(key: string): { readonly worker: string; readonly id: string } {
+    const rest = key.slice(this.list('active').length);
+    const slash = rest.indexOf('/');
+    return { worker: rest.slice(0, Math.max(slash, 0)), id: rest.slice(slash + 1) };
+  }
+}
+
+function sortableTime(micros: number): string {
+  return String(Math.min(Math.round(micros), timeMicrosMax)).padStart(timeDigits, '0');
 }

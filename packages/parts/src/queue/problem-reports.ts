@@ -1,22 +1,21 @@
-/** Tells a program what keeps a part from working, once, and when it works again. */
+/** Reports a recurring error once, and reports when it is resolved. */
 import { callListener, errorText, warn } from '@quorate/client/internal';
 
 export class ProblemReports {
   readonly #what: string;
   readonly #onProblem: ((problem: unknown) => void) | undefined;
-  /** Reported last; undefined when all is well. */
+  /** The text of the last reported error, or undefined if there is no problem. */
   #problem: string | undefined;
 
-  /** Without a function, problems are process warnings that begin with `what`. */
+  /** Without a listener, problems become process warnings that start with `what`. */
   constructor(what: string, onProblem: ((problem: unknown) => void) | undefined) {
     this.#what = what;
     this.#onProblem = onProblem;
   }
 
-  /** Takes the present problem, or nothing. */
+  /** Sets the current problem, or clears it when called without one. */
   report(problem?: unknown): void {
     const text = problem === undefined ? undefined : errorText(problem);
-    // It is tried again and again.
     if (text === this.#problem) return;
     this.#problem = text;
     if (this.#onProblem !== undefined) callListener(this.#onProblem, problem);

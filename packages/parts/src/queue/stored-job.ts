@@ -1,74 +1,86 @@
-/** A job as it is stored, and what its last attempt failed with. */
-import { inspect } from 'node:util';
+/** The stored record of a job. It also runs in browsers, so it uses no Node.js API. */
 import { priorityMax } from './keys.ts';
 
-/** How a job is to be done. */
+/** Options that control how a job is processed. */
 export interface JobOptions {
-  /** Jobs of a higher priority are taken first: from -4999 to 4999, default 0. */
+  /** Jobs with a higher priority run first. Ranges from -4999 to 4999; default 0. */
   readonly priority?: number | undefined;
-  /** Milliseconds until it may be taken; default 0. */
+  /** Milliseconds before the job can run; default 0. */
   readonly delayMs?: number | undefined;
-  /** How often it is tried before it is dead, the deaths of workers included; default 5. */
+  /** Maximum number of attempts, including those interrupted by a worker crash; default 5. */
   readonly attempts?: number | undefined;
-  /**
-   * Milliseconds between the first attempt and the second; twice as long before each further one,
-   * at most an hour. Default 1,000.
-   */
+  /** Milliseconds before the first retry; default 1,000. Doubles for each retry, up to an hour. */
   readonly backoffMs?: number | undefined;
+  /** Milliseconds after which an attempt fails and its signal is aborted. Default: the worker's. */
+  readonly attemptTimeoutMs?: number | undefined;
+  /** Keeps the handler's return value for `Queue.result` for at least this many milliseconds. */
+  readonly keepResultMs?: number | undefined;
 }
 
-/** Why an attempt failed. */
+/** The `cause` of a stored error. */
+export interface JobErrorCause {
+  readonly message: string;
+  readonly cause?: JobErrorCause | undefined;
+}
+
+/** The error of a failed attempt. Long messages and stacks are truncated. */
 export interface JobError {
   readonly message: string;
   readonly stack?: string | undefined;
-  /** When, in milliseconds since 1970. */
+  readonly cause?: JobErrorCause | undefined;
+  /** When the attempt failed, in milliseconds since the Unix epoch. */
   readonly atMs: number;
 }
 
-/** The value of its key. */
-export interface StoredJob<Data> {
+/** The JSON value of `job/ID` and `dead/ID`. Workers preserve fields that they do not know. */
+export interface StoredJob<Data> extends Pick<JobOptions, 'attemptTimeoutMs' | 'keepResultMs'> {
   readonly data: Data;
   readonly priority: number;
   readonly attempts: number;
   readonly backoffMs: number;
-  /** Attempts that have failed. */
+  /** The number of failed attempts. */
   readonly failed: number;
-  /** Of the last one. */
+  /** The error of the last failed attempt. */
   readonly error?: JobError | undefined;
-  /** The key that says where it waits, until it is taken. */
+  /** The index key under which the job was last enqueued. */
   readonly place: string;
 }
 
-/** Throws TypeError or RangeError for options that cannot be meant. */
-export function checkJobOptions({ priority = 0, delayMs = 0, attempts = 1, backoffMs = 0 }: JobOptions): void {
-  if (!Number.isInteger(priority) || Math.abs(priority) > priorityMax)
-    throw new RangeError(
-      `priority must be an integer from ${-priorityMax} to ${priorityMax}, not ${inspect(priority)}`,
-    );
-  if (!Number.isInteger(attempts) || attempts < 1)
-    throw new RangeError(`attempts must be an integer above 0, not ${inspect(attempts)}`);
-  for (const [name, value] of Object.entries({ delayMs, backoffMs }))
-    if (!(Number.isFinite(value) && value >= 0))
-      throw new RangeError(`${name} must be a number of milliseconds, not ${inspect(value)}`);
+/** A decoded record. An invalid one is represented as a job whose data is the stored text. */
+export interface DecodedJob<Data> {
+  readonly stored: StoredJob<Data>;
+  readonly isValid: boolean;
 }
 
-/** What an attempt failed with, whatever was thrown. */
-export function jobError(error: unknown, atMs: number): JobError {
-  if (!(error instanceof Error)) return { message: typeof error === 'string' ? error : inspect(error), atMs };
-  return { message: error.message, stack: error.stack, atMs };
+export const invalidRecordMessage = 'the stored value is not a valid job record';
+
+const backoffMsMax = 3_600_000;
+
+/** Never throws, so that one invalid record cannot block a queue. */
+export function decodeJob<Data>(text: string): DecodedJob<Data> {
+  try {
+    const stored = JSON.parse(text);
+    if (isJobRecord(stored)) return { stored: stored as StoredJob<Data>, isValid: true };
+  } catch {
+    // Text that is not JSON is invalid too.
+  }
+  const error = { message: invalidRecordMessage, atMs: 0 };
+  const stored = { data: text as Data, priority: 0, attempts: 1, backoffMs: 0, failed: 0, error, place: '' };
+  return { stored, isValid: false };
 }
 
 /**
- * Reads a job. What somebody else has written in its place comes back as the data of a job without
- * further attempts, with the reason: it must not keep others from being done.
+ * Returns the delay before the next attempt of a job that just failed, or undefined when it has no
+ * attempts left. `random`, in [0, 1), adds jitter so that jobs that failed together spread out.
  */
-export function readJob<Data>(text: string): { readonly stored: StoredJob<Data>; readonly problem?: string } {
-  try {
-    const stored = JSON.parse(text);
-    if (Number.isInteger(stored?.failed) && Number.isInteger(stored.attempts)) return { stored };
-  } catch {
-    // Said below.
-  }
-  const stored = { data: text as Data, priority: 0, attempts: 1, backoffMs: 0, failed: 0, place: '' };
-  return { stored, problem: 'this is no job of a queue' };
+export function backoffMsOf({ attempts, backoffMs, failed }: StoredJob<unknown>, random: number): number | undefined {
+  if (failed >= attempts) return undefined;
+  if (backoffMs === 0) return 0;
+  return Math.min(backoffMs * 2 ** (failed - 1), backoffMsMax) * (1 + random / 4);
+}
+
+function isJobRecord(value: Partial<StoredJob<unknown>> | null): boolean {
+  const { failed, attempts, priority, backoffMs, place } = value ?? {};
+  if (![failed, attempts, priority].every(Number.isInteger)) return false;
+  return Math.abs(priority!) <= priorityMax && Number.isFinite(backoffMs) && typeof place === 'string';
 }

@@ -1,163 +1,141 @@
-/** A worker of a queue: gives jobs to the handler, whatever happens to its lease and the store. */
-import { inspect } from 'node:util';
+/** The lifecycle of a worker: opens sessions, restarts after errors, and shuts down gracefully. */
+import { setMaxListeners } from 'node:events';
 import { unlessAborted } from '@quorate/base';
-import { ClosedError, KvError, type Limits, RpcError, Session, StatusCode, type ValueSpace } from '@quorate/client';
-import { callListener, checkOnly, pause, retryDelayMs, warn, within } from '@quorate/client/internal';
-import { type Job, type JobHandler, jobOf, type WorkOptions, workNames } from './job.ts';
-import type { Attempt, JobTransactions } from './job-transactions.ts';
+import { ClosedError, KvError, type Limits, type ValueSpace } from '@quorate/client';
+import { checkNames, pause, retryDelayMs, within } from '@quorate/client/internal';
+import { checkArgumentCount } from '../shared/arguments.ts';
+import { isTransient } from '../shared/errors.ts';
+import { Dispatcher } from './dispatcher.ts';
+import { Executor } from './executor.ts';
+import type { JobHandler, WorkOptions } from './job.ts';
+import { JobStore } from './job-store.ts';
 import type { QueueKeys } from './keys.ts';
-import { News } from './news.ts';
+import { checkWorkOptions, limitNames } from './options.ts';
 import { ProblemReports } from './problem-reports.ts';
-import { type Crew, Shift } from './shift.ts';
-import { jobError } from './stored-job.ts';
+import { Recovery } from './recovery.ts';
+import { WorkerRegistry } from './worker-registry.ts';
+import { type WorkerContext, WorkerSession } from './worker-session.ts';
 
-/**
- * Milliseconds for ending the session of a worker that has no jobs any more: without a majority it
- * ends by itself.
- */
-const sessionEndMs = 1_000;
+/** Time allowed for requeuing unfinished jobs and revoking the lease, which otherwise expires. */
+const cleanupTimeoutMs = 1_000;
 
-/** Does the jobs of a queue until it is closed; `Queue.work` returns it. */
+/** Processes the jobs of a queue until it is closed. Created by `Queue.work`. */
 export class Worker<Data> {
-  readonly #db: ValueSpace;
-  readonly #keys: QueueKeys;
-  readonly #handler: JobHandler<Data>;
-  readonly #options: WorkOptions<Data>;
-  readonly #concurrency: number;
-  readonly #stop = new AbortController();
-  /** What was begun is waited for no longer. */
-  readonly #leave = new AbortController();
-  readonly #ended: Promise<void>;
-  readonly #news = new News();
-  /** Handlers that run. */
-  #busy = 0;
-  /** Jobs of which the store does not know yet that they have ended. */
-  readonly #begun = new Set<Promise<void>>();
-  readonly #problems: ProblemReports;
+  readonly #context: WorkerContext<Data>;
+  readonly #executor: Executor<Data>;
+  readonly #ttl: number;
+  /** Stops new claims. */
+  readonly #closing = new AbortController();
+  /** Cancels all remaining writes. */
+  readonly #halted = new AbortController();
+  readonly #finished: Promise<void>;
 
   /** @internal */
   constructor(db: ValueSpace, keys: QueueKeys, handler: JobHandler<Data>, options: WorkOptions<Data>) {
-    if (typeof handler !== 'function') throw new TypeError('work takes a function that does a job');
-    checkOnly('work', options, workNames);
-    const { concurrency = 1 } = options;
-    if (!(concurrency >= 1)) throw new RangeError(`concurrency must be 1 or more, not ${inspect(concurrency)}`);
-    this.#db = db;
-    this.#keys = keys;
-    this.#handler = handler;
-    this.#options = options;
-    this.#concurrency = concurrency;
-    this.#problems = new ProblemReports(`no jobs of ${keys.prefix} can be taken now`, options.onProblem);
-    // Also of a session that was lost.
-    this.#ended = this.#work().then(() => this.#handlersEnded());
+    if (typeof handler !== 'function') throw new TypeError('work requires a handler function');
+    checkWorkOptions(options);
+    for (const { signal } of [this.#closing, this.#halted]) setMaxListeners(0, signal);
+    const store = new JobStore<Data>(db, keys, this.#halted.signal);
+    const problems = new ProblemReports(`a worker of queue ${keys.name} is impaired`, options.onProblem);
+    this.#context = { db, keys, store, problems };
+    this.#executor = new Executor(this.#context, handler, options, this.#closing.signal);
+    this.#ttl = options.ttl ?? 10;
+    this.#finished = this.#run();
   }
 
   /**
-   * Takes no more jobs, and resolves when those that were begun are done. What is not done within a
-   * limit has its signal aborted, and is given to other workers; then the call rejects.
+   * Stops claiming jobs, and resolves when the running jobs have finished. On timeout or abort, it
+   * aborts their signals, requeues them without using up an attempt, and rejects. That cleanup
+   * takes at most one more second.
    */
-  async close(limits: Limits = {}): Promise<void> {
-    this.#stop.abort();
+  close(limits?: Limits): Promise<void>;
+  async close(limits: Limits = {}, ...extra: unknown[]): Promise<void> {
+    checkArgumentCount('close(options)', extra);
+    checkNames('close', limits, limitNames);
+    const { db } = this.#context;
+    this.#closing.abort();
     try {
-      await within(this.#db, limits, (signal) => unlessAborted(this.#ended, signal));
-    } finally {
-      this.#leave.abort();
-      await this.#ended;
+      await within(db, limits, (signal) => unlessAborted(this.#finished, signal));
+    } catch (error) {
+      this.#executor.interrupt(error);
+      const timer = db.clock.after(cleanupTimeoutMs, () => this.#halted.abort());
+      await this.#finished;
+      timer.cancel();
+      throw error;
     }
   }
 
-  /** As {@link close}, for `await using`. */
+  /** Calls {@link close}, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
   }
 
-  async #work(): Promise<void> {
-    const { signal } = this.#stop;
-    while (!signal.aborted) {
+  async #run(): Promise<void> {
+    const closing = this.#closing.signal;
+    while (!closing.aborted) {
       try {
-        const session = await Session.open(this.#db, { ttl: this.#options.ttl ?? 10, signal });
-        await this.#workDuring(session);
+        await this.#runSession();
       } catch (error) {
-        if (signal.aborted || error instanceof ClosedError) return;
-        await this.#pauseAfter(error);
+        if (closing.aborted || error instanceof ClosedError) break;
+        await this.#backOff(error);
       }
     }
+    // Without a session, other workers recover the jobs whose outcomes are not recorded.
+    this.#halted.abort();
+    await this.#executor.idle();
   }
 
-  /** Others take over what belongs to a session that was lost. */
-  async #workDuring(session: Session): Promise<void> {
-    const { signal } = this.#stop;
-    const leave = (): void => session.orphan();
-    this.#leave.signal.addEventListener('abort', leave, { once: true });
+  /** Resolves when the worker is closing, and rejects when the session is lost. */
+  async #runSession(): Promise<void> {
+    const closing = this.#closing.signal;
+    const session = new WorkerSession(this.#context, this.#ttl);
+    session.done.addEventListener('abort', () => this.#executor.abortAttempts(session));
+    const halt = (): void => session.abort(this.#halted.signal.reason);
+    this.#halted.signal.addEventListener('abort', halt);
     try {
-      while (!signal.aborted && !session.done.aborted) {
+      await session.open(closing);
+      while (!closing.aborted) {
         try {
-          await new Shift(this.#db, this.#keys, session, this.#crew, this.#news).run(signal, () =>
-            this.#problems.report(),
-          );
+          await this.#serve(session);
         } catch (error) {
-          if (signal.aborted || session.done.aborted) break;
-          // After any other error, jobs may have been taken unnoticed: they are free when the
-          // session ends.
-          const isOutage = error instanceof RpcError && error.status === StatusCode.UNAVAILABLE;
-          if (!(error instanceof KvError || isOutage)) throw error;
-          await this.#pauseAfter(error);
+          if (closing.aborted) break;
+          session.done.throwIfAborted();
+          // After other errors, a claim may have committed unnoticed. Closing the session frees it.
+          if (!(error instanceof KvError || isTransient(error))) throw error;
+          await this.#backOff(error);
         }
       }
-      if (signal.aborted) await this.#handlersEnded();
+      await unlessAborted(this.#executor.idle(), session.done);
     } finally {
-      this.#leave.signal.removeEventListener('abort', leave);
-      await session.close({ timeoutMs: sessionEndMs, signal: this.#leave.signal }).catch(() => undefined);
+      this.#halted.signal.removeEventListener('abort', halt);
+      await session.close({ timeoutMs: cleanupTimeoutMs, signal: this.#halted.signal });
     }
   }
 
-  /** Resolves when all that was begun is over, or waited for no longer. */
-  async #handlersEnded(): Promise<void> {
-    await unlessAborted(Promise.all(this.#begun), this.#leave.signal).catch(() => undefined);
-  }
-
-  get #crew(): Crew<Data> {
-    return {
-      room: () => this.#concurrency - this.#busy,
-      begin: (attempt, attempts, signal) => {
-        const ended = this.#do(attempt, attempts, signal).finally(() => this.#begun.delete(ended));
-        this.#begun.add(ended);
-      },
-    };
-  }
-
-  async #do(attempt: Attempt<Data>, attempts: JobTransactions<Data>, signal: AbortSignal): Promise<void> {
-    const job = jobOf(attempt, attempts, signal);
-    this.#busy++;
-    let failure: { readonly error: unknown } | undefined;
-    try {
-      await this.#handler(job);
-    } catch (error) {
-      failure = { error };
-    }
-    this.#busy--;
-    this.#news.tell();
-    while (!signal.aborted) {
+  /** Claims and recovers jobs until the worker closes, the session is lost or a request fails. */
+  async #serve(session: WorkerSession<Data>): Promise<void> {
+    const context = this.#context;
+    const failed = new AbortController();
+    const others = [this.#closing.signal, session.done, failed.signal];
+    await within({ clock: context.db.clock, others }, {}, async (signal) => {
+      setMaxListeners(0, signal);
+      const registry = new WorkerRegistry(context, session);
+      const recovery = new Recovery(context, session, registry, this.#executor);
+      const dispatcher = new Dispatcher(context, session, registry, this.#executor);
+      await registry.follow(signal, () => recovery.noteDeparture());
+      if (!session.isFull) context.problems.report();
+      const loops = [...dispatcher.start(signal), ...recovery.start(signal)];
       try {
-        if (failure === undefined) await attempts.finish(attempt);
-        else await this.#fail(attempt, attempts, job, failure.error);
-        return;
-      } catch (error) {
-        if (signal.aborted || error instanceof ClosedError) return;
-        await this.#pauseAfter(error);
+        await Promise.race(loops);
+      } finally {
+        failed.abort();
+        await Promise.allSettled(loops);
       }
-    }
+    });
   }
 
-  async #fail(attempt: Attempt<Data>, attempts: JobTransactions<Data>, job: Job<Data>, error: unknown): Promise<void> {
-    const stored = jobError(error, this.#db.clock.wallMs());
-    const isDead = await attempts.fail(attempt, stored);
-    const { onFailed } = this.#options;
-    if (onFailed !== undefined) callListener(onFailed, { job, error, isDead });
-    else if (isDead) warn(`the job ${job.id} in ${this.#keys.prefix} has failed for the last time: ${stored.message}`);
-  }
-
-  async #pauseAfter(error: unknown): Promise<void> {
-    this.#problems.report(error);
-    await pause(this.#db.clock, retryDelayMs(error), this.#stop.signal);
+  async #backOff(error: unknown): Promise<void> {
+    this.#context.problems.report(error);
+    await pause(this.#context.db.clock, retryDelayMs(error), this.#closing.signal);
   }
 }

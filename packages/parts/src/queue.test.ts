@@ -1,0 +1,464 @@
+import { getEventListeners } from 'node:events';
+import { KvError, op, StatusCode } from '@quorate/client';
+import type { Fault } from '@quorate/client/testing';
+import { describe, expect, test } from 'vitest';
+import { collect, QueueCluster } from './queue/testing/queue-cluster.ts';
+import { DuplicateJobError, type Job, JobFailedError, type JobState, NoResultError, Queue } from './queue.ts';
+
+const empty = { ready: 0, delayed: 0, active: 0, dead: 0 };
+const never = (): Promise<never> => new Promise(() => {});
+
+function setUp() {
+  const cluster = new QueueCluster<string>();
+  const { clock, db, queue } = cluster;
+  const done: string[] = [];
+  const record = ({ data }: Job<string>): void => void done.push(data);
+  const failNextWrite = (fault: Fault): void => {
+    cluster.fault = () => {
+      cluster.fault = () => 'none';
+      return fault;
+    };
+  };
+  const loseQuorum = (): void => {
+    const noLeader = { status: StatusCode.UNAVAILABLE, details: 'etcdserver: no leader' };
+    for (const endpoint of db.endpoints) cluster.network.behaviour.set(endpoint, noLeader);
+  };
+  const ids = async (state: JobState): Promise<string[]> => (await collect(queue.list(state))).map(({ id }) => id);
+  return { cluster, clock, db, queue, done, record, failNextWrite, loseQuorum, ids };
+}
+
+function fail(): never {
+  throw new Error('failed');
+}
+
+describe('add', () => {
+  test('batches concurrent jobs into one write', async () => {
+    const { cluster, queue } = setUp();
+    const before = cluster.revision;
+    await Promise.all(Array.from({ length: 50 }, (_, i) => queue.add(`${i}`)));
+    expect(cluster.revision).toBe(before + 1);
+  });
+
+  test.each(['before', 'after'] as const)('creates one job if the connection breaks %s the commit', async (fault) => {
+    const { cluster, clock, queue, done, record, failNextWrite } = setUp();
+    cluster.work(record);
+    await clock.run(100);
+    failNextWrite(fault);
+    await cluster.settle(queue.add('a', { id: 'a', ifExists: 'reject' }));
+    await clock.run(1_000);
+    expect(done).toEqual(['a']);
+  });
+
+  test('creates one job if the first request arrives after the retry has completed', async () => {
+    const { cluster, clock, queue, done, record } = setUp();
+    const delaysMs = [5_000];
+    cluster.lateByMs = () => delaysMs.pop();
+    await cluster.settle(queue.add('a'));
+    cluster.work(record);
+    await clock.run(10_000);
+    expect(done).toEqual(['a']);
+  });
+
+  test('rejects instead of resending if the history is compacted', async () => {
+    const { cluster, clock, queue, done, record, failNextWrite } = setUp();
+    cluster.work(record);
+    await clock.run(100);
+    failNextWrite('after');
+    const outcome = queue.add('a').catch((error) => error);
+    await clock.run(50);
+    cluster.compact();
+    expect(await cluster.settle(outcome)).toMatchObject({ status: StatusCode.UNAVAILABLE });
+    expect(done).toEqual(['a']);
+  });
+
+  test.each([
+    [undefined, 10_000],
+    [2_000, 2_000],
+    [15_000, 15_000],
+  ])('with timeoutMs %s, rejects after %i ms without a quorum', async (timeoutMs, expectedMs) => {
+    const { cluster, clock, queue } = setUp();
+    cluster.lateByMs = () => Number.POSITIVE_INFINITY;
+    await expect(cluster.settle(queue.add('a', { timeoutMs }))).rejects.toThrow();
+    expect(clock.nowMs()).toBe(expectedMs);
+  });
+
+  test('stores nothing after its signal is aborted', async () => {
+    const { clock, queue } = setUp();
+    const controller = new AbortController();
+    const adding = queue.add('a', { signal: controller.signal });
+    controller.abort(new Error('canceled'));
+    await expect(adding).rejects.toThrow('canceled');
+    await clock.run(1_000);
+    expect(await queue.counts()).toEqual(empty);
+  });
+
+  test('skips or rejects a duplicate id, and generates one for null', async () => {
+    const { queue } = setUp();
+    await queue.add('first', { id: 'a' });
+    expect(await queue.add('second', { id: 'a' })).toBe('a');
+    await expect(queue.add('third', { id: 'a', ifExists: 'reject' })).rejects.toThrow(DuplicateJobError);
+    await queue.addAll(['x', 'y'], { optionsFor: () => ({ id: null }) });
+    expect((await collect(queue.list('ready'))).map(({ data }) => data)).toEqual(['first', 'x', 'y']);
+  });
+
+  test('applies per-job options in addAll', async () => {
+    const { queue, ids } = setUp();
+    await queue.addAll(['a', 'bb', 'a'], { timeoutMs: 1_000, optionsFor: (id) => ({ id, priority: id.length }) });
+    expect(await ids('ready')).toEqual(['bb', 'a']);
+  });
+
+  test('leaves a reserve for workers, unless the backlog is small', async () => {
+    const { cluster, queue } = setUp();
+    const data = 'x'.repeat(10_000);
+    cluster.usage = { dbSizeInUse: 920_000, dbSizeQuota: 1_000_000 };
+    await cluster.settle(queue.add(data));
+    const adding = (async () => {
+      for (let i = 0; i < 10; i++) await queue.add(data);
+    })();
+    await expect(cluster.settle(adding)).rejects.toMatchObject({ code: 'noSpace' });
+    expect((await queue.counts()).ready).toBe(3);
+    cluster.usage.dbSizeInUse = 800_000;
+    await cluster.settle(queue.add(data));
+  });
+
+  test('rejects invalid arguments by name', async () => {
+    const { db, queue } = setUp();
+    const untyped = queue as unknown as Record<string, (...args: unknown[]) => Promise<unknown>>;
+    await expect(queue.add('a', { priority: 5_000 })).rejects.toThrow('priority must be an integer from -4999 to 4999');
+    await expect(queue.add('a', { delay: 5 } as object)).rejects.toThrow('it is called delayMs');
+    await expect(queue.add('a', { id: {} } as object)).rejects.toThrow('id must be a string');
+    await expect(queue.add('a', { attemptTimeoutMs: 0 })).rejects.toThrow('attemptTimeoutMs must be');
+    await expect(untyped['add']!('mail', {}, { delay: 5 })).rejects.toThrow('unexpected extra argument: { delay: 5 }');
+    await expect(untyped['remove']!()).rejects.toThrow('id must be a string');
+    await expect(untyped['clear']!({ states: 'dead' })).rejects.toThrow('it is called state');
+    await expect(collect(queue.list('waiting' as JobState))).rejects.toThrow('state must be one of ready');
+    expect(() => queue.work(fail, { onFailed: true } as object)).toThrow('onFailed must be a function');
+    expect(() => new Queue(db, 'a/b')).toThrow('the name of a queue');
+    expect(await Promise.all(['a'].map(queue.remove.bind(queue) as (id: string) => unknown))).toEqual([false]);
+  });
+});
+
+describe('prepare', () => {
+  test('keeps an existing job with the same id', async () => {
+    const { db, queue } = setUp();
+    await queue.add('first', { id: 'a' });
+    await db.kv.txn({ success: queue.prepare('second', { id: 'a' }).ops });
+    expect(await collect(queue.list('ready'))).toMatchObject([{ id: 'a', data: 'first' }]);
+  });
+
+  test('adds nothing when its transaction is resent after the job has completed', async () => {
+    const { cluster, clock, db, queue, done, record } = setUp();
+    cluster.work(record);
+    const { ops } = queue.prepare('a');
+    for (let i = 0; i < 2; i++) {
+      await db.kv.txn({ success: ops });
+      await clock.run(120_000);
+    }
+    expect(done).toEqual(['a']);
+    await clock.run(500_000);
+    expect(cluster.queueKeys).toEqual([expect.stringMatching(/^worker\//)]);
+  });
+});
+
+describe('ordering', () => {
+  test('runs an urgent job before more due jobs than a worker keeps in memory', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.addAll(Array(3_200).fill('bulk'), { delayMs: 1 });
+    await queue.add('urgent', { delayMs: 1, priority: 100 });
+    await clock.run(100);
+    const started: string[] = [];
+    cluster.work(({ data }) => started.push(data) && never());
+    await clock.run(100);
+    expect(started).toEqual(['urgent']);
+    const [promoted] = await collect(queue.list('ready', { limit: 1 }));
+    expect(await queue.get(promoted!.id)).toMatchObject({ state: 'ready' });
+    expect(await queue.remove(promoted!.id)).toBe(true);
+  });
+
+  test('does not let a delay of centuries block other delayed jobs', async () => {
+    const { cluster, clock, queue, done, record, ids } = setUp();
+    const place = 'queue/tasks/delayed/11160800000000000-4999-old';
+    cluster.put('queue/tasks/job/old', JSON.stringify({ priority: 0, attempts: 1, backoffMs: 0, failed: 0, place }));
+    cluster.put(place, '');
+    await queue.add('parked', { id: 'new', delayMs: 300 * 365 * 86_400_000 });
+    await queue.add('soon', { delayMs: 200 });
+    cluster.work(record);
+    await clock.run(300);
+    expect(done).toEqual(['soon']);
+    expect(await ids('delayed')).toEqual(['old', 'new']);
+    expect([await queue.remove('old'), await queue.clear()]).toEqual([true, 1]);
+  });
+});
+
+describe('failures', () => {
+  test.each([100, 49_000])('truncates a huge error and keeps %i bytes of data', async (length) => {
+    const { cluster, clock, queue } = setUp();
+    const data = 'x'.repeat(length);
+    await queue.add(data, { attempts: 2 });
+    cluster.work(() => Promise.reject(new Error('y'.repeat(900_000), { cause: new Error('ECONNRESET') })));
+    await clock.run(2_000);
+    const [dead] = await collect(queue.dead());
+    expect(dead).toMatchObject({ data, attempts: 2, error: { message: expect.stringMatching(/^y{100}/) } });
+    expect(dead!.error.cause).toEqual(length === 100 ? { message: 'ECONNRESET' } : undefined);
+    expect(cluster.failures.map(({ isDead }) => isDead)).toEqual([false, true]);
+  });
+
+  test('reports a dead job once although the response is lost', async () => {
+    const { cluster, clock, queue, failNextWrite } = setUp();
+    await queue.add('a', { attempts: 1 });
+    cluster.work(() => {
+      failNextWrite('after');
+      fail();
+    });
+    await clock.run(2_000);
+    expect(cluster.failures).toMatchObject([{ isDead: true }]);
+  });
+
+  test('reports the attempts of dead workers, and fences them off', async () => {
+    const { cluster, clock, db, queue } = setUp();
+    await queue.add('a', { attempts: 2 });
+    const jobs: Job<string>[] = [];
+    for (let i = 0; i < 3; i++) {
+      const { kill } = cluster.work((job) => jobs.push(job) && never());
+      await clock.run(15_000);
+      if (i < 2) kill();
+      if (i === 1) expect((await db.kv.txn({ compare: [jobs[0]!.isOwner()] })).succeeded).toBe(false);
+    }
+    expect(jobs[1]!.token).toBeGreaterThan(jobs[0]!.token);
+    const error = { message: expect.stringMatching(/^worker .* died$/) };
+    expect(cluster.failures).toMatchObject([
+      { job: { attempt: 1, data: 'a' }, error, isDead: false },
+      { job: { attempt: 2, data: 'a' }, error, isDead: true },
+    ]);
+  });
+
+  test('moves an invalid record to the dead-letter queue and reports it', async () => {
+    const { cluster, clock, queue, done, record } = setUp();
+    await queue.addAll(['a', 'b'], { optionsFor: (id) => ({ id }) });
+    cluster.put('queue/tasks/job/a', 'not JSON');
+    cluster.work(record);
+    await clock.run(100);
+    expect(done).toEqual(['b']);
+    expect(await collect(queue.dead())).toMatchObject([{ id: 'a', data: 'not JSON' }]);
+    expect(cluster.failures).toMatchObject([{ isDead: true }]);
+  });
+
+  test('fails an attempt that times out, even if the handler ignores its signal', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.add('own', { attempts: 1, attemptTimeoutMs: 100 });
+    await queue.add('default', { attempts: 1 });
+    cluster.work(never, { attemptTimeoutMs: 500 });
+    await clock.run(600);
+    expect(cluster.failures.map(({ job }) => job.signal.reason)).toMatchObject([
+      { name: 'TimeoutError', message: 'the attempt timed out after 100 ms' },
+      { name: 'TimeoutError', message: 'the attempt timed out after 500 ms' },
+    ]);
+    expect(await queue.counts()).toEqual({ ...empty, dead: 2 });
+  });
+
+  test('gives each attempt its own signal, and aborts it when the lease is lost', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.addAll(['a', 'b']);
+    const signals: AbortSignal[] = [];
+    cluster.work(({ data, signal }) => {
+      signal.addEventListener('abort', () => {});
+      signals.push(signal);
+      return data === 'b' && never();
+    });
+    await clock.run(100);
+    expect(signals.map((signal) => getEventListeners(signal, 'abort').length)).toEqual([1, 1]);
+    for (const lease of [...cluster.leases.keys()]) cluster.endLease(lease);
+    await clock.run(100);
+    expect(signals.map(({ aborted }) => aborted)).toEqual([false, true]);
+  });
+
+  test('does not resend an outcome that is rejected permanently', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.add('a');
+    let deniedCount = 0;
+    cluster.work(() => {
+      cluster.lateByMs = () => {
+        deniedCount++;
+        throw new KvError('permissionDenied');
+      };
+    });
+    await clock.run(4_000);
+    expect(deniedCount).toBe(1);
+    expect(cluster.problems).toMatchObject([{ code: 'permissionDenied' }]);
+  });
+
+  test('snoozes a job without using up an attempt', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.add('a', { attempts: 1 });
+    const runs: number[][] = [];
+    cluster.work((job) => runs.push([clock.nowMs(), job.attempt]) < 3 && job.snooze(1_000));
+    await clock.run(5_000);
+    expect(runs).toEqual([0, 1_000, 2_000].map((ms) => [ms, 1]));
+    expect(await queue.counts()).toEqual(empty);
+  });
+});
+
+describe('close', () => {
+  test('waits for running jobs', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.addAll(['a', 'b']);
+    const { worker } = cluster.work(() => cluster.sleep(5_000));
+    await clock.run(100);
+    await cluster.settle(worker.close());
+    expect(await queue.counts()).toEqual({ ...empty, ready: 1 });
+    expect([cluster.leases.size, clock.timerCount]).toEqual([0, 0]);
+  });
+
+  test('requeues unfinished jobs at its deadline without using up an attempt', async () => {
+    const { cluster, clock, queue, ids } = setUp();
+    await queue.addAll(['a', 'b'], { attempts: 1, optionsFor: (id) => ({ id }) });
+    const { worker } = cluster.work(
+      ({ signal }) => new Promise((_, reject) => signal.addEventListener('abort', reject)),
+    );
+    await clock.run(100);
+    await expect(cluster.settle(worker.close({ timeoutMs: 500 }))).rejects.toThrow('context deadline exceeded');
+    expect(clock.nowMs()).toBe(600);
+    expect(await ids('ready')).toEqual(['a', 'b']);
+    expect([await queue.get('a'), cluster.failures]).toMatchObject([{ attempts: 0 }, []]);
+  });
+
+  test.each([
+    [500, 1_500],
+    [undefined, 11_000],
+  ])('with timeoutMs %s, settles within %i ms without a quorum', async (timeoutMs, limitMs) => {
+    const { cluster, clock, queue, loseQuorum } = setUp();
+    await queue.add('a');
+    const { worker } = cluster.work(() => {
+      loseQuorum();
+      for (const stream of [...cluster.network.openStreams]) stream.fail(StatusCode.UNAVAILABLE, 'dropped');
+      cluster.network.serveStream = () => {};
+    });
+    await clock.run(0);
+    await cluster.settle(worker.close({ timeoutMs }).catch(() => undefined));
+    expect(clock.nowMs()).toBeLessThanOrEqual(limitMs);
+  });
+});
+
+describe('a full store', () => {
+  test('is drained by new workers, which run each job once', async () => {
+    const { cluster, clock, queue, done, record } = setUp();
+    const jobs = Array.from({ length: 30 }, (_, i) => `${i + 10}`);
+    await queue.addAll(jobs);
+    cluster.isFull = true;
+    for (let i = 0; i < 3; i++) cluster.work(record, { concurrency: 2 });
+    await clock.run(5_000);
+    expect(done.sort()).toEqual(jobs);
+    expect(cluster.queueKeys).toEqual([]);
+  });
+
+  test('lets a worker retry a job, and records its death once there is space', async () => {
+    const { cluster, clock, queue, done } = setUp();
+    await queue.addAll(['bad', 'flaky', 'good'], { attempts: 2 });
+    cluster.isFull = true;
+    cluster.work(({ data, attempt }) =>
+      data === 'bad' || (data === 'flaky' && attempt === 1) ? fail() : done.push(data),
+    );
+    await clock.run(60_000);
+    expect([done, await queue.counts()]).toEqual([['good', 'flaky'], { ...empty, active: 1 }]);
+    cluster.isFull = false;
+    await clock.run(2_000);
+    expect(await collect(queue.dead())).toMatchObject([{ data: 'bad', attempts: 2 }]);
+    expect(cluster.failures.map(({ isDead }) => isDead)).toEqual([false, false, true]);
+    expect(cluster.problems).toMatchObject([{ code: 'noSpace' }, undefined]);
+  });
+
+  test('recovers the job of a dead worker, but not that of a live one', async () => {
+    const { cluster, clock, queue, done, record, ids } = setUp();
+    await queue.addAll(['a', 'b'], { attempts: 1, optionsFor: (id) => ({ id }) });
+    cluster.isFull = true;
+    const { kill } = cluster.work(never);
+    await clock.run(100);
+    cluster.work(never);
+    await clock.run(100);
+    kill();
+    expect(await ids('active')).toEqual(['a', 'b']);
+    cluster.work(record);
+    cluster.isFull = false;
+    await clock.run(200_000);
+    expect([done, await ids('active')]).toEqual([['a'], ['b']]);
+  });
+
+  test('can be cleared', async () => {
+    const { cluster, clock, queue } = setUp();
+    await queue.addAll(['a', 'b', 'c'], { optionsFor: (id) => ({ id }) });
+    cluster.isFull = true;
+    cluster.work(never);
+    await clock.run(100);
+    expect([await queue.remove('b'), await queue.clear(), await queue.clear({ state: 'active' })]).toEqual([
+      true,
+      1,
+      1,
+    ]);
+    expect(cluster.queueKeys).toEqual([]);
+  });
+});
+
+describe('administration', () => {
+  test('gets, lists and clears jobs by state', async () => {
+    const { cluster, clock, queue, ids } = setUp();
+    await queue.addAll(['dead', 'active', 'ready'], { attempts: 1, optionsFor: (id) => ({ id }) });
+    await queue.add('later', { id: 'delayed', delayMs: 60_000, priority: 3 });
+    const readyAtMs = clock.wallMs() + 60_000;
+    cluster.work(({ id }) => (id === 'dead' ? fail() : never()));
+    await clock.run(100);
+    for (const state of ['ready', 'delayed', 'active', 'dead'] as const) {
+      expect(await ids(state)).toEqual([state]);
+      expect(await collect(queue.list(state))).toEqual([await queue.get(state)]);
+    }
+    const delayed = { id: 'delayed', state: 'delayed', data: 'later', priority: 3, attempts: 0, maxAttempts: 5 };
+    expect([await queue.get('delayed'), await queue.get('none')]).toEqual([{ ...delayed, readyAtMs }, undefined]);
+    expect([await queue.remove('active'), await queue.clear()]).toEqual([false, 3]);
+    expect(await queue.counts()).toEqual({ ...empty, active: 1 });
+  });
+
+  test('pauses and resumes all workers', async () => {
+    const { cluster, clock, queue, done, record } = setUp();
+    cluster.work(record);
+    await clock.run(100);
+    // The worker's watches do not show the pause yet.
+    await Promise.all([queue.add('a'), queue.pause()]);
+    cluster.work(record);
+    await clock.run(5_000);
+    expect([done, await queue.isPaused()]).toEqual([[], true]);
+    await queue.resume();
+    await clock.run(200);
+    expect([done, await queue.isPaused()]).toEqual([['a'], false]);
+  });
+});
+
+describe('result', () => {
+  test('resolves with the return value until it expires', async () => {
+    const { cluster, clock, queue } = setUp();
+    const id = await queue.add('a', { keepResultMs: 100_000, delayMs: 25_000 });
+    cluster.work(({ data }) => ({ upper: data.toUpperCase() }));
+    expect(await cluster.settle(queue.result(id))).toEqual({ upper: 'A' });
+    await clock.run(99_000);
+    expect(await queue.result(id)).toEqual({ upper: 'A' });
+    await clock.run(61_000);
+    await expect(queue.result(id)).rejects.toThrow(NoResultError);
+    expect(cluster.queueKeys).toEqual([expect.stringMatching(/^worker\//)]);
+  });
+
+  test('resolves with the value passed to finishOps', async () => {
+    const { cluster, db, queue } = setUp();
+    const id = await queue.add('a', { keepResultMs: 1_000 });
+    cluster.work((job) => db.kv.txn({ compare: [job.isOwner()], success: [op.put('k', ''), ...job.finishOps(7)] }));
+    expect(await cluster.settle(queue.result(id))).toBe(7);
+  });
+
+  test('rejects for a dead job, a job that keeps no result, and a timeout', async () => {
+    const { cluster, queue } = setUp();
+    const [plain, kept] = [await queue.add('a'), await queue.add('b', { keepResultMs: 1_000, attempts: 1 })];
+    await expect(queue.result(plain)).rejects.toThrow('without keepResultMs');
+    await expect(cluster.settle(queue.result(kept, { timeoutMs: 500 }))).rejects.toThrow('context deadline exceeded');
+    cluster.work(fail);
+    const error = await cluster.settle(queue.result(kept)).catch((error: unknown) => error);
+    expect(error).toBeInstanceOf(JobFailedError);
+    expect(error).toMatchObject({ id: kept, cause: { message: 'failed' } });
+  });
+});

@@ -1,0 +1,46 @@
+/** The errors of queues, and the classification of store errors that queues handle specially. */
+import { KvError, RpcError, StatusCode } from '@quorate/client';
+import type { JobError } from './stored-job.ts';
+
+/** Rejects `Queue.add` with `ifExists: 'reject'` when a job with that id exists. */
+export class DuplicateJobError extends Error {
+  readonly id: string;
+
+  constructor(queue: string, id: string) {
+    super(`job ${id} already exists in queue ${queue}`);
+    this.name = 'DuplicateJobError';
+    this.id = id;
+  }
+}
+
+/** Rejects `Queue.result` when the job is dead. `cause` is the error of its last attempt. */
+export class JobFailedError extends Error {
+  readonly id: string;
+
+  constructor(queue: string, id: string, cause: JobError | undefined) {
+    super(`job ${id} in queue ${queue} failed: ${cause?.message}`, { cause });
+    this.name = 'JobFailedError';
+    this.id = id;
+  }
+}
+
+/** Rejects `Queue.result` when no result is stored for the job and none will be. */
+export class NoResultError extends Error {
+  readonly id: string;
+
+  constructor(queue: string, id: string, reason: string) {
+    super(`job ${id} in queue ${queue} has no result: ${reason}`);
+    this.name = 'NoResultError';
+    this.id = id;
+  }
+}
+
+export function isNoSpace(error: unknown): boolean {
+  return error instanceof KvError && error.code === 'noSpace';
+}
+
+/** Matches the request size limits of the server, of its gRPC layer and of the client. */
+export function isTooLarge(error: unknown): boolean {
+  if (error instanceof KvError) return error.code === 'requestTooLarge';
+  return error instanceof RpcError && error.status === StatusCode.RESOURCE_EXHAUSTED;
+}

@@ -1,0 +1,152 @@
+/**
+ * An in-memory window on the head of the ready or delayed index, kept current by a watch. Range
+ * reads are slow over deleted keys, so the index is read once, page by page, instead of polled.
+ */
+import { ClosedError, EventType, type ValueSpace } from '@quorate/client';
+import { isCompacted, Silence } from '@quorate/client/internal';
+import { hashOf } from './job-selection.ts';
+import { type IndexEntry, type QueueKeys, timeMicrosMax, type WaitingState } from './keys.ts';
+
+/** A job that is unclaimed as far as this worker knows. */
+export interface WaitingJob extends IndexEntry {
+  readonly key: string;
+  /** Determines the job's preferred worker. */
+  readonly hash: number;
+  /** When this worker first saw the job, on the monotonic clock. */
+  readonly seenMs: number;
+}
+
+const pageSize = 1_000;
+/** Jobs beyond this size are dropped from the window, and read again later. */
+const windowSizeMax = 3_000;
+const silenceMaxMs = 10_000;
+
+export class IndexWindow {
+  readonly #db: ValueSpace;
+  readonly #keys: QueueKeys;
+  readonly #state: WaitingState;
+  readonly #onGrowth: () => void;
+  /** Sorted by key. */
+  #jobs: WaitingJob[] = [];
+  /** The last key that the window covers: empty before the first page, undefined for all keys. */
+  #end: string | undefined = '';
+  /** Keys that were put beyond the window during a page read, which that page may miss. */
+  #lateKeys: string[] | undefined;
+
+  /** `onGrowth` is called when the window gains jobs. */
+  constructor(db: ValueSpace, keys: QueueKeys, state: WaitingState, onGrowth: () => void) {
+    this.#db = db;
+    this.#keys = keys;
+    this.#state = state;
+    this.#onGrowth = onGrowth;
+  }
+
+  get jobs(): readonly WaitingJob[] {
+    return this.#jobs;
+  }
+
+  get isLoaded(): boolean {
+    return this.#end !== '';
+  }
+
+  /** True if the index may have jobs beyond the window. */
+  get isPartial(): boolean {
+    return this.#end !== undefined;
+  }
+
+  get canReadMore(): boolean {
+    return this.isLoaded && this.isPartial && this.#jobs.length + pageSize <= windowSizeMax;
+  }
+
+  /** Loads the first page and applies changes until the signal is aborted or a request fails. */
+  async follow(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      this.#jobs = [];
+      this.#end = '';
+      try {
+        await this.#watch(await this.#readPage(signal), signal);
+      } catch (error) {
+        if (signal.aborted) return;
+        if (!isCompacted(error)) throw error;
+      }
+    }
+  }
+
+  async readMore(signal: AbortSignal): Promise<void> {
+    await this.#readPage(signal);
+  }
+
+  /** Adds an index key if the window covers it. A stale key only costs a failed claim. */
+  insert(key: string): void {
+    if (this.#end !== undefined && key > this.#end) {
+      this.#lateKeys?.push(key);
+      return;
+    }
+    const i = this.#indexOf(key);
+    const entry = this.#jobs[i]?.key === key ? undefined : this.#keys.parseIndex(key);
+    // A time beyond the cap is never due, and version 0.9.0 stored such keys out of order.
+    if (entry === undefined || entry.atMicros === timeMicrosMax) return;
+    this.#jobs.splice(i, 0, { ...entry, key, hash: hashOf(entry.id), seenMs: this.#db.clock.nowMs() });
+    if (this.#jobs.length <= windowSizeMax) return;
+    this.#jobs.length = windowSizeMax - pageSize;
+    this.#end = this.#jobs.at(-1)!.key;
+  }
+
+  remove(key: string): void {
+    const i = this.#indexOf(key);
+    if (this.#jobs[i]?.key === key) this.#jobs.splice(i, 1);
+  }
+
+  /** Returns the revision of the page. */
+  async #readPage(signal: AbortSignal): Promise<number> {
+    const prefix = this.#keys.list(this.#state);
+    const [jobs, end] = [this.#jobs, this.#end];
+    const lateKeys: string[] = [];
+    this.#lateKeys = lateKeys;
+    const range = { end: `${prefix.slice(0, -1)}0`, limit: pageSize, keysOnly: true };
+    const { kvs, more, header } = await this.#db.kv.get(end === '' ? prefix : `${end}\0`, range, { signal });
+    if (this.#lateKeys === lateKeys) this.#lateKeys = undefined;
+    // The page no longer adjoins a window that was reset or truncated during the read.
+    if (this.#jobs !== jobs || this.#end !== end) return header.revision;
+    const keys = kvs.map(({ key }) => key.toString());
+    this.#end = more ? keys.at(-1) : undefined;
+    for (const key of [...keys, ...lateKeys]) this.insert(key);
+    this.#onGrowth();
+    return header.revision;
+  }
+
+  /** Resolves when the window must be reloaded. */
+  async #watch(revision: number, signal: AbortSignal): Promise<void> {
+    const options = { prefix: true, startRevision: revision + 1, requireLeader: true, signal };
+    const watcher = this.#db.watch(this.#keys.list(this.#state), options);
+    const silence = new Silence(watcher, this.#db, silenceMaxMs);
+    try {
+      for await (const update of watcher) {
+        silence.heard();
+        // The cluster was wiped or restored from an older backup.
+        if (update.header.revision < revision) return;
+        if (update.kind !== 'events') continue;
+        for (const { type, kv } of update.events) {
+          if (type === EventType.DELETE) this.remove(kv.key.toString());
+          else this.insert(kv.key.toString());
+        }
+        if (update.events.some(({ type }) => type !== EventType.DELETE)) this.#onGrowth();
+      }
+    } finally {
+      silence.end();
+    }
+    if (!silence.isTooLong) throw new ClosedError();
+  }
+
+  /** Returns the position of a key, or its insertion point. Most new keys belong at the end. */
+  #indexOf(key: string): number {
+    let [low, high] = [0, this.#jobs.length];
+    if (high > 0 && this.#jobs[high - 1]!.key < key) return high;
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (this.#jobs[middle]!.key < key) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+}

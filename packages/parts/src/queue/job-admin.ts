@@ -1,0 +1,187 @@
+/** Inspects, retries and removes the jobs of a queue, and waits for their results. */
+import { type CallOptions, ClosedError, compare, type KeyValue, op, type ValueSpace } from '@quorate/client';
+import { isCompacted, pause, within } from '@quorate/client/internal';
+import { isTransient } from '../shared/errors.ts';
+import { type KeyVersion, type PlainTxn, removeJobTxn, retryDeadTxn } from './admin-txns.ts';
+import { JobFailedError, NoResultError } from './errors.ts';
+import type { JobState, QueueKeys } from './keys.ts';
+import { findUntracked, type JobEntry, scan, scanEntries } from './scans.ts';
+import { decodeJob, type JobError, type StoredJob } from './stored-job.ts';
+import { type JobTxn, TxnBatcher } from './txn-batcher.ts';
+
+/** A stored job and its current state. */
+export interface JobInfo<Data> {
+  readonly id: string;
+  readonly state: JobState;
+  readonly data: Data;
+  readonly priority: number;
+  /** The number of failed attempts. */
+  readonly attempts: number;
+  readonly maxAttempts: number;
+  /** When a waiting job became or becomes ready, in milliseconds since the Unix epoch. */
+  readonly readyAtMs: number | undefined;
+  /** The error of the last failed attempt. */
+  readonly error: JobError | undefined;
+}
+
+/** A job as it was read, with its index key if it is waiting. */
+interface Located<Data> {
+  readonly state: JobState;
+  readonly stored: StoredJob<Data>;
+  readonly entry?: KeyVersion;
+}
+
+/** Records can be large, so they are read in small pages. */
+const recordPageSize = 50;
+/** How often a read or a removal is retried when a worker changes the job concurrently. */
+const conflictRetriesMax = 20;
+/** A wait for a result reads the job again at this interval, which also detects an outage. */
+const resultPollMs = 10_000;
+const watchRetryMs = 100;
+
+export class JobAdmin<Data> {
+  readonly #db: ValueSpace;
+  readonly #keys: QueueKeys;
+
+  constructor(db: ValueSpace, keys: QueueKeys) {
+    this.#db = db;
+    this.#keys = keys;
+  }
+
+  async get(id: string, call: CallOptions): Promise<JobInfo<Data> | undefined> {
+    const job = await this.#locate(id, call);
+    return job && this.#describe(id, job.state, job.stored);
+  }
+
+  async *list(state: JobState, call: CallOptions): AsyncGenerator<JobInfo<Data>, void, undefined> {
+    if (state === 'dead') {
+      const prefix = this.#keys.list('dead');
+      for await (const kvs of scan(this.#db, { prefix, pageSize: recordPageSize }, call))
+        for (const kv of kvs) yield this.#describe(kv.key.toString().slice(prefix.length), state, recordOf(kv));
+      return;
+    }
+    for await (const entries of this.#entries(state, call)) {
+      for (let start = 0; start < entries.length; start += recordPageSize) {
+        const page = entries.slice(start, start + recordPageSize);
+        const keys = page.flatMap(({ id, key }) => [this.#keys.job(id), key]);
+        const { kvs } = await this.#read(keys, call);
+        for (const [i, { id }] of page.entries()) {
+          const [record, entry] = [kvs[2 * i], kvs[2 * i + 1]];
+          if (record !== undefined && entry !== undefined) yield this.#describe(id, state, recordOf(record));
+        }
+      }
+    }
+  }
+
+  async retry(id: string, call: CallOptions): Promise<boolean> {
+    const [dead] = (await this.#db.kv.get(this.#keys.dead(id), {}, call)).kvs;
+    if (dead === undefined) return false;
+    const { stored, isValid } = decodeJob(dead.value.toString());
+    if (!isValid) return false;
+    const txn = retryDeadTxn(this.#keys, { id, modRevision: dead.modRevision, stored }, this.#db.clock.wallMs());
+    return (await this.#db.kv.txn(toTxn(txn), call)).succeeded;
+  }
+
+  async remove(id: string, call: CallOptions): Promise<boolean> {
+    for (let i = 0; i < conflictRetriesMax; i++) {
+      const job = await this.#locate(id, call);
+      if (job?.state === 'dead') return (await this.#db.kv.delete(this.#keys.dead(id), {}, call)).deleted > 0;
+      if (job?.entry === undefined) return false;
+      if ((await this.#db.kv.txn(toTxn(removeJobTxn(this.#keys, id, job.entry)), call)).succeeded) return true;
+    }
+    return false;
+  }
+
+  /** Only deletes keys, so it also works in a full store. Returns the number of jobs removed. */
+  async clear(state: JobState, call: CallOptions & { readonly signal: AbortSignal }): Promise<number> {
+    if (state === 'dead') return (await this.#db.kv.delete(this.#keys.list('dead'), { prefix: true }, call)).deleted;
+    const batcher = new TxnBatcher(this.#db, { signal: call.signal });
+    let removed = 0;
+    for await (const entries of this.#entries(state, call)) {
+      const results = await Promise.all(
+        entries.map((entry) => batcher.run(entry.id, toTxn(removeJobTxn(this.#keys, entry.id, entry)))),
+      );
+      removed += results.filter(({ succeeded }) => succeeded).length;
+    }
+    return removed;
+  }
+
+  async result(id: string, call: CallOptions & { readonly signal: AbortSignal }): Promise<unknown> {
+    const keys = this.#keys;
+    for (;;) {
+      const { kvs, revision } = await this.#read([keys.job(id), keys.dead(id), keys.result(id)], call);
+      const [job, dead, result] = kvs;
+      if (job !== undefined) {
+        if (recordOf(job).keepResultMs === undefined)
+          throw new NoResultError(keys.name, id, 'it was added without keepResultMs');
+        await this.#waitForDeletion(keys.job(id), revision, call.signal);
+      } else if (dead !== undefined) throw new JobFailedError(keys.name, id, recordOf(dead).error);
+      else if (result !== undefined) return JSON.parse(result.value.toString()).value;
+      else throw new NoResultError(keys.name, id, 'the job does not exist, or its result expired or was not stored');
+    }
+  }
+
+  /** Also resolves when the watch is interrupted, so that the caller reads the key again. */
+  async #waitForDeletion(key: string, revision: number, limit: AbortSignal): Promise<void> {
+    try {
+      await within(this.#db, { timeoutMs: resultPollMs, signal: limit }, async (signal) => {
+        const options = { startRevision: revision + 1, noPut: true, requireLeader: true, signal };
+        for await (const { kind } of this.#db.watch(key, options)) if (kind === 'events') return;
+        throw new ClosedError();
+      });
+    } catch (error) {
+      limit.throwIfAborted();
+      if (!isTransient(error) && !isCompacted(error)) throw error;
+      await pause(this.#db.clock, watchRetryMs, limit);
+    }
+  }
+
+  async *#entries(state: Exclude<JobState, 'dead'>, call: CallOptions): AsyncGenerator<readonly JobEntry[]> {
+    yield* scanEntries(this.#db, this.#keys, state, call);
+    if (state === 'active') yield await findUntracked(this.#db, this.#keys, call);
+  }
+
+  async #locate(id: string, call: CallOptions): Promise<Located<Data> | undefined> {
+    const keys = this.#keys;
+    // The record names its index keys, so a consistent view takes a second read.
+    let indexKeys: string[] = [];
+    for (let i = 0; ; i++) {
+      const [record, dead, ...entries] = (await this.#read([keys.job(id), keys.dead(id), ...indexKeys], call)).kvs;
+      if (record === undefined) return dead && { state: 'dead', stored: recordOf(dead) };
+      const stored = recordOf<Data>(record);
+      const current = keys.indexKeys(stored.place);
+      if (current[0] !== indexKeys[0] && i < conflictRetriesMax) {
+        indexKeys = current;
+        continue;
+      }
+      const entry = entries.find((kv) => kv !== undefined);
+      if (entry === undefined) return { state: 'active', stored };
+      const key = entry.key.toString();
+      return { state: keys.parseIndex(key)!.state, stored, entry: { key, modRevision: entry.modRevision } };
+    }
+  }
+
+  /** Reads the keys at one revision. */
+  async #read(keys: string[], call: CallOptions): Promise<{ kvs: (KeyValue | undefined)[]; revision: number }> {
+    const { header, responses } = await this.#db.kv.txn({ success: keys.map((key) => op.get(key)) }, call);
+    return { kvs: responses.map(({ responseRange }) => responseRange!.kvs[0]), revision: header.revision };
+  }
+
+  #describe(id: string, state: JobState, stored: StoredJob<Data>): JobInfo<Data> {
+    const { data, priority, failed, attempts, error, place } = stored;
+    const entry = state === 'ready' || state === 'delayed' ? this.#keys.parseIndex(place) : undefined;
+    const readyAtMs = entry && Math.floor(entry.atMicros / 1_000);
+    return { id, state, data, priority, attempts: failed, maxAttempts: attempts, readyAtMs, error };
+  }
+}
+
+function recordOf<Data>({ value }: KeyValue): StoredJob<Data> {
+  return decodeJob<Data>(value.toString()).stored;
+}
+
+function toTxn({ unchanged, deletes, puts }: PlainTxn): JobTxn {
+  return {
+    compare: unchanged.map(({ key, modRevision }) => compare.modRevision(key, '=', modRevision)),
+    success: [...deletes.map((key) => op.delete(key)), ...puts.map(({ key, value }) => op.put(key, value))],
+  };
+}

@@ -1,0 +1,230 @@
+/**
+ * The transactions with which workers change the state of jobs. All are guarded, so they can be
+ * resent after a lost response.
+ *
+ * A normal claim replaces the job's index key with an active key. A full store accepts only
+ * deletes, so there a claim just deletes the index key. Such an untracked claim is still exclusive,
+ * and lasts until the job's record changes.
+ */
+import { type Compare, compare, type KeyValue, op, type RequestOp, type ValueSpace } from '@quorate/client';
+import { pause } from '@quorate/client/internal';
+import { isTransient } from '../shared/errors.ts';
+import { isTooLarge } from './errors.ts';
+import type { WaitingJob } from './index-window.ts';
+import type { QueueKeys } from './keys.ts';
+import { backoffMsOf, type DecodedJob, decodeJob, type JobError, type StoredJob } from './stored-job.ts';
+import { type JobTxn, type JobTxnResult, TxnBatcher } from './txn-batcher.ts';
+
+/** The exclusive right to run a job and record its outcome. */
+export interface Claim<Data> extends DecodedJob<Data> {
+  readonly id: string;
+  /** The revision of the claim. */
+  readonly token: number;
+  /** Holds for as long as the claim is valid. */
+  readonly guard: Compare;
+  /** The job's key under `active/`, or under `held/` for an untracked claim. */
+  readonly key: string;
+}
+
+/** `taken`: the job is no longer waiting. `blocked`: the queue is paused or the worker expired. */
+export type ClaimResult<Data> = Claim<Data> | 'taken' | 'blocked';
+
+/** `stale`: the claim was no longer valid. */
+export type FailureResult = 'requeued' | 'dead' | 'stale';
+
+/** Starts the value of a key under `expiry/` that belongs to a result. */
+const resultTag = 'result/';
+const retryPauseMs = 250;
+const shortMessageLength = 100;
+
+export class JobStore<Data> {
+  readonly #db: ValueSpace;
+  readonly #keys: QueueKeys;
+  readonly #signal: AbortSignal;
+  readonly #batcher: TxnBatcher;
+  #claimCount = 0;
+
+  /** Writes are retried after transient errors until the signal is aborted. */
+  constructor(db: ValueSpace, keys: QueueKeys, signal: AbortSignal) {
+    this.#db = db;
+    this.#keys = keys;
+    this.#signal = signal;
+    this.#batcher = new TxnBatcher(db, { signal });
+  }
+
+  async claim({ id, key }: WaitingJob, worker: string): Promise<ClaimResult<Data>> {
+    const keys = this.#keys;
+    const activeKey = keys.active(worker, id);
+    // Identifies this claim if the response is lost.
+    const nonce = String(++this.#claimCount);
+    const reads = [op.get(keys.job(id)), op.get(activeKey), op.get(key)];
+    const result = await this.#write(id, {
+      compare: [...this.#isClaimable(key), compare.version(keys.worker(worker), '>', 0)],
+      success: [op.delete(key), op.put(activeKey, nonce), ...reads.slice(0, 2)],
+      failure: reads,
+    });
+    const [record, active, entry] = kvsOf(result);
+    if (active?.value.toString() !== nonce) return entry === undefined ? 'taken' : 'blocked';
+    const claim = record && this.trackedClaim(active, record);
+    if (claim === undefined) await this.deleteKey(active);
+    return claim ?? 'taken';
+  }
+
+  /** Claims a job using only deletes. After a lost response, the job is left to recovery. */
+  async claimUntracked({ id, key }: WaitingJob): Promise<ClaimResult<Data>> {
+    const result = await this.#write(id, {
+      compare: this.#isClaimable(key),
+      success: [op.delete(key), op.get(this.#keys.job(id))],
+      failure: [op.get(key)],
+    });
+    const [kv] = kvsOf(result);
+    if (kv === undefined) return 'taken';
+    return result.succeeded ? this.untrackedClaim(kv, result.revision) : 'blocked';
+  }
+
+  trackedClaim(active: KeyValue, record: KeyValue): Claim<Data> {
+    const key = active.key.toString();
+    const { id } = this.#keys.parseActive(key);
+    const token = active.createRevision;
+    return {
+      ...decodeJob<Data>(record.value.toString()),
+      id,
+      key,
+      token,
+      guard: compare.createRevision(key, '=', token),
+    };
+  }
+
+  untrackedClaim(record: KeyValue, token: number): Claim<Data> {
+    const id = record.key.toString().slice(this.#keys.list('job').length);
+    const guard = compare.modRevision(record.key, '=', record.modRevision);
+    return { ...decodeJob<Data>(record.value.toString()), id, key: this.#keys.held(id), token, guard };
+  }
+
+  /** Protects an untracked claim from recovery for as long as the lease lives. */
+  async hold({ id, key, guard }: Claim<Data>, lease: bigint): Promise<void> {
+    await this.#write(id, { compare: [guard], success: [op.put(key, '', { lease })] });
+  }
+
+  /** Returns the operations that complete a job, and store its result if the job asks for that. */
+  finishOps({ id, key, stored }: Claim<Data>, result: { readonly value: unknown } | undefined): RequestOp[] {
+    const keys = this.#keys;
+    const ops = [op.delete(key), op.delete(keys.job(id))];
+    if (stored.keepResultMs === undefined) return ops;
+    // An earlier job with the same id may have left a result.
+    if (result === undefined) return [...ops, op.delete(keys.result(id))];
+    const expiry = keys.expiry(this.#db.clock.wallMs() + stored.keepResultMs, id);
+    return [...ops, op.put(keys.result(id), JSON.stringify(result)), op.put(expiry, `${resultTag}${id}`)];
+  }
+
+  async finish(claim: Claim<Data>, ops: RequestOp[]): Promise<void> {
+    await this.#write(claim.id, { compare: [claim.guard], success: ops });
+  }
+
+  /** Records a failed attempt: schedules a retry, or moves the job to the dead-letter queue. */
+  async fail(claim: Claim<Data>, error: JobError, conditions: readonly Compare[] = []): Promise<FailureResult> {
+    const failed = { ...claim.stored, failed: claim.stored.failed + 1 };
+    const { atMs } = error;
+    const message = error.message.slice(0, shortMessageLength);
+    // The record must fit into one request. Only a job that was added without padding, just below
+    // the size limit, can need the last variant.
+    const variants: StoredJob<unknown>[] = [
+      { ...failed, error },
+      { ...failed, error: { message, atMs } },
+      { ...failed, data: null, attempts: 0, error: { message: `${message} (job data too large to keep)`, atMs } },
+    ];
+    for (const variant of variants.slice(0, -1)) {
+      try {
+        return await this.#storeFailure(claim, variant, conditions);
+      } catch (cause) {
+        if (!isTooLarge(cause)) throw cause;
+      }
+    }
+    return this.#storeFailure(claim, variants.at(-1)!, conditions);
+  }
+
+  /** Requeues a job without using up an attempt: after a delay, or else at its former position. */
+  async release(claim: Claim<Data>, delayMs?: number, conditions: readonly Compare[] = []): Promise<void> {
+    const { id, stored } = claim;
+    const nowMicros = this.#db.clock.wallMs() * 1_000;
+    const formerMicros = this.#keys.parseIndex(stored.place)?.atMicros ?? nowMicros;
+    const atMicros = delayMs === undefined ? formerMicros : nowMicros + delayMs * 1_000;
+    const place = this.#keys.index({ state: delayMs ? 'delayed' : 'ready', priority: stored.priority, atMicros, id });
+    const record = JSON.stringify({ ...stored, place });
+    const success = [op.delete(claim.key), op.put(this.#keys.job(id), record), op.put(place, '')];
+    await this.#write(id, { compare: [claim.guard, ...conditions], success });
+  }
+
+  /** Gives up a claim using only deletes. Recovery requeues the job once the store has space. */
+  async abandon({ id, key, guard }: Claim<Data>): Promise<void> {
+    await this.#write(id, { compare: [guard], success: [op.delete(key)] });
+  }
+
+  /** Moves a due job to the ready index, which is ordered by priority. */
+  async promote(job: WaitingJob): Promise<void> {
+    const success = [op.delete(job.key), op.put(this.#keys.index({ ...job, state: 'ready' }), '')];
+    await this.#write(job.id, { compare: [compare.version(job.key, '>', 0)], success });
+  }
+
+  /** Deletes a key under `expiry/`, and the result that was stored along with it. */
+  async expire(kv: KeyValue): Promise<void> {
+    const value = kv.value.toString();
+    if (!value.startsWith(resultTag)) return this.deleteKey(kv);
+    const id = value.slice(resultTag.length);
+    const result = this.#keys.result(id);
+    await this.#write(id, {
+      compare: [compare.modRevision(result, '=', kv.modRevision)],
+      success: [op.delete(kv.key), op.delete(result)],
+      failure: [op.delete(kv.key)],
+    });
+  }
+
+  /** Deletes a key unless it changed since it was read. */
+  async deleteKey({ key, modRevision }: KeyValue): Promise<void> {
+    const unchanged = compare.modRevision(key, '=', modRevision);
+    await this.#write(key.toString(), { compare: [unchanged], success: [op.delete(key)] });
+  }
+
+  #isClaimable(indexKey: string): Compare[] {
+    return [compare.version(indexKey, '>', 0), compare.version(this.#keys.paused, '=', 0)];
+  }
+
+  async #storeFailure(
+    claim: Claim<Data>,
+    failed: StoredJob<unknown>,
+    conditions: readonly Compare[],
+  ): Promise<FailureResult> {
+    const keys = this.#keys;
+    const { id } = claim;
+    const guards = [claim.guard, ...conditions];
+    const backoffMs = backoffMsOf(failed, Math.random());
+    const atMicros = (this.#db.clock.wallMs() + (backoffMs ?? 0)) * 1_000;
+    const place = keys.index({ state: 'delayed', priority: failed.priority, atMicros, id });
+    const isDead = backoffMs === undefined;
+    const record = JSON.stringify(isDead ? failed : { ...failed, place });
+    const recordKey = isDead ? keys.dead(id) : keys.job(id);
+    const moved = isDead ? op.delete(keys.job(id)) : op.put(place, '');
+    const success = [op.delete(claim.key), op.put(recordKey, record), moved];
+    const result = await this.#write(id, { compare: guards, success, failure: [op.get(recordKey)] });
+    // After a lost response, the record shows whether the first write committed.
+    if (!result.succeeded && kvsOf(result)[0]?.value.toString() !== record) return 'stale';
+    return isDead ? 'dead' : 'requeued';
+  }
+
+  async #write(id: string, txn: JobTxn): Promise<JobTxnResult> {
+    for (;;) {
+      this.#signal.throwIfAborted();
+      try {
+        return await this.#batcher.run(id, txn);
+      } catch (error) {
+        if (!isTransient(error)) throw error;
+      }
+      await pause(this.#db.clock, retryPauseMs, this.#signal);
+    }
+  }
+}
+
+/** Returns the first key-value pair of each read in a transaction. */
+function kvsOf({ responses }: JobTxnResult): (KeyValue | undefined)[] {
+  return responses.flatMap(({ responseRange }) => (responseRange === undefined ? [] : [responseRange.kvs[0]]));
+}

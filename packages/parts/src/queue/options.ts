@@ -1,0 +1,84 @@
+/** Validates the arguments of queues and workers. */
+import { inspect } from 'node:util';
+import type { Limits } from '@quorate/client';
+import { checkOnly, type OptionTable } from '@quorate/client/internal';
+import type { WorkOptions } from './job.ts';
+import { type JobState, jobStates, priorityMax } from './keys.ts';
+import type { JobOptions } from './stored-job.ts';
+
+export const limitNames: OptionTable<Limits> = { timeoutMs: 'number', signal: 'signal' };
+
+export const jobNames: OptionTable<JobOptions & { readonly id: string }> = {
+  id: true,
+  priority: 'number',
+  delayMs: 'number',
+  attempts: 'number',
+  backoffMs: 'number',
+  attemptTimeoutMs: 'number',
+  keepResultMs: 'number',
+};
+
+const workNames: OptionTable<WorkOptions<unknown>> = {
+  concurrency: 'number',
+  ttl: 'number',
+  attemptTimeoutMs: 'number',
+  onFailed: true,
+  onProblem: true,
+};
+
+/** Throws RangeError for a value that is out of range. */
+export function checkJobOptions(options: JobOptions): void {
+  const { priority = 0, delayMs = 0, attempts = 1, backoffMs = 0, keepResultMs = 0 } = options;
+  if (!Number.isInteger(priority) || Math.abs(priority) > priorityMax)
+    throw new RangeError(
+      `priority must be an integer from ${-priorityMax} to ${priorityMax}, not ${inspect(priority)}`,
+    );
+  if (!Number.isInteger(attempts) || attempts < 1)
+    throw new RangeError(`attempts must be an integer above 0, not ${inspect(attempts)}`);
+  checkDuration('delayMs', delayMs);
+  checkDuration('backoffMs', backoffMs);
+  checkDuration('keepResultMs', keepResultMs);
+  checkAttemptTimeout(options);
+}
+
+/** Throws TypeError or RangeError for an unknown or invalid option. */
+export function checkWorkOptions<Data>(options: WorkOptions<Data>): void {
+  checkOnly('work', options, workNames);
+  const { concurrency = 1, onFailed, onProblem } = options;
+  if (!(concurrency >= 1)) throw new RangeError(`concurrency must be 1 or more, not ${inspect(concurrency)}`);
+  checkAttemptTimeout(options);
+  checkFunction('onFailed', onFailed);
+  checkFunction('onProblem', onProblem);
+}
+
+export function checkDuration(name: string, value: number): void {
+  if (Number.isFinite(value) && value >= 0) return;
+  throw new RangeError(`${name} must be a number of milliseconds, not ${inspect(value)}`);
+}
+
+/** Accepts a missing value. */
+export function checkFunction(name: string, value: unknown): void {
+  if (typeof value === 'function' || value === undefined || value === null) return;
+  throw new TypeError(`${name} must be a function, not ${inspect(value)}`);
+}
+
+export function checkState(state: JobState): void {
+  if (jobStates.includes(state)) return;
+  throw new TypeError(`state must be one of ${jobStates.join(', ')}, not ${inspect(state)}`);
+}
+
+/** Returns the id as a string. Numbers and objects with their own `toString` are converted. */
+export function toJobId(id: unknown): string {
+  if (typeof id === 'string') return id;
+  const isConvertible =
+    typeof id === 'bigint' ||
+    Number.isFinite(id) ||
+    (typeof id === 'object' && id?.toString !== undefined && id.toString !== Object.prototype.toString);
+  if (isConvertible) return String(id);
+  throw new TypeError(`id must be a string, not ${inspect(id, { depth: 0 })}`);
+}
+
+function checkAttemptTimeout({ attemptTimeoutMs = 1 }: Pick<JobOptions, 'attemptTimeoutMs'>): void {
+  if (typeof attemptTimeoutMs === 'number' && attemptTimeoutMs > 0) return;
+  throw new RangeError(`attemptTimeoutMs must be a number of milliseconds above 0, not ${inspect(attemptTimeoutMs)}`);
+}

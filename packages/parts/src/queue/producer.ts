@@ -1,0 +1,239 @@
+/**
+ * Adds jobs so that one call creates at most one job, even if a response is lost.
+ *
+ * A missing job record does not prove that a write failed, because a worker may have completed the
+ * job already. Every write therefore requires that a fence key does not exist, which costs nothing
+ * in normal operation. When an outcome is unknown, the producer creates that key, so that the write
+ * can no longer commit, and reads the history up to it. It resends the job only if it is not there.
+ */
+import { randomUUID } from 'node:crypto';
+import { unlessAborted, withSignal } from '@quorate/base';
+import { ClosedError, compare, type Limits, op, type RequestOp, RpcError, type ValueSpace } from '@quorate/client';
+import { isLate, pause, within } from '@quorate/client/internal';
+import { isTransient } from '../shared/errors.ts';
+import type { QueueKeys } from './keys.ts';
+import { SpaceGuard } from './space-guard.ts';
+import type { JobOptions, StoredJob } from './stored-job.ts';
+import { type JobTxn, TxnBatcher } from './txn-batcher.ts';
+
+/** A job that is not stored yet. */
+export interface NewJob {
+  readonly id: string;
+  /** Its index key, which is unique to this call. */
+  readonly place: string;
+  readonly txn: JobTxn;
+}
+
+/** The state of one call. */
+interface AddCall {
+  readonly job: NewJob;
+  /** The write whose outcome is unknown, if any. */
+  unresolved?: { readonly fence: Fence; readonly error: unknown } | undefined;
+}
+
+/** How long fence keys and the receipts of prepared jobs are kept. */
+const deduplicationMs = 600_000;
+/** Bounds the history that must be read after a lost response. */
+const fenceAgeMaxMs = 1_000;
+/** Without `timeoutMs`, retries stop this long after the call, but get at least `retryMinMs`. */
+const defaultTimeoutMs = 10_000;
+const retryMinMs = 3_000;
+const retryPauseMs = 100;
+/** Short, because a write that was forwarded to a failed leader gets no response. */
+const fenceWriteTimeoutMs = 2_500;
+const historyTimeoutMs = 10_000;
+/** Requests for large jobs are padded, so that a job that fits can also store a short error. */
+const paddedLengthMin = 16_000;
+const paddingLength = 1_000;
+
+export class Producer {
+  readonly #db: ValueSpace;
+  readonly #keys: QueueKeys;
+  readonly #batcher: TxnBatcher;
+  #fence: Fence | undefined;
+  #lastMicros = 0;
+
+  constructor(db: ValueSpace, keys: QueueKeys) {
+    this.#db = db;
+    this.#keys = keys;
+    const space = new SpaceGuard(db, keys);
+    this.#batcher = new TxnBatcher(db, { admit: (count, putBytes) => space.admit(count, putBytes) });
+  }
+
+  /** Builds the transaction that stores a job unless its id is in use. */
+  build(id: string, data: unknown, options: JobOptions): NewJob {
+    const keys = this.#keys;
+    const { priority = 0, delayMs = 0, attempts = 5, backoffMs = 1_000, keepResultMs } = options;
+    // JSON has no Infinity.
+    const attemptTimeoutMs = options.attemptTimeoutMs && Math.min(options.attemptTimeoutMs, Number.MAX_SAFE_INTEGER);
+    // Strictly increasing times keep the jobs of one producer in order.
+    this.#lastMicros = Math.max(Math.round(this.#db.clock.wallMs() * 1_000), this.#lastMicros + 1);
+    const atMicros = this.#lastMicros + delayMs * 1_000;
+    const place = keys.index({ state: delayMs > 0 ? 'delayed' : 'ready', priority, atMicros, id });
+    const stored: StoredJob<unknown> = {
+      data,
+      priority,
+      attempts,
+      backoffMs,
+      attemptTimeoutMs,
+      keepResultMs,
+      failed: 0,
+      place,
+    };
+    const record = JSON.stringify(stored);
+    const absent = [keys.job(id), keys.dead(id)];
+    if (record.length >= paddedLengthMin) absent.push(keys.prefix + ' '.repeat(paddingLength));
+    const conditions = absent.map((key) => compare.version(key, '=', 0));
+    return { id, place, txn: { compare: conditions, success: [op.put(keys.job(id), record), op.put(place, '')] } };
+  }
+
+  /**
+   * Returns an operation that adds the job as part of another transaction. The caller may resend
+   * that transaction, so the operation leaves a receipt that disables any repetition.
+   */
+  toOp({ txn }: NewJob): RequestOp {
+    const receipt = newExpiringKey(this.#db, this.#keys);
+    return op.txn({ compare: [compare.version(receipt, '=', 0)], success: [op.put(receipt, ''), op.txn(txn)] });
+  }
+
+  /** Resolves with false if the id is in use. After a transient error, the outcome is unknown. */
+  add(job: NewJob, { timeoutMs, signal }: Limits): Promise<boolean> {
+    const hasTimeout = timeoutMs !== undefined && timeoutMs !== null;
+    if (!hasTimeout && !signal) return this.#add({ job }, defaultTimeoutMs, undefined);
+    const retryMs = hasTimeout ? Number.POSITIVE_INFINITY : defaultTimeoutMs;
+    return within(this.#db, { timeoutMs: timeoutMs ?? undefined, signal: signal ?? undefined }, (limit) =>
+      unlessAborted(this.#add({ job }, retryMs, limit), limit),
+    );
+  }
+
+  async #add(call: AddCall, retryMs: number, signal: AbortSignal | undefined): Promise<boolean> {
+    const { clock } = this.#db;
+    const startedMs = clock.nowMs();
+    let lastError: unknown;
+    try {
+      return await this.#write(call, signal);
+    } catch (error) {
+      // The client's own timeout applies unless the call overrides it.
+      if (!isTransient(error) || (isLate(error) && Number.isFinite(retryMs))) throw error;
+      lastError = error;
+    }
+    const timeoutMs = Math.max(startedMs + retryMs - clock.nowMs(), retryMinMs);
+    const signals = signal === undefined ? [] : [signal];
+    return withSignal({ clock, signals, timeoutMs, timeoutError: () => lastError }, async (limit) => {
+      for (;;) {
+        await pause(clock, retryPauseMs, limit);
+        limit.throwIfAborted();
+        try {
+          return await unlessAborted(this.#write(call, limit), limit);
+        } catch (error) {
+          // An error such as noSpace would wrongly tell the caller that the job was not added.
+          if (!isTransient(error)) throw limit.aborted ? error : (call.unresolved?.error ?? error);
+          if (!isLate(error)) lastError = error;
+        }
+      }
+    });
+  }
+
+  async #write(call: AddCall, signal: AbortSignal | undefined): Promise<boolean> {
+    const { id, place, txn } = call.job;
+    if (call.unresolved !== undefined) {
+      if (await call.unresolved.fence.wasWritten(place)) return true;
+      call.unresolved = undefined;
+    }
+    const fence = this.#currentFence();
+    await fence.opened;
+    fence.inFlight.add(place);
+    try {
+      const guarded = { compare: [compare.version(fence.key, '=', 0), ...txn.compare], success: txn.success };
+      const { succeeded } = await this.#batcher.run(id, guarded, signal);
+      fence.inFlight.delete(place);
+      if (succeeded || !fence.isClosed) return succeeded;
+    } catch (error) {
+      const isUnsent = error instanceof RpcError && !error.sent;
+      if (isTransient(error) && !isUnsent) call.unresolved = { fence, error };
+      else fence.inFlight.delete(place);
+      throw error;
+    }
+    // Another call closed the fence first, so the failed comparison says nothing about the id.
+    return this.#write(call, signal);
+  }
+
+  #currentFence(): Fence {
+    if (this.#fence === undefined || !this.#fence.isUsable) this.#fence = new Fence(this.#db, this.#keys);
+    return this.#fence;
+  }
+}
+
+/** Guards the writes of about one second, and determines their outcomes on demand. */
+class Fence {
+  readonly key: string;
+  /** Resolves with a revision that precedes all guarded writes. */
+  readonly opened: Promise<number>;
+  /** The index keys of guarded writes without a known outcome. */
+  readonly inFlight = new Set<string>();
+  isClosed = false;
+  readonly #db: ValueSpace;
+  readonly #keys: QueueKeys;
+  #usableUntilMs = Number.POSITIVE_INFINITY;
+  #written: Promise<Set<string>> | undefined;
+
+  constructor(db: ValueSpace, keys: QueueKeys) {
+    this.#db = db;
+    this.#keys = keys;
+    this.key = newExpiringKey(db, keys);
+    this.opened = this.#open();
+  }
+
+  get isUsable(): boolean {
+    return !this.isClosed && this.#db.clock.nowMs() < this.#usableUntilMs;
+  }
+
+  /** Closes the fence, and resolves with whether the write of this index key committed before. */
+  async wasWritten(place: string): Promise<boolean> {
+    this.#written ??= this.#close().catch((error: unknown) => {
+      this.#written = undefined;
+      throw error;
+    });
+    return (await this.#written).has(asStored(place));
+  }
+
+  async #open(): Promise<number> {
+    try {
+      const { header } = await this.#db.kv.get(this.key, { serializable: true });
+      this.#usableUntilMs = this.#db.clock.nowMs() + fenceAgeMaxMs;
+      return header.revision;
+    } catch (error) {
+      this.#usableUntilMs = Number.NEGATIVE_INFINITY;
+      throw error;
+    }
+  }
+
+  async #close(): Promise<Set<string>> {
+    this.isClosed = true;
+    const startRevision = (await this.opened) + 1;
+    await this.#db.kv.put(this.key, '', {}, { timeoutMs: fenceWriteTimeoutMs });
+    const candidates = new Set([...this.inFlight].map(asStored));
+    return within(this.#db, { timeoutMs: historyTimeoutMs }, async (signal) => {
+      const written = new Set<string>();
+      const options = { prefix: true, startRevision, noDelete: true, requireLeader: true, signal };
+      for await (const update of this.#db.watch(this.#keys.prefix, options)) {
+        if (update.kind !== 'events') continue;
+        for (const { kv } of update.events) {
+          const key = kv.key.toString();
+          if (key === asStored(this.key)) return written;
+          if (candidates.has(key)) written.add(key);
+        }
+      }
+      throw new ClosedError({ sent: true });
+    });
+  }
+}
+
+function newExpiringKey({ clock }: ValueSpace, keys: QueueKeys): string {
+  return keys.expiry(clock.wallMs() + deduplicationMs, randomUUID());
+}
+
+/** UTF-8 encoding replaces lone surrogates. */
+function asStored(key: string): string {
+  return Buffer.from(key).toString();
+}

@@ -1,0 +1,85 @@
+/** Reads that span a whole queue: counts, key ranges in pages, and untracked jobs. */
+import { type CallOptions, type KeyValue, op, type ValueSpace } from '@quorate/client';
+import { endOfPrefix } from '@quorate/client/internal';
+import type { KeyVersion } from './admin-txns.ts';
+import { type JobState, jobStates, type QueueKeys } from './keys.ts';
+
+/** A job and the key that puts it in its state. */
+export interface JobEntry extends KeyVersion {
+  readonly id: string;
+}
+
+/** The number of keys for each state, and of job records. */
+export type KeyCounts = Readonly<Record<JobState | 'job', number>>;
+
+export interface ScanRange {
+  readonly prefix: string;
+  /** Default: the end of the prefix. */
+  readonly end?: string;
+  readonly pageSize?: number;
+  readonly keysOnly?: boolean;
+}
+
+/** Counts at one revision. */
+export async function countKeys(db: ValueSpace, keys: QueueKeys, call: CallOptions): Promise<KeyCounts> {
+  const groups = [...jobStates, 'job'] as const;
+  const success = groups.map((group) => op.get(keys.list(group), { prefix: true, countOnly: true }));
+  const { responses } = await db.kv.txn({ success }, call);
+  return Object.fromEntries(groups.map((group, i) => [group, responses[i]!.responseRange!.count])) as KeyCounts;
+}
+
+/** Reads each page at the latest revision, so that a compaction cannot fail a slow scan. */
+export async function* scan(
+  db: ValueSpace,
+  { prefix, end, pageSize = 1_000, keysOnly = false }: ScanRange,
+  call: CallOptions,
+): AsyncGenerator<readonly KeyValue[], void, undefined> {
+  let from: Uint8Array = Buffer.from(prefix);
+  const range = { end: end ?? endOfPrefix(Buffer.from(prefix)), limit: pageSize, keysOnly };
+  for (;;) {
+    const { kvs, more } = await db.kv.get(from, range, call);
+    if (kvs.length > 0) yield kvs;
+    if (!more) return;
+    from = Buffer.concat([kvs.at(-1)!.key, Buffer.alloc(1)]);
+  }
+}
+
+/** Yields pages of the keys under `ready/`, `delayed/` or `active/`. */
+export async function* scanEntries(
+  db: ValueSpace,
+  keys: QueueKeys,
+  state: Exclude<JobState, 'dead'>,
+  call: CallOptions,
+): AsyncGenerator<readonly JobEntry[], void, undefined> {
+  for await (const kvs of scan(db, { prefix: keys.list(state), keysOnly: true }, call)) {
+    yield kvs.flatMap((kv) => {
+      const key = kv.key.toString();
+      const id = (state === 'active' ? keys.parseActive(key) : keys.parseIndex(key))?.id;
+      return id === undefined ? [] : [{ id, key, modRevision: kv.modRevision }];
+    });
+  }
+}
+
+/**
+ * Returns the job records that have neither an index key nor an active key, which is how a claim
+ * made in a full store looks. The queue is scanned only if the counts show that there are any.
+ */
+export async function findUntracked(db: ValueSpace, keys: QueueKeys, call: CallOptions): Promise<JobEntry[]> {
+  const { job, ready, delayed, active } = await countKeys(db, keys, call);
+  if (job <= ready + delayed + active) return [];
+  const { revision } = (await db.kv.get(keys.paused, {}, call)).header;
+  // While its record is unchanged, a job only moves forward in this order, so it cannot be missed.
+  const tracked = new Set<string>();
+  for (const state of ['delayed', 'ready', 'active'] as const)
+    for await (const entries of scanEntries(db, keys, state, call)) for (const { id } of entries) tracked.add(id);
+  const untracked: JobEntry[] = [];
+  const prefix = keys.list('job');
+  for await (const kvs of scan(db, { prefix, keysOnly: true }, call)) {
+    for (const kv of kvs) {
+      const key = kv.key.toString();
+      const id = key.slice(prefix.length);
+      if (kv.modRevision <= revision && !tracked.has(id)) untracked.push({ id, key, modRevision: kv.modRevision });
+    }
+  }
+  return untracked;
+}

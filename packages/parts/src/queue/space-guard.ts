@@ -1,0 +1,104 @@
+/**
+ * Rejects new jobs while the store is nearly full, so that workers keep the space they need to
+ * record their progress.
+ *
+ * The reserve is 10% of the quota, or the size of the backlog if that is smaller. Without that cap,
+ * uncompacted history could block an empty queue, and no write would trigger a compaction.
+ */
+import { ClosedError, KvError, type ValueSpace } from '@quorate/client';
+import { KeyServices, pause } from '@quorate/client/internal';
+import { isTransient } from '../shared/errors.ts';
+import type { QueueKeys } from './keys.ts';
+
+/** One measurement of the store's size. */
+interface Usage {
+  readonly freeBytes: number;
+  readonly reserveBytes: number;
+  /** Read on first use, which happens only near the quota. */
+  jobCount?: Promise<number>;
+}
+
+const reserveFraction = 0.1;
+const usageAgeMaxMs = 1_000;
+/** How long a write can take to show in the size that a member reports. */
+const reportingLagMs = 250;
+/** Pessimistic estimates of what the store adds to the bytes of a job. */
+const amplification = 2;
+const jobOverheadBytes = 512;
+const unlimited: Usage = { freeBytes: Number.POSITIVE_INFINITY, reserveBytes: 0 };
+
+export class SpaceGuard {
+  readonly #db: ValueSpace;
+  readonly #keys: QueueKeys;
+  #usage: Promise<Usage> | undefined;
+  #measuredMs = 0;
+  /** Bytes admitted since the last measurement, and shortly before it. */
+  #admittedBytes = 0;
+  #earlierBytes = 0;
+
+  constructor(db: ValueSpace, keys: QueueKeys) {
+    this.#db = db;
+    this.#keys = keys;
+  }
+
+  /** Rejects with KvError `noSpace` if these jobs would use the workers' reserve. */
+  async admit(jobCount: number, putBytes: number): Promise<void> {
+    const costBytes = putBytes * amplification + jobCount * jobOverheadBytes;
+    const ageMs = this.#db.clock.nowMs() - this.#measuredMs;
+    if (this.#usage === undefined || ageMs > usageAgeMaxMs) this.#measure(ageMs < 2 * usageAgeMaxMs);
+    const unreportedBytes = this.#admittedBytes + this.#earlierBytes;
+    this.#admittedBytes += costBytes;
+    if (await this.#fits(costBytes, jobCount, unreportedBytes)) return;
+    // Only a fresh measurement justifies a rejection.
+    if (unreportedBytes > 0) await pause(this.#db.clock, reportingLagMs, undefined);
+    this.#measure(false);
+    if (await this.#fits(costBytes, jobCount, 0)) {
+      this.#admittedBytes += costBytes;
+      return;
+    }
+    const cause = new Error(`the remaining space is reserved for the workers of queue ${this.#keys.name}`);
+    throw new KvError('noSpace', { cause });
+  }
+
+  async #fits(costBytes: number, jobCount: number, unreportedBytes: number): Promise<boolean> {
+    try {
+      const usage = await this.#usage!;
+      const leftBytes = usage.freeBytes - unreportedBytes - costBytes;
+      if (leftBytes >= usage.reserveBytes) return true;
+      usage.jobCount ??= this.#countJobs();
+      const backlogBytes = ((await usage.jobCount) * costBytes) / jobCount + unreportedBytes;
+      return backlogBytes === 0 || leftBytes >= backlogBytes;
+    } catch (error) {
+      this.#measuredMs = Number.NEGATIVE_INFINITY;
+      throw error;
+    }
+  }
+
+  #measure(hasRecentWrites: boolean): void {
+    this.#usage = this.#readUsage();
+    this.#measuredMs = this.#db.clock.nowMs();
+    this.#earlierBytes = hasRecentWrites ? this.#admittedBytes : 0;
+    this.#admittedBytes = 0;
+  }
+
+  async #readUsage(): Promise<Usage> {
+    if (!(this.#db instanceof KeyServices)) return unlimited;
+    try {
+      const { dbSizeInUse, dbSizeQuota, errors } = await this.#db.memberStatus();
+      // etcd does not apply its NOSPACE alarm to the nested transactions that add jobs.
+      if (errors.some((text) => text.includes('NOSPACE'))) return { freeBytes: 0, reserveBytes: 0 };
+      // etcd reports its quota since version 3.6.
+      if (dbSizeQuota <= 0) return unlimited;
+      return { freeBytes: dbSizeQuota - dbSizeInUse, reserveBytes: dbSizeQuota * reserveFraction };
+    } catch (error) {
+      if (isTransient(error) || error instanceof ClosedError) throw error;
+      // Some versions of etcd report their status only to root.
+      return unlimited;
+    }
+  }
+
+  async #countJobs(): Promise<number> {
+    const range = { prefix: true, countOnly: true, serializable: true };
+    return (await this.#db.kv.get(this.#keys.list('job'), range)).count;
+  }
+}

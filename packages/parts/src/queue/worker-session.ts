@@ -1,0 +1,157 @@
+/**
+ * A worker's lease and registration, and its view of whether the store is full. In a full store, a
+ * worker may be unable to register. It then makes untracked claims, and probes for space.
+ */
+import { setMaxListeners } from 'node:events';
+import { hostname } from 'node:os';
+import { pid } from 'node:process';
+import { type Limits, Session, SessionClosedError, type ValueSpace } from '@quorate/client';
+import { pause } from '@quorate/client/internal';
+import { isNoSpace } from './errors.ts';
+import type { WaitingJob } from './index-window.ts';
+import type { Claim, ClaimResult, JobStore } from './job-store.ts';
+import type { QueueKeys } from './keys.ts';
+import type { ProblemReports } from './problem-reports.ts';
+import { Wakeup } from './wakeup.ts';
+
+/** What all parts of a worker share. */
+export interface WorkerContext<Data> {
+  readonly db: ValueSpace;
+  readonly keys: QueueKeys;
+  readonly store: JobStore<Data>;
+  readonly problems: ProblemReports;
+}
+
+const probeIntervalMs = 1_000;
+/** A worker that cannot reach the store for this long aborts the jobs that it claimed untracked. */
+export const probeTimeoutMs = 10_000;
+
+export class WorkerSession<Data> {
+  readonly #context: WorkerContext<Data>;
+  readonly #ttl: number;
+  readonly #done = new AbortController();
+  readonly #spaceFreed: Wakeup;
+  /** Untracked claims that are not yet protected from recovery. */
+  readonly #unheld = new Set<Claim<Data>>();
+  #session: Session | undefined;
+  #name: string | undefined;
+  #isFull = false;
+  #isProbing = false;
+
+  constructor(context: WorkerContext<Data>, ttl: number) {
+    this.#context = context;
+    this.#ttl = ttl;
+    this.#spaceFreed = new Wakeup(context.db.clock);
+    setMaxListeners(0, this.done);
+  }
+
+  /** Aborted when other workers may recover the claims of this session. */
+  get done(): AbortSignal {
+    return this.#done.signal;
+  }
+
+  /** Undefined until the worker has a lease. */
+  get name(): string | undefined {
+    return this.#name;
+  }
+
+  get isFull(): boolean {
+    return this.#isFull;
+  }
+
+  async open(signal: AbortSignal): Promise<void> {
+    try {
+      await this.#register({ signal });
+    } catch (error) {
+      if (!isNoSpace(error)) throw error;
+      this.markFull(error);
+    }
+  }
+
+  async claim(job: WaitingJob): Promise<ClaimResult<Data>> {
+    const { store } = this.#context;
+    if (!this.#isFull) {
+      try {
+        return await store.claim(job, this.#name!);
+      } catch (error) {
+        if (!isNoSpace(error)) throw error;
+        this.markFull(error);
+      }
+    }
+    const claim = await store.claimUntracked(job);
+    if (typeof claim === 'object') {
+      this.#unheld.add(claim);
+      void this.#probe();
+    }
+    return claim;
+  }
+
+  /** Stops protecting a claim whose outcome is recorded or that was given up. */
+  forget(claim: Claim<Data>): void {
+    this.#unheld.delete(claim);
+  }
+
+  markFull(error: unknown): void {
+    this.#isFull = true;
+    this.#context.problems.report(error);
+    void this.#probe();
+  }
+
+  /** Resolves with true when the store has space, or false on timeout or abort. */
+  async waitForSpace(signal: AbortSignal, timeoutMs: number = Number.POSITIVE_INFINITY): Promise<boolean> {
+    const { clock } = this.#context.db;
+    const deadlineMs = clock.nowMs() + timeoutMs;
+    while (this.#isFull && !this.done.aborted && !signal.aborted && clock.nowMs() < deadlineMs)
+      await this.#spaceFreed.wait(signal, deadlineMs - clock.nowMs());
+    return !this.#isFull;
+  }
+
+  /** Stops renewing the lease and aborts `done`. */
+  abort(reason: unknown): void {
+    this.#done.abort(reason);
+    this.#session?.orphan();
+    this.#spaceFreed.notify();
+  }
+
+  /** Never rejects: a lease that cannot be revoked expires. */
+  async close(limits: Limits): Promise<void> {
+    this.abort(new SessionClosedError());
+    await this.#session?.close(limits).catch(() => undefined);
+  }
+
+  /** Idempotent. Its write fails while the store is full. */
+  async #register(limits: Limits): Promise<void> {
+    const { db, keys } = this.#context;
+    if (this.#session === undefined) {
+      const session = await Session.open(db, { ...limits, ttl: this.#ttl });
+      this.#session = session;
+      session.done.addEventListener('abort', () => this.abort(session.done.reason));
+      if (this.done.aborted) session.orphan();
+      session.done.throwIfAborted();
+    }
+    const { lease } = this.#session;
+    this.#name = `${hostname()}-${pid}-${lease.toString(16)}`;
+    await db.kv.put(keys.worker(this.#name), '', { lease }, { ...limits, retry: 'always' });
+  }
+
+  async #probe(): Promise<void> {
+    if (this.#isProbing) return;
+    this.#isProbing = true;
+    const { db, store, problems } = this.#context;
+    while ((this.#isFull || this.#unheld.size > 0) && !this.done.aborted) {
+      await pause(db.clock, probeIntervalMs, this.done);
+      try {
+        await this.#register({ signal: this.done, timeoutMs: probeTimeoutMs });
+        const claims = [...this.#unheld];
+        await Promise.all(claims.map((claim) => store.hold(claim, this.#session!.lease)));
+        for (const claim of claims) this.#unheld.delete(claim);
+        this.#isFull = false;
+        problems.report();
+        this.#spaceFreed.notify();
+      } catch (error) {
+        if (!isNoSpace(error)) this.abort(error);
+      }
+    }
+    this.#isProbing = false;
+  }
+}
