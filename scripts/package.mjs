@@ -8,6 +8,7 @@ import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
+import { dashboardModule } from './dashboard.mjs';
 import { copyDeclarations } from './declarations.mjs';
 import { bundleLibraries, fileOf, librariesInside } from './libraries.mjs';
 import { partNames } from './parts.mjs';
@@ -42,11 +43,13 @@ const nodeCheck = `{
 const plugins = [
   { name: 'old-node', renderChunk: checkNodeFirst },
   { name: 'libraries-inside', renderChunk: findInside },
+  { name: 'shared-dashboard', resolveId: resolveDashboard, renderChunk: requireDashboard },
 ];
 
 rmSync(output, { recursive: true, force: true });
 await writeModules();
 await writePrograms();
+await bundlePrograms({ dashboard: join(packages, 'dashboard', 'dist', dashboardModule) }, output, {});
 await bundleLibraries(join(output, 'libraries'));
 copyDeclarations(
   Object.values(libraries).map(([owner, file]) => join(packages, owner, 'dist', `${file}.d.ts`)),
@@ -101,6 +104,17 @@ function writeStarter(name) {
   const target = join(output, 'bin', `${name}.cjs`);
   writeFileSync(target, text.replaceAll('../dist/', '../').replace('../program.cjs', `../${name}.cjs`));
   chmodSync(target, 0o755);
+}
+
+/** All bundles share one copy of the dashboard. */
+function resolveDashboard(id) {
+  return id === '@quorate/dashboard/page' ? { id: './dashboard.cjs', external: true } : undefined;
+}
+
+/** Jest runs CommonJS without support for `import()`. */
+function requireDashboard(code, _chunk, { format }) {
+  if (format !== 'cjs') return undefined;
+  return code.replace('import("./dashboard.cjs")', 'Promise.resolve(require("./dashboard.cjs"))');
 }
 
 /** Has a file load the third-party libraries inside the package from where they are. */
