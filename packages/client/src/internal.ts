@@ -19,7 +19,6 @@ export { deleteRequest, keyRange, putRequest, rangeRequest } from './ranges.ts';
 export { type ReceivedSnapshot, receiveSnapshot } from './received-snapshot.ts';
 export { KeyServices, Services } from './services.ts';
 export type { Contender } from './session.ts';
-export { Silence } from './silence.ts';
 export { type SavedSnapshot, saveSnapshot } from './snapshot-file.ts';
 export { stubsOf } from './stubs.ts';
 export { systemClock, systemRandom } from './system.ts';

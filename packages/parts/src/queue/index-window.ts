@@ -2,8 +2,15 @@
  * An in-memory window on the head of the ready or delayed index, kept current by a watch. Range
  * reads are slow over deleted keys, so the index is read once, page by page, instead of polled.
  */
-import { ClosedError, EventType, type ValueSpace } from '@quorate/client';
-import { isCompacted, Silence } from '@quorate/client/internal';
+import {
+  type CallOptions,
+  ClosedError,
+  EventType,
+  type ResponseHeader,
+  type ValueSpace,
+  type WatchEvent,
+} from '@quorate/client';
+import { RangeFollower } from '@quorate/client/internal';
 import { hashOf } from './job-selection.ts';
 import { type IndexEntry, type QueueKeys, timeMicrosMax, type WaitingState } from './keys.ts';
 
@@ -19,6 +26,7 @@ export interface WaitingJob extends IndexEntry {
 const pageSize = 1_000;
 /** Jobs beyond this size are dropped from the window, and read again later. */
 const windowSizeMax = 3_000;
+const answerMaxMs = 30_000;
 const silenceMaxMs = 10_000;
 
 export class IndexWindow {
@@ -60,20 +68,21 @@ export class IndexWindow {
 
   /** Loads the first page and applies changes until the signal is aborted or a request fails. */
   async follow(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
+    const load = (call: CallOptions): Promise<ResponseHeader> => {
       this.#jobs = [];
       this.#end = '';
-      try {
-        await this.#watch(await this.#readPage(signal), signal);
-      } catch (error) {
-        if (signal.aborted) return;
-        if (!isCompacted(error)) throw error;
-      }
-    }
+      return this.#readPage(call);
+    };
+    const onProblem = (error: unknown): void => {
+      if (error !== undefined) throw error;
+    };
+    const options = { prefix: Buffer.from(this.#keys.list(this.#state)), signal, onProblem, answerMaxMs, silenceMaxMs };
+    await new RangeFollower(this.#db, { load, apply: (events) => this.#apply(events) }, options).follow();
+    if (!signal.aborted) throw new ClosedError();
   }
 
   async readMore(signal: AbortSignal): Promise<void> {
-    await this.#readPage(signal);
+    await this.#readPage({ signal });
   }
 
   /** Adds an index key if the window covers it. A stale key only costs a failed claim. */
@@ -97,45 +106,29 @@ export class IndexWindow {
     if (this.#jobs[i]?.key === key) this.#jobs.splice(i, 1);
   }
 
-  /** Returns the revision of the page. */
-  async #readPage(signal: AbortSignal): Promise<number> {
+  async #readPage(call: CallOptions): Promise<ResponseHeader> {
     const prefix = this.#keys.list(this.#state);
     const [jobs, end] = [this.#jobs, this.#end];
     const lateKeys: string[] = [];
     this.#lateKeys = lateKeys;
     const range = { end: `${prefix.slice(0, -1)}0`, limit: pageSize, keysOnly: true };
-    const { kvs, more, header } = await this.#db.kv.get(end === '' ? prefix : `${end}\0`, range, { signal });
+    const { kvs, more, header } = await this.#db.kv.get(end === '' ? prefix : `${end}\0`, range, call);
     if (this.#lateKeys === lateKeys) this.#lateKeys = undefined;
     // The page no longer adjoins a window that was reset or truncated during the read.
-    if (this.#jobs !== jobs || this.#end !== end) return header.revision;
+    if (this.#jobs !== jobs || this.#end !== end) return header;
     const keys = kvs.map(({ key }) => key.toString());
     this.#end = more ? keys.at(-1) : undefined;
     for (const key of [...keys, ...lateKeys]) this.insert(key);
     this.#onGrowth();
-    return header.revision;
+    return header;
   }
 
-  /** Resolves when the window must be reloaded. */
-  async #watch(revision: number, signal: AbortSignal): Promise<void> {
-    const options = { prefix: true, startRevision: revision + 1, requireLeader: true, signal };
-    const watcher = this.#db.watch(this.#keys.list(this.#state), options);
-    const silence = new Silence(watcher, this.#db, silenceMaxMs);
-    try {
-      for await (const update of watcher) {
-        silence.heard();
-        // The cluster was wiped or restored from an older backup.
-        if (update.header.revision < revision) return;
-        if (update.kind !== 'events') continue;
-        for (const { type, kv } of update.events) {
-          if (type === EventType.DELETE) this.remove(kv.key.toString());
-          else this.insert(kv.key.toString());
-        }
-        if (update.events.some(({ type }) => type !== EventType.DELETE)) this.#onGrowth();
-      }
-    } finally {
-      silence.end();
+  #apply(events: readonly WatchEvent[]): void {
+    for (const { type, kv } of events) {
+      if (type === EventType.DELETE) this.remove(kv.key.toString());
+      else this.insert(kv.key.toString());
     }
-    if (!silence.isTooLong) throw new ClosedError();
+    if (events.some(({ type }) => type !== EventType.DELETE)) this.#onGrowth();
   }
 
   /** Returns the position of a key, or its insertion point. Most new keys belong at the end. */
