@@ -46,6 +46,16 @@ describe.each([
     await expectNewestState(backup);
   });
 
+  test('continues its series after a revision with more changes than it samples', async () => {
+    const backup = await recording();
+    backup.cluster.write([put('other', '2'), ...Array.from({ length: 1_500 }, (_, i) => put(`k${i}`))]);
+    await backup.clock.run(1_000);
+    backup.cluster.loseLeader();
+    await backup.clock.run(2_000);
+    await backup.stop();
+    expect(backup.turns).toEqual(['begun 2']);
+  });
+
   test('notices a restored cluster that repeated the last recorded change and moved past it', async () => {
     const backup = await recording();
     backup.cluster.restore(2);

@@ -95,7 +95,9 @@ async function recentKeys(disk: Disk, { changes: files }: Series, upTo: number):
   const sample: KeySample = new Map();
   const after = Math.max(files[0]!.revision - 1, upTo - sampleRevisionsMax);
   for await (const { changes } of recordedChanges(disk, files, { after, upTo })) {
-    for (const change of changes) {
+    // Skipped changes could leave outdated versions in the sample.
+    if (changes.length > sampleKeysMax) sample.clear();
+    for (const change of changes.slice(-sampleKeysMax)) {
       const { key, record } = recordOf(change.kv);
       sample.delete(key);
       sample.set(key, isDelete(change) ? undefined : hashOf(record));

@@ -85,7 +85,7 @@ export class FakeCluster implements SourceCluster {
     const changes: Change[] = [];
     for (const { key, value, lease = 0n } of writes) {
       const old = before.get(key);
-      if (changes.some(({ kv }) => kv.key.toString() === key)) continue;
+      if (state.get(key) !== old) continue;
       if (value === undefined) {
         if (old === undefined) continue;
         state.delete(key);
@@ -167,16 +167,20 @@ export class FakeCluster implements SourceCluster {
   readonly kv: RestoredCluster['kv'] = {
     get: (key, options: GetOptions = {}, call = {}) => {
       if (this.dead.has(call.endpoint ?? '')) return Promise.reject(new KvError('stopped'));
-      const { prefix = false, limit = 0 } = options;
+      const { prefix = false, limit = 0, end } = options;
       const revision = options.revision || this.revision;
       if (revision > this.revision) return Promise.reject(new KvError('futureRev'));
       if (revision < this.compactRevision) return Promise.reject(new KvError('compacted'));
       const text = key.toString();
-      const found = this.stateAt(revision).filter((kv) =>
-        prefix ? kv.key.toString().startsWith(text) : kv.key.toString() === text,
-      );
+      // Paging through all keys is the only use of `end`.
+      const isInRange = ({ key: name }: KeyValue): boolean =>
+        prefix ? name.toString().startsWith(text) : name.toString() >= text;
+      const single = this.#states[revision]!.get(text);
+      const found = prefix || end !== undefined ? this.stateAt(revision).filter(isInRange) : single ? [single] : [];
       const kvs = limit === 0 ? found : found.slice(0, limit);
-      return Promise.resolve(RangeResponse.create({ header: this.#header(), kvs }) as Answer<RangeResponse>);
+      return Promise.resolve(
+        RangeResponse.create({ header: this.#header(), kvs, more: kvs.length < found.length }) as Answer<RangeResponse>,
+      );
     },
     txn: ({ compare = [], success = [] }) => {
       this.onTxn();
