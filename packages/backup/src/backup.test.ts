@@ -6,16 +6,16 @@ import { describe, expect, test } from 'vitest';
 import { endOfSeries, listSeries } from './catalog.ts';
 import type { BackupFile } from './file-names.ts';
 import type { StateSelector } from './select-state.ts';
-import { BackedUp, copyOf, replaceChange, restoredFrom } from './testing/backed-up.ts';
 import type { FakeCluster, Write } from './testing/fake-cluster.ts';
-import { lostLeaseTtl } from './write-snapshot.ts';
+import { copyOf, replaceChange, restoredFrom, TestBackup } from './testing/test-backup.ts';
+import { unknownLeaseTtl } from './write-snapshot.ts';
 
 const hourMs = 3_600_000;
 
-/** The same for every lease of a number, so that a restored one can be compared. */
+/** Derives the TTL from the lease ID, so that a restored lease can be checked. */
 const ttlOf = (lease: bigint): number => 100 + Number(lease);
 
-/** All revisions that the directory says it has. */
+/** All revisions that the directory claims to cover. */
 async function revisionsOf(disk: Parameters<typeof listSeries>[0]): Promise<number[]> {
   const revisions = new Set<number>();
   for (const series of await listSeries(disk)) {
@@ -27,7 +27,7 @@ async function revisionsOf(disk: Parameters<typeof listSeries>[0]): Promise<numb
 }
 
 /** Restores a revision, and compares it with what the cluster had. */
-async function mustBeAsItWas(
+async function expectRevision(
   disk: Parameters<typeof listSeries>[0],
   cluster: FakeCluster,
   revision: number,
@@ -36,7 +36,7 @@ async function mustBeAsItWas(
   const kvs = cluster.stateAt(revision);
   expect(restored).toMatchObject({ revision, kvs });
   for (const { lease } of kvs) {
-    if (lease !== 0n) expect([ttlOf(lease), lostLeaseTtl]).toContain(restored.leases.get(lease));
+    if (lease !== 0n) expect([ttlOf(lease), unknownLeaseTtl]).toContain(restored.leases.get(lease));
   }
 }
 
@@ -63,14 +63,14 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant('crash' as const), seed: fc.nat() }) },
 );
 
-describe('any history, with interruptions of every kind,', () => {
-  test('can be restored to every revision that the backup lists, also from a copy that is cut', async () => {
+describe('any history with any interruptions', () => {
+  test('can be restored to every revision that the backup lists, even from a truncated copy', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(step, { maxLength: 40 }),
         fc.record({ sizeBytes: fc.constantFrom(1, 300, 1_000_000), cutBytes: fc.nat(400), pick: fc.nat() }),
         async (steps, { sizeBytes, cutBytes, pick }) => {
-          const backup = new BackedUp({ limits: { sizeBytes, ageMs: hourMs }, fullEveryMs: 2 * hourMs });
+          const backup = new TestBackup({ limits: { sizeBytes, ageMs: hourMs }, fullEveryMs: 2 * hourMs });
           const { cluster, clock, disk } = backup;
           for (const id of [1n, 2n, 3n]) cluster.leases.set(id, ttlOf(id));
           let isRunning = false;
@@ -96,10 +96,10 @@ describe('any history, with interruptions of every kind,', () => {
           await backup.once();
           const revisions = await revisionsOf(disk);
           expect(revisions).toContain(cluster.revision);
-          await mustBeAsItWas(disk, cluster, revisions[pick % revisions.length]!);
-          await mustBeAsItWas(disk, cluster, cluster.revision);
+          await expectRevision(disk, cluster, revisions[pick % revisions.length]!);
+          await expectRevision(disk, cluster, cluster.revision);
           const copy = await copyOf(disk, cutBytes);
-          for (const revision of await revisionsOf(copy)) await mustBeAsItWas(copy, cluster, revision);
+          for (const revision of await revisionsOf(copy)) await expectRevision(copy, cluster, revision);
         },
       ),
       { numRuns: randomRuns(60) },
@@ -107,13 +107,13 @@ describe('any history, with interruptions of every kind,', () => {
   });
 });
 
-describe('a day of a cluster that compacts every five minutes, as Kubernetes has it,', () => {
+describe('a day with a compaction every five minutes, as under Kubernetes,', () => {
   test('can be restored to any of its revisions and times', async () => {
     const random = new SeededRandom(1);
-    const backup = new BackedUp({ fullEveryMs: hourMs });
+    const backup = new TestBackup({ fullEveryMs: hourMs });
     const { cluster, clock, disk } = backup;
     for (let id = 1n; id <= 5n; id++) cluster.leases.set(id, ttlOf(id));
-    /** The revision that clients had seen, by time; in the order of both. */
+    /** The revisions that clients saw, in chronological order. */
     const seen: { readonly atMs: number; readonly revision: number }[] = [];
     backup.start();
     await clock.run(1_000);
@@ -127,7 +127,7 @@ describe('a day of a cluster that compacts every five minutes, as Kubernetes has
         fiveMinutesAgo = cluster.revision;
         compactMs = clock.wallMs();
       }
-      // It is updated now and then, too.
+      // The recorder is also restarted occasionally, as for an upgrade.
       if (random.below(500) === 0) {
         await backup.stop();
         backup.start();
@@ -135,9 +135,9 @@ describe('a day of a cluster that compacts every five minutes, as Kubernetes has
     }
     await clock.run(60_000);
     await backup.stop();
-    expect(backup.turns.filter((turn) => !turn.startsWith('continued'))).toEqual(['begun 1']);
+    expect(backup.seriesEvents.filter((event) => !event.startsWith('continued'))).toEqual(['begun 1']);
     expect(cluster.revision).toBeGreaterThan(3_000);
-    for (let i = 0; i < 200; i++) await mustBeAsItWas(disk, cluster, 1 + random.below(cluster.revision));
+    for (let i = 0; i < 200; i++) await expectRevision(disk, cluster, 1 + random.below(cluster.revision));
     for (let i = 0; i < 20; i++) {
       const timeMs = begunMs + random.below(24 * hourMs);
       const { revision } = seen.findLast(({ atMs }) => atMs <= timeMs)!;
@@ -155,9 +155,9 @@ function randomWrites(random: SeededRandom): Write[] {
 }
 
 describe('an interruption', () => {
-  test('by a power failure takes less than the last second', async () => {
+  test('by a power failure loses less than one second of writes', async () => {
     for (let seed = 0; seed < 50; seed++) {
-      const backup = new BackedUp();
+      const backup = new TestBackup();
       const { cluster, clock } = backup;
       backup.start();
       for (let i = 0; i < 20; i++) {
@@ -165,18 +165,18 @@ describe('an interruption', () => {
         await clock.run(100);
       }
       backup.crash(new SeededRandom(seed));
-      // A partly synced tail cannot be told from corruption, so the revision may have to be named.
+      // A partly synced tail cannot be reported from corruption, so the revision may have to be named.
       const { revision } = await endOfSeries(backup.disk, (await listSeries(backup.disk))[0]!);
       const { kvs } = await backup.restored({ revision });
       expect(revision).toBeGreaterThan(cluster.revision - 10);
       expect(kvs).toEqual(cluster.stateAt(revision));
       expect(await backup.once()).toBe(cluster.revision);
-      expect(backup.turns.at(-1)).toBe(`continued ${revision}`);
+      expect(backup.seriesEvents.at(-1)).toBe(`continued ${revision}`);
     }
   });
 
-  test('by lost members and a lost leader leaves no gap', async () => {
-    const backup = new BackedUp();
+  test('by member failures and leader loss leaves no gap', async () => {
+    const backup = new TestBackup();
     const { cluster, clock } = backup;
     cluster.dead.add('a:1');
     backup.start();
@@ -188,27 +188,27 @@ describe('an interruption', () => {
     }
     await clock.run(3_000);
     expect(await backup.stop()).toBe(cluster.revision);
-    expect(backup.turns).toEqual(['begun 1']);
-    for (const revision of await revisionsOf(backup.disk)) await mustBeAsItWas(backup.disk, cluster, revision);
+    expect(backup.seriesEvents).toEqual(['begun 1']);
+    for (const revision of await revisionsOf(backup.disk)) await expectRevision(backup.disk, cluster, revision);
   });
 
   test('that outlasts the history of the cluster is bridged by a full backup', async () => {
-    const backup = new BackedUp();
+    const backup = new TestBackup();
     const { cluster } = backup;
     cluster.write([{ key: 'a', value: '1' }]);
     await backup.once();
     for (const value of ['2', '3', '4']) cluster.write([{ key: 'a', value }]);
     cluster.compact(4);
     await backup.once();
-    expect(backup.turns).toEqual(['begun 2', 'compacted', 'begun 5']);
-    for (const revision of [2, 5]) await mustBeAsItWas(backup.disk, cluster, revision);
+    expect(backup.seriesEvents).toEqual(['begun 2', 'compacted', 'begun 5']);
+    for (const revision of [2, 5]) await expectRevision(backup.disk, cluster, revision);
     await expect(backup.restored({ revision: 3 })).rejects.toThrow(
       'revision 3 is not in this backup, which has 2 to 2 (series 1) and 5 to 5 (series 2)',
     );
   });
 
-  test('in which the cluster was restored from an older state begins a new series', async () => {
-    const backup = new BackedUp();
+  test('in which the cluster was restored from an older state starts a new series', async () => {
+    const backup = new TestBackup();
     const { cluster } = backup;
     for (const value of ['1', '2', '3']) cluster.write([{ key: 'a', value }]);
     await backup.once();
@@ -217,7 +217,7 @@ describe('an interruption', () => {
     cluster.restore(3);
     for (const value of ['other', 'values']) cluster.write([{ key: 'a', value }]);
     await backup.once();
-    expect(backup.turns).toEqual(['begun 4', 'replaced', 'begun 5']);
+    expect(backup.seriesEvents).toEqual(['begun 4', 'replaced', 'begun 5']);
     const valueAt = async (selector?: StateSelector) => (await backup.restored(selector)).kvs[0]!.value.toString();
     expect(await valueAt()).toBe('values');
     await expect(valueAt({ revision: 4 })).rejects.toThrow(
@@ -231,26 +231,26 @@ describe('an interruption', () => {
   });
 });
 
-test('a cluster that does not answer is told of once, and when it is back', async () => {
-  const backup = new BackedUp();
+test('reports an unresponsive cluster once, and again when it recovers', async () => {
+  const backup = new TestBackup();
   const { cluster, clock, events } = backup;
-  const told = (): string[] =>
+  const reported = (): string[] =>
     events.map(({ kind }) => kind).filter((kind) => kind === 'stalled' || kind === 'recovered');
   backup.start();
   await clock.run(10 * 60_000);
-  expect(told()).toEqual([]);
+  expect(reported()).toEqual([]);
   cluster.dead.add('');
   await clock.run(10 * 60_000);
-  expect(told()).toEqual(['stalled']);
+  expect(reported()).toEqual(['stalled']);
   cluster.dead.clear();
   await clock.run(60_000);
-  expect(told()).toEqual(['stalled', 'recovered']);
+  expect(reported()).toEqual(['stalled', 'recovered']);
   await backup.stop();
 });
 
-test('a single run that is stopped during its full backup ends at once, and not well', async () => {
+test('a single run fails immediately when it is stopped during its full backup', async () => {
   const stop = new AbortController();
-  const backup = new BackedUp({ signal: stop.signal });
+  const backup = new TestBackup({ signal: stop.signal });
   backup.cluster.maintenance.snapshot = async function* (call) {
     yield SnapshotResponse.create();
     await unlessAborted(new Promise(() => undefined), call!.signal!);
@@ -259,19 +259,19 @@ test('a single run that is stopped during its full backup ends at once, and not 
   await expect(backup.once()).rejects.toThrow('stopped');
 });
 
-test('the first full backup has the history that the cluster had then', async () => {
-  const backup = new BackedUp();
+test('the first full backup provides the revisions that were not yet compacted', async () => {
+  const backup = new TestBackup();
   const { cluster, disk } = backup;
   for (const value of ['1', '2', undefined, '4']) cluster.write([{ key: 'a', value }]);
   cluster.compact(3);
   await backup.once();
-  for (const revision of [3, 4, 5]) await mustBeAsItWas(disk, cluster, revision);
+  for (const revision of [3, 4, 5]) await expectRevision(disk, cluster, revision);
   await expect(backup.restored({ revision: 2 })).rejects.toThrow('revision 2 is not in this backup');
 });
 
-test('a time before the first full backup has its state if the cluster still had the history', async () => {
+test('a time before the first full backup can be restored unless its revision was compacted', async () => {
   for (const isCompacted of [false, true]) {
-    const backup = new BackedUp();
+    const backup = new TestBackup();
     const { cluster, clock } = backup;
     cluster.dead.add('a:1').add('b:1');
     backup.start();
@@ -290,8 +290,8 @@ test('a time before the first full backup has its state if the cluster still had
   }
 });
 
-test('users and roles are those of the full backup before the moment', async () => {
-  const backup = new BackedUp({ fullEveryMs: hourMs });
+test('users and roles come from the preceding full backup', async () => {
+  const backup = new TestBackup({ fullEveryMs: hourMs });
   const { cluster, clock } = backup;
   cluster.users.set('root', 'old');
   backup.start();
@@ -306,8 +306,8 @@ test('users and roles are those of the full backup before the moment', async () 
   expect((await backup.restored({ revision: 3 })).users).toEqual(new Map([['root', 'new']]));
 });
 
-test('a full backup from a time when the clock was ahead does not put off the next one', async () => {
-  const backup = new BackedUp();
+test('a full backup taken while the clock was ahead does not postpone the next one', async () => {
+  const backup = new TestBackup();
   const { disk, cluster } = backup;
   await backup.once();
   const [{ name }] = (await listSeries(disk))[0]!.fulls as [BackupFile];
@@ -317,8 +317,8 @@ test('a full backup from a time when the clock was ahead does not put off the ne
   expect(backup.events.filter(({ kind }) => kind === 'full')).toHaveLength(2);
 });
 
-test('what is kept reaches back as far as it should, and no further', async () => {
-  const backup = new BackedUp({ fullEveryMs: hourMs, keepMs: 3 * hourMs, limits: { sizeBytes: 200, ageMs: hourMs } });
+test('retention covers the configured period, and little more', async () => {
+  const backup = new TestBackup({ fullEveryMs: hourMs, keepMs: 3 * hourMs, limits: { sizeBytes: 200, ageMs: hourMs } });
   const { cluster, clock, disk } = backup;
   backup.start();
   const revisions: number[] = [];
@@ -333,14 +333,14 @@ test('what is kept reaches back as far as it should, and no further', async () =
   const kept = await revisionsOf(disk);
   expect(Math.min(...kept)).toBeLessThanOrEqual(revisions.at(-4)!);
   expect(Math.min(...kept)).toBeGreaterThan(revisions.at(-7)!);
-  for (const revision of kept) await mustBeAsItWas(disk, cluster, revision);
+  for (const revision of kept) await expectRevision(disk, cluster, revision);
   const [series] = await listSeries(disk);
   expect(series!.changes[1]!.revision).toBeGreaterThan(series!.fulls[0]!.revision);
 });
 
-describe('damage', () => {
-  test('is named, and leaves every other moment', async () => {
-    const backup = new BackedUp({ limits: { sizeBytes: 1, ageMs: hourMs } });
+describe('corruption', () => {
+  test('is reported, and does not affect other revisions', async () => {
+    const backup = new TestBackup({ limits: { sizeBytes: 1, ageMs: hourMs } });
     const { cluster, disk } = backup;
     for (let i = 0; i < 5; i++) {
       cluster.write([{ key: 'a', value: `${i}` }]);
@@ -348,7 +348,7 @@ describe('damage', () => {
     }
     const { fulls } = (await listSeries(disk))[0]!;
     await replaceChange(disk, cluster.stateAt(4)[0]!, Buffer.alloc(30, 'x'));
-    await mustBeAsItWas(disk, cluster, 3);
+    await expectRevision(disk, cluster, 3);
     await expect(backup.restored({ revision: 5 })).rejects.toThrow(
       /^the changes between revisions 3 and 4 are missing: 0001-\S+changes is corrupt at byte \d+$/,
     );
@@ -357,8 +357,8 @@ describe('damage', () => {
     await expect(backup.restored({ revision: 2 })).rejects.toThrow('does not match its SHA-256');
   });
 
-  test('of the newest file is stepped over when the backup goes on', async () => {
-    const backup = new BackedUp();
+  test('of the newest file is bypassed when the recorder continues', async () => {
+    const backup = new TestBackup();
     const { cluster, clock, disk } = backup;
     backup.start();
     await clock.run(1_000);
@@ -373,6 +373,6 @@ describe('damage', () => {
     const before = disk.contents().get(name!);
     await backup.once();
     expect(disk.contents().get(name!)).toEqual(before);
-    for (const revision of [1, 2, 3, 4, 5, 6]) await mustBeAsItWas(disk, cluster, revision);
+    for (const revision of [1, 2, 3, 4, 5, 6]) await expectRevision(disk, cluster, revision);
   });
 });

@@ -40,26 +40,26 @@ test('files of format 1 stay readable', () => {
   );
 });
 
-test('a header that is damaged, or of a later version, is refused', () => {
+test('rejects a corrupt header and a later format version', () => {
   const bytes = encodeHeader(header);
   for (let i = 0; i < bytes.length; i++) {
-    const damaged = Buffer.from(bytes);
-    damaged[i]! ^= 1;
-    expect(() => decodeHeader(damaged, 'f')).toThrow(/^f /);
+    const corrupt = Buffer.from(bytes);
+    corrupt[i]! ^= 1;
+    expect(() => decodeHeader(corrupt, 'f')).toThrow(/^f /);
   }
   const later = Buffer.from(text.replace('changes 1', 'changes 2'));
   expect(() => decodeHeader(later, 'f')).toThrow(UnsupportedError);
 });
 
-test('a frame is what was written, or none', () => {
+test('a frame decodes to what was written, or not at all', () => {
   fc.assert(
-    fc.property(fc.uint8Array({ maxLength: 60 }), fc.nat(), fc.nat(), (content, timeMs, place) => {
+    fc.property(fc.uint8Array({ maxLength: 60 }), fc.nat(), fc.nat(), (content, timeMs, offset) => {
       const frame = { type: FrameType.changes, timeMs, payload: Buffer.from(content) };
       const bytes = encodeFrame(frame);
       expect(frameSize(bytes)).toBe(bytes.length);
       expect(decodeFrame(bytes)).toEqual(frame);
-      expect(decodeFrame(bytes.subarray(0, place % bytes.length))).toBeUndefined();
-      bytes[place % bytes.length]! ^= 1 << (place % 8);
+      expect(decodeFrame(bytes.subarray(0, offset % bytes.length))).toBeUndefined();
+      bytes[offset % bytes.length]! ^= 1 << (offset % 8);
       expect(decodeFrame(bytes)).toBeUndefined();
     }),
   );

@@ -13,8 +13,8 @@ import {
   FrameType,
   leasePayload,
 } from './change-format.ts';
-import { syncNames } from './durable-names.ts';
 import { type BackupFile, nameOf } from './file-names.ts';
+import { syncDirectory } from './sync-directory.ts';
 
 /** Longest time that a change waits to be synced. */
 const syncDelayMs = 200;
@@ -145,7 +145,7 @@ export class ChangeWriter {
     await file.sync();
     const name = await unusedName(disk, { kind: 'changes', series, revision: this.#revision + 1, timeMs: begunMs });
     await disk.rename(partName, name);
-    await syncNames(disk);
+    await syncDirectory(disk);
     return { file, name, begunMs, sizeBytes: header.length };
   }
 

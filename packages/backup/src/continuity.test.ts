@@ -7,13 +7,13 @@ import { BackupError } from './backup-error.ts';
 import { endOfSeries, listSeries } from './catalog.ts';
 import { parseName } from './file-names.ts';
 import type { StateSelector } from './select-state.ts';
-import { BackedUp, writeFile } from './testing/backed-up.ts';
+import { TestBackup, writeFile } from './testing/test-backup.ts';
 import { verifyBackup } from './verify.ts';
 
 const put = (key: string, value = '1') => ({ key, value });
 const remove = (key: string) => ({ key, value: undefined });
 
-async function expectNewestState(backup: BackedUp): Promise<void> {
+async function expectNewestState(backup: TestBackup): Promise<void> {
   const { cluster, disk } = backup;
   const series = (await listSeries(disk)).at(-1)!.number;
   const { revision } = cluster;
@@ -24,8 +24,8 @@ describe.each([
   ['all keys', {}],
   ['recently changed keys', { compareAllBytesMax: 0 }],
 ])('a recorder that compares %s', (_, options) => {
-  async function recording(): Promise<BackedUp> {
-    const backup = new BackedUp(options);
+  async function recording(): Promise<TestBackup> {
+    const backup = new TestBackup(options);
     backup.cluster.write([put('config')]);
     backup.start();
     await backup.clock.run(1_000);
@@ -42,7 +42,7 @@ describe.each([
     backup.cluster.reconnect();
     await backup.clock.run(1_000);
     await backup.stop();
-    expect(backup.turns).toEqual(['begun 2']);
+    expect(backup.seriesEvents).toEqual(['begun 2']);
     await expectNewestState(backup);
   });
 
@@ -53,7 +53,7 @@ describe.each([
     backup.cluster.loseLeader();
     await backup.clock.run(2_000);
     await backup.stop();
-    expect(backup.turns).toEqual(['begun 2']);
+    expect(backup.seriesEvents).toEqual(['begun 2']);
   });
 
   test('notices a restored cluster that repeated the last recorded change and moved past it', async () => {
@@ -63,7 +63,7 @@ describe.each([
     backup.cluster.reconnect();
     await backup.clock.run(1_000);
     await backup.stop();
-    expect(backup.turns).toEqual(['begun 2', 'replaced', 'begun 5']);
+    expect(backup.seriesEvents).toEqual(['begun 2', 'replaced', 'begun 5']);
     await expectNewestState(backup);
   });
 
@@ -75,17 +75,17 @@ describe.each([
     backup.cluster.reconnect();
     await backup.clock.run(1_000);
     await backup.stop();
-    expect(backup.turns).toEqual(['begun 2', 'compacted', 'begun 5']);
+    expect(backup.seriesEvents).toEqual(['begun 2', 'compacted', 'begun 5']);
     await expectNewestState(backup);
   });
 });
 
 describe('a full backup is discarded', () => {
-  const revisionsOfFulls = async ({ disk }: BackedUp): Promise<number[][]> =>
+  const revisionsOfFulls = async ({ disk }: TestBackup): Promise<number[][]> =>
     (await listSeries(disk)).map(({ fulls }) => fulls.map(({ revision }) => revision));
 
   test('if it comes from a restored cluster while the broken watch is still unnoticed', async () => {
-    const backup = new BackedUp({ fullEveryMs: 5_000 });
+    const backup = new TestBackup({ fullEveryMs: 5_000 });
     const { cluster, clock } = backup;
     backup.start();
     await clock.run(9_000);
@@ -99,7 +99,7 @@ describe('a full backup is discarded', () => {
   });
 
   test('if the cluster is rolled back before the changes up to its revision are recorded', async () => {
-    const backup = new BackedUp({ fullEveryMs: 5_000 });
+    const backup = new TestBackup({ fullEveryMs: 5_000 });
     const { cluster, clock } = backup;
     backup.start();
     await clock.run(9_000);
@@ -118,7 +118,7 @@ describe('a full backup is discarded', () => {
 });
 
 test('the recorder fails when its change file is deleted', async () => {
-  const backup = new BackedUp();
+  const backup = new TestBackup();
   backup.start();
   await backup.clock.run(1_000);
   const { name } = (await listSeries(backup.disk))[0]!.changes[0]!;
@@ -165,7 +165,7 @@ test('every exported state is one that the cluster had, whatever happens to it, 
     fc.constantFrom(1, 200, 1_000_000),
     fc.constantFrom(0, 30_000),
     async (steps, sizeBytes, keepMs) => {
-      const backup = new BackedUp({ limits: { sizeBytes, ageMs: 3_600_000 }, fullEveryMs: 20_000, keepMs });
+      const backup = new TestBackup({ limits: { sizeBytes, ageMs: 3_600_000 }, fullEveryMs: 20_000, keepMs });
       const { cluster, clock, disk } = backup;
       const realStates = new Set([stateId(1, [])]);
       const apply = (writes: Parameters<typeof cluster.write>[0]): void => {

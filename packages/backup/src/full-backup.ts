@@ -1,6 +1,5 @@
 /**
- * Reads a full backup, which is a file as `snapshot save` makes it. That is one of etcd's store,
- * with the SHA-256 of everything before it. Only this file knows what is where in it.
+ * Reads a full backup, in the format of `snapshot save`: etcd's bbolt file, followed by its SHA-256.
  */
 import { createHash } from 'node:crypto';
 import { CorruptionError, type Disk, type DiskFile, type Key } from '@quorate/base';
@@ -10,7 +9,7 @@ import { DecodeError, readKeyValueKey } from '@quorate/proto';
 import { BackupError } from './backup-error.ts';
 import type { Version } from './version.ts';
 
-/** Buckets of etcd's store that are more than copied. */
+/** The buckets that an export rewrites. All others are copied unchanged. */
 export const bucketNames = { keys: 'key', leases: 'lease', meta: 'meta' } as const;
 
 const hashBytes = 32;
@@ -29,36 +28,36 @@ export class FullBackup {
     this.#buckets = buckets;
   }
 
-  /** Rejects with BackupError when the file is not whole: all of it is read for that. */
+  /** Reads the whole file to verify its hash. Rejects with BackupError if it is corrupt. */
   static async open(disk: Disk, name: string): Promise<FullBackup> {
     const file = await disk.open(name, { write: false });
     try {
-      await mustFitHash(file, name);
+      await verifyHash(file, name);
       const bolt = await BoltFile.open(file);
       return new FullBackup(file, name, bolt, await bolt.buckets());
     } catch (error) {
       await file.close();
-      throw damageIn(name, error);
+      throw asBackupError(name, error);
     }
   }
 
-  /** Sorted, as in the file. */
+  /** Bucket names, sorted. */
   get buckets(): readonly Key[] {
     return this.#buckets.map(({ name }) => name);
   }
 
-  /** Rows of a bucket in order, a page at a time; none when there is no such bucket. */
+  /** Yields the rows of a bucket in order, one page at a time. A missing bucket has none. */
   async *rows(bucket: Key): AsyncGenerator<readonly BoltRow[], void, undefined> {
     const found = this.#buckets.find(({ name }) => name === bucket);
     if (found === undefined) return;
     try {
       yield* this.#bolt.rows(found);
     } catch (error) {
-      throw damageIn(this.name, error);
+      throw asBackupError(this.name, error);
     }
   }
 
-  /** The history of all keys up to a revision, as far back as the member still had it. */
+  /** Yields all uncompacted versions of all keys, up to a revision. */
   async *versions(upTo: number): AsyncGenerator<readonly Version[], void, undefined> {
     for await (const rows of this.rows(bucketNames.keys)) {
       // `etcdutl snapshot restore --bump-revision` leaves a row without a record.
@@ -67,7 +66,7 @@ export class FullBackup {
     }
   }
 
-  /** That of the newest change, or of a compaction that removed it. */
+  /** The revision of the newest change, or of the compaction that removed it. */
   async revision(): Promise<number> {
     let revision = await this.compactRevision();
     for await (const rows of this.rows(bucketNames.keys)) {
@@ -80,7 +79,7 @@ export class FullBackup {
     return revision;
   }
 
-  /** The first revision whose state is in it. A store begins at 1. */
+  /** The oldest revision whose state the file contains. A new store starts at 1. */
   async compactRevision(): Promise<number> {
     let revision = 1;
     for await (const rows of this.rows(bucketNames.meta)) {
@@ -99,7 +98,7 @@ export class FullBackup {
     try {
       return decode();
     } catch (error) {
-      throw damageIn(this.name, error);
+      throw asBackupError(this.name, error);
     }
   }
 }
@@ -109,7 +108,7 @@ function versionOf({ key, value }: BoltRow): Version {
   return { key: readKeyValueKey(value), main, sub, isDelete: isTombstoneKey(key), record: value };
 }
 
-async function mustFitHash(file: DiskFile, name: string): Promise<void> {
+async function verifyHash(file: DiskFile, name: string): Promise<void> {
   const sizeBytes = (await file.size()) - hashBytes;
   const hash = createHash('sha256');
   for (let at = 0; at < sizeBytes; at += pieceBytes) {
@@ -119,7 +118,7 @@ async function mustFitHash(file: DiskFile, name: string): Promise<void> {
   throw new BackupError(`${name} does not match its SHA-256: it is corrupt or truncated`);
 }
 
-function damageIn(name: string, error: unknown): unknown {
+function asBackupError(name: string, error: unknown): unknown {
   const isCorruption = error instanceof BoltError || error instanceof CorruptionError || error instanceof DecodeError;
   return isCorruption ? new BackupError(`${name}: ${error.message}`, { cause: error }) : error;
 }

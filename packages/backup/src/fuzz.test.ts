@@ -11,11 +11,11 @@ import { encodeFrame, FrameType, frameHeaderBytes, frameSize, isTornWrite } from
 import { listChanges } from './change-log.ts';
 import { listContents } from './contents.ts';
 import { openState, type StateSelector } from './select-state.ts';
-import { BackedUp, copyOf, restoredFrom, writeFile } from './testing/backed-up.ts';
+import { copyOf, restoredFrom, TestBackup, writeFile } from './testing/test-backup.ts';
 import { verifyBackup } from './verify.ts';
 import { snapshotPieces } from './write-snapshot.ts';
 
-const backup = new BackedUp();
+const backup = new TestBackup();
 const names = { full: '', changes: '' };
 
 beforeAll(async () => {

@@ -1,6 +1,6 @@
 /**
- * Remembers one number for each key of a store of any size, in about 30 bytes a key whatever its
- * length. Keys are told apart by 96 bits of their SHA-1.
+ * Maps each key of a store of any size to a number, in about 30 bytes per key regardless of its
+ * length. A key is identified by 96 bits of its SHA-1.
  */
 import { hash } from 'node:crypto';
 import type { Key } from '@quorate/base';
@@ -11,11 +11,11 @@ const free = 0;
 
 export class KeyTable {
   #words = new Uint32Array(wordsPerKey * slotsMin);
-  /** 0: the slot is free. */
+  /** 0 marks a free slot. */
   #numbers = new Float64Array(slotsMin);
   #used = 0;
 
-  /** Returns the number before; undefined for a new key. `number` is not 0. */
+  /** Returns the previous number, or undefined for a new key. `number` must not be 0. */
   set(key: Key, number: number): number | undefined {
     if (4 * this.#used >= 3 * this.#numbers.length) this.#grow();
     const digest = digestOf(key);
@@ -34,7 +34,7 @@ export class KeyTable {
     return number === free ? undefined : number;
   }
 
-  /** The slot with these words, or a free one. */
+  /** Returns the slot that holds this digest, or else a free one. */
   #find(a: number, b: number, c: number): number {
     const last = this.#numbers.length - 1;
     for (let slot = a & last; ; slot = (slot + 1) & last) {
@@ -59,7 +59,7 @@ export class KeyTable {
   }
 }
 
-/** Stands for a value of any length in a table: 48 bits of its SHA-1, from 1 on. */
+/** Hashes a value for a table: 48 bits of its SHA-1, plus 1 so that it is never 0. */
 export function hashOf(value: Buffer): number {
   return hash('sha1', value, 'buffer').readUIntLE(0, 6) + 1;
 }

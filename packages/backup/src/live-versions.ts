@@ -1,6 +1,6 @@
 /**
- * Which of many versions, seen once in the order of their revisions, are the last ones of their
- * keys: one bit for each version, and the place of its last one for each key.
+ * Tracks which versions are the current value of their key, given all versions once in revision
+ * order. It keeps one bit per version, and the index of the last version per key.
  */
 import type { Key } from '@quorate/base';
 import { KeyTable } from './key-table.ts';
@@ -8,51 +8,51 @@ import type { Version } from './version.ts';
 
 export class LiveVersions {
   readonly #prefix: Key;
-  /** Places count from 1 here. */
-  readonly #lastPlaces = new KeyTable();
+  /** Holds each index plus 1, because a KeyTable cannot store 0. */
+  readonly #lastIndexes = new KeyTable();
   #live = new Uint8Array(1_024);
-  #seen = 0;
+  #added = 0;
   #count = 0;
 
-  /** Keys that do not begin with `prefix` do not count. */
+  /** Ignores keys without `prefix`. */
   constructor(prefix: Key) {
     this.#prefix = prefix;
   }
 
-  /** Keys that exist. */
+  /** Number of keys that exist. */
   get count(): number {
     return this.#count;
   }
 
   add(versions: readonly Version[]): void {
     for (const { key, isDelete } of versions) {
-      const place = this.#seen++;
+      const index = this.#added++;
       if (!key.startsWith(this.#prefix)) continue;
-      const before = this.#lastPlaces.set(key, place + 1);
+      const before = this.#lastIndexes.set(key, index + 1);
       if (before !== undefined) this.#mark(before - 1, false);
-      if (!isDelete) this.#mark(place, true);
+      if (!isDelete) this.#mark(index, true);
     }
   }
 
-  /** Whether the version that was seen at this place is the value of its key. */
-  isLive(place: number): boolean {
-    return ((this.#live[Math.floor(place / 8)] ?? 0) & (1 << (place % 8))) !== 0;
+  /** Whether the version added at this index is the current value of its key. */
+  isLive(index: number): boolean {
+    return ((this.#live[Math.floor(index / 8)] ?? 0) & (1 << (index % 8))) !== 0;
   }
 
   has(key: Key): boolean {
-    const place = this.#lastPlaces.get(key);
-    return place !== undefined && this.isLive(place - 1);
+    const index = this.#lastIndexes.get(key);
+    return index !== undefined && this.isLive(index - 1);
   }
 
-  #mark(place: number, isLive: boolean): void {
-    if (this.isLive(place) === isLive) return;
+  #mark(index: number, isLive: boolean): void {
+    if (this.isLive(index) === isLive) return;
     this.#count += isLive ? 1 : -1;
-    const at = Math.floor(place / 8);
+    const at = Math.floor(index / 8);
     if (at >= this.#live.length) {
       const longer = new Uint8Array(2 * at);
       longer.set(this.#live);
       this.#live = longer;
     }
-    this.#live[at]! ^= 1 << (place % 8);
+    this.#live[at]! ^= 1 << (index % 8);
   }
 }

@@ -1,11 +1,11 @@
 /**
- * Notices gaps in the recorded changes: every revision must be there. A cluster gives every change
- * a revision and every revision a change, so whatever is missing shows as a gap.
+ * Detects gaps in recorded changes. Every change has a revision and every revision has a change, so
+ * anything missing shows as a skipped revision.
  */
 import { BackupError } from './backup-error.ts';
 import type { Change } from './change-format.ts';
 
-/** Changes that should be there are not. */
+/** The changes of at least one revision are missing. */
 export class GapError extends BackupError {}
 
 export class Position {
@@ -15,14 +15,14 @@ export class Position {
     this.#revision = revision;
   }
 
-  /** Everything up to here is known. */
+  /** All changes up to this revision have been seen. */
   get revision(): number {
     return this.#revision;
   }
 
   /**
-   * Moves on behind `changes`, and returns those that are new: what is known already may come
-   * again. Throws GapError, and stays, when they do not follow.
+   * Advances past `changes` and returns the new ones, since known revisions may be repeated. Throws
+   * GapError without advancing if a revision is skipped.
    */
   take(changes: readonly Change[], upTo: number = Number.POSITIVE_INFINITY): readonly Change[] {
     const known = this.#revision;

@@ -8,7 +8,7 @@ import { BackupError, orBackupError } from './backup-error.ts';
 import { listSeries } from './catalog.ts';
 import type { FileLimits } from './change-writer.ts';
 import type { BreakReason, ContinuityOptions } from './continuity.ts';
-import { unfinishedName } from './file-names.ts';
+import { fullPartName } from './file-names.ts';
 import { endOf } from './recorded-changes.ts';
 import { applyRetention } from './retention.ts';
 import { SeriesRecorder, type SeriesStart } from './series-recorder.ts';
@@ -43,7 +43,7 @@ export interface RecorderOptions extends ContinuityOptions {
  */
 export async function record(options: RecorderOptions): Promise<number> {
   // If the disk is full, nothing can be written before space is freed.
-  await options.disk.remove(unfinishedName);
+  await options.disk.remove(fullPartName);
   await applyRetention(options);
   let start = await resumeSeries(options);
   for (;;) {

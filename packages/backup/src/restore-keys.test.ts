@@ -1,14 +1,14 @@
 import { expect, test } from 'vitest';
 import { type RestoredKeys, restoreKeys } from './restore-keys.ts';
 import { openState } from './select-state.ts';
-import { BackedUp } from './testing/backed-up.ts';
+import { TestBackup } from './testing/test-backup.ts';
 
 const put = (key: string, value: string, lease = 0n) => ({ key, value, lease });
 const remove = (key: string) => ({ key, value: undefined });
 
-/** Keys of an application, which are then deleted by mistake; some come back by themselves. */
+/** An application's keys are deleted by mistake, and it then rewrites some of them. */
 async function afterMistake() {
-  const backup = new BackedUp();
+  const backup = new TestBackup();
   const { cluster } = backup;
   cluster.leases.set(1n, 60).set(2n, 60);
   cluster.write([put('app/a', '1'), put('app/b', '2'), put('app/c', '3'), put('apple', '4')]);
@@ -36,7 +36,7 @@ async function afterMistake() {
 const namesOf = ({ unchanged, ...groups }: RestoredKeys): Record<string, readonly string[]> =>
   Object.fromEntries(Object.entries(groups).map(([name, { examples }]) => [name, examples]));
 
-test('deleted keys come back, and what was written since stays', async () => {
+test('restores deleted keys and keeps later writes', async () => {
   const { restore, values } = await afterMistake();
   const before = values();
   const expected = {
@@ -44,7 +44,7 @@ test('deleted keys come back, and what was written since stays', async () => {
     changed: ['app/b'],
     added: ['app/new'],
     expired: ['app/lost'],
-    missed: [],
+    conflicts: [],
   };
   expect(namesOf(await restore({ writes: false }))).toEqual(expected);
   expect(values()).toEqual(before);
@@ -53,19 +53,19 @@ test('deleted keys come back, and what was written since stays', async () => {
   expect(await restore()).toMatchObject({ deleted: { count: 0 }, unchanged: 3 });
 });
 
-test('with overwriting, all keys are as they were', async () => {
+test('restores all keys when overwriting', async () => {
   const { restore, values } = await afterMistake();
   await restore({ overwrites: true });
   expect(values()).toEqual(['app/a=1', 'app/b=2', 'app/c=3', 'app/held=5', 'apple=4']);
 });
 
-test('a key that somebody writes meanwhile is not overwritten', async () => {
+test('does not overwrite a concurrent write', async () => {
   const { cluster, restore, values } = await afterMistake();
   cluster.onTxn = () => {
     cluster.onTxn = () => undefined;
     cluster.write([put('app/a', 'mine')]);
   };
-  expect(namesOf(await restore())).toMatchObject({ missed: ['app/a'] });
+  expect(namesOf(await restore())).toMatchObject({ conflicts: ['app/a'] });
   expect(values()).toContain('app/a=mine');
   expect(values()).toContain('app/held=5');
 });

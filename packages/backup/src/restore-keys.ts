@@ -1,7 +1,7 @@
 /**
- * Puts the keys of a prefix back to what they were, in the running cluster (`backup restore-keys`).
- * Nobody's later work is lost by that: keys that were written since are left alone unless they are
- * to be overwritten, and each write has the condition that its key is still as it was found.
+ * Restores the keys under a prefix to an earlier state in the running cluster (`backup
+ * restore-keys`). It loses no later writes: keys written since are skipped unless `overwrites` is
+ * set, and every write is conditional on its key being unchanged since it was read.
  */
 import type { Key, LeaseId } from '@quorate/base';
 import { type Client, compare, op } from '@quorate/client';
@@ -16,9 +16,9 @@ export interface RestoreKeysOptions {
   /** Opened with `prefix`. */
   readonly state: StateAt;
   readonly prefix: Key;
-  /** Also keys that were written since, and deletes those that are new. */
+  /** Also restores keys that were written since, and deletes new ones. */
   readonly overwrites: boolean;
-  /** False: only finds out what would change. */
+  /** False makes it a dry run. */
   readonly writes: boolean;
 }
 
@@ -27,29 +27,29 @@ export interface RestoredCluster {
   readonly lease: Pick<Client['lease'], 'timeToLive'>;
 }
 
-/** Some keys of a kind, and how many there are. */
+/** The number of keys in a category, with a few examples. */
 export interface KeyGroup {
   readonly count: number;
   readonly examples: readonly Key[];
 }
 
 export interface RestoredKeys {
-  /** Were deleted, and are put back. */
+  /** Keys that were deleted since, and are restored. */
   readonly deleted: KeyGroup;
-  /** Have been written since. */
+  /** Keys that have another value now. */
   readonly changed: KeyGroup;
-  /** Did not exist then. */
+  /** Keys that did not exist in the restored state. */
   readonly added: KeyGroup;
-  /** Belonged to a lease that has ended: without it they would stay for ever. */
+  /** Keys whose lease expired or was revoked. Restored without it, they would never expire. */
   readonly expired: KeyGroup;
-  /** Have the same value as then. */
+  /** Number of keys that still have the same value. */
   readonly unchanged: number;
-  /** Were written by somebody else while this ran, and are left as they are. */
-  readonly missed: KeyGroup;
+  /** Keys that were skipped because another client wrote them concurrently. */
+  readonly conflicts: KeyGroup;
 }
 
 const examplesMax = 10;
-/** Below every limit of etcd for a transaction. */
+/** Both are below etcd's limits for a transaction. */
 const opsMax = 100;
 const bytesMax = 512 * 1024;
 
@@ -64,8 +64,8 @@ class Group implements KeyGroup {
 }
 
 /**
- * Finds out what has become of the keys, and writes them if it should. Rejects with BackupError
- * when the backup is damaged, and as calls do; what was written by then stays.
+ * Compares the keys with the cluster, and restores them if `writes` is set. Rejects with BackupError
+ * if the backup is corrupt, or with the error of a request. Earlier writes are not rolled back.
  */
 export async function restoreKeys(options: RestoreKeysOptions): Promise<RestoredKeys> {
   return new KeyRestore(options).run();
@@ -76,7 +76,7 @@ class KeyRestore {
   readonly #state: StateAt;
   readonly #writer: ConditionalWriter;
   readonly #leases: LiveLeases;
-  /** Revisions of the keys that exist now, and hashes of their values. */
+  /** The mod revisions and value hashes of the keys in the cluster. */
   readonly #revisions = new KeyTable();
   readonly #values = new KeyTable();
   readonly #deleted = new Group();
@@ -95,7 +95,7 @@ class KeyRestore {
   async run(): Promise<RestoredKeys> {
     const { cluster, prefix } = this.#options;
     const range = { prefix: Buffer.from(prefix, 'latin1'), revision: 0 };
-    for await (const kvs of clusterKeys(cluster, range)) for (const kv of kvs) await this.#seeCurrent(kv);
+    for await (const kvs of clusterKeys(cluster, range)) for (const kv of kvs) await this.#noteCurrent(kv);
     for await (const versions of this.#state.versions()) for (const version of versions) await this.#restore(version);
     await this.#writer.flush();
     return {
@@ -104,11 +104,11 @@ class KeyRestore {
       added: this.#added,
       expired: this.#expired,
       unchanged: this.#unchanged,
-      missed: this.#writer.missed,
+      conflicts: this.#writer.conflicts,
     };
   }
 
-  async #seeCurrent({ key: name, value, modRevision }: KeyValue): Promise<void> {
+  async #noteCurrent({ key: name, value, modRevision }: KeyValue): Promise<void> {
     const key = name.toString('latin1');
     this.#revisions.set(key, modRevision);
     this.#values.set(key, hashOf(value));
@@ -137,38 +137,38 @@ class KeyRestore {
 
 interface ConditionalWrite {
   readonly key: Key;
-  /** Of the key as it was found; 0: it does not exist. */
+  /** The key's mod revision when it was read; 0 if it did not exist. */
   readonly modRevision: number;
   readonly change: RequestOp;
   readonly sizeBytes: number;
 }
 
-/** Many writes in one transaction; when one of them has to fail, each in one of its own. */
+/** Batches writes into transactions. If a condition fails, retries each write of the batch alone. */
 class ConditionalWriter {
-  readonly missed = new Group();
+  readonly conflicts = new Group();
   readonly #cluster: RestoredCluster;
-  readonly #isDry: boolean;
-  #waiting: ConditionalWrite[] = [];
+  readonly #isDryRun: boolean;
+  #batch: ConditionalWrite[] = [];
   #sizeBytes = 0;
 
   constructor({ cluster, writes }: RestoreKeysOptions) {
     this.#cluster = cluster;
-    this.#isDry = !writes;
+    this.#isDryRun = !writes;
   }
 
   async write(write: ConditionalWrite): Promise<void> {
-    if (this.#isDry) return;
-    if (this.#waiting.length >= opsMax || this.#sizeBytes + write.sizeBytes > bytesMax) await this.flush();
-    this.#waiting.push(write);
+    if (this.#isDryRun) return;
+    if (this.#batch.length >= opsMax || this.#sizeBytes + write.sizeBytes > bytesMax) await this.flush();
+    this.#batch.push(write);
     this.#sizeBytes += write.sizeBytes;
   }
 
   async flush(): Promise<void> {
-    const writes = this.#waiting;
-    this.#waiting = [];
+    const writes = this.#batch;
+    this.#batch = [];
     this.#sizeBytes = 0;
     if (writes.length === 0 || (await this.#commit(writes))) return;
-    for (const write of writes) if (!(await this.#commit([write]))) this.missed.add(write.key);
+    for (const write of writes) if (!(await this.#commit([write]))) this.conflicts.add(write.key);
   }
 
   async #commit(writes: readonly ConditionalWrite[]): Promise<boolean> {
@@ -180,7 +180,7 @@ class ConditionalWriter {
   }
 }
 
-/** Asks once for each lease. */
+/** Caches whether each lease still exists. */
 class LiveLeases {
   readonly #cluster: RestoredCluster;
   readonly #known = new Map<LeaseId, boolean>();
@@ -189,7 +189,7 @@ class LiveLeases {
     this.#cluster = cluster;
   }
 
-  /** True for no lease, too: nothing ends the key then. */
+  /** Also true for 0, which means no lease. */
   async isLive(lease: LeaseId): Promise<boolean> {
     if (lease === 0n) return true;
     let isLive = this.#known.get(lease);

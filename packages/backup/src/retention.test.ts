@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest';
 import { listSeries } from './catalog.ts';
-import { BackedUp, writeFile } from './testing/backed-up.ts';
+import { TestBackup, writeFile } from './testing/test-backup.ts';
 
 /** Takes full backups at revisions 2 to 5, ten seconds apart, which all expire in the end. */
-async function withExpiredFulls(): Promise<BackedUp> {
-  const backup = new BackedUp({ fullEveryMs: 1, keepMs: 60_000 });
+async function withExpiredFulls(): Promise<TestBackup> {
+  const backup = new TestBackup({ fullEveryMs: 1, keepMs: 60_000 });
   for (const value of ['1', '2', '3', '4']) {
     backup.cluster.write([{ key: 'k', value }]);
     await backup.once();
@@ -15,7 +15,7 @@ async function withExpiredFulls(): Promise<BackedUp> {
   return backup;
 }
 
-const fullsOf = async ({ disk }: BackedUp) => (await listSeries(disk)).flatMap(({ fulls }) => fulls);
+const fullsOf = async ({ disk }: TestBackup) => (await listSeries(disk)).flatMap(({ fulls }) => fulls);
 
 test('expired files are deleted before a new full backup needs their space', async () => {
   const backup = await withExpiredFulls();

@@ -2,10 +2,10 @@
 import type { Disk } from '@quorate/base';
 import { BackupError, orBackupError } from './backup-error.ts';
 import { listSeries, type Series } from './catalog.ts';
-import { syncNames } from './durable-names.ts';
 import { type BackupFile, compareFiles } from './file-names.ts';
 import { FullBackup } from './full-backup.ts';
 import type { RecorderOptions } from './recorder.ts';
+import { syncDirectory } from './sync-directory.ts';
 
 /** Keeps the newest intact full backup from before the retention period, and everything after it. */
 export async function applyRetention({ disk, clock, keepMs, onEvent }: RecorderOptions): Promise<void> {
@@ -18,7 +18,7 @@ export async function applyRetention({ disk, clock, keepMs, onEvent }: RecorderO
     if (names.length === 0) return;
     if (!(await isIntact(disk, base))) continue;
     for (const name of names) await disk.remove(name);
-    await syncNames(disk);
+    await syncDirectory(disk);
     onEvent({ kind: 'removed', names });
     return;
   }

@@ -3,11 +3,11 @@ import { listSeries, timeText } from './catalog.ts';
 import { frameSize } from './change-format.ts';
 import { type LoggedChange, listChanges } from './change-log.ts';
 import { listContents } from './contents.ts';
-import { BackedUp, writeFile } from './testing/backed-up.ts';
+import { TestBackup, writeFile } from './testing/test-backup.ts';
 import { verifyBackup } from './verify.ts';
 
 /** Puts each value into the key `k`, and runs the recorder once after each, ten seconds apart. */
-async function recordValues(backup: BackedUp, ...values: string[]): Promise<BackedUp> {
+async function recordValues(backup: TestBackup, ...values: string[]): Promise<TestBackup> {
   for (const value of values) {
     backup.clock.advance(10_000);
     backup.cluster.write([{ key: 'k', value }]);
@@ -16,14 +16,14 @@ async function recordValues(backup: BackedUp, ...values: string[]): Promise<Back
   return backup;
 }
 
-async function newestChangeFile({ disk }: BackedUp): Promise<{ name: string; bytes: Buffer }> {
+async function newestChangeFile({ disk }: TestBackup): Promise<{ name: string; bytes: Buffer }> {
   const { name } = (await listSeries(disk)).at(-1)!.changes.at(-1)!;
   return { name, bytes: disk.contents().get(name)! };
 }
 
 describe('after the cluster comes back empty', () => {
-  async function wiped(): Promise<BackedUp> {
-    const backup = await recordValues(new BackedUp(), 'one', 'two');
+  async function wiped(): Promise<TestBackup> {
+    const backup = await recordValues(new TestBackup(), 'one', 'two');
     backup.cluster.restore(1);
     backup.clock.advance(10_000);
     await backup.once();
@@ -68,7 +68,7 @@ describe('after the cluster comes back empty', () => {
 
 describe('the newest change file', () => {
   test('fails the export and verify with a flipped bit in any byte', async () => {
-    const backup = await recordValues(new BackedUp(), 'one', 'two', 'three');
+    const backup = await recordValues(new TestBackup(), 'one', 'two', 'three');
     const { name, bytes } = await newestChangeFile(backup);
     // The version is skipped, because a higher one is reported as unsupported.
     for (let at = 'quorate changes 1'.length; at < bytes.length; at++) {
@@ -81,7 +81,7 @@ describe('the newest change file', () => {
   });
 
   test('still provides the revisions before its corruption', async () => {
-    const backup = await recordValues(new BackedUp(), 'one', 'two', 'three');
+    const backup = await recordValues(new TestBackup(), 'one', 'two', 'three');
     const { disk, clock } = backup;
     const { name, bytes } = await newestChangeFile(backup);
     bytes[bytes.indexOf('three')]! ^= 1;
@@ -95,7 +95,7 @@ describe('the newest change file', () => {
   });
 
   test('is not corrupt when a copy of it ends inside a frame, but that is a warning', async () => {
-    const backup = await recordValues(new BackedUp(), 'one', 'two');
+    const backup = await recordValues(new TestBackup(), 'one', 'two');
     const { name, bytes } = await newestChangeFile(backup);
     let frameEnd = bytes.indexOf('\n\n') + 2;
     for (let length = frameEnd; length < bytes.length; length++) {
@@ -110,7 +110,7 @@ describe('the newest change file', () => {
 
 describe('a time', () => {
   test('in a gap between two series is rejected with both ends of the gap', async () => {
-    const backup = await recordValues(new BackedUp(), 'one');
+    const backup = await recordValues(new TestBackup(), 'one');
     const { cluster, clock } = backup;
     const fromMs = clock.wallMs();
     for (const value of ['two', 'three']) cluster.write([{ key: 'k', value }]);
@@ -123,7 +123,7 @@ describe('a time', () => {
   });
 
   test('at which the recorder was not running is a warning, if the cluster changed in that period', async () => {
-    const backup = await recordValues(new BackedUp(), 'one');
+    const backup = await recordValues(new TestBackup(), 'one');
     const { clock } = backup;
     const idleMs = clock.wallMs() + 30_000;
     clock.advance(60_000);
@@ -141,7 +141,7 @@ describe('a time', () => {
 });
 
 test('a truncated full backup is bypassed through the previous one, with a warning', async () => {
-  const backup = await recordValues(new BackedUp({ fullEveryMs: 15_000 }), 'one', 'two', 'three', 'four');
+  const backup = await recordValues(new TestBackup({ fullEveryMs: 15_000 }), 'one', 'two', 'three', 'four');
   const [first, second] = (await listSeries(backup.disk))[0]!.fulls;
   await writeFile(backup.disk, second!.name, backup.disk.contents().get(second!.name)!.subarray(0, 5_000));
   expect(await backup.restored()).toMatchObject({

@@ -14,7 +14,7 @@ import { ChangeWriter, type FileLimits } from './change-writer.ts';
 import { type BreakReason, findBreak, type SeriesPosition } from './continuity.ts';
 import type { BackupFile } from './file-names.ts';
 import { FullSchedule, type FullSource } from './full-schedule.ts';
-import { LeaseTimes } from './lease-times.ts';
+import { LeaseTtls } from './lease-ttls.ts';
 import { GapError, Position } from './position.ts';
 import type { RecorderOptions } from './recorder.ts';
 import { DisconnectedError, WatchConnection } from './watch-connection.ts';
@@ -58,7 +58,7 @@ export class SeriesRecorder {
   readonly #position: Position;
   readonly #writer: ChangeWriter;
   readonly #fulls: FullSchedule;
-  readonly #leases: LeaseTimes;
+  readonly #leases: LeaseTtls;
   readonly #failure = new AbortController();
   #isAnnounced = false;
   /** The current connection, once it has passed the continuity check. */
@@ -80,7 +80,7 @@ export class SeriesRecorder {
     const onFailure = (error: unknown): void => this.#failure.abort(error);
     this.#writer = new ChangeWriter({ disk, clock, limits, ...start, onFailure });
     this.#fulls = new FullSchedule(options, start.lastFullMs);
-    this.#leases = new LeaseTimes(options, this.#writer);
+    this.#leases = new LeaseTtls(options, this.#writer);
     this.#progressMs = clock.wallMs();
   }
 

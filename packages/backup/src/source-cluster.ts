@@ -1,4 +1,4 @@
-/** What a backup asks of a cluster: calls that every etcd has. */
+/** The client calls that a backup uses. Every etcd version supports them. */
 import type { Client } from '@quorate/client';
 
 export interface SourceCluster {

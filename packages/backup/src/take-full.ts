@@ -2,10 +2,10 @@
 import type { Clock, ClusterId, Disk } from '@quorate/base';
 import { receiveSnapshot } from '@quorate/client/internal';
 import { BackupError } from './backup-error.ts';
-import { syncNames } from './durable-names.ts';
-import { nameOf, unfinishedName } from './file-names.ts';
+import { fullPartName, nameOf } from './file-names.ts';
 import { FullBackup } from './full-backup.ts';
 import type { SourceCluster } from './source-cluster.ts';
+import { syncDirectory } from './sync-directory.ts';
 
 /** Timeout for a member to show that it is caught up. */
 const readTimeoutMs = 5_000;
@@ -57,19 +57,19 @@ export function isDiskFull(error: unknown): boolean {
 async function takeFrom(endpoint: string, options: TakeOptions): Promise<TakenFull> {
   const { disk, cluster, clock, series, confirm, signal } = options;
   const timeMs = clock.wallMs();
-  await disk.remove(unfinishedName);
-  const file = await disk.create(unfinishedName);
+  await disk.remove(fullPartName);
+  const file = await disk.create(fullPartName);
   try {
     const pieces = cluster.maintenance.snapshot({ endpoint, signal, timeoutMs: Number.POSITIVE_INFINITY });
     const { sizeBytes } = await receiveSnapshot(pieces, (bytes, position) => file.write(position, bytes));
     await file.sync();
-    const revision = await revisionOf(disk, unfinishedName);
+    const revision = await revisionOf(disk, fullPartName);
     await confirm(revision);
-    await disk.rename(unfinishedName, nameOf({ kind: 'full', series, revision, timeMs }));
-    await syncNames(disk);
+    await disk.rename(fullPartName, nameOf({ kind: 'full', series, revision, timeMs }));
+    await syncDirectory(disk);
     return { revision, sizeBytes };
   } catch (error) {
-    await disk.remove(unfinishedName).catch(() => undefined);
+    await disk.remove(fullPartName).catch(() => undefined);
     throw error;
   } finally {
     await file.close();

@@ -2,14 +2,14 @@ import type { KeyValue } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { listSeries } from './catalog.ts';
 import { changePayload, encodeFrame, FrameType, frameHeaderBytes, putOf } from './change-format.ts';
-import { BackedUp, replaceChange } from './testing/backed-up.ts';
+import { replaceChange, TestBackup } from './testing/test-backup.ts';
 import { verifyBackup } from './verify.ts';
 
 const hourMs = 3_600_000;
 
 /** Two full backups, with a change before, between and after them. */
-async function backedUp(): Promise<BackedUp> {
-  const backup = new BackedUp({ fullEveryMs: hourMs });
+async function backedUp(): Promise<TestBackup> {
+  const backup = new TestBackup({ fullEveryMs: hourMs });
   const { cluster, clock } = backup;
   for (const value of ['1', '2', '3']) {
     cluster.write([{ key: 'a', value }]);
@@ -19,7 +19,7 @@ async function backedUp(): Promise<BackedUp> {
   return backup;
 }
 
-test('a sound backup is that of its cluster', async () => {
+test('an intact backup matches its cluster', async () => {
   const { disk, cluster } = await backedUp();
   expect(await verifyBackup(disk, cluster)).toEqual({
     notes: [
@@ -34,7 +34,7 @@ test('a sound backup is that of its cluster', async () => {
   expect(problems[0]!.reason).toContain('the cluster does not have revision 4, where the backup ends');
 });
 
-test('a change that was not made is found by the next full backup', async () => {
+test('detects a forged change by comparing with the next full backup', async () => {
   const { disk, cluster } = await backedUp();
   const { fulls } = (await listSeries(disk))[0]!;
   const [kv] = cluster.stateAt(4) as [KeyValue];
@@ -51,13 +51,13 @@ test('a change that was not made is found by the next full backup', async () => 
   ]);
 });
 
-test('damage of the newest changes is named, a write that was cut is not', async () => {
+test('reports corruption in the newest change file, but not a torn write', async () => {
   const { disk, cluster } = await backedUp();
   const last = (await listSeries(disk))[0]!.changes.at(-1)!;
   const bytes = disk.contents().get(last.name)!;
-  const reasonFor = async (damaged: Buffer): Promise<string | undefined> => {
+  const reasonFor = async (content: Buffer): Promise<string | undefined> => {
     await disk.remove(last.name);
-    await (await disk.create(last.name)).write(0, damaged);
+    await (await disk.create(last.name)).write(0, content);
     const { problems } = await verifyBackup(disk);
     return problems.find(({ file }) => file === last.name)?.reason;
   };

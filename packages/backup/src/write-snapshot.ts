@@ -1,8 +1,7 @@
 /**
- * Writes the state of any moment as a snapshot file (`backup export`, `backup restore`), which
- * kvctl and etcd's tools restore. Keys have the version of that moment and no history before it.
- * What changes do not tell comes from the full backup: users and roles, and leases, as they were
- * there. A lease granted later is added when a key has it.
+ * Writes a state as a snapshot file (`backup export`, `backup restore`) that kvctl and etcd's tools
+ * can restore. Each key has one version and no history. Users, roles and leases, which watch events
+ * do not carry, come from the full backup. A lease granted later is added if a key uses it.
  */
 import { createHash } from 'node:crypto';
 import type { DiskFile, LeaseId } from '@quorate/base';
@@ -13,18 +12,18 @@ import { bucketNames, type FullBackup } from './full-backup.ts';
 import type { StateAt } from './state-at.ts';
 
 /**
- * Seconds for a lease that had ended before its TTL was asked for: its keys were about to go then,
- * and go soon now unless somebody renews it.
+ * TTL in seconds for a lease that was gone before its TTL could be fetched. Its keys were about to
+ * be deleted, so they expire soon after a restore unless a client renews the lease.
  */
-export const lostLeaseTtl = 60;
+export const unknownLeaseTtl = 60;
 
-/** Takes the buckets in the order of their names, each with its rows in the order of keys. */
+/** Receives buckets sorted by name, each with its rows sorted by key. */
 interface RowTarget {
   beginBucket(name: string): void;
   add(key: string, value: Buffer): void;
 }
 
-/** Writes the file, which is empty, and makes it durable. */
+/** Writes the snapshot to an empty file, and syncs it. */
 export async function writeSnapshot(state: StateAt, file: DiskFile): Promise<void> {
   let sizeBytes = 0;
   for await (const piece of snapshotPieces(state)) {
@@ -34,7 +33,7 @@ export async function writeSnapshot(state: StateAt, file: DiskFile): Promise<voi
   await file.sync();
 }
 
-/** The bytes of the file; the last piece is the SHA-256 of the others. */
+/** Yields the bytes of the snapshot. The last piece is the SHA-256 of the others. */
 export async function* snapshotPieces(state: StateAt): AsyncGenerator<Buffer, void, undefined> {
   const packer = new PagePacker();
   const lengths = {
@@ -55,7 +54,7 @@ export async function* snapshotPieces(state: StateAt): AsyncGenerator<Buffer, vo
   yield hash.digest();
 }
 
-/** Yields now and then, so that what `target` has made can be taken from it. */
+/** Yields after each batch, so that the caller can drain the output of `target`. */
 async function* exportRows(state: StateAt, target: RowTarget): AsyncGenerator<void, void, undefined> {
   const { full } = state;
   const names = new Set([...full.buckets, ...Object.values(bucketNames)]);
@@ -94,13 +93,13 @@ function addLease(leases: Rows, id: LeaseId, { leaseTtls }: StateAt): void {
   if (id === 0n) return;
   const key = uint64(id).toString('latin1');
   if (leases.has(key)) return;
-  leases.set(key, LeaseRecord.encode(LeaseRecord.create({ id, ttl: leaseTtls.get(id) ?? lostLeaseTtl })));
+  leases.set(key, LeaseRecord.encode(LeaseRecord.create({ id, ttl: leaseTtls.get(id) ?? unknownLeaseTtl })));
 }
 
 /**
- * With everything before the state's revision marked as compacted. The place in the log is the same
- * for all members that are restored to one revision, also from different full backups: members that
- * begin at different places could not be one cluster.
+ * Marks everything before the state's revision as compacted. The log index depends only on the
+ * revision, not on the full backup used: members restored to different indexes could not form a
+ * cluster.
  */
 async function metaRows({ full, revision }: StateAt): Promise<Rows> {
   const rows = await copyOf(full.rows(bucketNames.meta));

@@ -1,6 +1,6 @@
 /**
- * A cluster in memory that remembers all it ever was: transactions, leases, compactions, and a
- * restore from an older state. It serves what a backup asks for, at once and in order.
+ * An in-memory cluster that keeps every past state. It supports transactions, leases, compactions
+ * and restores, and serves the recorder's requests immediately and in order.
  */
 import { createHash } from 'node:crypto';
 import { BoltWriter, PagePacker } from '@quorate/bbolt';
@@ -34,7 +34,7 @@ import type { SourceCluster } from '../source-cluster.ts';
 
 export interface Write {
   readonly key: string;
-  /** Undefined: the key is deleted. */
+  /** Undefined deletes the key. */
   readonly value: string | undefined;
   readonly lease?: bigint | undefined;
 }
@@ -54,15 +54,15 @@ const blobBytes = 4_000;
 export class FakeCluster implements SourceCluster {
   readonly endpoints: readonly string[] = ['a:1', 'b:1'];
   clusterId = 0xabcn;
-  /** Granted seconds. */
+  /** Granted TTLs in seconds. */
   readonly leases: Map<bigint, number> = new Map();
   readonly users: Map<string, string> = new Map();
   compactRevision = 0;
-  /** Called before each transaction of a client. */
+  /** Called before each client transaction. */
   onTxn: () => void = () => undefined;
-  /** Endpoints that answer nothing. */
+  /** Endpoints that are down. */
   readonly dead: Set<string> = new Set();
-  /** States by revision; a cluster begins at revision 1. */
+  /** States by revision. A cluster starts at revision 1. */
   #states: State[] = [new Map(), new Map()];
   #changes: Change[][] = [[], []];
   readonly #watches = new Set<OpenWatch>();
@@ -72,12 +72,12 @@ export class FakeCluster implements SourceCluster {
     return this.#states.length - 1;
   }
 
-  /** The keys at a revision, whatever was compacted since, by name. */
+  /** The sorted keys at a revision, even if it is compacted. */
   stateAt(revision: number): KeyValue[] {
     return [...this.#states[revision]!.values()].sort((a, b) => Buffer.compare(a.key, b.key));
   }
 
-  /** One transaction; deletes of keys that do not exist change nothing. */
+  /** Applies one transaction. Deleting a missing key is a no-op. */
   write(writes: readonly Write[]): void {
     const before = this.#states.at(-1)!;
     const revision = this.revision + 1;
@@ -105,7 +105,7 @@ export class FakeCluster implements SourceCluster {
     this.#deliver();
   }
 
-  /** Ends a lease with its keys. */
+  /** Revokes a lease, and deletes its keys. */
   revoke(lease: bigint): void {
     this.leases.delete(lease);
     const keys = this.stateAt(this.revision).filter((kv) => kv.lease === lease);
@@ -266,7 +266,7 @@ export class FakeCluster implements SourceCluster {
     yield SnapshotResponse.create({ blob: createHash('sha256').update(file).digest() });
   }
 
-  /** Buckets and their rows in order, as etcd has them. */
+  /** The sorted buckets and rows of etcd's store. */
   #rows(): [bucket: string, rows: [key: string, value: Buffer][]][] {
     const kept = new Set(this.#states[this.compactRevision]?.values());
     const versions = this.#changes.flat().filter(({ kv }) => kv.modRevision > this.compactRevision || kept.has(kv));

@@ -1,14 +1,14 @@
-/** The disk as a process sees it that may be killed: from then on nothing of it arrives. */
+/** A disk as seen by a process that can be killed. After that, none of its calls reach the disk. */
 import type { Disk, DiskFile } from '@quorate/base';
 
-export interface MortalDisk {
+export interface KillableDisk {
   readonly disk: Disk;
   kill(): void;
 }
 
-export function mortalDisk(real: Disk): MortalDisk {
+export function killableDisk(real: Disk): KillableDisk {
   let isDead = false;
-  /** Calls of a dead process are never answered. */
+  /** Calls of a killed process never settle. */
   const wrap = <T extends object>(target: T): T =>
     new Proxy(target, {
       get: (_, name) => {

@@ -1,4 +1,4 @@
-/** A backup under test: its directory, its cluster, and what can be restored from it. */
+/** A backup under test, with its directory, cluster and recorder. */
 import { type Disk, MemoryDisk, type Random } from '@quorate/base';
 import { ManualClock, settled } from '@quorate/base/testing';
 import { KeyValue, LeaseRecord } from '@quorate/proto';
@@ -8,19 +8,19 @@ import { type RecorderEvent, type RecorderOptions, record } from '../recorder.ts
 import { openState, type SelectedState, type StateSelector } from '../select-state.ts';
 import { writeSnapshot } from '../write-snapshot.ts';
 import { FakeCluster } from './fake-cluster.ts';
-import { type MortalDisk, mortalDisk } from './mortal-disk.ts';
+import { type KillableDisk, killableDisk } from './killable-disk.ts';
 
-/** What a restored cluster begins with. */
+/** The initial state of a restored cluster. */
 export interface Restored extends Omit<SelectedState, 'state'> {
   readonly revision: number;
-  /** By name. */
+  /** Sorted by key. */
   readonly kvs: readonly KeyValue[];
-  /** Seconds by lease. */
+  /** TTL in seconds by lease ID. */
   readonly leases: ReadonlyMap<bigint, number>;
   readonly users: ReadonlyMap<string, string>;
 }
 
-export class BackedUp {
+export class TestBackup {
   readonly disk: MemoryDisk = new MemoryDisk();
   readonly clock: ManualClock = new ManualClock();
   readonly cluster: FakeCluster = new FakeCluster();
@@ -28,14 +28,14 @@ export class BackedUp {
   readonly #options: Partial<RecorderOptions>;
   #stop = new AbortController();
   #run: Promise<number> | undefined;
-  #life: MortalDisk | undefined;
+  #process: KillableDisk | undefined;
 
   constructor(options: Partial<RecorderOptions> = {}) {
     this.#options = options;
   }
 
-  /** Without what was said of full backups and removed files. */
-  get turns(): string[] {
+  /** The events that start, continue or break a series. */
+  get seriesEvents(): string[] {
     return this.events.flatMap((event) => {
       if (event.kind === 'broken') return [event.reason];
       return event.kind === 'begun' || event.kind === 'continued' ? [`${event.kind} ${event.revision}`] : [];
@@ -44,31 +44,31 @@ export class BackedUp {
 
   start(): void {
     this.#stop = new AbortController();
-    this.#life = mortalDisk(this.disk);
+    this.#process = killableDisk(this.disk);
     this.#run = record(this.#recorderOptions(false, this.#stop.signal));
     this.#run.catch(() => undefined);
   }
 
-  /** The machine loses power, and what was not synced. */
+  /** Simulates a power failure, which may lose unsynced data. */
   crash(random: Random): void {
-    this.#life!.kill();
+    this.#process!.kill();
     this.clock.forget();
     this.cluster.dropWatches();
     this.disk.crash(random);
   }
 
   async once(): Promise<number> {
-    this.#life = mortalDisk(this.disk);
+    this.#process = killableDisk(this.disk);
     return this.#settle(record(this.#recorderOptions(true, new AbortController().signal)));
   }
 
-  /** Rejects when it had ended with an error. */
+  /** Rejects if the recorder has failed. */
   async stop(): Promise<number> {
     this.#stop.abort(new Error('stopped'));
     return this.#settle(this.#run!);
   }
 
-  /** As after a restore from the file that is made for this moment. */
+  /** Exports the selected state, and reads the file back. */
   restored(selector?: StateSelector): Promise<Restored> {
     return restoredFrom(this.disk, selector);
   }
@@ -81,7 +81,7 @@ export class BackedUp {
 
   #recorderOptions(isOnce: boolean, signal: AbortSignal): RecorderOptions {
     const { clock, cluster } = this;
-    const { disk } = this.#life!;
+    const { disk } = this.#process!;
     const onEvent = (event: RecorderEvent): void => void this.events.push(event);
     return { disk, clock, cluster, fullEveryMs: 3_600_000, keepMs: 0, isOnce, onEvent, signal, ...this.#options };
   }
@@ -95,7 +95,7 @@ export async function writeFile(disk: Disk, name: string, bytes: Buffer): Promis
   await file.close();
 }
 
-/** Puts another frame in the place of the one with this change, which is alone in it. */
+/** Overwrites the frame that holds only this change. */
 export async function replaceChange(disk: MemoryDisk, kv: KeyValue, instead: Buffer): Promise<void> {
   const written = changePayload([putOf(kv)]);
   const [name, bytes] = [...disk.contents()].find(([, content]) => content.includes(written))!;
@@ -103,7 +103,7 @@ export async function replaceChange(disk: MemoryDisk, kv: KeyValue, instead: Buf
   await file.write(bytes.indexOf(written) - frameHeaderBytes, instead);
 }
 
-/** What a copy of the directory has; the newest file of changes may end anywhere. */
+/** Copies the directory, without the last `cutBytes` of the newest change file. */
 export async function copyOf(disk: MemoryDisk, cutBytes = 0): Promise<MemoryDisk> {
   const copy = new MemoryDisk();
   const contents = disk.contents();
@@ -121,7 +121,7 @@ export async function copyOf(disk: MemoryDisk, cutBytes = 0): Promise<MemoryDisk
   return copy;
 }
 
-/** A file has its name only when its header is in it. */
+/** A file gets its name only after its header is written, so a copy always has that. */
 function headerBytes(bytes: Buffer): number {
   return bytes.indexOf('\n\n') + 2;
 }

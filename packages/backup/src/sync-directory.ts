@@ -1,7 +1,7 @@
-/** Makes the names of new and removed files durable, where the file system can. */
+/** Syncs the backup directory after files were created or deleted, if the file system supports it. */
 import { type Disk, isWithoutSync } from '@quorate/base';
 
-export async function syncNames(disk: Disk): Promise<void> {
+export async function syncDirectory(disk: Disk): Promise<void> {
   try {
     await disk.syncDirectory('');
   } catch (error) {
