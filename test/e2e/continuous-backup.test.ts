@@ -1,7 +1,4 @@
-/**
- * `kvctl backup`: a cluster of kvd is lost as a whole and comes back, and an etcd becomes what it
- * was.
- */
+/** `kvctl backup` with real kvd and etcd processes. */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
@@ -52,7 +49,7 @@ async function startMember(): Promise<{ cluster: KvdCluster; endpoint: string }>
   return { cluster, endpoint: cluster.endpoints[0]! };
 }
 
-test('a cluster that is gone comes back as it was at most a second before', async () => {
+test('restores a lost cluster with at most one second of writes missing', async () => {
   const backup = join(directory, 'kvd');
   const cluster = await KvdCluster.start(3, calm);
   open.push(() => cluster.close());
@@ -68,7 +65,7 @@ test('a cluster that is gone comes back as it was at most a second before', asyn
     await waitFor('time with writes', 60_000, async () => (Date.now() - startedMs >= ms ? true : undefined));
   };
   await busyFor(500);
-  // The member that the backup follows.
+  // The recorder is watching this member.
   await cluster.members[2]!.kill('SIGKILL');
   await busyFor(500);
   const { lastRevision } = history;

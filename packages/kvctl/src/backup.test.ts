@@ -8,7 +8,7 @@ import { FakeWorld } from './testing/fake-io.ts';
 const directory = mkdtempSync(join(tmpdir(), 'kvctl-backup-'));
 afterAll(() => rmSync(directory, { recursive: true }));
 
-describe('backup refuses', () => {
+describe('backup rejects', () => {
   test.each([
     ['run', 'backup run takes one argument, the backup directory'],
     ['run a b', 'backup run takes one argument, the backup directory'],

@@ -1,4 +1,4 @@
-/** `backup restore-keys`: undoes what happened to the keys of a prefix, in the running cluster. */
+/** `backup restore-keys`: restores the keys under a prefix in the running cluster. */
 import type { KeyGroup, RestoredKeys } from '@quorate/backup';
 import { type Command, command } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
@@ -14,15 +14,15 @@ export const restoreKeysCommand: Command = command({
   name: 'restore-keys',
   isLong: true,
   usage: '<directory> --prefix <prefix> (--rev <revision> | --time <time>) [--series <number>]',
-  summary: 'Puts the keys of a prefix back to what they were, in the running cluster',
+  summary: 'Restores the keys under a prefix to an earlier state, in the running cluster',
   flags: {
     prefix: prefixFlag,
     ...stateFlags,
-    overwrite: booleanFlag({ help: 'also restore keys that were written since, and delete those that are new' }),
-    yes: booleanFlag({ help: 'write; without it, only what would change is shown' }),
+    overwrite: booleanFlag({ help: 'also restore keys that were written since, and delete new ones' }),
+    yes: booleanFlag({ help: 'apply the changes; without it, this is a dry run' }),
   },
-  more: `Undoes a mistaken \`kvctl del --prefix\`: name the last revision before it. Restored keys get new revisions. Keys of a lease that has
-ended are left out.
+  more: `Undoes a mistaken \`kvctl del --prefix\`: give the last revision before it. Restored keys get new revisions. Keys of an expired or
+revoked lease are skipped.
 
 Example:
   kvctl backup restore-keys /backups/kvd --prefix app/ --rev 1234 --yes
@@ -42,7 +42,7 @@ Example:
         // Standard output has one `label: count` line per group of keys, which scripts read.
         terminal.err(`${stateSummary(selected)} with the prefix\n`);
         const restored = await restoreKeys({ cluster, state, prefix, overwrites, writes });
-        tell(terminal, { revision: state.revision, restored, overwrites, writes });
+        printOutcome(terminal, { revision: state.revision, restored, overwrites, writes });
       }),
     );
   },
@@ -55,16 +55,16 @@ interface Outcome {
   readonly writes: boolean;
 }
 
-function tell(terminal: Terminal, { revision, restored, overwrites, writes }: Outcome): void {
-  const { deleted, changed, added, expired, unchanged, missed } = restored;
+function printOutcome(terminal: Terminal, { revision, restored, overwrites, writes }: Outcome): void {
+  const { deleted, changed, added, expired, unchanged, conflicts } = restored;
   const done = writes ? '' : 'would be ';
   terminal.out(`same value as at revision ${revision}: ${unchanged}\n`);
   const groups: readonly (readonly [string, KeyGroup])[] = [
     [`deleted since, ${done}restored`, deleted],
     [overwrites ? `written since, ${done}restored` : 'written since, left alone', changed],
     [overwrites ? `new since, ${done}deleted` : 'new since, left alone', added],
-    ['of leases that have ended, left out', expired],
-    ['written by others meanwhile, left alone', missed],
+    ['lease expired or revoked, skipped', expired],
+    ['written concurrently, left alone', conflicts],
   ];
   for (const [text, group] of groups) if (group.count > 0) terminal.out(`${text}: ${groupText(group)}\n`);
   const changes = deleted.count + (overwrites ? changed.count + added.count : 0);

@@ -1,4 +1,4 @@
-/** `backup run`: keeps a backup directory up to date for as long as it runs. */
+/** `backup run`: keeps a backup directory up to date until it is stopped. */
 import type { RecorderEvent } from '@quorate/backup';
 import { unreachable } from '@quorate/base';
 import { errorText } from '@quorate/client/internal';
@@ -19,16 +19,16 @@ export const runCommand: Command = command({
   usage: '<directory>',
   summary: 'Keeps a full backup and every change since, until it is stopped',
   flags: {
-    fullEvery: durationFlag({ value: 24 * hourMs, help: 'time between two full backups' }),
+    fullEvery: durationFlag({ value: 24 * hourMs, help: 'interval between full backups' }),
     keep: durationFlag({
       value: 7 * 24 * hourMs,
-      help: 'every moment of this time can be restored; older files are deleted (0: never)',
+      help: 'retention period; files needed only for older states are deleted (0: keep everything)',
     }),
-    once: booleanFlag({ help: 'exit when everything is there that the cluster has now, for cron' }),
+    once: booleanFlag({ help: 'exit after recording up to the current revision, for cron' }),
   },
-  more: `Changes are in the directory less than a second after they were made. The files can be copied at any time. After an interruption it
-goes on where it stopped; if the cluster has compacted what would follow, it takes a new full backup. Needs the rights of root if the
-cluster has users. Works with etcd, too.
+  more: `Changes reach the directory within a second. The files can be copied at any time. After an interruption, it continues where it
+stopped. If the cluster has compacted the next changes, or was wiped or restored, it starts a new series with a full backup. Needs the
+role root if authentication is enabled. Also works with etcd.
 
 Example:
   kvctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 backup run /backups/kvd
@@ -39,7 +39,7 @@ Example:
     if (flags.keep < 0) throw new ExitError(Exit.badArgs, '--keep must not be negative');
     await withSession({ terminal, line, waits: !flags.once }, async ({ client }) => {
       const { isDiskFull, record } = await import('@quorate/backup');
-      const { disk, release } = await ownDirectory(path, terminal);
+      const { disk, release } = await lockDirectory(path, terminal);
       try {
         const revision = await untilInterrupted(terminal, (signal) =>
           record({
@@ -49,7 +49,7 @@ Example:
             fullEveryMs: flags.fullEvery,
             keepMs: flags.keep,
             isOnce: flags.once,
-            onEvent: (event) => tell(terminal, event),
+            onEvent: (event) => printEvent(terminal, event),
             signal,
           }),
         );
@@ -65,34 +65,34 @@ Example:
   },
 });
 
-/** Makes the directory if need be. Two backups in one would mix their files. */
-async function ownDirectory(path: string, { io }: Terminal) {
+/** Creates and locks the directory. Two recorders in one directory would mix their files. */
+async function lockDirectory(path: string, { io }: Terminal) {
   const { acquireDataDir, NodeDisk } = await import('@quorate/runtime');
-  const taken = new AbortController();
-  const owned = await acquireDataDir(path, io.clock, {
-    signal: taken.signal,
-    onWait: (owner) => taken.abort(new ExitError(Exit.error, fromText(`${path} is in use by ${owner}`))),
+  const inUse = new AbortController();
+  const locked = await acquireDataDir(path, io.clock, {
+    signal: inUse.signal,
+    onWait: (owner) => inUse.abort(new ExitError(Exit.error, fromText(`${path} is in use by ${owner}`))),
   });
-  return { disk: new NodeDisk(owned.pinned), release: () => owned.release() };
+  return { disk: new NodeDisk(locked.pinned), release: () => locked.release() };
 }
 
 const reasons = {
   compacted: 'the cluster has compacted changes that are not in the backup',
-  replaced: 'the cluster is another one, or was restored from an older state',
-  gap: 'the cluster left out changes',
+  replaced: 'the cluster was wiped, restored from an older backup, or replaced',
+  gap: 'the watch skipped a revision',
   corrupt: 'a file that the newest state needs is corrupt or missing',
 } as const;
 
-/** What people should know goes to the output, what they should look at to the errors. */
-function tell(terminal: Terminal, event: RecorderEvent): void {
+/** Prints progress to standard output, and warnings to standard error. */
+function printEvent(terminal: Terminal, event: RecorderEvent): void {
   if (event.kind === 'broken') {
-    terminal.err(`Warning: ${reasons[event.reason]}; taking a new full backup\n`);
+    terminal.err(`Warning: ${reasons[event.reason]}; starting a new series with a full backup\n`);
   } else if (event.kind === 'fullFailed') {
     const reason = fromText(errorText(event.error));
-    terminal.err(`Warning: no full backup (${reason}); changes are recorded, and it is tried again in a minute\n`);
+    terminal.err(`Warning: the full backup failed (${reason}); still recording changes, and retrying in a minute\n`);
   } else if (event.kind === 'stalled') {
     const since = new Date(event.sinceMs).toISOString();
-    terminal.err(`Warning: nothing was heard from the cluster since ${since}; changes are fetched once it answers\n`);
+    terminal.err(`Warning: no response from the cluster since ${since}; changes will be fetched when it responds\n`);
   } else {
     terminal.out(`${progressText(event)}\n`);
   }
@@ -109,7 +109,7 @@ function progressText(event: Exclude<RecorderEvent, { readonly kind: 'broken' | 
     case 'removed':
       return `Old files deleted: ${event.names.length}`;
     case 'recovered':
-      return 'The cluster answers again';
+      return 'The cluster is responding again';
     default:
       return unreachable(event);
   }

@@ -1,4 +1,4 @@
-/** `backup verify`: restores a backup without keeping the result, and compares. */
+/** `backup verify`: checks a backup by restoring it in memory. */
 import type { SourceCluster } from '@quorate/backup';
 import { type Command, command } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
@@ -10,10 +10,10 @@ export const verifyCommand: Command = command({
   name: 'verify',
   isLong: true,
   usage: '<directory>',
-  summary: 'Restores a backup in memory, and compares it with its checksums',
-  flags: { running: booleanFlag({ help: 'compare it with the running cluster, too' }) },
-  more: `Reads every file, and restores the state of each full backup from the one before it. With --running, the newest state is compared
-with the one that the cluster of --endpoints had at the same revision. Exits with code 1 if something is damaged, missing or different.
+  summary: 'Restores a backup in memory, and verifies its checksums',
+  flags: { running: booleanFlag({ help: 'also compare it with the running cluster' }) },
+  more: `Reads every file, and checks that the changes after each full backup lead to the next one. With --running, compares the newest
+state with the cluster at --endpoints, at the same revision. Exits with code 1 if anything is corrupt, missing or different.
 `,
   run: async ({ args, flags, line, terminal }) => {
     const path = directoryOf(args, 'verify');

@@ -1,4 +1,4 @@
-/** `backup`: a continuous backup in a directory, each command in a file of its own. */
+/** `backup`: the commands for a continuous backup directory. */
 import { type Command, group } from '../command.ts';
 import { changesCommand } from './backup-changes.ts';
 import { exportCommand } from './backup-export.ts';
@@ -11,7 +11,7 @@ import { verifyCommand } from './backup-verify.ts';
 export const backupCommand: Command = group({
   name: 'backup',
   isOwn: true,
-  summary: 'Backs up every change, and restores any moment',
+  summary: 'Continuous backup and point-in-time recovery',
   commands: [
     runCommand,
     listCommand,
