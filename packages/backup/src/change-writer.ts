@@ -94,7 +94,12 @@ export class ChangeWriter {
     await this.#enqueue(() => this.#append(FrameType.lease, leasePayload(id, ttl)));
   }
 
-  /** Resolves when everything written is durable. */
+  /** Resolves when everything written so far is durable. */
+  async flush(): Promise<void> {
+    await this.#enqueue(() => this.#sync());
+  }
+
+  /** Flushes, and closes the file. */
   async close(): Promise<void> {
     try {
       await this.#enqueue(() => this.#closeFile());
@@ -111,7 +116,7 @@ export class ChangeWriter {
     this.#syncTimer ??= this.#options.clock.after(syncDelayMs, () => {
       this.#syncTimer = undefined;
       // onFailure reports the error.
-      this.#enqueue(() => this.#sync()).catch(() => undefined);
+      this.flush().catch(() => undefined);
     });
   }
 

@@ -117,6 +117,20 @@ describe('a full backup is discarded', () => {
   });
 });
 
+test('a power failure right after a full backup does not lose the changes that lead to it', async () => {
+  for (let seed = 0; seed < 10; seed++) {
+    const backup = new TestBackup({ fullEveryMs: 1_000 });
+    await backup.once();
+    backup.clock.advance(2_000);
+    backup.cluster.write([put('a')]);
+    backup.start();
+    await backup.clock.run(0);
+    backup.crash(new SeededRandom(seed));
+    expect((await listSeries(backup.disk))[0]!.fulls).toHaveLength(2);
+    expect((await verifyBackup(backup.disk)).problems).toEqual([]);
+  }
+});
+
 test('the recorder fails when its change file is deleted', async () => {
   const backup = new TestBackup();
   backup.start();

@@ -3,7 +3,7 @@
  *
  * - Events of a watch connection are written only after a continuity check on that connection.
  * - A full backup is kept only if one connection lasted from before its download until after it,
- *   and has recorded all changes up to its revision.
+ *   and all changes up to its revision are durable.
  */
 import { Deferred, sleep, type Timer, unlessAborted } from '@quorate/base';
 import { CompactedError, StoreReplacedError } from '@quorate/client';
@@ -201,6 +201,7 @@ export class SeriesRecorder {
     const confirm = async (revision: number): Promise<void> => {
       await connection.ping();
       await this.#written(revision, signal);
+      await this.#writer.flush();
     };
     return { series, clusterId, confirm, signal };
   }
