@@ -165,7 +165,8 @@ describe('an interruption', () => {
         await clock.run(100);
       }
       backup.crash(new SeededRandom(seed));
-      // A partly synced tail cannot be reported from corruption, so the revision may have to be named.
+      // A partly synced tail cannot be reported from corruption, so the revision may have to be
+      // named.
       const { revision } = await endOfSeries(backup.disk, (await listSeries(backup.disk))[0]!);
       const { kvs } = await backup.restored({ revision });
       expect(revision).toBeGreaterThan(cluster.revision - 10);

@@ -69,7 +69,9 @@ export class ChangeFile {
     return this.#validBytes;
   }
 
-  /** Whether {@link records} stopped at corruption, as opposed to the end or an interrupted write. */
+  /**
+   * Whether {@link records} stopped at corruption, as opposed to the end or an interrupted write.
+   */
   get isCorrupt(): boolean {
     return this.#isCorrupt;
   }

@@ -1,5 +1,6 @@
 /**
- * Reads a full backup, in the format of `snapshot save`: etcd's bbolt file, followed by its SHA-256.
+ * Reads a full backup, in the format of `snapshot save`: etcd's bbolt file, followed by its
+ * SHA-256.
  */
 import { createHash } from 'node:crypto';
 import { CorruptionError, type Disk, type DiskFile, type Key } from '@quorate/base';

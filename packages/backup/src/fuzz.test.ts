@@ -1,4 +1,6 @@
-/** Mutates the files of a valid backup. Repairing the checksums lets mutations reach the decoders. */
+/**
+ * Mutates the files of a valid backup. Repairing the checksums lets mutations reach the decoders.
+ */
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
 import { type MemoryDisk, UnsupportedError } from '@quorate/base';
@@ -45,7 +47,9 @@ function ignoreRejection(error: unknown): undefined {
   if (!(error instanceof BackupError || error instanceof UnsupportedError)) throw error;
 }
 
-/** Runs everything that reads a backup. Each must succeed, or reject the backup with a clear error. */
+/**
+ * Runs everything that reads a backup. Each must succeed, or reject the backup with a clear error.
+ */
 async function readEverything(disk: MemoryDisk): Promise<void> {
   const exportState = async (selector: StateSelector): Promise<void> => {
     const { state } = await openState(disk, selector);

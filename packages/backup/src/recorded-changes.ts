@@ -105,7 +105,9 @@ export async function bracketTime(disk: Disk, files: readonly BackupFile[], time
   return { before: before!, after, spansCorruption };
 }
 
-/** Opens one file at a time, and checks that each continues from `position` for the same cluster. */
+/**
+ * Opens one file at a time, and checks that each continues from `position` for the same cluster.
+ */
 async function* openInOrder(
   disk: Disk,
   files: readonly BackupFile[],

@@ -25,7 +25,9 @@ export type RecorderEvent =
   | { readonly kind: 'stalled'; readonly sinceMs: number }
   | { readonly kind: 'recovered' };
 
-/** `disk` is the backup directory, which has no other writer. `signal` stops the recorder cleanly. */
+/**
+ * `disk` is the backup directory, which has no other writer. `signal` stops the recorder cleanly.
+ */
 export interface RecorderOptions extends ContinuityOptions {
   readonly clock: Clock;
   readonly fullEveryMs: number;

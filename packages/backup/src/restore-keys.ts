@@ -64,8 +64,9 @@ class Group implements KeyGroup {
 }
 
 /**
- * Compares the keys with the cluster, and restores them if `writes` is set. Rejects with BackupError
- * if the backup is corrupt, or with the error of a request. Earlier writes are not rolled back.
+ * Compares the keys with the cluster, and restores them if `writes` is set. Rejects with
+ * BackupError if the backup is corrupt, or with the error of a request. Earlier writes are not
+ * rolled back.
  */
 export async function restoreKeys(options: RestoreKeysOptions): Promise<RestoredKeys> {
   return new KeyRestore(options).run();
@@ -143,7 +144,9 @@ interface ConditionalWrite {
   readonly sizeBytes: number;
 }
 
-/** Batches writes into transactions. If a condition fails, retries each write of the batch alone. */
+/**
+ * Batches writes into transactions. If a condition fails, retries each write of the batch alone.
+ */
 class ConditionalWriter {
   readonly conflicts = new Group();
   readonly #cluster: RestoredCluster;

@@ -7,7 +7,9 @@ import { FullBackup } from './full-backup.ts';
 import type { RecorderOptions } from './recorder.ts';
 import { syncDirectory } from './sync-directory.ts';
 
-/** Keeps the newest intact full backup from before the retention period, and everything after it. */
+/**
+ * Keeps the newest intact full backup from before the retention period, and everything after it.
+ */
 export async function applyRetention({ disk, clock, keepMs, onEvent }: RecorderOptions): Promise<void> {
   if (keepMs === 0) return;
   const sinceMs = clock.wallMs() - keepMs;

@@ -40,7 +40,9 @@ const tickMs = 10_000;
 const stalledTicksMax = 6;
 const reconnectDelayMs = 100;
 const leaderlessDelayMs = 1_000;
-/** A single run fails after this many broken connections. A continuous one retries until stopped. */
+/**
+ * A single run fails after this many broken connections. A continuous one retries until stopped.
+ */
 const onceConnectionsMax = 10;
 
 class SeriesBreak extends Error {
@@ -134,7 +136,8 @@ export class SeriesRecorder {
   async #verify(connection: WatchConnection): Promise<void> {
     const { series, clusterId, isNew } = this.#start;
     const { revision } = this.#position;
-    // A new series has no recorded history to compare yet, so it starts without waiting for a watch.
+    // A new series has no recorded history to compare yet, so it starts without waiting for a
+    // watch.
     if (isNew) await this.#open();
     this.#isConnecting = true;
     const header = await connection.watcher.created;

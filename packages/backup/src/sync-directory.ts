@@ -1,4 +1,6 @@
-/** Syncs the backup directory after files were created or deleted, if the file system supports it. */
+/**
+ * Syncs the backup directory after files were created or deleted, if the file system supports it.
+ */
 import { type Disk, isWithoutSync } from '@quorate/base';
 
 export async function syncDirectory(disk: Disk): Promise<void> {

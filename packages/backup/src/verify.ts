@@ -80,7 +80,9 @@ class Report {
   }
 }
 
-/** Corruption is harmless if the recorder fetched the affected revisions again into the next file. */
+/**
+ * Corruption is harmless if the recorder fetched the affected revisions again into the next file.
+ */
 async function checkChangeFile(
   disk: Disk,
   file: BackupFile,

@@ -17,7 +17,9 @@ export const stateFlags = {
   series: numberFlag({ argument: 'number', help: 'use only this series, as shown by `backup list`' }),
 };
 
-/** ISO 8601, extended or basic. A date alone is rejected, because its midnight depends on the zone. */
+/**
+ * ISO 8601, extended or basic. A date alone is rejected, because its midnight depends on the zone.
+ */
 const timePattern =
   /^(\d{4})-?(\d\d)-?(\d\d)[T ](\d\d):?(\d\d)(?::?(\d\d)(\.\d+)?)? ?(?:(Z|UTC|GMT)|([+-]\d\d)(?::?(\d\d))?)?$/i;
 

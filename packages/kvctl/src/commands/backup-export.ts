@@ -1,4 +1,6 @@
-/** `backup export`: writes any recorded state as a snapshot file, in the format of `snapshot save`. */
+/**
+ * `backup export`: writes any recorded state as a snapshot file, in the format of `snapshot save`.
+ */
 import type { StateAt } from '@quorate/backup';
 import { SnapshotResponse } from '@quorate/proto';
 import { type Command, command } from '../command.ts';
