@@ -98,7 +98,7 @@ test('once there is a user, 0.1.0 is told what to install, and changes nothing',
   const unaware = await openElsewhere(others[2]!);
   expect((await unaware.kv.put('written', 'by 0.1.0')).header!.revision).toBe(3);
   await unaware.close();
-  await expect(open(options)).rejects.toThrow('kvd 0.1.0 ran on this store and left out what it does not know');
+  await expect(open(options)).rejects.toThrow('kvd 0.1.0 ran on this store and skipped entries that it does not support');
 });
 
 test('a learner and a member that is down keep users away, also from the gateway and kvctl', async ({ skip }) => {

@@ -87,7 +87,7 @@ const nested = (number: number, message: Buffer): Buffer =>
 
 /** Entries that this version never proposes, with the expected errors. */
 const later: Record<string, { readonly type?: number; readonly data: Buffer; readonly said: string }> = {
-  'a request with no kind': { data: request({}), said: 'a log entry that asks for nothing known' },
+  'a request with no kind': { data: request({}), said: 'a log entry with an unknown request type' },
   'an unknown kind': { data: withField(request({}), 1100), said: 'a log entry with the unknown field 1100' },
   'an unknown field of a delete': {
     data: nested(5, withField(DeleteRangeRequest.encode(del('a')), 9)),

@@ -106,7 +106,7 @@ export class BackendApplier implements Applier {
       const asked = request[kind];
       if (asked !== undefined) return carryOut(asked as never);
     }
-    throw new UnsupportedError('a log entry that asks for nothing known');
+    throw new UnsupportedError('a log entry with an unknown request type');
   }
 
   /** Applies a put, checking the lease before the key as etcd does. */

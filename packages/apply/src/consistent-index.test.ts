@@ -101,5 +101,5 @@ test('a flipped bit in the stored index, or a configuration without an index, is
   index.stage();
   index.setConfState(ConfState.create({ voters: [1n] }));
   backend.remove(buckets.meta, 'consistent_index');
-  expect(() => readConsistentIndex(backend)).toThrow('a configuration without the index it belongs to');
+  expect(() => readConsistentIndex(backend)).toThrow('cluster configuration is stored without a consistent index');
 });

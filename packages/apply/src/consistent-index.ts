@@ -38,14 +38,14 @@ export function readConsistentIndex(store: Pick<Backend, 'range'>): StoredIndex 
   const conf = rowOf(store, confStateKey);
   const confState = conf === undefined ? ConfState.create() : ConfState.decode(conf.value);
   if (row === undefined && conf !== undefined) {
-    throw new CorruptionError('backend', 'a configuration without the index it belongs to', {});
+    throw new CorruptionError('backend', 'cluster configuration is stored without a consistent index', {});
   }
   if (row === undefined) return { index: 0, term: 0, confState };
   const { value } = row;
   const index = isWhole(value) ? readUint64(value, 0) : Number.NaN;
   const term = isWhole(value) ? readUint64(value, 8) : Number.NaN;
   if (!Number.isSafeInteger(index) || !Number.isSafeInteger(term)) {
-    throw new CorruptionError('backend', 'not a consistent index', { value: value.toString('hex') });
+    throw new CorruptionError('backend', 'invalid consistent index', { value: value.toString('hex') });
   }
   return { index, term, confState };
 }
@@ -83,7 +83,7 @@ export class ConsistentIndex implements StoredIndex {
   /** Throws FatalError when `entry` is not the next one. */
   mustBeFollowedBy({ index, term }: { readonly index: number; readonly term: number }): void {
     invariant(index === this.#index + 1, 'committed entries have a gap', { applied: this.#index, index });
-    invariant(term >= this.#term, 'term of an entry went back', { index, from: this.#term, to: term });
+    invariant(term >= this.#term, 'entry term decreased', { index, from: this.#term, to: term });
   }
 
   /**

@@ -1,21 +1,20 @@
 /**
- * The replicated list of members, with their names and URLs; `--strict-reconfig-check` is in
- * `server/src/membership/cluster-rules.ts`. It also has the ids of those removed, which may never
- * come back, the version the cluster runs as and a downgrade under way. Everything changes within
- * the application of an entry and is staged with it; all members judge a change alike, so the rules
- * stand here and not only at the edge.
+ * The replicated cluster membership: members and their URLs, the ids of removed members (which can
+ * never rejoin), the cluster version and any downgrade in progress. All changes are staged while an
+ * entry is applied. They are validated here, not only in the API layer, so that all members reach
+ * the same decision.
  *
  * | bucket | key | value |
  * |---|---|---|
  * | `members` | id in hex, as etcd prints it | internalpb.MemberRecord |
  * | `members_removed` | id in hex | `removed` |
- * | `cluster` | `clusterVersion` | the version as text, and behind it the version of kvd that members must have: `3.6.0+kvd.0.2.0` |
- * | `cluster` | `neededVersion` | that version of kvd again; absent while members of 0.1.0 will do |
- * | `cluster` | `downgrade` | JSON, as etcd has it: `{"target-version":"3.5.0","enabled":true}` |
+ * | `cluster` | `clusterVersion` | cluster version and minimum kvd version: `3.6.0+kvd.0.2.0` |
+ * | `cluster` | `neededVersion` | minimum kvd version; absent while it is 0.1.0 |
+ * | `cluster` | `downgrade` | JSON, as in etcd: `{"target-version":"3.5.0","enabled":true}` |
  *
- * The version of kvd stands twice because members of 0.1.0 store the first row unread, and do not
- * know the second. Where the two differ, such a member was given entries that it passed over: its
- * store lacks what they changed, and is damaged.
+ * The minimum kvd version is stored twice because 0.1.0 writes the first row verbatim and does not
+ * know the second. If they differ, a 0.1.0 member skipped entries that it did not understand, and
+ * its store is corrupt.
  *
  * A cluster upgraded from a release before 0.5.0 has `-history` after its version: `3.7.0-history`.
  * Every release parses and replicates that as a semver prerelease tag, so it needs no feature gate.
@@ -66,7 +65,7 @@ export class MembershipStore {
       const facts = { decided, kept: this.#neededVersion };
       throw new CorruptionError(
         'backend',
-        `kvd ${firstVersion} ran on this store and left out what it does not know`,
+        `kvd ${firstVersion} ran on this store and skipped entries that it does not support`,
         facts,
       );
     }
@@ -319,7 +318,7 @@ function rowsOf(backend: Backend, bucket: Bucket): Row[] {
 
 function idOf({ key }: Row): MemberId {
   const id = parseId(key);
-  if (id === undefined) throw new CorruptionError('backend', 'not the id of a member', { key });
+  if (id === undefined) throw new CorruptionError('backend', 'invalid member id', { key });
   return id;
 }
 
@@ -329,7 +328,7 @@ function downgradeOf(value: Buffer | undefined): DowngradeInfo {
     const { 'target-version': targetVersion, enabled } = JSON.parse(value.toString()) as Record<string, unknown>;
     return DowngradeInfo.create({ enabled: enabled === true, targetVersion: String(targetVersion) });
   } catch (cause) {
-    throw new CorruptionError('backend', 'not the state of a downgrade', {
+    throw new CorruptionError('backend', 'invalid downgrade state', {
       value: value.toString(),
       reason: String(cause),
     });

@@ -68,7 +68,7 @@ export class MeteredApplier implements Applier {
 
   #histogram(op: string, isDone: boolean): Histogram {
     const labels = { version: 'v3', op, success: String(isDone) };
-    const help = 'How long carrying out one committed request took.';
+    const help = 'Time taken to apply a committed request, in seconds.';
     return this.#meter.histogram({ name: 'etcd_server_apply_duration_seconds', help, labels }, secondsBuckets);
   }
 }

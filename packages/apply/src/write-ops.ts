@@ -37,7 +37,7 @@ export function inWriteTxn<Request, Parts>(
     txn.end();
     return parts;
   } catch (error) {
-    throw new FatalError('write failed after its checks', { revision: store.currentRevision }, { cause: error });
+    throw new FatalError('write failed after validation', { revision: store.currentRevision }, { cause: error });
   }
 }
 
@@ -53,7 +53,7 @@ export function* inLongWriteTxn<Parts>(
     yield* txn.endInSteps(keysMax);
     return parts;
   } catch (error) {
-    throw new FatalError('write failed after its checks', { revision: store.currentRevision }, { cause: error });
+    throw new FatalError('write failed after validation', { revision: store.currentRevision }, { cause: error });
   }
 }
 
@@ -83,7 +83,7 @@ export function executePut(txn: WriteTxn, request: PutRequest, answered: boolean
   const previous = txn.range(key, undefined).rows[0];
   let { value, lease } = request;
   if (needsPrevious(request)) {
-    invariant(previous !== undefined, 'put without the version it needs');
+    invariant(previous !== undefined, 'put requires a previous version that does not exist');
     if (request.ignoreValue) value = readKeyValueValue(previous);
     if (request.ignoreLease) lease = readKeyValueLease(previous);
   }

@@ -151,6 +151,6 @@ function decodeRow<Row>(bucket: Bucket, codec: Codec<Row>, key: Key, value: Buff
     return codec.decode(value);
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
-    throw new CorruptionError('backend', 'not a user or role', { bucket: bucket.name, key, reason: error.message });
+    throw new CorruptionError('backend', 'invalid user or role record', { bucket: bucket.name, key, reason: error.message });
   }
 }

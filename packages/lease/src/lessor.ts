@@ -105,7 +105,7 @@ export class Lessor {
   /** Removes a lease whose keys have already been deleted. Throws KvError leaseNotFound. */
   revoke(id: LeaseId): void {
     const lease = this.#mustHave(id);
-    invariant(lease.lastKey === undefined, 'lease revoked before its keys', { id: formatId(id) });
+    invariant(lease.lastKey === undefined, 'lease revoked before its keys were deleted', { id: formatId(id) });
     this.#leases.delete(id);
     this.#expiry.drop(lease);
     this.#backend.remove(buckets.lease, rowKeyOf(id));
@@ -142,7 +142,7 @@ export class Lessor {
    */
   attach(id: LeaseId, key: Key): void {
     const lease = this.#leases.get(id);
-    invariant(lease !== undefined, 'a key names a lease that does not exist', { lease: formatId(id) });
+    invariant(lease !== undefined, 'key is attached to a nonexistent lease', { lease: formatId(id) });
     this.#attachments.attach(lease, key);
   }
 
@@ -271,12 +271,12 @@ export class Lessor {
   #restore(key: Key, value: Buffer): void {
     try {
       const { id, ttl, remainingTTL } = LeaseRecord.decode(value);
-      if (rowKeyOf(id) !== key) throw new CorruptionError('backend', 'lease row with another id', { id: formatId(id) });
+      if (rowKeyOf(id) !== key) throw new CorruptionError('backend', 'lease record id does not match its key', { id: formatId(id) });
       this.#add(id, ttl, remainingTTL);
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;
       const id = keyToBytes(key).toString('hex');
-      throw new CorruptionError('backend', 'not a lease', { id, reason: error.message });
+      throw new CorruptionError('backend', 'invalid lease record', { id, reason: error.message });
     }
   }
 

@@ -18,7 +18,7 @@ export function leaseMetrics(meter: Meter): LeaseMetrics {
     ),
     renewed: counter('etcd_debugging_lease_renewed_total', 'The number of renewed leases seen by the leader.'),
     ttl: meter.histogram(
-      { name: 'etcd_debugging_lease_ttl_total', help: 'Times to live of granted leases, in seconds.' },
+      { name: 'etcd_debugging_lease_ttl_total', help: 'TTLs of granted leases, in seconds.' },
       exponentialBuckets(1, 2, 24),
     ),
   };

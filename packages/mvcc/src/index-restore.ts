@@ -152,7 +152,7 @@ export async function restoreIndex(
   if (known instanceof WrittenIndex) {
     const index = await continueIndex(known, rows, world);
     if (index !== undefined) return index;
-    world.logger.warn('the index that was written down is not that of the store: reading all of it');
+    world.logger.warn('saved index does not match the store, rebuilding it from all rows');
   }
   const { clock, leases, checksum } = world;
   const restore = known instanceof IndexRestore ? known : new IndexRestore(checksum);

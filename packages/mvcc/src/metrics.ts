@@ -47,25 +47,25 @@ export class StoreMetrics {
     this.compactionPauseMs = meter.histogram(
       {
         name: 'etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds',
-        help: 'How long one slice of compaction held the event loop.',
+        help: 'Time for which one compaction batch blocked the event loop, in milliseconds.',
       },
       exponentialBuckets(1, 2, 13),
     );
     this.compactionTotalMs = meter.histogram(
       {
         name: 'etcd_debugging_mvcc_db_compaction_total_duration_milliseconds',
-        help: 'How long a compaction took, pauses included.',
+        help: 'Total duration of a compaction including pauses, in milliseconds.',
       },
       exponentialBuckets(100, 2, 14),
     );
     this.hashSeconds = meter.histogram(
-      { name: 'etcd_mvcc_hash_rev_duration_seconds', help: 'How long hashing the history took.' },
+      { name: 'etcd_mvcc_hash_rev_duration_seconds', help: 'Time taken to hash the key history, in seconds.' },
       exponentialBuckets(0.01, 2, 15),
     );
-    observe('etcd_debugging_mvcc_keys_total', 'Living keys.', () => observed.keyCount);
+    observe('etcd_debugging_mvcc_keys_total', 'Number of live keys.', () => observed.keyCount);
     observe('etcd_debugging_mvcc_current_revision', 'Current revision.', () => observed.currentRevision);
     observe('etcd_debugging_mvcc_compact_revision', 'Last compact revision.', () => observed.compactRevision);
-    observe('quorate_history_size_in_bytes', 'Bytes of versions that are history.', () => observed.historyBytes);
-    observe('etcd_debugging_mvcc_total_put_size_in_bytes', 'Bytes of keys and values put.', () => this.putBytes);
+    observe('quorate_history_size_in_bytes', 'Size of superseded versions and tombstones, in bytes.', () => observed.historyBytes);
+    observe('etcd_debugging_mvcc_total_put_size_in_bytes', 'Total size of the keys and values put, in bytes.', () => this.putBytes);
   }
 }

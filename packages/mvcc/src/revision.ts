@@ -83,7 +83,7 @@ export function parseRowKey(key: Key): Revision {
   const main = uint64At(key, 0);
   const sub = uint64At(key, 9);
   if (!wellFormed || !Number.isSafeInteger(main) || sub >= twoTo32) {
-    throw new CorruptionError('backend', 'not the key of a revision', {
+    throw new CorruptionError('backend', 'invalid revision key', {
       key: Buffer.from(key, 'latin1').toString('hex'),
     });
   }

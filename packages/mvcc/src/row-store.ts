@@ -53,7 +53,7 @@ export class RowStore {
   read(main: number, sub: number): Buffer {
     const key = rowKey(main, sub, false);
     const row = this.#backend.get(buckets.key, key);
-    if (row === undefined) throw new CorruptionError('backend', 'row of a version is missing', { main, sub });
+    if (row === undefined) throw new CorruptionError('backend', 'row is missing for an indexed version', { main, sub });
     return this.#reader.verify(main, sub, false, row);
   }
 

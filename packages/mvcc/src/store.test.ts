@@ -249,7 +249,7 @@ describe('write transactions', () => {
     const txn = f.store.write();
     txn.put('a', Buffer.from('half'), 0n);
     txn.deleteRange('b', '\0');
-    expect(() => f.store.write()).toThrow('write transaction begun before the one before it ended');
+    expect(() => f.store.write()).toThrow('write transaction started while another is open');
     await f.commit();
     expect(f.backend.range(buckets.key, { from: '' })).toEqual(before);
     await f.crash();
@@ -390,14 +390,14 @@ describe('damage', () => {
       backend.remove(buckets.key, a!.key);
       backend.put(buckets.key, b!.key, b!.value.subarray(0, 3));
     });
-    expect(() => f.values('a')).toThrow('row of a version is missing');
+    expect(() => f.values('a')).toThrow('row is missing for an indexed version');
     expect(() => f.values('b')).toThrow('row is too short');
   });
 
   test('a malformed row key fails startup', async () => {
     const f = await damaged((_, { backend }) => backend.put(buckets.key, 'junk', Buffer.alloc(9)));
-    await expect(f.reopen()).rejects.toThrow('not the key of a revision');
-    await expect(startAgain(f)).rejects.toThrow('not the key of a revision');
+    await expect(f.reopen()).rejects.toThrow('invalid revision key');
+    await expect(startAgain(f)).rejects.toThrow('invalid revision key');
   });
 
   test('a scrub reports corrupt, swapped, missing and orphaned rows, with no false positives', async () => {
@@ -428,7 +428,7 @@ describe('damage', () => {
     }
     const gone = await history();
     gone.backend.remove(buckets.key, rows(gone)[0]!.key);
-    expect(() => [...gone.store.scrub()]).toThrow('row of a version is missing');
+    expect(() => [...gone.store.scrub()]).toThrow('row is missing for an indexed version');
     const foreign = await history();
     const other = await history();
     other.put('z');

@@ -156,7 +156,7 @@ export class Store {
   /** Begins a write transaction. Only one may be open at a time. */
   write(): WriteTxn {
     this.#checkOpen();
-    invariant(this.#writing === undefined, 'write transaction begun before the one before it ended');
+    invariant(this.#writing === undefined, 'write transaction started while another is open');
     const txn = new StoreWriteTxn(this.#parts, this.#options.leases, this.#finishTxn);
     this.#writing = txn;
     return txn;
@@ -248,7 +248,7 @@ export class Store {
   changesFrom(from: number, limits: ScanLimits): PastChanges {
     this.#checkOpen();
     const { compactRevision, currentRevision } = this;
-    invariant(from >= compactRevision, 'history asked for that is compacted', { from, compactRevision });
+    invariant(from >= compactRevision, 'requested history is compacted', { from, compactRevision });
     return readChanges(this.#parts.rows, { from, through: currentRevision }, limits);
   }
 

@@ -110,7 +110,7 @@ export class AlarmStore {
 
   #show(memberId: MemberId, type: number, value: number): void {
     const labels = { server_id: formatId(memberId), alarm_type: alarmName(type) };
-    const help = '1 for an alarm that a member raised, 0 after it was disarmed.';
+    const help = 'Whether a member has raised an alarm: 1 if active, 0 once disarmed.';
     this.#meter.gauge({ name: 'etcd_debugging_server_alarms', help, labels }).set(value);
   }
 }

@@ -133,7 +133,7 @@ describe('Quota', () => {
       `info space quota ${2 * gib}`,
       `info space quota ${8 * gib}`,
       'warn space quota is above the recommended maximum',
-      'warn space quota is switched off',
+      'warn space quota is disabled',
     ]);
     expect(gauges).toEqual(
       [2 * gib, 8 * gib, 8 * gib + 1, -1].map((value) => ['etcd_server_quota_backend_bytes', value]),

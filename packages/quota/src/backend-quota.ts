@@ -60,13 +60,13 @@ export class Quota {
   constructor({ limitBytes, logger, meter }: QuotaOptions) {
     this.limitBytes = limitBytes < 0 ? 0 : limitBytes === 0 ? defaultQuotaBytes : limitBytes;
     if (limitBytes < 0) {
-      logger.warn('space quota is switched off');
+      logger.warn('space quota is disabled');
     } else if (limitBytes > recommendedQuotaBytesMax) {
       logger.warn('space quota is above the recommended maximum', { limitBytes, recommendedQuotaBytesMax });
     } else {
       logger.info('space quota', { limitBytes: this.limitBytes });
     }
-    const help = 'Space quota in bytes; negative when switched off.';
+    const help = 'Space quota in bytes; negative if disabled.';
     meter.gauge({ name: 'etcd_server_quota_backend_bytes', help }).set(limitBytes < 0 ? limitBytes : this.limitBytes);
   }
 

@@ -99,7 +99,7 @@ export function resolveConfig(config: RaftConfig): ResolvedConfig {
 
 function checkConfig(config: ResolvedConfig): void {
   const { heartbeatTicks, electionTicks } = config;
-  invariant(config.id !== 0n, 'a member needs an id');
+  invariant(config.id !== 0n, 'member id must not be 0');
   invariant(!isLocalThread(config.id), 'member id is reserved for a local thread', { id: config.id });
   invariant(heartbeatTicks > 0, 'heartbeatTicks must be positive', { heartbeatTicks });
   invariant(electionTicks > heartbeatTicks, 'electionTicks must exceed heartbeatTicks', {

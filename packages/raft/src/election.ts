@@ -26,7 +26,7 @@ export const campaignTransferContext: Buffer = Buffer.from('CampaignTransfer');
 export function hup(raft: Raft, campaign: Campaign): void {
   const { logger } = raft;
   if (raft.role === Role.leader) {
-    logger.debug('already leader, no campaign');
+    logger.debug('not campaigning: already leader');
     return;
   }
   if (!raft.promotable) {
@@ -35,7 +35,7 @@ export function hup(raft: Raft, campaign: Campaign): void {
   }
   // This member's view of the voter set may be stale.
   if (raft.log.hasUnappliedConfChange()) {
-    logger.warn('cannot campaign: a configuration change is committed and not applied', { term: raft.term });
+    logger.warn('cannot campaign: a committed configuration change is not applied yet', { term: raft.term });
     return;
   }
   logger.info('starting an election', { term: raft.term });
@@ -64,7 +64,7 @@ function startCampaign(raft: Raft, campaign: Campaign): void {
     request.logTerm = logTerm;
     request.context = campaign === Campaign.transfer ? campaignTransferContext : emptyBytes;
     raft.send(request);
-    raft.logger.info('asked for a vote', { to: formatId(id), term, index, logTerm });
+    raft.logger.info('sent a vote request', { to: formatId(id), term, index, logTerm });
   }
 }
 
@@ -100,7 +100,7 @@ export function refuseVote(raft: Raft, message: Message): void {
   response.reject = true;
   response.context = commitProof(raft);
   raft.send(response);
-  raft.logger.info('refused a vote', { to: formatId(message.from), term: message.term, preVote });
+  raft.logger.info('rejected a vote request', { to: formatId(message.from), term: message.term, preVote });
 }
 
 /** Encoded size of an index or a term in a commit proof. */

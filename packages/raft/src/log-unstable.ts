@@ -97,7 +97,7 @@ export class LogUnstable {
     const ours = this.term(index);
     if (ours === undefined || index < this.#offset) return;
     if (ours !== term) {
-      this.#log.info('acknowledged entry was replaced meanwhile, ignored', { index, term, ours });
+      this.#log.info('ignored the acknowledgment of an overwritten entry', { index, term, ours });
       return;
     }
     this.#entries.splice(0, index + 1 - this.#offset);

@@ -134,7 +134,7 @@ test('a state change clears the in-flight window', () => {
 test('sending entries in snapshot state violates an invariant', () => {
   const made = progress();
   made.becomeSnapshot(20);
-  expect(() => made.sentEntries(1, 1)).toThrow('waits for a snapshot');
+  expect(() => made.sentEntries(1, 1)).toThrow('in snapshot state');
 });
 
 test('sends a commit index only if it can advance the follower’s', () => {

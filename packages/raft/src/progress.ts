@@ -176,7 +176,7 @@ export class Progress {
         this.flowPaused = true;
         return;
       case ProgressState.snapshot:
-        invariant(false, 'append sent to a member that waits for a snapshot');
+        invariant(false, 'append sent to a member in snapshot state');
     }
   }
 

@@ -223,7 +223,7 @@ describe('watermarks', () => {
     log.commitTo(2);
     expect(() => log.appliedTo(3, 0)).toThrow('beyond the commit index');
     log.appliedTo(2, 0);
-    expect(() => log.appliedTo(1, 0)).toThrow('moved back');
+    expect(() => log.appliedTo(1, 0)).toThrow('applied index decreased');
   });
 });
 

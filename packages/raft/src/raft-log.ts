@@ -182,7 +182,7 @@ export class RaftLog {
   /** Marks entries up to `index` as applied and releases their `bytes` from the size limit. */
   appliedTo(index: number, bytes: number): void {
     invariant(index <= this.#committed, 'applied beyond the commit index', { index, committed: this.#committed });
-    invariant(index >= this.#applied, 'applied moved back', { index, applied: this.#applied });
+    invariant(index >= this.#applied, 'applied index decreased', { index, applied: this.#applied });
     this.#applied = index;
     this.#applying = Math.max(this.#applying, index);
     // Clamp at zero: after a snapshot supersedes entries being applied, more bytes can be released

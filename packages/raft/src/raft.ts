@@ -180,7 +180,7 @@ export class Raft {
 
   #reset(term: number): void {
     if (this.term !== term) {
-      invariant(term > this.term, 'term moved back', { term, current: this.term });
+      invariant(term > this.term, 'term decreased', { term, current: this.term });
       this.term = term;
       this.vote = noMember;
     }
@@ -235,7 +235,7 @@ export class Raft {
    */
   #tickTransfer(): void {
     if (this.leadTransferee === noMember || ++this.transferElapsed < this.config.electionTicks) return;
-    this.logger.info('gave up the leadership transfer', { to: formatId(this.leadTransferee) });
+    this.logger.info('aborted the leadership transfer', { to: formatId(this.leadTransferee) });
     this.abortLeaderTransfer();
     leaveJointWhenApplied(this);
   }
@@ -349,14 +349,14 @@ export class Raft {
       case MessageType.MSG_PRE_VOTE:
       case MessageType.MSG_VOTE_RESP:
       case MessageType.MSG_PRE_VOTE_RESP:
-        invariant(message.term !== 0, 'a vote needs a term');
+        invariant(message.term !== 0, 'vote message has no term');
         break;
       case MessageType.MSG_PROP:
       case MessageType.MSG_READ_INDEX:
         // These are forwarded to the leader and carry no term.
         break;
       default:
-        invariant(message.term === 0, 'the term is filled in when a message is sent', { type });
+        invariant(message.term === 0, 'term must not be set before a message is sent', { type });
         message.term = this.term;
     }
     if (
@@ -367,7 +367,7 @@ export class Raft {
       this.messagesAfterAppend.push(message);
       return;
     }
-    invariant(message.to !== this.id, 'message to ourselves', { type });
+    invariant(message.to !== this.id, 'message addressed to the local member', { type });
     this.messages.push(message);
   }
 

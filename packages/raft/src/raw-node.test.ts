@@ -250,7 +250,7 @@ describe('synchronous writes', () => {
 
   test('each Ready must be advanced exactly once before the next', () => {
     const { node } = leader();
-    expect(() => node.advance()).toThrow('no ready');
+    expect(() => node.advance()).toThrow('no Ready');
     node.propose(Buffer.from('x'));
     node.ready();
     expect(() => node.ready()).toThrow('not advanced');
@@ -330,7 +330,7 @@ describe('asynchronous writes', () => {
 
   test('advance() throws', () => {
     const { node } = follower();
-    expect(() => node.advance()).toThrow('no ready');
+    expect(() => node.advance()).toThrow('no Ready');
   });
 
   test('committed entries wait until they are locally durable', () => {

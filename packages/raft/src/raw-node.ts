@@ -250,7 +250,7 @@ export class RawNode {
    * must follow.
    */
   ready(): Ready {
-    invariant(this.#onAdvance === undefined, 'a ready was taken and not advanced');
+    invariant(this.#onAdvance === undefined, 'the previous Ready was not advanced');
     const { core } = this;
     const { log } = core;
     const hardState = this.#hardStateChanged() ? core.hardState : undefined;
@@ -274,7 +274,7 @@ export class RawNode {
   /** Acknowledges that the last Ready was processed. Only valid with synchronous writes. */
   advance(): void {
     const answers = this.#onAdvance;
-    invariant(answers !== undefined, 'no ready to advance');
+    invariant(answers !== undefined, 'no Ready to advance');
     this.#onAdvance = undefined;
     for (const answer of answers) this.core.step(answer);
   }

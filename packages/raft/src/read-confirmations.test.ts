@@ -105,5 +105,5 @@ test('periodic heartbeats carry the newest pending round', () => {
 test('limits the number of pending reads', () => {
   const reads = new ReadConfirmations(1n);
   for (let i = 0; i < pendingReadsMax; i++) read(reads, i, 'x');
-  expect(() => read(reads, 0, 'y')).toThrow('too many reads');
+  expect(() => read(reads, 0, 'y')).toThrow('too many pending reads');
 });

@@ -50,7 +50,7 @@ export class ReadConfirmations implements AckIndexer {
 
   /** Records a read that arrived at commit index `index`. Any later heartbeat can confirm it. */
   add(index: number, request: ReadRequest): void {
-    invariant(this.#rounds.length < pendingReadsMax, 'too many reads under way', { pending: this.#rounds.length });
+    invariant(this.#rounds.length < pendingReadsMax, 'too many pending reads', { pending: this.#rounds.length });
     this.#lastRound++;
     this.#rounds.push({ number: this.#lastRound, index, request });
   }

@@ -15,7 +15,7 @@ import { EntryType, emptyBytes, MessageType, newEntry, newMessage, Role } from '
 /** Returns why the change in `entry` cannot be appended, or undefined if it can. */
 export function refuseConfChange(raft: Raft, entry: Entry): string | undefined {
   const { tracker, log } = raft;
-  if (raft.pendingConfIndex > log.applied) return 'an earlier configuration change may not be applied yet';
+  if (raft.pendingConfIndex > log.applied) return 'an earlier configuration change may still be pending';
   // A leader must first commit in its own term. Otherwise, leaders of different terms could each
   // append a change to the same configuration and reach disjoint quorums (Ongaro, raft-dev 2015).
   // This cannot happen with a single voter.

@@ -65,7 +65,7 @@ function maybeSendSnapshot(raft: Raft, id: MemberId, progress: Progress): boolea
   const message = newMessage(MessageType.MSG_SNAP, id);
   message.snapshot = snapshot;
   raft.send(message);
-  logger.debug('sent a snapshot, appends wait for it', { to: formatId(id), index });
+  logger.debug('sent a snapshot and paused replication', { to: formatId(id), index });
   return true;
 }
 

@@ -84,7 +84,7 @@ function propose(raft: Raft, entries: Entry[]): StepResult {
       raft.pendingConfIndex = raft.log.lastIndex() + i + 1;
       continue;
     }
-    raft.logger.info('refused a configuration change', { reason });
+    raft.logger.info('rejected a configuration change', { reason });
     // Append an empty entry instead, so that the forwarding member sees the log advance.
     entries[i] = newEntry(EntryType.ENTRY_NORMAL, emptyBytes);
     refused = true;
@@ -169,7 +169,7 @@ function snapshotReported(raft: Raft, progress: Progress, message: Message): voi
   // On success, wait for the follower's response. On failure, wait a heartbeat interval before
   // retrying.
   progress.pause();
-  raft.logger.debug('snapshot was reported', { id: formatId(message.from), failed: message.reject });
+  raft.logger.debug('received a snapshot status report', { id: formatId(message.from), failed: message.reject });
 }
 
 // ── leadership transfer ──

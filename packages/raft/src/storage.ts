@@ -172,7 +172,7 @@ export class MemoryStorage implements Storage {
    * lagging follower needs them.
    */
   moveOut(index: number, elsewhere: EntrySource): void {
-    invariant(index <= this.lastIndex(), 'entries moved out beyond the last index', { index, last: this.lastIndex() });
+    invariant(index <= this.lastIndex(), 'cannot offload entries beyond the last index', { index, last: this.lastIndex() });
     this.#elsewhere = elsewhere;
     const first = this.firstInMemory();
     if (index < first) return;

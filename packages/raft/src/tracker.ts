@@ -154,7 +154,7 @@ export function checkMembership(membership: Membership, progress: ProgressMap): 
   const { voters, learners, learnersNext, autoLeave } = membership;
   const all = new Set([...voters.incoming, ...voters.outgoing, ...learners, ...learnersNext]);
   for (const id of all) invariant(progress.has(id), 'member without progress', { id });
-  for (const id of progress.keys()) invariant(all.has(id), 'progress of a stranger', { id });
+  for (const id of progress.keys()) invariant(all.has(id), 'progress tracked for a non-member', { id });
   for (const id of learnersNext) {
     invariant(voters.outgoing.includes(id), 'next learner is not an outgoing voter', { id });
     invariant(!voters.incoming.includes(id), 'next learner is an incoming voter', { id });

@@ -194,7 +194,7 @@ describe('a torn tail', () => {
     const { path, whole, start } = await smallLog();
     const disk = await diskWith(new Map([[path, Buffer.from(whole).fill(0, start + 10)]]));
     const error = await expectRefused(disk, 'torn', 4);
-    expect(error.message).toContain('the log ends before what was applied already');
+    expect(error.message).toContain('the log ends before the applied index');
     expect(error.facts).toMatchObject({ file: path, expected: 4, actual: 3 });
   });
 
@@ -220,7 +220,7 @@ describe('corruption errors', () => {
     const bytes = Buffer.from(whole);
     bytes[at]! ^= 1;
     const error = await expectRefused(await diskWith(new Map([[path, bytes]])), 'flipped');
-    expect(error.message).toMatch(/damage before records that were written later: record .*checksum mismatch/);
+    expect(error.message).toMatch(/corrupt data is followed by valid records: record .*checksum mismatch/);
     expect(error.message).toMatch(/nothing was changed; remove this member from the cluster and add it again/);
     expect(error.facts).toMatchObject({ file: path });
     const { offset, lsn, soundAgainAt } = error.facts as { offset: number; lsn: number; soundAgainAt: number };
@@ -299,15 +299,15 @@ describe('corruption errors', () => {
   });
 
   test.each([
-    ['that cannot be decoded', { type: 2, payload: Buffer.from([0x22, 200, 1]) }, 'a sound record cannot be decoded'],
+    ['that cannot be decoded', { type: 2, payload: Buffer.from([0x22, 200, 1]) }, 'a record with a valid checksum cannot be decoded'],
     ['that leaves a gap', { type: 2, payload: Buffer.from([8, 1, 16, 99]) }, 'entries are missing'],
     ['from another member', { type: 1, payload: Buffer.from([8, 1]) }, 'differs between segment header and metadata'],
     ['with a commit index beyond the log', { type: 3, payload: Buffer.from([24, 99]) }, 'before its own commit index'],
     ['with the wrong checksum chain', { type: 4, payload: Buffer.alloc(4) }, 'does not match the log before it'],
-    ['at the wrong position', { type: 2, payload: Buffer.from('x'), lsnOff: 64 }, 'record belongs elsewhere'],
-    ['from an earlier group', { type: 2, payload: Buffer.from('x'), groupOff: -1 }, 'record of another group'],
-    ['from a future group', { type: 2, payload: Buffer.from('x'), groupOff: 1 }, 'record of another group'],
-    ['that seals a segment with no successor', sealWithChain, 'the segment after this one is missing'],
+    ['at the wrong position', { type: 2, payload: Buffer.from('x'), lsnOff: 64 }, 'record has an unexpected LSN'],
+    ['from an earlier group', { type: 2, payload: Buffer.from('x'), groupOff: -1 }, 'record has an unexpected group number'],
+    ['from a future group', { type: 2, payload: Buffer.from('x'), groupOff: 1 }, 'record has an unexpected group number'],
+    ['that seals a segment with no successor', sealWithChain, 'the next segment is missing'],
   ])('rejects a correctly checksummed record %s', async (_, record, message) => {
     const disk = await withRecord(typeof record === 'function' ? await record() : record);
     expect((await expectRefused(disk, 'record')).message).toContain(message);
@@ -359,7 +359,7 @@ test('rejects a closed segment that lost its last group even if the next segment
   const files = new Map([...image].map(([name, bytes]) => [name, Buffer.from(bytes)]));
   files.get(path)!.fill(0, end);
   const error = await expectRefused(await diskWith(files), 'last group');
-  expect(error.message).toContain('the segment after this one does not continue it');
+  expect(error.message).toContain('the next segment does not continue this one');
 });
 
 /** Records are padded with zeros. */

@@ -56,7 +56,7 @@ export interface LogReading {
 }
 
 const advice =
-  'nothing was changed. Keep this directory; if the other members are healthy, replace this member using a new data directory, otherwise restore a snapshot';
+  'nothing was changed. Keep this directory. If the other members are healthy, replace this member using a new data directory; otherwise, restore a snapshot';
 
 /**
  * Reads and validates a log. Throws CorruptionError with the file and offset if it is corrupt, and
@@ -131,14 +131,14 @@ function checkHeader(bytes: Buffer, name: SegmentName, file: string): SegmentHea
   if (typeof header === 'string') throw corruption(file, header, { offset: 0 });
   for (const field of ['sequence', 'firstIndex'] as const) {
     if (header[field] === name[field]) continue;
-    throw corruption(file, `a segment under the name of another: ${field} differs`, {
+    throw corruption(file, `segment header does not match the file name: ${field} differs`, {
       offset: 0,
       expected: name[field],
       actual: header[field],
     });
   }
   if (bytes.length !== header.sizeBytes) {
-    throw corruption(file, 'a segment is not as long as it was made', {
+    throw corruption(file, 'segment size does not match its header', {
       offset: Math.min(bytes.length, header.sizeBytes),
       expected: header.sizeBytes,
       actual: bytes.length,
@@ -153,7 +153,7 @@ function checkContinues(before: ReadSegment, next: SegmentHeader, directory: str
   const file = joinPath(directory, before.name.name);
   for (const id of ['clusterId', 'memberId', 'incarnation'] as const) {
     if (next[id] === header[id]) continue;
-    throw corruption(file, `the segment after this one belongs to another log: ${id} differs`, {
+    throw corruption(file, `the next segment belongs to a different log: ${id} differs`, {
       offset: header.sizeBytes,
       expected: formatId(header[id]),
       actual: formatId(next[id]),
@@ -161,8 +161,8 @@ function checkContinues(before: ReadSegment, next: SegmentHeader, directory: str
   }
   if (next.firstLsn === end.lsn && next.chain === end.chain && next.firstGroup === end.group + 1) return;
   const { stop } = end;
-  if (stop !== undefined) throw corruption(file, `a closed segment is damaged: ${stop.reason}`, factsOf(stop));
-  throw corruption(file, 'the segment after this one does not continue it', {
+  if (stop !== undefined) throw corruption(file, `a closed segment is corrupt: ${stop.reason}`, factsOf(stop));
+  throw corruption(file, 'the next segment does not continue this one', {
     offset: end.offset,
     lsn: end.lsn,
     expected: next.firstLsn,
@@ -180,7 +180,7 @@ function checkSeal({ name, end }: ReadSegment, mayLackSeal: boolean, directory: 
   if (isSealed ? stop === undefined : mayLackSeal && isTornSeal) return;
   const at = stop === undefined ? { offset: end.offset, lsn: end.lsn } : factsOf(stop);
   const reason = stop?.reason ?? 'the seal is missing';
-  throw corruption(joinPath(directory, name.name), `the end of a closed segment is damaged: ${reason}`, at);
+  throw corruption(joinPath(directory, name.name), `the end of a closed segment is corrupt: ${reason}`, at);
 }
 
 /** Checks that apply to the newest segment only. */
@@ -188,16 +188,16 @@ function checkLast({ header, end }: ReadSegment, read: SegmentBytes, file: strin
   const { stop } = end;
   const at = stop === undefined ? { offset: end.offset, lsn: end.lsn } : factsOf(stop);
   if (end.group < header.firstGroup) {
-    throw corruption(file, `the first group of a segment is damaged: ${stop?.reason ?? 'it is missing'}`, at);
+    throw corruption(file, `the first group of a segment is corrupt: ${stop?.reason ?? 'it is missing'}`, at);
   }
   if (end.isSealed) {
-    throw corruption(file, 'the segment after this one is missing', { ...at, expected: header.sequence + 1 });
+    throw corruption(file, 'the next segment is missing', { ...at, expected: header.sequence + 1 });
   }
   if (stop === undefined) return;
   if (stop.isIntact) throw corruption(file, stop.reason, at);
   const soundAgainAt = findLaterGroup(read, header, { from: stop.offset, group: end.group + 1 });
   if (soundAgainAt === undefined) return;
-  throw corruption(file, `damage before records that were written later: ${stop.reason}`, { ...at, soundAgainAt });
+  throw corruption(file, `corrupt data is followed by valid records: ${stop.reason}`, { ...at, soundAgainAt });
 }
 
 function factsOf(stop: NonNullable<SegmentEnd['stop']>): Facts {

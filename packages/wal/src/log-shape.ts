@@ -49,7 +49,7 @@ export class LogShape {
    * matches the log, and otherwise discarded as a divergent history.
    */
   mark(index: number, term: number): void {
-    invariant(index >= this.#base, 'snapshot mark before the former one', { index, former: this.#base });
+    invariant(index >= this.#base, 'snapshot mark precedes the previous mark', { index, former: this.#base });
     if (index === this.#base) return;
     if (this.#termAt(index) !== term) {
       this.#runs = [];

@@ -31,7 +31,7 @@ async function live(disk: FaultDisk, random: SeededRandom, before: readonly stri
     }
   } catch (error) {
     // Only the power failure may abort startup. Any other error means that recovery is broken.
-    if (!String(error).includes('the power is gone')) throw error;
+    if (!String(error).includes('simulated power failure')) throw error;
     return before;
   }
   expect(before).toContain(opened.model.toString());

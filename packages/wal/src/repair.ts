@@ -100,7 +100,7 @@ async function keepTornBytes(options: WalOptions, path: string, reading: LogRead
     await withFile(file, () => file.writeAndSync(0, [reading.lastBytes.subarray(offset, usedBytes)]));
     await disk.syncDirectory(directory);
   });
-  logger.warn('cutting off an incomplete write at the end of the write-ahead log', {
+  logger.warn('truncating an incomplete write at the end of the write-ahead log', {
     file: path,
     offset,
     lsn,

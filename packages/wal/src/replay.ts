@@ -106,7 +106,7 @@ export class Replay {
     const { commit } = this.#hardState;
     if (last < commit) throw refuse('the log ends before its own commit index', { expected: commit, actual: last });
     if (last < committed) {
-      throw refuse('the log ends before what was applied already', { expected: committed, actual: last });
+      throw refuse('the log ends before the applied index', { expected: committed, actual: last });
     }
     return { hardState: this.#hardState, entries: this.#entriesUntil(this.#places.length), snapshot: this.#snapshot };
   }
@@ -214,7 +214,7 @@ function decode<T>({ reader, view, refuse }: Source, offset: number, read: (end:
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
     const facts = { type: reader.buffer[offset + 4]!, actual: error.message };
-    throw refuse('a sound record cannot be decoded', facts, offset);
+    throw refuse('a record with a valid checksum cannot be decoded', facts, offset);
   }
 }
 

@@ -53,18 +53,18 @@ export async function listSegments(
     if (match !== null) {
       segments.push({ name, sequence: Number.parseInt(match[1]!, 16), firstIndex: Number.parseInt(match[2]!, 16) });
     } else if (isSegment(name)) {
-      throw corruption(file, 'looks like a segment but is not named like one');
+      throw corruption(file, 'malformed segment file name');
     } else if (!name.endsWith(temporarySuffix) && !name.endsWith(tornSuffix)) {
-      logger.warn('ignoring an unknown file in the directory of the write-ahead log', { file });
+      logger.warn('ignoring an unknown file in the write-ahead log directory', { file });
     }
   }
   segments.sort((a, b) => a.sequence - b.sequence);
   for (let i = 1; i < segments.length; i++) {
     const { name, sequence } = segments[i]!;
     const before = segments[i - 1]!.sequence;
-    if (sequence === before) throw corruption(joinPath(directory, name), 'has the sequence number of another segment');
+    if (sequence === before) throw corruption(joinPath(directory, name), 'duplicate segment sequence number');
     if (sequence > before + 1)
-      throw corruption(joinPath(directory, name), 'does not follow: a segment before it is missing');
+      throw corruption(joinPath(directory, name), 'the previous segment is missing');
   }
   return segments;
 }

@@ -192,9 +192,9 @@ class SegmentReader {
   #placeProblem(header: RecordHeader): Stop | undefined {
     const lsn = lsnAt(this.#header, this.#at);
     const group = this.#end.group + 1;
-    if (header.lsn !== lsn) return this.#stop('record belongs elsewhere', { expected: lsn, actual: header.lsn }, true);
+    if (header.lsn !== lsn) return this.#stop('record has an unexpected LSN', { expected: lsn, actual: header.lsn }, true);
     if (header.group !== group) {
-      return this.#stop('record of another group', { expected: group, actual: header.group }, true);
+      return this.#stop('record has an unexpected group number', { expected: group, actual: header.group }, true);
     }
     return undefined;
   }
@@ -251,7 +251,7 @@ class SegmentReader {
   #sealed(): SegmentEnd {
     this.#at += recordBytes(crcPayloadBytes);
     const used = Math.max(this.#usedBytes, this.#at);
-    const stop = used > this.#at ? this.#stop('bytes behind the seal') : undefined;
+    const stop = used > this.#at ? this.#stop('unexpected data after the seal') : undefined;
     return { ...this.#end, isSealed: true, usedBytes: used, stop };
   }
 

@@ -159,7 +159,7 @@ describe('Wal', () => {
     const options = walOptions(new FaultDisk());
     await expect(Wal.open(options)).rejects.toThrow('no segment found');
     await Wal.create(options, metadata);
-    await expect(Wal.create(options, metadata)).rejects.toThrow('there is a log already');
+    await expect(Wal.create(options, metadata)).rejects.toThrow('a log already exists');
   });
 
   test('treats an interrupted creation as no log and creates it again', async () => {
@@ -524,7 +524,7 @@ describe('segment preallocation', () => {
     };
     await save(wal, [entry(1, 5000)]);
     await settle();
-    expect(warned).toEqual(['could not prepare the next segment of the write-ahead log']);
+    expect(warned).toEqual(['failed to preallocate the next write-ahead log segment']);
     expect(await namesIn(disk, '.tmp')).toEqual([]);
     await save(wal, [entry(2)]);
     await expect(save(wal, [entry(3, 5000)])).rejects.toThrow('ENOSPC');

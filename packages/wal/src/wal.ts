@@ -102,7 +102,7 @@ export class Wal {
   static async create(options: WalOptions, metadata: WalMetadata): Promise<Wal> {
     const { disk, directory } = options;
     await onDisk('open', directory, () => disk.makeDirectory(directory));
-    if (await Wal.exists(options)) throw new StorageError('wal', 'open', 'there is a log already', { directory });
+    if (await Wal.exists(options)) throw new StorageError('wal', 'open', 'a log already exists', { directory });
     await removeTemporaryFiles(options);
     const nothing: LogEnd = {
       segment: undefined,
@@ -208,7 +208,7 @@ export class Wal {
    */
   async release(index: number): Promise<void> {
     this.#mustWork();
-    invariant(index <= this.#durableMark, 'release behind the durable snapshot mark', {
+    invariant(index <= this.#durableMark, 'release beyond the durable snapshot mark', {
       index,
       mark: this.#durableMark,
     });

@@ -141,7 +141,7 @@ export class Spare {
       await this.#fillGently(file);
       return file;
     } catch (error) {
-      logger.warn('could not prepare the next segment of the write-ahead log', {
+      logger.warn('failed to preallocate the next write-ahead log segment', {
         file: this.#path,
         reason: error instanceof Error ? error.message : String(error),
       });

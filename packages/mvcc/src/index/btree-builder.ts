@@ -82,7 +82,7 @@ export class BTreeBuilder {
     const lowest = leaf.count === 0 ? '' : leaf.keyAt(0);
     const previous = this.#leaves.at(-1);
     if (previous !== undefined) {
-      invariant(previous.keyAt(previous.count - 1) < lowest, 'a tree is built from keys out of order');
+      invariant(previous.keyAt(previous.count - 1) < lowest, 'keys were added to the tree builder out of order');
       previous.next = leaf;
       leaf.previous = previous;
     }

@@ -64,7 +64,7 @@ export class BTree {
 
   /** Replaces this empty tree with a bulk-loaded one. */
   adopt({ memory, root, height, size }: BuiltTree): void {
-    invariant(this.#size === 0, 'a tree with keys is replaced', { size: this.#size });
+    invariant(this.#size === 0, 'cannot replace a nonempty tree', { size: this.#size });
     this.#memory = memory;
     this.#root = root;
     this.#height = height;
@@ -176,7 +176,7 @@ export class BTree {
     }
     invariant(leaves === found.leaves, 'leaf chain is incomplete', { leaves, found: found.leaves });
     const { inUse } = this.#memory;
-    invariant(inUse === found.nodes, 'memory of nodes was not given back', { inUse, nodes: found.nodes });
+    invariant(inUse === found.nodes, 'node memory was leaked', { inUse, nodes: found.nodes });
     return { height: this.#height, nodes: found.nodes, bytes: found.bytes };
   }
 
@@ -347,16 +347,16 @@ function auditNode(
   from: Key | undefined,
   to: Key | undefined,
 ): { size: number; leaves: number; nodes: number; bytes: number } {
-  invariant(node.isSound(), 'keys of a node are misshapen');
+  invariant(node.isSound(), 'node has malformed keys');
   for (let i = 0; i < node.count; i++) {
     const key = node.wholeKeyAt(i);
     invariant((from === undefined || from <= key) && (to === undefined || key < to), 'key is under the wrong node');
   }
   if (height === 0) {
-    invariant(node instanceof Leaf && node.live === node.countLive(), 'leaf is misshapen');
+    invariant(node instanceof Leaf && node.live === node.countLive(), 'malformed leaf node');
     return { size: node.count, leaves: 1, nodes: 1, bytes: node.sizeBytes };
   }
-  invariant(node instanceof Inner && node.children.length === node.count + 1, 'inner node is misshapen');
+  invariant(node instanceof Inner && node.children.length === node.count + 1, 'malformed inner node');
   const totals = { size: 0, leaves: 0, nodes: 1, bytes: node.sizeBytes };
   let live = 0;
   node.children.forEach((child, i) => {

@@ -80,7 +80,7 @@ export class IndexLoader {
   add(source: Buffer, from: number, to: number, facts: RowFacts): void {
     const { main, sub, generation, lease, sizeBytes } = facts;
     const id = this.#versions.take();
-    invariant(id === this.#count, 'ids of an empty index do not count up', { id });
+    invariant(id === this.#count, 'ids of an empty index are not sequential', { id });
     this.#count++;
     this.#versions.setSizeBytes(id, sizeBytes);
     if (generation === undefined) this.#versions.setTombstone(id, main, sub, none);

@@ -50,7 +50,7 @@ export class KeyRun {
 
   /** Holds up to `rowsMax` rows. */
   constructor(rowsMax: number) {
-    invariant(rowsMax <= placeMask, 'a run is too long for its numbers', { rowsMax });
+    invariant(rowsMax <= placeMask, 'run has too many rows for its sort keys', { rowsMax });
     this.#rowsMax = rowsMax;
     this.bytes = Buffer.allocUnsafeSlow(Math.min(runBytesMax, rowsMax * packedMax));
     this.#starts = new Uint32Array(rowsMax + 1);

@@ -44,7 +44,7 @@ export class NodeMemory {
 
   /** Frees a slot. */
   give(piece: number): void {
-    invariant(piece < this.#taken, 'memory of a node was never taken', { piece });
+    invariant(piece < this.#taken, 'freed node memory that was never allocated', { piece });
     this.#free.push(piece);
   }
 

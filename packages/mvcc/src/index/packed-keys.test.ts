@@ -148,5 +148,5 @@ test('reuses freed node memory and allocates a new block only when all is in use
   memory.give(300);
   expect(memory.inUse).toBe(598);
   expect([memory.take(), memory.take()].sort((a, b) => a - b)).toEqual([17, 300]);
-  expect(() => memory.give(600)).toThrow('memory of a node was never taken');
+  expect(() => memory.give(600)).toThrow('freed node memory that was never allocated');
 });

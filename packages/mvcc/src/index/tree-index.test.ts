@@ -183,7 +183,7 @@ describe('TreeIndex', () => {
 
   test('a tombstone for a key that is not live violates an invariant', () => {
     const index = new TreeIndex();
-    expect(() => index.tombstone('a', 2, 0)).toThrow('tombstone for a key that is not there');
+    expect(() => index.tombstone('a', 2, 0)).toThrow('tombstone for a key that is not live');
   });
 });
 

@@ -84,7 +84,7 @@ export class TreeIndex {
     this.versions.setTombstone(id, main, sub, older);
     // A long key that is deleted again and again is kept once.
     this.#tombstones.push({ key: key.length > packedMax ? this.#tree.seek(key).key : key, id, main });
-    invariant(older !== none && !this.versions.isTombstone(older), 'tombstone for a key that is not there');
+    invariant(older !== none && !this.versions.isTombstone(older), 'tombstone for a key that is not live');
     return id;
   }
 

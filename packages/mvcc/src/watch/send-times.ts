@@ -19,11 +19,11 @@ export class SendTimes {
     const histogram = (name: string, help: string): Histogram => meter.histogram({ name, help }, sendLoopBuckets);
     this.#pass = histogram(
       'etcd_debugging_server_watch_send_loop_watch_stream_duration_seconds',
-      'How long it took to give the events of a transaction, or of a stretch of history, to their watchers.',
+      'Time taken to send the events of one transaction or catch-up batch to watchers, in seconds.',
     );
     this.#perEvent = histogram(
       'etcd_debugging_server_watch_send_loop_watch_stream_duration_per_event_seconds',
-      'The same divided by the number of events.',
+      'Time taken per event to send events to watchers, in seconds.',
     );
   }
 

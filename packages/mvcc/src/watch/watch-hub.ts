@@ -74,7 +74,7 @@ export class WatchHub {
     this.#times = new SendTimes(clock, meter);
     const gauge = (name: string, help: string, read: () => number): void => meter.observedGauge({ name, help }, read);
     gauge('etcd_debugging_mvcc_watch_stream_total', 'Open watch streams.', () => this.#streamCount);
-    gauge('etcd_debugging_mvcc_watcher_total', 'Watchers.', () => this.#watcherCount);
+    gauge('etcd_debugging_mvcc_watcher_total', 'Number of watchers.', () => this.#watcherCount);
     gauge('etcd_debugging_mvcc_slow_watcher_total', 'Watchers that are not synced.', () => this.slowCount);
     gauge(
       'etcd_debugging_mvcc_pending_events_total',
@@ -115,7 +115,7 @@ export class WatchHub {
   attach(store: Store): void {
     this.detach();
     const given = this.#revision;
-    invariant(store.currentRevision >= given, 'the store is behind its watchers', {
+    invariant(store.currentRevision >= given, 'store revision is below the last revision delivered to watchers', {
       revision: store.currentRevision,
       given,
     });

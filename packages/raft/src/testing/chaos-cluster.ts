@@ -247,7 +247,7 @@ export class ChaosCluster implements ChaosWorld {
     if (message === undefined || message.to === member.id) return;
     this.#on(member, () => {
       const outcome = member.raw.step(copyOf(message));
-      must(outcome === 'wrongTarget', 'R9: took a message for another member', member, { outcome });
+      must(outcome === 'wrongTarget', 'R9: accepted a message for another member', member, { outcome });
     });
   }
 

@@ -85,9 +85,9 @@ export class ChaosLedger {
     }
     const key = `${term}`;
     const last = log.lastIndex();
-    must(last >= (this.#leaderLast.get(key) ?? 0), 'R2: a leader cut its log', member, { term, last });
+    must(last >= (this.#leaderLast.get(key) ?? 0), 'R2: a leader truncated its log', member, { term, last });
     this.#leaderLast.set(key, last);
-    must(countChanges(core) <= 1, 'R8: two configuration changes under way', member, { applied: log.applied });
+    must(countChanges(core) <= 1, 'R8: two configuration changes in progress', member, { applied: log.applied });
   }
 
   /**
@@ -162,13 +162,13 @@ export class ChaosLedger {
       must(known.content === content, 'R3: two entries of one term at one index', member, { index: entry.index });
       const same =
         known.previousTerm === previousTerm || known.previousTerm === undefined || previousTerm === undefined;
-      must(same, 'R3: equal entries behind different ones', member, { index: entry.index });
+      must(same, 'R3: matching entries have different predecessors', member, { index: entry.index });
     }
   }
 
   /** Checks a change to a member's durable hard state. */
   hardStateSaved(member: Witness, previous: HardState, next: HardState): void {
-    must(next.term >= previous.term, 'R6: the durable term moved back', member, { term: next.term });
+    must(next.term >= previous.term, 'R6: the durable term decreased', member, { term: next.term });
     if (next.vote === 0n) return;
     const key = `${member.id}/${next.term}`;
     const known = this.#votes.get(key);
@@ -182,10 +182,10 @@ export class ChaosLedger {
     const { term, vote } = member.durableHardState();
     if (message.type === MessageType.MSG_VOTE_RESP) {
       const kept = term > message.term || (term === message.term && vote === message.to);
-      must(kept, 'R6: a vote left before it was durable', member, { term: message.term });
+      must(kept, 'R6: a vote was sent before it was durable', member, { term: message.term });
     }
     if (message.type === MessageType.MSG_APP_RESP) {
-      must(term >= message.term, 'R6: an answer left before its term was durable', member, { term: message.term });
+      must(term >= message.term, 'R6: a response was sent before its term was durable', member, { term: message.term });
       // A leader of a later term may have truncated the log since. Its election proves that the
       // truncated entries never reached a quorum.
       const kept = term > message.term || member.durableLast() >= message.index;
@@ -196,8 +196,8 @@ export class ChaosLedger {
   /** Checks an applied entry. For a configuration change, `confState` is the result. */
   applied(member: Witness, entry: Entry, confState: ConfState | undefined): void {
     const known = this.#committed.get(entry.index);
-    must(known !== undefined, 'R5: applied what is not committed', member, { index: entry.index });
-    must(known?.content === contentOf(entry), 'R5: applied another entry', member, { index: entry.index });
+    must(known !== undefined, 'R5: applied an uncommitted entry', member, { index: entry.index });
+    must(known?.content === contentOf(entry), 'R5: applied a different entry than was committed', member, { index: entry.index });
     if (confState !== undefined) this.#configured(member, entry.index, confState);
   }
 
@@ -210,7 +210,7 @@ export class ChaosLedger {
     const previousIndex = Math.max(...[...this.#confStates.keys()].filter((at) => at < index));
     const previous = this.#confStates.get(previousIndex)!;
     this.#confStates.set(index, confState);
-    must(adjacent(previous, confState), 'R8: neighbouring configurations need not meet', member, { index });
+    must(adjacent(previous, confState), 'R8: quorums of adjacent configurations may not intersect', member, { index });
   }
 }
 

@@ -275,7 +275,7 @@ export class ChaosMember implements Witness {
     for (const entry of entries) {
       // A snapshot installed in the meantime already covers this entry.
       if (entry.index <= this.#state.index) continue;
-      must(entry.index === this.#state.index + 1, 'R5: a gap in what is applied', this, { index: entry.index });
+      must(entry.index === this.#state.index + 1, 'R5: gap in the applied entries', this, { index: entry.index });
       let confState: ConfState | undefined;
       if (entry.type !== EntryType.ENTRY_NORMAL) {
         confState = this.raw.applyConfChange(decodeTextChange(entry), entry.index);

@@ -16,12 +16,12 @@ test('an election that is repeated is logged once, until there is another leader
   const log = root.with({ raft: 1n });
   const election = (): string[] => {
     log.info('became pre-candidate', { term: 3 });
-    log.info('asked for a vote');
+    log.info('sent a vote request');
     log.warn('cannot campaign');
     return lines.splice(0);
   };
-  expect(election()).toEqual(['info became pre-candidate', 'info asked for a vote', 'warn cannot campaign']);
-  expect(election()).toEqual(['debug became pre-candidate', 'debug asked for a vote', 'warn cannot campaign']);
+  expect(election()).toEqual(['info became pre-candidate', 'info sent a vote request', 'warn cannot campaign']);
+  expect(election()).toEqual(['debug became pre-candidate', 'debug sent a vote request', 'warn cannot campaign']);
   root.leaderChanged();
-  expect(election()).toEqual(['info became pre-candidate', 'info asked for a vote', 'warn cannot campaign']);
+  expect(election()).toEqual(['info became pre-candidate', 'info sent a vote request', 'warn cannot campaign']);
 });

@@ -117,7 +117,7 @@ describe('rows', { timeout: 60_000 }, () => {
       [version(5, { version: 1, createRevision: 5, modRevision: 6 })],
       'of revision 6 under another',
     ],
-    ['a key of no revision', [{ key: 'x', value: Buffer.alloc(9) }], 'not the key of a revision'],
+    ['a key of no revision', [{ key: 'x', value: Buffer.alloc(9) }], 'invalid revision key'],
     ['a value too short for a checksum', [{ key: version(5, {}).key, value: Buffer.alloc(3) }], 'checksum mismatch'],
     [
       'a lease that is gone',

@@ -101,7 +101,7 @@ describe('the files of a member', { timeout: 60_000 }, () => {
   });
 
   test.each([
-    ['a store beyond the log', log, { db: { index: 10, term: 2 } }, 'ends before what was applied'],
+    ['a store beyond the log', log, { db: { index: 10, term: 2 } }, 'ends before the applied index'],
     ['a store before the log', log, { db: { index: 2, term: 2 } }, 'is at index 2, before the log begins, at 4'],
     ['a store of another term', log, { db: { index: 5, term: 1 } }, 'of term 2 in the log, of term 1 in the store'],
     ['a store of another term at the mark', log, { db: { index: 3, term: 1 } }, 'of term 2 in the log, of term 1'],

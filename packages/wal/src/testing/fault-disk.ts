@@ -28,7 +28,7 @@ export interface Operation {
 /** Thrown by every operation after a power failure. */
 export class PowerFailure extends Error {
   constructor() {
-    super('the power is gone');
+    super('simulated power failure');
     this.name = 'PowerFailure';
   }
 }
