@@ -13,9 +13,9 @@ export const apply: readonly Mutant[] = [
       id: 'index-in-second-commit',
       fault: 'The consistent index is committed apart from the data: after a crash entries count twice, or never.',
       like: 'etcd 13766',
-      from: `const isWhole = this.#applyAll(entries);
+      from: `const isComplete = this.#applyAll(entries);
       this.#index.stage();
-      return isWhole;
+      return isComplete;
     });`,
       to: `return this.#applyAll(entries);
     });
@@ -26,8 +26,8 @@ export const apply: readonly Mutant[] = [
       id: 'index-before-data',
       fault: 'The index counts an entry whose changes are staged later, over several turns.',
       like: 'etcd 13854',
-      from: 'this.#open = { entry, request, answered, steps: outcome.steps };',
-      to: 'this.#open = { entry, request, answered, steps: outcome.steps }; this.#index.moveTo(entry); this.#index.stage();',
+      from: 'this.#open = { entry, request, hasCaller, steps: outcome.steps };',
+      to: 'this.#open = { entry, request, hasCaller, steps: outcome.steps }; this.#index.moveTo(entry); this.#index.stage();',
       test: 'packages/apply/src/slices.test.ts',
     },
     {
@@ -35,9 +35,9 @@ export const apply: readonly Mutant[] = [
       fault: 'An entry that is refused does not move the consistent index.',
       like: 'etcd 11651',
       from: `this.#finishEntry(entry);
-    // Members may be too old`,
+    // A member`,
       to: `if (!(outcome instanceof KvError)) this.#finishEntry(entry);
-    // Members may be too old`,
+    // A member`,
     },
     {
       id: 'decision-of-a-deposed-leader',

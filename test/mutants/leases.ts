@@ -9,8 +9,8 @@ export const leases: readonly Mutant[] = [
     {
       id: 'no-time-after-election',
       fault: 'A new leader ends leases that could not be renewed while there was none.',
-      from: 'return Math.max(endsMs, atMs) + extendMs;',
-      to: 'return endsMs;',
+      from: 'return Math.max(expiryMs, atMs) + extendMs;',
+      to: 'return expiryMs;',
     },
     {
       id: 'each-leader-begins-anew',
@@ -21,8 +21,8 @@ export const leases: readonly Mutant[] = [
     {
       id: 'former-countdown-counts',
       fault: 'A member that leads again goes by the ends it knew in its former term, and never proposes them.',
-      from: 'return this.isRunning && lease.tenure === this.#tenure;',
-      to: 'return this.isRunning && lease.tenure > 0;',
+      from: 'return this.isRunning && lease.epoch === this.#epoch;',
+      to: 'return this.isRunning && lease.epoch > 0;',
     },
     {
       id: 'end-proposed-once',
@@ -33,8 +33,8 @@ export const leases: readonly Mutant[] = [
     {
       id: 'shorter-rest-of-a-checkpoint-ignored',
       fault: 'A new leader ignores a checkpoint that it applies after its election.',
-      from: 'else if (!isOwn) this.#endAt(',
-      to: 'else if (isOwn && lease.ttl < 0) this.#endAt(',
+      from: 'else if (!isOwn) this.#expireAt(',
+      to: 'else if (isOwn && lease.ttl < 0) this.#expireAt(',
     },
   ]),
   ...faultsIn('packages/lease/src/lessor.ts', lessorTest, [

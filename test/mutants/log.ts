@@ -4,7 +4,7 @@
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const ownTest = 'packages/wal/src/wal.test.ts';
-const damage = 'packages/wal/src/damage.test.ts';
+const damage = 'packages/wal/src/corruption.test.ts';
 const powerFailure = 'packages/wal/src/power-failure.test.ts';
 const groupCommit = 'packages/server/src/consensus/group-commit.test.ts';
 
@@ -110,8 +110,8 @@ export const log: readonly Mutant[] = [
     {
       id: 'record-of-another-place',
       fault: 'A write that the disk put in a wrong place is read as if it belonged there.',
-      from: 'if (header.lsn !== lsn) return',
-      to: 'if (header.lsn < 0) return',
+      from: 'if (header.lsn !== lsn)',
+      to: 'if (header.lsn < 0)',
     },
   ]),
   ...faultsIn('packages/wal/src/crc.ts', 'packages/wal/src/crc.test.ts', [
@@ -140,8 +140,8 @@ export const log: readonly Mutant[] = [
     {
       id: 'overwritten-entries-return',
       fault: 'After a restart the log has entries again that a later leader had replaced.',
-      from: 'if (index < next) this.#places.length = index - this.#base - 1;',
-      to: 'if (index < next) { this.#places[index - this.#base - 1] = number * placesPerSegment + offset; return; }',
+      from: 'if (index < next) this.#locations.length = index - this.#base - 1;',
+      to: 'if (index < next) { this.#locations[index - this.#base - 1] = number * locationsPerSegment + offset; return; }',
     },
   ]),
   ...faultsIn('packages/wal/src/stage.ts', ownTest, [

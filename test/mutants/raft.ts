@@ -103,8 +103,8 @@ export const raft: readonly Mutant[] = [
     {
       id: 'learner-refuses-vote',
       fault: 'A new voter that has not heard of its promotion refuses the vote that is needed for it.',
-      from: 'if (!free || !raft.log.isUpToDate(',
-      to: 'if (!free || raft.learner || !raft.log.isUpToDate(',
+      from: 'if (!canVote || !raft.log.isUpToDate(',
+      to: 'if (!canVote || raft.learner || !raft.log.isUpToDate(',
       test: scenarios,
     },
     {
@@ -126,9 +126,9 @@ export const raft: readonly Mutant[] = [
     {
       id: 'term-not-checked',
       fault: 'A deposed leader goes on to append, and replaces entries of its successor.',
-      from: `this.#answerLowerTerm(message);
+      from: `this.#handleLowerTerm(message);
       return false;`,
-      to: `this.#answerLowerTerm(message);
+      to: `this.#handleLowerTerm(message);
       return true;`,
     },
     {
@@ -169,7 +169,7 @@ export const raft: readonly Mutant[] = [
     {
       id: 'fresh-leader-deposed',
       fault: 'Members help to depose a leader that they heard from just now.',
-      from: 'if (this.#leaderIsFresh() && ',
+      from: 'if (this.#hasRecentLeader() && ',
       to: 'if (this.term < 0 && ',
       test: scenarios,
     },

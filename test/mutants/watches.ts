@@ -37,13 +37,13 @@ export const watches: readonly Mutant[] = [
     {
       id: 'watch-of-the-future-goes-back',
       fault: 'A watch for a later revision is given earlier ones after a snapshot has taken the place of the store.',
-      from: 'watcher.next = Math.max(watcher.next, given + 1);',
-      to: 'watcher.next = given + 1;',
+      from: 'watcher.next = Math.max(watcher.next, delivered + 1);',
+      to: 'watcher.next = delivered + 1;',
     },
     {
       id: 'events-in-a-snapshot-missing',
       fault: 'What a member learned by a snapshot is missing in its watches.',
-      from: 'if (this.#revision > given) this.#fallBehind(given);',
+      from: 'if (this.#revision > delivered) this.#markUnsynced(delivered);',
       to: '',
     },
     {
@@ -74,7 +74,7 @@ export const watches: readonly Mutant[] = [
       id: 'progress-ahead-of-events',
       fault: 'Progress is reported up to a revision whose events are still to come.',
       like: 'etcd 15220',
-      from: 'if (this.behindCount > 0 || this.revision < this.#currentFrom) return false;',
+      from: 'if (this.unsyncedCount > 0 || this.revision < this.#currentFrom) return false;',
       to: 'if (this.revision < this.#currentFrom) return false;',
     },
     {

@@ -5,21 +5,21 @@
  * precedence. Ranges and read-only transactions served outside the log bypass this guard.
  */
 import { AlarmType, type InternalRaftRequest, KvError } from '@quorate/proto';
-import type { AlarmBook, Applier, Outcome, Unfinished } from './applier.ts';
+import type { AlarmTable, Applier, Outcome, Unfinished } from './applier.ts';
 import { costOf, kindOf } from './request-kinds.ts';
 
 export class AlarmGuard implements Applier {
   readonly #inner: Applier;
-  readonly #alarms: AlarmBook;
+  readonly #alarms: AlarmTable;
 
-  constructor(inner: Applier, alarms: AlarmBook) {
+  constructor(inner: Applier, alarms: AlarmTable) {
     this.#inner = inner;
     this.#alarms = alarms;
   }
 
-  apply(request: InternalRaftRequest, answered: boolean): Outcome | Unfinished {
+  apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished {
     if (this.#alarms.any(AlarmType.CORRUPT) && kindOf(request)?.touchesData === true) throw new KvError('corrupt');
     if (this.#alarms.any(AlarmType.NOSPACE) && costOf(request) > 0) throw new KvError('noSpace');
-    return this.#inner.apply(request, answered);
+    return this.#inner.apply(request, hasCaller);
   }
 }

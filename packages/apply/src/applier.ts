@@ -38,7 +38,7 @@ export interface Applier {
    * means that the state can no longer be trusted. When `hasCaller` is false, reads that only serve
    * the response may be skipped and omitted from the outcome.
    */
-  apply(request: InternalRaftRequest, answered: boolean): Outcome | Unfinished;
+  apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished;
 }
 
 /** The replicated key-value store that appliers read and write. */
@@ -67,7 +67,7 @@ export interface LeaseTable extends LeaseLookup {
 }
 
 /** The replicated set of active alarms. */
-export interface AlarmBook {
+export interface AlarmTable {
   /** Returns whether any member raised an alarm of this AlarmType. */
   any(type: number): boolean;
   /** Alarms of one type, or all of them for NONE. */

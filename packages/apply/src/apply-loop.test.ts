@@ -191,7 +191,7 @@ describe('answers', () => {
       entry(4, request({ put: put('a') }, { id: 14 })),
     ]);
     expect([...machine.results.keys()]).toEqual([12, 13]);
-    const [done, refused] = [...machine.results.values()];
+    const [done, rejected] = [...machine.results.values()];
     expect(PutResponse.decode((done as { response: Buffer }).response).header).toEqual({
       clusterId: 1n,
       memberId: 2n,
@@ -199,7 +199,7 @@ describe('answers', () => {
       revision: 3,
     });
     expect(done).toMatchObject({ revision: 3, physical: undefined });
-    expect(refused).toEqual(new KvError('leaseNotFound'));
+    expect(rejected).toEqual(new KvError('leaseNotFound'));
   });
 
   test('an entry is fully staged before its caller gets the response', async () => {
@@ -368,14 +368,14 @@ describe('an unexpected error is fatal and commits nothing of the entry', () => 
 test.each([
   ['in its term', 5, undefined],
   ['but not in a later one', 6, new KvError('leaderChanged')],
-])('a request tied to a leader term is valid %s', async (_name, term, refusal) => {
+])('a request tied to a leader term is valid %s', async (_name, term, rejection) => {
   const machine = await Machine.open({ leases: [7n] });
   const data = request({ leaseRevoke: { id: 7n } }, { id: 77, proposer: 1n, leaderTerm: 5 });
   machine.loop.apply([entry(1, data, ENTRY_NORMAL, term)]);
-  if (refusal === undefined) expect(machine.results.get(77)).not.toBeInstanceOf(KvError);
-  else expect(machine.results.get(77)).toEqual(refusal);
+  if (rejection === undefined) expect(machine.results.get(77)).not.toBeInstanceOf(KvError);
+  else expect(machine.results.get(77)).toEqual(rejection);
   const put7 = machine.propose({ put: put('a', '', { lease: 7n }) });
-  expect(put7 instanceof KvError).toBe(refusal === undefined);
+  expect(put7 instanceof KvError).toBe(rejection === undefined);
 });
 
 test('crash points are hit in order between the steps', async () => {

@@ -45,14 +45,14 @@ import {
   KvError,
   UnknownFieldError,
 } from '@quorate/proto';
-import { type ApplyResult, encodeOutcome } from './answer.ts';
-import type { AlarmBook, LeaseTable, Outcome, ReplicatedStore, Unfinished } from './applier.ts';
+import type { AlarmTable, LeaseTable, Outcome, ReplicatedStore, Unfinished } from './applier.ts';
 import { buildApplyChain } from './apply-chain.ts';
 import type { AuthListener } from './auth-applier.ts';
 import { ConsistentIndex } from './consistent-index.ts';
 import { changeOriginOf, membershipChangeOf } from './membership-change.ts';
 import type { MembershipStore } from './membership-store.ts';
 import type { MeteredApplier } from './metered-applier.ts';
+import { type ApplyResult, encodeOutcome } from './response.ts';
 
 /** Callbacks from the apply loop to the rest of the server. */
 export interface ApplyHooks {
@@ -75,7 +75,7 @@ export interface ApplyLoopOptions {
   /** The backend shared by all parts of the state. */
   readonly backend: Backend;
   readonly store: ReplicatedStore;
-  readonly alarms: AlarmBook;
+  readonly alarms: AlarmTable;
   readonly members: MembershipStore;
   readonly leases: LeaseTable;
   readonly auth: AuthStore;
@@ -104,7 +104,7 @@ interface OpenEntry {
   readonly entry: Entry;
   readonly request: InternalRaftRequest;
   /** Whether the request was proposed by the local member. */
-  readonly answered: boolean;
+  readonly hasCaller: boolean;
   readonly steps: Unfinished['steps'];
 }
 
@@ -169,18 +169,18 @@ export class ApplyLoop {
   apply(entries: readonly Entry[]): boolean {
     if (this.#open === undefined) this.#chain.begin();
     return this.#backend.atomically(() => {
-      const isWhole = this.#applyAll(entries);
+      const isComplete = this.#applyAll(entries);
       this.#index.stage();
-      return isWhole;
+      return isComplete;
     });
   }
 
   #applyAll(entries: readonly Entry[]): boolean {
-    if (this.#open !== undefined && !this.#goOn(this.#open)) return false;
+    if (this.#open !== undefined && !this.#resume(this.#open)) return false;
     for (const entry of entries) {
       if (entry.index <= this.#index.index) continue;
       this.#applyEntry(entry);
-      if (this.#open !== undefined && !this.#goOn(this.#open)) return false;
+      if (this.#open !== undefined && !this.#resume(this.#open)) return false;
     }
     return true;
   }
@@ -201,34 +201,34 @@ export class ApplyLoop {
     }
     const request = this.#decode(entry);
     const { header } = request;
-    const answered = header !== undefined && header.proposer === this.#memberId;
-    const outcome = this.#outcomeOf(entry, request, answered);
+    const hasCaller = header !== undefined && header.proposer === this.#memberId;
+    const outcome = this.#outcomeOf(entry, request, hasCaller);
     if (!(outcome instanceof KvError) && outcome.op === 'steps') {
-      this.#open = { entry, request, answered, steps: outcome.steps };
+      this.#open = { entry, request, hasCaller, steps: outcome.steps };
     } else {
-      this.#complete(entry, request, answered, outcome);
+      this.#complete(entry, request, hasCaller, outcome);
     }
   }
 
   /**
    * Runs steps of an entry until it completes or the time slice ends. Returns whether it completed.
    */
-  #goOn({ entry, request, answered, steps }: OpenEntry): boolean {
+  #resume({ entry, request, hasCaller, steps }: OpenEntry): boolean {
     const outcome = this.#takeSteps(entry, steps);
     if (outcome === undefined) return false;
     this.#open = undefined;
     this.#chain.finished(request, !(outcome instanceof KvError));
-    this.#complete(entry, request, answered, outcome);
+    this.#complete(entry, request, hasCaller, outcome);
     return true;
   }
 
-  #complete(entry: Entry, request: InternalRaftRequest, answered: boolean, outcome: Outcome | KvError): void {
+  #complete(entry: Entry, request: InternalRaftRequest, hasCaller: boolean, outcome: Outcome | KvError): void {
     this.#finishEntry(entry);
     // A member's version may now be below the one that the cluster requires.
     if (request.memberAttributesSet !== undefined || request.clusterVersionSet !== undefined) {
       this.#hooks.membersChanged();
     }
-    if (!answered) return;
+    if (!hasCaller) return;
     const result = outcome instanceof KvError ? outcome : encodeOutcome(outcome, this.#hooks.headerPrefix());
     this.#crash.hit('applyBeforeRespond');
     this.#hooks.resolve(request.header!.id, result, this.#chain.nowMs);
@@ -242,12 +242,12 @@ export class ApplyLoop {
     }
   }
 
-  #outcomeOf(entry: Entry, request: InternalRaftRequest, answered: boolean): Outcome | Unfinished | KvError {
+  #outcomeOf(entry: Entry, request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished | KvError {
     try {
       checkTerm(entry, request);
-      return this.#chain.apply(request, answered);
+      return this.#chain.apply(request, hasCaller);
     } catch (error) {
-      return refusalOf(entry, error);
+      return rejectionOf(entry, error);
     }
   }
 
@@ -261,7 +261,7 @@ export class ApplyLoop {
       } while (this.#clock.nowMs() - startedMs < this.#sliceMs);
       return undefined;
     } catch (error) {
-      return refusalOf(entry, error);
+      return rejectionOf(entry, error);
     }
   }
 
@@ -309,7 +309,7 @@ function checkTerm({ term }: Entry, { header }: InternalRaftRequest): void {
 }
 
 /** Returns a KvError as the entry's outcome, and throws any other error as a FatalError. */
-function refusalOf({ index, term }: Entry, error: unknown): KvError {
+function rejectionOf({ index, term }: Entry, error: unknown): KvError {
   if (error instanceof KvError) return error;
   if (error instanceof FatalError) throw error;
   throw new FatalError('entry could not be applied', { index, term }, { cause: error });

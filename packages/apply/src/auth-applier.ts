@@ -24,7 +24,7 @@ export interface AuthListener {
   narrowed(): void;
 }
 
-const nobodyListens: AuthListener = { loggedIn: () => {}, loggedOut: () => {}, narrowed: () => {} };
+const noopListener: AuthListener = { loggedIn: () => {}, loggedOut: () => {}, narrowed: () => {} };
 
 export interface AuthApplierOptions {
   readonly auth: AuthStore;
@@ -44,15 +44,15 @@ export class AuthApplier implements Applier {
     this.#inner = inner;
     this.#options = options;
     this.#auth = options.auth;
-    this.#listener = options.listener ?? nobodyListens;
+    this.#listener = options.listener ?? noopListener;
   }
 
-  apply(request: InternalRaftRequest, answered: boolean): Outcome | Unfinished {
-    const action = kindOf(request)?.mustStillBeAllowed;
+  apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished {
+    const action = kindOf(request)?.authorizeOnApply;
     if (action !== undefined) mustBeAllowed(decide(this.#auth, request.header ?? nobody, action, request));
     if (action === 'administer') return this.#change(authRequestIn(request), request);
     if (request.authenticate !== undefined) return this.#logIn(request.authenticate);
-    return this.#inner.apply(request, answered);
+    return this.#inner.apply(request, hasCaller);
   }
 
   #change(name: keyof AuthRequests, request: InternalRaftRequest): Outcome {
@@ -83,6 +83,6 @@ function authRequestIn(request: InternalRaftRequest): keyof AuthRequests {
   return authRequestNames.find((name) => request[name] !== undefined)!;
 }
 
-function mustBeAllowed(refusal: KvErrorCode | undefined): void {
-  if (refusal !== undefined) throw new KvError(refusal);
+function mustBeAllowed(rejection: KvErrorCode | undefined): void {
+  if (rejection !== undefined) throw new KvError(rejection);
 }

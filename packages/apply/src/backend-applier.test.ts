@@ -48,7 +48,7 @@ const examples: { readonly [K in Kind]: readonly [NonNullable<InternalRaftReques
 };
 
 test.each(Object.entries(examples))('applies %s unless an alarm forbids it', async (kind, example) => {
-  const [request, ...refusals] = example;
+  const [request, ...rejections] = example;
   const outcomeUnder = async (alarm: number): Promise<string> => {
     const machine = await Machine.open({ leases: knownLeases });
     const member = MemberRecord.create({ id: 1n, peerUrls: ['http://m'] });
@@ -60,8 +60,8 @@ test.each(Object.entries(examples))('applies %s unless an alarm forbids it', asy
   const { NONE, NOSPACE, CORRUPT } = AlarmType;
   expect(await Promise.all([NONE, NOSPACE, CORRUPT].map(outcomeUnder))).toEqual([
     'done',
-    refusals.includes('noSpace') ? 'noSpace' : 'done',
-    refusals.includes('corrupt') ? 'corrupt' : 'done',
+    rejections.includes('noSpace') ? 'noSpace' : 'done',
+    rejections.includes('corrupt') ? 'corrupt' : 'done',
   ]);
 });
 
@@ -106,9 +106,9 @@ describe('puts and deletes', () => {
   test('a delete returns the count, and the deleted pairs on request', () => {
     for (const key of ['a', 'b', 'c']) machine.do({ put: put(key, key) });
     const { response } = machine.do({ deleteRange: del('a', 'c', { prevKv: true }) });
-    const answer = DeleteRangeResponse.decode(response);
-    expect(answer).toMatchObject({ header: header(5), deleted: 2 });
-    expect(answer.prevKvs.map((kv) => kv.value.toString())).toEqual(['a', 'b']);
+    const decoded = DeleteRangeResponse.decode(response);
+    expect(decoded).toMatchObject({ header: header(5), deleted: 2 });
+    expect(decoded.prevKvs.map((kv) => kv.value.toString())).toEqual(['a', 'b']);
     const nothing = DeleteRangeResponse.decode(machine.do({ deleteRange: del('a', 'c', { prevKv: true }) }).response);
     expect(nothing).toEqual({ header: header(5), deleted: 0, prevKvs: [] });
   });

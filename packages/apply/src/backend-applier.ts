@@ -24,7 +24,7 @@ import {
   type RangeRequest,
 } from '@quorate/proto';
 import {
-  type AlarmBook,
+  type AlarmTable,
   type Applier,
   type LeaseTable,
   messageOutcome,
@@ -52,7 +52,7 @@ const sortedPerKey = 10;
 /** The components of the replicated state. */
 export interface ReplicatedState {
   readonly store: ReplicatedStore;
-  readonly alarms: AlarmBook;
+  readonly alarms: AlarmTable;
   readonly members: MembershipStore;
   readonly leases: LeaseTable;
 }
@@ -67,7 +67,7 @@ type Defined<T> = { [Name in keyof T]: NonNullable<T[Name]> };
 export class BackendApplier implements Applier {
   readonly #state: ReplicatedState;
   readonly #store: ReplicatedStore;
-  readonly #alarms: AlarmBook;
+  readonly #alarms: AlarmTable;
   readonly #members: MembershipStore;
   readonly #leases: LeaseTable;
   readonly #keysMax: number;
@@ -98,29 +98,29 @@ export class BackendApplier implements Applier {
     this.#others = Object.entries(others) as never;
   }
 
-  apply(request: InternalRaftRequest, answered: boolean): Outcome | Unfinished {
-    if (request.put !== undefined) return this.#put(request.put, answered);
-    if (request.txn !== undefined) return begin(applyTxn(this.#state, request.txn, answered, this.#keysMax));
-    if (request.deleteRange !== undefined) return begin(this.#deleteRange(request.deleteRange, answered));
-    for (const [kind, carryOut] of this.#others) {
+  apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished {
+    if (request.put !== undefined) return this.#put(request.put, hasCaller);
+    if (request.txn !== undefined) return begin(applyTxn(this.#state, request.txn, hasCaller, this.#keysMax));
+    if (request.deleteRange !== undefined) return begin(this.#deleteRange(request.deleteRange, hasCaller));
+    for (const [kind, handler] of this.#others) {
       const asked = request[kind];
-      if (asked !== undefined) return carryOut(asked as never);
+      if (asked !== undefined) return handler(asked as never);
     }
     throw new UnsupportedError('a log entry with an unknown request type');
   }
 
   /** Applies a put, checking the lease before the key as etcd does. */
-  #put(request: PutRequest, answered: boolean): Outcome {
+  #put(request: PutRequest, hasCaller: boolean): Outcome {
     mustHaveKey(request.key);
     if (request.lease !== noLease) checkLease(request, this.#leases);
     if (needsPrevious(request)) checkPrevious(request, this.#store.read());
-    return inWriteTxn(this.#store, executePut, request, answered);
+    return inWriteTxn(this.#store, executePut, request, hasCaller);
   }
 
-  *#deleteRange(request: DeleteRangeRequest, answered: boolean): Steps<Outcome> {
+  *#deleteRange(request: DeleteRangeRequest, hasCaller: boolean): Steps<Outcome> {
     mustHaveKey(request.key);
     const keysMax = this.#keysMax;
-    return yield* inLongWriteTxn(this.#store, (txn) => executeDeleteRange(txn, request, answered, keysMax), keysMax);
+    return yield* inLongWriteTxn(this.#store, (txn) => executeDeleteRange(txn, request, hasCaller, keysMax), keysMax);
   }
 
   #range(request: RangeRequest): Outcome {

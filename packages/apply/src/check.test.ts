@@ -120,7 +120,11 @@ describe('transactions', () => {
     ['two nested puts of one key', [op.txn([op.put('a')]), op.txn([op.put('a')])], 'duplicateKey'],
     ['a nested put and a put of one key', [op.txn([op.put('a')]), op.put('a')], 'duplicateKey'],
     ['one key put in both branches', [op.txn([op.put('a')], [op.put('a')])], 'ok'],
-    ['one key put in both nested branches and in the parent', [op.txn([op.put('a')], [op.put('a')]), op.put('a')], 'duplicateKey'],
+    [
+      'one key put in both nested branches and in the parent',
+      [op.txn([op.put('a')], [op.put('a')]), op.put('a')],
+      'duplicateKey',
+    ],
     ['one key put in a nested branch and in the parent', [op.put('a'), op.txn([], [op.put('a')])], 'duplicateKey'],
     ['a nested put, then a nested delete', [op.txn([op.put('a')]), op.txn([op.del('a')])], 'ok'],
     ['a nested delete, then a nested put', [op.txn([op.del('a')]), op.txn([op.put('a')])], 'duplicateKey'],

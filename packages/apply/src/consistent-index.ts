@@ -42,8 +42,8 @@ export function readConsistentIndex(store: Pick<Backend, 'range'>): StoredIndex 
   }
   if (row === undefined) return { index: 0, term: 0, confState };
   const { value } = row;
-  const index = isWhole(value) ? readUint64(value, 0) : Number.NaN;
-  const term = isWhole(value) ? readUint64(value, 8) : Number.NaN;
+  const index = isComplete(value) ? readUint64(value, 0) : Number.NaN;
+  const term = isComplete(value) ? readUint64(value, 8) : Number.NaN;
   if (!Number.isSafeInteger(index) || !Number.isSafeInteger(term)) {
     throw new CorruptionError('backend', 'invalid consistent index', { value: value.toString('hex') });
   }
@@ -126,7 +126,7 @@ function rowOf(store: Pick<Backend, 'range'>, key: Key): Row | undefined {
 }
 
 /** Returns whether the value and its inverted copy are both present and agree. */
-function isWhole(value: Buffer): boolean {
+function isComplete(value: Buffer): boolean {
   if (value.length !== 2 * indexBytes) return false;
   for (let i = 0; i < indexBytes; i++) {
     if ((value[i]! ^ value[indexBytes + i]!) !== 0xff) return false;

@@ -5,10 +5,10 @@
  */
 import { ownVersion } from '@quorate/base';
 import type { InternalRaftRequest } from '@quorate/proto';
-import { kindOf, type Novelty, novelties } from './request-kinds.ts';
+import { type FeatureInfo, kindOf, requestFeatures } from './request-kinds.ts';
 
 /** A log feature added after 0.1.0, with a way to detect its use. */
-export interface Feature extends Novelty {
+export interface Feature extends FeatureInfo {
   /** Returns whether `request` uses a kind, field or value introduced by this feature. */
   readonly isIn: (request: InternalRaftRequest) => boolean;
 }
@@ -29,7 +29,10 @@ export const newFields: Readonly<Record<string, Feature>> = {};
 export const release: Release = {
   version: ownVersion,
   features: [
-    ...novelties.map((one) => ({ ...one, isIn: (request: InternalRaftRequest) => kindOf(request)?.cameWith === one })),
+    ...requestFeatures.map((one) => ({
+      ...one,
+      isIn: (request: InternalRaftRequest) => kindOf(request)?.cameWith === one,
+    })),
     ...Object.values(newFields),
   ],
 };

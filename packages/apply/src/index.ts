@@ -1,5 +1,4 @@
-export type { Applied, ApplyResult } from './answer.ts';
-export type { AlarmBook, LeaseLookup, LeaseTable, ReplicatedStore } from './applier.ts';
+export type { AlarmTable, LeaseLookup, LeaseTable, ReplicatedStore } from './applier.ts';
 export { type ApplyHooks, ApplyLoop, type ApplyLoopOptions } from './apply-loop.ts';
 export type { AuthListener } from './auth-applier.ts';
 export {
@@ -23,4 +22,5 @@ export {
 } from './membership-store.ts';
 export { RangeScan, rangeResponse, type ScanStep } from './range.ts';
 export { costOf, kindOf } from './request-kinds.ts';
+export type { Applied, ApplyResult } from './response.ts';
 export { readonlyTxnResponse } from './txn.ts';

@@ -158,7 +158,9 @@ describe('the minimum kvd version', () => {
   test('detects a store on which kvd 0.1.0 skipped newer entries', () => {
     backend.put(buckets.cluster, 'clusterVersion', Buffer.from('3.6.0+kvd.0.2.0'));
     expect(kvd2).toThrow(CorruptionError);
-    expect(kvd2).toThrow('kvd 0.1.0 ran on this store and skipped entries that it does not support (decided=0.2.0, kept=0.1.0)');
+    expect(kvd2).toThrow(
+      'kvd 0.1.0 ran on this store and skipped entries that it does not support (decided=0.2.0, kept=0.1.0)',
+    );
   });
 });
 

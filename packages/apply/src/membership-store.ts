@@ -69,7 +69,7 @@ export class MembershipStore {
         facts,
       );
     }
-    this.#mustDoFor(this.#neededVersion);
+    this.#requireVersion(this.#neededVersion);
     // A store received as a snapshot or restored from a backup may not have this marker yet.
     if (decided !== firstVersion) refuseOldMembers(backend, decided);
     this.#downgrade = downgradeOf(backend.get(buckets.cluster, downgradeKey));
@@ -223,7 +223,7 @@ export class MembershipStore {
   setClusterVersion(decided: string): void {
     const [version, needed = firstVersion] = splitVersion(decided);
     if (!isAtLeast(this.#neededVersion, needed)) {
-      this.#mustDoFor(needed);
+      this.#requireVersion(needed);
       this.#neededVersion = needed;
       this.#backend.put(buckets.cluster, neededVersionKey, Buffer.from(needed));
       refuseOldMembers(this.#backend, needed);
@@ -240,7 +240,7 @@ export class MembershipStore {
     this.#backend.put(buckets.cluster, downgradeKey, Buffer.from(json));
   }
 
-  #mustDoFor(needed: string): void {
+  #requireVersion(needed: string): void {
     if (isAtLeast(this.#ownVersion, needed)) return;
     throw new UnsupportedError(`the cluster needs kvd ${needed}`, { version: this.#ownVersion });
   }

@@ -37,9 +37,9 @@ export class MeteredApplier implements Applier {
     this.#sinceMs = this.#clock.nowMs();
   }
 
-  apply(request: InternalRaftRequest, answered: boolean): Outcome | Unfinished {
+  apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished {
     try {
-      const outcome = this.#next.apply(request, answered);
+      const outcome = this.#next.apply(request, hasCaller);
       if (outcome.op !== 'steps') this.#observe(request, true);
       return outcome;
     } catch (error) {

@@ -106,7 +106,7 @@ export class RangeScan {
   #headerRevision = 0;
   #count = 0;
   #isCounted = false;
-  #hasRoom = false;
+  #isReserved = false;
   #counting: Steps<number> | undefined;
   #phase: 'start' | 'rows' | 'count' | 'sort' | 'done' = 'start';
 
@@ -135,10 +135,10 @@ export class RangeScan {
    */
   step(limits: ScanStep = {}): boolean {
     if (this.#phase === 'start') this.#begin(limits.keysMax);
-    if (this.#phase === 'count') this.#countOn();
+    if (this.#phase === 'count') this.#countStep();
     // Start reading in the step that finishes the count, since counting is comparatively cheap.
     if (this.#phase === 'rows') this.#read(limits);
-    else if (this.#phase === 'sort') this.#sortOn(limits.keysMax);
+    else if (this.#phase === 'sort') this.#sortStep(limits.keysMax);
     return this.#phase === 'done';
   }
 
@@ -214,7 +214,7 @@ export class RangeScan {
     this.#phase = 'count';
   }
 
-  #countOn(): void {
+  #countStep(): void {
     const { done, value } = this.#counting!.next();
     this.#headerRevision = this.#view.revision;
     if (done !== true) return;
@@ -238,14 +238,14 @@ export class RangeScan {
       this.#count = result.count;
       this.#isCounted = true;
     }
-    if (!this.#hasRoom) this.#makeRoom();
+    if (!this.#isReserved) this.#reserve();
     this.#keep(result.rows);
-    this.#moveOn(result);
+    this.#advance(result);
   }
 
   /** Reserves sorter capacity once, for the maximum possible number of rows. */
-  #makeRoom(): void {
-    this.#hasRoom = true;
+  #reserve(): void {
+    this.#isReserved = true;
     if (this.#request.countOnly) return;
     this.#sorter?.reserve(this.#limit === 0 ? this.#count : Math.min(this.#count, this.#limit));
   }
@@ -259,7 +259,7 @@ export class RangeScan {
     }
   }
 
-  #moveOn({ rows, next }: RangeResult): void {
+  #advance({ rows, next }: RangeResult): void {
     const isFull = this.#limit > 0 && rows.length >= this.#limit;
     // One extra match is enough to set `more`, so a filtered scan can stop there.
     const isFound = this.#sorter === undefined && this.#passed > this.#most;
@@ -275,10 +275,10 @@ export class RangeScan {
   #allRead(): void {
     this.#phase = this.#sorter === undefined ? 'done' : 'sort';
     // Sort short responses in the same step, since yielding would cost more.
-    if (this.#sorter !== undefined && this.#sorter.length <= shortSort) this.#sortOn(undefined);
+    if (this.#sorter !== undefined && this.#sorter.length <= shortSort) this.#sortStep(undefined);
   }
 
-  #sortOn(keysMax: number | undefined): void {
+  #sortStep(keysMax: number | undefined): void {
     if (this.#sorter!.step(keysMax)) this.#phase = 'done';
   }
 }

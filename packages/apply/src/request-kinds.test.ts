@@ -22,7 +22,7 @@ const logged: readonly Logged[] = Object.values<ServiceInfo>(services)
 test('requests authorized by key are rechecked at apply time', () => {
   const byKeys: readonly AnyMethod['mayCall'][] = ['readers', 'writers', 'readersAndWriters'];
   const askedOnce = logged.filter(
-    ({ kind, method }) => byKeys.includes(method.mayCall) && kind.mustStillBeAllowed !== 'propose',
+    ({ kind, method }) => byKeys.includes(method.mayCall) && kind.authorizeOnApply !== 'propose',
   );
   expect(askedOnce.map(({ field }) => field)).toEqual([]);
   expect(logged.map(({ field }) => field)).toContain('put');

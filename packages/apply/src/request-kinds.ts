@@ -7,7 +7,7 @@ import type { InternalRaftRequest } from '@quorate/proto';
 import { leaseGrantCost, putCost, txnCost } from '@quorate/quota';
 
 /** A feature added after 0.1.0: its display name and the first kvd version that supports it. */
-export interface Novelty {
+export interface FeatureInfo {
   readonly name: string;
   readonly since: string;
 }
@@ -28,35 +28,35 @@ export interface RequestKind {
    * The action to authorize again at apply time, because the user may have lost a permission since
    * the request arrived.
    */
-  readonly mustStillBeAllowed: 'propose' | 'administer' | undefined;
+  readonly authorizeOnApply: 'propose' | 'administer' | undefined;
   /** The feature that all members must support before this request can be proposed. */
-  readonly cameWith: Novelty | undefined;
+  readonly cameWith: FeatureInfo | undefined;
 }
 
-const usersAndRoles: Novelty = { name: 'users and roles', since: '0.3.0' };
+const usersAndRoles: FeatureInfo = { name: 'users and roles', since: '0.3.0' };
 
 type Cost = RequestKind['cost'];
 const free: Cost = () => 0;
 
 /** Declares a request that accesses keys or leases. */
 function data(op: string, cost: Cost, fields: Partial<RequestKind> = {}): RequestKind {
-  return { op, cost, touchesData: true, mustStillBeAllowed: 'propose', cameWith: undefined, ...fields };
+  return { op, cost, touchesData: true, authorizeOnApply: 'propose', cameWith: undefined, ...fields };
 }
 
 /** Declares a cluster management request, which members issue themselves. */
 function cluster(op: string): RequestKind {
-  return { op, touchesData: false, cost: free, mustStillBeAllowed: undefined, cameWith: undefined };
+  return { op, touchesData: false, cost: free, authorizeOnApply: undefined, cameWith: undefined };
 }
 
 /** Declares a request that changes users or roles. */
 function account(op: string): RequestKind {
-  return { ...cluster(op), mustStillBeAllowed: 'administer', cameWith: usersAndRoles };
+  return { ...cluster(op), authorizeOnApply: 'administer', cameWith: usersAndRoles };
 }
 
 /**
  * For requests that depend on no key permission. As in etcd, they are authorized only on arrival.
  */
-const checkedOnce = { mustStillBeAllowed: undefined };
+const checkedOnce = { authorizeOnApply: undefined };
 
 /** All request kinds. Lookup is linear, so the most frequent come first. */
 const kinds = {
@@ -89,7 +89,7 @@ const kinds = {
 const rows = Object.entries(kinds) as readonly (readonly [keyof typeof kinds, RequestKind])[];
 
 /** The features required by any request kind. */
-export const novelties: readonly Novelty[] = [...new Set(rows.flatMap(([, { cameWith }]) => cameWith ?? []))];
+export const requestFeatures: readonly FeatureInfo[] = [...new Set(rows.flatMap(([, { cameWith }]) => cameWith ?? []))];
 
 /** Returns the kind of a request, or undefined if it has no known field. */
 export function kindOf(request: InternalRaftRequest): RequestKind | undefined {

@@ -12,7 +12,7 @@ import {
 import { SlicedSort } from './sliced-sort.ts';
 
 const chunkBytes = 1024 * 1024;
-const firstRoom = 1_024;
+const initialCapacity = 1_024;
 
 export class RowSorter {
   readonly #target: number;
@@ -22,9 +22,9 @@ export class RowSorter {
   #free = 0;
   #length = 0;
   /** The chunk and the start and end offsets of each row. */
-  #chunkOf: Uint32Array = new Uint32Array(firstRoom);
-  #starts: Uint32Array = new Uint32Array(firstRoom);
-  #ends: Uint32Array = new Uint32Array(firstRoom);
+  #chunkOf: Uint32Array = new Uint32Array(initialCapacity);
+  #starts: Uint32Array = new Uint32Array(initialCapacity);
+  #ends: Uint32Array = new Uint32Array(initialCapacity);
   /** The sort key of each row: a number, or the bounds of the value in its chunk. */
   #numbers: Float64Array;
   #valueStarts: Uint32Array;
@@ -36,9 +36,9 @@ export class RowSorter {
     const byValue = target === RangeRequestSortTarget.VALUE;
     this.#target = target;
     this.#descending = descending;
-    this.#numbers = new Float64Array(byValue ? 0 : firstRoom);
-    this.#valueStarts = new Uint32Array(byValue ? firstRoom : 0);
-    this.#valueEnds = new Uint32Array(byValue ? firstRoom : 0);
+    this.#numbers = new Float64Array(byValue ? 0 : initialCapacity);
+    this.#valueStarts = new Uint32Array(byValue ? initialCapacity : 0);
+    this.#valueEnds = new Uint32Array(byValue ? initialCapacity : 0);
   }
 
   /**
@@ -118,26 +118,26 @@ export class RowSorter {
     this.#free = chunk.length;
   }
 
-  #resize(room: number): void {
+  #resize(capacity: number): void {
     const byValue = this.#target === RangeRequestSortTarget.VALUE;
-    this.#chunkOf = resized(this.#chunkOf, room);
-    this.#starts = resized(this.#starts, room);
-    this.#ends = resized(this.#ends, room);
+    this.#chunkOf = resized(this.#chunkOf, capacity);
+    this.#starts = resized(this.#starts, capacity);
+    this.#ends = resized(this.#ends, capacity);
     if (byValue) {
-      this.#valueStarts = resized(this.#valueStarts, room);
-      this.#valueEnds = resized(this.#valueEnds, room);
+      this.#valueStarts = resized(this.#valueStarts, capacity);
+      this.#valueEnds = resized(this.#valueEnds, capacity);
       return;
     }
-    const numbers = new Float64Array(room);
+    const numbers = new Float64Array(capacity);
     numbers.set(this.#numbers);
     this.#numbers = numbers;
   }
 }
 
 function resized(array: Uint32Array, length: number): Uint32Array {
-  const room = new Uint32Array(length);
-  room.set(array);
-  return room;
+  const capacity = new Uint32Array(length);
+  capacity.set(array);
+  return capacity;
 }
 
 function numberOf(row: Buffer, target: number): number {

@@ -13,7 +13,6 @@ import {
 } from '@quorate/proto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import type { ApplyResult } from './answer.ts';
 import {
   checkDeleteRangeRequest,
   checkPutRequest,
@@ -22,15 +21,16 @@ import {
   isReadonlyTxn,
 } from './check.ts';
 import { RangeScan, rangeParts, rangeResponse } from './range.ts';
+import type { ApplyResult } from './response.ts';
 import { type KvRequest, knownLeases, kvRequests, rangeRequests } from './testing/arbitraries.ts';
 import { Machine, testPrefix } from './testing/machine.ts';
-import { Reference, Refused } from './testing/reference.ts';
+import { Reference, Rejected } from './testing/reference.ts';
 import { readonlyTxnResponse } from './txn.ts';
 
-type Answer = { readonly refused: string } | { header: ResponseHeader | undefined };
+type Result = { readonly rejected: string } | { header: ResponseHeader | undefined };
 
 /** Runs a request through the server's path: validation, then the log or a read view. */
-function actual(machine: Machine, { kind, request }: KvRequest): Answer {
+function actual(machine: Machine, { kind, request }: KvRequest): Result {
   try {
     switch (kind) {
       case 'range':
@@ -50,20 +50,20 @@ function actual(machine: Machine, { kind, request }: KvRequest): Answer {
         return decoded(machine.propose({ compaction: request }), CompactionResponse.decode);
     }
   } catch (error) {
-    if (error instanceof KvError) return { refused: error.code };
+    if (error instanceof KvError) return { rejected: error.code };
     throw error;
   }
 }
 
-function decoded<T extends Answer>(result: ApplyResult, decode: (bytes: Buffer) => T): Answer {
-  if (result instanceof KvError) return { refused: result.code };
-  const answer = decode(result.response);
-  expect(result.revision).toBe('header' in answer ? answer.header?.revision : undefined);
-  return answer;
+function decoded<T extends Result>(result: ApplyResult, decode: (bytes: Buffer) => T): Result {
+  if (result instanceof KvError) return { rejected: result.code };
+  const response = decode(result.response);
+  expect(result.revision).toBe('header' in response ? response.header?.revision : undefined);
+  return response;
 }
 
 /** Runs a request on the reference model. Validation is tested separately. */
-function expected(reference: Reference, { kind, request }: KvRequest): Answer {
+function expected(reference: Reference, { kind, request }: KvRequest): Result {
   try {
     switch (kind) {
       case 'range':
@@ -79,16 +79,16 @@ function expected(reference: Reference, { kind, request }: KvRequest): Answer {
         return reference.compact(request.revision);
     }
   } catch (error) {
-    if (error instanceof KvError || error instanceof Refused) return { refused: error.code };
+    if (error instanceof KvError || error instanceof Rejected) return { rejected: error.code };
     throw error;
   }
 }
 
 /** The ids and term in the outer header are specific to the member. */
-function withoutMember(answer: Answer): Answer {
-  if (!('header' in answer) || answer.header === undefined) return answer;
-  expect(answer.header).toMatchObject({ clusterId: 1n, memberId: 2n, raftTerm: 3 });
-  return { ...answer, header: { ...answer.header, clusterId: 0n, memberId: 0n, raftTerm: 0 } };
+function withoutMember(response: Result): Result {
+  if (!('header' in response) || response.header === undefined) return response;
+  expect(response.header).toMatchObject({ clusterId: 1n, memberId: 2n, raftTerm: 3 });
+  return { ...response, header: { ...response.header, clusterId: 0n, memberId: 0n, raftTerm: 0 } };
 }
 
 test('matches the reference model for any history of requests', async () => {
@@ -138,11 +138,11 @@ test('an incremental range scan matches a one-step read despite concurrent write
   );
 }, 60_000);
 
-function outcomeOf<T>(run: () => T): T | { refused: string } {
+function outcomeOf<T>(run: () => T): T | { rejected: string } {
   try {
     return run();
   } catch (error) {
-    if (error instanceof KvError) return { refused: error.code };
+    if (error instanceof KvError) return { rejected: error.code };
     throw error;
   }
 }

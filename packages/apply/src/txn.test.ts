@@ -32,7 +32,7 @@ beforeEach(async () => {
 
 const run = (request: TxnRequest): TxnResponse => TxnResponse.decode(machine.do({ txn: request }).response);
 
-function refusal(request: TxnRequest): KvErrorCode | undefined {
+function rejection(request: TxnRequest): KvErrorCode | undefined {
   const before = machine.describe().replace(/^index.*/, '');
   const result = machine.propose({ txn: request });
   if (!(result instanceof KvError)) return undefined;
@@ -60,8 +60,16 @@ describe('conditions', () => {
     ['a missing key has version 0', compare('x', version, less, { version: 1 }), true],
     ['EQUAL on the value of a missing key is false', compare('x', value, equal, { value: bytes('') }), false],
     ['NOT_EQUAL on the value of a missing key is false', compare('x', value, notEqual, { value: bytes('1') }), false],
-    ['a range fails if any key does not match', compare('a', version, greater, { rangeEnd: bytes('z'), version: 1 }), false],
-    ['a range succeeds if every key matches', compare('a', version, greater, { rangeEnd: bytes('z'), version: 0 }), true],
+    [
+      'a range fails if any key does not match',
+      compare('a', version, greater, { rangeEnd: bytes('z'), version: 1 }),
+      false,
+    ],
+    [
+      'a range succeeds if every key matches',
+      compare('a', version, greater, { rangeEnd: bytes('z'), version: 0 }),
+      true,
+    ],
     ['an empty range is a missing key', compare('c', create, equal, { rangeEnd: bytes('d') }), true],
     ['an inverted range is a missing key', compare('c', create, equal, { rangeEnd: bytes('a') }), true],
     ['the value of an empty range', compare('c', value, notEqual, { rangeEnd: bytes('d') }), false],
@@ -179,14 +187,14 @@ describe('rejected transactions change nothing', () => {
     ['a delete without a key', txn(op.put('c'), op.del('')), 'emptyKey'],
     ['an unknown sort order', txn(op.put('c'), op.get('a', '', { sortOrder: 9 })), 'invalidSortOption'],
   ])('%s', (_name, request, code) => {
-    expect(refusal(request)).toBe(code);
+    expect(rejection(request)).toBe(code);
   });
 
   test('a negative revision counts as compacted, unlike in a plain range', () => {
-    expect(refusal(txn(op.get('a', '', { revision: -1 })))).toBeUndefined();
-    expect(refusal(txn(op.get('a', '', { revision: -2 })))).toBe('compacted');
+    expect(rejection(txn(op.get('a', '', { revision: -1 })))).toBeUndefined();
+    expect(rejection(txn(op.get('a', '', { revision: -2 })))).toBe('compacted');
     machine.do({ compaction: { revision: 0, physical: false } });
-    expect(refusal(txn(op.get('a', '', { revision: -1 })))).toBe('compacted');
+    expect(rejection(txn(op.get('a', '', { revision: -1 })))).toBe('compacted');
     const view = machine.store.read();
     expect(() =>
       finishSteps(readonlyTxnResponse(view, txn(op.get('a', '', { revision: -1 })), testPrefix, 500)),
@@ -195,8 +203,8 @@ describe('rejected transactions change nothing', () => {
 
   test('a range below the compact revision rejects the transaction, even if it also writes', () => {
     machine.do({ compaction: { revision: 3, physical: false } });
-    expect(refusal(txn(op.put('c'), op.get('a', '', { revision: 2 })))).toBe('compacted');
-    expect(refusal(txn(op.put('c'), op.get('a', '', { revision: 3 })))).toBeUndefined();
+    expect(rejection(txn(op.put('c'), op.get('a', '', { revision: 2 })))).toBe('compacted');
+    expect(rejection(txn(op.put('c'), op.get('a', '', { revision: 3 })))).toBeUndefined();
   });
 });
 
@@ -216,12 +224,12 @@ test('a transaction has the same effect whether or not a caller is waiting', asy
     fc.asyncProperty(requests, fc.integer({ min: 0, max: 4 }), async (history, compactTo) => {
       const outcomes: string[][] = [];
       const states: string[] = [];
-      for (const answered of [true, false]) {
+      for (const hasCaller of [true, false]) {
         const one = await Machine.open({ leases: knownLeases });
         for (const key of ['a', 'b', 'ab']) one.do({ put: put(key, key) });
         if (compactTo > 0) one.do({ compaction: { revision: compactTo, physical: false } });
         const applier = new BackendApplier({ ...one, leases: new TestLeases(knownLeases) });
-        outcomes.push(history.map((request) => outcomeOf(applier, request, answered)));
+        outcomes.push(history.map((request) => outcomeOf(applier, request, hasCaller)));
         states.push(one.backend.dump());
       }
       expect(outcomes[1]).toEqual(outcomes[0]);
@@ -231,9 +239,9 @@ test('a transaction has the same effect whether or not a caller is waiting', asy
   );
 });
 
-function outcomeOf(applier: BackendApplier, request: TxnRequest, answered: boolean): string {
+function outcomeOf(applier: BackendApplier, request: TxnRequest, hasCaller: boolean): string {
   try {
-    const begun = applier.apply(InternalRaftRequest.create({ txn: request }), answered);
+    const begun = applier.apply(InternalRaftRequest.create({ txn: request }), hasCaller);
     const outcome = begun.op === 'steps' ? finishSteps(begun.steps) : begun;
     return `${outcome.op} ${outcome.revision}`;
   } catch (error) {

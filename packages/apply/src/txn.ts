@@ -44,7 +44,7 @@ interface Branch {
 export function* applyTxn(
   { store, leases }: { readonly store: ReplicatedStore; readonly leases: LeaseLookup },
   request: TxnRequest,
-  answered: boolean,
+  hasCaller: boolean,
   keysMax: number,
 ): Steps<PartsOf<'txn'>> {
   const view = store.read();
@@ -52,10 +52,10 @@ export function* applyTxn(
   const checks = new Checks(view, leases);
   checks.check(branch);
   if (!checks.writes) {
-    const responses = answered ? yield* readBranch(view, branch, keysMax) : [];
+    const responses = hasCaller ? yield* readBranch(view, branch, keysMax) : [];
     return { op: 'txn', revision: view.revision, succeeded: branch.succeeded, responses };
   }
-  const responses = yield* inLongWriteTxn(store, (txn) => executeBranch(txn, branch, answered, keysMax), keysMax);
+  const responses = yield* inLongWriteTxn(store, (txn) => executeBranch(txn, branch, hasCaller, keysMax), keysMax);
   return { op: 'txn', revision: store.currentRevision, succeeded: branch.succeeded, responses };
 }
 
@@ -172,20 +172,20 @@ function* readBranch(view: ReadTxn, branch: Branch, keysMax: number): Steps<OpPa
   return responses;
 }
 
-function* executeBranch(txn: WriteTxn, branch: Branch, answered: boolean, keysMax: number): Steps<OpParts[]> {
+function* executeBranch(txn: WriteTxn, branch: Branch, hasCaller: boolean, keysMax: number): Steps<OpParts[]> {
   const responses: OpParts[] = [];
   let nestedSeen = 0;
   for (const op of branch.ops) {
     if (op.requestRange !== undefined) {
-      if (answered) responses.push(yield* executeRange(txn, op.requestRange, keysMax));
+      if (hasCaller) responses.push(yield* executeRange(txn, op.requestRange, keysMax));
     } else if (op.requestPut !== undefined) {
-      responses.push(executePut(txn, op.requestPut, answered));
+      responses.push(executePut(txn, op.requestPut, hasCaller));
     } else if (op.requestDeleteRange !== undefined) {
-      responses.push(yield* executeDeleteRange(txn, op.requestDeleteRange, answered, keysMax));
+      responses.push(yield* executeDeleteRange(txn, op.requestDeleteRange, hasCaller, keysMax));
       if (op.requestDeleteRange.rangeEnd.length > 0) yield;
     } else {
       const nested = branch.nested[nestedSeen++]!;
-      const inner = yield* executeBranch(txn, nested, answered, keysMax);
+      const inner = yield* executeBranch(txn, nested, hasCaller, keysMax);
       responses.push({ op: 'txn', revision: 0, succeeded: nested.succeeded, responses: inner });
     }
   }

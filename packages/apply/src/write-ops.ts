@@ -27,13 +27,13 @@ export type PartsOf<Op extends OpParts['op']> = Extract<OpParts, { readonly op: 
  */
 export function inWriteTxn<Request, Parts>(
   store: ReplicatedStore,
-  write: (txn: WriteTxn, request: Request, answered: boolean) => Parts,
+  write: (txn: WriteTxn, request: Request, hasCaller: boolean) => Parts,
   request: Request,
-  answered: boolean,
+  hasCaller: boolean,
 ): Parts {
   const txn = store.write();
   try {
-    const parts = write(txn, request, answered);
+    const parts = write(txn, request, hasCaller);
     txn.end();
     return parts;
   } catch (error) {
@@ -74,9 +74,9 @@ export function checkPrevious(request: PutRequest, view: ReadTxn): void {
 }
 
 /** Executes a put. The previous version is omitted from the result unless `hasCaller` is true. */
-export function executePut(txn: WriteTxn, request: PutRequest, answered: boolean): PartsOf<'put'> {
+export function executePut(txn: WriteTxn, request: PutRequest, hasCaller: boolean): PartsOf<'put'> {
   const key = keyOf(request.key);
-  const wantsPrevious = answered && request.prevKv;
+  const wantsPrevious = hasCaller && request.prevKv;
   if (!wantsPrevious && !needsPrevious(request)) {
     return { op: 'put', revision: txn.put(key, request.value, request.lease), prevKv: undefined };
   }
@@ -97,12 +97,12 @@ export function executePut(txn: WriteTxn, request: PutRequest, answered: boolean
 export function* executeDeleteRange(
   txn: WriteTxn,
   request: DeleteRangeRequest,
-  answered: boolean,
+  hasCaller: boolean,
   keysMax: number,
 ): Steps<PartsOf<'deleteRange'>> {
   const key = keyOf(request.key);
   const end = rangeEndOf(request.rangeEnd);
-  const wantsPrevious = answered && request.prevKv;
+  const wantsPrevious = hasCaller && request.prevKv;
   if (end === undefined) {
     const prevKvs = wantsPrevious ? txn.range(key, end).rows : [];
     const deleted = txn.deleteRange(key, end);

@@ -108,11 +108,11 @@ export class AuthStore implements AuthTables, AuthView {
       this.#enabled = enabled;
       this.#backend.put(buckets.auth, enabledKey, Buffer.from([enabled ? 1 : 0]));
     }
-    if (users !== undefined || roles !== undefined || enabled === false) this.#moveRevision();
+    if (users !== undefined || roles !== undefined || enabled === false) this.#bumpRevision();
     return change;
   }
 
-  #moveRevision(): void {
+  #bumpRevision(): void {
     this.#rights.clear();
     this.#revision++;
     this.#gauge.set(this.#revision);
@@ -151,6 +151,10 @@ function decodeRow<Row>(bucket: Bucket, codec: Codec<Row>, key: Key, value: Buff
     return codec.decode(value);
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
-    throw new CorruptionError('backend', 'invalid user or role record', { bucket: bucket.name, key, reason: error.message });
+    throw new CorruptionError('backend', 'invalid user or role record', {
+      bucket: bucket.name,
+      key,
+      reason: error.message,
+    });
   }
 }

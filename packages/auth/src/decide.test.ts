@@ -80,7 +80,12 @@ const cases: readonly { readonly [A in Action]: [string, A, Subjects[A], string]
   ['a transaction with a range', 'txn', txnOf({ requestRange: RangeRequest.create({ key }) }), 'ed.d.d.'],
   ['a transaction with a put', 'txn', txnOf({ requestPut: put() }), 'edd..d.'],
   ['a put with prevKv in a transaction', 'txn', txnOf({ requestPut: put({ prevKv: true }) }), 'eddd.d.'],
-  ['a put in a transaction with a lease that holds an inaccessible key', 'txn', txnOf({ requestPut: put({ lease: 3n }) }), 'eddddd.'],
+  [
+    'a put in a transaction with a lease that holds an inaccessible key',
+    'txn',
+    txnOf({ requestPut: put({ lease: 3n }) }),
+    'eddddd.',
+  ],
   ['a delete in a transaction', 'txn', txnOf({ requestDeleteRange: DeleteRangeRequest.create({ key }) }), 'edd..d.'],
   ['a nested transaction', 'txn', txnOf({ requestTxn: txnOf({ requestTxn: compares }) }), 'ed.d.d.'],
   ['revoking a lease without keys', 'changeLease', 1n, 'e......'],

@@ -136,7 +136,7 @@ class Decision {
       case 'unguarded':
         return undefined;
       case 'anything':
-        return this.somebody();
+        return this.authenticated();
       case 'administer':
         return this.root();
       default:
@@ -158,17 +158,17 @@ class Decision {
    * Applies the access rule that proto/methods.json declares for a method without special rules.
    */
   private declared({ mayCall }: AnyMethod, { key, rangeEnd = emptyBytes }: Partial<KeyRange>): KvErrorCode | undefined {
-    if (mayCall === 'users') return this.somebody();
+    if (mayCall === 'users') return this.authenticated();
     const rights = keyRights[mayCall];
     if (key === undefined || rights === undefined) return this.root();
     for (const right of rights) {
-      const refusal = this.range(right, { key, rangeEnd });
-      if (refusal !== undefined) return refusal;
+      const denial = this.range(right, { key, rangeEnd });
+      if (denial !== undefined) return denial;
     }
     return undefined;
   }
 
-  private somebody(): KvErrorCode | undefined {
+  private authenticated(): KvErrorCode | undefined {
     return this.caller.username === '' ? 'userEmpty' : undefined;
   }
 
@@ -179,19 +179,19 @@ class Decision {
   }
 
   private range(right: Right, { key, rangeEnd }: KeyRange): KvErrorCode | undefined {
-    if (this.mayAll(right)) return undefined;
+    if (this.hasFullAccess(right)) return undefined;
     return this.keys(right, key.toString('latin1'), rangeEnd.toString('latin1'));
   }
 
   private key(right: Right, key: Buffer): KvErrorCode | undefined {
-    return this.mayAll(right) ? undefined : this.keys(right, key.toString('latin1'), '');
+    return this.hasFullAccess(right) ? undefined : this.keys(right, key.toString('latin1'), '');
   }
 
   /**
    * Returns whether the caller has access to all keys. This fast path avoids converting keys to
    * strings, which costs more than the rest of the check.
    */
-  private mayAll(right: Right): boolean {
+  private hasFullAccess(right: Right): boolean {
     const { auth, caller, rights } = this;
     if (rights === undefined || caller.authRevision < auth.revision) return false;
     return rights.isRoot || rights[right].isEverything;
@@ -226,41 +226,41 @@ class Decision {
     if (this.rights?.isRoot === true) return undefined;
     if (this.caller.username === '') return 'userEmpty';
     for (const key of this.auth.keysOf(lease)) {
-      const refusal = this.keys(right, key, '');
-      if (refusal !== undefined) return refusal;
+      const denial = this.keys(right, key, '');
+      if (denial !== undefined) return denial;
     }
     return undefined;
   }
 
   private leases(leases: readonly LeaseId[]): KvErrorCode | undefined {
     for (const lease of leases) {
-      const refusal = this.lease('read', lease);
-      if (refusal !== undefined) return refusal;
+      const denial = this.lease('read', lease);
+      if (denial !== undefined) return denial;
     }
-    return this.somebody();
+    return this.authenticated();
   }
 
   private names(keys: readonly Buffer[]): KvErrorCode | undefined {
     for (const key of keys) {
-      const refusal = this.key('read', key);
-      if (refusal !== undefined) return refusal;
+      const denial = this.key('read', key);
+      if (denial !== undefined) return denial;
     }
-    return this.somebody();
+    return this.authenticated();
   }
 
   /** Checks both branches regardless of which is taken, so that a denial does not leak values. */
   private txn({ compare, success, failure }: TxnRequest): KvErrorCode | undefined {
     for (const range of compare) {
-      const refusal = this.range('read', range);
-      if (refusal !== undefined) return refusal;
+      const denial = this.range('read', range);
+      if (denial !== undefined) return denial;
     }
     return this.ops(success) ?? this.ops(failure);
   }
 
   private ops(ops: readonly RequestOp[]): KvErrorCode | undefined {
     for (const op of ops) {
-      const refusal = this.op(op);
-      if (refusal !== undefined) return refusal;
+      const denial = this.op(op);
+      if (denial !== undefined) return denial;
     }
     return undefined;
   }

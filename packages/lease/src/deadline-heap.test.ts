@@ -16,7 +16,7 @@ test('yields all remaining items in deadline order', () => {
     fc.property(operations, (steps) => {
       const queue = new DeadlineHeap<Item>();
       const other = new DeadlineHeap<Item>();
-      const items = Array.from({ length: 31 }, (_, name): Item => ({ name, dueMs: 0, queue: undefined, place: 0 }));
+      const items = Array.from({ length: 31 }, (_, name): Item => ({ name, dueMs: 0, queue: undefined, heapIndex: 0 }));
       for (const item of items) other.set(item, item.name);
       const model = new Map<number, number>();
       for (const { name, dueMs } of steps) {

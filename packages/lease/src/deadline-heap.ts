@@ -11,7 +11,7 @@ export interface Queued {
   /** The queue that holds the item, if any. */
   queue: { delete(item: Queued): void } | undefined;
   /** Position of the item in its queue's heap. */
-  place: number;
+  heapIndex: number;
 }
 
 export class DeadlineHeap<Item extends Queued> {
@@ -27,23 +27,23 @@ export class DeadlineHeap<Item extends Queued> {
     if (item.queue !== this) {
       item.queue?.delete(item);
       item.queue = this;
-      item.place = this.#heap.length;
+      item.heapIndex = this.#heap.length;
       this.#heap.push(item);
     }
     item.dueMs = dueMs;
-    this.#up(item.place);
-    this.#down(item.place);
+    this.#up(item.heapIndex);
+    this.#down(item.heapIndex);
   }
 
   /** Removes an item if it is in this queue. */
   delete(item: Item): void {
     if (item.queue !== this) return;
-    const at = item.place;
+    const at = item.heapIndex;
     const last = this.#heap.pop()!;
     item.queue = undefined;
     if (last === item) return;
     this.#heap[at] = last;
-    last.place = at;
+    last.heapIndex = at;
     this.#up(at);
     this.#down(at);
   }
@@ -57,11 +57,11 @@ export class DeadlineHeap<Item extends Queued> {
       const parent = heap[above]!;
       if (parent.dueMs <= item.dueMs) break;
       heap[at] = parent;
-      parent.place = at;
+      parent.heapIndex = at;
       at = above;
     }
     heap[at] = item;
-    item.place = at;
+    item.heapIndex = at;
   }
 
   #down(from: number): void {
@@ -75,10 +75,10 @@ export class DeadlineHeap<Item extends Queued> {
       const child = heap[below]!;
       if (item.dueMs <= child.dueMs) break;
       heap[at] = child;
-      child.place = at;
+      child.heapIndex = at;
       at = below;
     }
     heap[at] = item;
-    item.place = at;
+    item.heapIndex = at;
   }
 }

@@ -6,7 +6,7 @@
  */
 import type { Clock, LeaseId } from '@quorate/base';
 import { DeadlineHeap, type Queued } from './deadline-heap.ts';
-import { EndSpread } from './end-spread.ts';
+import { ExpirySpread } from './expiry-spread.ts';
 import { checkpointAfterMs, checkpointAgainMs, checkpointTtlMin, promotedPerSecond } from './rules.ts';
 
 /** Maximum number of expired leases prioritized per call, which takes 1 to 2 ms. */
@@ -26,23 +26,23 @@ export interface TimedLease extends Queued {
    * The epoch in which the lease was last scheduled. `expiryMs`, `dueMs`, `proposedMs` and the heap
    * position are only valid in that epoch.
    */
-  tenure: number;
+  epoch: number;
   /** Expiry time in clock milliseconds. */
-  endsMs: number;
+  expiryMs: number;
 }
 
 export class LeaseExpiry<Lease extends TimedLease> {
   readonly #clock: Pick<Clock, 'nowMs'>;
   /** Incremented on every promotion and demotion. */
-  #tenure = 0;
+  #epoch = 0;
   /** Scheduled leases, ordered by when their revocation is next proposed. */
   #running = new DeadlineHeap<Lease>();
   /** Expired leases awaiting a revocation proposal, ordered by expiry time plus TTL. */
-  #over = new DeadlineHeap<Lease>();
+  #expired = new DeadlineHeap<Lease>();
   /** Time of promotion and the TTL extension. Undefined unless this member is the primary. */
   #begun: { readonly atMs: number; readonly extendMs: number } | undefined;
   /** State of the background scheduling pass after a promotion. Undefined once it is complete. */
-  #countingIn: { readonly left: Iterator<Lease>; readonly spread: EndSpread } | undefined;
+  #scheduling: { readonly left: Iterator<Lease>; readonly spread: ExpirySpread } | undefined;
 
   constructor(clock: Pick<Clock, 'nowMs'>) {
     this.#clock = clock;
@@ -58,27 +58,27 @@ export class LeaseExpiry<Lease extends TimedLease> {
    * be revoked. Call {@link scheduleNext} until it returns false.
    */
   begin(leases: Iterable<Lease>, extendMs: number): void {
-    this.#beginTenure();
+    this.#beginEpoch();
     this.#begun = { atMs: this.#clock.nowMs(), extendMs };
-    this.#countingIn = { left: leases[Symbol.iterator](), spread: new EndSpread(promotedPerSecond) };
+    this.#scheduling = { left: leases[Symbol.iterator](), spread: new ExpirySpread(promotedPerSecond) };
   }
 
-  cease(): void {
-    this.#beginTenure();
+  stop(): void {
+    this.#beginEpoch();
     this.#begun = undefined;
-    this.#countingIn = undefined;
+    this.#scheduling = undefined;
   }
 
   /** Schedules up to `max` more leases after a promotion. Returns true while any remain. */
   countNext(max: number): boolean {
-    if (this.#countingIn === undefined) return false;
+    if (this.#scheduling === undefined) return false;
     for (let i = 0; i < max; i++) {
-      const next = this.#countingIn.left.next();
+      const next = this.#scheduling.left.next();
       if (next.done === true) {
-        this.#countingIn = undefined;
+        this.#scheduling = undefined;
         return false;
       }
-      if (!this.#isCounted(next.value)) this.#countIn(next.value);
+      if (!this.#isScheduled(next.value)) this.#schedule(next.value);
     }
     return true;
   }
@@ -89,37 +89,37 @@ export class LeaseExpiry<Lease extends TimedLease> {
    */
   leftMs(lease: Lease): number {
     if (!this.isRunning) return Number.POSITIVE_INFINITY;
-    if (!this.#isCounted(lease)) this.#countIn(lease);
-    return lease.endsMs - this.#clock.nowMs();
+    if (!this.#isScheduled(lease)) this.#schedule(lease);
+    return lease.expiryMs - this.#clock.nowMs();
   }
 
   /** Resets the lease to its full TTL. */
-  startAnew(lease: Lease): void {
-    if (this.isRunning) this.#endAt(lease, this.#clock.nowMs() + lease.ttl * 1000);
+  refresh(lease: Lease): void {
+    if (this.isRunning) this.#expireAt(lease, this.#clock.nowMs() + lease.ttl * 1000);
   }
 
   /** Updates the expiry after a checkpoint of the lease was applied or cleared. */
   checkpointed(lease: Lease): void {
-    const isCounted = this.#isCounted(lease);
-    const isOwn = isCounted && lease.proposedMs !== undefined;
+    const isScheduled = this.#isScheduled(lease);
+    const isOwn = isScheduled && lease.proposedMs !== undefined;
     lease.proposedMs = undefined;
     if (!this.isRunning) return;
-    if (lease.remainingTtl === 0) this.startAnew(lease);
-    else if (!isCounted) this.#countIn(lease);
+    if (lease.remainingTtl === 0) this.refresh(lease);
+    else if (!isScheduled) this.#schedule(lease);
     // This is the previous leader's checkpoint, applied after the promotion. The primary's own
     // checkpoints are skipped, because they may predate a renewal in progress.
-    else if (!isOwn) this.#endAt(lease, Math.min(lease.endsMs, this.#endFromRest(lease)));
+    else if (!isOwn) this.#expireAt(lease, Math.min(lease.expiryMs, this.#expiryFromRemaining(lease)));
   }
 
   /** Stops tracking a revoked lease. */
   drop(lease: Lease): void {
-    if (this.#isCounted(lease)) lease.queue?.delete(lease);
+    if (this.#isScheduled(lease)) lease.queue?.delete(lease);
   }
 
   /** Whether any revocation is due to be proposed. */
   get hasDue(): boolean {
     const { first } = this.#running;
-    return this.#over.first !== undefined || (first !== undefined && first.dueMs <= this.#clock.nowMs());
+    return this.#expired.first !== undefined || (first !== undefined && first.dueMs <= this.#clock.nowMs());
   }
 
   /**
@@ -132,10 +132,10 @@ export class LeaseExpiry<Lease extends TimedLease> {
     for (let i = 0; i < sortedPerTake; i++) {
       const { first } = this.#running;
       if (first === undefined || first.dueMs > nowMs) break;
-      this.#over.set(first, first.endsMs + first.ttl * 1000);
+      this.#expired.set(first, first.expiryMs + first.ttl * 1000);
     }
     const due: LeaseId[] = [];
-    for (let { first } = this.#over; first !== undefined && due.length < max; first = this.#over.first) {
+    for (let { first } = this.#expired; first !== undefined && due.length < max; first = this.#expired.first) {
       due.push(first.id);
       this.#running.set(first, nowMs + Math.max(againMs, 1));
     }
@@ -152,50 +152,50 @@ export class LeaseExpiry<Lease extends TimedLease> {
     if (!this.isRunning) return taken;
     for (const lease of leases) {
       if (taken.length === max) break;
-      if (!this.#isCounted(lease) || !wantsCheckpoint(lease, nowMs)) continue;
+      if (!this.#isScheduled(lease) || !wantsCheckpoint(lease, nowMs)) continue;
       lease.proposedMs = nowMs;
-      taken.push({ id: lease.id, remainingTTL: Math.ceil((lease.endsMs - nowMs) / 1000) });
+      taken.push({ id: lease.id, remainingTTL: Math.ceil((lease.expiryMs - nowMs) / 1000) });
     }
     return taken;
   }
 
-  #beginTenure(): void {
-    this.#tenure++;
+  #beginEpoch(): void {
+    this.#epoch++;
     this.#running = new DeadlineHeap();
-    this.#over = new DeadlineHeap();
+    this.#expired = new DeadlineHeap();
   }
 
   /** Returns whether the lease is scheduled in the current epoch. */
-  #isCounted(lease: Lease): boolean {
-    return this.isRunning && lease.tenure === this.#tenure;
+  #isScheduled(lease: Lease): boolean {
+    return this.isRunning && lease.epoch === this.#epoch;
   }
 
-  #countIn(lease: Lease): void {
-    const endsMs = this.#endFromRest(lease);
-    this.#endAt(lease, this.#countingIn?.spread.place(endsMs) ?? endsMs);
+  #schedule(lease: Lease): void {
+    const expiryMs = this.#expiryFromRemaining(lease);
+    this.#expireAt(lease, this.#scheduling?.spread.reserve(expiryMs) ?? expiryMs);
   }
 
-  #endAt(lease: Lease, endsMs: number): void {
-    if (!this.#isCounted(lease)) {
-      lease.tenure = this.#tenure;
+  #expireAt(lease: Lease, expiryMs: number): void {
+    if (!this.#isScheduled(lease)) {
+      lease.epoch = this.#epoch;
       lease.proposedMs = undefined;
       lease.queue = undefined;
     }
-    lease.endsMs = endsMs;
-    this.#running.set(lease, endsMs);
+    lease.expiryMs = expiryMs;
+    this.#running.set(lease, expiryMs);
   }
 
   /** Computes a lease's expiry from its checkpoint, or from the promotion time if it has none. */
-  #endFromRest(lease: Lease): number {
+  #expiryFromRemaining(lease: Lease): number {
     const { atMs, extendMs } = this.#begun!;
-    const endsMs =
+    const expiryMs =
       lease.remainingTtl === 0 ? atMs + lease.ttl * 1000 : lease.checkpointedAtMs + lease.remainingTtl * 1000;
-    return Math.max(endsMs, atMs) + extendMs;
+    return Math.max(expiryMs, atMs) + extendMs;
   }
 }
 
 function wantsCheckpoint(lease: TimedLease, nowMs: number): boolean {
-  const leftMs = lease.endsMs - nowMs;
+  const leftMs = lease.expiryMs - nowMs;
   if (lease.ttl <= checkpointTtlMin || leftMs <= 0) return false;
   if (lease.proposedMs !== undefined && nowMs - lease.proposedMs < checkpointAgainMs) return false;
   return lease.remainingTtl === 0

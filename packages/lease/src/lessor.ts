@@ -99,7 +99,7 @@ export class Lessor {
     this.#store(lease);
     this.#metrics.granted.add();
     this.#metrics.ttl.observe(ttl);
-    this.#expiry.startAnew(lease);
+    this.#expiry.refresh(lease);
   }
 
   /** Removes a lease whose keys have already been deleted. Throws KvError leaseNotFound. */
@@ -110,7 +110,7 @@ export class Lessor {
     this.#expiry.drop(lease);
     this.#backend.remove(buckets.lease, rowKeyOf(id));
     this.#metrics.revoked.add();
-    this.#tell(id);
+    this.#notifyWaiters(id);
   }
 
   /**
@@ -124,7 +124,7 @@ export class Lessor {
     lease.checkpointedAtMs = this.#clock.nowMs();
     this.#store(lease);
     this.#expiry.checkpointed(lease);
-    if (lease.remainingTtl === 0 && this.isPrimary) this.#tell(id);
+    if (lease.remainingTtl === 0 && this.isPrimary) this.#notifyWaiters(id);
   }
 
   // Keys attached to leases.
@@ -187,7 +187,7 @@ export class Lessor {
   /** Returns all lease ids, sorted by expiry on the primary and by TTL on other members. */
   list(): LeaseId[] {
     this.countNext(Number.POSITIVE_INFINITY);
-    const byEnd = (a: Lease, b: Lease): number => (this.isPrimary ? compare(a.endsMs, b.endsMs) : 0);
+    const byEnd = (a: Lease, b: Lease): number => (this.isPrimary ? compare(a.expiryMs, b.expiryMs) : 0);
     const order = (a: Lease, b: Lease): number => byEnd(a, b) || a.ttl - b.ttl || compare(a.id, b.id);
     return [...this.#leases.values()].sort(order).map((lease) => lease.id);
   }
@@ -209,8 +209,8 @@ export class Lessor {
 
   /** Stops tracking expiry and notifies all waiters. */
   demote(): void {
-    this.#expiry.cease();
-    for (const id of [...this.#waiting.keys()]) this.#tell(id);
+    this.#expiry.stop();
+    for (const id of [...this.#waiting.keys()]) this.#notifyWaiters(id);
   }
 
   /** Renews a lease, or reports why it cannot be renewed now. */
@@ -221,7 +221,7 @@ export class Lessor {
     if (this.#expiry.leftMs(lease) <= 0) return { is: 'expired' };
     // Reset the expiry even if a checkpoint must be cleared first, so that the lease is not revoked
     // in the meantime.
-    this.#expiry.startAnew(lease);
+    this.#expiry.refresh(lease);
     const isCheckpointed = lease.remainingTtl > 0 || lease.proposedMs !== undefined;
     if (isCheckpointed) return { is: 'checkpointed' };
     this.#metrics.renewed.add();
@@ -262,7 +262,7 @@ export class Lessor {
     return this.#expiry.takeCheckpoints(this.#leases.values(), max);
   }
 
-  #tell(id: LeaseId): void {
+  #notifyWaiters(id: LeaseId): void {
     const waiting = this.#waiting.get(id);
     this.#waiting.delete(id);
     for (const fn of waiting ?? []) fn();
@@ -271,7 +271,8 @@ export class Lessor {
   #restore(key: Key, value: Buffer): void {
     try {
       const { id, ttl, remainingTTL } = LeaseRecord.decode(value);
-      if (rowKeyOf(id) !== key) throw new CorruptionError('backend', 'lease record id does not match its key', { id: formatId(id) });
+      if (rowKeyOf(id) !== key)
+        throw new CorruptionError('backend', 'lease record id does not match its key', { id: formatId(id) });
       this.#add(id, ttl, remainingTTL);
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;
@@ -287,12 +288,12 @@ export class Lessor {
       remainingTtl,
       checkpointedAtMs: this.#clock.nowMs(),
       proposedMs: undefined,
-      tenure: 0,
-      endsMs: Number.POSITIVE_INFINITY,
+      epoch: 0,
+      expiryMs: Number.POSITIVE_INFINITY,
       lastKey: undefined,
       dueMs: 0,
       queue: undefined,
-      place: 0,
+      heapIndex: 0,
     };
     this.#leases.set(id, lease);
     return lease;

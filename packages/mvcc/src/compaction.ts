@@ -67,7 +67,7 @@ interface Job {
 /** Runs compactions in order. */
 export class Compactor {
   /** Whether to skip pauses and outpace writers. Set when writes are waiting for free space. */
-  hurries = false;
+  expedited = false;
   readonly #parts: CompactorParts;
   readonly #waiting = new Fifo<Job>();
   #running: Job | undefined;
@@ -130,18 +130,18 @@ export class Compactor {
   #slice(job: Job): void {
     if (this.#stopped) return;
     try {
-      this.#removeSome(job);
+      this.#removeBatch(job);
     } catch (error) {
       // This runs from a timer, so there is no caller to throw to.
       this.#fail(job, error);
     }
   }
 
-  #removeSome(job: Job): void {
+  #removeBatch(job: Job): void {
     const { backend, index, rows, clock, crash, metrics, options } = this.#parts;
     const { versions } = index;
     const startedMs = clock.nowMs();
-    const added = this.hurries ? versions.size - job.left : 0;
+    const added = this.expedited ? versions.size - job.left : 0;
     const most = Math.max(options.batchLimit, 2 * added);
     const removed = index.collect(job.revision, most, (id) => {
       rows.remove(versions.main(id), versions.sub(id), versions.isTombstone(id));
@@ -155,17 +155,17 @@ export class Compactor {
       return;
     }
     crash.hit('compactBetweenBatches');
-    if (backend.stagedCount < stagedMax) this.#goOn(job);
+    if (backend.stagedCount < stagedMax) this.#scheduleBatch(job);
     else {
       const fail = (error: unknown): void => this.#fail(job, error);
-      backend.commit().done.then(() => this.#goOn(job), fail);
+      backend.commit().done.then(() => this.#scheduleBatch(job), fail);
     }
   }
 
-  #goOn(job: Job): void {
+  #scheduleBatch(job: Job): void {
     const { clock, options } = this.#parts;
     if (this.#stopped) return;
-    if (this.hurries) clock.soon(() => this.#slice(job));
+    if (this.expedited) clock.soon(() => this.#slice(job));
     else this.#pause = clock.after(options.sleepMs, () => this.#slice(job));
   }
 

@@ -21,9 +21,9 @@ import { IndexLoader, type LoadedIndex, type RowFacts } from './index/index-load
 import { TreeIndex } from './index/tree-index.ts';
 import { none } from './index/version-table.ts';
 import { rowKey } from './revision.ts';
-import { checksumBytes, RowReader, type SoundRow } from './row-checksum.ts';
+import { checksumBytes, RowReader, type VerifiedRow } from './row-checksum.ts';
 import type { RowStore } from './row-store.ts';
-import type { Checksum, LeaseBook } from './types.ts';
+import type { Checksum, LeaseAttachments } from './types.ts';
 
 /** Tags of the fields of mvccpb.KeyValue that the index needs. */
 const Tag = { key: 0x0a, createRevision: 0x10, version: 0x20, lease: 0x30 } as const;
@@ -41,7 +41,7 @@ export class IndexRestore implements RowVisitor {
   readonly #reader: RowReader;
   #hasAll = false;
   /** The error for the first corrupt row. */
-  #damage: unknown;
+  #corruption: unknown;
 
   constructor(checksum: Checksum) {
     this.#reader = new RowReader(checksum);
@@ -52,7 +52,7 @@ export class IndexRestore implements RowVisitor {
    * corrupt row, if any.
    */
   get hasAll(): boolean {
-    if (this.#damage !== undefined) throw this.#damage;
+    if (this.#corruption !== undefined) throw this.#corruption;
     return this.#hasAll;
   }
 
@@ -61,11 +61,11 @@ export class IndexRestore implements RowVisitor {
    * replace the store before then.
    */
   row(key: ByteRange, value: ByteRange): void {
-    if (this.#damage !== undefined) return;
+    if (this.#corruption !== undefined) return;
     try {
       this.add(this.#reader.readAt(key, value));
     } catch (error) {
-      this.#damage = error;
+      this.#corruption = error;
     }
   }
 
@@ -75,16 +75,16 @@ export class IndexRestore implements RowVisitor {
 
   /** Like {@link row}, for a row that is not read from a file. */
   take(row: Row): void {
-    if (this.#damage !== undefined) return;
+    if (this.#corruption !== undefined) return;
     try {
       this.add(this.#reader.read(row));
     } catch (error) {
-      this.#damage = error;
+      this.#corruption = error;
     }
   }
 
   /** Adds a verified row. */
-  add(row: SoundRow): void {
+  add(row: VerifiedRow): void {
     const { from, to, facts } = readRow(row);
     this.#loader.add(row.record, from, to, facts);
   }
@@ -135,7 +135,7 @@ export class WrittenIndex {
 
 interface World {
   readonly clock: Clock;
-  readonly leases: LeaseBook;
+  readonly leases: LeaseAttachments;
   readonly logger: Logger;
   readonly checksum: Checksum;
 }
@@ -190,7 +190,7 @@ async function continueIndex(
   // Rows at the index's last revision prove that the store has reached that revision.
   let isReached = revision === 0;
   let fits = true;
-  const add = (row: SoundRow): void => {
+  const add = (row: VerifiedRow): void => {
     isReached ||= row.main === revision;
     fits &&= row.main === revision ? isIndexed(index, row) : addLater(index, row, leaseOf);
   };
@@ -210,7 +210,7 @@ async function continueIndex(
  */
 function matchesSamples(index: TreeIndex, rows: RowStore, revision: number): boolean {
   let matches = true;
-  const compare = (row: SoundRow): void => {
+  const compare = (row: VerifiedRow): void => {
     matches &&= isIndexed(index, row);
   };
   for (let distance = 1; matches && distance < revision; distance *= 2) {
@@ -225,7 +225,7 @@ function matchesSamples(index: TreeIndex, rows: RowStore, revision: number): boo
 }
 
 /** Whether the index has this row under the row's key. */
-function isIndexed(index: TreeIndex, row: SoundRow): boolean {
+function isIndexed(index: TreeIndex, row: VerifiedRow): boolean {
   const { from, to, facts } = readRow(row);
   const { main, sub, generation, sizeBytes } = facts;
   const { versions } = index;
@@ -243,7 +243,7 @@ function isIndexed(index: TreeIndex, row: SoundRow): boolean {
  * Replays a row into the index. Returns false if it is inconsistent with the key's earlier
  * versions.
  */
-function addLater(index: TreeIndex, row: SoundRow, leaseOf: KeyMap<LeaseId>): boolean {
+function addLater(index: TreeIndex, row: VerifiedRow, leaseOf: KeyMap<LeaseId>): boolean {
   const { from, to, facts } = readRow(row);
   const { main, sub, generation, lease, sizeBytes } = facts;
   const key = row.record.toString('latin1', from, to);
@@ -260,7 +260,7 @@ function addLater(index: TreeIndex, row: SoundRow, leaseOf: KeyMap<LeaseId>): bo
 }
 
 /** Extracts the fields that the index needs, and the key's offsets in the record. */
-function readRow(row: SoundRow): { readonly from: number; readonly to: number; readonly facts: RowFacts } {
+function readRow(row: VerifiedRow): { readonly from: number; readonly to: number; readonly facts: RowFacts } {
   const { main, sub, record } = row;
   const reader = new Reader(record);
   let from = 0;

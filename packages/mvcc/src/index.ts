@@ -4,7 +4,7 @@ export type { PinnedRead } from './pinned-read.ts';
 export { decodeMark, encodeMark, isTombstoneKey, parseRowKey, type Revision, rowKey } from './revision.ts';
 export { isSound, mustBeSound, recordBytesOf, recordOf, sealRecord } from './row-checksum.ts';
 export { type RowList, RowListEncoder, type WantedRows } from './row-list.ts';
-export type { PlaceLimits, RangeRest, RowPlaces } from './row-places.ts';
+export type { LocateLimits, RangeRest, RowPlaces } from './row-locations.ts';
 export { Store } from './store.ts';
 export {
   type Change,
@@ -14,7 +14,7 @@ export {
   type CompactionOptions,
   type HashResult,
   type KeyVersion,
-  type LeaseBook,
+  type LeaseAttachments,
   noLeases,
   type PastChanges,
   type RangeOptions,
@@ -26,4 +26,11 @@ export {
 } from './types.ts';
 export { sendLoopBuckets } from './watch/send-times.ts';
 export { WatchHub, type WatchHubOptions } from './watch/watch-hub.ts';
-export type { WatchBatch, Watcher, WatchOptions, WatchRefusal, WatchSink, WatchStream } from './watch/watch-stream.ts';
+export type {
+  WatchBatch,
+  Watcher,
+  WatchOptions,
+  WatchRejection,
+  WatchSink,
+  WatchStream,
+} from './watch/watch-stream.ts';

@@ -65,7 +65,15 @@ export class StoreMetrics {
     observe('etcd_debugging_mvcc_keys_total', 'Number of live keys.', () => observed.keyCount);
     observe('etcd_debugging_mvcc_current_revision', 'Current revision.', () => observed.currentRevision);
     observe('etcd_debugging_mvcc_compact_revision', 'Last compact revision.', () => observed.compactRevision);
-    observe('quorate_history_size_in_bytes', 'Size of superseded versions and tombstones, in bytes.', () => observed.historyBytes);
-    observe('etcd_debugging_mvcc_total_put_size_in_bytes', 'Total size of the keys and values put, in bytes.', () => this.putBytes);
+    observe(
+      'quorate_history_size_in_bytes',
+      'Size of superseded versions and tombstones, in bytes.',
+      () => observed.historyBytes,
+    );
+    observe(
+      'etcd_debugging_mvcc_total_put_size_in_bytes',
+      'Total size of the keys and values put, in bytes.',
+      () => this.putBytes,
+    );
   }
 }

@@ -76,10 +76,10 @@ export class RangeCounts {
 }
 
 function holds(outer: IndexRange, inner: IndexRange): boolean {
-  return outer.from <= inner.from && isEndAtOrBehind(outer.to, inner.to);
+  return outer.from <= inner.from && isEndAtOrAfter(outer.to, inner.to);
 }
 
-function isEndAtOrBehind(end: Key | undefined, other: Key | undefined): boolean {
+function isEndAtOrAfter(end: Key | undefined, other: Key | undefined): boolean {
   return end === undefined || (other !== undefined && end >= other);
 }
 

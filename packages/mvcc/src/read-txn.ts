@@ -97,9 +97,9 @@ export function rangeOf(source: RangeSource, key: Key, end: Key | undefined, opt
   const rows: Buffer[] = [];
   let sizeBytes = 0;
   let next: Key | undefined;
-  const visit = (id: number, place: Position): boolean => {
+  const visit = (id: number, position: Position): boolean => {
     if (rows.length >= limit || sizeBytes >= sizeBytesMax) {
-      next = place.key;
+      next = position.key;
       return false;
     }
     const record = source.record(id);

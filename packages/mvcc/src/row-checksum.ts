@@ -19,13 +19,13 @@ import type { Checksum } from './types.ts';
 export const checksumBytes = 4;
 
 /** A row whose checksum was verified. */
-export interface SoundRow extends Revision {
+export interface VerifiedRow extends Revision {
   readonly tombstone: boolean;
   readonly record: Buffer;
 }
 
 /** A verified row with its row key, as returned by a scan. */
-export interface StoredRow extends SoundRow {
+export interface StoredRow extends VerifiedRow {
   readonly rowKey: Key;
 }
 
@@ -48,7 +48,7 @@ export class RowReader {
   }
 
   /** Like {@link read}, for a row given as byte ranges. */
-  readAt(key: ByteRange, { bytes, at, end }: ByteRange): SoundRow {
+  readAt(key: ByteRange, { bytes, at, end }: ByteRange): VerifiedRow {
     const { main, sub } = readRowKey(key);
     const tombstone = key.end - key.at > revisionKeyLength;
     mustHoldChecksum(main, sub, end - at);

@@ -53,20 +53,20 @@ export function* scrub(parts: ScrubParts): Generator<ScrubSlice> {
   }
   // There should be no rows beyond the current revision. Any found there are not in the index.
   yield* parts.rows.scan(Number.POSITIVE_INFINITY, slice, visit, parts.currentRevision + 1);
-  for (let place: Place | undefined = { key: '', at: undefined }; place !== undefined; ) {
+  for (let cursor: ScrubCursor | undefined = { key: '', at: undefined }; cursor !== undefined; ) {
     const read: Read = { rows: 0, sizeBytes: 0, row: (main, sub) => parts.rows.read(main, sub) };
-    const next: Place | undefined = readVersions(parts, place, read);
-    place = next;
+    const next: ScrubCursor | undefined = readVersions(parts, cursor, read);
+    cursor = next;
     yield { rows: read.rows, sizeBytes: read.sizeBytes, next: () => (next === undefined ? [] : rowsAt(parts, next)) };
   }
 }
 
 /** Returns the rows of the slice that starts at `cursor`. */
-function rowsAt(parts: ScrubParts, place: Place): RowRun[] {
+function rowsAt(parts: ScrubParts, cursor: ScrubCursor): RowRun[] {
   const runs: RowRun[] = [];
   const row = (main: number, sub: number): number =>
     runs.push({ ...slice, from: rowKey(main, sub, false), rowsMax: 1 });
-  readVersions(parts, place, { rows: 0, sizeBytes: 0, row });
+  readVersions(parts, cursor, { rows: 0, sizeBytes: 0, row });
   return runs;
 }
 
@@ -74,7 +74,7 @@ function rowsAt(parts: ScrubParts, place: Place): RowRun[] {
  * The resume point of the lookup pass: the version of `key` at revision `at`, or the start of `key`
  * if `at` is undefined.
  */
-interface Place {
+interface ScrubCursor {
   readonly key: Key;
   readonly at: number | undefined;
 }
@@ -102,13 +102,13 @@ function mustBeIndexed({ index, compactRevision }: ScrubParts, row: StoredRow): 
  * Reads one slice of uncompacted versions in key order. Returns the resume point, or undefined at
  * the end.
  */
-function readVersions(parts: ScrubParts, { key, at }: Place, read: Read): Place | undefined {
+function readVersions(parts: ScrubParts, { key, at }: ScrubCursor, read: Read): ScrubCursor | undefined {
   const { index } = parts;
   if (at !== undefined) {
     const rest = readKey(parts, index.findAny(key, at), read);
     return rest === undefined ? { key: `${key}\0`, at: undefined } : { key, at: rest };
   }
-  let inside: Place | undefined;
+  let inside: ScrubCursor | undefined;
   const next = index.ascend(
     { from: key, to: undefined, at: parts.currentRevision },
     (id, position) => {

@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { Store } from './store.ts';
 import { decode, Fixture, text } from './testing/fixture.ts';
-import type { Change, LeaseBook, RangeOptions } from './types.ts';
+import type { Change, LeaseAttachments, RangeOptions } from './types.ts';
 
 /** One key per revision: a=2 b=3 c=4 d=5 e=6. */
 async function fiveKeys(): Promise<Fixture> {
@@ -305,7 +305,7 @@ describe('changes', () => {
 });
 
 describe('leases', () => {
-  class Book implements LeaseBook {
+  class Book implements LeaseAttachments {
     readonly log: string[] = [];
     readonly keys = new Map<Key, LeaseId>();
     leaseOf(key: Key): LeaseId {

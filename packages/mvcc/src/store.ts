@@ -181,8 +181,8 @@ export class Store {
   }
 
   /** Enables or disables expedited compaction, which skips pauses and outpaces writers. */
-  hurryCompaction(hurries: boolean): void {
-    this.#compactor.hurries = hurries;
+  hurryCompaction(expedited: boolean): void {
+    this.#compactor.expedited = expedited;
   }
 
   /**

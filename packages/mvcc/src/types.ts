@@ -157,7 +157,7 @@ export interface PastChanges {
 export type ChangeListener = (revision: number, changes: readonly Change[]) => void;
 
 /** Tracks which lease each key is attached to. The store reports changes to it. */
-export interface LeaseBook {
+export interface LeaseAttachments {
   /** The lease of a key, 0n for none. */
   leaseOf(key: Key): LeaseId;
   attach(lease: LeaseId, key: Key): void;
@@ -165,7 +165,7 @@ export interface LeaseBook {
 }
 
 /** A no-op implementation for stores without leases. */
-export const noLeases: LeaseBook = { leaseOf: () => 0n, attach: () => {}, detach: () => {} };
+export const noLeases: LeaseAttachments = { leaseOf: () => 0n, attach: () => {}, detach: () => {} };
 
 /** Pacing options for physical compaction. */
 export interface CompactionOptions {
@@ -210,7 +210,7 @@ export interface StoreOptions {
   readonly logger: Logger;
   readonly meter: Meter;
   readonly crash: CrashPoints;
-  readonly leases: LeaseBook;
+  readonly leases: LeaseAttachments;
   readonly checksum: Checksum;
   readonly compaction?: Partial<CompactionOptions> | undefined;
   /** Called when compaction or hashing hits a fatal error. */

@@ -11,7 +11,7 @@ import { countInSteps, type RangeSource, rangeOf, type StoreParts, versionOf } f
 import { rowKey } from './revision.ts';
 import { recordOf } from './row-checksum.ts';
 import { encodeDeleted } from './row-store.ts';
-import type { Change, KeyVersion, LeaseBook, RangeOptions, RangeResult, WriteTxn } from './types.ts';
+import type { Change, KeyVersion, LeaseAttachments, RangeOptions, RangeResult, WriteTxn } from './types.ts';
 
 const noOptions: RangeOptions = {};
 
@@ -50,14 +50,14 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
   readonly index: TreeIndex;
   changes: StagedChange[] = noChanges;
   private readonly parts: StoreParts;
-  private readonly leases: LeaseBook;
+  private readonly leases: LeaseAttachments;
   /** Notifies the store that the transaction has ended. */
   private readonly finish: (txn: StoreWriteTxn) => void;
   private readonly main: number;
   private open = true;
   private operations = 0;
 
-  constructor(parts: StoreParts, leases: LeaseBook, finish: (txn: StoreWriteTxn) => void) {
+  constructor(parts: StoreParts, leases: LeaseAttachments, finish: (txn: StoreWriteTxn) => void) {
     this.index = parts.index;
     this.parts = parts;
     this.leases = leases;
@@ -146,7 +146,7 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
     this.open = false;
     const { rows } = this.parts;
     for (const { type, sub, row } of this.changes) rows.put(this.main, sub, type === 'delete', row);
-    this.tell();
+    this.complete();
   }
 
   *endInSteps(rowsMax: number): Steps<void> {
@@ -163,10 +163,10 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
       if (sub % rowsMax === rowsMax - 1) yield;
     }
     this.parts.rows.putAll({ keys, values, bytes });
-    this.tell();
+    this.complete();
   }
 
-  private tell(): void {
+  private complete(): void {
     // etcd only counts transactions with more than one operation.
     if (this.operations > 1) this.parts.metrics.transactions.add();
     this.finish(this);
@@ -180,7 +180,7 @@ export class StoreWriteTxn implements WriteTxn, RangeSource {
     let count = 0;
     for (let from: Key | undefined = key; from !== undefined; ) {
       const keys: Key[] = [];
-      const visit = (_id: number, place: Position): boolean => keys.push(place.key) > 0;
+      const visit = (_id: number, position: Position): boolean => keys.push(position.key) > 0;
       from = this.index.ascend({ from, to, at: this.main }, visit, keysMax);
       for (const found of keys) this.delete(found);
       count += keys.length;

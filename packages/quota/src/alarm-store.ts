@@ -69,7 +69,7 @@ export class AlarmStore {
 
   /** Clears the alarm gauges before this store is replaced. */
   close(): void {
-    for (const { memberID, alarm } of this.list()) this.#show(memberID, alarm, 0);
+    for (const { memberID, alarm } of this.list()) this.#setGauge(memberID, alarm, 0);
   }
 
   /** Raises an alarm and returns it, even if it was already active. Returns undefined for NONE. */
@@ -90,7 +90,7 @@ export class AlarmStore {
   deactivate(memberId: MemberId, type: number): AlarmMember | undefined {
     const members = this.#members.get(type);
     if (members?.delete(memberId) !== true) return undefined;
-    this.#show(memberId, type, 0);
+    this.#setGauge(memberId, type, 0);
     if (members.size === 0) this.#members.delete(type);
     const alarm = AlarmMember.create({ memberID: memberId, alarm: type });
     this.#backend.remove(buckets.alarm, keyOf(alarm));
@@ -104,11 +104,11 @@ export class AlarmStore {
     if (members === undefined) this.#members.set(type, new Set([memberId]));
     else if (members.has(memberId)) return false;
     else members.add(memberId);
-    this.#show(memberId, type, 1);
+    this.#setGauge(memberId, type, 1);
     return true;
   }
 
-  #show(memberId: MemberId, type: number, value: number): void {
+  #setGauge(memberId: MemberId, type: number, value: number): void {
     const labels = { server_id: formatId(memberId), alarm_type: alarmName(type) };
     const help = 'Whether a member has raised an alarm: 1 if active, 0 once disarmed.';
     this.#meter.gauge({ name: 'etcd_debugging_server_alarms', help, labels }).set(value);

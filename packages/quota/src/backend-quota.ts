@@ -42,7 +42,7 @@ export type QuotaPressure = 'none' | 'high' | 'critical' | 'exceeded';
 export const pressureFractions = { high: 0.8, critical: 0.9 } as const;
 
 /** Fraction of the quota up to which {@link Quota.hasHeadroom} is true. */
-const roomFraction = 0.95;
+const headroomFraction = 0.95;
 
 export interface QuotaOptions {
   /** `--quota-backend-bytes`: 0 means 2 GiB, negative means no limit. */
@@ -83,7 +83,7 @@ export class Quota {
    * resolved and not imminent.
    */
   hasRoom(sizeBytes: number): boolean {
-    return this.limitBytes === 0 || sizeBytes <= roomFraction * this.limitBytes;
+    return this.limitBytes === 0 || sizeBytes <= headroomFraction * this.limitBytes;
   }
 
   /**

@@ -30,7 +30,7 @@ const weights: Record<ChaosKind, number> = {
   duplicate: 5,
   misdeliver: 1,
   cut: 2,
-  mend: 2,
+  reconnect: 2,
   compact: 5,
   crash: 2,
   restart: 4,
@@ -77,7 +77,7 @@ for (const asyncStorageWrites of [false, true]) {
           seen.committed += cluster.ledger.committedTo;
           seen.leaders += cluster.ledger.leaders;
           seen.changes += cluster.ledger.changes;
-          seen.reads += cluster.readsAnswered;
+          seen.reads += cluster.readsConfirmed;
         },
       ),
       { numRuns: runs, seed },

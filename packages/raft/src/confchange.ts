@@ -58,12 +58,12 @@ export function applyChange(base: ChangeBase, change: ConfChangeV2): ChangeResul
 
 /** Changes at most one voter, without a joint configuration. */
 export function simpleChange(base: ChangeBase, changes: readonly ConfChangeSingle[]): ChangeResult {
-  if (base.membership.voters.outgoing.length > 0) return refused("can't apply simple config change in joint config");
+  if (base.membership.voters.outgoing.length > 0) return rejected("can't apply simple config change in joint config");
   const draft = new Draft(base);
   draft.apply(changes);
-  if (draft.incoming.size === 0) return refused('removed all voters');
+  if (draft.incoming.size === 0) return rejected('removed all voters');
   if (differences(base.membership.voters.incoming, draft.incoming) > 1) {
-    return refused('more than one voter changed without entering joint config');
+    return rejected('more than one voter changed without entering joint config');
   }
   return draft.finish(false);
 }
@@ -74,19 +74,19 @@ export function simpleChange(base: ChangeBase, changes: readonly ConfChangeSingl
  */
 export function enterJoint(base: ChangeBase, changes: readonly ConfChangeSingle[], autoLeave: boolean): ChangeResult {
   const { incoming, outgoing } = base.membership.voters;
-  if (outgoing.length > 0) return refused('config is already joint');
+  if (outgoing.length > 0) return rejected('config is already joint');
   // An empty voter set cannot form a quorum. The initial configuration comes from a snapshot.
-  if (incoming.length === 0) return refused("can't make a zero-voter config joint");
+  if (incoming.length === 0) return rejected("can't make a zero-voter config joint");
   const draft = new Draft(base);
   for (const id of incoming) draft.outgoing.add(id);
   draft.apply(changes);
-  if (draft.incoming.size === 0) return refused('removed all voters');
+  if (draft.incoming.size === 0) return rejected('removed all voters');
   return draft.finish(autoLeave);
 }
 
 /** Leaves a joint configuration: drops the outgoing voters and completes pending demotions. */
 export function leaveJoint(base: ChangeBase): ChangeResult {
-  if (base.membership.voters.outgoing.length === 0) return refused("can't leave a non-joint config");
+  if (base.membership.voters.outgoing.length === 0) return rejected("can't leave a non-joint config");
   const draft = new Draft(base);
   for (const id of draft.learnersNext) {
     draft.learners.add(id);
@@ -194,7 +194,7 @@ class Draft {
   }
 }
 
-function refused(reason: string): ChangeResult {
+function rejected(reason: string): ChangeResult {
   return { ok: false, reason };
 }
 

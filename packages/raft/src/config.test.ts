@@ -18,7 +18,7 @@ test('uses safe defaults', () => {
 });
 
 test.each<[string, Partial<RaftConfig>]>([
-  ['an id', { id: 0n }],
+  ['must not be 0', { id: 0n }],
   ['reserved', { id: localAppendThread }],
   ['heartbeatTicks', { heartbeatTicks: 0 }],
   ['electionTicks', { electionTicks: 1 }],

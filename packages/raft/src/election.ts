@@ -43,22 +43,22 @@ export function hup(raft: Raft, campaign: Campaign): void {
 }
 
 function startCampaign(raft: Raft, campaign: Campaign): void {
-  const asking = campaign === Campaign.preElection;
-  if (asking) raft.becomePreCandidate();
+  const isPreVote = campaign === Campaign.preElection;
+  if (isPreVote) raft.becomePreCandidate();
   else raft.becomeCandidate();
   // A pre-vote is requested for the next term.
-  const term = asking ? raft.term + 1 : raft.term;
+  const term = isPreVote ? raft.term + 1 : raft.term;
   const index = raft.log.lastIndex();
   const logTerm = raft.log.lastTerm();
   for (const id of jointIds(raft.tracker.membership.voters)) {
     if (id === raft.id) {
       // The candidate's own vote only counts once it is durable, so it is sent as a response too.
-      const vote = newMessage(asking ? MessageType.MSG_PRE_VOTE_RESP : MessageType.MSG_VOTE_RESP, id);
+      const vote = newMessage(isPreVote ? MessageType.MSG_PRE_VOTE_RESP : MessageType.MSG_VOTE_RESP, id);
       vote.term = term;
       raft.send(vote);
       continue;
     }
-    const request = newMessage(asking ? MessageType.MSG_PRE_VOTE : MessageType.MSG_VOTE, id);
+    const request = newMessage(isPreVote ? MessageType.MSG_PRE_VOTE : MessageType.MSG_VOTE, id);
     request.term = term;
     request.index = index;
     request.logTerm = logTerm;
@@ -76,10 +76,10 @@ function startCampaign(raft: Raft, campaign: Campaign): void {
 export function handleVoteRequest(raft: Raft, message: Message): void {
   const preVote = message.type === MessageType.MSG_PRE_VOTE;
   const { index, logTerm, from } = message;
-  const free =
+  const canVote =
     raft.vote === from || (raft.vote === noMember && raft.leader === noMember) || (preVote && message.term > raft.term);
-  if (!free || !raft.log.isUpToDate({ index, term: logTerm })) {
-    refuseVote(raft, message);
+  if (!canVote || !raft.log.isUpToDate({ index, term: logTerm })) {
+    rejectVote(raft, message);
     return;
   }
   const response = newMessage(preVote ? MessageType.MSG_PRE_VOTE_RESP : MessageType.MSG_VOTE_RESP, from);
@@ -93,7 +93,7 @@ export function handleVoteRequest(raft: Raft, message: Message): void {
 }
 
 /** Rejects a vote or pre-vote request, reporting the local term and commit position. */
-export function refuseVote(raft: Raft, message: Message): void {
+export function rejectVote(raft: Raft, message: Message): void {
   const preVote = message.type === MessageType.MSG_PRE_VOTE;
   const response = newMessage(preVote ? MessageType.MSG_PRE_VOTE_RESP : MessageType.MSG_VOTE_RESP, message.from);
   response.term = raft.term;

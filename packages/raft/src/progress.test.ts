@@ -26,24 +26,24 @@ test('a probe, even an empty one, pauses replication until its response arrives'
 
 test('only the first probe carries entries until it is lost or rejected', () => {
   const made = progress({ match: 0, next: 10 });
-  expect(made.takesEntries).toBe(true);
+  expect(made.canSendEntries).toBe(true);
   made.sentEntries(5, 50);
-  made.intervalBegins();
-  expect([made.takeRetry(), made.takesEntries]).toEqual([true, false]);
+  made.startHeartbeatInterval();
+  expect([made.takeRetry(), made.canSendEntries]).toEqual([true, false]);
   made.sentEntries(0, 0);
   expect(made.paused).toBe(true);
   made.lostInFlight();
-  expect([made.takesEntries, made.paused]).toEqual([true, true]);
+  expect([made.canSendEntries, made.paused]).toEqual([true, true]);
   made.sentEntries(5, 50);
   made.maybeDecreaseTo(9, 6);
-  expect([made.takesEntries, made.paused]).toEqual([true, false]);
+  expect([made.canSendEntries, made.paused]).toEqual([true, false]);
 });
 
 test('retries an unacknowledged append once per heartbeat interval', () => {
   const made = progress();
   made.sentEntries(2, 10);
   expect(made.takeRetry()).toBe(false);
-  made.intervalBegins();
+  made.startHeartbeatInterval();
   expect([made.takeRetry(), made.takeRetry()]).toEqual([true, false]);
 });
 

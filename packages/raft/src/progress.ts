@@ -102,12 +102,12 @@ export class Progress {
    * Whether the next append may carry entries. If not, an empty append is sent, whose response
    * restarts replication in case all in-flight messages were lost.
    */
-  get takesEntries(): boolean {
+  get canSendEntries(): boolean {
     return this.state === ProgressState.replicate ? !this.inflights.full : !this.#isProbed;
   }
 
   /** Starts a new heartbeat interval. */
-  intervalBegins(): void {
+  startHeartbeatInterval(): void {
     this.#retryDue = true;
   }
 

@@ -130,7 +130,7 @@ describe('returning committed entries', () => {
     log.commitTo(1);
     log.restore({ data: Buffer.alloc(0), metadata: { confState: emptyConfState(), index: 9, term: 2 } });
     expect(log.hasNextCommitted(true)).toBe(false);
-    expect([log.committed, log.lastIndex(), log.overtakenTo()]).toEqual([9, 9, 9]);
+    expect([log.committed, log.lastIndex(), log.supersededTo()]).toEqual([9, 9, 9]);
   });
 
   test('returns every committed entry once and in order for any page size', () => {

@@ -227,7 +227,7 @@ export class RaftLog {
   }
 
   /** Returns the highest index that is either applied or covered by a pending snapshot. */
-  overtakenTo(): number {
+  supersededTo(): number {
     return Math.max(this.#applied, this.unstable.snapshot?.metadata?.index ?? 0);
   }
 

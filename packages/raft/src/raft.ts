@@ -12,7 +12,7 @@ import { formatId, invariant, type Logger, type MemberId, noMember } from '@quor
 import type { Entry, HardState, Message } from '@quorate/proto';
 import { restoreMembership } from './confchange.ts';
 import { type RaftConfig, type ResolvedConfig, resolveConfig } from './config.ts';
-import { Campaign, campaignTransferContext, handleVoteRequest, hup, learnCommit, refuseVote } from './election.ts';
+import { Campaign, campaignTransferContext, handleVoteRequest, hup, learnCommit, rejectVote } from './election.ts';
 import { RaftLog } from './raft-log.ts';
 import { ReadConfirmations, type ReadRequest } from './read-confirmations.ts';
 import { leaveJointWhenApplied, switchMembership } from './reconfigure.ts';
@@ -280,11 +280,11 @@ export class Raft {
     const { type, term } = message;
     if (term === this.term) return true;
     if (term < this.term) {
-      this.#answerLowerTerm(message);
+      this.#handleLowerTerm(message);
       return false;
     }
     if (type === MessageType.MSG_VOTE || type === MessageType.MSG_PRE_VOTE) {
-      if (this.#leaderIsFresh() && !message.context.equals(campaignTransferContext)) {
+      if (this.#hasRecentLeader() && !message.context.equals(campaignTransferContext)) {
         this.logger.info('ignored a vote request: a leader was heard from recently', { from: formatId(message.from) });
         return false;
       }
@@ -305,12 +305,12 @@ export class Raft {
    * Returns whether the leader was heard from within an election timeout, in which case vote
    * requests are ignored (thesis 4.2.3).
    */
-  #leaderIsFresh(): boolean {
+  #hasRecentLeader(): boolean {
     const { checkQuorum, electionTicks } = this.config;
     return checkQuorum && this.leader !== noMember && this.electionElapsed < electionTicks;
   }
 
-  #answerLowerTerm(message: Message): void {
+  #handleLowerTerm(message: Message): void {
     const { checkQuorum, preVote } = this.config;
     switch (message.type) {
       case MessageType.MSG_HEARTBEAT:
@@ -325,7 +325,7 @@ export class Raft {
       case MessageType.MSG_PRE_VOTE:
         // Send the candidate the current term and commit index. It may be the only electable
         // member, and it would never catch up if the others raised their terms at the same rate.
-        refuseVote(this, message);
+        rejectVote(this, message);
         return;
       case MessageType.MSG_STORAGE_APPEND_RESP:
         // Ignore the entry acknowledgment (ABA problem): a later term may have overwritten the

@@ -4,13 +4,13 @@ import { RawNode } from './raw-node.ts';
 import { emptyConfState, type MemoryStorage } from './storage.ts';
 import {
   acknowledge,
-  carryOut,
   earliest,
   elect,
   entriesOf,
   entry,
   message,
   nodeWith,
+  processReady,
   save,
   settle,
   storageWith,
@@ -117,8 +117,8 @@ describe('messages addressed to another member', () => {
 
   test('rejects responses from non-members but handles their vote requests', () => {
     const { node, storage } = leader({ storage: storageWith(three), checkQuorum: false });
-    const stranger = { from: 9n, term: 2 };
-    expect(node.step(message(MessageType.MSG_APP_RESP, 1n, stranger))).toBe('unknownPeer');
+    const nonMember = { from: 9n, term: 2 };
+    expect(node.step(message(MessageType.MSG_APP_RESP, 1n, nonMember))).toBe('unknownPeer');
     const request = message(MessageType.MSG_VOTE, 1n, { from: 9n, term: 3, index: 99, logTerm: 3 });
     expect(node.step(request)).toBe('taken');
     expect(settle(node, storage)).toMatchObject([{ type: MessageType.MSG_VOTE_RESP, to: 9n, reject: false }]);
@@ -280,11 +280,11 @@ describe('synchronous writes', () => {
   test('requires a sync only for entries, term and vote', () => {
     const { node, storage } = leader();
     node.propose(Buffer.from('x'));
-    expect(carryOut(node, storage).mustSync).toBe(true);
+    expect(processReady(node, storage).mustSync).toBe(true);
     acknowledge(node, 2n, 12);
-    expect(carryOut(node, storage)).toMatchObject({ mustSync: false, hardState: { commit: 12 } });
+    expect(processReady(node, storage)).toMatchObject({ mustSync: false, hardState: { commit: 12 } });
     node.step(message(MessageType.MSG_HEARTBEAT, 1n, { from: 2n, term: 9 }));
-    expect(carryOut(node, storage)).toMatchObject({ mustSync: true, hardState: { term: 9 } });
+    expect(processReady(node, storage)).toMatchObject({ mustSync: true, hardState: { term: 9 } });
   });
 });
 
@@ -622,19 +622,19 @@ describe('reads', () => {
     const { node, storage } = leader();
     const context = Buffer.from('same');
     const contextOfRound = (): Buffer => ofType(settle(node, storage), MessageType.MSG_HEARTBEAT)[0]!.context;
-    const answer = (from: bigint, to: Buffer): void => {
+    const response = (from: bigint, to: Buffer): void => {
       node.step(message(MessageType.MSG_HEARTBEAT_RESP, 1n, { from, term: 2, context: to }));
     };
     node.readIndex(context);
     const first = contextOfRound();
-    answer(2n, first);
-    expect(carryOut(node, storage).readStates.length).toBe(1);
+    response(2n, first);
+    expect(processReady(node, storage).readStates.length).toBe(1);
     node.readIndex(context);
     const second = contextOfRound();
-    answer(3n, first);
+    response(3n, first);
     expect(node.hasReady()).toBe(false);
-    answer(3n, second);
-    expect(carryOut(node, storage).readStates).toEqual([{ index: 11, requestContext: context }]);
+    response(3n, second);
+    expect(processReady(node, storage).readStates).toEqual([{ index: 11, requestContext: context }]);
   });
 
   test('a deposed leader drops its pending and partially confirmed reads', () => {
@@ -642,7 +642,7 @@ describe('reads', () => {
     node.readIndex(Buffer.from('r'));
     node.step(message(MessageType.MSG_HEARTBEAT, 1n, { from: 2n, term: 9 }));
     expect(node.status().pendingReads).toBe(0);
-    expect(carryOut(node, storage).readStates).toEqual([]);
+    expect(processReady(node, storage).readStates).toEqual([]);
     elect(node, storage, [2n]);
     node.readIndex(Buffer.from('early'));
     expect(node.status().pendingReads).toBe(1);
@@ -660,7 +660,7 @@ describe('reads', () => {
     const heartbeats = ofType(settle(node, storage), MessageType.MSG_HEARTBEAT);
     expect(heartbeats.map((each) => each.to)).toEqual([2n, 3n]);
     node.step(message(MessageType.MSG_HEARTBEAT_RESP, 1n, { from: 3n, term: 2, context: heartbeats[0]!.context }));
-    const states = carryOut(node, storage).readStates;
+    const states = processReady(node, storage).readStates;
     expect(states.map(({ requestContext, index }) => `${requestContext}@${index}`)).toEqual(['a@11', 'b@11', 'c@11']);
   });
 
@@ -683,7 +683,7 @@ describe('terms', () => {
   });
 
   test('a deposed leader learns the new term from its followers and from members that cannot campaign', () => {
-    const answers = (config: { preVote: boolean; checkQuorum: boolean; learner: boolean }): Message[] => {
+    const localResponses = (config: { preVote: boolean; checkQuorum: boolean; learner: boolean }): Message[] => {
       const { learner, ...rest } = config;
       const storage = storageWith([2n, 3n]);
       const ids = learner ? { voters: [2n, 3n], learners: [1n] } : { voters: [...three] };
@@ -694,11 +694,11 @@ describe('terms', () => {
       return settle(node, storage);
     };
     const told = [{ type: MessageType.MSG_APP_RESP, to: 2n, term: 5 }];
-    expect(answers({ preVote: true, checkQuorum: false, learner: false })).toMatchObject(told);
-    expect(answers({ preVote: false, checkQuorum: true, learner: false })).toMatchObject(told);
-    expect(answers({ preVote: false, checkQuorum: false, learner: true })).toMatchObject(told);
+    expect(localResponses({ preVote: true, checkQuorum: false, learner: false })).toMatchObject(told);
+    expect(localResponses({ preVote: false, checkQuorum: true, learner: false })).toMatchObject(told);
+    expect(localResponses({ preVote: false, checkQuorum: false, learner: true })).toMatchObject(told);
     // This member can campaign, and its peers will respond to its vote requests.
-    expect(answers({ preVote: false, checkQuorum: false, learner: false })).toEqual([]);
+    expect(localResponses({ preVote: false, checkQuorum: false, learner: false })).toEqual([]);
   });
 
   test('sends the current term to a candidate with a lower term', () => {
@@ -880,7 +880,7 @@ describe('a follower', () => {
     const confState = { ...emptyConfState(), voters: [...three] };
     const snapshot = { data: emptyBytes, metadata: { confState, index: 12, term: 2 } };
     node.step(message(MessageType.MSG_SNAP, 1n, { from: 2n, term: 2, snapshot }));
-    const ready = carryOut(node, storage);
+    const ready = processReady(node, storage);
     expect([ready.snapshot, node.committedIndex, node.lastIndex]).toEqual([undefined, 12, 13]);
     expect(ready.messages).toMatchObject([{ type: MessageType.MSG_APP_RESP, index: 12 }]);
   });

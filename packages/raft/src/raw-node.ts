@@ -79,7 +79,7 @@ export class RawNode {
     if (to !== this.core.id) return 'wrongTarget';
     const local = isLocalThread(from);
     if (!local && (isLocalType(type) || (message.term === 0 && !isTermless(type)))) return 'localOnly';
-    if (isAnswer(type) && !local && !this.core.tracker.progress.has(from)) return 'unknownPeer';
+    if (isResponseType(type) && !local && !this.core.tracker.progress.has(from)) return 'unknownPeer';
     if (type === MessageType.MSG_PROP && message.entries.length === 0) return 'dropped';
     return this.core.step(message);
   }
@@ -136,7 +136,7 @@ export class RawNode {
    * already covers the entry.
    */
   applyConfChange(change: ConfChange | ConfChangeV2, index: number): ConfState | undefined {
-    if (index <= this.core.log.overtakenTo()) return undefined;
+    if (index <= this.core.log.supersededTo()) return undefined;
     return applyConfChange(this.core, asV2(change));
   }
 
@@ -266,17 +266,17 @@ export class RawNode {
       mustSync: mustSync(this.#hardState, work),
     };
     if (this.#async) this.#handOutStorageWork(ready);
-    else this.#holdBackOwnAnswers(ready);
+    else this.#deferOwnResponses(ready);
     this.#accept(ready);
     return ready;
   }
 
   /** Acknowledges that the last Ready was processed. Only valid with synchronous writes. */
   advance(): void {
-    const answers = this.#onAdvance;
-    invariant(answers !== undefined, 'no Ready to advance');
+    const localResponses = this.#onAdvance;
+    invariant(localResponses !== undefined, 'no Ready to advance');
     this.#onAdvance = undefined;
-    for (const answer of answers) this.core.step(answer);
+    for (const response of localResponses) this.core.step(response);
   }
 
   #handOutStorageWork(ready: Ready): void {
@@ -288,17 +288,17 @@ export class RawNode {
   /**
    * Defers self-addressed responses until advance(). Responses to peers are sent with the Ready.
    */
-  #holdBackOwnAnswers(ready: Ready): void {
+  #deferOwnResponses(ready: Ready): void {
     const { core } = this;
-    const answers: Message[] = [];
+    const localResponses: Message[] = [];
     for (const message of core.messagesAfterAppend) {
-      if (message.to === core.id) answers.push(message);
+      if (message.to === core.id) localResponses.push(message);
       else ready.messages.push(message);
     }
     const stored = storageAppendResponse(core, ready.snapshot);
-    if (stored !== undefined) answers.push(stored);
-    if (ready.committedEntries.length > 0) answers.push(storageApplyResponse(core, ready.committedEntries));
-    this.#onAdvance = answers;
+    if (stored !== undefined) localResponses.push(stored);
+    if (ready.committedEntries.length > 0) localResponses.push(storageApplyResponse(core, ready.committedEntries));
+    this.#onAdvance = localResponses;
   }
 
   #accept(ready: Ready): void {
@@ -426,7 +426,7 @@ function isTermless(type: number): boolean {
 }
 
 /** Returns whether a message type is a response, which only configured members may send. */
-function isAnswer(type: number): boolean {
+function isResponseType(type: number): boolean {
   switch (type) {
     case MessageType.MSG_APP_RESP:
     case MessageType.MSG_VOTE_RESP:

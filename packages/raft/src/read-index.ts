@@ -28,7 +28,7 @@ export function read(raft: Raft, request: ReadRequest): StepResult {
 function startReads(raft: Raft, requests: readonly ReadRequest[]): void {
   const { log, tracker, readConfirmations } = raft;
   if (tracker.isSingleton && tracker.isVoter(raft.id)) {
-    for (const request of requests) answerRead(raft, request, log.committed);
+    for (const request of requests) respondToRead(raft, request, log.committed);
     return;
   }
   for (const request of requests) readConfirmations.add(log.committed, request);
@@ -44,12 +44,12 @@ export function releaseEarlyReads(raft: Raft): void {
 }
 
 /** Responds to the reads that a quorum has confirmed. */
-export function answerConfirmedReads(raft: Raft): void {
+export function respondToConfirmedReads(raft: Raft): void {
   const { voters } = raft.tracker.membership;
-  for (const round of raft.readConfirmations.takeConfirmed(voters)) answerRead(raft, round.request, round.index);
+  for (const round of raft.readConfirmations.takeConfirmed(voters)) respondToRead(raft, round.request, round.index);
 }
 
-function answerRead(raft: Raft, request: ReadRequest, index: number): void {
+function respondToRead(raft: Raft, request: ReadRequest, index: number): void {
   if (request.from === raft.id) {
     raft.readStates.push({ index, requestContext: request.context });
     return;

@@ -74,8 +74,8 @@ export function storageAppend(raft: Raft, ready: Ready): Message | undefined {
     message.vote = hardState.vote;
     message.commit = hardState.commit;
   }
-  const acknowledgement = storageAppendResponse(raft, snapshot);
-  message.responses = acknowledgement === undefined ? responses : [...responses, acknowledgement];
+  const ack = storageAppendResponse(raft, snapshot);
+  message.responses = ack === undefined ? responses : [...responses, ack];
   return message;
 }
 

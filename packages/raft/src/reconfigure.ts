@@ -7,13 +7,13 @@ import { formatId, invariant, noMember } from '@quorate/base';
 import type { ConfChangeV2, ConfState, Entry } from '@quorate/proto';
 import { applyChange, asV2, type ChangeBase, leaveJointChange, leavesJoint } from './confchange.ts';
 import type { Raft } from './raft.ts';
-import { answerConfirmedReads } from './read-index.ts';
+import { respondToConfirmedReads } from './read-index.ts';
 import { advanceCommit, maybeSendAppend } from './replication.ts';
 import type { Membership, ProgressMap } from './tracker.ts';
 import { EntryType, emptyBytes, MessageType, newEntry, newMessage, Role } from './types.ts';
 
 /** Returns why the change in `entry` cannot be appended, or undefined if it can. */
-export function refuseConfChange(raft: Raft, entry: Entry): string | undefined {
+export function confChangeRejection(raft: Raft, entry: Entry): string | undefined {
   const { tracker, log } = raft;
   if (raft.pendingConfIndex > log.applied) return 'an earlier configuration change may still be pending';
   // A leader must first commit in its own term. Otherwise, leaders of different terms could each
@@ -89,7 +89,7 @@ function actOnMembership(raft: Raft): void {
     // New members should not have to wait for the next proposal or heartbeat.
     for (const peer of tracker.peers) if (peer.id !== raft.id) maybeSendAppend(raft, peer, false);
   }
-  answerConfirmedReads(raft);
+  respondToConfirmedReads(raft);
   if (raft.leadTransferee !== noMember && !tracker.isVoter(raft.leadTransferee)) raft.abortLeaderTransfer();
 }
 

@@ -20,7 +20,7 @@ export function maybeSendAppend(raft: Raft, peer: Peer, evenEmpty: boolean): boo
   const previous = progress.next - 1;
   const previousTerm = log.term(previous);
   if (previousTerm === undefined) return maybeSendSnapshot(raft, id, progress);
-  const entries = progress.takesEntries ? log.entries(progress.next, raft.config.maxSizePerMsg) : [];
+  const entries = progress.canSendEntries ? log.entries(progress.next, raft.config.maxSizePerMsg) : [];
   if (entries.length === 0 && !evenEmpty) return false;
   const message = newMessage(MessageType.MSG_APP, id);
   message.index = previous;

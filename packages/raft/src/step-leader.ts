@@ -6,8 +6,8 @@ import { formatId, invariant, noMember } from '@quorate/base';
 import type { Entry, Message } from '@quorate/proto';
 import { type Progress, ProgressState } from './progress.ts';
 import type { Raft, StepResult } from './raft.ts';
-import { answerConfirmedReads, broadcastHeartbeat, read } from './read-index.ts';
-import { refuseConfChange } from './reconfigure.ts';
+import { broadcastHeartbeat, read, respondToConfirmedReads } from './read-index.ts';
+import { confChangeRejection } from './reconfigure.ts';
 import { advanceCommit, broadcastAppend, maybeSendAppend, sendRemaining } from './replication.ts';
 import type { Peer } from './tracker.ts';
 import { EntryType, emptyBytes, MessageType, newEntry, newMessage } from './types.ts';
@@ -16,7 +16,7 @@ import { EntryType, emptyBytes, MessageType, newEntry, newMessage } from './type
 export function stepLeader(raft: Raft, message: Message): StepResult {
   switch (message.type) {
     case MessageType.MSG_BEAT:
-      for (const { progress } of raft.tracker.peers) progress.intervalBegins();
+      for (const { progress } of raft.tracker.peers) progress.startHeartbeatInterval();
       broadcastHeartbeat(raft);
       return 'taken';
     case MessageType.MSG_CHECK_QUORUM:
@@ -41,7 +41,7 @@ export function stepLeader(raft: Raft, message: Message): StepResult {
       else appendAccepted(raft, peer, message.index);
       return 'taken';
     case MessageType.MSG_HEARTBEAT_RESP:
-      heartbeatAnswered(raft, peer, message.context);
+      handleHeartbeatResponse(raft, peer, message.context);
       return 'taken';
     case MessageType.MSG_SNAP_STATUS:
       snapshotReported(raft, progress, message);
@@ -76,10 +76,10 @@ function propose(raft: Raft, entries: Entry[]): StepResult {
     return 'dropped';
   }
   const before = raft.pendingConfIndex;
-  let refused = false;
+  let rejected = false;
   for (let i = 0; i < entries.length; i++) {
     if (entries[i]!.type === EntryType.ENTRY_NORMAL) continue;
-    const reason = refuseConfChange(raft, entries[i]!);
+    const reason = confChangeRejection(raft, entries[i]!);
     if (reason === undefined) {
       raft.pendingConfIndex = raft.log.lastIndex() + i + 1;
       continue;
@@ -87,14 +87,14 @@ function propose(raft: Raft, entries: Entry[]): StepResult {
     raft.logger.info('rejected a configuration change', { reason });
     // Append an empty entry instead, so that the forwarding member sees the log advance.
     entries[i] = newEntry(EntryType.ENTRY_NORMAL, emptyBytes);
-    refused = true;
+    rejected = true;
   }
   if (!raft.appendEntries(entries)) {
     raft.pendingConfIndex = before;
     return 'dropped';
   }
   broadcastAppend(raft);
-  return refused ? 'refused' : 'taken';
+  return rejected ? 'refused' : 'taken';
 }
 
 // ── responses ──
@@ -104,10 +104,10 @@ function appendAccepted(raft: Raft, peer: Peer, index: number): void {
   progress.recentActive = true;
   // A response that does not advance match still ends a probe, since the logs match up to there. It
   // does not end snapshot state, where match is too low.
-  const probeAnswered = progress.state === ProgressState.probe && progress.match === index;
-  if (!progress.maybeUpdate(index) && !probeAnswered) return;
+  const probeSucceeded = progress.state === ProgressState.probe && progress.match === index;
+  if (!progress.maybeUpdate(index) && !probeSucceeded) return;
   invariant(index <= raft.log.lastIndex(), 'a member acknowledged entries beyond the log', { id, index });
-  movePastAnswer(raft, peer, index);
+  advanceProgress(raft, peer, index);
   const committed = advanceCommit(raft);
   if (id === raft.id) return;
   if (!committed && progress.canBumpCommit(raft.log.committed)) maybeSendAppend(raft, peer, true);
@@ -116,7 +116,7 @@ function appendAccepted(raft: Raft, peer: Peer, index: number): void {
   if (id === raft.leadTransferee && progress.match === raft.log.lastIndex()) sendTimeoutNow(raft);
 }
 
-function movePastAnswer(raft: Raft, peer: Peer, index: number): void {
+function advanceProgress(raft: Raft, peer: Peer, index: number): void {
   const { progress } = peer;
   switch (progress.state) {
     case ProgressState.probe:
@@ -147,16 +147,16 @@ function appendRejected(raft: Raft, peer: Peer, message: Message): void {
   maybeSendAppend(raft, peer, true);
 }
 
-function heartbeatAnswered(raft: Raft, peer: Peer, context: Buffer): void {
+function handleHeartbeatResponse(raft: Raft, peer: Peer, context: Buffer): void {
   const { id, progress } = peer;
   progress.recentActive = true;
   // Send an append to a lagging follower, which also detects lost in-flight messages. A follower in
   // probe state gets one even when caught up, so that it can leave that state.
-  const isBehind = progress.match < raft.log.lastIndex() || progress.state === ProgressState.probe;
-  if (isBehind && progress.takeRetry()) maybeSendAppend(raft, peer, true);
+  const isLagging = progress.match < raft.log.lastIndex() || progress.state === ProgressState.probe;
+  if (isLagging && progress.takeRetry()) maybeSendAppend(raft, peer, true);
   if (context.length === 0) return;
   raft.readConfirmations.acknowledge(id, context);
-  answerConfirmedReads(raft);
+  respondToConfirmedReads(raft);
 }
 
 // ── status reports ──

@@ -65,10 +65,10 @@ export class MemoryStorage implements Storage {
   /** Entries that have been neither compacted nor offloaded. */
   #entries: Entry[] = [];
   /** Last index that was offloaded from memory. */
-  #movedTo = 0;
+  #offloadedTo = 0;
   /** Terms of the offloaded entries, each with its first index. */
-  #movedTerms: { readonly from: number; readonly term: number }[] = [];
-  #elsewhere: EntrySource = () => [];
+  #offloadedTerms: { readonly from: number; readonly term: number }[] = [];
+  #offloaded: EntrySource = () => [];
 
   initialState(): { readonly hardState: HardState; readonly confState: ConfState } {
     const confState = this.#confState ?? this.#snapshot.metadata?.confState ?? emptyConfState();
@@ -79,7 +79,7 @@ export class MemoryStorage implements Storage {
     const first = this.firstIndex();
     invariant(lo >= first, 'entries before the first index', { lo, first });
     invariant(hi <= this.lastIndex() + 1, 'entries beyond the last index', { hi, last: this.lastIndex() });
-    if (lo <= this.#movedTo) return this.#elsewhere(lo, Math.min(hi, this.#movedTo + 1), maxBytes);
+    if (lo <= this.#offloadedTo) return this.#offloaded(lo, Math.min(hi, this.#offloadedTo + 1), maxBytes);
     const firstHere = this.firstInMemory();
     const from = lo - firstHere;
     return this.#entries.slice(from, limitSize(this.#entries, { lo: from, hi: hi - firstHere }, maxBytes));
@@ -88,7 +88,7 @@ export class MemoryStorage implements Storage {
   term(index: number): number | undefined {
     if (index === this.#compactedIndex) return this.#compactedTerm;
     if (index < this.#compactedIndex) return undefined;
-    if (index <= this.#movedTo) return this.#movedTerms.findLast(({ from }) => from <= index)?.term;
+    if (index <= this.#offloadedTo) return this.#offloadedTerms.findLast(({ from }) => from <= index)?.term;
     return this.#entries[index - this.firstInMemory()]?.term;
   }
 
@@ -145,8 +145,8 @@ export class MemoryStorage implements Storage {
     this.#compactedIndex = metadata.index;
     this.#compactedTerm = metadata.term;
     this.#entries = [];
-    this.#movedTo = 0;
-    this.#movedTerms = [];
+    this.#offloadedTo = 0;
+    this.#offloadedTerms = [];
     return true;
   }
 
@@ -164,22 +164,25 @@ export class MemoryStorage implements Storage {
 
   /** First index whose entry is in memory. */
   firstInMemory(): number {
-    return Math.max(this.firstIndex(), this.#movedTo + 1);
+    return Math.max(this.firstIndex(), this.#offloadedTo + 1);
   }
 
   /**
-   * Offloads long-applied entries up to `index` from memory. They are read from `elsewhere` when a
+   * Offloads long-applied entries up to `index` from memory. They are read from `source` when a
    * lagging follower needs them.
    */
-  moveOut(index: number, elsewhere: EntrySource): void {
-    invariant(index <= this.lastIndex(), 'cannot offload entries beyond the last index', { index, last: this.lastIndex() });
-    this.#elsewhere = elsewhere;
+  moveOut(index: number, source: EntrySource): void {
+    invariant(index <= this.lastIndex(), 'cannot offload entries beyond the last index', {
+      index,
+      last: this.lastIndex(),
+    });
+    this.#offloaded = source;
     const first = this.firstInMemory();
     if (index < first) return;
     for (const { index: from, term } of this.#entries.splice(0, index - first + 1)) {
-      if (this.#movedTerms.at(-1)?.term !== term) this.#movedTerms.push({ from, term });
+      if (this.#offloadedTerms.at(-1)?.term !== term) this.#offloadedTerms.push({ from, term });
     }
-    this.#movedTo = index;
+    this.#offloadedTo = index;
   }
 
   /**
@@ -192,7 +195,7 @@ export class MemoryStorage implements Storage {
     this.#entries.splice(0, Math.max(0, index + 1 - this.firstInMemory()));
     this.#compactedIndex = index;
     this.#compactedTerm = term;
-    if (index >= this.#movedTo) this.#movedTerms = [];
+    if (index >= this.#offloadedTo) this.#offloadedTerms = [];
     return true;
   }
 }

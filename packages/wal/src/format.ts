@@ -158,11 +158,11 @@ export function encodeSegmentHeader(header: SegmentHeader): Buffer {
  * their current offsets.
  */
 export function segmentFormat(bytes: Buffer): number | undefined {
-  const isSound =
+  const isValid =
     bytes.length >= segmentHeaderBytes &&
     bytes.subarray(0, magic.length).equals(magic) &&
     crc(bytes.subarray(0, ownCrcAt), 0) === bytes.readUInt32LE(ownCrcAt);
-  return isSound ? bytes.readUInt32LE(8) : undefined;
+  return isValid ? bytes.readUInt32LE(8) : undefined;
 }
 
 /** Decodes the segment header at the start of `bytes`, or returns the reason it cannot be read. */
@@ -246,7 +246,7 @@ export function readRecordHeader(view: DataView, at: number): RecordHeader {
 /**
  * Returns whether the header at `at` is an entry or hard state with no flag other than groupEnd.
  */
-export function isUsualRecord(view: DataView, at: number): boolean {
+export function isCommonRecord(view: DataView, at: number): boolean {
   const type = view.getUint32(at + 4, true) & ~(RecordFlag.groupEnd << 8);
   return type === RecordType.entry || type === RecordType.state;
 }

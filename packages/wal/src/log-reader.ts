@@ -25,7 +25,7 @@ import {
   segmentHeaderBytes,
 } from './format.ts';
 import { withFile } from './open-file.ts';
-import type { WalKnowledge, WalMetadata, WalPlace } from './options.ts';
+import type { WalLocation, WalMetadata, WalRecoveryBounds } from './options.ts';
 import { Replay, type Replayed } from './replay.ts';
 import { readSegmentBytes, type SegmentBytes } from './segment-bytes.ts';
 import { isSegment, listSegments, type SegmentName } from './segment-name.ts';
@@ -62,17 +62,17 @@ const advice =
  * Reads and validates a log. Throws CorruptionError with the file and offset if it is corrupt, and
  * UnsupportedError if a newer version wrote it.
  */
-export async function readLog(place: WalPlace, knowledge: WalKnowledge): Promise<LogReading> {
-  const { directory } = place;
-  await mustBeOfKnownFormat(place);
-  const names = await listSegments(place, (file, reason) => corruption(file, reason, {}));
+export async function readLog(location: WalLocation, bounds: WalRecoveryBounds): Promise<LogReading> {
+  const { directory } = location;
+  await mustBeOfKnownFormat(location);
+  const names = await listSegments(location, (file, reason) => corruption(file, reason, {}));
   if (names.length === 0) throw corruption(directory, 'no segment found', {});
-  const replay = new Replay(names[0]!.firstIndex, knowledge.snapshotAtMost ?? Number.POSITIVE_INFINITY);
+  const replay = new Replay(names[0]!.firstIndex, bounds.snapshotAtMost ?? Number.POSITIVE_INFINITY);
   const segments: ReadSegment[] = [];
   let read: SegmentBytes | undefined;
   for (const name of names) {
     const file = joinPath(directory, name.name);
-    read = await readSegmentBytes(place, name);
+    read = await readSegmentBytes(location, name);
     const header = checkHeader(read.bytes, name, file);
     const before = segments.at(-1);
     if (before !== undefined) checkContinues(before, header, directory);
@@ -91,7 +91,7 @@ export async function readLog(place: WalPlace, knowledge: WalKnowledge): Promise
   const mayLackSeal = last.end.group === last.header.firstGroup ? segments.at(-2) : undefined;
   for (const closed of segments.slice(0, -1)) checkSeal(closed, closed === mayLackSeal, directory);
   const at = { offset: last.end.offset, lsn: last.end.lsn };
-  const replayed = replay.finish(knowledge.committedAtLeast ?? 0, (reason, facts) =>
+  const replayed = replay.finish(bounds.committedAtLeast ?? 0, (reason, facts) =>
     corruption(file, reason, { ...at, ...facts }),
   );
   const { clusterId, memberId, incarnation } = last.header;
@@ -104,7 +104,7 @@ export async function readLog(place: WalPlace, knowledge: WalKnowledge): Promise
  * Checks the format version of all segments first, because a newer format could otherwise be
  * misreported as corruption.
  */
-async function mustBeOfKnownFormat({ disk, directory }: WalPlace): Promise<void> {
+async function mustBeOfKnownFormat({ disk, directory }: WalLocation): Promise<void> {
   for (const name of await onDisk('list', directory, () => disk.list(directory))) {
     if (!isSegment(name)) continue;
     const path = joinPath(directory, name);

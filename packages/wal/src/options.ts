@@ -18,13 +18,13 @@ export interface WalMetadata {
 }
 
 /** Options for reading a log. */
-export interface WalPlace {
+export interface WalLocation {
   readonly disk: Disk;
   readonly directory: string;
   readonly logger: Logger;
 }
 
-export interface WalOptions extends WalPlace {
+export interface WalOptions extends WalLocation {
   readonly clock: Clock;
   /** Source of segment salts. */
   readonly random: Random;
@@ -40,7 +40,7 @@ export interface WalOptions extends WalPlace {
 }
 
 /** Bounds known to the caller that constrain recovery. */
-export interface WalKnowledge {
+export interface WalRecoveryBounds {
   /**
    * An index known to be committed, normally the store's consistent index. A log that ends before
    * it has lost acknowledged entries and is rejected. Default 0.

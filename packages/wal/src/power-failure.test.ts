@@ -88,13 +88,13 @@ describe('power failure at every disk operation of', () => {
   ): Promise<number> {
     for (let nth = 1; ; nth++) {
       let isDone = false;
-      for (const isCarriedOut of [false, true]) {
+      for (const reachesCache of [false, true]) {
         for (let seed = 0; seed < 4; seed++) {
           const before = new FaultDisk();
           await prepare(before);
           before.kill();
           const disk = new FaultDisk(before.memory);
-          disk.failPowerAt(nth, isCarriedOut);
+          disk.failPowerAt(nth, reachesCache);
           isDone = await act(disk).then(
             () => true,
             () => false,

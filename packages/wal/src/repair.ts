@@ -32,7 +32,7 @@ import { writeZeros } from './zero-fill.ts';
  * Maximum free space in the rewritten segment. Startup must zero-fill and sync it before serving.
  * The next segment has the normal size.
  */
-const roomBytesMax = 1024 * 1024;
+const freeBytesMax = 1024 * 1024;
 
 /** The newest segment, ready for the next group. */
 export interface RepairedTail {
@@ -117,8 +117,8 @@ async function keepTornBytes(options: WalOptions, path: string, reading: LogRead
 async function writeSeal(options: WalOptions, segment: ReadSegment): Promise<void> {
   const { header, end } = segment;
   const path = joinPath(options.directory, segment.name.name);
-  const place = { lsn: end.lsn, group: end.group + 1, chain: end.chain };
-  const seal = encodeSeal(place, saltSeed(header.salt));
+  const recordPosition = { lsn: end.lsn, group: end.group + 1, chain: end.chain };
+  const seal = encodeSeal(recordPosition, saltSeed(header.salt));
   await onDisk('write', path, async () => {
     const file = await options.disk.open(path, { write: true });
     await withFile(file, () => file.writeAndSync(end.offset, [seal]));
@@ -139,7 +139,7 @@ function rewritten(
   const mark = end.holdsData ? encodeIdleMark(end.offset, next, seed) : undefined;
   const position = end.offset + (mark?.bytes.length ?? 0);
   const sizeBytes = aligned(
-    Math.max(Math.min(how.segmentSizeBytes, position + roomBytesMax), position + crcRecordBytes),
+    Math.max(Math.min(how.segmentSizeBytes, position + freeBytesMax), position + crcRecordBytes),
   );
   const header = { ...before, salt: how.salt, sizeBytes };
   const bytes = Buffer.alloc(position);

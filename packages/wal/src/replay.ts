@@ -21,7 +21,7 @@ export interface Replayed {
 }
 
 /** Creates a CorruptionError for the current file. `offset` is the offset of the record. */
-export type Refusal = (reason: string, facts: Facts, offset?: number) => CorruptionError;
+export type CorruptionFactory = (reason: string, facts: Facts, offset?: number) => CorruptionError;
 
 /** A segment whose records are being replayed. */
 interface Source {
@@ -29,11 +29,11 @@ interface Source {
   readonly view: DataView;
   readonly reader: Reader;
   readonly header: SegmentHeader;
-  readonly refuse: Refusal;
+  readonly corruption: CorruptionFactory;
 }
 
 /** An entry's location is its segment number times this constant, plus its record offset. */
-const placesPerSegment = 2 ** 40;
+const locationsPerSegment = 2 ** 40;
 /** Approximate size limit of a buffer shared by decoded entries, which are freed together. */
 const copyBytes = 128 * 1024;
 /**
@@ -50,7 +50,7 @@ export class Replay {
   #hardState: HardState = HardState.create();
   #snapshot: SnapshotMark | undefined = undefined;
   /** Decoded entries, followed by the locations of those not decoded yet. */
-  #places: (Entry | number)[] = [];
+  #locations: (Entry | number)[] = [];
   /**
    * Index before the first entry held. Earlier segments may have been released, so it only has to
    * equal the mark's index at the end of replay.
@@ -64,13 +64,13 @@ export class Replay {
   }
 
   /** Starts replaying the next segment. */
-  beginSegment(bytes: Buffer, header: SegmentHeader, refuse: Refusal): void {
-    this.#sources.push({ bytes, view: viewOf(bytes), reader: new Reader(bytes), header, refuse });
+  beginSegment(bytes: Buffer, header: SegmentHeader, corruption: CorruptionFactory): void {
+    this.#sources.push({ bytes, view: viewOf(bytes), reader: new Reader(bytes), header, corruption });
     const number = this.#sources.length - 1 - heldSegments;
     if (number < 0) return;
-    const firstHeld = (number + 1) * placesPerSegment;
-    const last = this.#places.findLastIndex((place) => typeof place !== 'number' || place < firstHeld);
-    this.#places = [...this.#entriesUntil(last + 1), ...this.#places.slice(last + 1)];
+    const firstHeld = (number + 1) * locationsPerSegment;
+    const last = this.#locations.findLastIndex((location) => typeof location !== 'number' || location < firstHeld);
+    this.#locations = [...this.#entriesUntil(last + 1), ...this.#locations.slice(last + 1)];
     this.#sources[number] = undefined;
   }
 
@@ -94,43 +94,47 @@ export class Replay {
   /**
    * Validates and returns the result. `committed` is an index that the caller knows is committed.
    */
-  finish(committed: number, refuse: Refusal): Replayed {
+  finish(committed: number, corruption: CorruptionFactory): Replayed {
     const mark = this.#snapshot?.index ?? 0;
     const last = this.#lastIndex;
     if (this.#base !== mark) {
-      throw refuse('entries are missing between the snapshot mark and the first segment', {
+      throw corruption('entries are missing between the snapshot mark and the first segment', {
         expected: mark + 1,
         actual: this.#base + 1,
       });
     }
     const { commit } = this.#hardState;
-    if (last < commit) throw refuse('the log ends before its own commit index', { expected: commit, actual: last });
+    if (last < commit) throw corruption('the log ends before its own commit index', { expected: commit, actual: last });
     if (last < committed) {
-      throw refuse('the log ends before the applied index', { expected: committed, actual: last });
+      throw corruption('the log ends before the applied index', { expected: committed, actual: last });
     }
-    return { hardState: this.#hardState, entries: this.#entriesUntil(this.#places.length), snapshot: this.#snapshot };
+    return {
+      hardState: this.#hardState,
+      entries: this.#entriesUntil(this.#locations.length),
+      snapshot: this.#snapshot,
+    };
   }
 
   get #lastIndex(): number {
-    return this.#base + this.#places.length;
+    return this.#base + this.#locations.length;
   }
 
   #addEntry(source: Source, offset: number, number: number): void {
-    const { bytes, view, refuse } = source;
+    const { bytes, view, corruption } = source;
     const isPlain = this.#prefix.read(bytes, offset + recordHeaderBytes, endOf(view, offset));
     const index = isPlain ? this.#prefix.index : readEntry(source, offset).index;
     if (index <= (this.#snapshot?.index ?? 0)) return;
     const next = this.#lastIndex + 1;
-    if (index > next) throw refuse('entries are missing', { expected: next, actual: index }, offset);
+    if (index > next) throw corruption('entries are missing', { expected: next, actual: index }, offset);
     if (index <= this.#base) this.#base = index - 1;
-    if (index < next) this.#places.length = index - this.#base - 1;
-    this.#places.push(number * placesPerSegment + offset);
+    if (index < next) this.#locations.length = index - this.#base - 1;
+    this.#locations.push(number * locationsPerSegment + offset);
   }
 
-  #addOther({ reader, header, refuse }: Source, offset: number, end: number): void {
+  #addOther({ reader, header, corruption }: Source, offset: number, end: number): void {
     const type = reader.buffer[offset + 4];
     if (type === RecordType.metadata) {
-      checkMetadata(Metadata.read(reader, end), header, (reason, facts) => refuse(reason, facts, offset));
+      checkMetadata(Metadata.read(reader, end), header, (reason, facts) => corruption(reason, facts, offset));
     }
     // Copy the payload, because a view would keep the whole segment in memory.
     else if (type === RecordType.snapshot) {
@@ -145,15 +149,15 @@ export class Replay {
     this.#snapshot = mark;
     // A mark in the first segment may precede all retained entries.
     if (index <= this.#base) return;
-    const place = this.#places[index - this.#base - 1];
-    if (place !== undefined && this.#termAt(place) === term) this.#places.splice(0, index - this.#base);
-    else this.#places = [];
+    const location = this.#locations[index - this.#base - 1];
+    if (location !== undefined && this.#termAt(location) === term) this.#locations.splice(0, index - this.#base);
+    else this.#locations = [];
     this.#base = index;
   }
 
-  #termAt(place: Entry | number): number {
-    if (typeof place !== 'number') return place.term;
-    return readEntry(this.#sources[Math.floor(place / placesPerSegment)]!, place % placesPerSegment).term;
+  #termAt(location: Entry | number): number {
+    if (typeof location !== 'number') return location.term;
+    return readEntry(this.#sources[Math.floor(location / locationsPerSegment)]!, location % locationsPerSegment).term;
   }
 
   /**
@@ -164,9 +168,9 @@ export class Replay {
   #entriesUntil(count: number): Entry[] {
     const entries = new Array<Entry>(count);
     for (let from = 0; from < count; ) {
-      const place = this.#places[from]!;
-      if (typeof place === 'number') from = this.#makeSome(entries, from, place);
-      else entries[from++] = place;
+      const location = this.#locations[from]!;
+      if (typeof location === 'number') from = this.#decodeRun(entries, from, location);
+      else entries[from++] = location;
     }
     return entries;
   }
@@ -175,12 +179,12 @@ export class Replay {
    * Decodes a run of entries, starting with position `from` at `location`. Returns the next
    * position.
    */
-  #makeSome(entries: Entry[], from: number, place: number): number {
-    const { bytes, view } = this.#sources[Math.floor(place / placesPerSegment)]!;
+  #decodeRun(entries: Entry[], from: number, location: number): number {
+    const { bytes, view } = this.#sources[Math.floor(location / locationsPerSegment)]!;
     const offsets: number[] = [];
     // Locations in other segments are far beyond this bound.
-    for (let i = from; i < entries.length && (this.#places[i] as number) <= place + copyBytes; i++) {
-      offsets.push((this.#places[i] as number) % placesPerSegment);
+    for (let i = from; i < entries.length && (this.#locations[i] as number) <= location + copyBytes; i++) {
+      offsets.push((this.#locations[i] as number) % locationsPerSegment);
     }
     const first = offsets[0]!;
     const copy = Buffer.from(bytes.subarray(first, endOf(view, offsets.at(-1)!)));
@@ -207,14 +211,14 @@ function readEntry(source: Source, offset: number): Entry {
  * Positions the reader at the payload of the record at `offset` and calls `read` with its end.
  * Decode errors are reported as corruption.
  */
-function decode<T>({ reader, view, refuse }: Source, offset: number, read: (end: number) => T): T {
+function decode<T>({ reader, view, corruption }: Source, offset: number, read: (end: number) => T): T {
   reader.pos = offset + recordHeaderBytes;
   try {
     return read(endOf(view, offset));
   } catch (error) {
     if (!(error instanceof DecodeError)) throw error;
     const facts = { type: reader.buffer[offset + 4]!, actual: error.message };
-    throw refuse('a record with a valid checksum cannot be decoded', facts, offset);
+    throw corruption('a record with a valid checksum cannot be decoded', facts, offset);
   }
 }
 
@@ -222,10 +226,10 @@ function endOf(view: DataView, offset: number): number {
   return offset + recordHeaderBytes + readPayloadBytes(view, offset);
 }
 
-function checkMetadata(metadata: Metadata, header: SegmentHeader, refuse: Refusal): void {
+function checkMetadata(metadata: Metadata, header: SegmentHeader, corruption: CorruptionFactory): void {
   for (const id of ['clusterId', 'memberId', 'incarnation'] as const) {
     if (metadata[id] === header[id]) continue;
-    throw refuse(`${id} differs between segment header and metadata record`, {
+    throw corruption(`${id} differs between segment header and metadata record`, {
       expected: formatId(header[id]),
       actual: formatId(metadata[id]),
     });

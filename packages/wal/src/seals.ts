@@ -14,7 +14,7 @@ import {
 } from './format.ts';
 
 /** The position of a record in the log. `chain` is the chain value before the record. */
-export interface RecordPlace {
+export interface RecordPosition {
   readonly lsn: number;
   readonly group: number;
   readonly chain: number;
@@ -27,9 +27,9 @@ const pageBytes = 4096;
  * Encodes the record that ends a segment. It carries the next LSN and group number without
  * advancing them.
  */
-export function encodeSeal(place: RecordPlace, seed: number): Buffer {
+export function encodeSeal(recordPosition: RecordPosition, seed: number): Buffer {
   const flags = RecordFlag.seal | RecordFlag.groupEnd;
-  return encodeCrcRecord(place, { flags, payloadBytes: crcPayloadBytes }, seed).bytes;
+  return encodeCrcRecord(recordPosition, { flags, payloadBytes: crcPayloadBytes }, seed).bytes;
 }
 
 /**
@@ -39,28 +39,32 @@ export function encodeSeal(place: RecordPlace, seed: number): Buffer {
  */
 export function encodeIdleMark(
   position: number,
-  place: RecordPlace,
+  recordPosition: RecordPosition,
   seed: number,
 ): { readonly bytes: Buffer; readonly chain: number } {
   const last = { flags: RecordFlag.groupEnd, payloadBytes: crcPayloadBytes };
-  if (position % pageBytes === 0) return encodeCrcRecord(place, last, seed);
+  if (position % pageBytes === 0) return encodeCrcRecord(recordPosition, last, seed);
   const nextPage = Math.ceil((position + crcRecordBytes) / pageBytes) * pageBytes;
-  const fill = encodeCrcRecord(place, { flags: 0, payloadBytes: nextPage - position - recordHeaderBytes }, seed);
-  const behind = { lsn: place.lsn + fill.bytes.length, group: place.group, chain: fill.chain };
+  const fill = encodeCrcRecord(
+    recordPosition,
+    { flags: 0, payloadBytes: nextPage - position - recordHeaderBytes },
+    seed,
+  );
+  const behind = { lsn: recordPosition.lsn + fill.bytes.length, group: recordPosition.group, chain: fill.chain };
   const mark = encodeCrcRecord(behind, last, seed);
   return { bytes: Buffer.concat([fill.bytes, mark.bytes]), chain: mark.chain };
 }
 
 function encodeCrcRecord(
-  place: RecordPlace,
+  recordPosition: RecordPosition,
   record: { readonly flags: number; readonly payloadBytes: number },
   seed: number,
 ): { readonly bytes: Buffer; readonly chain: number } {
-  const { lsn, group } = place;
+  const { lsn, group } = recordPosition;
   const { flags, payloadBytes } = record;
   const bytes = Buffer.alloc(recordBytes(payloadBytes));
-  bytes.writeUInt32LE(place.chain, recordHeaderBytes);
-  const chain = crc(bytes.subarray(recordHeaderBytes), place.chain);
+  bytes.writeUInt32LE(recordPosition.chain, recordHeaderBytes);
+  const chain = crc(bytes.subarray(recordHeaderBytes), recordPosition.chain);
   writeRecordHeader(bytes, 0, { length: payloadBytes, type: RecordType.crc, flags, lsn, group, chain }, seed);
   return { bytes, chain };
 }

@@ -5,7 +5,7 @@
  */
 import { type DiskFile, joinPath } from '@quorate/base';
 import { withFile } from './open-file.ts';
-import type { WalPlace } from './options.ts';
+import type { WalLocation } from './options.ts';
 import type { SegmentName } from './segment-name.ts';
 import { onDisk } from './storage-error.ts';
 
@@ -16,9 +16,9 @@ export interface SegmentBytes {
   readonly usedBytes: number;
 }
 
-const pieceBytes = 512 * 1024;
+const chunkBytes = 512 * 1024;
 
-export function readSegmentBytes({ disk, directory }: WalPlace, { name }: SegmentName): Promise<SegmentBytes> {
+export function readSegmentBytes({ disk, directory }: WalLocation, { name }: SegmentName): Promise<SegmentBytes> {
   const path = joinPath(directory, name);
   return onDisk('read', path, async () => {
     const file = await disk.open(path, { write: false });
@@ -31,12 +31,12 @@ async function readFile(file: DiskFile): Promise<SegmentBytes> {
   let usedBytes = 0;
   // Read each chunk into the start of the buffer. The data that belongs there is read last.
   for (let end = bytes.length; end > 0 && usedBytes === 0; ) {
-    const start = Math.floor((end - 1) / pieceBytes) * pieceBytes;
+    const start = Math.floor((end - 1) / chunkBytes) * chunkBytes;
     const used = withoutZeros(await file.read(start, end - start, bytes));
     if (used > 0) usedBytes = start + used;
     end = start;
   }
-  if (usedBytes > pieceBytes) await file.read(0, usedBytes, bytes);
+  if (usedBytes > chunkBytes) await file.read(0, usedBytes, bytes);
   return { bytes, usedBytes };
 }
 

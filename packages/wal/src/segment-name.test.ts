@@ -2,12 +2,12 @@ import { CorruptionError, type Facts, MemoryDisk, silentLogger } from '@quorate/
 import { describe, expect, test } from 'vitest';
 import { hasSegments, listSegments, segmentName } from './segment-name.ts';
 
-const refuse = (file: string, reason: string): CorruptionError => new CorruptionError('wal', reason, { file });
+const corruption = (file: string, reason: string): CorruptionError => new CorruptionError('wal', reason, { file });
 
 async function listOf(names: readonly string[], logger = silentLogger): Promise<string[]> {
   const disk = new MemoryDisk();
   for (const name of names) await disk.create(`wal/${name}`);
-  return (await listSegments({ disk, directory: 'wal', logger }, refuse)).map(({ name }) => name);
+  return (await listSegments({ disk, directory: 'wal', logger }, corruption)).map(({ name }) => name);
 }
 
 const name = (sequence: number, firstIndex: number): string => segmentName(sequence, firstIndex).name;

@@ -63,8 +63,7 @@ export async function listSegments(
     const { name, sequence } = segments[i]!;
     const before = segments[i - 1]!.sequence;
     if (sequence === before) throw corruption(joinPath(directory, name), 'duplicate segment sequence number');
-    if (sequence > before + 1)
-      throw corruption(joinPath(directory, name), 'the previous segment is missing');
+    if (sequence > before + 1) throw corruption(joinPath(directory, name), 'the previous segment is missing');
   }
   return segments;
 }

@@ -8,7 +8,7 @@ import {
   crcPayloadBytes,
   endsGroup,
   hasRecordHeader,
-  isUsualRecord,
+  isCommonRecord,
   RecordFlag,
   type RecordHeader,
   RecordType,
@@ -70,7 +70,7 @@ export function readSegment(
 ): SegmentEnd {
   const reader = new SegmentReader(read, header);
   const end = reader.read();
-  onRecords(reader.wholeGroups());
+  onRecords(reader.completeGroups());
   return end;
 }
 
@@ -109,9 +109,9 @@ class SegmentReader {
   /** Offset of the next record, and the chain value before it. */
   #at = segmentHeaderBytes;
   #chain: number;
-  /** Record offsets. Those from {@link #wholeCount} on belong to an incomplete group. */
+  /** Record offsets. Those from {@link #completeCount} on belong to an incomplete group. */
   readonly #records: number[] = [];
-  #wholeCount = 0;
+  #completeCount = 0;
   #end: Omit<SegmentEnd, 'isSealed' | 'usedBytes' | 'stop'>;
 
   constructor(read: SegmentBytes, header: SegmentHeader) {
@@ -132,7 +132,7 @@ class SegmentReader {
 
   read(): SegmentEnd {
     for (;;) {
-      this.#takeUsual();
+      this.#readCommonRecords();
       const next = this.#next();
       if (next === 'seal') return this.#sealed();
       if (next !== 'record') return this.#stopped(next);
@@ -140,8 +140,8 @@ class SegmentReader {
   }
 
   /** Returns the record offsets of complete groups. Call it after {@link read}. */
-  wholeGroups(): readonly number[] {
-    this.#records.length = this.#wholeCount;
+  completeGroups(): readonly number[] {
+    this.#records.length = this.#completeCount;
     return this.#records;
   }
 
@@ -149,7 +149,7 @@ class SegmentReader {
    * Fast path for valid entry and hard state records, which make up nearly all of a log. Startup
    * waits for it, so it is a single loop that V8 optimizes early. {@link #next} handles the rest.
    */
-  #takeUsual(): void {
+  #readCommonRecords(): void {
     const view = this.#view;
     const seed = this.#seed;
     const records = this.#records;
@@ -157,7 +157,7 @@ class SegmentReader {
     let group = this.#end.group + 1;
     let at = this.#at;
     let chain = this.#chain;
-    while (at + recordHeaderBytes <= view.byteLength && isUsualRecord(view, at) && hasRecordHeader(view, at, seed)) {
+    while (at + recordHeaderBytes <= view.byteLength && isCommonRecord(view, at) && hasRecordHeader(view, at, seed)) {
       const end = at + recordBytes(readPayloadBytes(view, at));
       if (readLsn(view, at) !== firstLsn + at || readGroup(view, at) !== group || end > view.byteLength) break;
       const sum = readChain(view, at);
@@ -178,7 +178,7 @@ class SegmentReader {
     if (at + recordHeaderBytes > bytes.length) return this.#stop('end of the segment');
     if (!hasRecordHeader(this.#view, at, this.#seed)) return this.#stop('record header checksum mismatch');
     const header = readRecordHeader(this.#view, at);
-    const problem = this.#placeProblem(header) ?? this.#meaningProblem(header) ?? this.#payloadProblem(header);
+    const problem = this.#positionProblem(header) ?? this.#typeProblem(header) ?? this.#payloadProblem(header);
     if (problem !== undefined) return problem;
     if ((header.flags & RecordFlag.seal) !== 0) return 'seal';
     this.#take(header);
@@ -189,10 +189,11 @@ class SegmentReader {
    * Detects a valid header with the wrong LSN or group, caused by a misdirected or duplicated write
    * or a lost predecessor. A torn write cannot produce this.
    */
-  #placeProblem(header: RecordHeader): Stop | undefined {
+  #positionProblem(header: RecordHeader): Stop | undefined {
     const lsn = lsnAt(this.#header, this.#at);
     const group = this.#end.group + 1;
-    if (header.lsn !== lsn) return this.#stop('record has an unexpected LSN', { expected: lsn, actual: header.lsn }, true);
+    if (header.lsn !== lsn)
+      return this.#stop('record has an unexpected LSN', { expected: lsn, actual: header.lsn }, true);
     if (header.group !== group) {
       return this.#stop('record has an unexpected group number', { expected: group, actual: header.group }, true);
     }
@@ -200,14 +201,14 @@ class SegmentReader {
   }
 
   /** Checks the type and flags. In a valid header, an unknown value comes from a newer version. */
-  #meaningProblem(header: RecordHeader): Stop | undefined {
+  #typeProblem(header: RecordHeader): Stop | undefined {
     const { type, flags } = header;
     if (!knownTypes.has(type)) return { ...this.#stop('unknown record type', { actual: type }, true), isUnknown: true };
     if ((flags & ~knownFlags) !== 0 || this.#bytes.readUInt16LE(this.#at + 6) !== 0) {
       return { ...this.#stop('unknown record flags', { actual: flags }, true), isUnknown: true };
     }
     const isSeal = (flags & RecordFlag.seal) !== 0;
-    if (isSeal && (type !== RecordType.crc || this.#records.length > this.#wholeCount)) {
+    if (isSeal && (type !== RecordType.crc || this.#records.length > this.#completeCount)) {
       return this.#stop('seal within a group', { actual: type }, true);
     }
     return undefined;
@@ -238,7 +239,7 @@ class SegmentReader {
 
   /** Records that a complete group ends at `offset`. */
   #endGroup(offset: number, group: number, chain: number, holdsData: boolean): void {
-    this.#wholeCount = this.#records.length;
+    this.#completeCount = this.#records.length;
     this.#end = {
       offset,
       lsn: lsnAt(this.#header, offset),

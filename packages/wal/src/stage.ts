@@ -110,7 +110,7 @@ export class Stage {
   append(hardState: HardState | undefined, entries: readonly Entry[], mark: SnapshotMark | undefined): void {
     const bytesMax = appendBytesMax(hardState, entries, mark);
     if (bytesMax === 0) return;
-    this.#makeRoom(bytesMax);
+    this.#ensureCapacity(bytesMax);
     const group = this.#group();
     if (mark !== undefined) this.#putMark(group, mark);
     for (let i = 0; i < entries.length; i++) {
@@ -134,8 +134,8 @@ export class Stage {
    */
   appendIdleMark(): void {
     this.#sealOpen();
-    const place = { lsn: this.#lsn, group: this.#nextGroup, chain: this.#chain };
-    const { bytes, chain } = encodeIdleMark(this.#position, place, this.#seed);
+    const recordPosition = { lsn: this.#lsn, group: this.#nextGroup, chain: this.#chain };
+    const { bytes, chain } = encodeIdleMark(this.#position, recordPosition, this.#seed);
     if (this.#position + bytes.length + crcRecordBytes > this.#segment!.sizeBytes) {
       this.#beginSegment(0);
       return;
@@ -178,7 +178,7 @@ export class Stage {
   /**
    * Closes the open group if it is full, and rotates the segment if `bytes` and a seal do not fit.
    */
-  #makeRoom(bytes: number): void {
+  #ensureCapacity(bytes: number): void {
     const open = this.#open?.sizeBytes ?? 0;
     if (open > 0 && open + bytes > groupBytesMax) this.#sealOpen();
     const segment = this.#segment!;

@@ -1,6 +1,6 @@
 /** Read-only WAL verification for `kvctl verify`, with the same checks as startup. */
 import { readLog } from './log-reader.ts';
-import type { WalKnowledge, WalMetadata, WalPlace } from './options.ts';
+import type { WalLocation, WalMetadata, WalRecoveryBounds } from './options.ts';
 
 /** Summary of a valid log. */
 export interface WalReport {
@@ -26,8 +26,8 @@ export interface WalSegmentReport {
 }
 
 /** Reads and validates the whole log. Throws CorruptionError if opening it would fail. */
-export async function verifyWal(place: WalPlace, knowledge: WalKnowledge = {}): Promise<WalReport> {
-  const { metadata, replayed, segments, tornBytes } = await readLog(place, knowledge);
+export async function verifyWal(location: WalLocation, bounds: WalRecoveryBounds = {}): Promise<WalReport> {
+  const { metadata, replayed, segments, tornBytes } = await readLog(location, bounds);
   const snapshotIndex = replayed.snapshot?.index ?? 0;
   return {
     metadata,

@@ -22,7 +22,13 @@ import type { Group } from './group.ts';
 import { readLog } from './log-reader.ts';
 import { LogShape } from './log-shape.ts';
 import { orClose } from './open-file.ts';
-import { segmentSizeDefault, type WalKnowledge, type WalMetadata, type WalOptions, type WalPlace } from './options.ts';
+import {
+  segmentSizeDefault,
+  type WalLocation,
+  type WalMetadata,
+  type WalOptions,
+  type WalRecoveryBounds,
+} from './options.ts';
 import { removeTemporaryFiles, repairTail } from './repair.ts';
 import { SegmentFiles } from './segment-files.ts';
 import { hasSegments } from './segment-name.ts';
@@ -90,8 +96,8 @@ export class Wal {
    * Returns whether a log exists. Leftovers of an interrupted creation do not count; create()
    * removes them.
    */
-  static async exists(place: WalPlace): Promise<boolean> {
-    const { disk, directory } = place;
+  static async exists(location: WalLocation): Promise<boolean> {
+    const { disk, directory } = location;
     return hasSegments(await onDisk('list', directory, () => disk.list(directory)));
   }
 
@@ -126,9 +132,9 @@ export class Wal {
    */
   static async open(
     options: WalOptions,
-    knowledge: WalKnowledge = {},
+    bounds: WalRecoveryBounds = {},
   ): Promise<{ readonly wal: Wal; readonly recovery: WalRecovery }> {
-    const reading = await readLog(options, knowledge);
+    const reading = await readLog(options, bounds);
     const { metadata, replayed, segments, tornBytes } = reading;
     options.crash.hit('walRecoverBeforeRepair');
     const sized = withSize(options);
@@ -178,7 +184,7 @@ export class Wal {
    * Entry data must not be modified afterward. Throws if the log has failed.
    */
   append(hardState: HardState | undefined, entries: readonly Entry[], mark?: SnapshotMark): void {
-    this.#mustWork();
+    this.#assertUsable();
     this.#crash.hit('walBeforeAppend');
     try {
       this.#stage.append(hardState, entries, mark);
@@ -207,7 +213,7 @@ export class Wal {
    * already be durable, because it defines where the log starts.
    */
   async release(index: number): Promise<void> {
-    this.#mustWork();
+    this.#assertUsable();
     invariant(index <= this.#durableMark, 'release beyond the durable snapshot mark', {
       index,
       mark: this.#durableMark,
@@ -318,7 +324,7 @@ export class Wal {
     this.#options.onFailure?.(failure);
   }
 
-  #mustWork(): void {
+  #assertUsable(): void {
     if (this.#failure !== undefined) throw this.#failure;
     invariant(!this.#isClosed, 'the write-ahead log is closed');
   }

@@ -20,7 +20,7 @@ export class WritePace {
   #sinceMs = 0;
 
   wrote(nowMs: number, tookMs: number): void {
-    this.#turnAt(nowMs);
+    this.#rotateAt(nowMs);
     const now = this.#now;
     now.writes++;
     now.tookMs += tookMs;
@@ -30,7 +30,7 @@ export class WritePace {
 
   /** Returns the statistics of the current and the previous one-minute window. */
   recent(nowMs: number): Pace {
-    this.#turnAt(nowMs);
+    this.#rotateAt(nowMs);
     const [before, now] = [this.#before, this.#now];
     return {
       writes: before.writes + now.writes,
@@ -40,7 +40,7 @@ export class WritePace {
     };
   }
 
-  #turnAt(nowMs: number): void {
+  #rotateAt(nowMs: number): void {
     const passedMs = nowMs - this.#sinceMs;
     if (passedMs < minuteMs) return;
     this.#before = passedMs < 2 * minuteMs ? this.#now : none;

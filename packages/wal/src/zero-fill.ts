@@ -22,13 +22,13 @@ import { orClose } from './open-file.ts';
 import { spareName } from './segment-name.ts';
 import { onDisk } from './storage-error.ts';
 
-const pieceBytes = 256 * 1024;
+const chunkBytes = 256 * 1024;
 const pauseMs = 5;
 /**
  * Chunk size when the fill is lagging. Each chunk costs an event loop iteration, and those are long
  * under such load.
  */
-const hastyPieceBytes = 1024 * 1024;
+const catchUpChunkBytes = 1024 * 1024;
 /**
  * Fraction of the current segment at which preallocation starts. It should finish by
  * {@link readyAt}.
@@ -46,7 +46,7 @@ const averageShare = 1 / 16;
 
 /** Writes zeros to [start, end) without syncing. */
 export async function writeZeros(file: DiskFile, start: number, end: number): Promise<void> {
-  const zeros = Buffer.alloc(Math.max(0, Math.min(pieceBytes, end - start)));
+  const zeros = Buffer.alloc(Math.max(0, Math.min(chunkBytes, end - start)));
   for (let at = start; at < end; at += zeros.length) {
     await file.write(at, zeros.subarray(0, Math.min(zeros.length, end - at)));
   }
@@ -138,7 +138,7 @@ export class Spare {
     try {
       await disk.remove(this.#path);
       file = await disk.create(this.#path);
-      await this.#fillGently(file);
+      await this.#fillPaced(file);
       return file;
     } catch (error) {
       logger.warn('failed to preallocate the next write-ahead log segment', {
@@ -155,17 +155,17 @@ export class Spare {
     return undefined;
   }
 
-  async #fillGently(file: DiskFile): Promise<void> {
+  async #fillPaced(file: DiskFile): Promise<void> {
     const { clock, segmentSizeBytes } = this.#options;
-    const zeros = Buffer.alloc(Math.min(hastyPieceBytes, segmentSizeBytes));
+    const zeros = Buffer.alloc(Math.min(catchUpChunkBytes, segmentSizeBytes));
     for (let at = 0; !this.#isStopped; ) {
       if (this.#groupBytes >= largeGroupBytes) {
         await file.truncate(segmentSizeBytes);
         await file.sync();
         return;
       }
-      const isLate = at + hastyPieceBytes <= this.#due * segmentSizeBytes;
-      const bytes = Math.min(isLate ? hastyPieceBytes : pieceBytes, segmentSizeBytes - at);
+      const isLate = at + catchUpChunkBytes <= this.#due * segmentSizeBytes;
+      const bytes = Math.min(isLate ? catchUpChunkBytes : chunkBytes, segmentSizeBytes - at);
       await file.writeAndSync(at, [zeros.subarray(0, bytes)]);
       at += bytes;
       if (at === segmentSizeBytes) return;

@@ -26,11 +26,11 @@ import {
   RequestHeader,
 } from '@quorate/proto';
 import { AlarmStore } from '@quorate/quota';
-import type { Applied, ApplyResult } from '../answer.ts';
 import type { LeaseTable } from '../applier.ts';
 import { ApplyLoop, type ApplySlice } from '../apply-loop.ts';
 import { MembershipStore } from '../membership-store.ts';
 import { rangeResponse } from '../range.ts';
+import type { Applied, ApplyResult } from '../response.ts';
 import { TestBackend } from './test-backend.ts';
 
 export interface MachineOptions<Behind extends Backend = TestBackend> {

@@ -23,7 +23,7 @@ import {
 } from '@quorate/proto';
 
 /** Thrown when the model rejects a request. */
-export class Refused extends Error {
+export class Rejected extends Error {
   readonly code: KvErrorCode;
   constructor(code: KvErrorCode) {
     super(code);
@@ -31,7 +31,7 @@ export class Refused extends Error {
   }
 }
 
-interface Happened {
+interface HistoryEntry {
   readonly revision: number;
   readonly key: string;
   /** Undefined for a delete. */
@@ -42,7 +42,7 @@ export class Reference {
   revision = 1;
   compacted = -1;
   readonly leases: ReadonlySet<bigint>;
-  #history: Happened[] = [];
+  #history: HistoryEntry[] = [];
 
   constructor(leases: Iterable<bigint> = []) {
     this.leases = new Set(leases);
@@ -53,8 +53,8 @@ export class Reference {
   }
 
   put(request: PutRequest): PutResponse {
-    if (request.lease !== 0n && !this.leases.has(request.lease)) throw new Refused('leaseNotFound');
-    if ((request.ignoreValue || request.ignoreLease) && !this.#get(request.key)) throw new Refused('keyNotFound');
+    if (request.lease !== 0n && !this.leases.has(request.lease)) throw new Rejected('leaseNotFound');
+    if ((request.ignoreValue || request.ignoreLease) && !this.#get(request.key)) throw new Rejected('keyNotFound');
     return this.#commit((revision) => this.#put(request, revision));
   }
 
@@ -67,14 +67,14 @@ export class Reference {
     this.#checkTxn(request, [...taken]);
     return this.#commit((revision) => {
       const responses = this.#run(request, [...taken], revision);
-      const header = headerOf(this.#happenedIn(revision) ? revision : this.revision);
+      const header = headerOf(this.#changedIn(revision) ? revision : this.revision);
       return TxnResponse.create({ header, succeeded: taken[0]!, responses });
     });
   }
 
   compact(revision: number): CompactionResponse {
-    if (revision <= this.compacted) throw new Refused('compacted');
-    if (revision > this.revision) throw new Refused('futureRev');
+    if (revision <= this.compacted) throw new Rejected('compacted');
+    if (revision > this.revision) throw new Rejected('futureRev');
     this.compacted = revision;
     return CompactionResponse.create({ header: headerOf(this.revision) });
   }
@@ -92,11 +92,11 @@ export class Reference {
   #commit<T>(run: (revision: number) => T): T {
     const revision = this.revision + 1;
     const result = run(revision);
-    if (this.#happenedIn(revision)) this.revision = revision;
+    if (this.#changedIn(revision)) this.revision = revision;
     return result;
   }
 
-  #happenedIn(revision: number): boolean {
+  #changedIn(revision: number): boolean {
     return this.#history.some((item) => item.revision === revision);
   }
 
@@ -123,9 +123,9 @@ export class Reference {
   }
 
   #range(request: RangeRequest, current: number): RangeResponse {
-    if (request.revision > current) throw new Refused('futureRev');
+    if (request.revision > current) throw new Rejected('futureRev');
     const at = request.revision > 0 ? request.revision : current;
-    if (at < this.compacted) throw new Refused('compacted');
+    if (at < this.compacted) throw new Rejected('compacted');
     const found = this.#inRange(request.key, request.rangeEnd, at);
     const header = headerOf(current);
     const count = found.length;
@@ -164,7 +164,7 @@ export class Reference {
   #deleteRange(request: DeleteRangeRequest, revision: number): DeleteRangeResponse {
     const found = this.#inRange(request.key, request.rangeEnd, revision);
     for (const kv of found) this.#history.push({ revision, key: kv.key.toString('latin1'), kv: undefined });
-    const header = headerOf(this.#happenedIn(revision) ? revision : this.revision);
+    const header = headerOf(this.#changedIn(revision) ? revision : this.revision);
     return DeleteRangeResponse.create({ header, deleted: found.length, prevKvs: request.prevKv ? found : [] });
   }
 
@@ -190,8 +190,8 @@ export class Reference {
       if (requestDeleteRange !== undefined) deleted.push(requestDeleteRange);
       if (requestPut !== undefined) this.#checkTxnPut(requestPut, deleted);
       if (requestRange === undefined || requestRange.revision === 0) continue;
-      if (requestRange.revision > this.revision) throw new Refused('futureRev');
-      if (requestRange.revision < this.compacted) throw new Refused('compacted');
+      if (requestRange.revision > this.revision) throw new Rejected('futureRev');
+      if (requestRange.revision < this.compacted) throw new Rejected('compacted');
     }
   }
 
@@ -203,20 +203,20 @@ export class Reference {
   }
 
   #checkTxnPut(put: PutRequest, deleted: readonly DeleteRangeRequest[]): void {
-    if (put.lease !== 0n && !this.leases.has(put.lease)) throw new Refused('leaseNotFound');
+    if (put.lease !== 0n && !this.leases.has(put.lease)) throw new Rejected('leaseNotFound');
     if (put.ignoreValue || put.ignoreLease) {
       const gone = deleted.some(({ key, rangeEnd }) =>
         this.#inRange(key, rangeEnd, this.revision).some((kv) => kv.key.equals(put.key)),
       );
       // etcd 3.5 panics when `gone` is true.
-      if (gone || !this.#get(put.key)) throw new Refused('keyNotFound');
+      if (gone || !this.#get(put.key)) throw new Rejected('keyNotFound');
     }
   }
 
   #run(request: TxnRequest, taken: boolean[], revision: number): ResponseOp[] {
     return takeBranch(request, taken).map((op) => {
       if (op.requestRange !== undefined) {
-        const current = this.#happenedIn(revision) ? revision : this.revision;
+        const current = this.#changedIn(revision) ? revision : this.revision;
         return ResponseOp.create({ responseRange: this.#range(op.requestRange, current) });
       }
       if (op.requestPut !== undefined) return ResponseOp.create({ responsePut: this.#put(op.requestPut, revision) });

@@ -1,7 +1,7 @@
 /** Bulk-loads a B+ tree from sorted keys when a store opens. */
 import { invariant, type Key } from '@quorate/base';
 import { Inner, Leaf, type Node } from './btree-node.ts';
-import type { KeyPlace } from './key-run.ts';
+import type { KeySlice } from './key-run.ts';
 import { NodeMemory } from './node-memory.ts';
 
 /** Entries per node: 75% of capacity, so that a few inserts do not cause splits. */
@@ -30,7 +30,7 @@ export class BTreeBuilder {
   #size = 0;
 
   /** Adds a key greater than all previous ones. `stamp` is an upper bound on its last change. */
-  add(key: KeyPlace, value: number, stamp: number): void {
+  add(key: KeySlice, value: number, stamp: number): void {
     const filling = this.#filling;
     if (filling.count === nodeFill) this.#endLeaf();
     filling.push(key, value);

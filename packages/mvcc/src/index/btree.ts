@@ -347,9 +347,9 @@ function auditNode(
   from: Key | undefined,
   to: Key | undefined,
 ): { size: number; leaves: number; nodes: number; bytes: number } {
-  invariant(node.isSound(), 'node has malformed keys');
+  invariant(node.isConsistent(), 'node has malformed keys');
   for (let i = 0; i < node.count; i++) {
-    const key = node.wholeKeyAt(i);
+    const key = node.fullKeyAt(i);
     invariant((from === undefined || from <= key) && (to === undefined || key < to), 'key is under the wrong node');
   }
   if (height === 0) {
@@ -361,8 +361,8 @@ function auditNode(
   let live = 0;
   node.children.forEach((child, i) => {
     invariant(child.stamp <= node.stamp, 'stamp of a child is above its parent');
-    const low = i === 0 ? from : node.wholeKeyAt(i - 1);
-    const below = auditNode(child, height - 1, low, i === node.count ? to : node.wholeKeyAt(i));
+    const low = i === 0 ? from : node.fullKeyAt(i - 1);
+    const below = auditNode(child, height - 1, low, i === node.count ? to : node.fullKeyAt(i));
     totals.size += below.size;
     totals.leaves += below.leaves;
     totals.nodes += below.nodes;

@@ -51,13 +51,13 @@ export function encodeIndex(index: TreeIndex, leaseAt: LeaseAt): Generator<Buffe
 }
 
 /** The index's counters when encoding started. */
-interface Beginning extends Pick<TreeIndex, 'supersedingCount' | 'tombstoneCount'> {
+interface ImageStart extends Pick<TreeIndex, 'supersedingCount' | 'tombstoneCount'> {
   readonly totals: Totals;
 }
 
 function* encodeFrom(
   index: TreeIndex,
-  { totals, supersedingCount, tombstoneCount }: Beginning,
+  { totals, supersedingCount, tombstoneCount }: ImageStart,
   leaseAt: LeaseAt,
 ): Generator<Buffer | undefined> {
   const { versions } = index;

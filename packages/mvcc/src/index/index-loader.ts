@@ -8,7 +8,7 @@
 import { invariant, type Key, KeyMap, type LeaseId, noLease } from '@quorate/base';
 import { BTreeBuilder, type BuiltTree } from './btree-builder.ts';
 import { KeyMerge } from './key-merge.ts';
-import { compareBytes, type KeyPlace, KeyRun, runRowsMax } from './key-run.ts';
+import { compareBytes, KeyRun, type KeySlice, runRowsMax } from './key-run.ts';
 import { packedMax } from './packed-keys.ts';
 import { type Generation, none, type VersionTable } from './version-table.ts';
 
@@ -103,13 +103,13 @@ export class IndexLoader {
     this.#run?.sort();
     const versions = this.#versions;
     const builder = new BTreeBuilder();
-    const add = (key: KeyPlace, newest: number): void => {
+    const add = (key: KeySlice, newest: number): void => {
       builder.add(key, versions.isTombstone(newest) ? ~newest : newest, versions.main(newest));
       const lease = this.#leases.get(newest);
       if (lease !== undefined) attach(lease, key.bytes.toString('latin1', key.start, key.end));
     };
     const merge = new KeyMerge(this.#runs);
-    let key: (KeyPlace & { readonly head: number }) | undefined;
+    let key: (KeySlice & { readonly head: number }) | undefined;
     let newest = none;
     let rows = 0;
     for (let row = merge.current; row !== undefined; row = merge.current) {

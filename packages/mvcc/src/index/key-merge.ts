@@ -3,12 +3,12 @@
  * per run. Cursors are first compared by a cached number: the six key bytes after the prefix that
  * all keys share.
  */
-import { compareBytes, type KeyPlace, type KeyRun } from './key-run.ts';
+import { compareBytes, type KeyRun, type KeySlice } from './key-run.ts';
 
 const headBytes = 6;
 
 /** A cursor over one run. */
-class Cursor implements KeyPlace {
+class Cursor implements KeySlice {
   readonly bytes: Buffer;
   start = 0;
   end = 0;
@@ -48,7 +48,7 @@ class Cursor implements KeyPlace {
 }
 
 /** A row produced by {@link KeyMerge.current}. */
-export interface MergedRow extends KeyPlace {
+export interface MergedRow extends KeySlice {
   readonly id: number;
   /** A key fingerprint that is equal for equal keys and usually differs otherwise. */
   readonly head: number;
@@ -103,7 +103,7 @@ export class KeyMerge {
 
 /** Returns the length of the prefix shared by all keys, from the first and last key of each run. */
 function sharedByAll(runs: readonly KeyRun[]): number {
-  const ends = runs.filter((run) => run.count > 0).flatMap((run) => [placeAt(run, 0), placeAt(run, run.count - 1)]);
+  const ends = runs.filter((run) => run.count > 0).flatMap((run) => [sliceAt(run, 0), sliceAt(run, run.count - 1)]);
   const [first] = ends;
   if (first === undefined) return 0;
   let shared = first.end - first.start;
@@ -116,7 +116,7 @@ function sharedByAll(runs: readonly KeyRun[]): number {
   return shared;
 }
 
-function placeAt(run: KeyRun, position: number): KeyPlace {
+function sliceAt(run: KeyRun, position: number): KeySlice {
   const row = run.rowAt(position);
   return { bytes: run.bytes, start: run.start(row), end: run.end(row) };
 }

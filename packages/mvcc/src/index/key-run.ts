@@ -13,13 +13,13 @@ export const runRowsMax: number = 1 << 16;
 const runBytesMax = 4 * 1024 * 1024;
 
 /** Ranges up to this length use insertion sort, which is cheaper than building their sort keys. */
-const shortStretch = 8;
+const insertionSortMax = 8;
 /** Bits of a sort key that hold the row number. The other 40 hold key bytes. */
-const placeBits = 24;
-const placeMask = (1 << placeBits) - 1;
+const rowBits = 24;
+const rowMask = (1 << rowBits) - 1;
 
 /** Rows [lo, hi) of a run in sorted order, which share their first `depth` bytes. */
-interface Stretch {
+interface SortRange {
   readonly lo: number;
   readonly hi: number;
   readonly depth: number;
@@ -50,7 +50,7 @@ export class KeyRun {
 
   /** Holds up to `rowsMax` rows. */
   constructor(rowsMax: number) {
-    invariant(rowsMax <= placeMask, 'run has too many rows for its sort keys', { rowsMax });
+    invariant(rowsMax <= rowMask, 'run has too many rows for its sort keys', { rowsMax });
     this.#rowsMax = rowsMax;
     this.bytes = Buffer.allocUnsafeSlow(Math.min(runBytesMax, rowsMax * packedMax));
     this.#starts = new Uint32Array(rowsMax + 1);
@@ -99,7 +99,7 @@ export class KeyRun {
 
   /** The row at `position` of the sorted order. */
   rowAt(position: number): number {
-    return this.#halves[2 * position]! & placeMask;
+    return this.#halves[2 * position]! & rowMask;
   }
 
   /** Sorts rows by key and then by revision. No rows may be added afterward. */
@@ -112,13 +112,13 @@ export class KeyRun {
     this.#sort({ lo: 0, hi: count, depth: this.#shared });
   }
 
-  #sort(stretch: Stretch): void {
-    if (stretch.hi - stretch.lo <= shortStretch) {
-      this.#sortShort(stretch);
+  #sort(range: SortRange): void {
+    if (range.hi - range.lo <= insertionSortMax) {
+      this.#sortShort(range);
       return;
     }
-    const { lo: first, hi } = stretch;
-    const depth = this.#sharedIn(stretch);
+    const { lo: first, hi } = range;
+    const depth = this.#sharedIn(range);
     // Keys that end at this depth are identical and already in revision order. They sort first.
     const lo = this.#endedFirst({ lo: first, hi, depth });
     for (let i = lo; i < hi; i++) this.#setNumber(i, depth);
@@ -126,16 +126,16 @@ export class KeyRun {
     const halves = this.#halves;
     for (let from = lo; from < hi; ) {
       const high = halves[2 * from + 1]!;
-      const low = halves[2 * from]! >>> placeBits;
+      const low = halves[2 * from]! >>> rowBits;
       let to = from + 1;
-      while (to < hi && halves[2 * to + 1] === high && halves[2 * to]! >>> placeBits === low) to++;
+      while (to < hi && halves[2 * to + 1] === high && halves[2 * to]! >>> rowBits === low) to++;
       if (to - from > 1) this.#sort({ lo: from, hi: to, depth });
       from = to;
     }
   }
 
   /** Sorts a short range by insertion sort. */
-  #sortShort({ lo, hi, depth }: Stretch): void {
+  #sortShort({ lo, hi, depth }: SortRange): void {
     const halves = this.#halves;
     for (let i = lo + 1; i < hi; i++) {
       const row = this.rowAt(i);
@@ -154,7 +154,7 @@ export class KeyRun {
    * Stably moves the rows whose key ends at `depth` to the front and returns the position after
    * them.
    */
-  #endedFirst({ lo, hi, depth }: Stretch): number {
+  #endedFirst({ lo, hi, depth }: SortRange): number {
     const ended: number[] = [];
     const others: number[] = [];
     for (let i = lo; i < hi; i++) {
@@ -172,7 +172,7 @@ export class KeyRun {
   /**
    * Returns the length of the prefix shared by all keys in a range, which is at least its depth.
    */
-  #sharedIn({ lo, hi, depth }: Stretch): number {
+  #sharedIn({ lo, hi, depth }: SortRange): number {
     const { bytes } = this;
     const firstRow = this.rowAt(lo);
     const firstStart = this.start(firstRow);
@@ -196,7 +196,7 @@ export class KeyRun {
     let high = 0;
     for (let i = at; i < at + 4; i++) high = (high << 8) | (i < end ? bytes[i]! : 0);
     const last = at + 4 < end ? bytes[at + 4]! : 0;
-    this.#halves[2 * position] = (last << placeBits) | row;
+    this.#halves[2 * position] = (last << rowBits) | row;
     this.#halves[2 * position + 1] = high;
   }
 
@@ -209,14 +209,14 @@ export class KeyRun {
 }
 
 /** A key referenced in place in a buffer. */
-export interface KeyPlace {
+export interface KeySlice {
   readonly bytes: Buffer;
   readonly start: number;
   readonly end: number;
 }
 
 /** Compares two keys bytewise and returns a negative number, 0 or a positive number. */
-export function compareBytes(a: KeyPlace, b: KeyPlace): number {
+export function compareBytes(a: KeySlice, b: KeySlice): number {
   const length = Math.min(a.end - a.start, b.end - b.start);
   for (let i = 0; i < length; i++) {
     const difference = a.bytes[a.start + i]! - b.bytes[b.start + i]!;

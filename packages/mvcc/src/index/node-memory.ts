@@ -43,17 +43,17 @@ export class NodeMemory {
   }
 
   /** Frees a slot. */
-  give(piece: number): void {
-    invariant(piece < this.#taken, 'freed node memory that was never allocated', { piece });
-    this.#free.push(piece);
+  release(slotId: number): void {
+    invariant(slotId < this.#taken, 'freed node memory that was never allocated', { piece: slotId });
+    this.#free.push(slotId);
   }
 
-  blockOf(piece: number): NodeBlock {
-    return this.#blocks[piece >>> blockShift]!;
+  blockOf(slotId: number): NodeBlock {
+    return this.#blocks[slotId >>> blockShift]!;
   }
 
   /** Returns the byte offset of a slot in its block. */
-  startOf(piece: number): number {
-    return (piece & blockMask) * nodeBytes;
+  startOf(slotId: number): number {
+    return (slotId & blockMask) * nodeBytes;
   }
 }

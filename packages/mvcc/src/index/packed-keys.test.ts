@@ -66,7 +66,7 @@ describe('packed keys', () => {
           } else if ('move' in each && each.move <= keys.count) {
             const right = new PackedKeys(memory);
             keys.moveTo(right, each.move);
-            expect(right.isSound()).toBe(true);
+            expect(right.isConsistent()).toBe(true);
             expect(entriesOf(right)).toEqual(sorted(model).slice(each.move));
             if (each.andBack) keys.append(right);
             else keep(model, sorted(model).slice(0, each.move));
@@ -78,7 +78,7 @@ describe('packed keys', () => {
             keys = copy;
           }
         }
-        expect(keys.isSound()).toBe(true);
+        expect(keys.isConsistent()).toBe(true);
         const entries = sorted(model);
         expect(entriesOf(keys)).toEqual(entries);
         for (const name of [...asked, ...model.keys()]) {
@@ -118,7 +118,7 @@ describe('packed keys', () => {
     for (let i = 1; i >= 0; i--) keys[how](i);
     const long = `registry/pods/${'x'.repeat(5_000)}`;
     keys.insert(0, long, 7);
-    expect([keys.keyAt(0), keys.find(long), keys.isSound()]).toEqual([long, 0, true]);
+    expect([keys.keyAt(0), keys.find(long), keys.isConsistent()]).toEqual([long, 0, true]);
   });
 
   test('are repacked with a longer shared prefix when truncated', () => {
@@ -135,18 +135,18 @@ describe('packed keys', () => {
 test('reuses freed node memory and allocates a new block only when all is in use', () => {
   const memory = new NodeMemory();
   const pieces = Array.from({ length: 600 }, () => memory.take());
-  expect(new Set(pieces.map((piece) => `${piece >>> 8} ${memory.startOf(piece)}`)).size).toBe(600);
-  for (const piece of pieces) {
-    const { words, bytes } = memory.blockOf(piece);
-    words[memory.startOf(piece) >>> 2] = piece;
-    bytes[memory.startOf(piece) + NodeMemory.nodeBytes - 1] = piece & 0xff;
+  expect(new Set(pieces.map((slotId) => `${slotId >>> 8} ${memory.startOf(slotId)}`)).size).toBe(600);
+  for (const slotId of pieces) {
+    const { words, bytes } = memory.blockOf(slotId);
+    words[memory.startOf(slotId) >>> 2] = slotId;
+    bytes[memory.startOf(slotId) + NodeMemory.nodeBytes - 1] = slotId & 0xff;
   }
-  for (const piece of pieces) {
-    expect(memory.blockOf(piece).words[memory.startOf(piece) >>> 2]).toBe(piece);
+  for (const slotId of pieces) {
+    expect(memory.blockOf(slotId).words[memory.startOf(slotId) >>> 2]).toBe(slotId);
   }
-  memory.give(17);
-  memory.give(300);
+  memory.release(17);
+  memory.release(300);
   expect(memory.inUse).toBe(598);
   expect([memory.take(), memory.take()].sort((a, b) => a - b)).toEqual([17, 300]);
-  expect(() => memory.give(600)).toThrow('freed node memory that was never allocated');
+  expect(() => memory.release(600)).toThrow('freed node memory that was never allocated');
 });

@@ -21,7 +21,7 @@
  */
 import type { Key } from '@quorate/base';
 import { headOfBytes, headOfKey } from './key-head.ts';
-import type { KeyPlace } from './key-run.ts';
+import type { KeySlice } from './key-run.ts';
 import { NodeMemory } from './node-memory.ts';
 
 /** Maximum number of keys in a node. */
@@ -39,7 +39,7 @@ export const packedMax = 512;
 /** Keys are repacked when their common prefix exceeds `skip` by this many bytes. */
 const skipSlack = 2;
 /** Growth factor of an external byte area. */
-const roomier = 1.5;
+const growthFactor = 1.5;
 /** An external byte area is repacked when its utilization falls below this fraction. */
 const usedMin = 1 / 4;
 
@@ -54,7 +54,7 @@ export class PackedKeys {
   /** Length of the stored common prefix, or 0 if there are no keys. */
   skip = 0;
   readonly memory: NodeMemory;
-  #piece: number;
+  #slotId: number;
   #words: Int32Array;
   /** Index of the first word. */
   #first: number;
@@ -62,14 +62,14 @@ export class PackedKeys {
   /** Index of the first byte. */
   #at: number;
   /** Capacity of the byte area. */
-  #room: number = inlineBytes;
+  #capacity: number = inlineBytes;
   #long = noLongKeys;
 
   constructor(memory: NodeMemory) {
     this.memory = memory;
-    this.#piece = memory.take();
-    const { words, bytes } = memory.blockOf(this.#piece);
-    const start = memory.startOf(this.#piece);
+    this.#slotId = memory.take();
+    const { words, bytes } = memory.blockOf(this.#slotId);
+    const start = memory.startOf(this.#slotId);
     this.#words = words;
     this.#first = start >>> 2;
     this.#bytes = bytes;
@@ -78,13 +78,13 @@ export class PackedKeys {
 
   /** Frees the node's memory. The node must not be used afterward. */
   release(): void {
-    this.memory.give(this.#piece);
+    this.memory.release(this.#slotId);
   }
 
   /** Total memory held by the node. */
   get sizeBytes(): number {
     const longBytes = this.#long.reduce((sum, key) => sum + (key?.length ?? 0), 0);
-    return NodeMemory.nodeBytes + (this.#room > inlineBytes ? this.#room : 0) + longBytes;
+    return NodeMemory.nodeBytes + (this.#capacity > inlineBytes ? this.#capacity : 0) + longBytes;
   }
 
   // ── lookup ──
@@ -151,18 +151,18 @@ export class PackedKeys {
   }
 
   /** Returns the full key at `index`, whatever its length. */
-  wholeKeyAt(index: number): Key {
+  fullKeyAt(index: number): Key {
     const key = this.keyAt(index);
     return key.length < packedMax ? key : this.longKeyAt(index);
   }
 
   /** Returns whether the keys are sorted and their heads are correct. Used by audits. */
-  isSound(): boolean {
+  isConsistent(): boolean {
     const { skip, count } = this;
     for (let i = 0; i < count; i++) {
       const head = headOfKey(packedOf(this.keyAt(i)), skip);
       if (this.#end(i) < this.#start(i) || this.#words[this.#first + i] !== head) return false;
-      if (i > 0 && this.wholeKeyAt(i - 1) >= this.wholeKeyAt(i)) return false;
+      if (i > 0 && this.fullKeyAt(i - 1) >= this.fullKeyAt(i)) return false;
     }
     return true;
   }
@@ -177,19 +177,19 @@ export class PackedKeys {
   insert(index: number, key: Key, value: number): void {
     const packed = packedOf(key);
     const shared = this.#sharesSkipped(packed);
-    if (shared < this.skip) this.#become(this, 0, this.count, shared);
+    if (shared < this.skip) this.#repack(this, 0, this.count, shared);
     const { skip } = this;
     const lengthBytes = packed.length - skip;
-    const start = this.#makeRoom(index, lengthBytes, value);
+    const start = this.#openGap(index, lengthBytes, value);
     for (let i = 0; i < lengthBytes; i++) this.#bytes[start + i] = packed.charCodeAt(skip + i);
     this.#words[this.#first + index] = headOfKey(packed, skip);
     if (key.length > packedMax || this.#long.length > 0) this.#keepLong(index, key);
   }
 
   /** Appends a key that is greater than all others and at most {@link packedMax} bytes long. */
-  push({ bytes, start, end }: KeyPlace, value: number): void {
+  push({ bytes, start, end }: KeySlice, value: number): void {
     const { count, skip } = this;
-    const at = this.#makeRoom(count, end - start - skip, value);
+    const at = this.#openGap(count, end - start - skip, value);
     bytes.copy(this.#bytes, at, start + skip, end);
     this.#words[this.#first + count] = headOfBytes(bytes, start + skip, end);
   }
@@ -209,7 +209,7 @@ export class PackedKeys {
     words.copyWithin(values + index, values + index + 1, values + count);
     if (this.#long.length > 0) this.#long = this.#long.toSpliced(index, 1);
     if (--this.count === 0) this.skip = 0;
-    if (this.#isRoomy) this.#become(this, 0, this.count, this.skip);
+    if (this.#isUnderused) this.#repack(this, 0, this.count, this.skip);
   }
 
   /** Moves the keys from `index` on to the empty node `target`. */
@@ -227,7 +227,7 @@ export class PackedKeys {
     this.count = index;
     this.#long = this.#long.slice(0, index);
     const shared = this.#sharedFrom(0, index);
-    if (shared >= this.skip + skipSlack || this.#isRoomy) this.#become(this, 0, index, shared);
+    if (shared >= this.skip + skipSlack || this.#isUnderused) this.#repack(this, 0, index, shared);
   }
 
   /** Appends the keys of `other`, which must all be greater than this node's. */
@@ -244,7 +244,7 @@ export class PackedKeys {
 
   /** Copies the keys from `index` on to `target`, repacking them. */
   copyTo(target: PackedKeys, index = 0): void {
-    target.#become(this, index, this.count, this.#sharedFrom(index, this.count));
+    target.#repack(this, index, this.count, this.#sharedFrom(index, this.count));
   }
 
   // ── memory ──
@@ -254,8 +254,8 @@ export class PackedKeys {
   }
 
   /** Whether an external byte area is mostly unused. */
-  get #isRoomy(): boolean {
-    return this.#room > inlineBytes && this.#usedBytes < this.#room * usedMin;
+  get #isUnderused(): boolean {
+    return this.#capacity > inlineBytes && this.#usedBytes < this.#capacity * usedMin;
   }
 
   #start(index: number): number {
@@ -315,9 +315,9 @@ export class PackedKeys {
   /**
    * Opens a gap at `index` for a suffix of `lengthBytes` and returns its offset in {@link #bytes}.
    */
-  #makeRoom(index: number, lengthBytes: number, value: number): number {
+  #openGap(index: number, lengthBytes: number, value: number): number {
     const { count } = this;
-    if (this.#usedBytes + lengthBytes > this.#room) this.#become(this, 0, count, this.skip, lengthBytes);
+    if (this.#usedBytes + lengthBytes > this.#capacity) this.#repack(this, 0, count, this.skip, lengthBytes);
     const words = this.#words;
     const first = this.#first;
     const ends = first + endsAt;
@@ -340,27 +340,27 @@ export class PackedKeys {
    * Replaces this node's contents with keys [from, to) of `source`, repacked with a prefix of
    * `skip` bytes and `addedBytes` of spare capacity.
    */
-  #become(source: PackedKeys, from: number, to: number, skip: number, addedBytes = 0): void {
+  #repack(source: PackedKeys, from: number, to: number, skip: number, addedBytes = 0): void {
     const packed = new PackedKeys(this.memory);
     const usedBytes = source.#packedBytes(from, to, skip) + addedBytes;
-    if (usedBytes > inlineBytes) packed.#moveOut(usedBytes * roomier);
+    if (usedBytes > inlineBytes) packed.#moveOut(usedBytes * growthFactor);
     source.#packInto(packed, from, to, skip);
-    this.memory.give(this.#piece);
-    this.#piece = packed.#piece;
+    this.memory.release(this.#slotId);
+    this.#slotId = packed.#slotId;
     this.#words = packed.#words;
     this.#first = packed.#first;
     this.#bytes = packed.#bytes;
     this.#at = packed.#at;
-    this.#room = packed.#room;
+    this.#capacity = packed.#capacity;
     this.count = packed.count;
     this.skip = packed.skip;
     this.#long = source.#long.length === 0 ? noLongKeys : source.#long.slice(from, to);
   }
 
   /** Moves the empty byte area to an external buffer. */
-  #moveOut(roomBytes: number): void {
-    this.#room = Math.ceil(roomBytes);
-    this.#bytes = Buffer.allocUnsafeSlow(this.#room);
+  #moveOut(capacityBytes: number): void {
+    this.#capacity = Math.ceil(capacityBytes);
+    this.#bytes = Buffer.allocUnsafeSlow(this.#capacity);
     this.#at = 0;
   }
 

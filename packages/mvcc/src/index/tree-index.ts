@@ -21,7 +21,7 @@ import { none, VersionTable } from './version-table.ts';
  * Called with the version id of each key in a range. Returning false stops the scan. `position` is
  * only valid during the call.
  */
-export type Visit = (id: number, place: Position) => boolean;
+export type Visit = (id: number, position: Position) => boolean;
 
 /** Part of the key space at a revision; `to` undefined means no upper bound. */
 export interface IndexRange {
@@ -150,20 +150,20 @@ export class TreeIndex {
   ascend(range: IndexRange, visit: Visit, keysMax: number = Number.POSITIVE_INFINITY): Key | undefined {
     if (range.to !== undefined && range.to <= range.from) return undefined;
     let keysLeft = keysMax;
-    const place = this.#tree.seek(range.from);
+    const position = this.#tree.seek(range.from);
     const end = range.to === undefined ? this.#tree.end() : this.#tree.seek(range.to);
-    for (let leaf: Leaf | undefined = place.leaf; leaf !== undefined; leaf = leaf.next) {
-      place.leaf = leaf;
+    for (let leaf: Leaf | undefined = position.leaf; leaf !== undefined; leaf = leaf.next) {
+      position.leaf = leaf;
       const stop = leaf === end.leaf ? end.index : leaf.count;
       if (mayLive(leaf, range.at)) {
-        for (; place.index < stop; place.index++) {
-          if (keysLeft-- <= 0) return place.key;
-          const id = this.#aliveAt(leaf.valueAt(place.index), range.at);
-          if (id !== none && !visit(id, place)) return undefined;
+        for (; position.index < stop; position.index++) {
+          if (keysLeft-- <= 0) return position.key;
+          const id = this.#aliveAt(leaf.valueAt(position.index), range.at);
+          if (id !== none && !visit(id, position)) return undefined;
         }
       }
       if (leaf === end.leaf) return undefined;
-      place.index = 0;
+      position.index = 0;
     }
     return undefined;
   }
@@ -173,20 +173,20 @@ export class TreeIndex {
     if (range.to !== undefined && range.to <= range.from) return undefined;
     let keysLeft = keysMax;
     const start = this.#tree.seek(range.from);
-    const place = range.to === undefined ? this.#tree.end() : this.#tree.seek(range.to);
-    place.index--;
-    for (let leaf: Leaf | undefined = place.leaf; leaf !== undefined; leaf = leaf.previous) {
-      place.leaf = leaf;
+    const position = range.to === undefined ? this.#tree.end() : this.#tree.seek(range.to);
+    position.index--;
+    for (let leaf: Leaf | undefined = position.leaf; leaf !== undefined; leaf = leaf.previous) {
+      position.leaf = leaf;
       const stop = leaf === start.leaf ? start.index : 0;
       if (mayLive(leaf, range.at)) {
-        for (; place.index >= stop; place.index--) {
-          if (keysLeft-- <= 0) return place.key;
-          const id = this.#aliveAt(leaf.valueAt(place.index), range.at);
-          if (id !== none && !visit(id, place)) return undefined;
+        for (; position.index >= stop; position.index--) {
+          if (keysLeft-- <= 0) return position.key;
+          const id = this.#aliveAt(leaf.valueAt(position.index), range.at);
+          if (id !== none && !visit(id, position)) return undefined;
         }
       }
       if (leaf === start.leaf) return undefined;
-      place.index = (leaf.previous?.count ?? 0) - 1;
+      position.index = (leaf.previous?.count ?? 0) - 1;
     }
     return undefined;
   }
@@ -196,7 +196,7 @@ export class TreeIndex {
    * for each key, and calls `onRemove` before each. Returns the number removed; fewer than `max`
    * means that it is finished.
    */
-  collect(compactRevision: number, max: number, forget: (id: number) => void): number {
+  collect(compactRevision: number, max: number, onRemove: (id: number) => void): number {
     let count = 0;
     while (count < max) {
       const id = this.#superseding.peek();
@@ -206,7 +206,7 @@ export class TreeIndex {
       // The older version may be a tombstone that an earlier compaction already removed.
       if (older === none) continue;
       invariant(this.versions.older(older) === none, 'versions are compacted out of order');
-      forget(older);
+      onRemove(older);
       this.#historyBytes -= this.versions.sizeBytes(older);
       this.versions.cut(id);
       this.versions.free(older);
@@ -219,7 +219,7 @@ export class TreeIndex {
       // Skip ids that were already freed as superseded versions, or reused since. Their revision no
       // longer matches.
       if (this.versions.main(tombstone.id) !== tombstone.main) continue;
-      forget(tombstone.id);
+      onRemove(tombstone.id);
       this.#historyBytes -= this.versions.sizeBytes(tombstone.id);
       this.#unlink(tombstone);
       this.versions.free(tombstone.id);
@@ -244,8 +244,8 @@ export class TreeIndex {
   }
 
   /** Returns a superseding version by queue position, with the oldest at 0. */
-  supersedingAt(place: number): number {
-    return this.#superseding.at(place)!;
+  supersedingAt(position: number): number {
+    return this.#superseding.at(position)!;
   }
 
   /** Number of tombstones available through {@link tombstoneAt}, including stale ones. */
@@ -257,8 +257,8 @@ export class TreeIndex {
    * Returns a tombstone by queue position, with the oldest at 0. It is stale if its version id now
    * has a different revision.
    */
-  tombstoneAt(place: number): Tombstone {
-    return this.#tombstones.at(place)!;
+  tombstoneAt(position: number): Tombstone {
+    return this.#tombstones.at(position)!;
   }
 
   /**
@@ -273,9 +273,9 @@ export class TreeIndex {
   ): Key | undefined {
     const { versions } = this;
     let keysLeft = keysMax;
-    const place = this.#tree.seek(from);
-    let { index } = place;
-    for (let leaf: Leaf | undefined = place.leaf; leaf !== undefined; leaf = leaf.next, index = 0) {
+    const position = this.#tree.seek(from);
+    let { index } = position;
+    for (let leaf: Leaf | undefined = position.leaf; leaf !== undefined; leaf = leaf.next, index = 0) {
       for (; index < leaf.count; index++) {
         if (keysLeft-- === 0) return leaf.keyAt(index);
         const value = leaf.valueAt(index);

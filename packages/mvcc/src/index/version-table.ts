@@ -36,7 +36,7 @@ const blockMask = blockIds - 1;
 /** Limit that keeps ids within V8's small integer range. */
 const idsMax = 2 ** 30;
 /** A version is an anchor if its rank has none of these bits set. */
-const postMask = 15;
+const anchorMask = 15;
 
 /** The create revision and version number of a put. */
 export interface Generation {
@@ -189,8 +189,8 @@ export class VersionTable {
   at(newest: number, at: number): number {
     let id = newest;
     while (id !== none && this.main(id) > at) {
-      const leap = this.#leap(id);
-      id = leap !== none && this.main(leap) > at ? leap : this.older(id);
+      const skip = this.#skipTarget(id);
+      id = skip !== none && this.main(skip) > at ? skip : this.older(id);
     }
     return id;
   }
@@ -198,7 +198,7 @@ export class VersionTable {
   /** Links the chain starting at `older` after `id`, which must have no older version yet. */
   chain(id: number, older: number): void {
     this.#block(id)[(id & blockMask) * words + 4] = older;
-    this.#setLeap(id, older);
+    this.#setSkipPointer(id, older);
   }
 
   /** Truncates a chain after `id`. The caller must free the older versions. */
@@ -320,12 +320,12 @@ export class VersionTable {
     block[at + 3] = subWord;
     block[at + 4] = older;
     if (main > this.#newestMain) this.#newestMain = main;
-    this.#setLeap(id, older);
+    this.#setSkipPointer(id, older);
   }
 
   /** Returns the older version that `id` skips to, or `none` if its pointer is unset or stale. */
-  #leap(id: number): number {
-    const to = this.#leapOf(id);
+  #skipTarget(id: number): number {
+    const to = this.#skipPointer(id);
     if (to === none) return none;
     // Compaction may have freed the target, whose revision is then 0, or newer if the id was
     // reused.
@@ -333,28 +333,28 @@ export class VersionTable {
     return main > 0 && main < this.main(id) ? to : none;
   }
 
-  #setLeap(id: number, older: number): void {
+  #setSkipPointer(id: number, older: number): void {
     let to = older;
     if (older !== none) {
       const olderMain = this.main(older);
-      if (!isPost(rankOf(olderMain))) {
+      if (!isAnchor(rankOf(olderMain))) {
         // The previous version's pointer is still valid unless an id was freed after it was set.
         const isKept = olderMain > this.#freedAtMain;
-        to = isKept ? this.#leapOf(older) : this.#leap(older);
+        to = isKept ? this.#skipPointer(older) : this.#skipTarget(older);
       }
       const rank = rankOf(this.main(id));
-      if (isPost(rank)) while (to !== none && rankOf(this.main(to)) <= rank) to = this.#leap(to);
+      if (isAnchor(rank)) while (to !== none && rankOf(this.main(to)) <= rank) to = this.#skipTarget(to);
     }
     this.#ints[id >>> blockShift]![(id & blockMask) << 1] = to;
   }
 
-  #leapOf(id: number): number {
+  #skipPointer(id: number): number {
     return this.#ints[id >>> blockShift]![(id & blockMask) << 1]!;
   }
 }
 
-function isPost(rank: number): boolean {
-  return (rank & postMask) === 0;
+function isAnchor(rank: number): boolean {
+  return (rank & anchorMask) === 0;
 }
 
 /** Returns a pseudorandom rank: the MurmurHash3 finalizer of the revision's low 32 bits. */

@@ -13,12 +13,12 @@ import { ManualClock } from '@quorate/base/testing';
 import { KeyValue } from '@quorate/proto';
 import { IndexRestore, type WrittenIndex } from '../index-restore.ts';
 import { Store } from '../store.ts';
-import { type CompactionOptions, type LeaseBook, noLeases, type ReadTxn, type StoreOptions } from '../types.ts';
+import { type CompactionOptions, type LeaseAttachments, noLeases, type ReadTxn, type StoreOptions } from '../types.ts';
 import { crc32c } from './crc32c.ts';
 
 export interface FixtureOptions {
   readonly compaction?: Partial<CompactionOptions>;
-  readonly leases?: LeaseBook;
+  readonly leases?: LeaseAttachments;
   readonly crash?: CrashPoints;
 }
 

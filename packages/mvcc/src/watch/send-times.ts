@@ -32,7 +32,7 @@ export class SendTimes {
     this.#startedMs = this.#clock.nowMs();
   }
 
-  given(events: number): void {
+  delivered(events: number): void {
     this.#events += events;
   }
 

@@ -38,7 +38,7 @@ class Recorder implements WatchSink {
 
   events(watcher: Watcher, { revision, events }: WatchBatch): boolean {
     expect(this.stream.blocked).toBe(false);
-    expect(watcher.place).not.toBe('gone');
+    expect(watcher.state).not.toBe('canceled');
     const decoded = events.map((bytes) => Event.decode(bytes));
     this.given.get(watcher)!.push({ events: decoded, revision, compactRevision: this.#compactRevision() });
     return this.takes();
@@ -109,7 +109,7 @@ describe('a synced watcher', () => {
     txn.deleteRange('a', 'k');
     txn.end();
     fixture.put('x');
-    expect([all.place, one.place, other.place]).toEqual(['behind', 'behind', 'synced']);
+    expect([all.state, one.state, other.state]).toEqual(['unsynced', 'unsynced', 'synced']);
     expect(sink.lines(other)).toEqual(['13:x']);
     fixture.clock.drain();
     expect(sink.lines(all).slice(10)).toEqual([keys.map((key) => `12:-${key}`).join(' '), '13:x']);
@@ -117,7 +117,7 @@ describe('a synced watcher', () => {
       keys.map((_, i) => i + 2),
     );
     expect(sink.lines(one)).toEqual(['4:c', '12:-c']);
-    expect([all.place, one.place]).toEqual(['synced', 'synced']);
+    expect([all.state, one.state]).toEqual(['synced', 'synced']);
   });
 
   test('does not receive filtered events', () => {
@@ -231,13 +231,13 @@ describe('a stream', () => {
   });
 
   test.each([
-    { options: { key: 'b', end: 'a' }, refusal: 'emptyRange' },
-    { options: { key: 'b', end: 'b' }, refusal: 'emptyRange' },
-    { options: { key: 'b', startRevision: -1 }, refusal: 'compacted' },
-    { options: { key: 'b', end: 'a', startRevision: -1 }, refusal: 'compacted' },
-    { options: { key: 'b', startRevision: -(2 ** 53 - 1) }, refusal: 'compacted' },
-  ])('rejects $options with $refusal', ({ options, refusal }) => {
-    expect(record().stream.watch({ id: 0n, startRevision: 0, ...options })).toBe(refusal);
+    { options: { key: 'b', end: 'a' }, rejection: 'emptyRange' },
+    { options: { key: 'b', end: 'b' }, rejection: 'emptyRange' },
+    { options: { key: 'b', startRevision: -1 }, rejection: 'compacted' },
+    { options: { key: 'b', end: 'a', startRevision: -1 }, rejection: 'compacted' },
+    { options: { key: 'b', startRevision: -(2 ** 53 - 1) }, rejection: 'compacted' },
+  ])('rejects $options with $rejection', ({ options, rejection }) => {
+    expect(record().stream.watch({ id: 0n, startRevision: 0, ...options })).toBe(rejection);
   });
 
   test('receives nothing while blocked and catches up after resuming', () => {
@@ -460,7 +460,7 @@ class World {
   readonly history: Change[] = [];
   readonly asked = new Map<Watcher, Asked>();
   readonly sinks: Recorder[];
-  readonly cancelled = new Set<Watcher>();
+  readonly canceled = new Set<Watcher>();
 
   constructor() {
     // Record the changes before watchers receive them.
@@ -471,7 +471,7 @@ class World {
     for (const sink of this.sinks) {
       sink.onProgress = (revision) => {
         for (const [watcher, asked] of this.asked) {
-          if (asked.sink === sink && watcher.place !== 'gone') this.check(watcher, revision);
+          if (asked.sink === sink && watcher.state !== 'canceled') this.check(watcher, revision);
         }
       };
     }
@@ -515,7 +515,7 @@ class World {
         !(type === 'put' ? options.noPut : options.noDelete),
     );
     const last = batches.at(-1)?.events.at(-1)?.kv?.modRevision ?? 0;
-    const isOver = compactedAt !== undefined || this.cancelled.has(watcher);
+    const isOver = compactedAt !== undefined || this.canceled.has(watcher);
     const upTo = isOver ? last : Math.max(through, last);
     expect(lines).toEqual(
       expected
@@ -587,9 +587,9 @@ class World {
 
   #cancel(nth: number): void {
     const watcher = [...this.asked.keys()][nth];
-    if (watcher === undefined || watcher.place === 'gone') return;
+    if (watcher === undefined || watcher.state === 'canceled') return;
     watcher.stream.remove(watcher);
-    this.cancelled.add(watcher);
+    this.canceled.add(watcher);
   }
 
   /** Replace the store with one that is `ahead` revisions newer, as a snapshot would. */

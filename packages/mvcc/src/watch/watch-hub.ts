@@ -46,8 +46,8 @@ export class WatchHub {
   readonly #options: WatchHubOptions;
   readonly #slice: ScanLimits;
   readonly #synced = new WatcherGroup<Watcher>();
-  readonly #behind = new WatcherGroup<Watcher>();
-  readonly #held = new Set<Watcher>();
+  readonly #unsynced = new WatcherGroup<Watcher>();
+  readonly #blocked = new Set<Watcher>();
   /** Streams with a pending progress request. */
   readonly #awaiting = new Set<WatchStream>();
   readonly #events: Counter;
@@ -97,7 +97,7 @@ export class WatchHub {
    */
   oldestMissed(): number | undefined {
     let oldest = Number.POSITIVE_INFINITY;
-    for (const watchers of [this.#behind, this.#held]) {
+    for (const watchers of [this.#unsynced, this.#blocked]) {
       for (const { next } of watchers) oldest = Math.min(oldest, next);
     }
     return oldest === Number.POSITIVE_INFINITY ? undefined : oldest;
@@ -114,15 +114,15 @@ export class WatchHub {
   /** Switches to `store`, whose revision must be at least the last one delivered. */
   attach(store: Store): void {
     this.detach();
-    const given = this.#revision;
-    invariant(store.currentRevision >= given, 'store revision is below the last revision delivered to watchers', {
+    const delivered = this.#revision;
+    invariant(store.currentRevision >= delivered, 'store revision is below the last revision delivered to watchers', {
       revision: store.currentRevision,
-      given,
+      given: delivered,
     });
     this.#store = store;
     this.#revision = store.currentRevision;
     this.#detach = store.onChanges(this.#listener);
-    if (this.#revision > given) this.#fallBehind(given);
+    if (this.#revision > delivered) this.#markUnsynced(delivered);
     this.#wake();
   }
 
@@ -152,10 +152,10 @@ export class WatchHub {
       release: (stream) => this.#release(stream),
       progressWanted: (stream) => {
         this.#awaiting.add(stream);
-        this.#answerProgress();
+        this.#sendProgress();
       },
       streamClosed: (stream) => {
-        this.#forgetPending(stream);
+        this.#clearPending(stream);
         this.#streamCount--;
         this.#awaiting.delete(stream);
       },
@@ -170,17 +170,17 @@ export class WatchHub {
     } else if (this.#synced.size > 0) {
       const touched: Watcher[] = [];
       for (const change of changes) this.#collect({ group: this.#synced, from: 0 }, change, touched);
-      if (touched.length > 0) this.#giveSynced(touched, revision);
+      if (touched.length > 0) this.#sendSynced(touched, revision);
     }
-    if (this.#awaiting.size > 0) this.#answerProgress();
+    if (this.#awaiting.size > 0) this.#sendProgress();
   }
 
-  #giveSynced(touched: readonly Watcher[], revision: number): void {
+  #sendSynced(touched: readonly Watcher[], revision: number): void {
     this.#times.begin();
     for (const watcher of touched) {
-      if (watcher.place === 'gone') continue;
-      if (watcher.stream.blocked) this.#hold(watcher, revision);
-      else this.#give(watcher);
+      if (watcher.state === 'canceled') continue;
+      if (watcher.stream.blocked) this.#block(watcher, revision);
+      else this.#send(watcher);
     }
     this.#times.end();
   }
@@ -194,7 +194,7 @@ export class WatchHub {
     for (const watcher of [...this.#synced]) {
       if (watcher.next > revision || !meets(watcher, span)) continue;
       watcher.next = revision;
-      this.#move(watcher, watcher.stream.blocked ? 'held' : 'behind');
+      this.#move(watcher, watcher.stream.blocked ? 'blocked' : 'unsynced');
     }
     this.#wake();
   }
@@ -220,93 +220,93 @@ export class WatchHub {
   }
 
   /** Sends a watcher its pending events. */
-  #give(watcher: Watcher): void {
+  #send(watcher: Watcher): void {
     const { pending, stream } = watcher;
     const events = encodedEvents(pending, watcher.prevKv);
     this.#events.add(pending.length);
-    this.#times.given(pending.length);
+    this.#times.delivered(pending.length);
     pending.length = 0;
     watcher.wasGiven = true;
     if (stream.sink.events(watcher, { revision: this.#revision, events })) return;
     stream.block();
     // The sink may have canceled the watcher during delivery.
-    if (watcher.place === 'gone') return;
+    if (watcher.state === 'canceled') return;
     stream.pendingCount += events.length;
     this.#pendingCount += events.length;
   }
 
   /** Blocks a synced watcher at `revision` because its stream is full. */
-  #hold(watcher: Watcher, revision: number): void {
+  #block(watcher: Watcher, revision: number): void {
     watcher.pending.length = 0;
     watcher.next = revision;
-    this.#move(watcher, 'held');
+    this.#move(watcher, 'blocked');
   }
 
   #enter(watcher: Watcher): void {
     this.#watcherCount++;
     this.#synced.add(watcher);
     if (watcher.next > this.#revision) return;
-    this.#move(watcher, watcher.stream.blocked ? 'held' : 'behind');
+    this.#move(watcher, watcher.stream.blocked ? 'blocked' : 'unsynced');
     this.#wake();
   }
 
   #leave(watcher: Watcher): void {
     this.#watcherCount--;
     watcher.pending.length = 0;
-    this.#move(watcher, 'gone');
-    if (this.#awaiting.size > 0) this.#answerProgress();
+    this.#move(watcher, 'canceled');
+    if (this.#awaiting.size > 0) this.#sendProgress();
   }
 
-  #move(watcher: Watcher, place: Watcher['place']): void {
-    const { stream, place: before } = watcher;
+  #move(watcher: Watcher, state: Watcher['state']): void {
+    const { stream, state: before } = watcher;
     if (before === 'synced') this.#synced.remove(watcher);
-    else if (before === 'behind') this.#leaveBehind(watcher);
-    else if (before === 'held') {
-      stream.held.delete(watcher);
-      this.#held.delete(watcher);
+    else if (before === 'unsynced') this.#removeUnsynced(watcher);
+    else if (before === 'blocked') {
+      stream.blockedWatchers.delete(watcher);
+      this.#blocked.delete(watcher);
     }
-    if (place === 'synced') this.#synced.add(watcher);
-    else if (place === 'behind') this.#behind.add(watcher);
-    else if (place === 'held') {
-      stream.held.add(watcher);
-      this.#held.add(watcher);
+    if (state === 'synced') this.#synced.add(watcher);
+    else if (state === 'unsynced') this.#unsynced.add(watcher);
+    else if (state === 'blocked') {
+      stream.blockedWatchers.add(watcher);
+      this.#blocked.add(watcher);
     }
-    const isBehind = (one: Watcher['place']): boolean => one === 'behind' || one === 'held';
-    stream.behindCount += Number(isBehind(place)) - Number(isBehind(before));
-    watcher.place = place;
+    const isLagging = (one: Watcher['state']): boolean => one === 'unsynced' || one === 'blocked';
+    stream.unsyncedCount += Number(isLagging(state)) - Number(isLagging(before));
+    watcher.state = state;
   }
 
-  #leaveBehind(watcher: Watcher): void {
-    this.#behind.remove(watcher);
+  #removeUnsynced(watcher: Watcher): void {
+    this.#unsynced.remove(watcher);
     this.#large?.watchers.remove(watcher);
   }
 
   #release(stream: WatchStream): void {
-    this.#forgetPending(stream);
-    for (const watcher of [...stream.held]) this.#move(watcher, 'behind');
+    this.#clearPending(stream);
+    for (const watcher of [...stream.blockedWatchers]) this.#move(watcher, 'unsynced');
     this.#wake();
-    if (this.#awaiting.size > 0) this.#answerProgress();
+    if (this.#awaiting.size > 0) this.#sendProgress();
   }
 
-  #forgetPending(stream: WatchStream): void {
+  #clearPending(stream: WatchStream): void {
     this.#pendingCount -= stream.pendingCount;
     stream.pendingCount = 0;
   }
 
   /**
-   * Marks synced watchers as unsynced after the store jumped past `given`, the last revision
+   * Marks synced watchers as unsynced after the store jumped past `delivered`, the last revision
    * delivered.
    */
-  #fallBehind(given: number): void {
+  #markUnsynced(delivered: number): void {
     for (const watcher of [...this.#synced]) {
-      watcher.next = Math.max(watcher.next, given + 1);
-      if (watcher.next <= this.#revision) this.#move(watcher, watcher.stream.blocked ? 'held' : 'behind');
+      watcher.next = Math.max(watcher.next, delivered + 1);
+      if (watcher.next <= this.#revision) this.#move(watcher, watcher.stream.blocked ? 'blocked' : 'unsynced');
     }
   }
 
   /** Schedules a catch-up slice if any watcher is unsynced. */
   #wake(): void {
-    if (this.#sliceIsDue || this.#behind.size === 0 || this.#store === undefined) return;
+    if (this.#sliceIsDue || this.#unsynced.size === 0 || this.#store === undefined) return;
     this.#sliceIsDue = true;
     this.#options.clock.soon(() => {
       this.#sliceIsDue = false;
@@ -327,21 +327,21 @@ export class WatchHub {
     const store = this.#store;
     if (store === undefined) return;
     this.#cancelCompacted(store.compactRevision);
-    if (this.#large === undefined) this.#readStretch(store);
-    else this.#goOn(store, this.#large);
-    if (this.#awaiting.size > 0) this.#answerProgress();
+    if (this.#large === undefined) this.#readHistory(store);
+    else this.#continueLarge(store, this.#large);
+    if (this.#awaiting.size > 0) this.#sendProgress();
     this.#wake();
   }
 
-  #readStretch(store: Store): void {
+  #readHistory(store: Store): void {
     const from = this.#sliceStart();
     if (from === undefined) return;
     const { changes, through, rest } = store.changesFrom(from, this.#slice);
     if (rest === undefined) {
-      this.#giveStretch(changes, { from, through });
+      this.#sendHistory(changes, { from, through });
       return;
     }
-    const concerned = [...this.#behind].filter(({ next }) => next >= from && next <= through);
+    const concerned = [...this.#unsynced].filter(({ next }) => next >= from && next <= through);
     this.#large = new LargeRevision(through, concerned);
     this.#gather(this.#large, changes, rest);
   }
@@ -350,7 +350,7 @@ export class WatchHub {
    * Runs the next slice of a large revision, either reading more of it or sending it to the next
    * watcher.
    */
-  #goOn(store: Store, large: LargeRevision): void {
+  #continueLarge(store: Store, large: LargeRevision): void {
     const { revision, rest, touched, watchers } = large;
     if (watchers.size > 0 && rest !== undefined) {
       const next = store.changesOf(revision, rest, this.#slice);
@@ -359,7 +359,7 @@ export class WatchHub {
     }
     const watcher = touched.pop();
     if (watcher !== undefined) {
-      this.#giveBehind([watcher], revision);
+      this.#sendUnsynced([watcher], revision);
       return;
     }
     this.#large = undefined;
@@ -376,7 +376,7 @@ export class WatchHub {
   }
 
   #cancelCompacted(compactRevision: number): void {
-    for (const watcher of this.#behind) {
+    for (const watcher of this.#unsynced) {
       if (watcher.next >= compactRevision) continue;
       // Notify before removing the watcher. Removal may make the stream current, and a progress
       // response must not precede the compaction error.
@@ -389,7 +389,7 @@ export class WatchHub {
   #sliceStart(): number | undefined {
     let furthest = Number.POSITIVE_INFINITY;
     let nearest = 0;
-    for (const { next } of this.#behind) {
+    for (const { next } of this.#unsynced) {
       furthest = Math.min(furthest, next);
       nearest = Math.max(nearest, next);
     }
@@ -398,24 +398,24 @@ export class WatchHub {
     return this.#fromFurthest ? furthest : nearest;
   }
 
-  #giveStretch(changes: readonly Change[], { from, through }: { from: number; through: number }): void {
+  #sendHistory(changes: readonly Change[], { from, through }: { from: number; through: number }): void {
     const touched: Watcher[] = [];
-    for (const change of changes) this.#collect({ group: this.#behind, from }, change, touched);
-    this.#giveBehind(touched, through);
-    this.#pass(this.#behind, { from, through });
+    for (const change of changes) this.#collect({ group: this.#unsynced, from }, change, touched);
+    this.#sendUnsynced(touched, through);
+    this.#pass(this.#unsynced, { from, through });
   }
 
   /** Sends unsynced watchers their pending events, which are complete up to `through`. */
-  #giveBehind(watchers: readonly Watcher[], through: number): void {
+  #sendUnsynced(watchers: readonly Watcher[], through: number): void {
     this.#times.begin();
     for (const watcher of watchers) {
-      if (watcher.place !== 'behind') continue;
+      if (watcher.state !== 'unsynced') continue;
       if (watcher.stream.blocked) {
         watcher.pending.length = 0;
-        this.#move(watcher, 'held');
+        this.#move(watcher, 'blocked');
       } else {
         watcher.next = through + 1;
-        this.#give(watcher);
+        this.#send(watcher);
       }
     }
     this.#times.end();
@@ -429,7 +429,7 @@ export class WatchHub {
     }
   }
 
-  #answerProgress(): void {
+  #sendProgress(): void {
     for (const stream of this.#awaiting) {
       if (stream.size > 0 && (stream.blocked || !stream.isCurrent())) continue;
       this.#awaiting.delete(stream);

@@ -22,7 +22,7 @@ export interface WatchOptions {
 }
 
 /** The reason that a watcher could not be created. */
-export type WatchRefusal = 'emptyRange' | 'duplicateId' | 'compacted';
+export type WatchRejection = 'emptyRange' | 'duplicateId' | 'compacted';
 
 /** A batch of events, in order and covering complete revisions. */
 export interface WatchBatch {
@@ -47,7 +47,7 @@ export interface WatchSink {
  * `unsynced`: it is catching up from `next`. `blocked`: it is unsynced and its stream is full.
  * `canceled`: it was removed.
  */
-export type WatcherPlace = 'synced' | 'behind' | 'held' | 'gone';
+export type WatcherState = 'synced' | 'unsynced' | 'blocked' | 'canceled';
 
 /** A single watch on a key or range. */
 export class Watcher {
@@ -58,7 +58,7 @@ export class Watcher {
   readonly stream: WatchStream;
   readonly #noPut: boolean;
   readonly #noDelete: boolean;
-  place: WatcherPlace = 'synced';
+  state: WatcherState = 'synced';
   /** The first revision not yet delivered. For a synced watcher, this is only a lower bound. */
   next: number;
   /** Whether the watcher has received events since this flag was last cleared. */
@@ -81,7 +81,7 @@ export class Watcher {
 
   /** Returns whether the watcher is synced and the store's `revision` has reached its start. */
   isCurrent(revision: number): boolean {
-    return this.place === 'synced' && this.next <= revision + 1;
+    return this.state === 'synced' && this.next <= revision + 1;
   }
 
   /** Returns whether the watcher's filters allow this event type. */
@@ -115,11 +115,11 @@ export class WatchStream {
   #closed = false;
   #blocked = false;
   /** Number of watchers that are not synced. */
-  behindCount = 0;
+  unsyncedCount = 0;
   /** Number of events in the batch that blocked the stream. Cleared when it resumes. */
   pendingCount = 0;
   /** Watchers that missed events while the stream was blocked. */
-  readonly held: Set<Watcher> = new Set();
+  readonly blockedWatchers: Set<Watcher> = new Set();
 
   constructor(host: StreamHost, sink: WatchSink) {
     this.#host = host;
@@ -144,7 +144,7 @@ export class WatchStream {
    * Creates a watcher. No events are delivered until the caller yields to the event loop or writes
    * to the store.
    */
-  watch(options: WatchOptions): Watcher | WatchRefusal {
+  watch(options: WatchOptions): Watcher | WatchRejection {
     invariant(!this.#closed, 'watch on a closed stream');
     const { key, end, startRevision } = options;
     if (startRevision < 0) return 'compacted';
@@ -164,7 +164,7 @@ export class WatchStream {
 
   /** Cancels a watcher and frees its id. Idempotent. */
   remove(watcher: Watcher): void {
-    if (watcher.place === 'gone') return;
+    if (watcher.state === 'canceled') return;
     this.#watchers.delete(watcher.id);
     this.#currentFrom = 0;
     this.#host.leave(watcher);
@@ -180,7 +180,7 @@ export class WatchStream {
 
   /** Returns whether every watcher is synced and none has a future start revision. */
   isCurrent(): boolean {
-    if (this.behindCount > 0 || this.revision < this.#currentFrom) return false;
+    if (this.unsyncedCount > 0 || this.revision < this.#currentFrom) return false;
     for (const { next } of this.#watchers.values()) {
       // Cache the bound to avoid rescanning all watchers at every revision until then.
       if (next > this.revision + 1) this.#currentFrom = Math.max(this.#currentFrom, next - 1);

@@ -47,7 +47,7 @@ export function nodeWith(config: Partial<RaftConfig> & { readonly storage: Memor
 }
 
 /** Processes one synchronous Ready: saves it and advances, without applying entries. */
-export function carryOut(node: RawNode, storage: MemoryStorage): Ready {
+export function processReady(node: RawNode, storage: MemoryStorage): Ready {
   const ready = node.ready();
   if (ready.snapshot !== undefined) storage.applySnapshot(ready.snapshot);
   storage.append(ready.entries);
@@ -59,7 +59,7 @@ export function carryOut(node: RawNode, storage: MemoryStorage): Ready {
 /** Processes Ready batches until none remain and returns the sent messages. */
 export function settle(node: RawNode, storage: MemoryStorage): Message[] {
   const sent: Message[] = [];
-  while (node.hasReady()) sent.push(...carryOut(node, storage).messages);
+  while (node.hasReady()) sent.push(...processReady(node, storage).messages);
   return sent;
 }
 

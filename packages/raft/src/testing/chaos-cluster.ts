@@ -43,7 +43,7 @@ const chaosKinds = [
   'duplicate',
   'misdeliver',
   'cut',
-  'mend',
+  'reconnect',
   'compact',
   'crash',
   'restart',
@@ -73,7 +73,7 @@ export class ChaosCluster implements ChaosWorld {
   /** Minimum valid read index for each read context. */
   readonly #reads = new Map<string, number>();
   #proposals = 0;
-  #readsAnswered = 0;
+  #readsConfirmed = 0;
 
   constructor(options: ChaosOptions) {
     this.#options = options;
@@ -90,8 +90,8 @@ export class ChaosCluster implements ChaosWorld {
   }
 
   /** Number of confirmed reads. */
-  get readsAnswered(): number {
-    return this.#readsAnswered;
+  get readsConfirmed(): number {
+    return this.#readsConfirmed;
   }
 
   get members(): readonly ChaosMember[] {
@@ -116,7 +116,7 @@ export class ChaosCluster implements ChaosWorld {
   readConfirmed(member: ChaosMember, context: Buffer, index: number): void {
     const floor = this.#reads.get(context.toString());
     must(floor !== undefined && index >= floor, 'a read would be stale', member, { index, floor });
-    this.#readsAnswered++;
+    this.#readsConfirmed++;
   }
 
   /** Drops a message. A dropped snapshot is reported to its sender. */
@@ -204,7 +204,7 @@ export class ChaosCluster implements ChaosWorld {
         this.#cuts.add(`${member.id}>${other.id}`);
         if (y % 2 === 0) this.#cuts.add(`${other.id}>${member.id}`);
         return;
-      case 'mend':
+      case 'reconnect':
         this.#cuts.clear();
         return;
       case 'compact':
@@ -261,15 +261,15 @@ export class ChaosCluster implements ChaosWorld {
         this.#on(member, () => member.runApplyThread(crashAt));
         return;
       default:
-        this.#takeAnswer(member, y >> 2);
+        this.#deliverLocalResponse(member, y >> 2);
     }
   }
 
   /** Delivers one local thread response; they may arrive in any order. */
-  #takeAnswer(member: ChaosMember, y: number): void {
-    if (member.answers.length === 0) return;
-    const [answer] = member.answers.splice(y % member.answers.length, 1);
-    this.#on(member, () => void member.raw.step(answer!));
+  #deliverLocalResponse(member: ChaosMember, y: number): void {
+    if (member.localResponses.length === 0) return;
+    const [response] = member.localResponses.splice(y % member.localResponses.length, 1);
+    this.#on(member, () => void member.raw.step(response!));
   }
 
   #payloads(count: number): Buffer[] {
@@ -327,13 +327,14 @@ export class ChaosCluster implements ChaosWorld {
   /** Processes all Ready batches and thread work of a member. */
   #drain(member: ChaosMember): void {
     const busy = (): boolean =>
-      member.up && (member.raw.hasReady() || member.appends.length + member.applies.length + member.answers.length > 0);
+      member.up &&
+      (member.raw.hasReady() || member.appends.length + member.applies.length + member.localResponses.length > 0);
     for (let guard = 0; busy(); guard++) {
       must(guard < 1000, 'a member never runs out of work', member);
       this.#on(member, () => member.handleReady(CrashAt.never));
       this.#on(member, () => member.runAppendThread(CrashAt.never));
       this.#on(member, () => member.runApplyThread(CrashAt.never));
-      while (member.up && member.answers.length > 0) this.#takeAnswer(member, 0);
+      while (member.up && member.localResponses.length > 0) this.#deliverLocalResponse(member, 0);
     }
   }
 

@@ -197,7 +197,9 @@ export class ChaosLedger {
   applied(member: Witness, entry: Entry, confState: ConfState | undefined): void {
     const known = this.#committed.get(entry.index);
     must(known !== undefined, 'R5: applied an uncommitted entry', member, { index: entry.index });
-    must(known?.content === contentOf(entry), 'R5: applied a different entry than was committed', member, { index: entry.index });
+    must(known?.content === contentOf(entry), 'R5: applied a different entry than was committed', member, {
+      index: entry.index,
+    });
     if (confState !== undefined) this.#configured(member, entry.index, confState);
   }
 

@@ -46,7 +46,7 @@ export class ChaosMember implements Witness {
   /** Queues of the two local threads and their undelivered responses (asynchronous mode). */
   appends: Message[] = [];
   applies: Message[] = [];
-  answers: Message[] = [];
+  localResponses: Message[] = [];
 
   constructor(config: Omit<RaftConfig, 'storage' | 'applied'>, world: ChaosWorld, start: Snapshot | undefined) {
     this.id = config.id;
@@ -104,7 +104,7 @@ export class ChaosMember implements Witness {
     this.#raw = undefined;
     this.appends = [];
     this.applies = [];
-    this.answers = [];
+    this.localResponses = [];
   }
 
   /**
@@ -132,7 +132,7 @@ export class ChaosMember implements Witness {
     for (const state of ready.readStates) this.#world.readConfirmed(this, state.requestContext, state.index);
     this.#world.ledger.written(this, ready.entries);
     if (this.#config.asyncStorageWrites === true) this.#route(ready);
-    else this.#carryOut(ready, crashAt);
+    else this.#process(ready, crashAt);
   }
 
   #route(ready: Ready): void {
@@ -143,7 +143,7 @@ export class ChaosMember implements Witness {
     }
   }
 
-  #carryOut(ready: Ready, crashAt: CrashAt): void {
+  #process(ready: Ready, crashAt: CrashAt): void {
     const leads = this.raw.role === Role.leader;
     if (leads) this.#sendAll(ready.messages);
     if (crashAt === CrashAt.beforeSave) {
@@ -212,7 +212,7 @@ export class ChaosMember implements Witness {
 
   #deliver(responses: readonly Message[]): void {
     for (const response of responses) {
-      if (response.to === this.id) this.answers.push(response);
+      if (response.to === this.id) this.localResponses.push(response);
       else this.#world.send(this, response);
     }
   }

@@ -56,13 +56,13 @@ export class FaultDisk implements Disk {
   }
 
   /**
-   * Fails the power at the `nth` operation from now. With `isCarriedOut`, that operation still
+   * Fails the power at the `nth` operation from now. With `reachesCache`, that operation still
    * reaches the cache, unless it is a sync: partial syncs are modeled by the crash itself.
    */
-  failPowerAt(nth: number, isCarriedOut: boolean): void {
+  failPowerAt(nth: number, reachesCache: boolean): void {
     const last = this.#count + nth;
     this.before = ({ kind }, at) => {
-      const isLastChance = at === last && isCarriedOut && kind !== 'sync' && kind !== 'syncDirectory';
+      const isLastChance = at === last && reachesCache && kind !== 'sync' && kind !== 'syncDirectory';
       if (at >= last && !isLastChance) throw new PowerFailure();
     };
   }

@@ -30,7 +30,7 @@ export interface SampleLog {
 /**
  * The expected outcome of opening a corrupted log: rejection, or the number of recovered entries.
  */
-export type Verdict = 'refused' | number;
+export type Verdict = 'rejected' | number;
 
 const segmentHeaderBytes = 96;
 
@@ -71,17 +71,17 @@ export async function writeSampleLog(seed: number, isMarked: boolean): Promise<S
 }
 
 /** Returns the expected outcome for a copy of the log with modified, resized or missing files. */
-export function verdictOn(log: SampleLog, damaged: Files): Verdict {
+export function verdictOn(log: SampleLog, corrupted: Files): Verdict {
   const everything = log.entries.length;
   for (const path of log.paths) {
-    const bytes = damaged.get(path);
-    if (bytes === undefined || bytes.length !== log.files.get(path)!.length) return 'refused';
+    const bytes = corrupted.get(path);
+    if (bytes === undefined || bytes.length !== log.files.get(path)!.length) return 'rejected';
   }
   const newest = log.paths.at(-1)!;
   for (const path of log.paths) {
-    if (path !== newest && !damaged.get(path)!.equals(log.files.get(path)!)) return 'refused';
+    if (path !== newest && !corrupted.get(path)!.equals(log.files.get(path)!)) return 'rejected';
   }
-  return verdictOnNewest(log, newest, damaged.get(newest)!) ?? everything;
+  return verdictOnNewest(log, newest, corrupted.get(newest)!) ?? everything;
 }
 
 /** Returns the expected outcome for the newest segment, or undefined if no entries are lost. */
@@ -89,8 +89,8 @@ function verdictOnNewest(log: SampleLog, path: string, bytes: Buffer): Verdict |
   const original = log.files.get(path)!;
   const groups = log.groups.filter((group) => group.path === path).sort((a, b) => a.start - b.start);
   const hit = groups.findIndex(({ start, end }) => !bytes.subarray(start, end).equals(original.subarray(start, end)));
-  const at = hit < 0 ? groups.at(-1)!.end : firstDamagedRecord(original, bytes, groups[hit]!);
-  if (hit === 0 || isMovedRecord(log, original, bytes, at)) return 'refused';
+  const at = hit < 0 ? groups.at(-1)!.end : firstCorruptRecord(original, bytes, groups[hit]!);
+  if (hit === 0 || isMovedRecord(log, original, bytes, at)) return 'rejected';
   if (hit < 0) return undefined;
   // An intact header from a later group proves that this group's sync had returned.
   const isProven = groups.slice(hit + 1).some((later) =>
@@ -98,7 +98,7 @@ function verdictOnNewest(log: SampleLog, path: string, bytes: Buffer): Verdict |
       return bytes.subarray(start, start + 32).equals(original.subarray(start, start + 32));
     }),
   );
-  return isProven ? 'refused' : groups[hit - 1]!.entryCount;
+  return isProven ? 'rejected' : groups[hit - 1]!.entryCount;
 }
 
 /** Offsets of the records of a group: length at 0, header of 32 bytes, payload padded to 8. */
@@ -112,11 +112,11 @@ function recordsOf(bytes: Buffer, group: WrittenGroup): { readonly start: number
   return records;
 }
 
-function firstDamagedRecord(original: Buffer, bytes: Buffer, group: WrittenGroup): number {
-  const damaged = recordsOf(original, group).find(
+function firstCorruptRecord(original: Buffer, bytes: Buffer, group: WrittenGroup): number {
+  const corrupted = recordsOf(original, group).find(
     ({ start, end }) => !bytes.subarray(start, end).equals(original.subarray(start, end)),
   );
-  return damaged?.start ?? group.start;
+  return corrupted?.start ?? group.start;
 }
 
 /** Returns whether the bytes at `at` are the header of a different record from the same segment. */
@@ -132,14 +132,14 @@ function isMovedRecord(log: SampleLog, original: Buffer, bytes: Buffer, at: numb
 }
 
 /** A corrupted copy of a log and a description of the corruption. */
-interface Damaged {
+interface CorruptedLog {
   readonly what: string;
   readonly files: Files;
   /** Overrides the computed outcome when files are renamed, swapped or added. */
   readonly verdict?: Verdict;
 }
 
-type Damager = (log: SampleLog, random: Random) => Damaged;
+type Corruptor = (log: SampleLog, random: Random) => CorruptedLog;
 
 const sizes = [8, 512, 4096];
 
@@ -174,7 +174,7 @@ function anyOffset(log: SampleLog, path: string, random: Random): number {
 }
 
 /** Kinds of corruption that a disk or an operator can cause. */
-export const damagers: Readonly<Record<string, Damager>> = {
+export const corruptors: Readonly<Record<string, Corruptor>> = {
   flippedBit: (log, random) => {
     const path = anyPath(log, random);
     const at = anyOffset(log, path, random);
@@ -227,7 +227,7 @@ export const damagers: Readonly<Record<string, Damager>> = {
       random,
     );
     const files = withFile(withFile(log.files, a, log.files.get(b)), b, log.files.get(a));
-    return { what: `${a} and ${b} swapped`, files, verdict: 'refused' };
+    return { what: `${a} and ${b} swapped`, files, verdict: 'rejected' };
   },
   duplicated: (log, random) => {
     const a = pick(log.paths, random);
@@ -235,7 +235,7 @@ export const damagers: Readonly<Record<string, Damager>> = {
       log.paths.filter((path) => path !== a),
       random,
     );
-    return { what: `${b} overwritten by ${a}`, files: withFile(log.files, b, log.files.get(a)), verdict: 'refused' };
+    return { what: `${b} overwritten by ${a}`, files: withFile(log.files, b, log.files.get(a)), verdict: 'rejected' };
   },
   renamed: (log, random) => {
     const path = pick(log.paths, random);
@@ -243,7 +243,7 @@ export const damagers: Readonly<Record<string, Damager>> = {
     const digit = path[at] === '7' ? '8' : '7';
     const name = path[at] === '-' ? `${path}~.wal` : path.slice(0, at) + digit + path.slice(at + 1);
     const files = withFile(withFile(log.files, path, undefined), name, log.files.get(path));
-    return { what: `${path} renamed to ${name}`, files, verdict: 'refused' };
+    return { what: `${path} renamed to ${name}`, files, verdict: 'rejected' };
   },
   addedSegment: (log, random) => {
     const path = pick(log.paths, random);
@@ -251,10 +251,10 @@ export const damagers: Readonly<Record<string, Damager>> = {
     return {
       what: `${path} copied to ${name}`,
       files: withFile(log.files, name, log.files.get(path)),
-      verdict: 'refused',
+      verdict: 'rejected',
     };
   },
-  strangers: (log) => {
+  unrelatedFiles: (log) => {
     const files = new Map(log.files);
     for (const name of ['lost+found', 'notes.txt', 'x.tmp', 'spare.tmp', `${log.paths[0]!.slice(4)}.torn`]) {
       files.set(`wal/${name}`, Buffer.from('not a segment'));

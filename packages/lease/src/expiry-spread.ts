@@ -3,11 +3,11 @@
  * Each second has a limited capacity, and an expiry that does not fit is delayed by whole seconds
  * to the first one that has capacity. The resulting distribution is independent of insertion order.
  */
-export class EndSpread {
+export class ExpirySpread {
   readonly #perSecond: number;
   readonly #taken = new Map<number, number>();
   /** Maps a full second to a later second, such that all seconds in between are full. */
-  readonly #behind = new Map<number, number>();
+  readonly #skipTo = new Map<number, number>();
 
   constructor(perSecond: number) {
     this.#perSecond = perSecond;
@@ -16,25 +16,25 @@ export class EndSpread {
   /**
    * Reserves a slot and returns the expiry time: `expiryMs`, or a whole number of seconds later.
    */
-  place(endsMs: number): number {
-    const wanted = Math.floor(endsMs / 1000);
-    const second = this.#firstWithRoom(wanted);
+  reserve(expiryMs: number): number {
+    const wanted = Math.floor(expiryMs / 1000);
+    const second = this.#firstWithCapacity(wanted);
     const taken = (this.#taken.get(second) ?? 0) + 1;
     this.#taken.set(second, taken);
-    if (taken >= this.#perSecond) this.#behind.set(second, second + 1);
-    return endsMs + (second - wanted) * 1000;
+    if (taken >= this.#perSecond) this.#skipTo.set(second, second + 1);
+    return expiryMs + (second - wanted) * 1000;
   }
 
   /**
    * Finds the first second with capacity. Path compression keeps the amortized cost nearly
    * constant.
    */
-  #firstWithRoom(wanted: number): number {
+  #firstWithCapacity(wanted: number): number {
     let second = wanted;
-    for (let next = this.#behind.get(second); next !== undefined; next = this.#behind.get(second)) second = next;
+    for (let next = this.#skipTo.get(second); next !== undefined; next = this.#skipTo.get(second)) second = next;
     for (let full = wanted; full < second; ) {
-      const next = this.#behind.get(full)!;
-      this.#behind.set(full, second);
+      const next = this.#skipTo.get(full)!;
+      this.#skipTo.set(full, second);
       full = next;
     }
     return second;

@@ -1,6 +1,6 @@
 import { encodeHeaderPrefix, PutResponse } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import { encodeOutcome } from './answer.ts';
+import { encodeOutcome } from './response.ts';
 
 const headerPrefix = encodeHeaderPrefix({ clusterId: 0xcafe_f00d_0000_0001n, memberId: 7n, raftTerm: 3 });
 

@@ -14,7 +14,7 @@ export interface RangeRest {
 }
 
 /** Limits of one batch, which ends with the row that reaches either of them. */
-export interface PlaceLimits {
+export interface LocateLimits {
   readonly keysMax: number;
   readonly sizeBytesMax: number;
 }
@@ -29,7 +29,7 @@ export interface RowPlaces {
   readonly rest: RangeRest | undefined;
 }
 
-export function findPlaces(index: TreeIndex, range: RangeRest, { keysMax, sizeBytesMax }: PlaceLimits): RowPlaces {
+export function locateRows(index: TreeIndex, range: RangeRest, { keysMax, sizeBytesMax }: LocateLimits): RowPlaces {
   const { key, end, at, descending } = range;
   const { versions } = index;
   const revisions: number[] = [];
@@ -37,9 +37,9 @@ export function findPlaces(index: TreeIndex, range: RangeRest, { keysMax, sizeBy
   let count = 0;
   let sizeBytes = 0;
   let next: Key | undefined;
-  const visit = (id: number, place: { readonly key: Key }): boolean => {
+  const visit = (id: number, position: { readonly key: Key }): boolean => {
     if (sizeBytes >= sizeBytesMax) {
-      next = place.key;
+      next = position.key;
       return false;
     }
     revisions.push(versions.main(id), versions.sub(id));
@@ -48,9 +48,9 @@ export function findPlaces(index: TreeIndex, range: RangeRest, { keysMax, sizeBy
   };
   const keys = { from: key, to: end, at };
   const stopped = descending ? index.descend(keys, visit, keysMax) : index.ascend(keys, visit, keysMax);
-  const goOn = next ?? stopped;
-  if (goOn === undefined) return { revisions, sizeBytes, rest: undefined };
+  const resumeAt = next ?? stopped;
+  if (resumeAt === undefined) return { revisions, sizeBytes, rest: undefined };
   const limit = range.limit > 0 ? most - count : 0;
-  const rest = descending ? { ...range, end: `${goOn}\0`, limit } : { ...range, key: goOn, limit };
+  const rest = descending ? { ...range, end: `${resumeAt}\0`, limit } : { ...range, key: resumeAt, limit };
   return { revisions, sizeBytes, rest };
 }

@@ -7,14 +7,14 @@ import { HardState } from '@quorate/proto';
 import { beforeAll, describe, expect, test } from 'vitest';
 import { crc } from './crc.ts';
 import { RecordType, recordBytes, recordHeaderBytes, saltSeed, writeRecordHeader } from './format.ts';
-import { damagers, diskWith, type Files, type SampleLog, verdictOn, writeSampleLog } from './testing/damage.ts';
+import { corruptors, diskWith, type Files, type SampleLog, verdictOn, writeSampleLog } from './testing/corruption.ts';
 import { changedFiles, entries, metadata, outline, walOptions } from './testing/fixture.ts';
 import { verifyWal } from './verify.ts';
 import { Wal } from './wal.ts';
 
 const copies = Number(process.env['QUORATE_WAL_DAMAGE'] ?? 500);
 
-async function expectRefused(disk: MemoryDisk, what: string, committedAtLeast = 0): Promise<CorruptionError> {
+async function expectRejected(disk: MemoryDisk, what: string, committedAtLeast = 0): Promise<CorruptionError> {
   const seen = await refusalOf(disk, what, committedAtLeast);
   if (!(seen instanceof CorruptionError)) throw new Error(`${what}: expected a rejection, got ${String(seen)}`);
   return seen;
@@ -69,21 +69,21 @@ describe.each([
   });
 
   test(`${copies} corrupted copies each produce the expected outcome`, async () => {
-    const kinds = Object.entries(damagers);
+    const kinds = Object.entries(corruptors);
     const seen = { refused: 0, whole: 0, shorter: 0 };
     for (let seed = 0; seed < copies; seed++) {
       const [kind, damage] = kinds[seed % kinds.length]!;
       const { what, files, verdict = verdictOn(log, files) } = damage(log, new SeededRandom(seed));
       const name = `seed ${seed}, ${kind}: ${what}`;
       const disk = await diskWith(files);
-      if (verdict === 'refused') {
+      if (verdict === 'rejected') {
         seen.refused++;
-        await expectRefused(disk, name);
+        await expectRejected(disk, name);
       } else {
         const isWhole = verdict === log.entries.length;
         seen[isWhole ? 'whole' : 'shorter']++;
         // A caller that passes the applied index never gets a shorter log.
-        if (!isWhole) await expectRefused(disk, name, log.entries.length);
+        if (!isWhole) await expectRejected(disk, name, log.entries.length);
         await expectAccepted(disk, log, verdict, name);
       }
     }
@@ -97,7 +97,7 @@ describe.each([
       const bytes = log.files.get(path)!;
       for (let at = 0; at < bytes.length; at += 29) {
         const disk = await diskWith(flipped(log.files, path, at));
-        await expectRefused(disk, `byte ${at} of ${path}`);
+        await expectRejected(disk, `byte ${at} of ${path}`);
       }
     }
   });
@@ -110,7 +110,7 @@ describe.each([
           const bytes = Buffer.from(log.files.get(newest)!).fill(0, at, at + unit);
           const files = new Map(log.files).set(newest, bytes);
           const verdict = verdictOn(log, files);
-          if (verdict === 'refused') await expectRefused(await diskWith(files), `${unit} zeros at ${at}`);
+          if (verdict === 'rejected') await expectRejected(await diskWith(files), `${unit} zeros at ${at}`);
           else expect(verdict).toBe(log.entries.length);
         }
       }
@@ -193,7 +193,7 @@ describe('a torn tail', () => {
   test('a torn tail below the known commit index is corruption', async () => {
     const { path, whole, start } = await smallLog();
     const disk = await diskWith(new Map([[path, Buffer.from(whole).fill(0, start + 10)]]));
-    const error = await expectRefused(disk, 'torn', 4);
+    const error = await expectRejected(disk, 'torn', 4);
     expect(error.message).toContain('the log ends before the applied index');
     expect(error.facts).toMatchObject({ file: path, expected: 4, actual: 3 });
   });
@@ -219,9 +219,9 @@ describe('corruption errors', () => {
     const at = 240;
     const bytes = Buffer.from(whole);
     bytes[at]! ^= 1;
-    const error = await expectRefused(await diskWith(new Map([[path, bytes]])), 'flipped');
+    const error = await expectRejected(await diskWith(new Map([[path, bytes]])), 'flipped');
     expect(error.message).toMatch(/corrupt data is followed by valid records: record .*checksum mismatch/);
-    expect(error.message).toMatch(/nothing was changed; remove this member from the cluster and add it again/);
+    expect(error.message).toMatch(/nothing was changed\. Keep this directory\. .* replace this member .* restore a snapshot/);
     expect(error.facts).toMatchObject({ file: path });
     const { offset, lsn, soundAgainAt } = error.facts as { offset: number; lsn: number; soundAgainAt: number };
     expect(offset).toBeLessThanOrEqual(at);
@@ -299,18 +299,30 @@ describe('corruption errors', () => {
   });
 
   test.each([
-    ['that cannot be decoded', { type: 2, payload: Buffer.from([0x22, 200, 1]) }, 'a record with a valid checksum cannot be decoded'],
+    [
+      'that cannot be decoded',
+      { type: 2, payload: Buffer.from([0x22, 200, 1]) },
+      'a record with a valid checksum cannot be decoded',
+    ],
     ['that leaves a gap', { type: 2, payload: Buffer.from([8, 1, 16, 99]) }, 'entries are missing'],
     ['from another member', { type: 1, payload: Buffer.from([8, 1]) }, 'differs between segment header and metadata'],
     ['with a commit index beyond the log', { type: 3, payload: Buffer.from([24, 99]) }, 'before its own commit index'],
     ['with the wrong checksum chain', { type: 4, payload: Buffer.alloc(4) }, 'does not match the log before it'],
     ['at the wrong position', { type: 2, payload: Buffer.from('x'), lsnOff: 64 }, 'record has an unexpected LSN'],
-    ['from an earlier group', { type: 2, payload: Buffer.from('x'), groupOff: -1 }, 'record has an unexpected group number'],
-    ['from a future group', { type: 2, payload: Buffer.from('x'), groupOff: 1 }, 'record has an unexpected group number'],
+    [
+      'from an earlier group',
+      { type: 2, payload: Buffer.from('x'), groupOff: -1 },
+      'record has an unexpected group number',
+    ],
+    [
+      'from a future group',
+      { type: 2, payload: Buffer.from('x'), groupOff: 1 },
+      'record has an unexpected group number',
+    ],
     ['that seals a segment with no successor', sealWithChain, 'the next segment is missing'],
   ])('rejects a correctly checksummed record %s', async (_, record, message) => {
     const disk = await withRecord(typeof record === 'function' ? await record() : record);
-    expect((await expectRefused(disk, 'record')).message).toContain(message);
+    expect((await expectRejected(disk, 'record')).message).toContain(message);
   });
 
   async function sealWithChain(): Promise<TestRecord> {
@@ -327,7 +339,7 @@ test('rejects a corrupt first group even with nothing after it, since it was syn
   const path = `wal/${(await disk.list('wal'))[0]!}`;
   const files = disk.contents();
   for (let at = 0; at < usedBytes(files.get(path)!); at++) {
-    await expectRefused(await diskWith(flipped(files, path, at)), `byte ${at}`);
+    await expectRejected(await diskWith(flipped(files, path, at)), `byte ${at}`);
   }
 });
 
@@ -336,7 +348,7 @@ test('rejects segments from another log with the same names and sizes', async ()
   for (let i = 0; i < log.paths.length; i++) {
     const foreign = [...other.files.values()][i];
     if (foreign === undefined) continue;
-    await expectRefused(await diskWith(new Map(log.files).set(log.paths[i]!, foreign)), `foreign ${i}`);
+    await expectRejected(await diskWith(new Map(log.files).set(log.paths[i]!, foreign)), `foreign ${i}`);
   }
 });
 
@@ -358,7 +370,7 @@ test('rejects a closed segment that lost its last group even if the next segment
   await wal.sync();
   const files = new Map([...image].map(([name, bytes]) => [name, Buffer.from(bytes)]));
   files.get(path)!.fill(0, end);
-  const error = await expectRefused(await diskWith(files), 'last group');
+  const error = await expectRejected(await diskWith(files), 'last group');
   expect(error.message).toContain('the next segment does not continue this one');
 });
 

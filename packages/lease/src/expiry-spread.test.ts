@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { EndSpread } from './end-spread.ts';
+import { ExpirySpread } from './expiry-spread.ts';
 
 const ends = fc.array(fc.integer({ min: 0, max: 20_000 }), { maxLength: 200 });
 const secondOf = (ms: number): number => Math.floor(ms / 1000);
@@ -19,8 +19,8 @@ function naive(wanted: readonly number[], perSecond: number): number[] {
 test('delays expiries as little as possible within the per-second limit, and never advances them', () => {
   fc.assert(
     fc.property(ends, fc.integer({ min: 1, max: 5 }), (wanted, perSecond) => {
-      const spread = new EndSpread(perSecond);
-      const placed = wanted.map((ms) => spread.place(ms));
+      const spread = new ExpirySpread(perSecond);
+      const placed = wanted.map((ms) => spread.reserve(ms));
       for (const [i, ms] of placed.entries()) {
         expect(ms).toBeGreaterThanOrEqual(wanted[i]!);
         expect((ms - wanted[i]!) % 1000).toBe(0);
@@ -31,8 +31,8 @@ test('delays expiries as little as possible within the per-second limit, and nev
 });
 
 test('spreads 100,000 expiries in the same second over consecutive seconds', () => {
-  const spread = new EndSpread(750);
+  const spread = new ExpirySpread(750);
   let last = 0;
-  for (let i = 0; i < 100_000; i++) last = spread.place(5_000);
+  for (let i = 0; i < 100_000; i++) last = spread.reserve(5_000);
   expect(last).toBe(5_000 + Math.floor(99_999 / 750) * 1000);
 });
