@@ -29,7 +29,7 @@ async function connectToPeerPort(secrets?: PeerSecrets): Promise<ClientHttp2Sess
   const placeholder = createServer().listen(0, '127.0.0.1');
   await once(placeholder, 'listening');
   const url = `http://127.0.0.1:${(placeholder.address() as AddressInfo).port}`;
-  await once(placeholder.close(), 'close');
+  await new Promise((resolve) => placeholder.close(resolve));
   const server = new PeerServer({ clock, logger, secrets });
   await server.listen(url);
   const session = connect(url);
