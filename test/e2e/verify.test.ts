@@ -5,8 +5,9 @@
 import { copyFileSync, cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { walkLmdbFile } from '@quorate/backend';
+import { verifyDataDir } from '@quorate/backup';
 import { SeededRandom, silentLogger } from '@quorate/base';
-import { NodeDisk, verifyDataDir } from '@quorate/runtime';
+import { NodeDisk } from '@quorate/runtime';
 import { verifyWal } from '@quorate/wal';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { runKvctlHere } from '../support/kvctl.ts';

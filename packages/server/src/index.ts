@@ -7,17 +7,11 @@ export {
   requestTimeoutMs,
 } from './config.ts';
 export { Leadership } from './consensus/leadership.ts';
-export { damageNote, isStoreDamage, rebuildAdvice } from './corruption/damage-marker.ts';
+export { damageNote, isNoted, isStoreDamage, rebuildAdvice } from './corruption/damage-marker.ts';
 export { Member } from './member.ts';
 export { computeAddedMemberId, computeClusterId, computeMemberId } from './membership/member-ids.ts';
 export { Refusal, type Speaker } from './membership/peer-admission.ts';
-export { BackupError } from './offline/backup-error.ts';
-export { type BackupStatus, backupStatus } from './offline/backup-status.ts';
-export { type FoundingFlags, foundingMembers, foundingOfEtcd } from './offline/founding.ts';
-export { type EtcdCluster, type EtcdFiles, type Imported, importEtcd, readEtcdEnd } from './offline/import-etcd.ts';
-export { newestEtcd } from './offline/newest-etcd.ts';
-export { type Restored, type RestoreOptions, restoreBackup } from './offline/restore.ts';
-export { type Problem, type VerifyReport, verifyMember } from './offline/verify.ts';
+export { sortedPeerUrls } from './membership/peer-urls.ts';
 export { GrpcPeerTransport, type GrpcPeerTransportOptions } from './peers/grpc-peer-transport.ts';
 export type { PeerSecretOptions } from './peers/peer-secrets.ts';
 export type {
@@ -41,7 +35,9 @@ export { type Credentials, OwnMetadata } from './services/auth-access.ts';
 export { LocalCaller } from './services/local-caller.ts';
 export { commonVersion, etcdVersion, storageVersion } from './services/maintenance-server.ts';
 export { memberServices } from './services/services.ts';
-export { encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshots/snapshot-codec.ts';
+export { BulkCommits } from './snapshots/bulk-commits.ts';
+export { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshots/snapshot-codec.ts';
+export { nextStoreName, storeName } from './snapshots/snapshotter.ts';
 export { type Booted, foundingIds, walDirectory } from './start/bootstrap.ts';
 export { StartError } from './start/start-error.ts';
 export type { NoteKeeper, RevisionNote } from './state/past-revisions.ts';

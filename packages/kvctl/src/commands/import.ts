@@ -1,6 +1,7 @@
 /** `import`: the data directories of etcd become those of kvd. */
+
+import type { ImportedCluster } from '@quorate/backup';
 import { type FlagValues, formatId, silentLogger } from '@quorate/base';
-import type { ImportedCluster } from '@quorate/runtime';
 import { type Command, command, type Invocation } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
 import { stringFlag } from '../flags.ts';
@@ -68,7 +69,7 @@ async function importAll({ args, flags, line, terminal }: ImportInvocation): Pro
     );
   }
   if (flags.to === '') throw new ExitError(Exit.error, 'required flag(s) "to" not set');
-  const { importCluster } = await import('@quorate/runtime');
+  const { importCluster } = await import('@quorate/backup');
   const { source, members } = await importCluster({
     sources: args.map(toText),
     dataDir: toText(flags.to),
@@ -86,7 +87,7 @@ async function importOne({ flags, line, terminal }: ImportInvocation): Promise<v
   chosenFormat({ terminal, line });
   const missing = [flags.dataDir === '' ? '"data-dir"' : '', flags.to === '' ? '"to"' : ''].filter(Boolean);
   if (missing.length > 0) throw new ExitError(Exit.error, `required flag(s) ${missing.join(', ')} not set`);
-  const { importDataDir } = await import('@quorate/runtime');
+  const { importDataDir } = await import('@quorate/backup');
   const imported = await importDataDir({
     source: toText(flags.dataDir),
     sourceWalDir: pathOf(flags.walDir),

@@ -1,6 +1,7 @@
 /** `snapshot restore`: a data directory made of a backup, of kvd or of etcd. */
+
+import type { RestoreDataDirOptions } from '@quorate/backup';
 import { type FlagValues, formatId, silentLogger } from '@quorate/base';
-import type { RestoreDataDirOptions } from '@quorate/runtime';
 import { type Command, command, type Invocation } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
 import { booleanFlag, numberFlag, stringFlag } from '../flags.ts';
@@ -79,7 +80,7 @@ export async function restoreMember(
   if (flags.bumpRevision > 0 !== flags.markCompacted) {
     throw new ExitError(Exit.badArgs, '--mark-compacted required if --revision-bump > 0');
   }
-  const { restoreDataDir } = await import('@quorate/runtime');
+  const { restoreDataDir } = await import('@quorate/backup');
   const { memberId, clusterId, revision } = await restoreDataDir({
     ...source,
     dataDir: toText(flags.dataDir),

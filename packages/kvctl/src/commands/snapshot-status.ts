@@ -17,7 +17,7 @@ total size, version.
   run: async ({ args, line, terminal }) => {
     const path = oneFile(args, 'snapshot status requires exactly one argument');
     const show = chosenFormat({ terminal, line }).show('snapshotStatus');
-    const { backupFileStatus } = await import('@quorate/runtime');
+    const { backupFileStatus } = await import('@quorate/backup');
     show(await backupFileStatus(path));
   },
 });

@@ -30,7 +30,7 @@ damage.
     if (args.length > 0) throw new ExitError(Exit.badArgs, 'verify command accepts no arguments');
     if (flags.dataDir === '') throw new ExitError(Exit.error, 'required flag(s) "data-dir" not set');
     const show = chosenFormat({ terminal, line }).show('verify');
-    const { verifyDataDir } = await import('@quorate/runtime');
+    const { verifyDataDir } = await import('@quorate/backup');
     const report = await verifyDataDir({
       dataDir: toText(flags.dataDir),
       walDir: flags.walDir === '' ? undefined : toText(flags.walDir),

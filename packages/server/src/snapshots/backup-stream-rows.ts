@@ -10,7 +10,7 @@
  * | `cluster` | `neededVersion` alone, see {@link clusterRows} |
  * | `members` | JSON |
  *
- * offline/etcd-rows.ts is the way back.
+ * backup/src/restore/etcd-rows.ts is the way back.
  */
 import { neededVersionKey, readConsistentIndex } from '@quorate/apply';
 import { type BackendView, type Bucket, buckets, type Row } from '@quorate/backend';

@@ -1,26 +1,21 @@
 /**
  * `kvctl import` of one data directory of etcd into another place, whole or not at all; the data
- * themselves: `server/src/offline/import-etcd.ts`. Nothing in etcd's is changed.
+ * themselves: `backup/src/import/import-etcd.ts`. Nothing in etcd's is changed.
  */
+
 import { readFile, stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { lmdbBackendFactory } from '@quorate/backend';
 import { type Logger, noCrashPoints, silentMeter } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
-import {
-  BackupError,
-  type EtcdFiles,
-  type FoundingFlags,
-  foundingOfEtcd,
-  type Imported,
-  importEtcd,
-  memberDefaults,
-} from '@quorate/server';
+import { NodeDisk, nodeRandom } from '@quorate/runtime';
+import { memberDefaults } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
-import { NodeDisk } from './node-disk.ts';
-import { nodeRandom } from './node-random.ts';
-import { beginDirectory, type NewDirectory } from './offline-files.ts';
-import { diskFor } from './restore-data-dir.ts';
+import { BackupError } from '../restore/backup-error.ts';
+import { type FoundingFlags, foundingOfEtcd } from '../restore/founding.ts';
+import { beginDirectory, type NewDirectory } from '../restore/offline-files.ts';
+import { diskFor } from '../restore/restore-data-dir.ts';
+import { type EtcdFiles, type Imported, importEtcd } from './import-etcd.ts';
 
 /** Texts of {@link FoundingFlags} may be empty: then it is as it was in etcd. */
 export interface ImportDataDirOptions extends FoundingFlags {

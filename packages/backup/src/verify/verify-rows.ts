@@ -3,11 +3,12 @@
  * each key from row to row, and at the end the references between buckets. It takes rows in the
  * order of the store, which ends with the key bucket.
  */
+
 import { allBuckets, type Bucket, buckets, isReadableFormat } from '@quorate/backend';
 import { CorruptionError, formatId, type Key, KeyMap, noLease, parseId } from '@quorate/base';
 import { compactionMarks, decodeMark, isSound, isTombstoneKey, parseRowKey, recordOf } from '@quorate/mvcc';
 import { AlarmMember, ConfState, DecodeError, KeyValue, LeaseRecord, MemberRecord } from '@quorate/proto';
-import type { Checksum } from '../snapshots/snapshot-codec.ts';
+import type { Checksum } from '@quorate/server';
 
 /** A row, as verifyRows is given it. */
 export interface VerifiedRow {

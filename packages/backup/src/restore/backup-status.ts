@@ -1,9 +1,9 @@
 /** `snapshot status`: hash, revision, keys and size of a backup file. */
+
 import { buckets } from '@quorate/backend';
 import type { DiskFile } from '@quorate/base';
 import { compactionMarks, decodeMark, parseRowKey } from '@quorate/mvcc';
-import { commonVersion } from '../services/maintenance-server.ts';
-import type { Checksum, SnapshotRow } from '../snapshots/snapshot-codec.ts';
+import { type Checksum, commonVersion, type SnapshotRow } from '@quorate/server';
 import { checkHashIfAny, readBackup } from './backup-file.ts';
 import { etcdFileStatus, isEtcdFile } from './etcd-file.ts';
 

@@ -1,10 +1,10 @@
 import { inflateSync } from 'node:zlib';
 import { buckets } from '@quorate/backend';
 import { isSound, isTombstoneKey, parseRowKey } from '@quorate/mvcc';
+import type { SnapshotRow } from '@quorate/server';
+import { fileOf } from '@quorate/server/testing';
 import { crc32c } from '@quorate/wal';
 import { expect, test } from 'vitest';
-import type { SnapshotRow } from '../snapshots/snapshot-codec.ts';
-import { fileOf } from '../testing/backup.ts';
 import { readBackup } from './backup-file.ts';
 import { backupStatus } from './backup-status.ts';
 

@@ -2,11 +2,10 @@
  * The members of a restored cluster, as `--initial-cluster` names them to `snapshot restore`;
  * checked as etcd checks them.
  */
+
 import { KvError } from '@quorate/proto';
-import type { InitialMember } from '../config.ts';
-import { sortedPeerUrls } from '../membership/peer-urls.ts';
-import { StartError } from '../start/start-error.ts';
-import type { EtcdCluster } from './import-etcd.ts';
+import { type InitialMember, StartError, sortedPeerUrls } from '@quorate/server';
+import type { EtcdCluster } from '../import/import-etcd.ts';
 
 export interface FoundingMember extends InitialMember {
   /** Has no vote. Absent: it has. */

@@ -3,19 +3,18 @@
  * restored, and then the entries of its log that the store does not have yet. Its store is written
  * every 100 ms and not always at its end, so the last acknowledged writes may be in the log alone.
  */
+
 import { type Backend, buckets, isOfflineBatchFull } from '@quorate/backend';
 import { type Disk, joinPath, type MemberId } from '@quorate/base';
-import { BulkCommits } from '../snapshots/bulk-commits.ts';
-import type { Checksum, SnapshotRow } from '../snapshots/snapshot-codec.ts';
-import { storeName } from '../snapshots/snapshotter.ts';
-import { BackupError } from './backup-error.ts';
-import { readEtcdFacts, readEtcdFile } from './etcd-file.ts';
+import { BulkCommits, type Checksum, type SnapshotRow, storeName } from '@quorate/server';
+import { BackupError } from '../restore/backup-error.ts';
+import { readEtcdFacts, readEtcdFile } from '../restore/etcd-file.ts';
+import type { EtcdFacts } from '../restore/etcd-rows.ts';
+import type { Founding } from '../restore/founding.ts';
+import { foundMember, type NewMemberOptions, type Restored } from '../restore/restore.ts';
 import { type EtcdLog, isWholeLog, readEtcdLog, withFile } from './etcd-log.ts';
 import { configurationOf, type EtcdMember, EtcdMembers, newestConfiguration, noConfiguration } from './etcd-members.ts';
 import { type ReplayOptions, replayEtcdLog } from './etcd-replay.ts';
-import type { EtcdFacts } from './etcd-rows.ts';
-import type { Founding } from './founding.ts';
-import { foundMember, type NewMemberOptions, type Restored } from './restore.ts';
 
 /** Where the data of a member of etcd are. */
 export interface EtcdFiles {

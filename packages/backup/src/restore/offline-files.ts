@@ -1,15 +1,24 @@
 /** Opens backup files, and builds a new directory under another name until it is whole. */
+
 import { mkdir, readdir, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { type DiskFile, StorageError } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
-import { BackupError, type BackupStatus, backupStatus, StartError } from '@quorate/server';
+import {
+  acquireExistingDataDir,
+  giveTreeTo,
+  hasCode,
+  makeDirectory,
+  NodeDisk,
+  ownershipNames,
+  reasonOf,
+  syncDirectory,
+  syncName,
+} from '@quorate/runtime';
+import { StartError } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
-import { giveTreeTo } from './chown.ts';
-import { acquireExistingDataDir, ownershipNames } from './data-dir.ts';
-import { makeDirectory, syncDirectory, syncName } from './durable-directory.ts';
-import { hasCode, reasonOf } from './file-errors.ts';
-import { NodeDisk } from './node-disk.ts';
+import { BackupError } from './backup-error.ts';
+import { type BackupStatus, backupStatus } from './backup-status.ts';
 
 /** Where a directory is built, in it or beside it. */
 const stagingName = 'restoring';

@@ -4,9 +4,10 @@
  * The store has their names and URLs, but may still list members that are gone (after a restore by
  * etcd 3.4, or `--force-new-cluster`), and call voters learners.
  */
+
 import { type Disk, joinPath, type MemberId } from '@quorate/base';
 import { ConfChange, ConfChangeType, Reader, Snapshot } from '@quorate/proto';
-import type { Checksum } from '../snapshots/snapshot-codec.ts';
+import type { Checksum } from '@quorate/server';
 import { type EtcdEntry, withFile } from './etcd-log.ts';
 
 /** A member as etcd's store lists it. */

@@ -3,8 +3,9 @@
  * eight bytes, two checksums of different polynomials: millions of keys must not need more memory
  * than their server has.
  */
+
 import { crc32 } from 'node:zlib';
-import type { Checksum } from '../snapshots/snapshot-codec.ts';
+import type { Checksum } from '@quorate/server';
 
 const slotsMin = 1024;
 const live = 1;

@@ -2,12 +2,13 @@
  * Reads a file of etcd's store: a backup that etcd or kvd saved, or the file that a member of etcd
  * left behind.
  */
+
 import { type Bucket, buckets } from '@quorate/backend';
 import type { DiskFile } from '@quorate/base';
 import { type BoltBucket, BoltError, BoltFile, type BoltRow, isBoltFile } from '@quorate/bbolt';
 import { isTombstoneKey, parseRowKey } from '@quorate/mvcc';
 import { readKeyValueKey } from '@quorate/proto';
-import type { Checksum, SnapshotRow } from '../snapshots/snapshot-codec.ts';
+import type { Checksum, SnapshotRow } from '@quorate/server';
 import { BackupError } from './backup-error.ts';
 import type { BackupStatus } from './backup-status.ts';
 import { type EtcdFacts, EtcdImport } from './etcd-rows.ts';

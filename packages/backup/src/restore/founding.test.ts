@@ -1,5 +1,5 @@
+import { StartError } from '@quorate/server';
 import { expect, test } from 'vitest';
-import { StartError } from '../start/start-error.ts';
 import { foundingMembers } from './founding.ts';
 
 const flags = { name: 'a', initialCluster: 'a=http://x:1,b=http://y:2', advertisePeerUrls: 'http://x:1' };

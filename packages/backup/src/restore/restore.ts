@@ -14,6 +14,7 @@
  * The result is what a member leaves that compacted its log right at the backup, and it starts like
  * one. Everything is durable when {@link restoreBackup} resolves.
  */
+
 import { ConsistentIndex, isAtLeast, MembershipStore, release, versionFor, withNeeded } from '@quorate/apply';
 import { type Backend, type BackendFactory, type Bucket, buckets, isOfflineBatchFull } from '@quorate/backend';
 import type { Clock, Logger, Random } from '@quorate/base';
@@ -28,13 +29,17 @@ import {
 } from '@quorate/base';
 import { compactionMarks, encodeMark } from '@quorate/mvcc';
 import { ConfState, InternalRaftRequest, MemberRecord } from '@quorate/proto';
+import {
+  BulkCommits,
+  type Checksum,
+  computeClusterId,
+  computeMemberId,
+  type SnapshotRow,
+  storageVersion,
+  storeName,
+  walDirectory,
+} from '@quorate/server';
 import { Wal } from '@quorate/wal';
-import { computeClusterId, computeMemberId } from '../membership/member-ids.ts';
-import { storageVersion } from '../services/maintenance-server.ts';
-import { BulkCommits } from '../snapshots/bulk-commits.ts';
-import type { Checksum, SnapshotRow } from '../snapshots/snapshot-codec.ts';
-import { storeName } from '../snapshots/snapshotter.ts';
-import { walDirectory } from '../start/bootstrap.ts';
 import { BackupError } from './backup-error.ts';
 import { readBackup } from './backup-file.ts';
 import { RevisionSeen } from './backup-status.ts';

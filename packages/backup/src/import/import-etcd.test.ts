@@ -12,11 +12,11 @@ import {
   PutRequest,
   User,
 } from '@quorate/proto';
+import { backupOf } from '@quorate/server/testing';
 import { crc32c } from '@quorate/wal';
 import { expect, test } from 'vitest';
-import { backupOf } from '../testing/backup.ts';
+import { foundingOfEtcd } from '../restore/founding.ts';
 import { change, EtcdLogFiles, memberChange, message, snapshotFile } from '../testing/etcd-data.ts';
-import { foundingOfEtcd } from './founding.ts';
 import { type Imported, importEtcd } from './import-etcd.ts';
 
 const put = (key: string, value: string, lease = 0n): Buffer =>

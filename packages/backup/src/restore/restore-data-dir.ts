@@ -1,25 +1,19 @@
 /**
  * `kvctl snapshot restore` into a directory of this machine, whole or not at all; what is restored:
- * `server/src/offline/restore.ts`.
+ * `backup/src/restore/restore.ts`.
  */
+
 import { rm } from 'node:fs/promises';
 import { isAbsolute, join, relative, resolve } from 'node:path';
 import { lmdbBackendFactory } from '@quorate/backend';
 import { type Disk, type DiskFile, type Logger, noCrashPoints, silentMeter } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
-import {
-  type FoundingFlags,
-  foundingMembers,
-  type Restored,
-  restoreBackup,
-  StartError,
-  walDirectory,
-} from '@quorate/server';
+import { NodeDisk, nodeRandom, RelocatedDisk } from '@quorate/runtime';
+import { StartError, walDirectory } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
-import { NodeDisk } from './node-disk.ts';
-import { nodeRandom } from './node-random.ts';
+import { type FoundingFlags, foundingMembers } from './founding.ts';
 import { beginDirectory, type NewDirectory, openBackupFile } from './offline-files.ts';
-import { RelocatedDisk } from './relocated-disk.ts';
+import { type Restored, restoreBackup } from './restore.ts';
 
 export interface RestoreDataDirOptions extends FoundingFlags {
   /**

@@ -3,9 +3,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { StorageError } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
-import { BackupError, StartError } from '@quorate/server';
+import { acquireDataDir } from '@quorate/runtime';
+import { StartError } from '@quorate/server';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { acquireDataDir } from './data-dir.ts';
+import { BackupError } from './backup-error.ts';
 import { backupFileStatus, beginDirectory } from './offline-files.ts';
 
 const isRoot = process.geteuid?.() === 0;

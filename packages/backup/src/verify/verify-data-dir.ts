@@ -1,16 +1,15 @@
 /**
  * `kvctl verify`: all files of a member that does not run; the checks themselves:
- * `server/src/offline/verify.ts`.
+ * `backup/src/verify/verify.ts`.
  */
+
 import { resolve } from 'node:path';
 import type { Logger } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
-import { type VerifyReport, verifyMember, walDirectory } from '@quorate/server';
+import { acquireExistingDataDir, type DataDir, hasCode, NodeDisk, RelocatedDisk } from '@quorate/runtime';
+import { walDirectory } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
-import { acquireExistingDataDir, type DataDir } from './data-dir.ts';
-import { hasCode } from './file-errors.ts';
-import { NodeDisk } from './node-disk.ts';
-import { RelocatedDisk } from './relocated-disk.ts';
+import { type VerifyReport, verifyMember } from './verify.ts';
 
 export interface VerifyDataDirOptions {
   readonly dataDir: string;

@@ -2,14 +2,14 @@
  * Converts rows of etcd's store to those stored here; snapshots/backup-stream-rows.ts has the
  * differences.
  */
+
 import { clusterVersionKey, consistentIndexRow, neededVersionKey, withNeeded } from '@quorate/apply';
 import { type Bucket, buckets, type Row } from '@quorate/backend';
 import { CorruptionError, type Key } from '@quorate/base';
 import { compactionMarks, parseRowKey, sealRecord } from '@quorate/mvcc';
 import { slabForKept } from '@quorate/proto';
-import { storageVersion } from '../services/maintenance-server.ts';
-import type { Checksum, SnapshotRow } from '../snapshots/snapshot-codec.ts';
-import { type EtcdMember, parseMember } from './etcd-members.ts';
+import { type Checksum, type SnapshotRow, storageVersion } from '@quorate/server';
+import { type EtcdMember, parseMember } from '../import/etcd-members.ts';
 
 /** Buckets whose rows are the same bytes on both sides. */
 const equalBuckets: ReadonlyMap<Key, Bucket> = new Map(

@@ -8,14 +8,12 @@
  *   both       the store's consistent index lies in the log, with the term the log has there
  *   received   a state that waits to be put in place of the store is whole
  */
+
 import { readConsistentIndex } from '@quorate/apply';
 import { buckets, type Row, type RowRange, walkLmdbFile } from '@quorate/backend';
 import { CorruptionError, type Disk, formatId, type Key, type Logger } from '@quorate/base';
+import { type Checksum, damageNote, isNoted, nextStoreName, storeName, walDirectory } from '@quorate/server';
 import { verifyWal, Wal, type WalReport } from '@quorate/wal';
-import { damageNote, isNoted } from '../corruption/damage-marker.ts';
-import type { Checksum } from '../snapshots/snapshot-codec.ts';
-import { nextStoreName, storeName } from '../snapshots/snapshotter.ts';
-import { walDirectory } from '../start/bootstrap.ts';
 import { RowVerifier } from './verify-rows.ts';
 
 export interface VerifyOptions {

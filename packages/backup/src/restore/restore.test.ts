@@ -4,11 +4,10 @@ import { MemoryDisk, SeededRandom, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { compactionMarks, decodeMark, encodeMark } from '@quorate/mvcc';
 import { ConfState, MemberRecord } from '@quorate/proto';
+import { computeClusterId, computeMemberId } from '@quorate/server';
+import { backupOf, fileOf, storedRow, streamBackupOf } from '@quorate/server/testing';
 import { crc32c, verifyWal } from '@quorate/wal';
 import { describe, expect, test } from 'vitest';
-import { computeClusterId, computeMemberId } from '../membership/member-ids.ts';
-import { backupOf, fileOf, streamBackupOf } from '../testing/backup.ts';
-import { storedRow } from '../testing/rows.ts';
 import { BackupError } from './backup-error.ts';
 import { type Restored, type RestoreOptions, restoreBackup } from './restore.ts';
 

@@ -2,10 +2,14 @@
  * `kvctl import` of all members of a stopped etcd cluster: from the one that has every acknowledged
  * write.
  */
+
 import { join } from 'node:path';
-import { foundingOfEtcd, type Imported, newestEtcd, readEtcdEnd, StartError } from '@quorate/server';
+import { StartError } from '@quorate/server';
+import { foundingOfEtcd } from '../restore/founding.ts';
+import { beginDirectory } from '../restore/offline-files.ts';
 import { type ImportDataDirOptions, importDataDir, stoppedEtcd } from './import-data-dir.ts';
-import { beginDirectory } from './offline-files.ts';
+import { type Imported, readEtcdEnd } from './import-etcd.ts';
+import { newestEtcd } from './newest-etcd.ts';
 
 export interface ImportClusterOptions
   extends Pick<ImportDataDirOptions, 'dataDir' | 'initialCluster' | 'clusterToken' | 'logger'> {

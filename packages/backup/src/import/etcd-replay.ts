@@ -3,13 +3,12 @@
  * encoded alike on both sides, so it goes through the same appliers as one of our own, with the
  * same outcome.
  */
+
 import { type Backend, isOfflineBatchFull } from '@quorate/backend';
 import { type Clock, FatalError, type Logger, nextTurn, noCrashPoints, silentMeter } from '@quorate/base';
 import { Entry, EntryType, InternalRaftRequest, Reader } from '@quorate/proto';
-import { memberDefaults } from '../config.ts';
-import type { Checksum } from '../snapshots/snapshot-codec.ts';
-import { StateMachine } from '../state/state-machine.ts';
-import { BackupError } from './backup-error.ts';
+import { type Checksum, memberDefaults, StateMachine } from '@quorate/server';
+import { BackupError } from '../restore/backup-error.ts';
 import type { EtcdEntry } from './etcd-log.ts';
 
 export interface ReplayOptions {

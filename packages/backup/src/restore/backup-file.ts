@@ -4,10 +4,11 @@
  * at the end is over all bytes before it; each frame of that stream has a checksum of its own
  * besides.
  */
+
 import { createHash } from 'node:crypto';
 import type { DiskFile } from '@quorate/base';
 import type { Header } from '@quorate/proto';
-import { type Checksum, SnapshotDecoder } from '../snapshots/snapshot-codec.ts';
+import { type Checksum, SnapshotDecoder } from '@quorate/server';
 import { BackupError } from './backup-error.ts';
 import { isEtcdFile, type RowSink, readEtcdFile } from './etcd-file.ts';
 

@@ -13,10 +13,11 @@
  * was never acknowledged and is passed over. etcd does so, too, when more follows; here that is
  * damage, because a flipped bit would look alike and cost what was acknowledged.
  */
+
 import { type Disk, type DiskFile, joinPath } from '@quorate/base';
 import { Reader } from '@quorate/proto';
-import type { Checksum } from '../snapshots/snapshot-codec.ts';
-import { BackupError } from './backup-error.ts';
+import type { Checksum } from '@quorate/server';
+import { BackupError } from '../restore/backup-error.ts';
 
 /** An entry as etcd has it. */
 export interface EtcdEntry {

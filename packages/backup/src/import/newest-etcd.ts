@@ -1,6 +1,6 @@
 /** Finds the member of a stopped cluster of etcd that has every acknowledged write. */
 import { formatId } from '@quorate/base';
-import { BackupError } from './backup-error.ts';
+import { BackupError } from '../restore/backup-error.ts';
 import type { EtcdEnd } from './import-etcd.ts';
 
 /**

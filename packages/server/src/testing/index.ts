@@ -1,0 +1,2 @@
+export { backupOf, fileOf, streamBackupOf } from './backup.ts';
+export { storedRow } from './rows.ts';
