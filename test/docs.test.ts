@@ -208,7 +208,7 @@ describe('tables that repeat the code', () => {
     );
     const changes = documentOf('CHANGELOG.md').text.toLowerCase().split('\n## ');
     const missing = kinds
-      .flatMap((kind) => kind?.cameWith ?? [])
+      .flatMap((kind) => kind?.requires ?? [])
       .filter(({ name, since }) => !changes.some((one) => one.startsWith(since) && one.includes(name.toLowerCase())));
     expect(missing).toEqual([]);
   });

@@ -3,7 +3,7 @@
  * authorized on arrival; if the user lost a permission since then, every member rejects the request
  * here.
  */
-import { type AuthRequests, type AuthStore, authRequestNames, decide, nobody } from '@quorate/auth';
+import { type AuthRequests, type AuthStore, anonymous, authRequestNames, decide } from '@quorate/auth';
 import {
   AuthenticateResponse,
   type Authentication,
@@ -49,7 +49,7 @@ export class AuthApplier implements Applier {
 
   apply(request: InternalRaftRequest, hasCaller: boolean): Outcome | Unfinished {
     const action = kindOf(request)?.authorizeOnApply;
-    if (action !== undefined) mustBeAllowed(decide(this.#auth, request.header ?? nobody, action, request));
+    if (action !== undefined) mustBeAllowed(decide(this.#auth, request.header ?? anonymous, action, request));
     if (action === 'administer') return this.#change(authRequestIn(request), request);
     if (request.authenticate !== undefined) return this.#logIn(request.authenticate);
     return this.#inner.apply(request, hasCaller);

@@ -31,7 +31,7 @@ export const release: Release = {
   features: [
     ...requestFeatures.map((one) => ({
       ...one,
-      isIn: (request: InternalRaftRequest) => kindOf(request)?.cameWith === one,
+      isIn: (request: InternalRaftRequest) => kindOf(request)?.requires === one,
     })),
     ...Object.values(newFields),
   ],

@@ -30,7 +30,7 @@ export interface RequestKind {
    */
   readonly authorizeOnApply: 'propose' | 'administer' | undefined;
   /** The feature that all members must support before this request can be proposed. */
-  readonly cameWith: FeatureInfo | undefined;
+  readonly requires: FeatureInfo | undefined;
 }
 
 const usersAndRoles: FeatureInfo = { name: 'users and roles', since: '0.3.0' };
@@ -40,17 +40,17 @@ const free: Cost = () => 0;
 
 /** Declares a request that accesses keys or leases. */
 function data(op: string, cost: Cost, fields: Partial<RequestKind> = {}): RequestKind {
-  return { op, cost, touchesData: true, authorizeOnApply: 'propose', cameWith: undefined, ...fields };
+  return { op, cost, touchesData: true, authorizeOnApply: 'propose', requires: undefined, ...fields };
 }
 
 /** Declares a cluster management request, which members issue themselves. */
 function cluster(op: string): RequestKind {
-  return { op, touchesData: false, cost: free, authorizeOnApply: undefined, cameWith: undefined };
+  return { op, touchesData: false, cost: free, authorizeOnApply: undefined, requires: undefined };
 }
 
 /** Declares a request that changes users or roles. */
 function account(op: string): RequestKind {
-  return { ...cluster(op), authorizeOnApply: 'administer', cameWith: usersAndRoles };
+  return { ...cluster(op), authorizeOnApply: 'administer', requires: usersAndRoles };
 }
 
 /**
@@ -72,7 +72,7 @@ const kinds = {
   memberAttributesSet: cluster('ClusterMemberAttrSet'),
   clusterVersionSet: cluster('ClusterVersionSet'),
   downgradeInfoSet: cluster('DowngradeInfoSet'),
-  authenticate: { ...cluster('Authenticate'), cameWith: usersAndRoles },
+  authenticate: { ...cluster('Authenticate'), requires: usersAndRoles },
   authEnable: account('AuthEnable'),
   authDisable: account('AuthDisable'),
   authUserAdd: account('AuthUserAdd'),
@@ -89,7 +89,7 @@ const kinds = {
 const rows = Object.entries(kinds) as readonly (readonly [keyof typeof kinds, RequestKind])[];
 
 /** The features required by any request kind. */
-export const requestFeatures: readonly FeatureInfo[] = [...new Set(rows.flatMap(([, { cameWith }]) => cameWith ?? []))];
+export const requestFeatures: readonly FeatureInfo[] = [...new Set(rows.flatMap(([, { requires }]) => requires ?? []))];
 
 /** Returns the kind of a request, or undefined if it has no known field. */
 export function kindOf(request: InternalRaftRequest): RequestKind | undefined {

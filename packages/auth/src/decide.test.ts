@@ -16,7 +16,7 @@ import {
   TxnRequest,
 } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import { type Action, type AuthView, type Caller, decide, nobody, type Subjects } from './decide.ts';
+import { type Action, type AuthView, anonymous, type Caller, decide, type Subjects } from './decide.ts';
 import { mergeRights, type Rights } from './rights.ts';
 
 const revision = 7;
@@ -42,7 +42,7 @@ const auth: AuthView = {
   keysOf: (lease) => leases.get(lease) ?? [],
 };
 const callers: readonly Caller[] = [
-  nobody,
+  anonymous,
   ...['gone', 'reader', 'writer', 'both', 'other', 'root'].map((username) => ({ username, authRevision: revision })),
 ];
 

@@ -29,7 +29,7 @@ export interface Caller {
 }
 
 /** A caller without credentials. */
-export const nobody: Caller = { username: '', authRevision: 0 };
+export const anonymous: Caller = { username: '', authRevision: 0 };
 
 /** The state needed for authorization: users, roles and the keys attached to leases. */
 export interface AuthView {

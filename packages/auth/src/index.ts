@@ -8,5 +8,5 @@ export {
   nameBytesMax,
   noChange,
 } from './changes.ts';
-export { type Action, type AuthView, type Caller, decide, type KeyRange, nobody, type Subjects } from './decide.ts';
+export { type Action, type AuthView, anonymous, type Caller, decide, type KeyRange, type Subjects } from './decide.ts';
 export { type Rights, rootName } from './rights.ts';

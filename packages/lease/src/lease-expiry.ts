@@ -70,7 +70,7 @@ export class LeaseExpiry<Lease extends TimedLease> {
   }
 
   /** Schedules up to `max` more leases after a promotion. Returns true while any remain. */
-  countNext(max: number): boolean {
+  scheduleNext(max: number): boolean {
     if (this.#scheduling === undefined) return false;
     for (let i = 0; i < max; i++) {
       const next = this.#scheduling.left.next();

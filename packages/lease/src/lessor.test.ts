@@ -39,7 +39,7 @@ function outcome(run: () => unknown): string {
 /** Promotes a member and schedules all its leases immediately. */
 function promote(member: Lessor, extendMs: number): void {
   member.promote(extendMs);
-  while (member.countNext(7));
+  while (member.scheduleNext(7));
 }
 
 /** Reopens the lessor with the same leases and keys, as after a restart. */
@@ -162,7 +162,7 @@ describe('time', () => {
   test('an unscheduled lease reports its TTL and does not expire until it is scheduled', () => {
     for (let i = 1; i <= 10; i++) lessor.grant(BigInt(i), 10);
     lessor.promote(1_000);
-    expect(lessor.countNext(4)).toBe(true);
+    expect(lessor.scheduleNext(4)).toBe(true);
     clock.ms += 5_000;
     expect(lessor.renew(9n)).toEqual({ is: 'renewed', ttl: 10 });
     expect(lessor.remainingOf(8n)).toBe(6);
@@ -171,7 +171,7 @@ describe('time', () => {
     // Scheduled so far: the first four leases and the one that was queried.
     expect(lessor.takeDue(10, 1_000_000).sort()).toEqual([1n, 2n, 3n, 4n, 8n]);
     expect(lessor.renew(6n)).toEqual({ is: 'expired' });
-    expect(lessor.countNext(10)).toBe(false);
+    expect(lessor.scheduleNext(10)).toBe(false);
     expect(lessor.takeDue(10, 1_000_000).sort()).toEqual([10n, 5n, 6n].sort());
     clock.ms += 4_000;
     expect(lessor.takeDue(10, 1_000_000)).toEqual([9n]);
@@ -187,9 +187,9 @@ describe('time', () => {
     lessor.promote(500);
     expect(lessor.hasDue).toBe(false);
     expect(lessor.remainingOf(1n)).toBe(10);
-    expect(lessor.countNext(1)).toBe(true);
+    expect(lessor.scheduleNext(1)).toBe(true);
     lessor.demote();
-    expect(lessor.countNext(1)).toBe(false);
+    expect(lessor.scheduleNext(1)).toBe(false);
     expect(lessor.takeCheckpoints(1)).toEqual([]);
   });
 
@@ -400,7 +400,7 @@ describe('laws', () => {
     fc.record({ do: fc.constant('checkpoint' as const) }),
     fc.record({ do: fc.constant('expire' as const) }),
     fc.record({ do: fc.constant('newLeader' as const) }),
-    fc.record({ do: fc.constant('countNext' as const), max: fc.nat({ max: 3 }) }),
+    fc.record({ do: fc.constant('scheduleNext' as const), max: fc.nat({ max: 3 }) }),
   );
 
   /** Reference model: each lease's last grant or renewal time and its attached keys. */
@@ -439,7 +439,7 @@ describe('laws', () => {
 
   /** Without further renewals, every lease expires, and none expires early. */
   function expectAllToEnd(model: Model): void {
-    while (lessor.countNext(1));
+    while (lessor.scheduleNext(1));
     for (let passes = 0; model.leases.size > 0 && passes < 10; passes++) {
       clock.ms += 100_000;
       take({ do: 'expire' }, model);
@@ -491,8 +491,8 @@ describe('laws', () => {
         lessor.demote();
         lessor.promote(1_000);
         break;
-      case 'countNext':
-        lessor.countNext(one.max);
+      case 'scheduleNext':
+        lessor.scheduleNext(one.max);
         break;
       case 'expire':
         for (const id of lessor.takeDue(10, 1)) {

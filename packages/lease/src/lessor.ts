@@ -186,7 +186,7 @@ export class Lessor {
 
   /** Returns all lease ids, sorted by expiry on the primary and by TTL on other members. */
   list(): LeaseId[] {
-    this.countNext(Number.POSITIVE_INFINITY);
+    this.scheduleNext(Number.POSITIVE_INFINITY);
     const byEnd = (a: Lease, b: Lease): number => (this.isPrimary ? compare(a.expiryMs, b.expiryMs) : 0);
     const order = (a: Lease, b: Lease): number => byEnd(a, b) || a.ttl - b.ttl || compare(a.id, b.id);
     return [...this.#leases.values()].sort(order).map((lease) => lease.id);
@@ -202,9 +202,9 @@ export class Lessor {
     this.#expiry.begin(this.#leases.values(), extendMs);
   }
 
-  /** See {@link LeaseExpiry.countNext}. */
-  countNext(max: number): boolean {
-    return this.#expiry.countNext(max);
+  /** See {@link LeaseExpiry.scheduleNext}. */
+  scheduleNext(max: number): boolean {
+    return this.#expiry.scheduleNext(max);
   }
 
   /** Stops tracking expiry and notifies all waiters. */

@@ -186,7 +186,7 @@ describe('batched compaction', () => {
 
   test('skips pauses and outpaces writers when expedited', async () => {
     const f = await longHistory();
-    f.store.hurryCompaction(true);
+    f.store.expediteCompaction(true);
     const startedMs = f.clock.nowMs();
     const counts: number[] = [];
     for (let i = 0; i < 100; i++) f.put('a', String(i));

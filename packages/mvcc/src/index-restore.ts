@@ -99,12 +99,12 @@ export class IndexRestore implements RowVisitor {
 }
 
 /** Loads a saved index from its pieces. Each instance serves one store open. */
-export class WrittenIndex {
+export class SavedIndex {
   readonly index: TreeIndex = new TreeIndex();
   readonly #image = new IndexImage(this.index.versions);
   #versionCount = 0;
   /** Whether the saved index matched the store and {@link index} now includes the later rows. */
-  isOfStore = false;
+  matchesStore = false;
 
   /** The revision at which the index was saved. */
   get revision(): number {
@@ -145,11 +145,11 @@ interface World {
  * `known` does not already cover. Rejects with CorruptionError for a corrupt row.
  */
 export async function restoreIndex(
-  known: IndexRestore | WrittenIndex | undefined,
+  known: IndexRestore | SavedIndex | undefined,
   rows: RowStore,
   world: World,
 ): Promise<TreeIndex> {
-  if (known instanceof WrittenIndex) {
+  if (known instanceof SavedIndex) {
     const index = await continueIndex(known, rows, world);
     if (index !== undefined) return index;
     world.logger.warn('saved index does not match the store, rebuilding it from all rows');
@@ -179,7 +179,7 @@ async function adopt(
  * with it, which means that it belongs to a different store.
  */
 async function continueIndex(
-  written: WrittenIndex,
+  written: SavedIndex,
   rows: RowStore,
   { clock, leases }: World,
 ): Promise<TreeIndex | undefined> {
@@ -200,7 +200,7 @@ async function continueIndex(
   }
   if (!fits || !isReached) return undefined;
   for (const [key, lease] of leaseOf) leases.attach(lease, key);
-  written.isOfStore = true;
+  written.matchesStore = true;
   return index;
 }
 

@@ -1,10 +1,10 @@
 export { compactionMarks, readCompactionMarks } from './compaction.ts';
-export { IndexRestore, WrittenIndex } from './index-restore.ts';
+export { IndexRestore, SavedIndex } from './index-restore.ts';
 export type { PinnedRead } from './pinned-read.ts';
 export { decodeMark, encodeMark, isTombstoneKey, parseRowKey, type Revision, rowKey } from './revision.ts';
-export { isSound, mustBeSound, recordBytesOf, recordOf, sealRecord } from './row-checksum.ts';
+export { hasValidChecksum, recordBytesOf, recordOf, sealRecord, verifyChecksum } from './row-checksum.ts';
 export { type RowList, RowListEncoder, type WantedRows } from './row-list.ts';
-export type { LocateLimits, RangeRest, RowPlaces } from './row-locations.ts';
+export type { LocateLimits, RangeRest, RowLocations } from './row-locations.ts';
 export { Store } from './store.ts';
 export {
   type Change,

@@ -5,7 +5,7 @@ import { KvError } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { readCompactionMarks } from './compaction.ts';
-import { WrittenIndex } from './index-restore.ts';
+import { SavedIndex } from './index-restore.ts';
 import { decode, Fixture, text } from './testing/fixture.ts';
 import { Model, type ModelWrite, recordOf, rowKeyOf } from './testing/model.ts';
 import type { RangeOptions, ReadTxn } from './types.ts';
@@ -126,7 +126,7 @@ class Pair {
         await fixture.commit();
         this.forgetSession();
         await fixture.reopen(written);
-        expect(written?.isOfStore ?? true).toBe(true);
+        expect(written?.matchesStore ?? true).toBe(true);
         return this.compareState();
       }
       case 'hash':
@@ -159,9 +159,9 @@ class Pair {
   }
 
   /** Returns the last saved index, unless the store has since been compacted beyond it. */
-  writtenIndex(): WrittenIndex | undefined {
+  writtenIndex(): SavedIndex | undefined {
     if (this.image?.isWhole !== true) return undefined;
-    const written = new WrittenIndex();
+    const written = new SavedIndex();
     // Copy the pieces, as reading them from a file would.
     for (const piece of this.image.pieces) written.add(Buffer.from(piece));
     return readCompactionMarks(this.fixture.backend).scheduled <= written.revision ? written : undefined;

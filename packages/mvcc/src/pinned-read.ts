@@ -5,13 +5,13 @@
 import { invariant } from '@quorate/base';
 import type { Compactor } from './compaction.ts';
 import { type StoreParts, StoreReadTxn } from './read-txn.ts';
-import { type LocateLimits, locateRows, type RangeRest, type RowPlaces } from './row-locations.ts';
+import { type LocateLimits, locateRows, type RangeRest, type RowLocations } from './row-locations.ts';
 import type { ReadTxn } from './types.ts';
 
 /** A view in which every revision that was readable at its creation stays readable. */
 export interface PinnedRead extends ReadTxn {
   /** Locates rows for another thread to read. Requires the pin. */
-  places(range: RangeRest, limits: LocateLimits): RowPlaces;
+  locate(range: RangeRest, limits: LocateLimits): RowLocations;
   /** Reads rows found by {@link locate}. Requires the pin. Throws CorruptionError. */
   recordsAt(revisions: readonly number[]): Buffer[];
   /** Lets compaction proceed; the view continues as an ordinary {@link ReadTxn}. Idempotent. */
@@ -36,7 +36,7 @@ export class StorePinnedRead extends StoreReadTxn implements PinnedRead {
     return this.#pinnedAt ?? this.#parts.compactRevision;
   }
 
-  places(range: RangeRest, limits: LocateLimits): RowPlaces {
+  locate(range: RangeRest, limits: LocateLimits): RowLocations {
     invariant(this.#pinnedAt !== undefined && range.at >= this.#pinnedAt, 'rows located without a pin');
     return locateRows(this.index, range, limits);
   }

@@ -86,15 +86,15 @@ function mustHoldChecksum(main: number, sub: number, sizeBytes: number): void {
  * Throws CorruptionError if a row's checksum is invalid. For callers that forward rows without
  * decoding them.
  */
-export function mustBeSound({ key, value }: Row, checksum: Checksum): void {
-  if (isSound({ key, value }, checksum)) return;
+export function verifyChecksum({ key, value }: Row, checksum: Checksum): void {
+  if (hasValidChecksum({ key, value }, checksum)) return;
   throw new CorruptionError('backend', 'row does not match its checksum', {
     row: Buffer.from(key, 'latin1').toString('hex'),
   });
 }
 
 /** Returns whether a row's checksum is valid. */
-export function isSound({ key, value }: Row, checksum: Checksum): boolean {
+export function hasValidChecksum({ key, value }: Row, checksum: Checksum): boolean {
   if (value.length < checksumBytes) return false;
   return value.readUInt32BE(0) === checksum(recordOf(value), checksum(Buffer.from(key, 'latin1'), 0)) >>> 0;
 }

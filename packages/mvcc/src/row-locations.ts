@@ -20,7 +20,7 @@ export interface LocateLimits {
 }
 
 /** The locations of a batch of rows. */
-export interface RowPlaces {
+export interface RowLocations {
   /** The main and sub revision of each row, as a flat list of pairs. */
   readonly revisions: readonly number[];
   /** Total size of the rows. */
@@ -29,7 +29,7 @@ export interface RowPlaces {
   readonly rest: RangeRest | undefined;
 }
 
-export function locateRows(index: TreeIndex, range: RangeRest, { keysMax, sizeBytesMax }: LocateLimits): RowPlaces {
+export function locateRows(index: TreeIndex, range: RangeRest, { keysMax, sizeBytesMax }: LocateLimits): RowLocations {
   const { key, end, at, descending } = range;
   const { versions } = index;
   const revisions: number[] = [];

@@ -13,7 +13,7 @@ import { hashHistory } from './hash.ts';
 import { encodeIndex } from './index/index-image.ts';
 import type { TreeIndex } from './index/tree-index.ts';
 import { none } from './index/version-table.ts';
-import { type IndexRestore, restoreIndex, type WrittenIndex } from './index-restore.ts';
+import { type IndexRestore, restoreIndex, type SavedIndex } from './index-restore.ts';
 import { StoreMetrics } from './metrics.ts';
 import { type PinnedRead, StorePinnedRead } from './pinned-read.ts';
 import { RangeCounts } from './range-counts.ts';
@@ -78,7 +78,7 @@ export class Store {
    * compaction. `known` is an index built while the backend was opened, or a saved one. Throws
    * CorruptionError for corrupt rows.
    */
-  static async open(options: StoreOptions, known?: IndexRestore | WrittenIndex): Promise<Store> {
+  static async open(options: StoreOptions, known?: IndexRestore | SavedIndex): Promise<Store> {
     const { backend, checksum, clock } = options;
     const startedMs = clock.nowMs();
     const store = new Store(options, await restoreIndex(known, new RowStore(backend, checksum), options));
@@ -181,7 +181,7 @@ export class Store {
   }
 
   /** Enables or disables expedited compaction, which skips pauses and outpaces writers. */
-  hurryCompaction(expedited: boolean): void {
+  expediteCompaction(expedited: boolean): void {
     this.#compactor.expedited = expedited;
   }
 

@@ -82,7 +82,7 @@ export class Quota {
    * Returns whether at least 5% of the quota is free, which is enough to consider a space shortage
    * resolved and not imminent.
    */
-  hasRoom(sizeBytes: number): boolean {
+  hasHeadroom(sizeBytes: number): boolean {
     return this.limitBytes === 0 || sizeBytes <= headroomFraction * this.limitBytes;
   }
 

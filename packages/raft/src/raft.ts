@@ -37,7 +37,7 @@ import {
  * cannot be served now (no leader, a transfer in progress, or a limit reached). `rejected`: a
  * configuration change is not allowed in the current configuration.
  */
-export type StepResult = 'taken' | 'dropped' | 'refused';
+export type StepResult = 'taken' | 'dropped' | 'rejected';
 
 export class Raft {
   readonly id: MemberId;

@@ -451,7 +451,7 @@ describe('configuration changes', () => {
   test('rejects a second change until the first is applied', () => {
     const { node, storage } = leader();
     expect(node.proposeConfChange(change('v4'))).toBe('taken');
-    expect(node.proposeConfChange(change('v5'))).toBe('refused');
+    expect(node.proposeConfChange(change('v5'))).toBe('rejected');
     settle(node, storage);
     acknowledge(node, 2n, 13);
     const ready = node.ready();
@@ -471,7 +471,7 @@ describe('configuration changes', () => {
     elect(node, storage, [2n]);
     acknowledge(node, 2n, 12);
     expect(node.committedIndex).toBe(12);
-    expect(node.proposeConfChange(change('v5'))).toBe('refused');
+    expect(node.proposeConfChange(change('v5'))).toBe('rejected');
     const ready = node.ready();
     node.applyConfChange(textCodec.v1.decode(ready.committedEntries[0]!.data), 11);
     storage.append(ready.entries);
@@ -502,9 +502,9 @@ describe('configuration changes', () => {
   test('rejects changes that are malformed or remove all voters', () => {
     const { node } = leader();
     const garbage = { ...entry(0, 0, '?'), type: EntryType.ENTRY_CONF_CHANGE_V2 };
-    expect(node.step(message(MessageType.MSG_PROP, 1n, { from: 2n, entries: [garbage] }))).toBe('refused');
-    expect(node.proposeConfChange(change('r1 r2 r3'))).toBe('refused');
-    expect(node.proposeConfChange(change(''))).toBe('refused');
+    expect(node.step(message(MessageType.MSG_PROP, 1n, { from: 2n, entries: [garbage] }))).toBe('rejected');
+    expect(node.proposeConfChange(change('r1 r2 r3'))).toBe('rejected');
+    expect(node.proposeConfChange(change(''))).toBe('rejected');
     expect(node.proposeConfChange(change('v4'))).toBe('taken');
   });
 
@@ -923,8 +923,8 @@ describe('snapshots', () => {
     settle(node, storage);
     acknowledge(node, 2n, 14);
     settle(node, storage);
-    node.snapshotStandsAt(3n, 13);
-    node.snapshotStandsAt(2n, 13);
+    node.reportSnapshotIndex(3n, 13);
+    node.reportSnapshotIndex(2n, 13);
     storage.createSnapshot(13, { ...emptyConfState(), voters: [...three] }, Buffer.from('state'));
     storage.compact(13);
     node.reportSnapshot(3n, true);

@@ -199,7 +199,7 @@ export class RawNode {
    * that replication resumes after it. Otherwise it could resume at an index that is compacted by
    * then and trigger another snapshot.
    */
-  snapshotStandsAt(id: MemberId, index: number): void {
+  reportSnapshotIndex(id: MemberId, index: number): void {
     const progress = this.core.tracker.progress.get(id);
     if (progress?.state === ProgressState.snapshot && index > progress.pendingSnapshot) progress.becomeSnapshot(index);
   }

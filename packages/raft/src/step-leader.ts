@@ -94,7 +94,7 @@ function propose(raft: Raft, entries: Entry[]): StepResult {
     return 'dropped';
   }
   broadcastAppend(raft);
-  return rejected ? 'refused' : 'taken';
+  return rejected ? 'rejected' : 'taken';
 }
 
 // ── responses ──

@@ -92,7 +92,7 @@ test('the log matches a map model whether entries are in memory or offloaded', (
   const operation = fc.oneof(
     fc.record({ at: fc.nat(12), count: fc.integer({ min: 1, max: 5 }) }),
     fc.record({ compact: fc.nat(12) }),
-    fc.record({ moveOut: fc.nat(12) }),
+    fc.record({ offload: fc.nat(12) }),
   );
   fc.assert(
     fc.property(fc.array(operation, { maxLength: 40 }), (operations) => {
@@ -104,8 +104,8 @@ test('the log matches a map model whether entries are in memory or offloaded', (
           const index = Math.min(made.firstIndex() - 1 + op.compact, made.lastIndex());
           made.compact(index);
           for (const key of terms.keys()) if (key < index) terms.delete(key);
-        } else if ('moveOut' in op) {
-          made.moveOut(Math.min(made.firstIndex() - 1 + op.moveOut, made.lastIndex()), () => []);
+        } else if ('offload' in op) {
+          made.offload(Math.min(made.firstIndex() - 1 + op.offload, made.lastIndex()), () => []);
         } else {
           const from = Math.min(Math.max(made.firstInMemory(), made.lastIndex() + 1 - op.at), made.lastIndex() + 1);
           const entries = entriesOf(from, new Array<number>(op.count).fill(++term));

@@ -171,7 +171,7 @@ export class MemoryStorage implements Storage {
    * Offloads long-applied entries up to `index` from memory. They are read from `source` when a
    * lagging follower needs them.
    */
-  moveOut(index: number, source: EntrySource): void {
+  offload(index: number, source: EntrySource): void {
     invariant(index <= this.lastIndex(), 'cannot offload entries beyond the last index', {
       index,
       last: this.lastIndex(),

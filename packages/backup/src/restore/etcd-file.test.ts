@@ -1,6 +1,6 @@
 import { inflateSync } from 'node:zlib';
 import { buckets } from '@quorate/backend';
-import { isSound, isTombstoneKey, parseRowKey } from '@quorate/mvcc';
+import { hasValidChecksum, isTombstoneKey, parseRowKey } from '@quorate/mvcc';
 import type { SnapshotRow } from '@quorate/server';
 import { fileOf } from '@quorate/server/testing';
 import { crc32c } from '@quorate/wal';
@@ -41,7 +41,7 @@ test('a backup of etcd 3.5.30 is read with its history and its lease, each versi
   const read = await readBackup(await fileOf(savedByEtcd), sink, { checksum: crc32c, skipHashCheck: false });
   expect(read).toMatchObject({ sizeBytes: 20480, term: 2 });
   const versions = rows.filter(({ bucket }) => bucket === buckets.key);
-  expect(versions.every((row) => isSound(row, crc32c))).toBe(true);
+  expect(versions.every((row) => hasValidChecksum(row, crc32c))).toBe(true);
   expect(versions.map(({ key }) => `${parseRowKey(key).main}${isTombstoneKey(key) ? ' deleted' : ''}`)).toEqual([
     ...['2', '3', '4', '5', '6', '7', '8 deleted'],
   ]);

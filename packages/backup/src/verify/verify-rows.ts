@@ -6,7 +6,7 @@
 
 import { allBuckets, type Bucket, buckets, isReadableFormat } from '@quorate/backend';
 import { CorruptionError, formatId, type Key, KeyMap, noLease, parseId } from '@quorate/base';
-import { compactionMarks, decodeMark, isSound, isTombstoneKey, parseRowKey, recordOf } from '@quorate/mvcc';
+import { compactionMarks, decodeMark, hasValidChecksum, isTombstoneKey, parseRowKey, recordOf } from '@quorate/mvcc';
 import { AlarmMember, ConfState, DecodeError, KeyValue, LeaseRecord, MemberRecord } from '@quorate/proto';
 import type { Checksum } from '@quorate/server';
 
@@ -144,7 +144,7 @@ export class RowVerifier {
     const { main } = parseRowKey(row.key);
     this.#newest = Math.max(this.#newest, main);
     const record = recordOf(row.value);
-    if (isSound(row, this.#checksum)) {
+    if (hasValidChecksum(row, this.#checksum)) {
       this.#live(main, KeyValue.decode(record), row, tell);
       return;
     }

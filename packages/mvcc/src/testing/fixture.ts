@@ -11,7 +11,7 @@ import {
 } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { KeyValue } from '@quorate/proto';
-import { IndexRestore, type WrittenIndex } from '../index-restore.ts';
+import { IndexRestore, type SavedIndex } from '../index-restore.ts';
 import { Store } from '../store.ts';
 import { type CompactionOptions, type LeaseAttachments, noLeases, type ReadTxn, type StoreOptions } from '../types.ts';
 import { crc32c } from './crc32c.ts';
@@ -47,7 +47,7 @@ export class Fixture {
   }
 
   /** Opens a store on the backend, including staged rows. `known` is a prebuilt or saved index. */
-  async reopen(known?: IndexRestore | WrittenIndex): Promise<Store> {
+  async reopen(known?: IndexRestore | SavedIndex): Promise<Store> {
     const options: StoreOptions = {
       backend: this.backend,
       clock: this.clock,
@@ -68,7 +68,7 @@ export class Fixture {
    * Simulates a crash that loses uncommitted rows, then reopens the store. `written` supplies a
    * previously saved index.
    */
-  async crash(written?: () => WrittenIndex | undefined): Promise<Store> {
+  async crash(written?: () => SavedIndex | undefined): Promise<Store> {
     this.clock.forget();
     this.#disk.crash({ keepUnflushed: true });
     if (written === undefined) return this.openAsAtStart();

@@ -226,7 +226,7 @@ export class WatchHub {
     this.#events.add(pending.length);
     this.#times.delivered(pending.length);
     pending.length = 0;
-    watcher.wasGiven = true;
+    watcher.receivedEvents = true;
     if (stream.sink.events(watcher, { revision: this.#revision, events })) return;
     stream.block();
     // The sink may have canceled the watcher during delivery.

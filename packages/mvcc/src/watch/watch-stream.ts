@@ -62,7 +62,7 @@ export class Watcher {
   /** The first revision not yet delivered. For a synced watcher, this is only a lower bound. */
   next: number;
   /** Whether the watcher has received events since this flag was last cleared. */
-  wasGiven = false;
+  receivedEvents = false;
   /** Events collected for the next delivery. */
   readonly pending: WatchEvent[] = [];
 

@@ -162,7 +162,7 @@ export class LogCompactor {
     const bytes = entries.reduce((sum, { data }) => sum + data.length + entryCostBytes, 0);
     if (bytes <= config.logWindowBytesMax / 4 || !(await spilled.add(entries, roomBytes))) return;
     // Another state may have been installed meanwhile, with a log of its own.
-    if (storage.firstIndex() <= last && this.#lastCompacted === last) storage.moveOut(last, spilled.entries);
+    if (storage.firstIndex() <= last && this.#lastCompacted === last) storage.offload(last, spilled.entries);
     this.tick();
   }
 }

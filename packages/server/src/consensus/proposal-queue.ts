@@ -122,7 +122,7 @@ export class ProposalQueue {
     const result = rawNode.proposeConfChange(next.change);
     if (result === 'dropped') return;
     this.#changes.shift();
-    if (result === 'refused') changeRefused(next);
+    if (result === 'rejected') changeRefused(next);
     else this.#changeUnderWay = next;
   }
 

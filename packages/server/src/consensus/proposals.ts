@@ -12,7 +12,7 @@
  * counts was, too, and what is still not answered never will be.
  */
 import { type ApplyResult, kindOf } from '@quorate/apply';
-import { type Caller, nobody } from '@quorate/auth';
+import { anonymous, type Caller } from '@quorate/auth';
 import { type Clock, type Counter, IdTable, invariant, type MemberId, type Meter } from '@quorate/base';
 import {
   ConfChange,
@@ -174,7 +174,7 @@ export class Proposals {
    * returns. With a `leaderTerm` it is refused, when it comes to be applied, unless its entry is of
    * that term; and unless `caller` may do it then. Throws KvError when refused.
    */
-  propose(request: InternalRaftRequest, done: ProposalDone, leaderTerm = 0, caller: Caller = nobody): Proposal {
+  propose(request: InternalRaftRequest, done: ProposalDone, leaderTerm = 0, caller: Caller = anonymous): Proposal {
     this.#mustTakeMore(request);
     this.#options.mustBeKnown(request);
     this.#beginTurn();

@@ -144,7 +144,7 @@ export class LeaseKeeper {
 
   /** Very many leases are counted in over many turns. */
   #countNext(lessor: Lessor, term: number): void {
-    if (!lessor.countNext(countedPerTurn)) return;
+    if (!lessor.scheduleNext(countedPerTurn)) return;
     this.#options.runtime.clock.soon(() => {
       if (this.#term === term && this.#primary() === lessor) this.#countNext(lessor, term);
     });

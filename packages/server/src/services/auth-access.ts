@@ -4,7 +4,7 @@
  * what that user may do.
  */
 import type { AuthListener } from '@quorate/apply';
-import { type Action, type AuthStore, type Caller, decide, nobody, rootName, type Subjects } from '@quorate/auth';
+import { type Action, type AuthStore, anonymous, type Caller, decide, rootName, type Subjects } from '@quorate/auth';
 import { InternalRaftRequest, KvError, type KvErrorCode } from '@quorate/proto';
 import type { Metadata, Reply } from '@quorate/rpc';
 import type { MemberConfig } from '../config.ts';
@@ -88,7 +88,7 @@ export class Access implements AuthListener {
    */
   callerOf(call: Credentials | undefined): Caller {
     const auth = this.#options.auth();
-    if (!auth.enabled || call === undefined) return nobody;
+    if (!auth.enabled || call === undefined) return anonymous;
     if (call.metadata instanceof OwnMetadata) return memberCaller;
     const token = this.#tokenOf(call.metadata);
     if (token !== undefined) {
@@ -97,9 +97,9 @@ export class Access implements AuthListener {
       return caller;
     }
     const { commonName, metadata } = call;
-    if (commonName === undefined || !this.#options.trustsCertificates) return nobody;
+    if (commonName === undefined || !this.#options.trustsCertificates) return anonymous;
     // The certificate of a call through the JSON gateway is the gateway's own.
-    if (metadata.get('grpcgateway-accept') !== undefined) return nobody;
+    if (metadata.get('grpcgateway-accept') !== undefined) return anonymous;
     return { username: commonName, authRevision: auth.revision };
   }
 
@@ -122,7 +122,7 @@ export class Access implements AuthListener {
   /** The caller, who may do this as far as is known here. Throws KvError why not. */
   check<A extends Action>(call: Credentials | undefined, action: A, subject: Subjects[A]): Caller {
     const auth = this.#options.auth();
-    if (!auth.enabled) return nobody;
+    if (!auth.enabled) return anonymous;
     const caller = this.callerOf(call);
     const refusal = decide(auth, caller, action, subject);
     if (refusal !== undefined) throw new KvError(refusal);
@@ -182,7 +182,7 @@ export class Access implements AuthListener {
    */
   propose(call: Credentials | undefined, request: InternalRaftRequest, reply: Reply<unknown>): void {
     if (!this.isOn) {
-      this.#propose(call, request, reply, answering(reply), nobody);
+      this.#propose(call, request, reply, answering(reply), anonymous);
       return;
     }
     this.admit(call, 'propose', request, reply, (caller) => {

@@ -4,7 +4,7 @@
  * are not committed yet, and damaged ones, of which it says so.
  */
 import type { LentFile } from '@quorate/backend';
-import type { PinnedRead, RangeRest, RowList, RowPlaces, Store } from '@quorate/mvcc';
+import type { PinnedRead, RangeRest, RowList, RowLocations, Store } from '@quorate/mvcc';
 import { encodeRangePiece, keyValueWithoutValue } from '@quorate/proto';
 import type { ListThreads } from '../runtime.ts';
 
@@ -37,7 +37,7 @@ const short = { keysMax: 250, sizeBytesMax: 128 * 1024 } as const;
  */
 export function readLongList(rest: RangeRest, options: LongListOptions): boolean {
   const { threads, view, onEnd } = options;
-  const places = view.places(rest, slice);
+  const places = view.locate(rest, slice);
   const { revisions, sizeBytes } = places;
   if (places.rest === undefined && revisions.length <= 2 * short.keysMax && sizeBytes <= short.sizeBytesMax) {
     readHere(places, options);
@@ -50,7 +50,7 @@ export function readLongList(rest: RangeRest, options: LongListOptions): boolean
 }
 
 /** Has the rows at `places` read, and then what is behind them. */
-function readSlice(places: RowPlaces, options: LongListOptions): void {
+function readSlice(places: RowLocations, options: LongListOptions): void {
   const { view, soon, checkActive, onEnd } = options;
   const { rest } = places;
   readElsewhere(places, options, () => {
@@ -61,7 +61,7 @@ function readSlice(places: RowPlaces, options: LongListOptions): void {
     soon(() => {
       attempt(options, () => {
         checkActive();
-        readSlice(view.places(rest, slice), options);
+        readSlice(view.locate(rest, slice), options);
       });
     });
   });
@@ -75,13 +75,13 @@ function attempt({ onError }: LongListOptions, action: () => void): void {
   }
 }
 
-function readHere({ revisions }: Pick<RowPlaces, 'revisions'>, options: LongListOptions): void {
+function readHere({ revisions }: Pick<RowLocations, 'revisions'>, options: LongListOptions): void {
   if (revisions.length === 0) return;
   const records = options.view.recordsAt(revisions);
   options.onPiece(encodeRangePiece(options.keysOnly ? records.map(keyValueWithoutValue) : records));
 }
 
-function readElsewhere(places: RowPlaces, options: LongListOptions, goOn: () => void): void {
+function readElsewhere(places: RowLocations, options: LongListOptions, goOn: () => void): void {
   const { threads, store, keysOnly, checkActive } = options;
   const lend = (): LentFile | undefined => {
     try {
@@ -103,7 +103,7 @@ function readElsewhere(places: RowPlaces, options: LongListOptions, goOn: () => 
 }
 
 /** The rows that are missing come between the others. */
-function takeList({ bytes, missing }: RowList, { revisions }: RowPlaces, options: LongListOptions): void {
+function takeList({ bytes, missing }: RowList, { revisions }: RowLocations, options: LongListOptions): void {
   let from = 0;
   for (let i = 0; i < missing.length; ) {
     const place = missing[i + 1]!;

@@ -334,8 +334,8 @@ class WatchSession implements WatchSink {
     const { revision, blocked } = this.#watches;
     for (const [watcher, { progressNotify }] of this.#settings) {
       if (!progressNotify) continue;
-      const isIdle = !watcher.wasGiven;
-      watcher.wasGiven = false;
+      const isIdle = !watcher.receivedEvents;
+      watcher.receivedEvents = false;
       if (isIdle && !blocked && watcher.isCurrent(revision)) this.#send({ watchId: watcher.id, revision });
     }
     this.#ends.times.progress.observe((clock.nowMs() - startedMs) / 1000);

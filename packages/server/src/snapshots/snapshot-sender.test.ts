@@ -22,7 +22,7 @@ function start(ends: (hooks: SendHooks) => Promise<void>) {
       get term() {
         return raft.term;
       },
-      snapshotStandsAt: (id, index) => void events.push(`raft: ${id} at ${index}`),
+      reportSnapshotIndex: (id, index) => void events.push(`raft: ${id} at ${index}`),
       reportSnapshot: (id, ok) => void events.push(`raft: ${id} ${ok ? 'has it' : 'failed'}`),
     },
     transfer: {

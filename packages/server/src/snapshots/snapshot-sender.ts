@@ -17,7 +17,7 @@ const retryMs = { first: 500, max: 10_000 };
 export interface SnapshotSenderOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly rawNode: Pick<RawNode, 'term' | 'snapshotStandsAt' | 'reportSnapshot'>;
+  readonly rawNode: Pick<RawNode, 'term' | 'reportSnapshotIndex' | 'reportSnapshot'>;
   readonly node: Pick<RaftNode, 'call'>;
   readonly transfer: Pick<SnapshotPacing, 'send'>;
   readonly keptLog: Pick<KeptLog, 'keep' | 'arrived' | 'release'>;
@@ -40,7 +40,7 @@ export class SnapshotSender {
       await transfer.send(message, backend, {
         stands: (index) => {
           keptLog.keep(to, index);
-          this.#inTerm(message, () => rawNode.snapshotStandsAt(to, index));
+          this.#inTerm(message, () => rawNode.reportSnapshotIndex(to, index));
         },
         isWanted: () => rawNode.term === message.term,
       });

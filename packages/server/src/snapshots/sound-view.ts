@@ -3,7 +3,7 @@
  * every version is checked against its checksum on its way out (the backend checks other rows).
  */
 import { type BackendView, buckets } from '@quorate/backend';
-import { mustBeSound } from '@quorate/mvcc';
+import { verifyChecksum } from '@quorate/mvcc';
 import { isStoreDamage } from '../corruption/damage-marker.ts';
 import type { Checksum } from './snapshot-codec.ts';
 
@@ -30,13 +30,13 @@ export function soundView(view: BackendView, { checksum, onFatal }: SoundViewOpt
     range: (bucket, range) =>
       reporting(() => {
         const rows = view.range(bucket, range);
-        if (bucket.id === buckets.key.id) for (const row of rows) mustBeSound(row, checksum);
+        if (bucket.id === buckets.key.id) for (const row of rows) verifyChecksum(row, checksum);
         return rows;
       }),
     visit: (bucket, range, visit) =>
       reporting(() =>
         view.visit(bucket, range, (row) => {
-          if (bucket.id === buckets.key.id) mustBeSound(row, checksum);
+          if (bucket.id === buckets.key.id) verifyChecksum(row, checksum);
           return visit(row);
         }),
       ),

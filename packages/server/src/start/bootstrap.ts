@@ -13,7 +13,7 @@
 import { MembershipStore, readConsistentIndex, release } from '@quorate/apply';
 import { type Backend, type FirstReading, mustBeOfKnownFormat } from '@quorate/backend';
 import { type ClusterId, CorruptionError, formatId, type MemberId, randomId } from '@quorate/base';
-import { IndexRestore, type WrittenIndex } from '@quorate/mvcc';
+import { IndexRestore, type SavedIndex } from '@quorate/mvcc';
 import {
   ConfChange,
   ConfChangeType,
@@ -58,7 +58,7 @@ export interface Booted {
    * Has the rows of {@link backend}, or those up to some revision; the state takes it when it
    * opens, once.
    */
-  knownIndex?: IndexRestore | WrittenIndex | undefined;
+  knownIndex?: IndexRestore | SavedIndex | undefined;
   /** Where the log begins: index and term of the entry before its first. */
   readonly logStart: { readonly index: number; readonly term: number };
   readonly entries: readonly Entry[];
@@ -273,7 +273,7 @@ function indexFor(
   backend: Backend,
   known: IndexRestore | FoundIndex,
   incarnation: bigint,
-): IndexRestore | WrittenIndex | undefined {
+): IndexRestore | SavedIndex | undefined {
   if (known instanceof IndexRestore) return known;
   return fits(known, backend, incarnation) ? known.index : undefined;
 }

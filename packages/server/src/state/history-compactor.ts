@@ -62,9 +62,9 @@ export class HistoryCompactor {
     const limit = keepsAll ? undefined : this.#limit;
     const history = historyOf(store);
     const isUrgent = core.runtime.clock.nowMs() < this.#urgentUntilMs;
-    store.hurryCompaction(isUrgent || (limit !== undefined && excessOf(history, multipleOf(limit, haste)) > 0));
+    store.expediteCompaction(isUrgent || (limit !== undefined && excessOf(history, multipleOf(limit, haste)) > 0));
     if (keepsAll || !core.leadership.isLeader || this.#isBusy(store)) return;
-    const hasRoom = quota.hasRoom(backend.sizeInUseBytes());
+    const hasRoom = quota.hasHeadroom(backend.sizeInUseBytes());
     const count = this.#excess(history, hasRoom);
     if (count > 0) this.#compact(store, Math.min(store.revisionOfHistory(count), this.#keptFor(history, hasRoom)));
   }
@@ -84,7 +84,7 @@ export class HistoryCompactor {
       this.#compact(store, Math.max(store.revisionOfHistory(count), store.compactRevision + 1));
     }
     this.#urgentUntilMs = core.runtime.clock.nowMs() + urgentMs;
-    store.hurryCompaction(true);
+    store.expediteCompaction(true);
     return true;
   }
 

@@ -2,7 +2,7 @@ import { ConsistentIndex } from '@quorate/apply';
 import { type Backend, buckets, MemoryBackendFactory } from '@quorate/backend';
 import { MemoryDisk, nextTurn, noCrashPoints, silentLogger, silentMeter } from '@quorate/base';
 import { realClock } from '@quorate/base/testing';
-import { compactionMarks, encodeMark, noLeases, Store, type WrittenIndex } from '@quorate/mvcc';
+import { compactionMarks, encodeMark, noLeases, type SavedIndex, Store } from '@quorate/mvcc';
 import { crc32c } from '@quorate/wal';
 import { beforeEach, expect, test } from 'vitest';
 import { fits, keepIndexFile, placeOf, takeIndexFile, writeIndexFile } from './index-file.ts';
@@ -20,7 +20,7 @@ const runtime = (): Parameters<typeof takeIndexFile>[0] => ({
   logger: silentLogger,
 });
 
-function openStore(known?: WrittenIndex): Promise<Store> {
+function openStore(known?: SavedIndex): Promise<Store> {
   const onFatal = (error: unknown): never => {
     throw error;
   };
@@ -61,7 +61,7 @@ test('a start goes on from the index that was written down, however much was wri
     for (let i = 0; i < later; i++) put(i);
     const found = await takeIndexFile(runtime());
     const reopened = await openStore(found!.index);
-    expect(found!.index.isOfStore).toBe(true);
+    expect(found!.index.matchesStore).toBe(true);
     expect([...reopened.dumpIndex()]).toEqual([...store.dumpIndex()]);
     for (const _ of reopened.scrub());
     await keepIndexFile(runtime());
@@ -83,7 +83,7 @@ test('an index of another store is found out by the rows behind it, and all rows
   store = await openStore();
   for (let i = 0; i < 600; i++) put(i + 1);
   const reopened = await openStore(found!.index);
-  expect(found!.index.isOfStore).toBe(false);
+  expect(found!.index.matchesStore).toBe(false);
   expect([...reopened.dumpIndex()]).toEqual([...store.dumpIndex()]);
 });
 
@@ -110,7 +110,7 @@ test.each([
   await history([...copy, 'later']);
   const found = await takeIndexFile(runtime());
   const reopened = await openStore(found!.index);
-  expect(found!.index.isOfStore).toBe(false);
+  expect(found!.index.matchesStore).toBe(false);
   expect([...reopened.dumpIndex()]).toEqual([...store.dumpIndex()]);
 });
 
@@ -144,7 +144,7 @@ test('an index that is written down amid a compaction, or before, is good for a 
     const found = (await takeIndexFile(runtime()))!;
     expect(fits(found, backend, 7n)).toBe(true);
     const reopened = await openStore(found.index);
-    expect(found.index.isOfStore).toBe(true);
+    expect(found.index.matchesStore).toBe(true);
     for (const _ of reopened.scrub());
     while (reopened.isCompacting) await nextTurn(realClock);
     store.close();

@@ -18,7 +18,7 @@
 import { readConsistentIndex } from '@quorate/apply';
 import type { Backend } from '@quorate/backend';
 import { type DiskFile, formatId, nextTurn } from '@quorate/base';
-import { readCompactionMarks, WrittenIndex } from '@quorate/mvcc';
+import { readCompactionMarks, SavedIndex } from '@quorate/mvcc';
 import type { Runtime } from '../runtime.ts';
 import { storeName } from '../snapshots/snapshotter.ts';
 
@@ -109,7 +109,7 @@ async function writeAll(
 /** An index that was written down. */
 export interface FoundIndex {
   readonly place: IndexPlace;
-  readonly index: WrittenIndex;
+  readonly index: SavedIndex;
 }
 
 /**
@@ -161,7 +161,7 @@ async function readIndex(file: DiskFile, { checksum }: IndexFileRuntime): Promis
   };
   const place = placeIn(await next());
   if (place === undefined || (await next())?.length !== 0) return undefined;
-  const index = new WrittenIndex();
+  const index = new SavedIndex();
   for (let piece = await next(); piece !== undefined; piece = await next()) {
     if (piece.length === 0) return { place, index };
     index.add(piece);

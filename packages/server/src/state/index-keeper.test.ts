@@ -2,7 +2,7 @@ import { ConsistentIndex } from '@quorate/apply';
 import { type Backend, MemoryBackendFactory } from '@quorate/backend';
 import { type Clock, MemoryDisk, nextTurn, noCrashPoints, silentLogger, silentMeter } from '@quorate/base';
 import { realClock } from '@quorate/base/testing';
-import { noLeases, Store, type WrittenIndex } from '@quorate/mvcc';
+import { noLeases, type SavedIndex, Store } from '@quorate/mvcc';
 import { crc32c } from '@quorate/wal';
 import { beforeEach, expect, test, vi } from 'vitest';
 import { takeIndexFile } from './index-file.ts';
@@ -20,7 +20,7 @@ const clock: Clock = { ...realClock, nowMs: () => nowMs };
 const runtime = (): Parameters<typeof takeIndexFile>[0] => ({ disk, checksum: crc32c, clock, logger: silentLogger });
 const pause = (): Promise<void> => nextTurn(realClock);
 
-async function openStore(known?: WrittenIndex): Promise<void> {
+async function openStore(known?: SavedIndex): Promise<void> {
   const onFatal = (error: unknown): never => {
     throw error;
   };

@@ -4,7 +4,7 @@
  * soon after a start that found some, and else now and then. Under many writes that takes a
  * hundredth of their time, under few ones a few thousandths of all time.
  */
-import type { WrittenIndex } from '@quorate/mvcc';
+import type { SavedIndex } from '@quorate/mvcc';
 import {
   type IndexFileRuntime,
   type IndexPlace,
@@ -67,14 +67,14 @@ export class IndexKeeper {
   }
 
   /** A state was opened; `known` is the index that was taken from the file, if there was one. */
-  async opened({ store }: StateMachine, known: WrittenIndex | undefined): Promise<void> {
+  async opened({ store }: StateMachine, known: SavedIndex | undefined): Promise<void> {
     const { runtime } = this.#options;
     this.#isStopped = false;
     this.#written = undefined;
     this.#writtenMs = runtime.clock.nowMs();
     this.#isOwn = false;
     this.#restUntilMs = this.#writtenMs + pauseAtStartMs;
-    if (known?.isOfStore === true) {
+    if (known?.matchesStore === true) {
       await keepIndexFile(runtime);
       this.#written = { versions: known.versionCount, compacted: store.compactRevision };
     } else await removeIndexFile(runtime);

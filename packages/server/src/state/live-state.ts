@@ -5,7 +5,7 @@
 import type { ApplyLoop, AuthListener } from '@quorate/apply';
 import type { Backend } from '@quorate/backend';
 import { invariant, nextTurn } from '@quorate/base';
-import { type IndexRestore, WatchHub, WrittenIndex } from '@quorate/mvcc';
+import { type IndexRestore, SavedIndex, WatchHub } from '@quorate/mvcc';
 import { ConfState, type Entry, type Message } from '@quorate/proto';
 import { Role } from '@quorate/raft';
 import type { MemberConfig } from '../config.ts';
@@ -111,7 +111,7 @@ export class LiveState {
   }
 
   /** Opens the state on `backend`; `knownIndex` has its rows, or those up to some revision. */
-  async open(backend: Backend, knownIndex?: IndexRestore | WrittenIndex): Promise<void> {
+  async open(backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
     const { config, runtime, booted, consensus, authListener, membersChanged } = this.#options;
     const { headers, proposals, rawNode } = consensus;
     const state = await StateMachine.open({
@@ -129,7 +129,7 @@ export class LiveState {
         membersChanged,
       },
     });
-    await this.#indexKeeper.opened(state, knownIndex instanceof WrittenIndex ? knownIndex : undefined);
+    await this.#indexKeeper.opened(state, knownIndex instanceof SavedIndex ? knownIndex : undefined);
     this.#current = state;
     this.watches.attach(state.store);
     // Users may have lost their passwords in entries that were not applied here one by one.

@@ -135,7 +135,7 @@ export class SpaceGate {
       this.#othersSinceMs = undefined;
       return undefined;
     }
-    const hasRoom = quota.hasRoom(backend.sizeInUseBytes());
+    const hasRoom = quota.hasHeadroom(backend.sizeInUseBytes());
     if (hasRoom && alarms.has(memberId, AlarmType.NOSPACE)) return memberId;
     if (!isLeader()) return undefined;
     const raised = alarms.list(AlarmType.NOSPACE).map(({ memberID }) => memberID);

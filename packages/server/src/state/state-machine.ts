@@ -8,7 +8,7 @@ import { AuthStore } from '@quorate/auth';
 import { type Backend, CommitSchedule } from '@quorate/backend';
 import type { MemberId } from '@quorate/base';
 import { Lessor } from '@quorate/lease';
-import { type IndexRestore, Store, type WrittenIndex } from '@quorate/mvcc';
+import { type IndexRestore, type SavedIndex, Store } from '@quorate/mvcc';
 import { AlarmStore } from '@quorate/quota';
 import type { MemberConfig } from '../config.ts';
 import { CompactionHashes } from '../corruption/compaction-hashes.ts';
@@ -20,7 +20,7 @@ export interface StateMachineOptions {
   readonly memberId: MemberId;
   readonly backend: Backend;
   /** Has all rows of the backend, or those up to some revision. The others are scanned. */
-  readonly knownIndex?: IndexRestore | WrittenIndex | undefined;
+  readonly knownIndex?: IndexRestore | SavedIndex | undefined;
   readonly hooks: ApplyHooks;
   readonly authListener?: AuthListener | undefined;
 }
