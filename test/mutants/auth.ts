@@ -4,7 +4,7 @@ import { faultsIn, type Mutant } from './mutant.ts';
 const decideTest = 'packages/auth/src/decide.test.ts';
 const rightsTest = 'packages/auth/src/rights.test.ts';
 const storeTest = 'packages/auth/src/auth-store.test.ts';
-const tokensTest = 'packages/server/src/services/auth-tokens.test.ts';
+const tokensTest = 'packages/server/src/auth/tokens.test.ts';
 const usersTest = 'packages/sim/src/auth.test.ts';
 
 export const auth: readonly Mutant[] = [
@@ -91,7 +91,7 @@ export const auth: readonly Mutant[] = [
       test: usersTest,
     },
   ]),
-  ...faultsIn('packages/server/src/services/auth-tokens.ts', tokensTest, [
+  ...faultsIn('packages/server/src/auth/tokens.ts', tokensTest, [
     {
       id: 'signed-token-outlives-password',
       fault: 'A signed token is accepted that is older than the last change of its user’s password.',

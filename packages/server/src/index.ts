@@ -1,3 +1,7 @@
+export { type Credentials, OwnMetadata } from './auth/access.ts';
+export { damageNote, isNoted, isStoreDamage, rebuildAdvice } from './common/corruption-marker.ts';
+export { commonVersion, etcdVersion, storageVersion } from './common/etcd-versions.ts';
+export { StartError } from './common/start-error.ts';
 export {
   type AutoCompaction,
   type FormingSettings,
@@ -7,10 +11,8 @@ export {
   requestTimeoutMs,
 } from './config.ts';
 export { Leadership } from './consensus/leadership.ts';
-export { damageNote, isNoted, isStoreDamage, rebuildAdvice } from './corruption/damage-marker.ts';
 export { Member } from './member.ts';
 export { computeAddedMemberId, computeClusterId, computeMemberId } from './membership/member-ids.ts';
-export { Refusal, type Speaker } from './membership/peer-admission.ts';
 export { sortedPeerUrls } from './membership/peer-urls.ts';
 export { GrpcPeerTransport, type GrpcPeerTransportOptions } from './peers/grpc-peer-transport.ts';
 export type { PeerSecretOptions } from './peers/peer-secrets.ts';
@@ -30,15 +32,13 @@ export type {
   SnapshotChunks,
   StateStream,
 } from './peers/peer-transport.ts';
-export type { ListThreads, PasswordHasher, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
-export { type Credentials, OwnMetadata } from './services/auth-access.ts';
+export { Refusal, type Speaker } from './peers/peer-transport.ts';
+export type { ListThreads, NoteKeeper, PasswordHasher, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
 export { LocalCaller } from './services/local-caller.ts';
-export { commonVersion, etcdVersion, storageVersion } from './services/maintenance-server.ts';
 export { memberServices } from './services/services.ts';
 export { BulkCommits } from './snapshots/bulk-commits.ts';
 export { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshots/snapshot-codec.ts';
 export { nextStoreName, storeName } from './snapshots/snapshotter.ts';
 export { type Booted, foundingIds, walDirectory } from './start/bootstrap.ts';
-export { StartError } from './start/start-error.ts';
-export type { NoteKeeper, RevisionNote } from './state/past-revisions.ts';
+export type { RevisionNote } from './state/past-revisions.ts';
 export { StateMachine, type StateMachineOptions } from './state/state-machine.ts';

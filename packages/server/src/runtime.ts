@@ -7,10 +7,8 @@ import type { Release } from '@quorate/apply';
 import type { BackendFactory, LentFile } from '@quorate/backend';
 import type { Clock, CrashPoints, Disk, Logger, Meter, Problems, Random } from '@quorate/base';
 import type { ChangeListener, RowList, WantedRows } from '@quorate/mvcc';
+import type { StartError } from './common/start-error.ts';
 import type { PeerTransport } from './peers/peer-transport.ts';
-import type { StartError } from './start/start-error.ts';
-import type { NoteKeeper } from './state/past-revisions.ts';
-import type { SpaceAdvice } from './state/space-watch.ts';
 
 /** bcrypt, away from the thread that serves. */
 export interface PasswordHasher {
@@ -51,6 +49,25 @@ export interface ListThreads {
   read(wanted: WantedRows, lend: () => LentFile | undefined, done: (list: RowList | undefined) => void): void;
   /** Ends the threads; what they have not read is done with undefined. */
   close(): Promise<void>;
+}
+
+/** Where notes are from one process to the next. */
+export interface NoteKeeper {
+  /** What was kept last; undefined when there is nothing. */
+  load(): string | undefined;
+  keep(text: string): void;
+}
+
+/** What to do against a lack of space, in the words of the program that runs the member. */
+export interface SpaceAdvice {
+  /** The command that forgets all before `revision` and, when one stands, ends the alarm. */
+  readonly compact: (revision: number, isAlarmed: boolean) => string;
+  /** The command that ends the alarm. */
+  readonly disarm: string;
+  /** The setting of the quota. */
+  readonly quota: string;
+  /** The setting that lets history go by itself. */
+  readonly automatic: string;
 }
 
 export interface Runtime {

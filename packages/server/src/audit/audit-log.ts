@@ -22,8 +22,8 @@ import {
   type TxnResponse,
 } from '@quorate/proto';
 import type { Reply, ServerCall, ServiceMethod, UnaryHandler } from '@quorate/rpc';
+import type { Access } from '../auth/access.ts';
 import type { Runtime } from '../runtime.ts';
-import type { Access } from '../services/auth-access.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import { type AuditRecord, auditLine, keysMax, subjectOf, subjectOfPut, subjectOfRejectedTxn } from './audit-line.ts';
 

@@ -3,21 +3,22 @@
  * linearizable reads. Committed entries go to a {@link Replica}, which answers the proposals in
  * turn: of these two, this one is made first.
  */
+
 import { type MemberId, noMember } from '@quorate/base';
 import { type InternalRaftRequest, KvError } from '@quorate/proto';
 import type { MemoryStorage, RawNode } from '@quorate/raft';
 import { type MemberConfig, requestTimeoutMs } from '../config.ts';
-import { HeaderSource } from '../response-header.ts';
 import type { Runtime } from '../runtime.ts';
 import type { Booted } from '../start/bootstrap.ts';
+import { confChangeCodec } from './conf-change.ts';
 import { EarlyElection } from './early-election.ts';
 import { ElectionLog } from './election-log.ts';
 import { Leadership } from './leadership.ts';
 import { LeadershipHandOver } from './leadership-hand-over.ts';
-import { openRaft, openStorage } from './open-raft.ts';
 import { Proposals } from './proposals.ts';
 import { RaftNode, type RaftNodeHooks } from './raft-node.ts';
 import { ReadIndex } from './read-index.ts';
+import { HeaderSource } from './response-header.ts';
 
 /** The state that the log leads to. It is asked only after {@link Consensus.start}. */
 interface Replica
@@ -172,4 +173,54 @@ export class Consensus {
   isVoter(id: MemberId): boolean {
     return this.rawNode.confState().voters.includes(id);
   }
+}
+
+/** Raft limits that no flag sets; etcd's where it has them. */
+const raftLimits = {
+  /**
+   * A quarter of etcd's: on a slow network a follower must hear from its leader more often than
+   * once in an election time-out.
+   */
+  maxSizePerMsg: 256 * 1024,
+  /**
+   * Committed entries handed out at once: a slice of applying that stays within a few milliseconds.
+   */
+  maxCommittedSizePerReady: 128 * 1024,
+  maxInflightMsgs: 512,
+  /**
+   * Limits the entries sent ahead to a member that catches up: as messages, they are in memory a
+   * second time.
+   */
+  maxInflightBytes: 16 * 1024 * 1024,
+  maxUncommittedEntriesSize: 256 * 1024 * 1024,
+};
+
+/** The log in memory, as the disk has it. */
+function openStorage(booted: Booted): MemoryStorage {
+  const { logStart, confState, entries, hardState } = booted;
+  const storage = new MemoryStorage();
+  if (logStart.index > 0) storage.applySnapshot({ data: Buffer.alloc(0), metadata: { ...logStart, confState } });
+  storage.append(entries);
+  storage.setHardState(hardState);
+  // The state may be ahead of where the log begins, and the configuration comes with the state.
+  storage.setConfState(confState);
+  return storage;
+}
+
+/** The raft core on top of it. */
+function openRaft(config: MemberConfig, runtime: Runtime, booted: Booted, storage: MemoryStorage): RawNode {
+  return new RawNode({
+    id: booted.identity.memberId,
+    electionTicks: Math.floor(config.electionMs / config.heartbeatMs),
+    heartbeatTicks: 1,
+    storage,
+    applied: booted.appliedIndex,
+    asyncStorageWrites: true,
+    checkQuorum: true,
+    preVote: config.preVote,
+    random: runtime.random,
+    logger: runtime.logger,
+    confChangeCodec,
+    ...raftLimits,
+  });
 }

@@ -23,7 +23,7 @@ import {
   slabForKept,
   Writer,
 } from '@quorate/proto';
-import { RequestTimes } from '../request-times.ts';
+import { RequestTimes } from '../common/request-times.ts';
 
 /**
  * Receives the applied result, or the reason why there is none, and the encoded request, for those

@@ -3,10 +3,10 @@ import { ManualClock } from '@quorate/base/testing';
 import type { HashResult } from '@quorate/mvcc';
 import { AlarmType, HashAnswer, type InternalRaftRequest, KvError } from '@quorate/proto';
 import { expect, test } from 'vitest';
+import { StartError } from '../common/start-error.ts';
 import { memberDefaults } from '../config.ts';
 import type { HashQuestion } from '../peers/peer-transport.ts';
-import { StartError } from '../start/start-error.ts';
-import { CompactionHashes } from './compaction-hashes.ts';
+import { CompactionHashes } from '../state/compaction-hashes.ts';
 import { CorruptionMonitor, type MonitoredCore } from './corruption-monitor.ts';
 
 const hashOf = (hash: number, hashRevision = 50): HashResult => ({ hash, compactRevision: 10, hashRevision });

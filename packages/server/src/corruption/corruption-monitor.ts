@@ -9,9 +9,9 @@
 import { formatId, type MemberId, type Timer } from '@quorate/base';
 import type { HashResult } from '@quorate/mvcc';
 import { AlarmRequest, AlarmRequestAlarmAction, AlarmType, InternalRaftRequest, KvError } from '@quorate/proto';
+import { StartError } from '../common/start-error.ts';
 import type { MemberCore } from '../core.ts';
 import type { HashQuestion } from '../peers/peer-transport.ts';
-import { StartError } from '../start/start-error.ts';
 import { differing, judgeCompaction, type PeerHash, wrongInPeriodicCheck } from './corruption-verdict.ts';
 
 /** Time-out for the hash of one member, in milliseconds. */

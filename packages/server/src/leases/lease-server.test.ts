@@ -2,7 +2,7 @@ import type { MemberId } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { LeaseAnswer, LeaseTimeToLiveRequest } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import { HeaderSource } from '../response-header.ts';
+import { HeaderSource } from '../consensus/response-header.ts';
 import { leadershipOfFirst } from '../testing/leadership.ts';
 import { openAccess } from '../testing/open-access.ts';
 import { LeaseServer } from './lease-server.ts';

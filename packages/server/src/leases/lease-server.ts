@@ -23,11 +23,11 @@ import {
 } from '@quorate/proto';
 import { leaseGrantCost } from '@quorate/quota';
 import type { ClientStream, Reply, ServerCall, ServerStream } from '@quorate/rpc';
+import type { Access, Credentials } from '../auth/access.ts';
 import type { Leadership } from '../consensus/leadership.ts';
+import type { HeaderSource } from '../consensus/response-header.ts';
 import type { LeaseQuestion, PeerTransport } from '../peers/peer-transport.ts';
 import { ClientCounts, type ClientLoad } from '../problems/busy-clients.ts';
-import type { HeaderSource } from '../response-header.ts';
-import type { Access, Credentials } from '../services/auth-access.ts';
 import type { SpaceGate } from '../state/space-gate.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import { KeepAliveStream } from './keep-alive-stream.ts';

@@ -7,8 +7,8 @@
 import { withHistoryMark } from '@quorate/apply';
 import { type Gauge, noMember } from '@quorate/base';
 import { ClusterVersionSet, DowngradeInfoSet, InternalRaftRequest } from '@quorate/proto';
+import { etcdVersion } from '../common/etcd-versions.ts';
 import type { MemberCore } from '../core.ts';
-import { etcdVersion } from '../services/maintenance-server.ts';
 import { decideClusterVersion, isDowngraded, shortVersion, type VersionFacts } from './etcd-version-rules.ts';
 
 /** How often a leader looks at the members' versions, in milliseconds. */

@@ -15,7 +15,7 @@ import {
   KvError,
 } from '@quorate/proto';
 import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
-import type { HeaderSource } from '../response-header.ts';
+import type { HeaderSource } from '../consensus/response-header.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import { checkDowngrade, downgradeTarget, shortVersion } from './etcd-version-rules.ts';
 

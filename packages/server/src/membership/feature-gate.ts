@@ -19,10 +19,10 @@ import type { Caller } from '@quorate/auth';
 import { formatId, type MemberId } from '@quorate/base';
 import { InternalRaftRequest, KvError, kvErrors, type MemberRecord } from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
+import { commonVersion } from '../common/etcd-versions.ts';
 import type { Proposals } from '../consensus/proposals.ts';
 import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
 import type { Runtime } from '../runtime.ts';
-import { commonVersion } from '../services/maintenance-server.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 
 /** The gate's view of the member. */

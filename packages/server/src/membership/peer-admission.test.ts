@@ -2,7 +2,8 @@ import type { MembershipStore } from '@quorate/apply';
 import { type MemberId, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
-import { PeerAdmission, Refusal } from './peer-admission.ts';
+import { Refusal } from '../peers/peer-transport.ts';
+import { PeerAdmission } from './peer-admission.ts';
 
 /** Of the others. */
 const program = '0.1.1';

@@ -9,22 +9,11 @@
  * which directory it had (its incarnation, a part of the replicated membership) refuse it the same
  * way.
  */
+
 import { isAtLeast, type MembershipStore } from '@quorate/apply';
 import { type Clock, formatId, type Logger, type MemberId } from '@quorate/base';
-import { StartError } from '../start/start-error.ts';
-
-/** Why a member is not listened to. */
-export const Refusal = { removed: 'removed', otherIncarnation: 'otherIncarnation' } as const;
-/** The last kind is of members that are too old for what the cluster uses. */
-export type Refusal = (typeof Refusal)[keyof typeof Refusal] | `needs kvd ${string}`;
-
-/** The sender of a message, and its data directory. */
-export interface Speaker {
-  readonly from: MemberId;
-  readonly incarnation: bigint;
-  /** Its version of kvd; that of members who say none is 0.1.0. */
-  readonly program?: string;
-}
+import { StartError } from '../common/start-error.ts';
+import { Refusal, type Speaker } from '../peers/peer-transport.ts';
 
 export interface PeerAdmissionOptions {
   readonly memberId: MemberId;

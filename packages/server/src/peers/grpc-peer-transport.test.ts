@@ -14,11 +14,11 @@ import {
   SnapshotMetadata,
 } from '@quorate/proto';
 import { afterEach, describe, expect, test, vi } from 'vitest';
-import { Refusal, type Speaker } from '../membership/peer-admission.ts';
-import { StartError } from '../start/start-error.ts';
+import { StartError } from '../common/start-error.ts';
 import { CountingMeter } from '../testing/counting-meter.ts';
 import { GrpcPeerTransport } from './grpc-peer-transport.ts';
 import type { PeerHandler, StateStream } from './peer-transport.ts';
+import { Refusal, type Speaker } from './peer-transport.ts';
 
 /** For questions that are answered or refused at once, on however busy a machine. */
 const limitMs = 20_000;

@@ -25,11 +25,10 @@ import {
   services,
 } from '@quorate/proto';
 import type { RpcCall, RpcConnection, RpcStatus } from '@quorate/rpc';
-import type { Refusal, Speaker } from '../membership/peer-admission.ts';
 import { OutgoingSnapshot } from './outgoing-snapshot.ts';
 import type { PeerHandles } from './peer-metrics.ts';
 import type { PeerOutage } from './peer-outage.ts';
-import type { HashQuestion, LeaseQuestion, SnapshotChunks } from './peer-transport.ts';
+import type { HashQuestion, LeaseQuestion, Refusal, SnapshotChunks, Speaker } from './peer-transport.ts';
 import { connectPeer, type PeerParts, refusalIn } from './peer-wire.ts';
 import { WaitingMessages } from './waiting-messages.ts';
 

@@ -8,7 +8,7 @@ import { realClock as clock } from '@quorate/base/testing';
 import { Message, PeerMember, Snapshot, SnapshotMetadata } from '@quorate/proto';
 import { selfSignedFiles, type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
-import { StartError } from '../start/start-error.ts';
+import { StartError } from '../common/start-error.ts';
 import { GrpcPeerTransport } from './grpc-peer-transport.ts';
 import { type Challenge, PeerSecrets } from './peer-secrets.ts';
 import type { PeerHandler } from './peer-transport.ts';

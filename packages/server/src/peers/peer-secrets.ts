@@ -19,7 +19,7 @@
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import type { Logger, MemberId } from '@quorate/base';
 import { FromFiles, TlsError } from '@quorate/rpc/tls';
-import { StartError } from '../start/start-error.ts';
+import { StartError } from '../common/start-error.ts';
 
 /** How members prove to each other that they are of one cluster. */
 export interface PeerSecretOptions {

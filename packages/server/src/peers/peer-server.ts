@@ -37,7 +37,7 @@ import {
   serviceHandlers,
 } from '@quorate/rpc';
 import { type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
-import { StartError } from '../start/start-error.ts';
+import { StartError } from '../common/start-error.ts';
 import { Dismissals, isFirstRelease, noteFor } from './first-release.ts';
 import { IncomingChunks } from './incoming-chunks.ts';
 import { PacedWarnings } from './paced-warnings.ts';

@@ -17,7 +17,6 @@ import type {
   PeerMember,
   PromoteAnswer,
 } from '@quorate/proto';
-import type { Refusal, Speaker } from '../membership/peer-admission.ts';
 
 /** The sender of messages; the other side refuses them when it does not match. */
 export interface PeerIdentity {
@@ -221,4 +220,17 @@ export interface PeerTransport {
   /** For the operator: why `peer` cannot be reached, empty when it can, and how its clock goes. */
   conditionOf?(peer: MemberId): PeerCondition;
   stop(): Promise<void>;
+}
+
+/** Why a member is not listened to. */
+export const Refusal = { removed: 'removed', otherIncarnation: 'otherIncarnation' } as const;
+/** The last kind is of members that are too old for what the cluster uses. */
+export type Refusal = (typeof Refusal)[keyof typeof Refusal] | `needs kvd ${string}`;
+
+/** The sender of a message, and its data directory. */
+export interface Speaker {
+  readonly from: MemberId;
+  readonly incarnation: bigint;
+  /** Its version of kvd; that of members who say none is 0.1.0. */
+  readonly program?: string;
 }

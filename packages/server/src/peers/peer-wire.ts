@@ -2,13 +2,15 @@
  * What both ends of a connection between members share: limits, pings, and the texts with which one
  * refuses another.
  */
+import { randomBytes } from 'node:crypto';
 import { type Clock, type Logger, type MemberId, noMember } from '@quorate/base';
-import { Status } from '@quorate/proto';
-import { connectH2, type RpcConnection, type RpcStatus, StatusError } from '@quorate/rpc';
+import { SecretProof, Status, services } from '@quorate/proto';
+import { connectH2, type NewConnection, type RpcConnection, type RpcStatus, StatusError } from '@quorate/rpc';
 import type { TlsDialer } from '@quorate/rpc/tls';
-import { Refusal } from '../membership/peer-admission.ts';
+import { channelBinding } from '@quorate/rpc/tls';
 import type { PeerSecrets } from './peer-secrets.ts';
-import { proveSecret } from './prove-secret.ts';
+import { nonceBytes, proofBytesMax } from './peer-secrets.ts';
+import { Refusal } from './peer-transport.ts';
 
 /**
  * Largest message taken from a peer: far more than a link lets wait for one, so that it is a peer's
@@ -96,4 +98,34 @@ function isFinal(refusal: Refusal): refusal is keyof typeof Refusal {
 export function refusalIn({ code, message }: RpcStatus): Refusal | undefined {
   if (code !== Status.FAILED_PRECONDITION) return undefined;
   return Object.values(Refusal).find((refusal) => refusalTexts[refusal] === message);
+}
+
+const limits = { timeoutMs: 5_000, receiveBytesMax: proofBytesMax };
+const { path } = services.peer.methods.prove;
+
+/**
+ * Proves on a new connection to the member `to`, 0 for whoever it is, that both ends have a secret
+ * of the cluster. Rejects when the other end refuses the proof, and when it gives none itself,
+ * unless the secret is not required yet.
+ */
+async function proveSecret(connection: NewConnection, secrets: PeerSecrets, to: MemberId): Promise<void> {
+  const hasProven = await exchange(connection, secrets, to).catch((error: unknown) => {
+    // A member of an earlier version, or one that was given no secret.
+    if (error instanceof StatusError && error.status === Status.UNIMPLEMENTED) return false;
+    throw error;
+  });
+  if (!hasProven && secrets.isRequired) {
+    throw new Error('it does not have the secret of the cluster: give it --peer-secret-file');
+  }
+}
+
+/** Resolves with whether the other end has a secret of ours. */
+async function exchange({ unary, socket }: NewConnection, secrets: PeerSecrets, to: MemberId): Promise<boolean> {
+  const ask = async (question: Partial<SecretProof>): Promise<SecretProof> =>
+    SecretProof.decode(await unary(path, SecretProof.encode(SecretProof.create(question)), limits));
+  const { nonce: theirs } = await ask({});
+  const nonce = randomBytes(nonceBytes);
+  const challenge = { nonces: [theirs, nonce], to, channel: channelBinding(socket) } as const;
+  const { proofs } = await ask({ nonce, to, proofs: secrets.prove('connects', challenge) });
+  return secrets.accept('reached', challenge, proofs);
 }

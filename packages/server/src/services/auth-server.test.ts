@@ -14,8 +14,8 @@ import {
 } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
 import { beforeEach, expect, test } from 'vitest';
+import { theMember } from '../auth/access.ts';
 import { openAccess } from '../testing/open-access.ts';
-import { theMember } from './auth-access.ts';
 import { AuthServer } from './auth-server.ts';
 
 let auth: AuthStore;

@@ -36,10 +36,10 @@ import {
   Status,
 } from '@quorate/proto';
 import { type Reply, StatusError } from '@quorate/rpc';
+import type { Access, Credentials } from '../auth/access.ts';
 import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
 import { answer } from '../consensus/reply.ts';
 import type { PasswordHasher, TokenSigner } from '../runtime.ts';
-import type { Access, Credentials } from './auth-access.ts';
 
 export interface AuthServerOptions {
   readonly access: Access;

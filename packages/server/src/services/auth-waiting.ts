@@ -3,7 +3,7 @@
  * or its signature to be checked.
  */
 import type { BidiHandler, ClientStream, ServerCall, ServiceMethod } from '@quorate/rpc';
-import type { Credentials } from './auth-access.ts';
+import type { Credentials } from '../auth/access.ts';
 
 /** Resolves when the caller is known; undefined when it is known already. */
 export type Pending = (call: Credentials) => Promise<void> | undefined;

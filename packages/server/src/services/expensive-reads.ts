@@ -4,7 +4,7 @@
  */
 import type { Clock, Facts, Logger, Problem } from '@quorate/base';
 import type { RangeRequest } from '@quorate/proto';
-import { keysText } from './request-text.ts';
+import { keysText } from '../common/request-text.ts';
 
 /** A read that was answered. */
 export interface ReadCost {

@@ -29,14 +29,14 @@ import {
 } from '@quorate/proto';
 import { putCost, txnCost } from '@quorate/quota';
 import type { Reply, ServerCall, ServerStream } from '@quorate/rpc';
+import type { Access, Credentials } from '../auth/access.ts';
 import type { Proposals } from '../consensus/proposals.ts';
 import type { ReadIndex } from '../consensus/read-index.ts';
-import type { HeaderSource } from '../response-header.ts';
+import type { HeaderSource } from '../consensus/response-header.ts';
 import type { ListThreads } from '../runtime.ts';
 import type { HistoryReaders } from '../state/history-readers.ts';
 import type { SpaceGate } from '../state/space-gate.ts';
 import type { StateMachine } from '../state/state-machine.ts';
-import type { Access, Credentials } from './auth-access.ts';
 import { ExpensiveReads } from './expensive-reads.ts';
 import { mustBeStreamable, RangeServer, type ReadCall } from './range-server.ts';
 import { ReadTimes, type TimedReply } from './read-times.ts';

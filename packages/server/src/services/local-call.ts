@@ -8,7 +8,7 @@ import type { CallOptions, ClosedError } from '@quorate/client';
 import { failedCall } from '@quorate/client/internal';
 import { type Codec, KvError } from '@quorate/proto';
 import { cancelCall, listenForCancel, type Metadata, type Reply, type ServerCall } from '@quorate/rpc';
-import { type Credentials, OwnMetadata } from './auth-access.ts';
+import { type Credentials, OwnMetadata } from '../auth/access.ts';
 
 const noMetadata: Metadata = new OwnMetadata();
 const requireLeader: Metadata = new OwnMetadata({ hasleader: 'true' });

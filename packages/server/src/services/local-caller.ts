@@ -15,7 +15,7 @@ import {
 } from '@quorate/client/internal';
 import { type MethodInfo, Status } from '@quorate/proto';
 import type { BidiHandler, ServerStreamHandler, ServiceMethod, UnaryHandler } from '@quorate/rpc';
-import type { Credentials } from './auth-access.ts';
+import type { Credentials } from '../auth/access.ts';
 import { endpoint, type LocalCall, LocalUnary, OpenCalls } from './local-call.ts';
 import { LocalStream } from './local-stream.ts';
 

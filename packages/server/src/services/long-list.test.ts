@@ -20,7 +20,7 @@ import {
 import type { Reply } from '@quorate/rpc';
 import { crc32c } from '@quorate/wal';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { HeaderSource } from '../response-header.ts';
+import { HeaderSource } from '../consensus/response-header.ts';
 import type { ListThreads } from '../runtime.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import { RangeServer, type ReadCall } from './range-server.ts';

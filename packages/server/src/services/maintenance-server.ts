@@ -2,6 +2,7 @@
  * The Maintenance service: status, alarms, hashes, defragmentation, a change of leader, backups and
  * how many may run at a time; and the version of etcd that is reported.
  */
+
 import { noMember, type Problem } from '@quorate/base';
 import {
   type AlarmRequest,
@@ -20,6 +21,7 @@ import {
   StatusResponse,
 } from '@quorate/proto';
 import { type Reply, type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
+import { commonVersion, etcdVersion, storageVersion } from '../common/etcd-versions.ts';
 import { answerProposal } from '../consensus/reply.ts';
 import type { MemberCore } from '../core.ts';
 import { BackendHash } from '../corruption/backend-hash.ts';
@@ -27,16 +29,6 @@ import { type BackupOptions, sendBackup } from '../snapshots/backup-stream.ts';
 import { UnfinishedBackups } from '../snapshots/unfinished-backups.ts';
 import { StoreDefragmenter } from '../state/store-defragmenter.ts';
 import { SharedRuns } from './shared-runs.ts';
-
-/** The etcd whose behaviour this follows: clients and Kubernetes read features off it. */
-export const etcdVersion = '3.7.4';
-/** Version of the stored schema, as etcd counts it. */
-export const storageVersion = '3.7.0';
-/**
- * What earlier versions of kvd and etcd 3.6 understand, too: backups have its schema, and a cluster
- * runs as it until the leader knows that all members are newer.
- */
-export const commonVersion = '3.6.0';
 
 /** Backups that are streamed at a time. */
 const backupsMax = 16;

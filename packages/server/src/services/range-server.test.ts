@@ -17,7 +17,7 @@ import {
 import type { Reply, ServerCall, ServerStream } from '@quorate/rpc';
 import { crc32c } from '@quorate/wal';
 import { beforeAll, beforeEach, expect, test } from 'vitest';
-import { HeaderSource } from '../response-header.ts';
+import { HeaderSource } from '../consensus/response-header.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import type { ReadCost } from './expensive-reads.ts';
 import { mustBeStreamable, RangeServer } from './range-server.ts';

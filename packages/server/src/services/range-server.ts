@@ -24,9 +24,9 @@ import {
   type TxnResponse,
 } from '@quorate/proto';
 import { type Reply, type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
-import type { HeaderSource } from '../response-header.ts';
+import { SliceQueue } from '../common/slice-queue.ts';
+import type { HeaderSource } from '../consensus/response-header.ts';
 import type { ListThreads } from '../runtime.ts';
-import { SliceQueue } from '../slice-queue.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import type { ExpensiveReads } from './expensive-reads.ts';
 import { readLongList } from './long-list.ts';

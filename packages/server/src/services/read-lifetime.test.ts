@@ -17,7 +17,7 @@ import {
 import { cancelCall, listenForCancel, type ServerCall } from '@quorate/rpc';
 import { crc32c } from '@quorate/wal';
 import { beforeEach, describe, expect, test } from 'vitest';
-import { HeaderSource } from '../response-header.ts';
+import { HeaderSource } from '../consensus/response-header.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import { RangeServer } from './range-server.ts';
 

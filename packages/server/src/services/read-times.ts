@@ -5,7 +5,7 @@
  */
 import { type Clock, exponentialBuckets, type Histogram, type Meter } from '@quorate/base';
 import type { Reply } from '@quorate/rpc';
-import { RequestTimes } from '../request-times.ts';
+import { RequestTimes } from '../common/request-times.ts';
 
 /** From 0.1 ms to 53 s, as etcd has them. */
 const readingBuckets = exponentialBuckets(0.0001, 2, 20);

@@ -17,7 +17,7 @@ import {
 import type { ClientStream, ServerCall, ServerStream } from '@quorate/rpc';
 import { crc32c } from '@quorate/wal';
 import { beforeEach, describe, expect, test } from 'vitest';
-import { HeaderSource } from '../response-header.ts';
+import { HeaderSource } from '../consensus/response-header.ts';
 import { CountingMeter } from '../testing/counting-meter.ts';
 import { openAccess } from '../testing/open-access.ts';
 import { WatchServer } from './watch-server.ts';

@@ -4,7 +4,9 @@
  * before the first event of a watch, events in order of revisions, a progress response behind all
  * events up to its revision.
  */
+
 import type { Caller, KeyRange } from '@quorate/auth';
+import type { Timer } from '@quorate/base';
 import { type Clock, type Histogram, type Key, keyToBytes, type Meter, type Random } from '@quorate/base';
 import { sendLoopBuckets, type WatchBatch, type Watcher, type WatchHub, type WatchSink } from '@quorate/mvcc';
 import {
@@ -21,11 +23,9 @@ import {
   watchCancelReasons,
 } from '@quorate/proto';
 import type { BidiHandler, ClientStream, ServerCall, ServerStream } from '@quorate/rpc';
+import type { Access } from '../auth/access.ts';
+import type { HeaderSource } from '../consensus/response-header.ts';
 import { ClientCounts, type ClientLoad } from '../problems/busy-clients.ts';
-import type { HeaderSource } from '../response-header.ts';
-import type { Access } from './auth-access.ts';
-import { ProgressTicker } from './progress-timer.ts';
-import { splitEvents } from './watch-fragments.ts';
 
 export interface WatchServerOptions {
   readonly clock: Clock;
@@ -401,5 +401,67 @@ class BatchEncoder {
       this.#bytes = encodeWatchResponse({ ...plain, headerPrefix, revision, watchId, events });
     }
     return this.#bytes;
+  }
+}
+
+/** Tag and length before an event, at most. */
+const framingBytesMax = 6;
+
+/**
+ * `events` in pieces that stay below `sizeBytesMax`, but for those of a single event. One piece
+ * when everything fits. Pieces may split a revision: only the last one completes it.
+ */
+function splitEvents(events: readonly Buffer[], sizeBytesMax: number): (readonly Buffer[])[] {
+  const pieces: (readonly Buffer[])[] = [];
+  let first = 0;
+  let sizeBytes = 0;
+  for (const [i, event] of events.entries()) {
+    const bytes = event.length + framingBytesMax;
+    if (i > first && sizeBytes + bytes >= sizeBytesMax) {
+      pieces.push(events.slice(first, i));
+      first = i;
+      sizeBytes = 0;
+    }
+    sizeBytes += bytes;
+  }
+  pieces.push(first === 0 ? events : events.slice(first));
+  return pieces;
+}
+
+interface ProgressTickerOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly intervalMs: number;
+  readonly tick: () => void;
+}
+
+/**
+ * Intervals differ by up to a tenth, so that the streams of many reconnected clients drift apart.
+ */
+const jitterDivisor = 10;
+
+class ProgressTicker {
+  readonly #options: ProgressTickerOptions;
+  #timer: Timer | undefined;
+
+  constructor(options: ProgressTickerOptions) {
+    this.#options = options;
+  }
+
+  /** Ticks from now on; fine when it does already. */
+  start(): void {
+    if (this.#timer !== undefined) return;
+    const { clock, random, intervalMs, tick } = this.#options;
+    const jitterMs = random.below(Math.max(1, Math.floor(intervalMs / jitterDivisor)));
+    this.#timer = clock.after(intervalMs + jitterMs, () => {
+      this.#timer = undefined;
+      this.start();
+      tick();
+    });
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
   }
 }

@@ -11,7 +11,7 @@ import type { Clock, Timer } from '@quorate/base';
 import { type BoltLayout, BoltWriter, PagePacker } from '@quorate/bbolt';
 import { KvError, SnapshotResponse, Status } from '@quorate/proto';
 import { type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
-import { isStoreDamage } from '../corruption/damage-marker.ts';
+import { isStoreDamage } from '../common/corruption-marker.ts';
 import { exportSizes, exportSteps } from './backup-stream-rows.ts';
 import type { Checksum } from './snapshot-codec.ts';
 import { soundView } from './sound-view.ts';

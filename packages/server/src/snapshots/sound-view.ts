@@ -4,7 +4,7 @@
  */
 import { type BackendView, buckets } from '@quorate/backend';
 import { verifyChecksum } from '@quorate/mvcc';
-import { isStoreDamage } from '../corruption/damage-marker.ts';
+import { isStoreDamage } from '../common/corruption-marker.ts';
 import type { Checksum } from './snapshot-codec.ts';
 
 /**

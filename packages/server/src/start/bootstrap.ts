@@ -26,8 +26,9 @@ import {
   MemberRecord,
 } from '@quorate/proto';
 import { Wal, type WalOptions, type WalRecovery } from '@quorate/wal';
+import { damageNote, isNoted, rebuildAdvice } from '../common/corruption-marker.ts';
+import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
-import { damageNote, isNoted, rebuildAdvice } from '../corruption/damage-marker.ts';
 import { type FirstStart, form } from '../forming/form.ts';
 import { dropNote, readNote } from '../forming/forming-note.ts';
 import { computeClusterId, computeMemberId, isBootstrappedBy } from '../membership/member-ids.ts';
@@ -45,7 +46,6 @@ import {
 } from './join.ts';
 import { mustBeOwnData } from './own-data.ts';
 import { rebuildStore } from './rebuild.ts';
-import { StartError } from './start-error.ts';
 
 export const walDirectory = 'wal';
 

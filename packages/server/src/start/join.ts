@@ -7,11 +7,12 @@
 import { isAtLeast, release } from '@quorate/apply';
 import { type ClusterId, formatId } from '@quorate/base';
 import type { PeerMember } from '@quorate/proto';
+import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
-import { expulsion, Refusal } from '../membership/peer-admission.ts';
+import { expulsion } from '../membership/peer-admission.ts';
 import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
+import { Refusal } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
-import { StartError } from './start-error.ts';
 
 type Identity = Pick<PeerIdentity, 'clusterId' | 'memberId'>;
 

@@ -5,8 +5,8 @@
  */
 import { formatId, type MemberId } from '@quorate/base';
 import type { Member } from '@quorate/proto';
+import { StartError } from '../common/start-error.ts';
 import type { MemberConfig } from '../config.ts';
-import { StartError } from './start-error.ts';
 
 /** The defaults of `--name` and `--initial-advertise-peer-urls` do not tell members apart. */
 const defaultName = 'default';

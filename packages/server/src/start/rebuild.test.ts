@@ -14,13 +14,13 @@ import { ManualClock } from '@quorate/base/testing';
 import { ConfState, Message, PeerMember, SnapshotMark } from '@quorate/proto';
 import { crc32c, type Wal, type WalRecovery } from '@quorate/wal';
 import { expect, test } from 'vitest';
+import { isNoted, note } from '../common/corruption-marker.ts';
+import { StartError } from '../common/start-error.ts';
 import { type MemberConfig, memberDefaults } from '../config.ts';
-import { isNoted, note } from '../corruption/damage-marker.ts';
 import type { PeerTransport, RemoteInfo, StateStream } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { damagedStoreName, rebuildStore } from './rebuild.ts';
-import { StartError } from './start-error.ts';
 
 const clusterId = 7n;
 const confState = ConfState.create({ voters: [1n, 2n, 3n] });

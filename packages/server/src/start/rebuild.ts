@@ -20,12 +20,12 @@
 import { type ClusterId, CorruptionError, FatalError, formatId, nextTurn } from '@quorate/base';
 import { ConfState, type SnapshotMetadata } from '@quorate/proto';
 import type { Wal, WalRecovery } from '@quorate/wal';
+import { note, removeNote } from '../common/corruption-marker.ts';
+import { StartError } from '../common/start-error.ts';
 import type { MemberConfig } from '../config.ts';
-import { note, removeNote } from '../corruption/damage-marker.ts';
 import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
-import { StartError } from './start-error.ts';
 
 /**
  * Where a damaged store is kept, for those who want to know what happened to it. Only the last one.

@@ -3,8 +3,9 @@
  * state (`MembershipStore.hasLegacyHistory`), so it survives restarts and reaches new members
  * through the log or a snapshot.
  */
+
+import { commonVersion } from '../common/etcd-versions.ts';
 import type { MemberCore } from '../core.ts';
-import { commonVersion } from '../services/maintenance-server.ts';
 
 /** Whether history may be compacted only to admit a write that would otherwise be rejected. */
 export function keepsAllHistory(core: MemberCore): boolean {

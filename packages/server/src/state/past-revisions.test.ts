@@ -1,6 +1,7 @@
 import { type Meter, silentMeter } from '@quorate/base';
 import { expect, test } from 'vitest';
-import { type NoteKeeper, PastRevisions } from './past-revisions.ts';
+import { type NoteKeeper } from '../runtime.ts';
+import { PastRevisions } from './past-revisions.ts';
 
 test('the newest revision of some time ago is known', () => {
   const gauges = new Map<string, () => number>();

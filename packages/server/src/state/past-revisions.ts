@@ -3,7 +3,9 @@
  * ask for what a key was yesterday: the store itself keeps no times. The notes get sparser with
  * their age, and outlive the process where it has a place for them.
  */
+
 import type { Meter } from '@quorate/base';
+import type { NoteKeeper } from '../runtime.ts';
 
 const secondMs = 1_000;
 const minuteS = 60;
@@ -20,13 +22,6 @@ const noteEveryMs = 30 * secondMs;
 const keepEveryMs = 5 * minuteS * secondMs;
 /** Two notes of a day ago are at least a hundredth of that apart. */
 const spacing = 1 / 100;
-
-/** Where notes are from one process to the next. */
-export interface NoteKeeper {
-  /** What was kept last; undefined when there is nothing. */
-  load(): string | undefined;
-  keep(text: string): void;
-}
 
 /** The newest revision at a time of day. */
 export type RevisionNote = readonly [atMs: number, revision: number];

@@ -5,7 +5,7 @@
  */
 import type { Clock, Counter, Logger, Meter } from '@quorate/base';
 import type { Entry } from '@quorate/proto';
-import { slowestText } from '../services/request-text.ts';
+import { slowestText } from '../common/request-text.ts';
 
 export interface SlowAppliesOptions {
   readonly clock: Clock;

@@ -5,9 +5,9 @@
 import type { ApplyResult } from '@quorate/apply';
 import { type InternalRaftRequest, KvError } from '@quorate/proto';
 import type { Quota } from '@quorate/quota';
+import { theMember } from '../auth/access.ts';
 import { requestTimeoutMs } from '../config.ts';
 import type { MemberCore } from '../core.ts';
-import { theMember } from '../services/auth-access.ts';
 import { HistoryCompactor } from './history-compactor.ts';
 import type { HistoryReaders } from './history-readers.ts';
 import { SpaceGate } from './space-gate.ts';

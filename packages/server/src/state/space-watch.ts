@@ -3,8 +3,10 @@
  * metric, too (`quorate_quota_pressure`). Where history goes by itself, only the rest counts for
  * the warnings.
  */
+
 import type { Gauge, Logger, Meter } from '@quorate/base';
 import type { Quota, QuotaPressure } from '@quorate/quota';
+import type { SpaceAdvice } from '../runtime.ts';
 
 const levels: Readonly<Record<QuotaPressure, number>> = { none: 0, high: 1, critical: 2, exceeded: 3 };
 
@@ -14,18 +16,6 @@ const levels: Readonly<Record<QuotaPressure, number>> = { none: 0, high: 1, crit
  */
 const historyFraction = 0.5;
 const historyLevel = 0.5;
-
-/** What to do against a lack of space, in the words of the program that runs the member. */
-export interface SpaceAdvice {
-  /** The command that forgets all before `revision` and, when one stands, ends the alarm. */
-  readonly compact: (revision: number, isAlarmed: boolean) => string;
-  /** The command that ends the alarm. */
-  readonly disarm: string;
-  /** The setting of the quota. */
-  readonly quota: string;
-  /** The setting that lets history go by itself. */
-  readonly automatic: string;
-}
 
 const disarm = 'kvctl alarm disarm';
 

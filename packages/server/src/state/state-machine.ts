@@ -11,8 +11,8 @@ import { Lessor } from '@quorate/lease';
 import { type IndexRestore, type SavedIndex, Store } from '@quorate/mvcc';
 import { AlarmStore } from '@quorate/quota';
 import type { MemberConfig } from '../config.ts';
-import { CompactionHashes } from '../corruption/compaction-hashes.ts';
 import type { Runtime } from '../runtime.ts';
+import { CompactionHashes } from './compaction-hashes.ts';
 
 export interface StateMachineOptions {
   readonly config: MemberConfig;

@@ -1,7 +1,7 @@
 /** Access control for tests of services: authentication is disabled. */
 import type { AuthStore } from '@quorate/auth';
-import { Access, type AccessOptions } from '../services/auth-access.ts';
-import type { Tokens } from '../services/auth-tokens.ts';
+import { Access, type AccessOptions } from '../auth/access.ts';
+import type { Tokens } from '../auth/tokens.ts';
 
 export function openAccessWith(parts: Partial<AccessOptions>): Access {
   return new Access({

@@ -3,7 +3,7 @@ import { silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { Message } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import type { SendHooks } from './snapshot-pacing.ts';
+import type { SendHooks } from '../snapshots/snapshot-pacing.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
 
 const backend = {} as Backend;

@@ -3,7 +3,7 @@ import { runInNewContext } from 'node:vm';
 import { ManualClock } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
 import type { TokenSigner } from '../runtime.ts';
-import { SignedTokens, SimpleTokens } from './auth-tokens.ts';
+import { SignedTokens, SimpleTokens } from './tokens.ts';
 
 /** Tokens that say in clear whom and which revision they are of, `user@revision`. */
 const signer: TokenSigner = {

@@ -7,9 +7,9 @@ import type { Backend } from '@quorate/backend';
 import { type Clock, formatId, type Logger, type MemberId } from '@quorate/base';
 import type { Message } from '@quorate/proto';
 import type { RawNode } from '@quorate/raft';
-import type { KeptLog } from '../consensus/kept-log.ts';
-import type { RaftNode } from '../consensus/raft-node.ts';
-import type { SnapshotPacing } from './snapshot-pacing.ts';
+import type { SnapshotPacing } from '../snapshots/snapshot-pacing.ts';
+import type { KeptLog } from './kept-log.ts';
+import type { RaftNode } from './raft-node.ts';
 
 /** Pauses between a failed snapshot and the next one to the same member, in milliseconds. */
 const retryMs = { first: 500, max: 10_000 };

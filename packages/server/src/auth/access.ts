@@ -12,7 +12,7 @@ import type { ProposalDone, Proposals } from '../consensus/proposals.ts';
 import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
 import { answer, answerProposal } from '../consensus/reply.ts';
 import type { Runtime } from '../runtime.ts';
-import { SignedTokens, SimpleTokens, type Tokens } from './auth-tokens.ts';
+import { SignedTokens, SimpleTokens, type Tokens } from './tokens.ts';
 
 /** The credentials of a call; every ServerCall has them. */
 export interface Credentials {

@@ -1,9 +1,11 @@
 /** Answers the messages and questions of other members. */
+
 import { firstVersion } from '@quorate/apply';
 import { CorruptionError, type MemberId, StorageError } from '@quorate/base';
 import {
-  type HashAnswer,
+  HashAnswer,
   type JoinAnswer,
+  KvError,
   type LeaseAnswer,
   Message,
   MessageType,
@@ -12,20 +14,21 @@ import {
 import type { MemberConfig } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { Leadership } from '../consensus/leadership.ts';
-import { answerHash } from '../corruption/peer-hash.ts';
 import type { LeaseKeeper } from '../leases/lease-keeper.ts';
-import type { PeerAdmission, Refusal, Speaker } from '../membership/peer-admission.ts';
-import type { SnapshotPacing } from '../snapshots/snapshot-pacing.ts';
-import type { StateMachine } from '../state/state-machine.ts';
+import type { PeerAdmission } from '../membership/peer-admission.ts';
 import type {
   HashQuestion,
   JoinQuestion,
   LeaseQuestion,
   PeerHandler,
   PeerInfo,
+  Refusal,
   SnapshotChunks,
+  Speaker,
   StateStream,
-} from './peer-transport.ts';
+} from '../peers/peer-transport.ts';
+import type { SnapshotPacing } from '../snapshots/snapshot-pacing.ts';
+import type { StateMachine } from '../state/state-machine.ts';
 
 /** The member as seen by the handlers of its peers' messages. */
 interface PeeredMember {
@@ -145,5 +148,18 @@ export class PeerEvents implements PeerHandler {
 
   refusedBy(peer: MemberId, refusal: Refusal): void {
     this.#options.admission.refusedBy(peer, refusal);
+  }
+}
+
+/** Rejects only with what must end the process anyway. */
+async function answerHash(state: () => StateMachine, ask: HashQuestion): Promise<HashAnswer> {
+  try {
+    const { store, compactionHashes } = state();
+    const found = ask.ofCompaction ? compactionHashes?.get(ask.revision) : await store.hashKv(ask.revision);
+    if (found === undefined) return HashAnswer.create({ error: 'no hash is kept of that compaction' });
+    return HashAnswer.create({ ...found, revision: store.currentRevision });
+  } catch (error) {
+    if (!(error instanceof KvError)) throw error;
+    return HashAnswer.create({ error: error.message });
   }
 }
