@@ -54,7 +54,7 @@ export const reads: readonly Mutant[] = [
     {
       id: 'read-before-apply',
       fault: 'A read runs before the entries are applied that it was confirmed for.',
-      from: 'if (index <= this.#options.appliedIndex()) {',
+      from: 'if (index <= this.#options.state.appliedIndex) {',
       to: 'if (index >= 0) {',
     },
     {

@@ -48,7 +48,7 @@ export const snapshots: readonly Mutant[] = [
       to: 'if (header.clusterId < 0n) throw',
     },
   ]),
-  ...faultsIn('packages/server/src/state/live-state.ts', laggingTest, [
+  ...faultsIn('packages/server/src/consensus/consensus.ts', laggingTest, [
     {
       id: 'installed-before-the-log-knows',
       fault: 'After a crash the store is ahead of a log that knows of no snapshot.',
@@ -59,7 +59,7 @@ export const snapshots: readonly Mutant[] = [
     {
       id: 'request-in-a-snapshot-repeated',
       fault: 'A request is proposed again that took effect before a snapshot, and happens twice.',
-      from: 'proposals.loseTrack();',
+      from: 'this.proposals.loseTrack();',
       to: '',
     },
   ]),
@@ -68,12 +68,12 @@ export const snapshots: readonly Mutant[] = [
       id: 'log-dropped-before-commit',
       fault: 'Entries are dropped from the log whose effect the store does not have on its disk yet.',
       from: 'const index = this.#lastToDrop(durable);',
-      to: 'const index = this.#lastToDrop(state.applyLoop.appliedIndex);',
+      to: 'const index = this.#lastToDrop(storage.lastIndex());',
     },
     {
       id: 'log-dropped-under-a-snapshot',
       fault: 'The entries behind a snapshot are gone when it arrives, and the member needs another one, for ever.',
-      from: 'Math.min(snapshotIndex(storage.snapshot()), kept.lastUnneeded)',
+      from: 'Math.min(snapshotIndex(storage.snapshot()), retention.lastUnneeded)',
       to: 'snapshotIndex(storage.snapshot())',
     },
   ]),

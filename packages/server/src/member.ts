@@ -1,28 +1,40 @@
 /**
- * A member of a cluster (`Member`), with all its services. It knows the world only through its
- * Runtime, so a program on Node.js and the simulator run the very same member.
+ * A member of a cluster, and the only composition root of this package. It reaches its environment
+ * only through its Runtime, so Node.js and the simulator run the same member.
  */
-import { release } from '@quorate/apply';
+import { type ApplyResult, release } from '@quorate/apply';
 import type { AuthStore } from '@quorate/auth';
-import type { Problems } from '@quorate/base';
-import { AlarmType, MemberAttributesSet, type ResponseHeader } from '@quorate/proto';
+import { type MemberId, Problems } from '@quorate/base';
+import {
+  AlarmType,
+  type InternalRaftRequest,
+  KvError,
+  MemberAttributesSet,
+  type Member as MemberInfo,
+  type ResponseHeader,
+} from '@quorate/proto';
 import { Quota } from '@quorate/quota';
 import type { ServerCall } from '@quorate/rpc';
-import type { AuditLog } from './audit/audit-log.ts';
-import type { Access } from './auth/access.ts';
+import type { Wal } from '@quorate/wal';
+import { type AuditLog, auditLogOf } from './audit/audit-log.ts';
+import { type Access, accessOf, theMember } from './auth/access.ts';
 import { type MemberConfig, requestTimeoutMs } from './config.ts';
+import { Consensus } from './consensus/consensus.ts';
 import type { Leadership } from './consensus/leadership.ts';
+import type { Proposals } from './consensus/proposals.ts';
 import type { ReadIndex } from './consensus/read-index.ts';
 import type { HeaderSource } from './consensus/response-header.ts';
-import { MemberCore } from './core.ts';
-import { StoreChecks } from './corruption/store-checks.ts';
+import { CorruptionMonitor } from './corruption/corruption-monitor.ts';
+import { Scrubber } from './corruption/scrubber.ts';
 import { JoinServer } from './forming/join-server.ts';
 import { promoteWhenLevel, type SelfPromotion } from './forming/self-promotion.ts';
+import { LeaseKeeper } from './leases/lease-keeper.ts';
 import { LeaseServer } from './leases/lease-server.ts';
 import { ClusterServer } from './membership/cluster-server.ts';
 import { ClusterVersion } from './membership/cluster-version.ts';
 import { DowngradeServer } from './membership/downgrade-server.ts';
-import type { FeatureGate } from './membership/feature-gate.ts';
+import { FeatureGate } from './membership/feature-gate.ts';
+import { PeerAdmission } from './membership/peer-admission.ts';
 import { publish } from './membership/publish.ts';
 import type { PeerIdentity } from './peers/peer-transport.ts';
 import { activeAlarm } from './problems/active-alarm.ts';
@@ -34,19 +46,37 @@ import { KvServer } from './services/kv-server.ts';
 import { LocalCaller } from './services/local-caller.ts';
 import { LockServer } from './services/lock-server.ts';
 import { MaintenanceServer } from './services/maintenance-server.ts';
+import { PeerEvents } from './services/peer-events.ts';
 import { RecipeClient } from './services/recipe-client.ts';
-import { keyServices } from './services/services.ts';
+import { keyServices, type MemberServices } from './services/services.ts';
 import { WatchServer } from './services/watch-server.ts';
-import { boot } from './start/bootstrap.ts';
+import { type Booted, boot } from './start/bootstrap.ts';
 import { autoCompact } from './state/auto-compactor.ts';
+import { HistoryCompactor } from './state/history-compactor.ts';
+import { HistoryReaders } from './state/history-readers.ts';
 import { keepsAllHistory, LegacyHistoryWarning } from './state/legacy-history.ts';
+import { LiveState } from './state/live-state.ts';
 import { PastRevisions, type RevisionNote } from './state/past-revisions.ts';
-import type { SpaceGate } from './state/space-gate.ts';
-import { keepSpace } from './state/space-keeping.ts';
+import { SpaceGate } from './state/space-gate.ts';
 import { programAdvice, SpaceWatch } from './state/space-watch.ts';
 import type { StateMachine } from './state/state-machine.ts';
 
-export class Member {
+/** The lower layers. Each component's options type names those that it uses. */
+interface Layers {
+  readonly config: MemberConfig;
+  readonly runtime: Runtime;
+  readonly memberId: MemberId;
+  readonly consensus: Consensus;
+  readonly leadership: Leadership;
+  readonly proposals: Proposals;
+  readonly reads: ReadIndex;
+  readonly headers: HeaderSource;
+  readonly live: LiveState;
+  readonly features: FeatureGate;
+  readonly access: Access;
+}
+
+export class Member implements MemberServices {
   readonly identity: PeerIdentity;
   readonly config: MemberConfig;
   readonly kv: KvServer;
@@ -58,37 +88,47 @@ export class Member {
   readonly elections: ElectionServer;
   readonly cluster: ClusterServer;
   readonly auth: AuthServer;
+  readonly maintenance: MaintenanceServer;
+  readonly downgrades: DowngradeServer;
   /** Identifies callers and checks their permissions. */
   readonly access: Access;
-  readonly maintenance: MaintenanceServer;
-  /** How full the store is. */
+  readonly audit: AuditLog | undefined;
+  /** Reports how full the store is. */
   readonly space: SpaceWatch;
-  readonly downgrades: DowngradeServer;
-  readonly #core: MemberCore;
+  /** The current problems that an operator should know about. */
+  readonly problems: Problems;
+  readonly leadership: Leadership;
+  readonly headers: HeaderSource;
+  /** Linearizable reads: confirm() before reading {@link state}. */
+  readonly reads: ReadIndex;
+  readonly #layers: Layers;
+  readonly #wal: Wal;
+  readonly #leaseKeeper: LeaseKeeper;
+  readonly #admission: PeerAdmission;
   readonly #recipes: RecipeClient;
   readonly #stopAutoCompaction: () => void;
-  readonly #checks: StoreChecks;
+  readonly #scrubber: Scrubber;
+  readonly #corruptionMonitor: CorruptionMonitor;
   readonly #past: PastRevisions;
   readonly #gate: SpaceGate;
   readonly #legacyHistory: LegacyHistoryWarning;
   #promotion: SelfPromotion | undefined;
 
   /**
-   * Starts from what the disk holds (or creates it), connects to the peers and takes part in raft.
-   * Resolves when the member runs; {@link published} resolves when the cluster knows its name and
-   * client URLs. Throws StartError for wrong settings, and CorruptionError when the disk
-   * contradicts itself.
+   * Opens or creates the data, connects to the peers and starts raft. Resolves when the member
+   * runs; {@link published} resolves when the cluster knows its name and client URLs. Throws
+   * StartError for invalid settings, and CorruptionError for inconsistent data.
    */
   static async start(config: MemberConfig, runtime: Runtime): Promise<Member> {
     const booted = await boot(config, runtime);
-    const core = new MemberCore(config, runtime, booted);
-    const member = new Member(core, booted.identity);
-    const joins = new JoinServer(core, member.cluster);
-    await core.run({ promote: (id) => member.cluster.promoteHere(id), join: (ask) => joins.join(ask) });
+    const member = new Member(config, runtime, booted);
+    await member.#run(booted);
     member.#legacyHistory.check();
     try {
-      await member.#checks.start();
-      member.#promotion = await promoteWhenLevel(core, member.cluster);
+      if (config.initialCorruptCheck) await member.#corruptionMonitor.checkBeforeServing();
+      member.#scrubber.start();
+      member.#corruptionMonitor.start();
+      member.#promotion = await promoteWhenLevel(member.#layers, member.cluster);
     } catch (error) {
       await member.stop();
       throw error;
@@ -96,115 +136,151 @@ export class Member {
     return member;
   }
 
-  private constructor(core: MemberCore, identity: PeerIdentity) {
-    const { config, runtime, headers, leadership, proposals, reads, access, historyReaders } = core;
+  /** Builds the layers from the bottom up. Tick listeners run in the order of construction. */
+  private constructor(config: MemberConfig, host: Runtime, booted: Booted) {
+    const runtime: Runtime = { ...host, onFatal: (error) => this.#fail(error, host) };
     const { clock, logger, meter, peers, random, passwords, tokenSigner: signer, listThreads } = runtime;
     const { bcryptCost, electionMs, maxRequestBytes, maxTxnOps, warningApplyMs } = config;
-    this.#core = core;
+    const { identity, wal } = booted;
+    const { memberId } = identity;
     this.identity = identity;
     this.config = config;
+    this.#wal = wal;
+    this.problems = runtime.problems ?? new Problems({ clock, logger });
+
+    // State machine and consensus.
+    const live = new LiveState({ config, runtime, identity, wal });
+    const state = (): StateMachine => live.state;
+    const historyReaders = new HistoryReaders(clock, () => live.watches.oldestMissed());
+    const consensus = new Consensus({ config, runtime, recovered: booted, state: live, historyReaders });
+    const { headers, leadership, proposals, reads } = consensus;
+    this.headers = headers;
+    this.leadership = leadership;
+    this.reads = reads;
+    consensus.onTick(() => historyReaders.tick());
+
+    // Admission of requests and peers.
+    const features = new FeatureGate({ memberId, runtime, reads, proposals, state });
+    proposals.setGate(features);
+    const auth = (): AuthStore => live.state.auth;
+    const access = accessOf({ config, runtime, reads, proposals, features, auth, live });
     this.access = access;
+    consensus.onTick(() => access.tick());
+    consensus.onTick(() => this.problems.report('snapshots', live.transfer.problem));
+    const layers = {
+      config,
+      runtime,
+      memberId,
+      consensus,
+      leadership,
+      proposals,
+      reads,
+      headers,
+      live,
+      features,
+      access,
+    };
+    this.#layers = layers;
+    this.audit = auditLogOf({ runtime, access, state });
+    const keeper = new LeaseKeeper({ ...layers, state: () => live.current, audit: this.audit });
+    this.#leaseKeeper = keeper;
+    this.#admission = new PeerAdmission({
+      memberId,
+      incarnation: identity.incarnation,
+      clock,
+      logger,
+      members: () => live.current?.members,
+      makeDurable: () => live.state.commits.commitDurably(),
+      refusalsChanged: () => {
+        if (live.isServing && !live.stopping) this.#connectPeers();
+      },
+      onExpelled: (error) => {
+        if (!live.stopping) (host.onExpelled ?? host.onFatal)(error);
+      },
+    });
     const quota = new Quota({ limitBytes: config.quotaBackendBytes, logger, meter });
-    const space = keepSpace(core, quota, historyReaders);
+    const space = enforceQuota(layers, quota, historyReaders);
     this.#gate = space;
-    const state = (): StateMachine => core.state;
+
+    // Services.
     const calls = { clock, logger, meter, random, headers, leadership, proposals, reads, access, state };
     this.kv = new KvServer({ ...calls, space, historyReaders, maxTxnOps, warningApplyMs, listThreads });
     const timeoutMs = requestTimeoutMs(config);
-    this.leases = new LeaseServer({ ...calls, keeper: core.leases, peers, space, electionMs, timeoutMs });
+    this.leases = new LeaseServer({ ...calls, keeper, peers, space, electionMs, timeoutMs });
     const { watchProgressIntervalMs: progressIntervalMs } = config;
-    this.watch = new WatchServer({ ...calls, hub: core.watches, maxRequestBytes, progressIntervalMs });
+    this.watch = new WatchServer({ ...calls, hub: live.watches, maxRequestBytes, progressIntervalMs });
     const keys = keyServices({ kv: this.kv, leases: this.leases, watch: this.watch });
     this.local = new LocalCaller(clock, keys);
     const callerFor = (call: ServerCall) => (access.isOn ? new LocalCaller(clock, keys, call) : undefined);
     this.#recipes = new RecipeClient(this.local, callerFor);
     this.locks = new LockServer(this.#recipes);
     this.elections = new ElectionServer(this.#recipes);
-    this.cluster = new ClusterServer(core);
-    this.maintenance = new MaintenanceServer(core, quota.limitBytes);
-    const propose: FeatureGate['propose'] = (request, caller) => core.features.propose(request, caller);
+    this.cluster = new ClusterServer(layers);
+    this.maintenance = new MaintenanceServer(layers, quota.limitBytes);
+    const propose = features.propose.bind(features);
     this.downgrades = new DowngradeServer({ ...calls, propose });
-    const header = (): ResponseHeader => headers.header(core.state.store.currentRevision);
-    const auth = (): AuthStore => core.state.auth;
+    const header = (): ResponseHeader => headers.header(live.state.store.currentRevision);
     this.auth = new AuthServer({ ...calls, auth, bcryptCost, header, passwords, propose, signer });
     access.onNarrowed(() => {
       this.watch.endForbidden();
       if (access.isOn) this.#recipes.endNameless();
     });
-    const version = new ClusterVersion(core);
-    core.onTick(() => version.tick());
-    this.space = watchSpace(core, quota);
-    const { kv, maintenance, watch, leases } = this;
-    watchProblems({ core, kv, maintenance, watch, leases, space: this.space });
-    this.#stopAutoCompaction = startAutoCompaction(core, this.kv);
-    this.#legacyHistory = new LegacyHistoryWarning(core);
-    this.#checks = new StoreChecks(core);
-    this.#past = notePastRevisions(core);
+
+    // Background work.
+    const version = new ClusterVersion(layers);
+    consensus.onTick(() => version.tick());
+    this.space = watchSpace(layers, quota);
+    this.#watchProblems();
+    this.#stopAutoCompaction = startAutoCompaction(layers, this.kv);
+    this.#legacyHistory = new LegacyHistoryWarning(layers);
+    this.#scrubber = new Scrubber({
+      clock,
+      logger,
+      meter,
+      state: () => live.current,
+      intervalMs: config.scrubIntervalMs,
+      bytesPerSecond: config.scrubBytesPerSecond,
+      onFatal: runtime.onFatal,
+    });
+    this.#corruptionMonitor = new CorruptionMonitor(layers);
+    this.#past = new PastRevisions(meter, runtime.pastRevisions);
+    consensus.onTick(() => {
+      if (live.isServing) this.#past.note(clock.wallMs(), live.state.store.currentRevision);
+    });
   }
 
-  /** What an operator should know of this member now. */
-  get problems(): Problems {
-    return this.#core.problems;
-  }
-
-  /** Which revision was the newest one when, oldest first. */
+  /** Samples of the current revision over time, oldest first. */
   get pastRevisions(): readonly RevisionNote[] {
     return this.#past.notes;
   }
 
-  get audit(): AuditLog | undefined {
-    return this.#core.audit;
-  }
-
-  get leadership(): Leadership {
-    return this.#core.leadership;
-  }
-
-  get headers(): HeaderSource {
-    return this.#core.headers;
-  }
-
-  /** Linearizable reads: confirm() before reading {@link state}. */
-  get reads(): ReadIndex {
-    return this.#core.reads;
-  }
-
-  /**
-   * The live state. Throws KvError while a received snapshot takes its place, and after the member
-   * stopped.
-   */
+  /** The state machine. Throws KvError unless {@link isServing}. */
   get state(): StateMachine {
-    return this.#core.state;
+    return this.#layers.live.state;
   }
 
-  /**
-   * Whether the state is open: false while a received snapshot takes its place, and after the
-   * member stopped.
-   */
+  /** False while a snapshot is being installed, and after the member has stopped. */
   get isServing(): boolean {
-    return this.#core.isServing;
+    return this.#layers.live.isServing;
   }
 
-  /** Highest index whose effect a reader here sees. */
+  /** Highest index whose effect is visible to reads. */
   get appliedIndex(): number {
-    return this.#core.appliedIndex;
+    return this.#layers.live.appliedIndex;
   }
 
-  /**
-   * As decided by the cluster, `3.6.0`; undefined before the first decision, and while a received
-   * snapshot takes its place.
-   */
+  /** For example `3.6.0`. Undefined until the cluster has decided, and unless {@link isServing}. */
   get clusterVersion(): string | undefined {
-    return this.#core.isServing ? this.#core.state.members.clusterVersion : undefined;
+    return this.#layers.live.current?.members.clusterVersion;
   }
 
   get isLearner(): boolean {
-    return this.#core.isLearner;
+    return this.#layers.consensus.rawNode.learner;
   }
 
   /** Whether the cluster has no other member. */
   get isAlone(): boolean {
-    return this.#core.isAlone;
+    return this.#layers.live.current?.members.count === 1;
   }
 
   /**
@@ -213,24 +289,24 @@ export class Member {
    * told what is missing when that takes long, every five seconds.
    */
   async published(onWait?: (missing: 'leader' | 'data') => void): Promise<void> {
-    const core = this.#core;
+    const { runtime, consensus, leadership, reads, live, features } = this.#layers;
     const { memberId, incarnation } = this.identity;
     const clientUrls = [...this.config.advertiseClientUrls];
     await publish({
-      clock: core.runtime.clock,
+      clock: runtime.clock,
       // Its name, and what else of the settings is an attribute.
       attributes: MemberAttributesSet.create({ ...this.config, memberId, clientUrls, incarnation }),
-      leadership: core.leadership,
-      features: core.features,
-      reads: core.reads,
-      isStored: (attributes) => core.state.members.hasAttributes(attributes),
+      leadership,
+      features,
+      reads,
+      isStored: (attributes) => live.state.members.hasAttributes(attributes),
       timeoutMs: requestTimeoutMs(this.config),
-      stopping: () => core.stopping,
-      onTick: (listener) => core.onTick(listener),
-      logger: core.runtime.logger,
+      stopping: () => live.stopping,
+      onTick: (listener) => consensus.onTick(listener),
+      logger: runtime.logger,
       onWait,
     });
-    core.caughtUp();
+    live.caughtUp();
     this.#legacyHistory.check();
   }
 
@@ -264,35 +340,164 @@ export class Member {
    * Hands leadership over when leading, answers what waits, writes what was applied and closes
    * everything. The data can be opened again as soon as this resolves.
    */
-  stop(): Promise<void> {
-    this.#checks.stop();
+  async stop(): Promise<void> {
+    const { runtime, consensus, live } = this.#layers;
+    this.#scrubber.stop();
+    this.#corruptionMonitor.stop();
     this.endStreams();
     this.#stopAutoCompaction();
     this.#gate.stop();
-    return this.#core.stop();
+    if (live.stopping) return;
+    await consensus.handOver.toAnyone();
+    live.markStopping();
+    consensus.refuse(new KvError('stopped'));
+    this.#leaseKeeper.stop();
+    await runtime.peers.stop();
+    await consensus.node.stop();
+    await runtime.listThreads?.close();
+    consensus.dropRetainedLog();
+    await live.close();
+    await this.#wal.close();
+  }
+
+  /** Opens the state, connects to the peers and starts raft. */
+  async #run(booted: Booted): Promise<void> {
+    const { runtime, consensus, live, access } = this.#layers;
+    const { cluster } = this;
+    const joins = new JoinServer(this.#layers, cluster);
+    const membersChanged = (): void => {
+      this.#membersChanged();
+      // A bootstrapped member learns only now that it is the sole voter.
+      consensus.leadWhenAlone();
+    };
+    const { backend, knownIndex } = booted;
+    booted.knownIndex = undefined;
+    await live.start({ consensus, authListener: access, membersChanged }, backend, knownIndex);
+    const handlers = { admission: this.#admission, leaseKeeper: this.#leaseKeeper, cluster, joins };
+    await runtime.peers.start(this.identity, new PeerEvents({ ...this.#layers, ...handlers }));
+    this.#membersChanged();
+    consensus.start();
+    runtime.logger.info('member started', { name: this.config.name });
+  }
+
+  /** Halts raft and reports the first fatal error to the host, which must exit. */
+  #fail(error: unknown, host: Runtime): void {
+    const { consensus, live } = this.#layers;
+    if (live.stopping) return;
+    live.markStopping();
+    consensus.node.halt();
+    host.onFatal(error);
+  }
+
+  #membersChanged(): void {
+    this.#connectPeers();
+    this.#admission.membersChanged();
+  }
+
+  #connectPeers(): void {
+    const { memberId, runtime } = this.#layers;
+    const others = this.#namedMembers().filter((member) => member.id !== memberId);
+    runtime.peers.setPeers(others.map(({ id, name, peerURLs }) => ({ id, name, urls: peerURLs })));
+  }
+
+  /** Lists the members. One that has never started gets its name from `--initial-cluster`. */
+  #namedMembers(): MemberInfo[] {
+    const keyOf = (urls: readonly string[]): string => [...urls].sort().join();
+    const names = new Map(this.config.initialCluster.map(({ name, peerUrls }) => [keyOf(peerUrls), name]));
+    return this.state.members
+      .list()
+      .map((member) => ({ ...member, name: member.name || (names.get(keyOf(member.peerURLs)) ?? '') }));
+  }
+
+  /** Reports the problems of the member and its clients on every tick. */
+  #watchProblems(): void {
+    const { memberId, runtime, consensus, live } = this.#layers;
+    const { clock, meter, peers } = runtime;
+    const { problems, leadership, kv, maintenance, watch, leases, space } = this;
+    const watching = new MemberWatch({
+      memberId,
+      clock,
+      meter,
+      problems,
+      peers,
+      wal: this.#wal,
+      leader: () => leadership.leader,
+      members: () => this.#namedMembers(),
+      watches: watch.load,
+      leases: leases.load,
+      tickMs: this.config.heartbeatMs,
+    });
+    consensus.onTick(() => {
+      if (!live.isServing) return;
+      watching.tick();
+      const { alarms, store } = live.state;
+      problems.report('alarm', activeAlarm(alarms, { ...space.report, isCompacting: store.isCompacting }));
+      problems.report('reads', kv.expensiveReads);
+      problems.report('backups', maintenance.unfinishedBackup);
+    });
+    const labels = { version: runtime.release?.version ?? release.version };
+    meter.gauge({ name: 'quorate_version', help: 'Which version of kvd is running.', labels }).set(1);
+    const leaseGauge = { name: 'quorate_leases', help: 'Leases that exist.' };
+    meter.observedGauge(leaseGauge, () => (live.isServing ? leases.load.count : 0));
   }
 }
 
-/** Returns what ends it. */
-function startAutoCompaction(core: MemberCore, kv: KvServer): () => void {
-  const { config, runtime, leadership } = core;
+/** Builds the gate for writes that need space, and the compactor that frees it. */
+function enforceQuota(layers: Layers, quota: Quota, readers: HistoryReaders): SpaceGate {
+  const { access, config, leadership, memberId, proposals, runtime, consensus, live } = layers;
+  const { clock } = runtime;
+  const isLeader = (): boolean => leadership.isLeader;
+  const propose = (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void): void => {
+    // Not while the outcome is applied: writes that waited for it are proposed.
+    const later = (outcome: ApplyResult | KvError): void => clock.soon(() => done(outcome));
+    try {
+      proposals.propose(request, later, 0, access.callerOf(theMember));
+    } catch (error) {
+      if (!(error instanceof KvError)) throw error;
+      done(error);
+    }
+  };
+  const compactor = new HistoryCompactor({ ...layers, quota, readers, propose, onRoom: () => gate.look() });
+  const gate = new SpaceGate({
+    memberId,
+    clock,
+    quota,
+    isLeader,
+    isServing: () => live.isServing,
+    state: () => live.state,
+    propose,
+    makeRoom: () => compactor.makeRoom(),
+    disarms: config.disarmNoSpace,
+    timeoutMs: requestTimeoutMs(config),
+  });
+  consensus.onTick(() => {
+    compactor.look();
+    gate.look();
+  });
+  return gate;
+}
+
+/** Returns a function that stops it. */
+function startAutoCompaction(layers: Layers, kv: KvServer): () => void {
+  const { config, runtime, leadership, live } = layers;
   if (config.autoCompaction === undefined) return () => undefined;
   return autoCompact(config.autoCompaction, {
     clock: runtime.clock,
     logger: runtime.logger,
-    isLeader: () => leadership.isLeader && !keepsAllHistory(core),
-    currentRevision: () => (core.isServing ? core.state.store.currentRevision : undefined),
+    isLeader: () => leadership.isLeader && !keepsAllHistory(layers),
+    currentRevision: () => (live.isServing ? live.state.store.currentRevision : undefined),
     compact: (request, reply) => kv.compact(request, reply),
   });
 }
 
-function watchSpace(core: MemberCore, quota: Quota): SpaceWatch {
-  const { meter, spaceNotices } = core.runtime;
-  const { logger, advice } = spaceNotices ?? { logger: core.runtime.logger, advice: programAdvice };
-  const watch = new SpaceWatch({ quota, logger, meter, advice, compactsForRoom: core.config.compactOnNoSpace });
-  core.onTick(() => {
-    if (!core.isServing) return;
-    const { alarms, backend, store } = core.state;
+function watchSpace(layers: Layers, quota: Quota): SpaceWatch {
+  const { config, runtime, consensus, live } = layers;
+  const { meter, spaceNotices } = runtime;
+  const { logger, advice } = spaceNotices ?? { logger: runtime.logger, advice: programAdvice };
+  const watch = new SpaceWatch({ quota, logger, meter, advice, compactsForRoom: config.compactOnNoSpace });
+  consensus.onTick(() => {
+    if (!live.isServing) return;
+    const { alarms, backend, store } = live.state;
     watch.look({
       inUseBytes: backend.sizeInUseBytes(),
       historyBytes: store.historyBytes,
@@ -302,48 +507,4 @@ function watchSpace(core: MemberCore, quota: Quota): SpaceWatch {
     });
   });
   return watch;
-}
-
-interface Watched extends Pick<Member, 'kv' | 'maintenance' | 'watch' | 'leases' | 'space'> {
-  readonly core: MemberCore;
-}
-
-/** Tells the operator what is wrong with the member, or with its clients. */
-function watchProblems({ core, kv, maintenance, watch, leases, space }: Watched): void {
-  const { memberId, runtime, problems, leadership, wal } = core;
-  const { clock, meter, peers } = runtime;
-  const watching = new MemberWatch({
-    memberId,
-    clock,
-    meter,
-    problems,
-    peers,
-    wal,
-    leader: () => leadership.leader,
-    members: () => core.namedMembers(),
-    watches: watch.load,
-    leases: leases.load,
-    tickMs: core.config.heartbeatMs,
-  });
-  core.onTick(() => {
-    if (!core.isServing) return;
-    watching.tick();
-    const { alarms, store } = core.state;
-    problems.report('alarm', activeAlarm(alarms, { ...space.report, isCompacting: store.isCompacting }));
-    problems.report('reads', kv.expensiveReads);
-    problems.report('backups', maintenance.unfinishedBackup);
-  });
-  const labels = { version: runtime.release?.version ?? release.version };
-  meter.gauge({ name: 'quorate_version', help: 'Which version of kvd is running.', labels }).set(1);
-  const leaseGauge = { name: 'quorate_leases', help: 'Leases that exist.' };
-  meter.observedGauge(leaseGauge, () => (core.isServing ? leases.load.count : 0));
-}
-
-function notePastRevisions(core: MemberCore): PastRevisions {
-  const { clock, meter, pastRevisions } = core.runtime;
-  const past = new PastRevisions(meter, pastRevisions);
-  core.onTick(() => {
-    if (core.isServing) past.note(clock.wallMs(), core.state.store.currentRevision);
-  });
-  return past;
 }

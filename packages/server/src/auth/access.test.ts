@@ -19,7 +19,7 @@ function setUp() {
     done({ response: Buffer.from('done') } as ApplyResult, Buffer.alloc(0));
     return undefined as never;
   };
-  const access = openAccessWith({ proposals: { propose }, agree: () => agreed.promise });
+  const access = openAccessWith({ proposals: { propose }, features: { admit: () => agreed.promise } });
   const answer = new Promise((resolve) => {
     const reply = { encoded: resolve, fail: resolve } as Partial<Reply<unknown>> as Reply<unknown>;
     access.propose(undefined, InternalRaftRequest.create(), reply);

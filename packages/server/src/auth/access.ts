@@ -3,6 +3,7 @@
  * rules: `auth/src/decide.ts`. Only this file determines the user of a call; package auth decides
  * what that user may do.
  */
+
 import type { AuthListener } from '@quorate/apply';
 import { type Action, type AuthStore, anonymous, type Caller, decide, rootName, type Subjects } from '@quorate/auth';
 import { InternalRaftRequest, KvError, type KvErrorCode } from '@quorate/proto';
@@ -10,6 +11,7 @@ import type { Metadata, Reply } from '@quorate/rpc';
 import type { MemberConfig } from '../config.ts';
 import type { ProposalDone, Proposals } from '../consensus/proposals.ts';
 import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
+import type { ReplicatedState } from '../consensus/replicated-state.ts';
 import { answer, answerProposal } from '../consensus/reply.ts';
 import type { Runtime } from '../runtime.ts';
 import { SignedTokens, SimpleTokens, type Tokens } from './tokens.ts';
@@ -53,8 +55,8 @@ export interface AccessOptions {
   readonly auth: () => AuthStore;
   readonly reads: Pick<ReadIndex, 'confirm'>;
   readonly proposals: Pick<Proposals, 'propose'>;
-  /** Resolves when all members know what `request` asks for; rejects with the reason why not. */
-  readonly agree: (request: InternalRaftRequest) => Promise<void>;
+  /** `admit` resolves when all members support the request, and rejects otherwise. */
+  readonly features: { admit(request: InternalRaftRequest): Promise<void> };
 }
 
 /** Refusals that may come of this member being behind. */
@@ -207,8 +209,8 @@ export class Access implements AuthListener {
 
   /** Apart from {@link propose}: a function that is made there would cost every call. */
   #proposeAgreed(call: Credentials | undefined, request: InternalRaftRequest, reply: Reply<unknown>): void {
-    this.#options
-      .agree(request)
+    this.#options.features
+      .admit(request)
       .then(() => this.propose(call, request, reply))
       .catch((error: unknown) => reply.fail(error));
   }
@@ -247,19 +249,18 @@ export class Access implements AuthListener {
   }
 }
 
-/** The member as {@link accessOf} sees it. */
-export interface AccessCore extends Pick<AccessOptions, 'auth' | 'reads' | 'proposals' | 'agree'> {
+export interface MemberAccessOptions extends Pick<AccessOptions, 'auth' | 'reads' | 'proposals' | 'features'> {
   readonly runtime: Pick<Runtime, 'clock' | 'tokenSigner'>;
   readonly config: Pick<MemberConfig, 'authTokenTtlSeconds' | 'clientCertAuth'>;
-  readonly appliedIndex: () => number;
+  readonly live: Pick<ReplicatedState, 'appliedIndex'>;
 }
 
-export function accessOf({ runtime, config, appliedIndex, ...parts }: AccessCore): Access {
+export function accessOf({ runtime, config, live, ...parts }: MemberAccessOptions): Access {
   const { clock, tokenSigner } = runtime;
   const ttlMs = 1000 * config.authTokenTtlSeconds;
   const tokens =
     tokenSigner === undefined
-      ? new SimpleTokens({ clock, ttlMs, appliedIndex, caughtUp: () => caughtUp(parts.reads) })
+      ? new SimpleTokens({ clock, ttlMs, appliedIndex: () => live.appliedIndex, caughtUp: () => caughtUp(parts.reads) })
       : new SignedTokens(tokenSigner, clock);
   return new Access({ ...parts, tokens, trustsCertificates: config.clientCertAuth });
 }

@@ -1,57 +1,54 @@
 /**
- * Joins the parts by which members agree: the raft core, the loop that drives it, proposals and
- * linearizable reads. Committed entries go to a {@link Replica}, which answers the proposals in
- * turn: of these two, this one is made first.
+ * Raft for one member: the core, the loop that drives it, and everything about the log, which
+ * includes retention, spilling and compaction. It sees the state machine only as a
+ * {@link ReplicatedState}.
  */
-
-import { type MemberId, noMember } from '@quorate/base';
-import { type InternalRaftRequest, KvError } from '@quorate/proto';
-import type { MemoryStorage, RawNode } from '@quorate/raft';
+import { invariant, type MemberId, nextTurn, noMember } from '@quorate/base';
+import { ConfState, type Entry, type HardState, type KvError, type Message } from '@quorate/proto';
+import { MemoryStorage, RawNode, Role } from '@quorate/raft';
+import type { Wal } from '@quorate/wal';
 import { type MemberConfig, requestTimeoutMs } from '../config.ts';
+import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
-import type { Booted } from '../start/bootstrap.ts';
 import { confChangeCodec } from './conf-change.ts';
 import { EarlyElection } from './early-election.ts';
 import { ElectionLog } from './election-log.ts';
+import { KeptLog } from './kept-log.ts';
 import { Leadership } from './leadership.ts';
 import { LeadershipHandOver } from './leadership-hand-over.ts';
-import { Proposals } from './proposals.ts';
-import { RaftNode, type RaftNodeHooks } from './raft-node.ts';
-import { ReadIndex } from './read-index.ts';
+import { LogCompactor } from './log-compactor.ts';
+import type { Proposals } from './proposals.ts';
+import { RaftNode, type RevisionReports } from './raft-node.ts';
+import type { ReadIndex } from './read-index.ts';
+import type { ReplicatedState } from './replicated-state.ts';
 import { HeaderSource } from './response-header.ts';
+import { SnapshotSender } from './snapshot-sender.ts';
+import { SpilledLog } from './spilled-log.ts';
 
-/** The state that the log leads to. It is asked only after {@link Consensus.start}. */
-interface Replica
-  extends Pick<
-    RaftNodeHooks,
-    | 'apply'
-    | 'afterApply'
-    | 'installSnapshot'
-    | 'sendSnapshot'
-    | 'firstNeeded'
-    | 'neededFrom'
-    | 'neededRevision'
-    | 'onNeededRevision'
-    | 'onTick'
-  > {
-  /** Highest index whose effect a reader here sees. */
-  appliedIndex(): number;
-  /** Throws KvError notCapable for a request that members may not know. */
-  mustBeKnown(request: InternalRaftRequest): void;
+/** The raft state that startup recovered from disk. */
+export interface RecoveredLog {
+  readonly identity: PeerIdentity;
+  readonly wal: Wal;
+  /** Index and term of the entry before the first one in the log. */
+  readonly logStart: { readonly index: number; readonly term: number };
+  readonly entries: readonly Entry[];
+  readonly hardState: HardState;
+  /** Configuration at the store's consistent index. */
+  readonly confState: ConfState;
+  readonly appliedIndex: number;
 }
 
 export interface ConsensusOptions {
   readonly config: MemberConfig;
   readonly runtime: Runtime;
-  readonly booted: Booted;
-  readonly replica: Replica;
-  /** Must end the member. */
-  readonly onFatal: (error: unknown) => void;
+  readonly recovered: RecoveredLog;
+  /** Must be open before {@link Consensus.start}. */
+  readonly state: ReplicatedState;
+  readonly historyReaders: RevisionReports;
 }
 
 export class Consensus {
   readonly headers: HeaderSource;
-  readonly storage: MemoryStorage;
   readonly rawNode: RawNode;
   readonly node: RaftNode;
   readonly leadership: Leadership;
@@ -60,74 +57,100 @@ export class Consensus {
   readonly proposals: Proposals;
   readonly reads: ReadIndex;
   readonly #config: MemberConfig;
+  readonly #runtime: Runtime;
   readonly #memberId: MemberId;
+  readonly #state: ReplicatedState;
+  readonly #wal: Wal;
+  readonly #storage: MemoryStorage;
+  readonly #retention: KeptLog;
+  readonly #spilled: SpilledLog;
+  readonly #compactor: LogCompactor;
+  readonly #sender: SnapshotSender;
+  readonly #tickListeners: (() => void)[] = [];
+  readonly #applyListeners: (() => void)[] = [];
+  readonly #restoreListeners: (() => void)[] = [];
 
-  constructor({ config, runtime, booted, replica, onFatal }: ConsensusOptions) {
-    const { clock, logger, meter, crash, peers } = runtime;
-    const { wal, identity } = booted;
+  constructor({ config, runtime, recovered, state, historyReaders }: ConsensusOptions) {
+    const { clock, disk, logger, meter, crash, peers, onFatal } = runtime;
+    const { wal, identity } = recovered;
     const { memberId } = identity;
-    const { electionMs, heartbeatMs: tickMs, maxRequestBytes } = config;
-    this.#config = config;
-    this.#memberId = memberId;
-    this.headers = new HeaderSource(identity.clusterId, memberId);
     const electionLog = new ElectionLog(logger);
-    this.storage = openStorage(booted);
-    this.rawNode = openRaft(config, { ...runtime, logger: electionLog }, booted, this.storage);
-    const common = { memberId, clock, logger, meter, peers, electionMs, rawNode: this.rawNode };
+    const storage = openStorage(recovered);
+    const rawNode = openRaft(config, { ...runtime, logger: electionLog }, recovered, storage);
+    const common = { memberId, clock, logger, meter, crash, peers, electionMs: config.electionMs, rawNode, onFatal };
+    this.#config = config;
+    this.#runtime = runtime;
+    this.#memberId = memberId;
+    this.#state = state;
+    this.#wal = wal;
+    this.#storage = storage;
+    this.rawNode = rawNode;
+    this.headers = new HeaderSource(identity.clusterId, memberId);
     this.leadership = new Leadership(common);
+
+    this.#retention = new KeptLog({
+      clock,
+      logger,
+      isLeader: () => rawNode.role === Role.leader,
+      members: () => this.#members(),
+      matchOf: (id) => this.matchOf(id),
+      firstIndex: () => storage.firstIndex(),
+      lastIndex: () => storage.lastIndex(),
+    });
+    const pause = (): Promise<void> => nextTurn(clock);
+    this.#spilled = new SpilledLog({ disk, logger, pause, onFailure: () => this.#compactor.spilledLost() });
+    const log = { wal, storage, retention: this.#retention };
+    this.#compactor = new LogCompactor({ ...common, ...log, config, disk, spilled: this.#spilled });
+
     this.node = new RaftNode({
       ...common,
-      crash,
-      storage: this.storage,
-      wal,
-      tickMs,
-      onFatal,
+      ...log,
+      state,
+      historyReaders,
+      leadership: this.leadership,
+      tickMs: config.heartbeatMs,
+      timeoutMs: requestTimeoutMs(config),
+      maxRequestBytes: config.maxRequestBytes,
       hooks: {
-        ...replica,
-        beforeReady: () => {
-          this.proposals.turn();
-          this.reads.turn();
-        },
-        onReadState: (context, index) => this.reads.onReadState(context, index),
+        installSnapshot: (message) => this.#installSnapshot(message),
+        sendSnapshot: (message) => void this.#sender.send(message),
         onSoftState: ({ leader }) => {
-          this.headers.termChanged(this.rawNode.term);
+          this.headers.termChanged(rawNode.term);
           if (leader !== noMember) electionLog.leaderChanged();
           this.leadership.changed(leader);
-          this.reads.onLeaderChange();
         },
-        onTick: () => {
-          replica.onTick();
-          this.elections.tick();
-          this.proposals.expire();
-          this.reads.tick();
-        },
-        changeRefused: (proposal) => this.proposals.refuse(proposal, new KvError('proposalDropped')),
-        diskHangs: (forMs) => this.handOver.diskHangs(forMs),
+        onTick: () => this.#tick(),
+        onDiskStall: (forMs) => this.handOver.diskHangs(forMs),
+        onApplied: (entries) => this.#applied(entries),
       },
     });
-    this.elections = new EarlyElection({ config, runtime, rawNode: this.rawNode, node: this.node });
-    this.handOver = new LeadershipHandOver({ ...common, leadership: this.leadership, node: this.node });
-    const timeoutError = (startedMs: number): KvError => this.leadership.timeoutError(startedMs);
-    const waiting = { memberId, clock, meter, timeoutMs: requestTimeoutMs(config), timeoutError };
-    this.proposals = new Proposals({
-      ...waiting,
-      maxRequestBytes,
-      forwardTerm: () => (this.leadership.isLeader ? 0 : this.rawNode.term),
-      applyLag: () => this.rawNode.committedIndex - replica.appliedIndex(),
-      mustBeKnown: replica.mustBeKnown,
-      enqueue: (proposal) => this.node.propose(proposal),
-    });
-    this.reads = new ReadIndex({
-      ...waiting,
-      request: (context) => this.rawNode.readIndex(context),
-      appliedIndex: replica.appliedIndex,
-      wake: () => this.node.wake(),
-    });
+    const { node, leadership } = this;
+    this.proposals = node.proposals;
+    this.reads = node.reads;
+    this.elections = new EarlyElection({ config, runtime, rawNode, node });
+    this.handOver = new LeadershipHandOver({ ...common, leadership, node });
+    this.#sender = new SnapshotSender({ ...common, node, state, retention: this.#retention });
+
     const gauge = (name: string, help: string, read: () => number): void => meter.observedGauge({ name, help }, read);
     const total = 'The total number of consensus proposals';
-    gauge('etcd_server_proposals_committed_total', `${total} committed.`, () => this.rawNode.committedIndex);
-    gauge('etcd_server_proposals_applied_total', `${total} applied.`, replica.appliedIndex);
-    gauge('etcd_server_is_learner', 'Whether this member is a learner: 0 or 1.', () => Number(this.rawNode.learner));
+    gauge('etcd_server_proposals_committed_total', `${total} committed.`, () => rawNode.committedIndex);
+    gauge('etcd_server_proposals_applied_total', `${total} applied.`, () => state.appliedIndex);
+    gauge('etcd_server_is_learner', 'Whether this member is a learner: 0 or 1.', () => Number(rawNode.learner));
+  }
+
+  /** Calls `listener` on every raft tick. */
+  onTick(listener: () => void): void {
+    this.#tickListeners.push(listener);
+  }
+
+  /** Calls `listener` after each apply step, once the waiting clients have their responses. */
+  onApplied(listener: () => void): void {
+    this.#applyListeners.push(listener);
+  }
+
+  /** Calls `listener` when both the state and the log have switched to a received snapshot. */
+  onRestored(listener: () => void): void {
+    this.#restoreListeners.push(listener);
   }
 
   /** Begins to take turns. */
@@ -164,14 +187,60 @@ export class Consensus {
     return this.rawNode.progress(id)?.match;
   }
 
+  isVoter(id: MemberId): boolean {
+    return this.rawNode.confState().voters.includes(id);
+  }
+
+  /** Drops the entries that were retained for lagging members, and their files. */
+  dropRetainedLog(): void {
+    this.#retention.clear();
+    this.#spilled.clear();
+  }
+
   /** Voters and learners. */
-  members(): readonly MemberId[] {
+  #members(): readonly MemberId[] {
     const { voters, learners } = this.rawNode.confState();
     return [...voters, ...learners];
   }
 
-  isVoter(id: MemberId): boolean {
-    return this.rawNode.confState().voters.includes(id);
+  #tick(): void {
+    this.#retention.tick();
+    this.#compactor.tick();
+    for (const listener of this.#tickListeners) listener();
+    this.elections.tick();
+  }
+
+  #applied(entries: readonly Entry[]): void {
+    let bytes = 0;
+    for (const entry of entries) bytes += entry.data.length;
+    this.#compactor.applied(bytes);
+    this.#compactor.maybeCompact(this.#state);
+    for (const listener of this.#applyListeners) listener();
+  }
+
+  /**
+   * Records the snapshot in the log before the state is replaced, so that a restart can finish the
+   * installation. Reads and applies wait until it is done.
+   */
+  async #installSnapshot(message: Message): Promise<void> {
+    const { crash } = this.#runtime;
+    const wal = this.#wal;
+    this.proposals.loseTrack();
+    const metadata = message.snapshot?.metadata;
+    invariant(metadata !== undefined && metadata.confState !== undefined, 'snapshot without metadata');
+    const { index, term, confState } = metadata;
+    // Cancels a running compaction, whose older snapshot record would move the log start back.
+    this.#compactor.restartsAt(index);
+    wal.append(undefined, [], { index, term, confState: ConfState.encode(confState) });
+    await wal.sync();
+    crash.hit('snapshotAfterWalRecord');
+    this.dropRetainedLog();
+    await this.#state.restore(index);
+    this.#storage.applySnapshot({ data: Buffer.alloc(0), metadata });
+    crash.hit('snapshotBeforeRelease');
+    await wal.release(index);
+    for (const listener of this.#restoreListeners) listener();
+    this.reads.onApplied(index);
   }
 }
 
@@ -196,8 +265,8 @@ const raftLimits = {
 };
 
 /** The log in memory, as the disk has it. */
-function openStorage(booted: Booted): MemoryStorage {
-  const { logStart, confState, entries, hardState } = booted;
+function openStorage(recovered: RecoveredLog): MemoryStorage {
+  const { logStart, confState, entries, hardState } = recovered;
   const storage = new MemoryStorage();
   if (logStart.index > 0) storage.applySnapshot({ data: Buffer.alloc(0), metadata: { ...logStart, confState } });
   storage.append(entries);
@@ -208,13 +277,13 @@ function openStorage(booted: Booted): MemoryStorage {
 }
 
 /** The raft core on top of it. */
-function openRaft(config: MemberConfig, runtime: Runtime, booted: Booted, storage: MemoryStorage): RawNode {
+function openRaft(config: MemberConfig, runtime: Runtime, recovered: RecoveredLog, storage: MemoryStorage): RawNode {
   return new RawNode({
-    id: booted.identity.memberId,
+    id: recovered.identity.memberId,
     electionTicks: Math.floor(config.electionMs / config.heartbeatMs),
     heartbeatTicks: 1,
     storage,
-    applied: booted.appliedIndex,
+    applied: recovered.appliedIndex,
     asyncStorageWrites: true,
     checkQuorum: true,
     preVote: config.preVote,

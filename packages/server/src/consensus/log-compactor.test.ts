@@ -3,13 +3,17 @@ import { ConfState, Entry } from '@quorate/proto';
 import { MemoryStorage } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
 import { expect, test } from 'vitest';
-import type { StateMachine } from '../state/state-machine.ts';
 import { LogCompactor } from './log-compactor.ts';
 import { SpilledLog } from './spilled-log.ts';
 
 const last = 20;
 
 const settings = { snapshotCount: 5, snapshotCatchUpEntries: 5, keptLogBytes: -1, logWindowBytesMax: 1_000_000 };
+
+function stateWith(durableIndex: Promise<number | undefined>) {
+  const confState = ConfState.create({ voters: [1n] });
+  return { appliedIndex: last, snapshot: () => ({ durableIndex, confState: () => confState, sizeBytes: () => 0 }) };
+}
 
 /** A log of 20 applied entries that is compacted when the store and the log say so. */
 function start(config = settings, entryBytes = 0, kept = { lastUnneeded: Number.POSITIVE_INFINITY }) {
@@ -26,11 +30,7 @@ function start(config = settings, entryBytes = 0, kept = { lastUnneeded: Number.
     sync: () => synced.promise,
     release: async (index: number) => void released.push(index),
   } as unknown as Wal;
-  const state = {
-    applyLoop: { appliedIndex: last, confState: ConfState.create({ voters: [1n] }) },
-    commits: { commitDurably: () => durable.promise, untilDurable: () => durable.promise },
-    backend: { sizeInUseBytes: () => 0 },
-  } as unknown as StateMachine;
+  const state = stateWith(durable.promise);
   const disk = new MemoryDisk();
   const pause = (): Promise<void> => Promise.resolve();
   const spilled = new SpilledLog({ disk, logger: silentLogger, pause, onFailure: () => expect.unreachable() });
@@ -42,7 +42,7 @@ function start(config = settings, entryBytes = 0, kept = { lastUnneeded: Number.
     wal,
     storage,
     spilled,
-    kept: Object.assign(kept, { bound: () => {}, lost: () => {} }),
+    retention: Object.assign(kept, { bound: () => {}, lost: () => {} }),
     onFatal: (error) => void fatals.push(error),
   });
   compactor.maybeCompact(state);
@@ -109,12 +109,11 @@ test('log entries that receivers need and memory has no room for are read from a
 });
 
 test('a compaction of the log ends with its state, and the next state has its own', async () => {
-  const { compactor, state, storage, durable, synced, settled, released } = start();
+  const { compactor, storage, durable, synced, settled, released } = start();
   durable.resolve(undefined);
   await settled();
   expect(storage.firstIndex()).toBe(1);
-  const commits = { untilDurable: () => Promise.resolve(last) };
-  compactor.maybeCompact({ ...state, commits } as unknown as StateMachine);
+  compactor.maybeCompact(stateWith(Promise.resolve(last)));
   synced.resolve();
   await settled();
   expect(released).toEqual([15]);

@@ -10,8 +10,8 @@ import { ConfState } from '@quorate/proto';
 import { type MemoryStorage, snapshotIndex } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
 import type { MemberConfig } from '../config.ts';
-import type { StateMachine } from '../state/state-machine.ts';
 import type { KeptLog, KeptSizes } from './kept-log.ts';
+import type { LocalSnapshot, ReplicatedState } from './replicated-state.ts';
 import type { SpilledLog } from './spilled-log.ts';
 
 export interface LogCompactorOptions {
@@ -24,7 +24,7 @@ export interface LogCompactorOptions {
   readonly logger: Logger;
   readonly wal: Wal;
   readonly storage: MemoryStorage;
-  readonly kept: Pick<KeptLog, 'bound' | 'lastUnneeded' | 'lost'>;
+  readonly retention: Pick<KeptLog, 'bound' | 'lastUnneeded' | 'lost'>;
   readonly spilled: Pick<SpilledLog, 'add' | 'bytesFrom' | 'diskBytesFrom' | 'entries' | 'release' | 'sizeBytes'>;
   readonly onFatal: (error: unknown) => void;
 }
@@ -54,16 +54,16 @@ export class LogCompactor {
   }
 
   /** Compacts when enough was applied since the last time. Cheap when there is nothing to do. */
-  maybeCompact(state: StateMachine): void {
+  maybeCompact(state: Pick<ReplicatedState, 'appliedIndex' | 'snapshot'>): void {
     const { config, onFatal } = this.#options;
     if (this.#running) return;
-    const grown = state.applyLoop.appliedIndex - this.#lastCompacted;
+    const grown = state.appliedIndex - this.#lastCompacted;
     const isLarge = this.#bytesApplied >= config.logWindowBytesMax / 2;
     if (!isLarge && grown < config.snapshotCount + config.snapshotCatchUpEntries) return;
     this.#running = true;
     this.#bytesApplied = 0;
     // Memory is what must not wait.
-    this.#compact(state, isLarge ? state.commits.commitDurably() : state.commits.untilDurable())
+    this.#compact(state.snapshot(isLarge))
       .catch(onFatal)
       .finally(() => {
         this.#running = false;
@@ -72,15 +72,15 @@ export class LogCompactor {
 
   /** Drops entries that no member needs any more. To be called all the time. */
   tick(): void {
-    const { kept, spilled, storage } = this.#options;
-    storage.compact(Math.min(snapshotIndex(storage.snapshot()), kept.lastUnneeded));
+    const { retention, spilled, storage } = this.#options;
+    storage.compact(Math.min(snapshotIndex(storage.snapshot()), retention.lastUnneeded));
     spilled.release(storage.firstIndex() - 1);
   }
 
   /** Drops the entries that were moved out of memory: they cannot be read any more. */
   spilledLost(): void {
-    const { kept, storage } = this.#options;
-    kept.lost(storage.firstInMemory() - 1);
+    const { retention, storage } = this.#options;
+    retention.lost(storage.firstInMemory() - 1);
     this.tick();
   }
 
@@ -90,15 +90,15 @@ export class LogCompactor {
     this.#bytesApplied = 0;
   }
 
-  async #compact(state: StateMachine, committed: Promise<number | undefined>): Promise<void> {
+  async #compact(snapshot: LocalSnapshot): Promise<void> {
     const { disk, storage, wal, crash, logger } = this.#options;
-    const durable = await committed;
+    const durable = await snapshot.durableIndex;
     if (durable === undefined) return;
     const index = this.#lastToDrop(durable);
     if (index <= this.#lastCompacted || index < storage.firstIndex()) return;
     const term = storage.term(index);
     invariant(term !== undefined, 'the log ends before what is durable', { index });
-    const confState = state.applyLoop.confState;
+    const confState = snapshot.confState();
     // The mark first: until it is on disk, a restart still needs every segment from the former mark
     // on.
     wal.append(undefined, [], { index, term, confState: ConfState.encode(confState) });
@@ -109,7 +109,7 @@ export class LogCompactor {
     storage.createSnapshot(index, confState, Buffer.alloc(0));
     this.#lastCompacted = index;
     const roomBytes = (freeBytes + this.#options.spilled.sizeBytes) / 2;
-    this.#boundKept(index, state.backend.sizeInUseBytes(), roomBytes);
+    this.#boundKept(index, snapshot.sizeBytes(), roomBytes);
     this.tick();
     await wal.release(index);
     await this.#spill(index, roomBytes);
@@ -137,14 +137,14 @@ export class LogCompactor {
    * more of the log than a whole state has, unless that is little.
    */
   #boundKept(last: number, stateBytes: number, roomBytes: number): void {
-    const { config, kept, spilled, storage } = this.#options;
+    const { config, retention, spilled, storage } = this.#options;
     const unspilledBytesFrom = (index: number): number =>
       bytesOf(storage, Math.max(index, storage.firstInMemory()), last + 1);
     const sizes: KeptSizes = {
       bytesFrom: (index) => spilled.bytesFrom(index) + unspilledBytesFrom(index),
       diskBytesFrom: (index) => spilled.diskBytesFrom(index) + unspilledBytesFrom(index),
     };
-    kept.bound(sizes, {
+    retention.bound(sizes, {
       roomBytes,
       awayBytes: config.keptLogBytes < 0 ? Math.max(stateBytes, config.logWindowBytesMax) : config.keptLogBytes,
     });

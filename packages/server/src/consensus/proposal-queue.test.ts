@@ -29,7 +29,7 @@ function handingOver() {
     memberId: 1n,
     clock,
     rawNode,
-    changeRefused: () => {},
+    proposals: { refuse: () => {} },
     peers: { takesRequests: () => true },
   });
   const entries = [{ type: 0, term: 0, index: 0, data: Buffer.from('a') }];

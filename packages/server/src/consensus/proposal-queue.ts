@@ -3,21 +3,17 @@
  * forwarded to it as the leader, and changes of members. All requests of a turn make one append.
  */
 import type { Clock, MemberId } from '@quorate/base';
-import { EntryType, type Message, MessageType } from '@quorate/proto';
+import { EntryType, KvError, type Message, MessageType } from '@quorate/proto';
 import { type RawNode, Role } from '@quorate/raft';
 import type { PeerTransport } from '../peers/peer-transport.ts';
-import type { Proposal } from './proposals.ts';
+import type { Proposal, Proposals } from './proposals.ts';
 
 export interface ProposalQueueOptions {
   readonly memberId: MemberId;
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly rawNode: RawNode;
   readonly peers: Pick<PeerTransport, 'takesRequests'>;
-  /**
-   * Raft does not let this change of configuration into the log: it does not fit the configuration
-   * in force.
-   */
-  readonly changeRefused: (proposal: Proposal) => void;
+  readonly proposals: Pick<Proposals, 'refuse'>;
 }
 
 /**
@@ -115,14 +111,14 @@ export class ProposalQueue {
    */
   #proposeChange(): void {
     if (this.#changeUnderWay?.waiting === true || this.#changes.length === 0) return;
-    const { rawNode, changeRefused } = this.#options;
+    const { rawNode, proposals } = this.#options;
     this.#changes = this.#changes.filter((proposal) => proposal.waiting);
     const [next] = this.#changes;
     if (next?.change === undefined || !this.#reachesLeader() || !rawNode.mayChangeConfiguration) return;
     const result = rawNode.proposeConfChange(next.change);
     if (result === 'dropped') return;
     this.#changes.shift();
-    if (result === 'rejected') changeRefused(next);
+    if (result === 'rejected') proposals.refuse(next, new KvError('proposalDropped'));
     else this.#changeUnderWay = next;
   }
 

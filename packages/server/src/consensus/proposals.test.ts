@@ -5,7 +5,13 @@ import { describe, expect, test } from 'vitest';
 import { CountingMeter } from '../testing/counting-meter.ts';
 import { applyLagMax, type Proposal, Proposals, type ProposalsOptions } from './proposals.ts';
 
-function setUp(overrides: Partial<ProposalsOptions> = {}) {
+interface Overrides extends Partial<ProposalsOptions> {
+  readonly applyLag?: () => number;
+  /** Term of another member that leads. */
+  readonly forwardTerm?: number;
+}
+
+function setUp({ applyLag = () => 0, forwardTerm = 0, ...overrides }: Overrides = {}) {
   const clock = new ManualClock();
   const queued: Proposal[] = [];
   const proposals = new Proposals({
@@ -14,11 +20,15 @@ function setUp(overrides: Partial<ProposalsOptions> = {}) {
     meter: silentMeter,
     timeoutMs: 7_000,
     maxRequestBytes: 1_000,
-    applyLag: () => 0,
-    forwardTerm: () => 0,
-    timeoutError: () => new KvError('timeout'),
-    mustBeKnown: () => {},
-    enqueue: (proposal) => queued.push(proposal),
+    node: { propose: (proposal) => void queued.push(proposal) },
+    rawNode: {
+      term: forwardTerm,
+      get committedIndex() {
+        return applyLag();
+      },
+    },
+    leadership: { isLeader: forwardTerm === 0, timeoutError: () => new KvError('timeout') },
+    state: { appliedIndex: 0 },
     ...overrides,
   });
   return { clock, queued, proposals };
@@ -168,7 +178,7 @@ describe('a change of leaders', () => {
   }
 
   test('a change of leaders has what went into the log of the old term proposed again, which holds in one term alone', () => {
-    const { queued, proposals } = setUp({ forwardTerm: () => 4 });
+    const { queued, proposals } = setUp({ forwardTerm: 4 });
     const answers: unknown[] = [];
     proposals.propose(put(), (outcome) => answers.push(outcome));
     proposals.propose(put(), (outcome) => answers.push(outcome));

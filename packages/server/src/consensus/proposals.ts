@@ -11,6 +11,7 @@
  * applies it in another. Once an entry of a later term was applied here, every older one that
  * counts was, too, and what is still not answered never will be.
  */
+
 import { type ApplyResult, kindOf } from '@quorate/apply';
 import { anonymous, type Caller } from '@quorate/auth';
 import { type Clock, type Counter, IdTable, invariant, type MemberId, type Meter } from '@quorate/base';
@@ -23,7 +24,10 @@ import {
   slabForKept,
   Writer,
 } from '@quorate/proto';
+import type { RawNode } from '@quorate/raft';
 import { RequestTimes } from '../common/request-times.ts';
+import type { Leadership } from './leadership.ts';
+import type { ReplicatedState } from './replicated-state.ts';
 
 /**
  * Receives the applied result, or the reason why there is none, and the encoded request, for those
@@ -107,19 +111,15 @@ export interface ProposalsOptions {
   readonly timeoutMs: number;
   /** `--max-request-bytes` */
   readonly maxRequestBytes: number;
-  /** Committed minus applied index now. */
-  readonly applyLag: () => number;
-  /** Which of the time-out answers fits a request that started then. */
-  readonly timeoutError: (startedMs: number) => KvError;
-  /**
-   * The term to name in what is proposed now: that of the leader it will be forwarded to; 0 on the
-   * leader itself.
-   */
-  readonly forwardTerm: () => number;
-  /** Throws KvError notCapable for a request that members may not know. */
-  readonly mustBeKnown: (request: InternalRaftRequest) => void;
-  /** Takes a proposal to raft on its next turn. */
-  readonly enqueue: (proposal: Proposal) => void;
+  readonly node: { propose(proposal: Proposal): void };
+  readonly rawNode: Pick<RawNode, 'term' | 'committedIndex'>;
+  readonly leadership: Pick<Leadership, 'isLeader' | 'timeoutError'>;
+  readonly state: Pick<ReplicatedState, 'appliedIndex'>;
+}
+
+export interface ProposalGate {
+  /** Throws KvError for a request that must not enter the log. */
+  check(request: InternalRaftRequest): void;
 }
 
 /** Beyond this lag new proposals are refused: etcd's maxGapBetweenApplyAndCommitIndex. */
@@ -135,7 +135,9 @@ export class Proposals {
   readonly #pending = new IdTable<Proposal>();
   /** Of entries alone: the log keeps thousands, and would keep the answers among them, too. */
   readonly #slab = slabForKept();
+  /** Term of the leader to which proposals are forwarded; 0 on the leader itself. */
   #forwardTerm = 0;
+  #gate: ProposalGate | undefined;
   readonly #failed: Counter;
   /** By type of request. */
   readonly #times = new Map<string, RequestTimes>();
@@ -165,6 +167,11 @@ export class Proposals {
     );
   }
 
+  /** Has `gate` check every later request. */
+  setGate(gate: ProposalGate): void {
+    this.#gate = gate;
+  }
+
   get pendingCount(): number {
     return this.#pending.count;
   }
@@ -176,7 +183,7 @@ export class Proposals {
    */
   propose(request: InternalRaftRequest, done: ProposalDone, leaderTerm = 0, caller: Caller = anonymous): Proposal {
     this.#mustTakeMore(request);
-    this.#options.mustBeKnown(request);
+    this.#gate?.check(request);
     this.#beginTurn();
     const isBound = leaderTerm !== 0;
     const term = isBound ? leaderTerm : this.#forwardTerm;
@@ -218,22 +225,23 @@ export class Proposals {
   #mustTakeMore({ leaseRevoke }: InternalRaftRequest): void {
     if (this.#stopped !== undefined) throw this.#stopped;
     const most = leaseRevoke === undefined ? applyLagMax : revokeLagMax;
-    if (this.#options.applyLag() > most) throw new KvError('tooManyRequests');
+    const { rawNode, state } = this.#options;
+    if (rawNode.committedIndex - state.appliedIndex > most) throw new KvError('tooManyRequests');
   }
 
   /** Looks up what is the same for all proposals of a turn. */
   #beginTurn(): void {
     if (this.#nowMs !== undefined) return;
-    const { clock, forwardTerm } = this.#options;
+    const { clock, leadership, rawNode } = this.#options;
     this.#nowMs = clock.nowMs();
-    this.#forwardTerm = forwardTerm();
+    this.#forwardTerm = leadership.isLeader ? 0 : rawNode.term;
   }
 
   #register(request: EncodedRequest, done: ProposalDone): Proposal {
     if (request.data.length > this.#options.maxRequestBytes) throw new KvError('requestTooLarge');
     const proposal = new Proposal(this.#lastNumber, request, this.#nowMs!, done);
     this.#pending.add(proposal);
-    this.#options.enqueue(proposal);
+    this.#options.node.propose(proposal);
     return proposal;
   }
 
@@ -276,7 +284,7 @@ export class Proposals {
     proposal.rename({ id: this.#nextId(), leaderTerm: 0 });
     proposal.id = this.#lastNumber;
     this.#pending.add(proposal);
-    this.#options.enqueue(proposal);
+    this.#options.node.propose(proposal);
   }
 
   /** Answers with `error`, whatever becomes of its entry. Fine when its caller waits no more. */
@@ -290,7 +298,7 @@ export class Proposals {
     for (const proposal of this.#pending.all()) {
       if (!proposal.waiting || proposal.startedMs > deadline) continue;
       this.#failed.add();
-      this.#fail(proposal, this.#options.timeoutError(proposal.startedMs));
+      this.#fail(proposal, this.#options.leadership.timeoutError(proposal.startedMs));
     }
   }
 

@@ -1,9 +1,18 @@
 import { type MemberId, noCrashPoints, SeededRandom, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { ConfChange, ConfChangeType, ConfState, type Entry, EntryType, Message, MessageType } from '@quorate/proto';
+import {
+  ConfChange,
+  ConfChangeType,
+  ConfState,
+  type Entry,
+  EntryType,
+  KvError,
+  Message,
+  MessageType,
+} from '@quorate/proto';
 import { MemoryStorage, RawNode, Role } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { confChangeCodec, confChangeOf } from './conf-change.ts';
 import { Proposal } from './proposals.ts';
 import { RaftNode, type RaftNodeHooks, type RaftNodeOptions } from './raft-node.ts';
@@ -28,11 +37,12 @@ function coreWith(voters: bigint[]) {
 
 type NodeParts = Pick<RaftNodeOptions, 'clock' | 'rawNode' | 'storage' | 'peers'> & {
   readonly wal: Pick<Wal, 'append' | 'sync' | 'syncStartedAtMs'>;
+  readonly apply?: RaftNodeOptions['state']['apply'];
   /** Hooks that are left out do nothing. */
   readonly hooks?: Partial<RaftNodeHooks>;
 };
 
-function started({ wal, hooks, ...parts }: NodeParts): RaftNode {
+function started({ wal, apply = () => true, hooks, ...parts }: NodeParts): RaftNode {
   const node = new RaftNode({
     ...parts,
     memberId: 1n,
@@ -41,21 +51,19 @@ function started({ wal, hooks, ...parts }: NodeParts): RaftNode {
     wal: wal as Wal,
     tickMs: 100,
     electionMs: 1_000,
+    timeoutMs: 7_000,
+    maxRequestBytes: 1_000,
+    leadership: { isLeader: false, timeoutError: () => new KvError('timeout') },
+    state: { appliedIndex: 5, apply },
+    retention: { firstNeeded: 0, neededFrom: () => {} },
+    historyReaders: { report: 0, reported: () => {} },
     hooks: {
-      apply: () => true,
       installSnapshot: () => Promise.resolve(),
       sendSnapshot: () => {},
-      firstNeeded: () => 0,
-      neededFrom: () => {},
-      neededRevision: () => 0,
-      onNeededRevision: () => {},
-      beforeReady: () => {},
-      onReadState: () => {},
       onSoftState: () => {},
       onTick: () => {},
-      afterApply: () => {},
-      changeRefused: () => {},
-      diskHangs: () => {},
+      onDiskStall: () => {},
+      onApplied: () => {},
       ...hooks,
     },
     onFatal: (error) => {
@@ -141,12 +149,10 @@ function leader() {
     rawNode,
     wal: disk,
     peers: { send: () => {}, takesRequests: () => false },
-    hooks: {
-      apply,
-      changeRefused: ({ id }) => void refused.push(id),
-      diskHangs: (forMs) => void hangs.push(forMs),
-    },
+    apply,
+    hooks: { onDiskStall: (forMs) => void hangs.push(forMs) },
   });
+  vi.spyOn(node.proposals, 'refuse').mockImplementation(({ id }) => void refused.push(id));
   node.call(() => rawNode.campaign());
   const settle = async (ms = 100): Promise<void> => {
     for (let i = 0; i < 10; i++) {

@@ -10,6 +10,7 @@
  * that takes long to apply: ticks, messages, proposals and syncs go on meanwhile, and the entries
  * behind it wait.
  */
+
 import { type Clock, type CrashPoints, invariant, type MemberId, type Meter, type Timer } from '@quorate/base';
 import { type Entry, type Message, MessageType } from '@quorate/proto';
 import {
@@ -23,10 +24,14 @@ import {
 import type { Wal } from '@quorate/wal';
 import type { PeerTransport } from '../peers/peer-transport.ts';
 import { GroupCommit } from './group-commit.ts';
+import type { KeptLog } from './kept-log.ts';
 import { LateHeartbeats } from './late-heartbeats.ts';
+import type { Leadership } from './leadership.ts';
 import { newestHeartbeats } from './newest-heartbeats.ts';
 import { ProposalQueue } from './proposal-queue.ts';
-import type { Proposal } from './proposals.ts';
+import { type Proposal, Proposals } from './proposals.ts';
+import { ReadIndex } from './read-index.ts';
+import type { ReplicatedState } from './replicated-state.ts';
 
 export interface RaftNodeOptions {
   readonly memberId: MemberId;
@@ -44,48 +49,39 @@ export interface RaftNodeOptions {
    * whose disk hangs must not campaign.
    */
   readonly electionMs: number;
+  /** Milliseconds after which a proposal or a linearizable read times out. */
+  readonly timeoutMs: number;
+  readonly maxRequestBytes: number;
+  readonly leadership: Pick<Leadership, 'isLeader' | 'timeoutError'>;
+  readonly state: Pick<ReplicatedState, 'apply' | 'appliedIndex'>;
+  /** Heartbeats carry the first log index that a lagging member needs. */
+  readonly retention: Pick<KeptLog, 'firstNeeded' | 'neededFrom'>;
+  readonly historyReaders: RevisionReports;
   readonly hooks: RaftNodeHooks;
   /** Any error here is the end of the member. */
   readonly onFatal: (error: unknown) => void;
 }
 
+/** Heartbeat responses carry the oldest revision that readers on a follower need. */
+export interface RevisionReports {
+  /** The revision that this member reports; 0 for none. */
+  readonly report: number;
+  /** Records the report of a follower. Members before 0.10.0 always send 0. */
+  reported(member: MemberId, revision: number): void;
+}
+
+/** Events that `Consensus` handles itself. None of them is on the path of a request. */
 export interface RaftNodeHooks {
-  /**
-   * Applies committed entries, in order. False: not all of them yet; it is called with the same
-   * ones on the next turn.
-   */
-  apply(entries: readonly Entry[]): boolean;
-  /**
-   * A snapshot was accepted: makes it the member's state, durably, before anything later is saved.
-   */
+  /** Durably installs a snapshot that raft accepted. Later appends wait for it. */
   installSnapshot(message: Message): Promise<void>;
-  /** A snapshot must be sent; the message is complete but for the state. */
+  /** Sends a snapshot. `message` has only its metadata. */
   sendSnapshot(message: Message): void;
-  /** First index of the log that some member needs; 0 for none. Heartbeats carry it. */
-  firstNeeded(): number;
-  /** The leader says that some member needs the log from `index` on. */
-  neededFrom(index: number): void;
-  /** Oldest revision that readers here need; 0 for none. Heartbeat responses carry it. */
-  neededRevision(): number;
-  /** Receives {@link neededRevision} of a follower. Members before 0.10.0 always send 0. */
-  onNeededRevision(member: MemberId, revision: number): void;
-  /** Called on every turn before the core is asked: starts read-index rounds. */
-  beforeReady(): void;
-  onReadState(context: Buffer, index: number): void;
   onSoftState(state: SoftState): void;
   onTick(): void;
-  /**
-   * Raft does not let this change of configuration into the log: it does not fit the configuration
-   * in force.
-   */
-  changeRefused(proposal: Proposal): void;
-  /**
-   * This member leads, and a write to its log has taken longer than half an election time-out.
-   * Called on every tick until it ends.
-   */
-  diskHangs(forMs: number): void;
-  /** After each {@link apply}: bookkeeping such as log compaction. */
-  afterApply(): void;
+  /** Called on each tick while the leader's log write exceeds half an election timeout. */
+  onDiskStall(forMs: number): void;
+  /** Called after each apply step with the entries that it completed, if any. */
+  onApplied(entries: readonly Entry[]): void;
 }
 
 /** Milliseconds a turn may hold the event loop before it lets others in. */
@@ -94,6 +90,8 @@ const turnBudgetMs = 5;
 const applyPauseMs = 1;
 
 export class RaftNode {
+  readonly proposals: Proposals;
+  readonly reads: ReadIndex;
   readonly #options: RaftNodeOptions;
   readonly #heartbeats: LateHeartbeats;
   readonly #queue: ProposalQueue;
@@ -126,7 +124,9 @@ export class RaftNode {
   constructor(options: RaftNodeOptions) {
     this.#options = options;
     const { memberId, rawNode, storage, wal, peers, hooks, clock, meter, crash, tickMs } = options;
-    this.#queue = new ProposalQueue({ memberId, clock, rawNode, peers, changeRefused: hooks.changeRefused });
+    this.proposals = new Proposals({ ...options, node: this });
+    this.reads = new ReadIndex({ ...options, node: this });
+    this.#queue = new ProposalQueue({ memberId, clock, rawNode, peers, proposals: this.proposals });
     this.#heartbeats = new LateHeartbeats({ clock, meter, heartbeatMs: tickMs });
     this.#groups = new GroupCommit({
       storage,
@@ -236,13 +236,14 @@ export class RaftNode {
   #turn(): void {
     invariant(!this.#inTurn, 'turns do not nest');
     this.#inTurn = true;
-    const { rawNode, clock, hooks } = this.#options;
+    const { rawNode, clock } = this.#options;
     const startedMs = clock.nowMs();
     this.#runCalls();
     this.#stepInbox();
     this.#stepOffers();
     this.#queue.propose();
-    hooks.beforeReady();
+    this.proposals.turn();
+    this.reads.turn();
     if (this.#unapplied.length > 0) this.#apply();
     while (rawNode.hasReady() && !this.#stopped) {
       this.#handleReady();
@@ -273,7 +274,7 @@ export class RaftNode {
   }
 
   #stepInbox(): void {
-    const { rawNode, hooks } = this.#options;
+    const { rawNode, retention, historyReaders } = this.#options;
     const messages = newestHeartbeats(this.#inbox);
     this.#inbox = [];
     for (const message of messages) {
@@ -281,8 +282,8 @@ export class RaftNode {
       rawNode.step(message);
       // Members of 0.6.0 and before leave the index of a heartbeat at 0.
       const isFromLeader = message.type === MessageType.MSG_HEARTBEAT && message.term === rawNode.term;
-      if (isFromLeader && message.index > 0) hooks.neededFrom(message.index);
-      if (message.type === MessageType.MSG_HEARTBEAT_RESP) hooks.onNeededRevision(message.from, message.index);
+      if (isFromLeader && message.index > 0) retention.neededFrom(message.index);
+      if (message.type === MessageType.MSG_HEARTBEAT_RESP) historyReaders.reported(message.from, message.index);
     }
   }
 
@@ -298,9 +299,10 @@ export class RaftNode {
     if (ready.softState !== undefined) {
       this.#heartbeats.leaderChanged();
       hooks.onSoftState(ready.softState);
+      this.reads.onLeaderChange();
       this.wake();
     }
-    for (const state of ready.readStates) hooks.onReadState(state.requestContext, state.index);
+    for (const state of ready.readStates) this.reads.onReadState(state.requestContext, state.index);
     const outgoing: Message[] = [];
     const isApplying = this.#unapplied.length > 0;
     for (const message of ready.messages) {
@@ -317,16 +319,17 @@ export class RaftNode {
 
   /** Applies what was handed out, up to an entry that takes longer than this turn. */
   #apply(): void {
-    const { crash, hooks } = this.#options;
+    const { crash, state, hooks } = this.#options;
     for (let message = this.#unapplied[0]; message !== undefined; message = this.#unapplied[0]) {
       crash.hit('raftBeforeApply');
-      const isApplied = hooks.apply(message.entries);
+      const isApplied = state.apply(message.entries);
       crash.hit('raftAfterApply');
       if (isApplied) {
         this.#unapplied.shift();
         this.#deliver(message.responses);
       }
-      hooks.afterApply();
+      this.reads.onApplied(state.appliedIndex);
+      hooks.onApplied(isApplied ? message.entries : []);
       if (!isApplied) return;
     }
   }
@@ -351,11 +354,11 @@ export class RaftNode {
   }
 
   #send(messages: readonly Message[]): void {
-    const { peers, hooks } = this.#options;
+    const { peers, retention, historyReaders, hooks } = this.#options;
     this.#heartbeats.sent(messages);
     for (const message of messages) {
-      if (message.type === MessageType.MSG_HEARTBEAT) message.index = hooks.firstNeeded();
-      else if (message.type === MessageType.MSG_HEARTBEAT_RESP) message.index = hooks.neededRevision();
+      if (message.type === MessageType.MSG_HEARTBEAT) message.index = retention.firstNeeded;
+      else if (message.type === MessageType.MSG_HEARTBEAT_RESP) message.index = historyReaders.report;
     }
     let bare = messages;
     if (messages.some((message) => message.snapshot !== undefined)) {
@@ -388,9 +391,11 @@ export class RaftNode {
     const hangsMs = syncing === undefined ? 0 : clock.nowMs() - syncing;
     const isHanging = hangsMs > electionMs / 2;
     const isLeader = rawNode.role === Role.leader;
-    if (isHanging && isLeader) hooks.diskHangs(hangsMs);
+    if (isHanging && isLeader) hooks.onDiskStall(hangsMs);
     if (isLeader || !isHanging) rawNode.tick();
     hooks.onTick();
+    this.proposals.expire();
+    this.reads.tick();
     this.wake();
   }
 }

@@ -12,13 +12,19 @@ function setUp(clock = new ManualClock()) {
     clock,
     meter: silentMeter,
     timeoutMs: 7_000,
-    request: (context) => {
-      if (state.hasLeader) contexts.push(context);
-      return state.hasLeader;
+    node: { wake: () => {} },
+    rawNode: {
+      readIndex: (context) => {
+        if (state.hasLeader) contexts.push(context);
+        return state.hasLeader;
+      },
     },
-    appliedIndex: () => state.applied,
-    timeoutError: () => new KvError('timeout'),
-    wake: () => {},
+    leadership: { timeoutError: () => new KvError('timeout') },
+    state: {
+      get appliedIndex() {
+        return state.applied;
+      },
+    },
   });
   return { clock, state, contexts, reads };
 }

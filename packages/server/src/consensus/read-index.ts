@@ -6,8 +6,12 @@
  * answer comes first will do, so reads also succeed where the leader takes longer to reach than the
  * pause between two attempts.
  */
+
 import type { Clock, Counter, MemberId, Meter } from '@quorate/base';
 import type { KvError } from '@quorate/proto';
+import type { RawNode } from '@quorate/raft';
+import type { Leadership } from './leadership.ts';
+import type { ReplicatedState } from './replicated-state.ts';
 
 /**
  * Called once: undefined when the read may run now, else why not. `isBehind`: see
@@ -21,12 +25,11 @@ export interface ReadIndexOptions {
   readonly meter: Meter;
   /** Milliseconds a read may wait in all. */
   readonly timeoutMs: number;
-  /** Starts a round in raft; false when no leader is known. */
-  readonly request: (context: Buffer) => boolean;
-  readonly appliedIndex: () => number;
-  readonly timeoutError: (startedMs: number) => KvError;
-  /** Makes the raft node take a turn, which calls {@link ReadIndex.turn}. */
-  readonly wake: () => void;
+  /** Its next turn calls {@link ReadIndex.turn}. */
+  readonly node: { wake(): void };
+  readonly rawNode: Pick<RawNode, 'readIndex'>;
+  readonly leadership: Pick<Leadership, 'timeoutError'>;
+  readonly state: Pick<ReplicatedState, 'appliedIndex'>;
 }
 
 interface Read {
@@ -94,7 +97,7 @@ export class ReadIndex {
     }
     this.#nowMs ??= this.#options.clock.nowMs();
     this.#arriving.push({ startedMs: this.#nowMs, done, isEager });
-    this.#options.wake();
+    this.#options.node.wake();
   }
 
   /**
@@ -114,7 +117,7 @@ export class ReadIndex {
 
   #ask(round: Round): boolean {
     const id = ++this.#lastAttempt;
-    if (!this.#options.request(encodeContext(this.#options.memberId, id))) return false;
+    if (!this.#options.rawNode.readIndex(encodeContext(this.#options.memberId, id))) return false;
     round.ids.push(id);
     round.sentMs = this.#options.clock.nowMs();
     round.isLate = false;
@@ -128,14 +131,14 @@ export class ReadIndex {
     const round = this.#rounds[at];
     if (round === undefined) return;
     this.#rounds.splice(at, 1);
-    if (index <= this.#options.appliedIndex()) {
+    if (index <= this.#options.state.appliedIndex) {
       finish(round.reads, undefined);
     } else {
       const eager = round.reads.filter(({ isEager }) => isEager);
       insertByIndex(this.#confirmed, { index, reads: round.reads.filter(({ isEager }) => !isEager) });
       finish(eager, undefined, true);
     }
-    if (this.#arriving.length > 0) this.#options.wake();
+    if (this.#arriving.length > 0) this.#options.node.wake();
   }
 
   /** The applied index moved: runs the reads that waited for it. */
@@ -149,7 +152,7 @@ export class ReadIndex {
   onLeaderChange(): void {
     for (const round of this.#rounds) this.#arriving.push(...round.reads);
     this.#rounds = [];
-    if (this.#arriving.length > 0) this.#options.wake();
+    if (this.#arriving.length > 0) this.#options.node.wake();
   }
 
   /**
@@ -165,7 +168,7 @@ export class ReadIndex {
       this.#slow.add();
       round.isLate = true;
     }
-    if (this.#arriving.length > 0 || this.#rounds.some(({ isLate }) => isLate)) this.#options.wake();
+    if (this.#arriving.length > 0 || this.#rounds.some(({ isLate }) => isLate)) this.#options.node.wake();
   }
 
   stop(error: KvError): void {
@@ -187,7 +190,7 @@ export class ReadIndex {
       } else {
         this.#slow.add();
         this.#failed.add();
-        read.done(this.#options.timeoutError(read.startedMs));
+        read.done(this.#options.leadership.timeoutError(read.startedMs));
       }
     }
     return kept;

@@ -1,12 +1,10 @@
-import type { Backend } from '@quorate/backend';
 import { silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { Message } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import type { SendHooks } from '../snapshots/snapshot-pacing.ts';
+import type { SendHooks } from './replicated-state.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
 
-const backend = {} as Backend;
 const message = Message.create({ to: 2n, term: 5 });
 
 /** A leader of term 5 whose snapshots stand at index 70 and end as `ends` says. */
@@ -25,13 +23,13 @@ function start(ends: (hooks: SendHooks) => Promise<void>) {
       reportSnapshotIndex: (id, index) => void events.push(`raft: ${id} at ${index}`),
       reportSnapshot: (id, ok) => void events.push(`raft: ${id} ${ok ? 'has it' : 'failed'}`),
     },
-    transfer: {
-      send: async (_message, _backend, hooks) => {
-        hooks.stands(70);
+    state: {
+      sendSnapshot: async (_message, hooks) => {
+        hooks.onIndex(70);
         await ends(hooks);
       },
     },
-    keptLog: {
+    retention: {
       keep: (id, index) => void events.push(`keep for ${id} from ${index}`),
       arrived: (id) => void events.push(`arrived at ${id}`),
       release: (id) => void events.push(`release ${id}`),
@@ -42,7 +40,7 @@ function start(ends: (hooks: SendHooks) => Promise<void>) {
 
 test('the log is kept from where the state stands, and raft goes on from there', async () => {
   const { events, sender } = start(() => Promise.resolve());
-  await sender.send(message, backend);
+  await sender.send(message);
   expect(events).toEqual(['keep for 2 from 70', 'raft: 2 at 70', 'arrived at 2', 'raft: 2 has it']);
 });
 
@@ -50,7 +48,7 @@ test('a member that does not take a snapshot is tried again after pauses that gr
   const { clock, events, sender } = start(() => Promise.reject(new Error('busy')));
   const pausesMs: number[] = [];
   for (let i = 0; i < 7; i++) {
-    await sender.send(message, backend);
+    await sender.send(message);
     const fromMs = clock.nowMs();
     while (!events.includes('raft: 2 failed')) clock.advance(100);
     pausesMs.push(clock.nowMs() - fromMs);
@@ -66,7 +64,7 @@ test('a member that leads no more ends the snapshot that it sends, and reports n
     expect(isWanted()).toBe(false);
     throw new Error('the leader changed');
   });
-  await sender.send(message, backend);
+  await sender.send(message);
   clock.advance(20_000);
   expect(events).toEqual(['keep for 2 from 70', 'raft: 2 at 70', 'release 2']);
 });

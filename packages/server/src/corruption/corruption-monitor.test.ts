@@ -7,7 +7,7 @@ import { StartError } from '../common/start-error.ts';
 import { memberDefaults } from '../config.ts';
 import type { HashQuestion } from '../peers/peer-transport.ts';
 import { CompactionHashes } from '../state/compaction-hashes.ts';
-import { CorruptionMonitor, type MonitoredCore } from './corruption-monitor.ts';
+import { CorruptionMonitor, type CorruptionMonitorOptions } from './corruption-monitor.ts';
 
 const hashOf = (hash: number, hashRevision = 50): HashResult => ({ hash, compactRevision: 10, hashRevision });
 type Answers = Readonly<Record<string, HashAnswer | Error>>;
@@ -18,9 +18,8 @@ function world(answers: Answers, more: { readonly leads?: boolean; readonly conf
   const alarms: string[] = [];
   const asked: HashQuestion[] = [];
   const kept = new Map([[40, hashOf(7, 40)]]);
-  const core = {
+  const options = {
     config: { ...memberDefaults, name: 'm1', corruptCheckMs: 1_000, compactHashCheck: true, compactHashCheckMs: 1_000 },
-    isServing: true,
     memberId: 1n,
     leadership: { isLeader: more.leads ?? true },
     reads: {
@@ -43,14 +42,17 @@ function world(answers: Answers, more: { readonly leads?: boolean; readonly conf
         },
       },
     },
-    state: {
-      store: { hashKv: (revision: number) => Promise.resolve(hashOf(7, revision === 0 ? 50 : revision)) },
-      members: { list: () => [{ id: 1n }, { id: 2n }, { id: 3n }] },
-      alarms: { has: () => alarms.length > 0 },
-      compactionHashes: { revisions: () => [...kept.keys()], get: (revision: number) => kept.get(revision) },
+    live: {
+      isServing: true,
+      state: {
+        store: { hashKv: (revision: number) => Promise.resolve(hashOf(7, revision === 0 ? 50 : revision)) },
+        members: { list: () => [{ id: 1n }, { id: 2n }, { id: 3n }] },
+        alarms: { has: () => alarms.length > 0 },
+        compactionHashes: { revisions: () => [...kept.keys()], get: (revision: number) => kept.get(revision) },
+      },
     },
-  } as unknown as MonitoredCore;
-  return { monitor: new CorruptionMonitor(core), clock, alarms, asked, kept };
+  } as unknown as CorruptionMonitorOptions;
+  return { monitor: new CorruptionMonitor(options), clock, alarms, asked, kept };
 }
 
 const said = (hash: number, more: Partial<HashAnswer> = {}): HashAnswer =>

@@ -6,37 +6,47 @@
  * knowing to be wrong are no cluster any more. (A member that finds its own store damaged is
  * another matter: damage-marker.ts.)
  */
+
 import { formatId, type MemberId, type Timer } from '@quorate/base';
 import type { HashResult } from '@quorate/mvcc';
 import { AlarmRequest, AlarmRequestAlarmAction, AlarmType, InternalRaftRequest, KvError } from '@quorate/proto';
 import { StartError } from '../common/start-error.ts';
-import type { MemberCore } from '../core.ts';
+import type { MemberConfig } from '../config.ts';
+import type { Leadership } from '../consensus/leadership.ts';
+import type { ReadIndex } from '../consensus/read-index.ts';
+import type { FeatureGate } from '../membership/feature-gate.ts';
 import type { HashQuestion } from '../peers/peer-transport.ts';
+import type { Runtime } from '../runtime.ts';
+import type { LiveState } from '../state/live-state.ts';
 import { differing, judgeCompaction, type PeerHash, wrongInPeriodicCheck } from './corruption-verdict.ts';
 
 /** Time-out for the hash of one member, in milliseconds. */
 const hashLimitMs = 60_000;
 
-/** The monitor's view of the member. */
-export type MonitoredCore = Pick<
-  MemberCore,
-  'config' | 'isServing' | 'leadership' | 'memberId' | 'features' | 'reads' | 'runtime' | 'state'
->;
+export interface CorruptionMonitorOptions {
+  readonly config: MemberConfig;
+  readonly runtime: Runtime;
+  readonly memberId: MemberId;
+  readonly leadership: Leadership;
+  readonly reads: ReadIndex;
+  readonly live: LiveState;
+  readonly features: FeatureGate;
+}
 
 export class CorruptionMonitor {
-  readonly #core: MonitoredCore;
+  readonly #options: CorruptionMonitorOptions;
   readonly #timers = new Map<string, Timer>();
   #stopped = false;
   /** Newest compaction whose hashes all members agreed on. */
   #agreedRevision = 0;
 
-  constructor(core: MonitoredCore) {
-    this.#core = core;
+  constructor(options: CorruptionMonitorOptions) {
+    this.#options = options;
   }
 
   /** Begins to compare, as often as the settings say. */
   start(): void {
-    const { corruptCheckMs, compactHashCheck, compactHashCheckMs } = this.#core.config;
+    const { corruptCheckMs, compactHashCheck, compactHashCheckMs } = this.#options.config;
     if (corruptCheckMs > 0) this.#every('periodic', corruptCheckMs, () => this.checkNow());
     if (compactHashCheck) this.#every('compaction', compactHashCheckMs, () => this.checkCompactions());
   }
@@ -51,18 +61,18 @@ export class CorruptionMonitor {
    * compacted at another time prove nothing. Rejects with StartError when one differs.
    */
   async checkBeforeServing(): Promise<void> {
-    const { logger } = this.#core.runtime;
-    const own = await this.#core.state.store.hashKv(0);
+    const { logger } = this.#options.runtime;
+    const own = await this.#options.live.state.store.hashKv(0);
     const peers = await this.#askAll(
       { revision: own.hashRevision, ofCompaction: false },
-      this.#core.config.electionMs * 2,
+      this.#options.config.electionMs * 2,
     );
     const wrong = differing(own, peers);
     const answers = peers.filter(({ found }) => found !== undefined).length;
     logger.info('compared the history with other members', { revision: own.hashRevision, answers, of: peers.length });
     if (wrong.length === 0) return;
     throw new StartError(
-      `${this.#core.config.name} found data inconsistency with peers: at revision ${own.hashRevision} its history is not that of ` +
+      `${this.#options.config.name} found data inconsistency with peers: at revision ${own.hashRevision} its history is not that of ` +
         `${wrong.map(formatId).join(', ')}. Compare all members with "kvctl endpoint hashkv --cluster"; if it is this one that ` +
         'differs, start it once with --rebuild-store=yes',
     );
@@ -70,23 +80,24 @@ export class CorruptionMonitor {
 
   /** One periodic check, if this member leads. */
   async checkNow(): Promise<void> {
-    const { state, memberId } = this.#core;
+    const { memberId } = this.#options;
+    const { state } = this.#options.live;
     const before = await state.store.hashKv(0);
     const peers = await this.#askAll({ revision: before.hashRevision, ofCompaction: false }, hashLimitMs);
     await this.#confirmLead();
-    const after = await this.#core.state.store.hashKv(0);
+    const after = await this.#options.live.state.store.hashKv(0);
     const wrong = wrongInPeriodicCheck({ member: memberId, before, after }, peers);
     if (wrong !== undefined) await this.#alarm(wrong, before);
   }
 
   /** Compares the hashes of compactions that are not known to agree, the newest first. */
   async checkCompactions(): Promise<void> {
-    const hashes = this.#core.state.compactionHashes;
+    const hashes = this.#options.live.state.compactionHashes;
     for (const revision of hashes?.revisions() ?? []) {
       const hash = hashes?.get(revision);
       if (hash === undefined || revision <= this.#agreedRevision) continue;
       const peers = await this.#askAll({ revision, ofCompaction: true }, hashLimitMs);
-      const { agreed, wrong } = judgeCompaction({ member: this.#core.memberId, hash }, peers);
+      const { agreed, wrong } = judgeCompaction({ member: this.#options.memberId, hash }, peers);
       for (const member of wrong) await this.#alarm(member, hash);
       if (agreed) this.#agreedRevision = revision;
       if (agreed || wrong.length > 0) return;
@@ -99,9 +110,10 @@ export class CorruptionMonitor {
    */
   #every(name: string, intervalMs: number, check: () => Promise<void>): void {
     if (this.#stopped) return;
-    const { clock, logger } = this.#core.runtime;
+    const { clock, logger } = this.#options.runtime;
     const timer = clock.after(intervalMs, () => {
-      const { leadership, isServing } = this.#core;
+      const { leadership } = this.#options;
+      const { isServing } = this.#options.live;
       const checked = leadership.isLeader && isServing ? check() : Promise.resolve();
       checked
         .catch((error: unknown) => {
@@ -115,13 +127,14 @@ export class CorruptionMonitor {
   }
 
   #askAll(ask: HashQuestion, timeoutMs: number): Promise<PeerHash[]> {
-    const { state, memberId } = this.#core;
+    const { memberId } = this.#options;
+    const { state } = this.#options.live;
     const others = state.members.list().filter((member) => member.id !== memberId);
     return Promise.all(others.map(({ id }) => this.#ask(id, ask, timeoutMs)));
   }
 
   async #ask(member: MemberId, ask: HashQuestion, timeoutMs: number): Promise<PeerHash> {
-    const { peers, logger } = this.#core.runtime;
+    const { peers, logger } = this.#options.runtime;
     try {
       const { error, ...found } = await peers.askHash(member, ask, timeoutMs);
       if (error !== '') throw new Error(error);
@@ -142,16 +155,17 @@ export class CorruptionMonitor {
    */
   #confirmLead(): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#core.reads.confirm((error) => {
+      this.#options.reads.confirm((error) => {
         if (error !== undefined) reject(error);
-        else if (this.#core.leadership.isLeader) resolve();
+        else if (this.#options.leadership.isLeader) resolve();
         else reject(new KvError('notLeader'));
       });
     });
   }
 
   async #alarm(member: MemberId, at: HashResult): Promise<void> {
-    const { runtime, state } = this.#core;
+    const { runtime } = this.#options;
+    const { state } = this.#options.live;
     if (state.alarms.has(member, AlarmType.CORRUPT)) return;
     runtime.logger.error('members have different data; raising the CORRUPT alarm', {
       member: formatId(member),
@@ -163,7 +177,7 @@ export class CorruptionMonitor {
       memberID: member,
       alarm: AlarmType.CORRUPT,
     });
-    const outcome = await this.#core.features.propose(InternalRaftRequest.create({ alarm }));
+    const outcome = await this.#options.features.propose(InternalRaftRequest.create({ alarm }));
     if (outcome instanceof KvError) throw outcome;
   }
 }

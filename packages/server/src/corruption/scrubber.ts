@@ -8,7 +8,6 @@
 import type { RowRun } from '@quorate/backend';
 import type { Clock, Counter, Logger, Meter, Timer } from '@quorate/base';
 import type { ScrubSlice } from '@quorate/mvcc';
-import type { MemberCore } from '../core.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 
 /**
@@ -134,18 +133,4 @@ async function prefetch({ store }: StateMachine, rows: () => RowRun[]): Promise<
   } finally {
     file?.close();
   }
-}
-
-/** The one of a member; damage ends the process. */
-export function scrubberOf(core: MemberCore): Scrubber {
-  const { config, runtime } = core;
-  return new Scrubber({
-    clock: runtime.clock,
-    logger: runtime.logger,
-    meter: runtime.meter,
-    state: () => (core.isServing ? core.state : undefined),
-    intervalMs: config.scrubIntervalMs,
-    bytesPerSecond: config.scrubBytesPerSecond,
-    onFatal: (error) => core.fatal(error),
-  });
 }

@@ -2,6 +2,7 @@
  * The leader's side when a member without data joins: carries out the steps of join-rules.ts one
  * after the other, for one member at a time.
  */
+
 import { formatId, type MemberId, randomId } from '@quorate/base';
 import {
   ConfChangeType,
@@ -11,11 +12,17 @@ import {
   MemberAttributesSet,
   MemberRemoveRequest,
 } from '@quorate/proto';
+import type { MemberConfig } from '../config.ts';
+import type { Consensus } from '../consensus/consensus.ts';
+import type { Leadership } from '../consensus/leadership.ts';
+import type { ReadIndex } from '../consensus/read-index.ts';
 import { caughtUp } from '../consensus/read-index.ts';
-import type { MemberCore } from '../core.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
+import type { FeatureGate } from '../membership/feature-gate.ts';
 import { voterReplacementId } from '../membership/member-ids.ts';
 import type { JoinQuestion } from '../peers/peer-transport.ts';
+import type { Runtime } from '../runtime.ts';
+import type { LiveState } from '../state/live-state.ts';
 import { type Joiner, type JoinStep, nextJoinStep } from './join-rules.ts';
 
 /**
@@ -26,23 +33,34 @@ const absenceMs = 5_000;
 
 type Change = Exclude<JoinStep, { readonly at: 'joined' | 'refuse' }>;
 
+export interface JoinServerOptions {
+  readonly config: MemberConfig;
+  readonly runtime: Runtime;
+  readonly memberId: MemberId;
+  readonly consensus: Consensus;
+  readonly leadership: Leadership;
+  readonly reads: ReadIndex;
+  readonly live: LiveState;
+  readonly features: FeatureGate;
+}
+
 export class JoinServer {
-  readonly #core: MemberCore;
+  readonly #options: JoinServerOptions;
   readonly #cluster: ClusterServer;
   readonly #startedMs: number;
   readonly #lastContactMs = new Map<MemberId, number>();
   #isBusy = false;
 
-  constructor(core: MemberCore, cluster: ClusterServer) {
-    this.#core = core;
+  constructor(options: JoinServerOptions, cluster: ClusterServer) {
+    this.#options = options;
     this.#cluster = cluster;
-    this.#startedMs = core.runtime.clock.nowMs();
-    core.onTick(() => this.#noteContacts());
+    this.#startedMs = options.runtime.clock.nowMs();
+    options.consensus.onTick(() => this.#noteContacts());
   }
 
   /** Never rejects for a reason that may pass: the member asks again. */
   async join({ name, peerUrls, incarnation, replace }: JoinQuestion): Promise<JoinAnswer> {
-    const { leadership, memberId, runtime } = this.#core;
+    const { leadership, memberId, runtime } = this.#options;
     if (leadership.leader !== memberId) return JoinAnswer.create({ notLeader: true });
     if (this.#isBusy) return JoinAnswer.create({ reason: 'another member is being admitted' });
     this.#isBusy = true;
@@ -58,7 +76,7 @@ export class JoinServer {
   }
 
   async #admit(joiner: Joiner): Promise<JoinAnswer> {
-    const { reads, leadership, memberId, runtime } = this.#core;
+    const { reads, leadership, memberId, runtime } = this.#options;
     for (;;) {
       await caughtUp(reads);
       if (leadership.leader !== memberId) return JoinAnswer.create({ notLeader: true });
@@ -73,12 +91,13 @@ export class JoinServer {
   }
 
   #nextStep(joiner: Joiner): JoinStep {
-    const { state, config } = this.#core;
+    const { config } = this.#options;
+    const { state } = this.#options.live;
     return nextJoinStep(joiner, {
       members: state.members.records(),
       maxLearners: config.maxLearners,
       isInContact: (id) => this.#isInContact(id),
-      hasLog: (id) => (this.#core.consensus.matchOf(id) ?? 0) > 0,
+      hasLog: (id) => (this.#options.consensus.matchOf(id) ?? 0) > 0,
     });
   }
 
@@ -89,27 +108,30 @@ export class JoinServer {
     } else if (step.at === 'remove') {
       await cluster.memberRemove(MemberRemoveRequest.create({ id: step.id }));
     } else if (step.at === 'add') {
-      const id = step.replacesVoter ? voterReplacementId(randomId(this.#core.runtime.random)) : cluster.newId(peerUrls);
+      const id = step.replacesVoter
+        ? voterReplacementId(randomId(this.#options.runtime.random))
+        : cluster.newId(peerUrls);
       const learner = { id, peerUrls: [...peerUrls], isLearner: true };
       const { learnersMax } = step;
       await cluster.change(ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE, { ...learner, learnersMax });
     } else {
       const memberAttributesSet = MemberAttributesSet.create({ memberId: step.id, name, incarnation });
-      const outcome = await this.#core.features.propose(InternalRaftRequest.create({ memberAttributesSet }));
+      const outcome = await this.#options.features.propose(InternalRaftRequest.create({ memberAttributesSet }));
       if (outcome instanceof KvError) throw outcome;
     }
   }
 
   #isInContact(id: MemberId): boolean {
-    const { memberId, runtime } = this.#core;
+    const { memberId, runtime } = this.#options;
     const lastMs = this.#lastContactMs.get(id) ?? this.#startedMs;
     return id === memberId || runtime.clock.nowMs() - lastMs < absenceMs;
   }
 
   #noteContacts(): void {
-    const { isServing, runtime } = this.#core;
+    const { runtime } = this.#options;
+    const { isServing } = this.#options.live;
     if (!isServing) return;
-    const { members } = this.#core.state;
+    const { members } = this.#options.live.state;
     const nowMs = runtime.clock.nowMs();
     for (const id of this.#lastContactMs.keys()) if (!members.has(id)) this.#lastContactMs.delete(id);
     for (const { id } of members.records()) {

@@ -2,14 +2,27 @@
  * Asks for a learner's promotion as soon as it is level (`--auto-promote`); the promotion itself:
  * `membership/cluster-server.ts`.
  */
+
+import type { MemberId } from '@quorate/base';
 import { Deferred, formatId } from '@quorate/base';
 import { MemberPromoteRequest } from '@quorate/proto';
-import type { MemberCore } from '../core.ts';
+import type { MemberConfig } from '../config.ts';
+import type { Consensus } from '../consensus/consensus.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
+import type { Runtime } from '../runtime.ts';
+import type { LiveState } from '../state/live-state.ts';
 import { isToBePromoted, wasPromoted } from './forming-note.ts';
 
 /** Pause before the leader is asked again, in milliseconds. */
 const againMs = 500;
+
+export interface SelfPromotionOptions {
+  readonly config: MemberConfig;
+  readonly runtime: Runtime;
+  readonly memberId: MemberId;
+  readonly consensus: Consensus;
+  readonly live: LiveState;
+}
 
 export interface SelfPromotion {
   /** Resolves when the member is a voter, and at once for one that does not ask for that. */
@@ -17,8 +30,8 @@ export interface SelfPromotion {
 }
 
 /** Begins to ask the leader where that is wanted. A learner that is not level yet is no error. */
-export async function promoteWhenLevel(core: MemberCore, cluster: ClusterServer): Promise<SelfPromotion> {
-  const { config, runtime, memberId } = core;
+export async function promoteWhenLevel(options: SelfPromotionOptions, cluster: ClusterServer): Promise<SelfPromotion> {
+  const { config, runtime, memberId } = options;
   const { clock, logger, disk } = runtime;
   const isReplacement = await isToBePromoted(disk);
   if (!isReplacement && !config.autoPromote) return { done: Promise.resolve() };
@@ -34,16 +47,16 @@ export async function promoteWhenLevel(core: MemberCore, cluster: ClusterServer)
     }
     nextMs = clock.nowMs() + againMs;
   };
-  core.onTick(() => {
-    if (isDone || clock.nowMs() < nextMs || !core.isServing) return;
-    const own = core.state.members.get(memberId);
+  options.consensus.onTick(() => {
+    if (isDone || clock.nowMs() < nextMs || !options.live.isServing) return;
+    const own = options.live.state.members.get(memberId);
     // What it has applied may be from before it was added.
     if (own === undefined) return;
     if (!own.isLearner) {
       isDone = true;
       voting.resolve();
-      if (isReplacement) wasPromoted(disk).catch((error: unknown) => core.fatal(error));
-    } else if (core.appliedIndex === core.consensus.rawNode.committedIndex) {
+      if (isReplacement) wasPromoted(disk).catch((error: unknown) => options.runtime.onFatal(error));
+    } else if (options.live.appliedIndex === options.consensus.rawNode.committedIndex) {
       nextMs = Number.POSITIVE_INFINITY;
       void ask();
     }

@@ -8,6 +8,7 @@
  * of a linearizable read means that the leader has committed in its term, and that what is known
  * here of the members is up to date.
  */
+
 import { type ApplyResult, memberOf } from '@quorate/apply';
 import { type Counter, formatId, type MemberId, noMember } from '@quorate/base';
 import {
@@ -29,9 +30,16 @@ import {
   PromoteAnswer,
 } from '@quorate/proto';
 import type { Reply } from '@quorate/rpc';
+import type { MemberConfig } from '../config.ts';
 import { requestTimeoutMs } from '../config.ts';
+import type { Consensus } from '../consensus/consensus.ts';
+import type { Leadership } from '../consensus/leadership.ts';
+import type { Proposals } from '../consensus/proposals.ts';
+import type { ReadIndex } from '../consensus/read-index.ts';
 import { caughtUp } from '../consensus/read-index.ts';
-import type { MemberCore } from '../core.ts';
+import type { HeaderSource } from '../consensus/response-header.ts';
+import type { Runtime } from '../runtime.ts';
+import type { LiveState } from '../state/live-state.ts';
 import { type ClusterView, checkAddVoter, checkLearnerReady, checkPromote, checkRemove } from './cluster-rules.ts';
 import { computeAddedMemberId } from './member-ids.ts';
 import { checkedPeerUrls, sortedPeerUrls } from './peer-urls.ts';
@@ -39,13 +47,25 @@ import { checkedPeerUrls, sortedPeerUrls } from './peer-urls.ts';
 /** Pause before a leader that could not be asked is asked again, in milliseconds. */
 const askAgainMs = 50;
 
+export interface ClusterServerOptions {
+  readonly config: MemberConfig;
+  readonly runtime: Runtime;
+  readonly memberId: MemberId;
+  readonly consensus: Consensus;
+  readonly leadership: Leadership;
+  readonly proposals: Proposals;
+  readonly reads: ReadIndex;
+  readonly headers: HeaderSource;
+  readonly live: LiveState;
+}
+
 export class ClusterServer {
-  readonly #core: MemberCore;
+  readonly #options: ClusterServerOptions;
   readonly #promoted: Counter;
 
-  constructor(core: MemberCore) {
-    this.#core = core;
-    this.#promoted = core.runtime.meter.counter({
+  constructor(options: ClusterServerOptions) {
+    this.#options = options;
+    this.#promoted = options.runtime.meter.counter({
       name: 'etcd_server_learner_promote_successes',
       help: 'The total number of successful learner promotions while this member is leader.',
     });
@@ -56,7 +76,7 @@ export class ClusterServer {
    * revision, as in etcd.
    */
   memberList(request: MemberListRequest, reply: Reply<MemberListResponse>): void {
-    const { reads } = this.#core;
+    const { reads } = this.#options;
     if (!request.linearizable) {
       this.#answerList(reply);
       return;
@@ -73,8 +93,9 @@ export class ClusterServer {
    */
   async memberAdd({ peerURLs, isLearner }: MemberAddRequest): Promise<MemberAddResponse> {
     const peerUrls = sortedPeerUrls(peerURLs);
-    await caughtUp(this.#core.reads);
-    const { config, state } = this.#core;
+    await caughtUp(this.#options.reads);
+    const { config } = this.#options;
+    const { state } = this.#options.live;
     const { strictReconfigCheck, maxLearners } = config;
     const id = this.newId(peerUrls);
     if (isLearner && this.#members().filter((member) => member.isLearner).length >= maxLearners) {
@@ -86,7 +107,7 @@ export class ClusterServer {
     const type = isLearner ? ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE : ConfChangeType.CONF_CHANGE_ADD_NODE;
     const members = await this.change(type, { id, peerUrls, isLearner, learnersMax: isLearner ? maxLearners : 0 });
     const member = Member.create({ id, peerURLs: peerUrls, isLearner });
-    return MemberAddResponse.create({ header: this.#core.headers.header(0), member, members });
+    return MemberAddResponse.create({ header: this.#options.headers.header(0), member, members });
   }
 
   /**
@@ -95,19 +116,19 @@ export class ClusterServer {
    * notEnoughStarted (also for the last voter), unhealthy, and with the time-outs of proposals.
    */
   async memberRemove({ id }: MemberRemoveRequest): Promise<MemberRemoveResponse> {
-    await caughtUp(this.#core.reads);
-    const { config, consensus, leadership, headers } = this.#core;
+    await caughtUp(this.#options.reads);
+    const { config, consensus, leadership, headers } = this.#options;
     // Said before leadership moves for nothing; raft itself would take the last voter's removal for
     // no change at all.
-    this.#core.state.members.check({ kind: 'remove', id });
+    this.#options.live.state.members.check({ kind: 'remove', id });
     if (config.strictReconfigCheck) this.#judged('remove', () => checkRemove(this.#view(), id));
     if (leadership.leader === id) {
       await consensus.handOver.awayFrom(id);
-      await caughtUp(this.#core.reads);
+      await caughtUp(this.#options.reads);
     }
     const members = await this.change(ConfChangeType.CONF_CHANGE_REMOVE_NODE, { id });
     // The operator may delete the removed member's disk, and with it a vote, after this answer.
-    await this.#core.state.commits.commitDurably();
+    await this.#options.live.state.commits.commitDurably();
     return MemberRemoveResponse.create({ header: headers.header(0), members });
   }
 
@@ -117,9 +138,9 @@ export class ClusterServer {
    */
   async memberUpdate({ id, peerURLs }: MemberUpdateRequest): Promise<MemberUpdateResponse> {
     const peerUrls = checkedPeerUrls(peerURLs);
-    await caughtUp(this.#core.reads);
+    await caughtUp(this.#options.reads);
     const members = await this.change(ConfChangeType.CONF_CHANGE_UPDATE_NODE, { id, peerUrls });
-    return MemberUpdateResponse.create({ header: this.#core.headers.header(0), members });
+    return MemberUpdateResponse.create({ header: this.#options.headers.header(0), members });
   }
 
   /**
@@ -127,7 +148,7 @@ export class ClusterServer {
    * memberNotFound, memberNotLearner, learnerNotReady, notEnoughStarted, and with time-outs.
    */
   async memberPromote({ id }: MemberPromoteRequest): Promise<MemberPromoteResponse> {
-    const { config, runtime, leadership, memberId, headers } = this.#core;
+    const { config, runtime, leadership, memberId, headers } = this.#options;
     const { clock } = runtime;
     const startedMs = clock.nowMs();
     while (clock.nowMs() - startedMs < requestTimeoutMs(config)) {
@@ -145,12 +166,12 @@ export class ClusterServer {
 
   /** Promotes when this member leads; asked by others for their callers. */
   async promoteHere(id: MemberId): Promise<PromoteAnswer> {
-    const { leadership, memberId } = this.#core;
+    const { leadership, memberId } = this.#options;
     if (leadership.leader !== memberId) return PromoteAnswer.create({ notLeader: true });
     try {
       await this.#promote(id);
       this.#promoted.add();
-      return PromoteAnswer.create({ members: this.#core.state.members.records() });
+      return PromoteAnswer.create({ members: this.#options.live.state.members.records() });
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
       if (error.code === 'notLeader') return PromoteAnswer.create({ notLeader: true });
@@ -160,8 +181,8 @@ export class ClusterServer {
   }
 
   async #promote(id: MemberId): Promise<void> {
-    await caughtUp(this.#core.reads);
-    const { config, consensus, memberId } = this.#core;
+    await caughtUp(this.#options.reads);
+    const { config, consensus, memberId } = this.#options;
     const leader = consensus.matchOf(memberId);
     if (leader === undefined) throw new KvError('notLeader');
     const learner = consensus.matchOf(id);
@@ -175,7 +196,7 @@ export class ClusterServer {
   /** The leader's answer; undefined when it could not be asked. */
   async #askLeader(leader: MemberId, id: MemberId): Promise<PromoteAnswer | undefined> {
     if (leader === noMember) return undefined;
-    const { config, runtime } = this.#core;
+    const { config, runtime } = this.#options;
     try {
       return await runtime.peers.askPromote(leader, id, requestTimeoutMs(config));
     } catch (error) {
@@ -188,7 +209,7 @@ export class ClusterServer {
   }
 
   #countFailure(reason: string): void {
-    this.#core.runtime.meter
+    this.#options.runtime.meter
       .counter({
         name: 'etcd_server_learner_promote_failures',
         help: 'The total number of failed learner promotions (likely learner not ready) while this member is leader.',
@@ -203,7 +224,7 @@ export class ClusterServer {
    */
   change(type: number, record: Partial<MemberRecord> & { readonly id: MemberId }): Promise<Member[]> {
     return new Promise((resolve, reject) => {
-      this.#core.proposals.proposeChange(type, record, (outcome: ApplyResult) => {
+      this.#options.proposals.proposeChange(type, record, (outcome: ApplyResult) => {
         if (outcome instanceof KvError) reject(outcome);
         else resolve(this.#members());
       });
@@ -215,7 +236,8 @@ export class ClusterServer {
    * member just removed.
    */
   newId(peerUrls: readonly string[]): MemberId {
-    const { runtime, state } = this.#core;
+    const { runtime } = this.#options;
+    const { state } = this.#options.live;
     const { members } = state;
     let unixSeconds = Math.floor(runtime.clock.wallMs() / 1_000);
     for (;;) {
@@ -229,13 +251,13 @@ export class ClusterServer {
     try {
       check();
     } catch (error) {
-      this.#core.runtime.logger.warn('refused a membership change', { change: what, reason: String(error) });
+      this.#options.runtime.logger.warn('refused a membership change', { change: what, reason: String(error) });
       throw error;
     }
   }
 
   #view(): ClusterView {
-    const { memberId, runtime } = this.#core;
+    const { memberId, runtime } = this.#options;
     const { clock, peers } = runtime;
     const connectedForMs = (id: MemberId): number | undefined => {
       const sinceMs = peers.connectedSinceMs(id);
@@ -245,12 +267,12 @@ export class ClusterServer {
   }
 
   #members(): Member[] {
-    return this.#core.state.members.list();
+    return this.#options.live.state.members.list();
   }
 
   #answerList(reply: Reply<MemberListResponse>): void {
     try {
-      const { headers } = this.#core;
+      const { headers } = this.#options;
       reply.ok(MemberListResponse.create({ header: headers.header(0), members: this.#members() }));
     } catch (error) {
       reply.fail(error);

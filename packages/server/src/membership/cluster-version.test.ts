@@ -4,8 +4,7 @@ import { ManualClock } from '@quorate/base/testing';
 import { DowngradeInfo, type InternalRaftRequest, KvError } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import type { ProposalDone } from '../consensus/proposals.ts';
-import type { MemberCore } from '../core.ts';
-import { ClusterVersion } from './cluster-version.ts';
+import { ClusterVersion, type ClusterVersionOptions } from './cluster-version.ts';
 
 /** Member 1 of 1, 2 and 3; what it proposes waits in `proposed`. */
 function setUp({ lastIndex = 0 } = {}) {
@@ -28,8 +27,8 @@ function setUp({ lastIndex = 0 } = {}) {
       return { set: (value: number) => void shown.set(label, value) };
     },
   };
-  const core = {
-    appliedIndex: 0,
+  const live = { appliedIndex: 0, isServing: true, state: { members } };
+  const options = {
     memberId: 1n,
     runtime: { clock, logger: silentLogger, meter, peers: { versionOf: (id: MemberId) => versions.get(id) } },
     leadership,
@@ -38,10 +37,9 @@ function setUp({ lastIndex = 0 } = {}) {
         proposed.push({ request, done, term }),
     },
     consensus: { rawNode: { term: 7, lastIndex } },
-    isServing: true,
-    state: { members },
+    live,
   };
-  const version = new ClusterVersion(core as unknown as MemberCore);
+  const version = new ClusterVersion(options as unknown as ClusterVersionOptions);
   const tick = (): void => {
     clock.advance(1_000);
     version.tick();
@@ -54,7 +52,7 @@ function setUp({ lastIndex = 0 } = {}) {
       done({} as never, Buffer.alloc(0));
       return `${request.clusterVersionSet?.version ?? 'downgrade over'} in term ${term}`;
     });
-  return { core, leadership, listeners, members, versions, proposed, shown, tick, applied };
+  return { live, leadership, listeners, members, versions, proposed, shown, tick, applied };
 }
 
 test('a new leader decides the version of the cluster at once, once, and in its own term only', () => {
@@ -68,12 +66,12 @@ test('a new leader decides the version of the cluster at once, once, and in its 
 });
 
 test('marks legacy history that is found only by replaying the log after a crash', () => {
-  const { core, members, versions, tick, applied } = setUp({ lastIndex: 5 });
+  const { live, members, versions, tick, applied } = setUp({ lastIndex: 5 });
   versions.set(2n, '3.7.4').set(3n, '3.7.4');
   tick();
   expect(applied()).toEqual([]);
   Object.assign(members, { clusterVersion: '3.6.0', hasLegacyHistory: true });
-  core.appliedIndex = 5;
+  live.appliedIndex = 5;
   tick();
   expect(applied()).toEqual(['3.7.0-history in term 7']);
 });

@@ -4,18 +4,33 @@
  * `/version` and the metrics. It rises when the last member was upgraded, and falls only in a
  * downgrade (downgrade-server.ts).
  */
+
 import { withHistoryMark } from '@quorate/apply';
+import type { MemberId } from '@quorate/base';
 import { type Gauge, noMember } from '@quorate/base';
 import { ClusterVersionSet, DowngradeInfoSet, InternalRaftRequest } from '@quorate/proto';
 import { etcdVersion } from '../common/etcd-versions.ts';
-import type { MemberCore } from '../core.ts';
+import type { Consensus } from '../consensus/consensus.ts';
+import type { Leadership } from '../consensus/leadership.ts';
+import type { Proposals } from '../consensus/proposals.ts';
+import type { Runtime } from '../runtime.ts';
+import type { LiveState } from '../state/live-state.ts';
 import { decideClusterVersion, isDowngraded, shortVersion, type VersionFacts } from './etcd-version-rules.ts';
 
 /** How often a leader looks at the members' versions, in milliseconds. */
 const lookMs = 1_000;
 
+export interface ClusterVersionOptions {
+  readonly runtime: Runtime;
+  readonly memberId: MemberId;
+  readonly consensus: Consensus;
+  readonly leadership: Leadership;
+  readonly proposals: Proposals;
+  readonly live: LiveState;
+}
+
 export class ClusterVersion {
-  readonly #core: MemberCore;
+  readonly #options: ClusterVersionOptions;
   /** Last index of the log that an earlier process wrote; 0 for a new member. */
   readonly #recoveredIndex: number;
   #proposing = false;
@@ -24,39 +39,42 @@ export class ClusterVersion {
   #shown: string | undefined;
   #gauge: Gauge | undefined;
 
-  constructor(core: MemberCore) {
-    this.#core = core;
-    const { term, lastIndex } = core.consensus.rawNode;
+  constructor(options: ClusterVersionOptions) {
+    this.#options = options;
+    const { term, lastIndex } = options.consensus.rawNode;
     // Term 1 holds only the bootstrap configuration.
     this.#recoveredIndex = term > 1 ? lastIndex : 0;
-    core.leadership.onChange((leader) => {
+    options.leadership.onChange((leader) => {
       if (leader !== noMember) this.#look();
     });
   }
 
   /** Called on every tick. */
   tick(): void {
-    const core = this.#core;
-    if (core.isServing) this.#show(core.state.members.clusterVersion);
-    if (core.runtime.clock.nowMs() - this.#lookedMs >= lookMs) this.#look();
+    const options = this.#options;
+    if (options.live.isServing) this.#show(options.live.state.members.clusterVersion);
+    if (options.runtime.clock.nowMs() - this.#lookedMs >= lookMs) this.#look();
   }
 
   #look(): void {
-    const core = this.#core;
+    const options = this.#options;
     // After a crash, the current version may be in the part of the log that is not applied yet.
-    if (core.appliedIndex < Math.min(this.#recoveredIndex, core.consensus.rawNode.lastIndex)) return;
-    this.#lookedMs = core.runtime.clock.nowMs();
-    if (!core.isServing || this.#proposing || !core.leadership.isLeader) return;
+    if (options.live.appliedIndex < Math.min(this.#recoveredIndex, options.consensus.rawNode.lastIndex)) return;
+    this.#lookedMs = options.runtime.clock.nowMs();
+    if (!options.live.isServing || this.#proposing || !options.leadership.isLeader) return;
     const facts = this.#facts();
     const version = decideClusterVersion(facts);
     if (version !== undefined) {
-      const clusterVersionSet = ClusterVersionSet.create({ version: withHistoryMark(version, core.state.members) });
+      const clusterVersionSet = ClusterVersionSet.create({
+        version: withHistoryMark(version, options.live.state.members),
+      });
       this.#propose({ clusterVersionSet }, version);
     } else if (isDowngraded(facts)) this.#propose({ downgradeInfoSet: DowngradeInfoSet.create() }, facts.cluster);
   }
 
   #facts(): VersionFacts {
-    const { memberId, runtime, state } = this.#core;
+    const { memberId, runtime } = this.#options;
+    const { state } = this.#options.live;
     const { members } = state;
     const servers = members.records().map(({ id }) => (id === memberId ? etcdVersion : runtime.peers.versionOf(id)));
     return { cluster: members.clusterVersion, downgrade: members.downgrade, servers };
@@ -67,7 +85,7 @@ export class ClusterVersion {
    * that time.
    */
   #propose(fields: Partial<InternalRaftRequest>, version: string | undefined): void {
-    const { consensus, proposals, runtime } = this.#core;
+    const { consensus, proposals, runtime } = this.#options;
     const { logger } = runtime;
     this.#proposing = true;
     logger.info('proposing cluster version', {
@@ -87,7 +105,7 @@ export class ClusterVersion {
     if (version === undefined || version === this.#shown) return;
     this.#gauge?.set(0);
     this.#shown = version;
-    this.#gauge = this.#core.runtime.meter.gauge({
+    this.#gauge = this.#options.runtime.meter.gauge({
       name: 'etcd_cluster_version',
       help: "Which version is running. 1 for 'cluster_version' label with current cluster version",
       labels: { cluster_version: shortVersion(version) },

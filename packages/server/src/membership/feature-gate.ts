@@ -25,8 +25,7 @@ import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
 import type { Runtime } from '../runtime.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 
-/** The gate's view of the member. */
-export interface GatedMember {
+export interface FeatureGateOptions {
   readonly memberId: MemberId;
   readonly runtime: Pick<Runtime, 'logger' | 'peers' | 'release'>;
   /** Throws KvError while there is none. */
@@ -36,10 +35,10 @@ export interface GatedMember {
 }
 
 export class FeatureGate {
-  readonly #core: GatedMember;
+  readonly #options: FeatureGateOptions;
 
-  constructor(core: GatedMember) {
-    this.#core = core;
+  constructor(options: FeatureGateOptions) {
+    this.#options = options;
   }
 
   /** Whether the cluster has agreed that all members know what `request` asks for. */
@@ -70,7 +69,7 @@ export class FeatureGate {
     await this.admit(request);
     return new Promise((resolve) => {
       try {
-        this.#core.proposals.propose(request, resolve, 0, caller);
+        this.#options.proposals.propose(request, resolve, 0, caller);
       } catch (error) {
         if (!(error instanceof KvError)) throw error;
         resolve(error);
@@ -84,35 +83,35 @@ export class FeatureGate {
    * members that are too old, and with KvError when the cluster does not answer.
    */
   async agreeOn(needed: string): Promise<void> {
-    const core = this.#core;
+    const options = this.#options;
     if (this.#isAgreed(needed)) return;
-    await caughtUp(this.#core.reads);
+    await caughtUp(this.#options.reads);
     this.#mustAllHave(needed);
-    core.runtime.logger.warn(
+    options.runtime.logger.warn(
       'the cluster starts to use a feature of a later version: older versions can no longer take part',
       {
         needed,
       },
     );
-    const { members } = core.state();
+    const { members } = options.state();
     const version = withNeeded(withHistoryMark(members.clusterVersion ?? commonVersion, members), needed);
     const outcome = await this.propose(InternalRaftRequest.create({ clusterVersionSet: { version } }));
     if (outcome instanceof KvError) throw outcome;
     // An older kvd that is started on this directory must find the agreement before it finds what
     // it does not know.
-    await core.state().commits.commitDurably();
+    await options.state().commits.commitDurably();
   }
 
   get #release(): Release {
-    return this.#core.runtime.release ?? release;
+    return this.#options.runtime.release ?? release;
   }
 
   #isAgreed(needed: string): boolean {
-    return isAtLeast(this.#core.state().members.neededVersion, needed);
+    return isAtLeast(this.#options.state().members.neededVersion, needed);
   }
 
   #mustAllHave(needed: string): void {
-    const { memberId, runtime, state } = this.#core;
+    const { memberId, runtime, state } = this.#options;
     const behind = state()
       .members.records()
       .filter(({ id }) => id !== memberId)

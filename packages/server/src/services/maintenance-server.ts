@@ -22,19 +22,35 @@ import {
 } from '@quorate/proto';
 import { type Reply, type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
 import { commonVersion, etcdVersion, storageVersion } from '../common/etcd-versions.ts';
+import type { MemberConfig } from '../config.ts';
+import type { Consensus } from '../consensus/consensus.ts';
+import type { Leadership } from '../consensus/leadership.ts';
+import type { Proposals } from '../consensus/proposals.ts';
 import { answerProposal } from '../consensus/reply.ts';
-import type { MemberCore } from '../core.ts';
+import type { HeaderSource } from '../consensus/response-header.ts';
 import { BackendHash } from '../corruption/backend-hash.ts';
+import type { Runtime } from '../runtime.ts';
 import { type BackupOptions, sendBackup } from '../snapshots/backup-stream.ts';
 import { UnfinishedBackups } from '../snapshots/unfinished-backups.ts';
+import type { LiveState } from '../state/live-state.ts';
 import { StoreDefragmenter } from '../state/store-defragmenter.ts';
 import { SharedRuns } from './shared-runs.ts';
 
 /** Backups that are streamed at a time. */
 const backupsMax = 16;
 
+export interface MaintenanceServerOptions {
+  readonly config: MemberConfig;
+  readonly runtime: Runtime;
+  readonly consensus: Consensus;
+  readonly leadership: Leadership;
+  readonly proposals: Proposals;
+  readonly headers: HeaderSource;
+  readonly live: LiveState;
+}
+
 export class MaintenanceServer {
-  readonly #core: MemberCore;
+  readonly #options: MaintenanceServerOptions;
   /** `--quota-backend-bytes` as in force; 0 when switched off. */
   readonly #quotaBytes: number;
   readonly #hash: BackendHash;
@@ -43,12 +59,12 @@ export class MaintenanceServer {
   readonly #unfinished: UnfinishedBackups;
   #backups = 0;
 
-  constructor(core: MemberCore, quotaBytes: number) {
-    const { clock, logger, meter, checksum } = core.runtime;
-    this.#core = core;
+  constructor(options: MaintenanceServerOptions, quotaBytes: number) {
+    const { clock, logger, meter, checksum } = options.runtime;
+    this.#options = options;
     this.#quotaBytes = quotaBytes;
-    this.#hash = new BackendHash({ clock, meter, checksum, pause: core.slices.turn });
-    this.#defragmenter = new StoreDefragmenter(core);
+    this.#hash = new BackendHash({ clock, meter, checksum, pause: options.live.slices.turn });
+    this.#defragmenter = new StoreDefragmenter(options);
     this.#unfinished = new UnfinishedBackups({ clock, logger });
   }
 
@@ -59,7 +75,8 @@ export class MaintenanceServer {
 
   /** Never goes through the log: every member answers for itself, learners too. */
   status(): StatusResponse {
-    const { consensus, headers, leadership, state } = this.#core;
+    const { consensus, headers, leadership } = this.#options;
+    const { state } = this.#options.live;
     const { backend, store, alarms, applyLoop, members } = state;
     const { committedIndex, learner: isLearner, term } = consensus.rawNode;
     const errors = leadership.leader === noMember ? ['etcdserver: no leader'] : [];
@@ -88,7 +105,7 @@ export class MaintenanceServer {
 
   /** All three actions go through the log, GET too, as etcd does it. */
   alarm(request: AlarmRequest, reply: Reply<AlarmResponse>): void {
-    const { proposals } = this.#core;
+    const { proposals } = this.#options;
     answerProposal(reply, (done) => proposals.propose(InternalRaftRequest.create({ alarm: request }), done));
   }
 
@@ -98,8 +115,8 @@ export class MaintenanceServer {
    * it shows.
    */
   async snapshot(call: ServerCall, stream: ServerStream<SnapshotResponse>): Promise<void> {
-    const core = this.#core;
-    const { clock, checksum } = core.runtime;
+    const options = this.#options;
+    const { clock, checksum } = options.runtime;
     if (this.#backups >= backupsMax) {
       const text = `etcdserver: too many snapshots are being streamed, at most ${backupsMax} at a time`;
       stream.fail(new StatusError(Status.RESOURCE_EXHAUSTED, text));
@@ -111,9 +128,9 @@ export class MaintenanceServer {
       unfinished: this.#unfinished,
       checksum,
       storageVersion: commonVersion,
-      backend: () => core.state.backend,
-      pause: core.slices.turn,
-      onFatal: (error) => core.fatal(error),
+      backend: () => options.live.state.backend,
+      pause: options.live.slices.turn,
+      onFatal: options.runtime.onFatal,
     };
     await sendBackup(backup, call, stream);
     this.#backups--;
@@ -122,7 +139,7 @@ export class MaintenanceServer {
   /** A checksum over everything that is stored here. */
   async hash(call: ServerCall): Promise<HashResponse> {
     const found = await this.#hashes.run('store', call, (checkCanceled) =>
-      this.#hash.run(this.#core.state.backend, checkCanceled),
+      this.#hash.run(this.#options.live.state.backend, checkCanceled),
     );
     return HashResponse.create({ header: this.#header(), hash: found });
   }
@@ -130,13 +147,13 @@ export class MaintenanceServer {
   /** The hash of the history up to `revision`, 0 for all of it. */
   async hashKv(revision: number, call: ServerCall): Promise<HashKVResponse> {
     const found = await this.#hashes.run(`revision ${revision}`, call, (checkCanceled) =>
-      this.#core.state.store.hashKv(revision, checkCanceled),
+      this.#options.live.state.store.hashKv(revision, checkCanceled),
     );
     return HashKVResponse.create({ header: this.#header(), ...found });
   }
 
   #header(): ResponseHeader {
-    return this.#core.headers.header(this.#core.state.store.currentRevision);
+    return this.#options.headers.header(this.#options.live.state.store.currentRevision);
   }
 
   /** Defragments this member while it serves. As in etcd, canceling the call does not stop it. */
@@ -149,7 +166,7 @@ export class MaintenanceServer {
    * succeeds at once.
    */
   async moveLeader(request: MoveLeaderRequest): Promise<MoveLeaderResponse> {
-    const { config, consensus, leadership } = this.#core;
+    const { config, consensus, leadership } = this.#options;
     if (!leadership.isLeader) throw new KvError('notLeader');
     const target = request.targetID;
     if (!consensus.isVoter(target)) throw new KvError('badLeaderTransferee');

@@ -13,8 +13,9 @@ import {
 } from '@quorate/proto';
 import type { MemberConfig } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
-import type { Leadership } from '../consensus/leadership.ts';
+import type { JoinServer } from '../forming/join-server.ts';
 import type { LeaseKeeper } from '../leases/lease-keeper.ts';
+import type { ClusterServer } from '../membership/cluster-server.ts';
 import type { PeerAdmission } from '../membership/peer-admission.ts';
 import type {
   HashQuestion,
@@ -27,29 +28,19 @@ import type {
   Speaker,
   StateStream,
 } from '../peers/peer-transport.ts';
-import type { SnapshotPacing } from '../snapshots/snapshot-pacing.ts';
-import type { StateMachine } from '../state/state-machine.ts';
-
-/** The member as seen by the handlers of its peers' messages. */
-interface PeeredMember {
-  readonly config: MemberConfig;
-  readonly memberId: MemberId;
-  readonly leadership: Pick<Leadership, 'leader'>;
-  readonly leases: Pick<LeaseKeeper, 'ask'>;
-  /** Throws KvError while {@link isServing} is false. */
-  readonly state: StateMachine;
-  readonly isServing: boolean;
-  readonly appliedIndex: number;
-  fatal(error: unknown): void;
-}
+import type { Runtime } from '../runtime.ts';
+import type { LiveState } from '../state/live-state.ts';
 
 export interface PeerEventsOptions {
-  readonly core: PeeredMember;
-  readonly consensus: Pick<Consensus, 'rawNode' | 'node' | 'elections'>;
+  readonly config: MemberConfig;
+  readonly runtime: Pick<Runtime, 'onFatal'>;
+  readonly memberId: MemberId;
+  readonly consensus: Pick<Consensus, 'rawNode' | 'node' | 'elections' | 'leadership'>;
+  readonly live: LiveState;
   readonly admission: PeerAdmission;
-  readonly transfer: SnapshotPacing;
-  /** Answers what only a leader can do. */
-  readonly asked: Pick<PeerHandler, 'promote' | 'join'>;
+  readonly leaseKeeper: Pick<LeaseKeeper, 'ask'>;
+  readonly cluster: Pick<ClusterServer, 'promoteHere'>;
+  readonly joins: Pick<JoinServer, 'join'>;
 }
 
 export class PeerEvents implements PeerHandler {
@@ -76,12 +67,12 @@ export class PeerEvents implements PeerHandler {
   }
 
   async receiveSnapshot(message: Message, chunks: SnapshotChunks): Promise<void> {
-    const { core, consensus, transfer } = this.#options;
+    const { runtime, consensus, live } = this.#options;
     try {
-      await transfer.receive(message, chunks, () => consensus.node.offerSnapshot(message));
+      await live.transfer.receive(message, chunks, () => consensus.node.offerSnapshot(message));
     } catch (error) {
       // The own disk said no. What is wrong with the stream is the sender's matter.
-      if (error instanceof StorageError && !(error instanceof CorruptionError)) core.fatal(error);
+      if (error instanceof StorageError && !(error instanceof CorruptionError)) runtime.onFatal(error);
       throw error;
     }
   }
@@ -102,43 +93,43 @@ export class PeerEvents implements PeerHandler {
   }
 
   lease(ask: LeaseQuestion): Promise<LeaseAnswer> {
-    return this.#options.core.leases.ask(ask);
+    return this.#options.leaseKeeper.ask(ask);
   }
 
   info(): PeerInfo {
-    const { core } = this.#options;
-    const known = core.isServing ? core.state.members : undefined;
+    const { consensus, live } = this.#options;
+    const known = live.isServing ? live.state.members : undefined;
     return {
       members: known?.records() ?? [],
-      leader: core.leadership.leader,
-      appliedIndex: core.appliedIndex,
+      leader: consensus.leadership.leader,
+      appliedIndex: live.appliedIndex,
       neededVersion: known?.neededVersion ?? firstVersion,
-      storeInUseBytes: core.isServing ? core.state.backend.sizeInUseBytes() : 0,
+      storeInUseBytes: live.isServing ? live.state.backend.sizeInUseBytes() : 0,
     };
   }
 
   async state(): Promise<StateStream> {
-    const { core, transfer } = this.#options;
-    return transfer.open(Message.create({ from: core.memberId }), core.state.backend);
+    const { memberId, live } = this.#options;
+    return live.transfer.open(Message.create({ from: memberId }), live.state.backend);
   }
 
   hash(ask: HashQuestion): Promise<HashAnswer> {
-    return answerHash(() => this.#options.core.state, ask);
+    return answerHash(this.#options.live, ask);
   }
 
   promote(id: MemberId): Promise<PromoteAnswer> {
-    return this.#options.asked.promote(id);
+    return this.#options.cluster.promoteHere(id);
   }
 
   join(ask: JoinQuestion): Promise<JoinAnswer> {
-    return this.#options.asked.join(ask);
+    return this.#options.joins.join(ask);
   }
 
   /** As the cluster has them; before it does, as the flags have them. */
   peerUrls(): readonly string[] {
-    const { core } = this.#options;
-    const known = core.isServing ? core.state.members.get(core.memberId)?.peerURLs : undefined;
-    const { initialCluster, name: own } = core.config;
+    const { config, memberId, live } = this.#options;
+    const known = live.isServing ? live.state.members.get(memberId)?.peerURLs : undefined;
+    const { initialCluster, name: own } = config;
     return known ?? initialCluster.find(({ name }) => name === own)?.peerUrls ?? [];
   }
 
@@ -152,9 +143,9 @@ export class PeerEvents implements PeerHandler {
 }
 
 /** Rejects only with what must end the process anyway. */
-async function answerHash(state: () => StateMachine, ask: HashQuestion): Promise<HashAnswer> {
+async function answerHash(live: LiveState, ask: HashQuestion): Promise<HashAnswer> {
   try {
-    const { store, compactionHashes } = state();
+    const { store, compactionHashes } = live.state;
     const found = ask.ofCompaction ? compactionHashes?.get(ask.revision) : await store.hashKv(ask.revision);
     if (found === undefined) return HashAnswer.create({ error: 'no hash is kept of that compaction' });
     return HashAnswer.create({ ...found, revision: store.currentRevision });

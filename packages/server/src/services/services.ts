@@ -11,11 +11,34 @@ import {
   services,
 } from '@quorate/proto';
 import { type HandlersOf, type Reply, type ServerCall, type ServiceMethod, serviceHandlers } from '@quorate/rpc';
+import type { AuditLog } from '../audit/audit-log.ts';
 import type { Access } from '../auth/access.ts';
-import type { Member } from '../member.ts';
+import type { LeaseServer } from '../leases/lease-server.ts';
+import type { ClusterServer } from '../membership/cluster-server.ts';
+import type { DowngradeServer } from '../membership/downgrade-server.ts';
 import type { AuthServer } from './auth-server.ts';
 import { waitingForTokens } from './auth-waiting.ts';
+import type { ElectionServer } from './election-server.ts';
+import type { KvServer } from './kv-server.ts';
+import type { LockServer } from './lock-server.ts';
+import type { MaintenanceServer } from './maintenance-server.ts';
 import { answerRecipe } from './recipe-error.ts';
+import type { WatchServer } from './watch-server.ts';
+
+/** The servers of a member, one for each service. */
+export interface MemberServices {
+  readonly kv: KvServer;
+  readonly leases: LeaseServer;
+  readonly watch: WatchServer;
+  readonly locks: LockServer;
+  readonly elections: ElectionServer;
+  readonly cluster: ClusterServer;
+  readonly auth: AuthServer;
+  readonly maintenance: MaintenanceServer;
+  readonly downgrades: DowngradeServer;
+  readonly access: Access;
+  readonly audit: AuditLog | undefined;
+}
 
 /** Joins a service with its handlers; without one of them it does not compile. */
 const handlersOf: <const Service extends ServiceInfo>(
@@ -24,7 +47,7 @@ const handlersOf: <const Service extends ServiceInfo>(
 ) => ServiceMethod[] = serviceHandlers;
 
 /** Keys, leases and watches: what locks and elections are made of. */
-export function keyServices(member: Pick<Member, 'kv' | 'leases' | 'watch'>): ServiceMethod[] {
+export function keyServices(member: Pick<MemberServices, 'kv' | 'leases' | 'watch'>): ServiceMethod[] {
   return [
     ...handlersOf(services.kv, {
       range: (request, call, reply) => member.kv.range(request, reply, call),
@@ -48,7 +71,7 @@ export function keyServices(member: Pick<Member, 'kv' | 'leases' | 'watch'>): Se
 /**
  * Every method `member` serves. `member.access` identifies callers and checks their permissions.
  */
-export function memberServices(member: Member): ServiceMethod[] {
+export function memberServices(member: MemberServices): ServiceMethod[] {
   const methods = [
     ...keyServices(member),
     ...clusterMethods(member),
@@ -75,7 +98,7 @@ function admitting(method: ServiceMethod, access: Access): ServiceMethod {
   return { ...method, handler: admitted } as ServiceMethod;
 }
 
-function clusterMethods({ cluster }: Member): ServiceMethod[] {
+function clusterMethods({ cluster }: MemberServices): ServiceMethod[] {
   return handlersOf(services.cluster, {
     memberList: (request, _call, reply) => cluster.memberList(request, reply),
     memberAdd: (request, _call, reply) => answer(reply, () => cluster.memberAdd(request)),
@@ -85,7 +108,7 @@ function clusterMethods({ cluster }: Member): ServiceMethod[] {
   });
 }
 
-function maintenanceMethods({ maintenance, downgrades, access }: Member): ServiceMethod[] {
+function maintenanceMethods({ maintenance, downgrades, access }: MemberServices): ServiceMethod[] {
   return handlersOf(services.maintenance, {
     status: (_request, _call, reply) => reply.ok(maintenance.status()),
     alarm: (request, call, reply) => {
@@ -101,7 +124,7 @@ function maintenanceMethods({ maintenance, downgrades, access }: Member): Servic
   });
 }
 
-function recipeMethods({ locks, elections }: Member): ServiceMethod[] {
+function recipeMethods({ locks, elections }: MemberServices): ServiceMethod[] {
   return [
     ...handlersOf(services.lock, {
       lock: (request, call, reply) => answerRecipe(reply, locks.lock(request, call)),

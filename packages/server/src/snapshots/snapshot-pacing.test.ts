@@ -9,7 +9,7 @@ import { SnapshotPacing } from './snapshot-pacing.ts';
 const message = Message.create({ from: 1n, to: 2n });
 const state = { sizeInUseBytes: () => 1_000_000 } as Backend;
 
-const hooks = { stands: () => {}, isWanted: () => true };
+const hooks = { onIndex: () => {}, isWanted: () => true };
 
 /** Chunks of these sizes go out to member 2; what arrives is noted with the time. */
 function setUp(bytesPerSecond: number, sizes: readonly number[] = []) {

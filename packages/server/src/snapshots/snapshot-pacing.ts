@@ -5,6 +5,7 @@
  * and say every few seconds how far they are: an operator who waits for a member wants to know
  * whether it moves. What is in a snapshot, and how it is put in place: snapshotter.ts.
  */
+
 import type { Backend } from '@quorate/backend';
 import {
   type Clock,
@@ -20,6 +21,7 @@ import {
 } from '@quorate/base';
 import type { Message } from '@quorate/proto';
 import type { Wal } from '@quorate/wal';
+import type { SendHooks } from '../consensus/replicated-state.ts';
 import type { PeerTransport, SnapshotChunks, StateStream } from '../peers/peer-transport.ts';
 import type { Snapshotter } from './snapshotter.ts';
 import { TransferRate } from './transfer-rate.ts';
@@ -33,14 +35,6 @@ export interface SnapshotPacingOptions {
   /** Most bytes a second that one snapshot is sent with; 0 when {@link TransferRate} decides. */
   readonly bytesPerSecond: number;
   readonly wal: Pick<Wal, 'syncStartedAtMs'> & { readonly pace: Pick<Wal['pace'], 'recent'> };
-}
-
-/** Callbacks to the sender of a snapshot. */
-export interface SendHooks {
-  /** Called once with the index of the state, before any of it leaves. */
-  readonly stands: (index: number) => void;
-  /** Asked before each chunk: false ends the transfer. */
-  readonly isWanted: () => boolean;
 }
 
 /** How often progress is logged, in milliseconds. */
@@ -82,12 +76,12 @@ export class SnapshotPacing {
    * Sends the state of `backend` to the member the message is for. Rejects when the member did not
    * take it.
    */
-  async send(message: Message, backend: Backend, { stands, isWanted }: SendHooks): Promise<void> {
+  async send(message: Message, backend: Backend, { onIndex, isWanted }: SendHooks): Promise<void> {
     const { peers, snapshotter } = this.#options;
     const totalBytes = backend.sizeInUseBytes();
     await this.#run('send', { peer: message.to, totalBytes }, async (progress) => {
       const { message: complete, chunks } = await snapshotter.prepare(message, backend);
-      stands(complete.snapshot?.metadata?.index ?? 0);
+      onIndex(complete.snapshot?.metadata?.index ?? 0);
       await peers.sendSnapshot(complete, this.#paced(whileWanted(this.#counted('send', progress, chunks), isWanted)));
     });
   }

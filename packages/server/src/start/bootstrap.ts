@@ -29,6 +29,7 @@ import { Wal, type WalOptions, type WalRecovery } from '@quorate/wal';
 import { damageNote, isNoted, rebuildAdvice } from '../common/corruption-marker.ts';
 import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
+import type { RecoveredLog } from '../consensus/consensus.ts';
 import { type FirstStart, form } from '../forming/form.ts';
 import { dropNote, readNote } from '../forming/forming-note.ts';
 import { computeClusterId, computeMemberId, isBootstrappedBy } from '../membership/member-ids.ts';
@@ -50,22 +51,13 @@ import { rebuildStore } from './rebuild.ts';
 export const walDirectory = 'wal';
 
 /** The contents of the disk, ready for raft and the state machine. */
-export interface Booted {
-  readonly identity: PeerIdentity;
-  readonly wal: Wal;
+export interface Booted extends RecoveredLog {
   readonly backend: Backend;
   /**
    * Has the rows of {@link backend}, or those up to some revision; the state takes it when it
    * opens, once.
    */
   knownIndex?: IndexRestore | SavedIndex | undefined;
-  /** Where the log begins: index and term of the entry before its first. */
-  readonly logStart: { readonly index: number; readonly term: number };
-  readonly entries: readonly Entry[];
-  readonly hardState: HardState;
-  /** Configuration at the store's consistent index. */
-  readonly confState: ConfState;
-  readonly appliedIndex: number;
   /** True when this start created the data. */
   readonly created: boolean;
 }

@@ -7,17 +7,23 @@
  * Watches that lag and reads of old revisions hold up the limit, but not for ever: see {@link
  * patience}.
  */
+
 import type { ApplyResult } from '@quorate/apply';
 import type { Store } from '@quorate/mvcc';
 import { CompactionRequest, InternalRaftRequest, KvError } from '@quorate/proto';
 import { excessOf, type History, type HistoryLimit, multipleOf, type Quota } from '@quorate/quota';
 import type { MemberConfig } from '../config.ts';
-import type { MemberCore } from '../core.ts';
+import type { Leadership } from '../consensus/leadership.ts';
+import type { Runtime } from '../runtime.ts';
 import type { HistoryReaders } from './history-readers.ts';
 import { keepsAllHistory } from './legacy-history.ts';
+import type { LiveState } from './live-state.ts';
 
 export interface HistoryCompactorOptions {
-  readonly core: MemberCore;
+  readonly config: MemberConfig;
+  readonly runtime: Runtime;
+  readonly leadership: Leadership;
+  readonly live: LiveState;
   readonly quota: Quota;
   readonly readers: HistoryReaders;
   readonly propose: (request: InternalRaftRequest, done: (outcome: ApplyResult | KvError) => void) => void;
@@ -50,20 +56,20 @@ export class HistoryCompactor {
 
   constructor(options: HistoryCompactorOptions) {
     this.#options = options;
-    this.#limit = historyLimitOf(options.core.config, options.quota);
+    this.#limit = historyLimitOf(options.config, options.quota);
   }
 
   /** Looks at the history; cheap enough for every tick. */
   look(): void {
-    const { core, quota } = this.#options;
-    if (!core.isServing) return;
-    const { store, backend } = core.state;
-    const keepsAll = keepsAllHistory(core);
+    const { runtime, leadership, live, quota } = this.#options;
+    if (!live.isServing) return;
+    const { store, backend } = live.state;
+    const keepsAll = keepsAllHistory(this.#options);
     const limit = keepsAll ? undefined : this.#limit;
     const history = historyOf(store);
-    const isUrgent = core.runtime.clock.nowMs() < this.#urgentUntilMs;
+    const isUrgent = runtime.clock.nowMs() < this.#urgentUntilMs;
     store.expediteCompaction(isUrgent || (limit !== undefined && excessOf(history, multipleOf(limit, haste)) > 0));
-    if (keepsAll || !core.leadership.isLeader || this.#isBusy(store)) return;
+    if (keepsAll || !leadership.isLeader || this.#isBusy(store)) return;
     const hasRoom = quota.hasHeadroom(backend.sizeInUseBytes());
     const count = this.#excess(history, hasRoom);
     if (count > 0) this.#compact(store, Math.min(store.revisionOfHistory(count), this.#keptFor(history, hasRoom)));
@@ -74,29 +80,29 @@ export class HistoryCompactor {
    * there is nothing to forget.
    */
   makeRoom(): boolean {
-    const { core } = this.#options;
-    if (!core.isServing || !core.config.compactOnNoSpace) return false;
-    const { store } = core.state;
+    const { config, runtime, live } = this.#options;
+    if (!live.isServing || !config.compactOnNoSpace) return false;
+    const { store } = live.state;
     if (!this.#isBusy(store)) {
       const history = historyOf(store);
       if (history.count === 0 || store.compactRevision >= store.currentRevision) return false;
       const count = this.#isMuch(history) ? Math.ceil(history.count / 2) : history.count;
       this.#compact(store, Math.max(store.revisionOfHistory(count), store.compactRevision + 1));
     }
-    this.#urgentUntilMs = core.runtime.clock.nowMs() + urgentMs;
+    this.#urgentUntilMs = runtime.clock.nowMs() + urgentMs;
     store.expediteCompaction(true);
     return true;
   }
 
   /** Whether a compaction is under way, or one failed a moment ago. */
   #isBusy(store: Store): boolean {
-    return this.#isProposing || store.isCompacting || this.#options.core.runtime.clock.nowMs() < this.#pausedUntilMs;
+    return this.#isProposing || store.isCompacting || this.#options.runtime.clock.nowMs() < this.#pausedUntilMs;
   }
 
   /** How many versions have to go now. */
   #excess(history: History, hasRoom: boolean): number {
     const count = this.#limit === undefined ? 0 : excessOf(history, this.#limit);
-    if (count > 0 || hasRoom || !this.#options.core.config.compactOnNoSpace || !this.#isMuch(history)) return count;
+    if (count > 0 || hasRoom || !this.#options.config.compactOnNoSpace || !this.#isMuch(history)) return count;
     return Math.ceil(history.count / 2);
   }
 
@@ -113,8 +119,8 @@ export class HistoryCompactor {
 
   #compact(store: Store, revision: number): void {
     if (revision <= store.compactRevision) return;
-    const { core, onRoom, propose } = this.#options;
-    const { clock, logger } = core.runtime;
+    const { runtime, onRoom, propose } = this.#options;
+    const { clock, logger } = runtime;
     const { count, sizeBytes } = historyOf(store);
     logger.info('compacting to make room', { revision, history: count, historyBytes: sizeBytes });
     this.#isProposing = true;

@@ -4,21 +4,19 @@
  */
 import type { ApplyLoop, AuthListener } from '@quorate/apply';
 import type { Backend } from '@quorate/backend';
-import { invariant, nextTurn } from '@quorate/base';
+import { invariant } from '@quorate/base';
 import { type IndexRestore, SavedIndex, WatchHub } from '@quorate/mvcc';
-import { ConfState, type Entry, type Message } from '@quorate/proto';
-import { Role } from '@quorate/raft';
+import { type Entry, KvError, type Message } from '@quorate/proto';
+import type { Wal } from '@quorate/wal';
+import { SliceQueue } from '../common/slice-queue.ts';
 import type { MemberConfig } from '../config.ts';
 import { confChangeOf } from '../consensus/conf-change.ts';
 import type { Consensus } from '../consensus/consensus.ts';
-import { KeptLog } from '../consensus/kept-log.ts';
-import { LogCompactor } from '../consensus/log-compactor.ts';
-import { SnapshotSender } from '../consensus/snapshot-sender.ts';
-import { SpilledLog } from '../consensus/spilled-log.ts';
+import type { LocalSnapshot, ReplicatedState, SendHooks } from '../consensus/replicated-state.ts';
+import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { SnapshotPacing } from '../snapshots/snapshot-pacing.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
-import type { Booted } from '../start/bootstrap.ts';
 import { removeIndexFile } from './index-file.ts';
 import { IndexKeeper } from './index-keeper.ts';
 import { SlowApplies } from './slow-applies.ts';
@@ -27,97 +25,104 @@ import { StateMachine } from './state-machine.ts';
 export interface LiveStateOptions {
   readonly config: MemberConfig;
   readonly runtime: Runtime;
-  readonly booted: Pick<Booted, 'identity' | 'wal'>;
+  readonly identity: PeerIdentity;
+  /** Its sync latency throttles snapshot transfers. */
+  readonly wal: Wal;
+}
+
+/** The recipients of what applying entries produces. */
+export interface ApplyListeners {
   readonly consensus: Consensus;
   readonly authListener: AuthListener;
-  /** Lets other work run between two slices of a whole state. */
-  readonly pause: () => Promise<void>;
-  /** The list of members changed, or what is known of one. */
+  /** Called when the member list or the attributes of a member change. */
   readonly membersChanged: () => void;
 }
 
 /** History that watchers are read in one turn. */
 const watchSliceBytes = 512 * 1024;
 
-export class LiveState {
+export class LiveState implements ReplicatedState {
   /** Watchers of the state; they outlive its replacement. */
   readonly watches: WatchHub;
-  /** Sends and receives whole states. */
+  /** Sends and receives snapshots. */
   readonly transfer: SnapshotPacing;
+  /** Shared by all work that reads or writes the entire state in slices. */
+  readonly slices: SliceQueue;
   readonly #options: LiveStateOptions;
-  readonly #compactor: LogCompactor;
-  readonly #spilled: SpilledLog;
-  /** Log entries that members need which lag. */
-  readonly #keptLog: KeptLog;
   readonly #snapshotter: Snapshotter;
-  readonly #sender: SnapshotSender;
   readonly #slowApplies: SlowApplies;
   readonly #indexKeeper: IndexKeeper;
+  /** Set by {@link start}. */
+  #listeners!: ApplyListeners;
   #current: StateMachine | undefined;
-  /** Of the last entry that was applied since this member started. */
+  /** Term of the last entry applied since startup. */
   #appliedTerm = 0;
+  #stopping = false;
 
   constructor(options: LiveStateOptions) {
-    const { config, runtime, booted, consensus, pause } = options;
+    const { config, runtime, identity, wal } = options;
     const { backends, checksum, clock, crash, logger, meter, onFatal, peers } = runtime;
-    const { node, rawNode, storage } = consensus;
-    const { wal, identity } = booted;
-    const { clusterId } = identity;
+    const { clusterId, incarnation } = identity;
     this.#options = options;
+    this.slices = new SliceQueue(clock);
+    const pause = this.slices.turn;
     const slice = { rowsMax: 2 * config.applySliceKeys, sizeBytes: watchSliceBytes };
     this.watches = new WatchHub({ clock, meter, slice, onFatal });
-    this.#spilled = new SpilledLog({
-      disk: runtime.disk,
-      logger,
-      pause: () => nextTurn(clock),
-      onFailure: () => this.#compactor.spilledLost(),
-    });
-    this.#keptLog = new KeptLog({
-      clock,
-      logger,
-      isLeader: () => rawNode.role === Role.leader,
-      members: () => consensus.members(),
-      matchOf: (id) => consensus.matchOf(id),
-      firstIndex: () => storage.firstIndex(),
-      lastIndex: () => storage.lastIndex(),
-    });
-    this.#compactor = new LogCompactor({
-      config,
-      crash,
-      disk: runtime.disk,
-      logger,
-      wal,
-      storage,
-      onFatal,
-      kept: this.#keptLog,
-      spilled: this.#spilled,
-    });
     const snapshotter = new Snapshotter({ backends, checksum, clock, clusterId, crash, logger, meter, onFatal, pause });
     this.#snapshotter = snapshotter;
     const { snapshotBytesPerSecond: bytesPerSecond } = config;
-    const transfer = new SnapshotPacing({ clock, logger, meter, peers, snapshotter, wal, bytesPerSecond });
-    this.transfer = transfer;
-    this.#sender = new SnapshotSender({ clock, logger, node, rawNode, transfer, keptLog: this.#keptLog });
-    const { incarnation } = identity;
+    this.transfer = new SnapshotPacing({ clock, logger, meter, peers, snapshotter, wal, bytesPerSecond });
     this.#indexKeeper = new IndexKeeper({ runtime, incarnation, versionsMin: config.indexFileVersionsMin, pause });
     this.#slowApplies = new SlowApplies({ clock, logger, meter, warningApplyMs: config.warningApplyMs });
   }
 
-  /**
-   * Undefined before {@link open}, while a received state takes its place, and after {@link close}.
-   */
+  /** Undefined before {@link start}, during {@link restore} and after {@link close}. */
   get current(): StateMachine | undefined {
     return this.#current;
   }
 
+  /** Like {@link current}, but throws KvError if no state is open. */
+  get state(): StateMachine {
+    const state = this.#current;
+    if (state === undefined) throw new KvError(this.#stopping ? 'stopped' : 'leaderChanged');
+    return state;
+  }
+
+  /** Whether a state is open. */
+  get isServing(): boolean {
+    return this.#current !== undefined;
+  }
+
+  /** Whether the member has begun to shut down, or has failed. */
+  get stopping(): boolean {
+    return this.#stopping;
+  }
+
+  get appliedIndex(): number {
+    return this.#current?.applyLoop.appliedIndex ?? 0;
+  }
+
   /** Opens the state on `backend`; `knownIndex` has its rows, or those up to some revision. */
-  async open(backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
-    const { config, runtime, booted, consensus, authListener, membersChanged } = this.#options;
+  start(listeners: ApplyListeners, backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
+    const { consensus, authListener, membersChanged } = listeners;
+    this.#listeners = listeners;
+    consensus.onApplied(() => this.#indexKeeper.look(this.#mustBeOpen()));
+    consensus.onRestored(() => {
+      membersChanged();
+      // Users may have lost permissions in the entries that the snapshot replaced.
+      authListener.narrowed();
+    });
+    return this.#open(backend, knownIndex);
+  }
+
+  async #open(backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
+    const { config, runtime, identity } = this.#options;
+    const { consensus, authListener, membersChanged } = this.#listeners;
     const { headers, proposals, rawNode } = consensus;
     const state = await StateMachine.open({
       config,
       runtime,
-      memberId: booted.identity.memberId,
+      memberId: identity.memberId,
       backend,
       knownIndex,
       authListener,
@@ -147,9 +152,6 @@ export class LiveState {
     commits.touched(applyLoop.appliedIndex);
     if (!isApplied) return false;
     this.#slowApplies.end(entries);
-    let bytes = 0;
-    for (const entry of entries) bytes += entry.data.length;
-    this.#compactor.applied(bytes);
     return true;
   }
 
@@ -159,7 +161,7 @@ export class LiveState {
     if (applyLoop.isWithinEntry) rest = entries.filter(({ index }) => index > applyLoop.appliedIndex);
     while (rest.length > 0) {
       const { term } = rest[0]!;
-      if (term !== this.#appliedTerm) this.#options.consensus.proposals.termBegins(term);
+      if (term !== this.#appliedTerm) this.#listeners.consensus.proposals.termBegins(term);
       this.#appliedTerm = term;
       const isOneTerm = rest.at(-1)!.term === term;
       const end = isOneTerm ? rest.length : rest.findIndex((entry) => entry.term !== term);
@@ -169,12 +171,29 @@ export class LiveState {
     return true;
   }
 
-  /** Work after {@link apply} that can wait until the callers have their answers. */
-  afterApply(): void {
-    const state = this.#mustBeOpen();
-    this.#options.consensus.reads.onApplied(state.applyLoop.appliedIndex);
-    this.#compactor.maybeCompact(state);
-    this.#indexKeeper.look(state);
+  snapshot(isUrgent: boolean): LocalSnapshot {
+    const { commits, applyLoop, backend } = this.#mustBeOpen();
+    return {
+      durableIndex: isUrgent ? commits.commitDurably() : commits.untilDurable(),
+      confState: () => applyLoop.confState,
+      sizeBytes: () => backend.sizeInUseBytes(),
+    };
+  }
+
+  sendSnapshot(message: Message, hooks: SendHooks): Promise<void> {
+    return this.transfer.send(message, this.#mustBeOpen().backend, hooks);
+  }
+
+  restore(index: number): Promise<void> {
+    const { runtime } = this.#options;
+    return this.#snapshotter.installing(async () => {
+      await this.#close();
+      await removeIndexFile(runtime);
+      const knownIndex = await this.#snapshotter.swap(index);
+      await this.#open(await runtime.backends.open(storeName), knownIndex);
+      const applied = this.appliedIndex;
+      invariant(applied === index, 'the installed snapshot has another index', { applied, index });
+    });
   }
 
   /** The member has applied what was committed before its start. */
@@ -182,61 +201,8 @@ export class LiveState {
     this.#indexKeeper.caughtUp();
   }
 
-  tick(): void {
-    this.#keptLog.tick();
-    this.#compactor.tick();
-  }
-
-  /** First index of the log that some member needs; 0 for none. */
-  get firstNeeded(): number {
-    return this.#keptLog.firstNeeded;
-  }
-
-  /** The leader says that some member needs the log from `index` on. */
-  neededFrom(index: number): void {
-    this.#keptLog.neededFrom(index);
-  }
-
-  /** Sends the state to the member that raft's message is for. */
-  send(message: Message): void {
-    void this.#sender.send(message, this.#mustBeOpen().backend);
-  }
-
-  /** Puts the state that `message` announced, and that was received, in the place of this one. */
-  install(message: Message): Promise<void> {
-    return this.#snapshotter.installing(() => this.#install(message));
-  }
-
-  /**
-   * Steps 3 to 5 of the snapshotter's table. Reads and applies wait meanwhile; nothing is proposed
-   * to the state.
-   */
-  async #install(message: Message): Promise<void> {
-    const { runtime, booted, consensus, membersChanged, authListener } = this.#options;
-    const { proposals, reads, storage } = consensus;
-    const { wal } = booted;
-    proposals.loseTrack();
-    const metadata = message.snapshot?.metadata;
-    invariant(metadata !== undefined && metadata.confState !== undefined, 'snapshot without metadata');
-    const { index, term, confState } = metadata;
-    // A compaction under way ends here: a mark of its own behind this one would take the log back.
-    this.#compactor.restartsAt(index);
-    wal.append(undefined, [], { index, term, confState: ConfState.encode(confState) });
-    await wal.sync();
-    runtime.crash.hit('snapshotAfterWalRecord');
-    await this.#close();
-    await removeIndexFile(runtime);
-    const knownIndex = await this.#snapshotter.swap(index);
-    await this.open(await runtime.backends.open(storeName), knownIndex);
-    const applied = this.#mustBeOpen().applyLoop.appliedIndex;
-    invariant(applied === index, 'the installed state stands elsewhere', { applied, index });
-    storage.applySnapshot({ data: Buffer.alloc(0), metadata });
-    runtime.crash.hit('snapshotBeforeRelease');
-    await wal.release(index);
-    membersChanged();
-    // Users may have lost their rights in the entries that were passed over.
-    authListener.narrowed();
-    reads.onApplied(index);
+  markStopping(): void {
+    this.#stopping = true;
   }
 
   /**
@@ -255,8 +221,6 @@ export class LiveState {
     const state = this.#current;
     this.#current = undefined;
     this.#slowApplies.forget();
-    this.#keptLog.clear();
-    this.#spilled.clear();
     this.watches.detach();
     await this.#indexKeeper.stop();
     await state?.close();

@@ -2,19 +2,26 @@
  * Maintenance.Defragment: defragments the store while the member serves; how:
  * `backend/src/defragmenter.ts`.
  */
+
 import { exponentialBuckets, type Gauge, type Histogram } from '@quorate/base';
 import { DefragmentResponse, KvError } from '@quorate/proto';
-import type { MemberCore } from '../core.ts';
+import type { Runtime } from '../runtime.ts';
+import type { LiveState } from './live-state.ts';
+
+export interface StoreDefragmenterOptions {
+  readonly runtime: Runtime;
+  readonly live: LiveState;
+}
 
 export class StoreDefragmenter {
-  readonly #core: MemberCore;
+  readonly #options: StoreDefragmenterOptions;
   readonly #inflight: Gauge;
   readonly #seconds: Histogram;
   #running = 0;
 
-  constructor(core: MemberCore) {
-    this.#core = core;
-    const { meter } = core.runtime;
+  constructor(options: StoreDefragmenterOptions) {
+    this.#options = options;
+    const { meter } = options.runtime;
     this.#inflight = meter.gauge({
       name: 'etcd_disk_defrag_inflight',
       help: 'Whether or not defrag is active on the member. 1 or more means active, 0 means not.',
@@ -34,8 +41,8 @@ export class StoreDefragmenter {
    * DefragmentError when there is no room; the store is as before then.
    */
   async run(): Promise<DefragmentResponse> {
-    const { clock, logger } = this.#core.runtime;
-    const { backend } = this.#core.state;
+    const { clock, logger } = this.#options.runtime;
+    const { backend } = this.#options.live.state;
     const startedMs = clock.nowMs();
     this.#inflight.set(++this.#running);
     logger.info('defragmenting', {
@@ -45,7 +52,7 @@ export class StoreDefragmenter {
     try {
       const done = await backend.defragment(clock);
       // Its backend was closed meanwhile.
-      if (done === undefined) throw new KvError(this.#core.stopping ? 'stopped' : 'leaderChanged');
+      if (done === undefined) throw new KvError(this.#options.live.stopping ? 'stopped' : 'leaderChanged');
       const tookMs = Math.round(clock.nowMs() - startedMs);
       this.#seconds.observe(tookMs / 1000);
       logger.info('finished defragmenting', { ...done, tookMs });

@@ -9,7 +9,7 @@ export function openAccessWith(parts: Partial<AccessOptions>): Access {
     trustsCertificates: false,
     auth: () => ({ enabled: false }) as AuthStore,
     proposals: { propose: () => undefined as never },
-    agree: async () => undefined,
+    features: { admit: async () => undefined },
     reads: { confirm: (done) => done(undefined) },
     ...parts,
   });
