@@ -4,7 +4,7 @@
  * through the log, on the member that is wrong; the whole cluster refuses writes then until an
  * operator disarms it, as etcd does, because members that contradict each other without one of them
  * knowing to be wrong are no cluster any more. (A member that finds its own store damaged is
- * another matter: damage-marker.ts.)
+ * another matter: corruption-marker.ts.)
  */
 
 import { formatId, type MemberId, type Timer } from '@quorate/base';

@@ -3,7 +3,7 @@
  * `--scrub-rate-bytes`, with defaults in `server/src/config.ts`), while other members still have
  * sound copies. A pass goes slice by slice with pauses that keep to a rate; a pass over a small
  * store takes a moment, one over a large store minutes, with little effect on callers. Damage
- * ends the process (damage-marker.ts).
+ * ends the process (corruption-marker.ts).
  */
 import type { RowRun } from '@quorate/backend';
 import type { Clock, Counter, Logger, Meter, Timer } from '@quorate/base';

@@ -7,7 +7,7 @@
  * nor acknowledges.
  *
  *   1. the other's state into `db.next`, whole and durable           crash: nothing happened; what was received is junk
- *   2. a note that the store is damaged, durable (damage-marker.ts)         crash: every start from here on refuses or rebuilds
+ *   2. a note that the store is damaged, durable (corruption-marker.ts)         crash: every start from here on refuses or rebuilds
  *   3. the damaged store moves aside, to `db.damaged`                crash: as before
  *   4. snapshot mark into the log, synced                            crash: as before; the log only knows a later beginning
  *   5. `db.next` becomes `db`                                        crash: rebuilt once more
