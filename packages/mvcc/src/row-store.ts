@@ -72,7 +72,7 @@ export class RowStore {
     this.#backend.put(buckets.key, rowKey(main, sub, tombstone), row);
   }
 
-  /** Stages many rows at once, in order of their revisions. */
+  /** Stages a batch of rows in revision order. */
   putAll(rows: ManyPuts): void {
     this.#backend.putAll(buckets.key, rows);
   }

@@ -245,7 +245,10 @@ export class RaftLog {
   restore(snapshot: Snapshot): void {
     const index = snapshot.metadata!.index;
     this.#log.info('starting to restore a snapshot', { index, committed: this.#committed, last: this.lastIndex() });
-    invariant(index > this.#committed, 'snapshot behind the commit index', { index, committed: this.#committed });
+    invariant(index > this.#committed, 'snapshot is not beyond the commit index', {
+      index,
+      committed: this.#committed,
+    });
     this.#committed = index;
     this.unstable.restore(snapshot);
   }

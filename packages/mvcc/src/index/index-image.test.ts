@@ -43,7 +43,7 @@ function life(index: TreeIndex, last: number): string[] {
   const { versions } = index;
   const lines: string[] = [];
   const look = (): void => {
-    lines.push(...index.dump(), `${index.keyCount} living`, `${index.historyCount} of ${index.historyBytes} bytes`);
+    lines.push(...index.dump(), `${index.keyCount} live`, `${index.historyCount} of ${index.historyBytes} bytes`);
   };
   look();
   for (let main = last + 1; main < last + 20; main += 2) {

@@ -70,8 +70,8 @@ function put(written: readonly Written[]): { index: TreeIndex; leases: Map<strin
 
 /** Describes what successive compactions remove and retain. */
 function life(index: TreeIndex, last: number): string[] {
-  const history = (): string => `${index.historyCount} behind, of ${index.historyBytes} bytes`;
-  const lines = [...index.dump(), `${index.keyCount} living`, history()];
+  const history = (): string => `${index.historyCount} in history, ${index.historyBytes} bytes`;
+  const lines = [...index.dump(), `${index.keyCount} live`, history()];
   for (let revision = 1; revision <= last; revision += 4) {
     index.collect(revision, Number.POSITIVE_INFINITY, (id) => lines.push(`forgets ${id}`));
     lines.push(...index.dump(), history());
