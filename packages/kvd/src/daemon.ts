@@ -230,7 +230,6 @@ export class Daemon {
       tls: clientPortTls(this.#config, dataDir, telemetry),
       certFiles: [clientTls.certFile, peerTls.certFile, peerTls.clientCertFile],
       metrics: this.#meter,
-      isOwnProcess: true,
     });
   }
 

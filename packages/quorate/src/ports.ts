@@ -174,7 +174,6 @@ export async function makeServer(
     tls: { ...tlsDefaults, certFile, keyFile, trustedCaFile, clientCertAuth, skipClientSanVerify: true },
     certFiles: [certFile, options.cluster?.peerCertFile ?? ''],
     metrics: meter instanceof PromMeter ? meter : undefined,
-    isOwnProcess: false,
   });
 }
 

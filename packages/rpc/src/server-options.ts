@@ -66,12 +66,6 @@ export interface ServeOptions {
    */
   readonly handshakeTimeoutMs: number;
   /**
-   * Whether to poll for the next request of a lone caller for a moment after its answer, instead of
-   * sleeping; asked each time. Default never: polling takes a processor that others on the machine
-   * may need.
-   */
-  readonly mayBusyPoll?: () => boolean;
-  /**
    * Counts request and response messages in bytes: `etcd_network_client_grpc_received_bytes_total`
    * and `…_sent_…`.
    */

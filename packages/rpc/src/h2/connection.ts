@@ -15,7 +15,6 @@ import { type HttpListener, peerOf } from '../http.ts';
 import type { ServeOptions } from '../server-options.ts';
 import { commonNameOf } from '../tls/client-rules.ts';
 import { isEncrypted } from '../tls/is-encrypted.ts';
-import type { BusyPoll } from './busy-poll.ts';
 import type { H2Limits } from './connection-limits.ts';
 import { ControlFrames } from './control-writer.ts';
 import type { DeadlineWheel } from './deadline-wheel.ts';
@@ -41,7 +40,6 @@ export interface ConnectionContext {
   readonly wheel: DeadlineWheel;
   readonly pool: ChunkPool;
   readonly decompressor: Decompressor;
-  readonly busyPoll: BusyPoll;
   /** Calls `connection.flush()` when the microtasks of this turn are done. */
   flushSoon(connection: Connection): void;
   /** The socket is closed. */
@@ -160,7 +158,7 @@ export class Connection implements ServerFrameHost {
   flush(): void {
     this.flushScheduled = false;
     if (this.answeredEarly.length > 0) this.resetEarlyAnswers();
-    if (this.writer.write()) this.context.busyPoll.answered();
+    this.writer.write();
   }
 
   // ---- what calls and frames ask for
@@ -211,7 +209,6 @@ export class Connection implements ServerFrameHost {
     this.reading = true;
     this.nowMs = this.options.clock.nowMs();
     this.keepalive.onRead(this.nowMs);
-    this.context.busyPoll.read();
     try {
       const from = this.preface.isDone ? 0 : this.preface.read(chunk);
       this.reader.read(from === 0 ? chunk : chunk.subarray(from), this.frames);

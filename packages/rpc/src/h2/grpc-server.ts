@@ -9,7 +9,6 @@ import type { HttpListener } from '../http.ts';
 import type { RpcTransport, ServeOptions } from '../server-options.ts';
 import type { ServiceMethod } from '../service.ts';
 import { splitPath } from '../service-table.ts';
-import { BusyPoll } from './busy-poll.ts';
 import { Connection, type ConnectionContext } from './connection.ts';
 import { type H2Limits, h2Limits } from './connection-limits.ts';
 import { DeadlineWheel } from './deadline-wheel.ts';
@@ -33,7 +32,6 @@ class H2Transport implements RpcTransport, ConnectionContext {
   readonly wheel: DeadlineWheel;
   readonly decompressor: Decompressor;
   readonly pool: ChunkPool = new ChunkPool();
-  readonly busyPoll: BusyPoll;
   private readonly connections = new Set<Connection>();
   private readonly drained = new Deferred<void>();
   private draining = false;
@@ -46,7 +44,6 @@ class H2Transport implements RpcTransport, ConnectionContext {
     this.limits = limits;
     this.routes = routesOf(methods);
     this.wheel = new DeadlineWheel(options.clock);
-    this.busyPoll = new BusyPoll(options.clock, options.mayBusyPoll ?? never);
     this.decompressor = new Decompressor(options.clock);
     this.flushAll = () => {
       const connections = this.unflushed;
@@ -94,8 +91,6 @@ class H2Transport implements RpcTransport, ConnectionContext {
     if (this.draining && this.connections.size === 0) this.drained.resolve();
   }
 }
-
-const never = (): boolean => false;
 
 function routesOf(methods: readonly ServiceMethod[]): Routes {
   const services = new Set<string>();

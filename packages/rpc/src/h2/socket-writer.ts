@@ -30,17 +30,15 @@ export class SocketWriter {
     parts.socket.on('drain', () => this.onDrain());
   }
 
-  /** Writes what has been gathered; whether there was anything. */
-  write(): boolean {
+  /** Writes the buffered output. */
+  write(): void {
     const { socket, output, sender, limits } = this.parts;
-    if (this.closed) return false;
-    const hadOutput = output.sizeBytes > 0;
+    if (this.closed) return;
     output.flush(socket);
     const pendingBytes = socket.writableLength;
     sender.congested = pendingBytes > limits.socketBytesMax;
     if (pendingBytes > limits.socketBytesStop) this.stopReading();
     if (sender.hasLine && !sender.congested && sender.window > 0) this.resumeSoon();
-    return hadOutput;
   }
 
   /** Writes what has been gathered and then the end; nothing is written after that. */

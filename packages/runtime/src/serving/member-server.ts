@@ -68,8 +68,6 @@ export interface ServingOptions extends HostWatchOptions {
   readonly tls: TlsSettings;
   /** Undefined: there is no /metrics. */
   readonly metrics: MetricsSource | undefined;
-  /** Whether the process is there for the member alone: then it may poll for requests. */
-  readonly isOwnProcess: boolean;
 }
 
 export class MemberServer {
@@ -166,7 +164,7 @@ export class MemberServer {
     for (const { text } of listenMetricsUrls) logger.info('serving metrics', { address: text });
     await published;
     if (this.#isStopping) return;
-    const rpc = this.#serveRpc(member, methods);
+    const rpc = this.#serveRpc(methods);
     this.#transport = rpc;
     const http = guarded(routes.client, hasClientGateway && !hasGateway);
     const webSocket = hasClientGateway
@@ -224,8 +222,8 @@ export class MemberServer {
     return methods;
   }
 
-  #serveRpc(member: Member, methods: readonly ServiceMethod[]): RpcTransport {
-    const { clock, logger, meter, isOwnProcess } = this.#options;
+  #serveRpc(methods: readonly ServiceMethod[]): RpcTransport {
+    const { clock, logger, meter } = this.#options;
     const { maxConcurrentStreams, keepalive } = this.#config;
     const bytes = (name: string, help: string) => meter.counter({ name, help });
     return serveH2(methods, {
@@ -235,7 +233,6 @@ export class MemberServer {
       receiveBytesMax: this.#receiveBytesMax,
       maxConcurrentStreams,
       keepalive,
-      mayBusyPoll: () => isOwnProcess && member.isAlone,
       bytesReceived: bytes(
         'etcd_network_client_grpc_received_bytes_total',
         'The total number of bytes received from grpc clients.',
