@@ -10,8 +10,6 @@ export class DynamicTable {
   sizeBytes = 0;
   /** Number of entries. */
   count = 0;
-  /** Changes whenever an index may mean another field than before. */
-  version = 0;
   private ring: (HeaderField | undefined)[];
   /**
    * Where the newest entry is. Entries grow older upwards, modulo the ring's length, a power of
@@ -31,7 +29,6 @@ export class DynamicTable {
 
   /** Evicts what has to go, then adds `field` as the newest entry, if it has room at all. */
   add(field: HeaderField): void {
-    this.version++;
     this.evictTo(this.sizeBytesMax - field.sizeBytes);
     if (field.sizeBytes > this.sizeBytesMax) return;
     if (this.count === this.ring.length) this.grow();
@@ -43,7 +40,6 @@ export class DynamicTable {
 
   /** Changes the bound, evicting what no longer has room. */
   resize(sizeBytesMax: number): void {
-    this.version++;
     this.sizeBytesMax = sizeBytesMax;
     this.evictTo(sizeBytesMax);
   }

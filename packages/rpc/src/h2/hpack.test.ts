@@ -221,15 +221,6 @@ describe('the dynamic table', () => {
     expect(decoder.table.get(held - 1)?.value.charCodeAt(0)).toBe(200 - held);
     expect(decoder.table.get(held)).toBeUndefined();
   });
-
-  test('its version changes with every change, and only then', () => {
-    const decoder = newDecoder();
-    decode(decoder, hex('82 00 01 61 01 62'));
-    expect(decoder.table.version).toBe(0);
-    decode(decoder, hex('40 01 61 01 62'));
-    decode(decoder, hex('20'));
-    expect(decoder.table.version).toBe(2);
-  });
 });
 
 test('a list beyond the limit is cut, and the table still follows', () => {
@@ -298,7 +289,6 @@ test('what the encoder writes, the decoder reads, leaving no trace in the table'
       const decoder = newDecoder();
       expect(decode(decoder, Buffer.concat([encodeTableSize(0), encodeFields(fields)]))).toEqual(fields);
       expect(decoder.table.count).toBe(0);
-      expect(decoder.usedDynamicTable).toBe(false);
     }),
   );
   expect(staticEntryMax).toBe(61);

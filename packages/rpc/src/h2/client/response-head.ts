@@ -4,7 +4,6 @@
  */
 import { Status, type StatusCode } from '@quorate/proto';
 import type { RpcStatus } from '../../error-status.ts';
-import { HeadCache } from '../head-cache.ts';
 import { FieldKind, type HeaderField } from '../header-field.ts';
 import { HpackDecoder } from '../hpack-decoder.ts';
 
@@ -30,7 +29,6 @@ export interface AnswerBlock {
 /** Reads the header blocks of one connection. */
 export class AnswerReader {
   private readonly decoder: HpackDecoder;
-  private readonly cache = new HeadCache<AnswerBlock>();
 
   constructor(listBytesMax: number) {
     this.decoder = new HpackDecoder(listBytesMax);
@@ -38,22 +36,8 @@ export class AnswerReader {
 
   /** The block in `bytes` from `start` to `end`. Throws ConnectionError. */
   read(bytes: Buffer, start: number, end: number): AnswerBlock {
-    const { table } = this.decoder;
-    return this.cache.find(bytes, start, end, table.version) ?? this.decode(bytes, start, end);
-  }
-
-  private decode(bytes: Buffer, start: number, end: number): AnswerBlock {
-    const { decoder } = this;
-    const { version } = decoder.table;
-    const { fields, tooLarge } = decoder.decode(bytes, start, end);
-    if (tooLarge) return tooLargeBlock;
-    const block = readBlock(fields);
-    // The texts of errors differ, and would drive out what comes again.
-    const isCommon = block.status === undefined || block.status.code === Status.OK;
-    if (isCommon && decoder.table.version === version) {
-      this.cache.add(bytes.subarray(start, end), decoder.usedDynamicTable ? version : undefined, block);
-    }
-    return block;
+    const { fields, tooLarge } = this.decoder.decode(bytes, start, end);
+    return tooLarge ? tooLargeBlock : readBlock(fields);
   }
 }
 
