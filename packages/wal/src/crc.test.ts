@@ -1,7 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { crc, crc32c, crcOfWords } from './crc.ts';
-import { makeFoldedCrc32c } from './crc-fold.ts';
 
 const check = Buffer.from('123456789');
 
@@ -15,7 +14,7 @@ function slow(bytes: Uint8Array, seed: number, polynomial: number): number {
   return ~rest >>> 0;
 }
 
-/** Short inputs, long inputs, and inputs that are processed in several chunks. */
+/** Short, medium and long inputs. */
 const length = fc.oneof(
   fc.integer({ min: 0, max: 80 }),
   fc.integer({ min: 500, max: 1_100 }),
@@ -56,10 +55,6 @@ test('a word range within a buffer has the same checksum as a copy of it', () =>
       expect(crcOfWords(view, before, before + words.length, start)).toBe(slow(words, start, 0xedb8_8320));
     }),
   );
-});
-
-test('folding of long inputs is available in the test environment', () => {
-  expect(makeFoldedCrc32c()).toBeDefined();
 });
 
 test('incremental and one-shot checksums are equal', () => {

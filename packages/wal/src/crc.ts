@@ -3,8 +3,7 @@
  * records, snapshots and HashKV use CRC-32C (Castagnoli), because etcd specifies it for HashKV.
  */
 import { crc32 } from 'node:zlib';
-import { foldedBytesMin, makeFoldedCrc32c } from './crc-fold.ts';
-import { crc32c as tableCrc32c } from './crc-tables.ts';
+import castagnoli from 'crc-32/crc32c.js';
 
 /**
  * Returns the unsigned CRC-32 (IEEE) of `bytes`, continuing from `seed` (initially 0). crc(b,
@@ -53,10 +52,5 @@ function makeTables(): Int32Array {
 
 /** Returns the unsigned CRC-32C (Castagnoli) of `bytes`, continuing from `seed` (initially 0). */
 export function crc32c(bytes: Uint8Array, seed: number): number {
-  if (bytes.length < foldedBytesMin) return tableCrc32c(bytes, seed);
-  // Initialized lazily, because many processes never checksum a long input.
-  longCrc32c ??= makeFoldedCrc32c() ?? tableCrc32c;
-  return longCrc32c(bytes, seed);
+  return castagnoli.buf(bytes, seed) >>> 0;
 }
-
-let longCrc32c: typeof tableCrc32c | undefined;
