@@ -15,9 +15,6 @@
  * disk does (one caller, one member: 0.13 ms a put with the pool, 0.08 ms without).
  * {@link SyncWritePolicy} says when.
  *
- * A file open for reading only is read right here, too, as long as its bytes are in memory
- * (QuickReads): a start reads the whole log.
- *
  * Windows has no O_DSYNC, and that of macOS leaves bytes in the cache of the disk: there a sync
  * follows each write.
  */
@@ -44,7 +41,7 @@ import {
 import { platform } from 'node:os';
 import { dirname, resolve } from 'node:path';
 import { type Disk, type DiskFile, invariant } from '@quorate/base';
-import { nodeClock, type PinnedDirectory, QuickReads, readByPool, syncPath } from '@quorate/base/node';
+import { nodeClock, type PinnedDirectory, readByPool, syncPath } from '@quorate/base/node';
 import { sha256InThread } from './file-hash.ts';
 import { SyncWritePolicy } from './sync-write-policy.ts';
 
@@ -197,8 +194,6 @@ class NodeFile implements DiskFile {
   readonly #writesSync: boolean;
   readonly #calls: FileCalls;
   readonly #syncWrites: SyncWritePolicy;
-  /** Of a file that is open for reading only. */
-  readonly #quickReads: QuickReads | undefined;
   /** Something was written or cut through the plain descriptor since the last sync. */
   #isUnsynced = false;
 
@@ -209,7 +204,6 @@ class NodeFile implements DiskFile {
     this.#writesSync = descriptors.writesSync;
     this.#calls = calls;
     this.#syncWrites = syncWrites;
-    this.#quickReads = descriptors.commitFd === undefined ? new QuickReads(descriptors.fd) : undefined;
   }
 
   async read(position: number, length: number, target?: Buffer): Promise<Buffer> {
@@ -219,8 +213,7 @@ class NodeFile implements DiskFile {
     let filled = 0;
     while (filled < into.length) {
       const rest = filled === 0 ? into : into.subarray(filled);
-      const bytes = await (this.#quickReads?.read(rest, position + filled) ??
-        this.#calls.read(this.#fd, rest, position + filled));
+      const bytes = await this.#calls.read(this.#fd, rest, position + filled);
       if (bytes === 0) break;
       filled += bytes;
     }

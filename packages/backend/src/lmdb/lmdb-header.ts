@@ -11,7 +11,7 @@ import { CorruptionError } from '@quorate/base';
 import type { FirstReading } from '../backend.ts';
 import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './lmdb-meta.ts';
 import { walkLmdbFile } from './lmdb-walk.ts';
-import { QuickFile } from './quick-file.ts';
+import { readableFile } from './page-reader.ts';
 
 /** Most problems reported for one file. */
 const problemsMax = 3;
@@ -25,7 +25,7 @@ export async function checkDataFile(path: string, reading: FirstReading = {}): P
   try {
     const problems: string[] = [];
     let count = 0;
-    await walkLmdbFile(new QuickFile(file.fd), {
+    await walkLmdbFile(readableFile(file.fd), {
       ...reading,
       onProblem: (offset, reason) => {
         if (count++ < problemsMax) problems.push(`${reason}, at offset ${offset}`);
@@ -59,7 +59,7 @@ export async function prepareDataFile(path: string): Promise<void> {
 }
 
 async function readMeta(file: FileHandle, path: string, position: number): Promise<LmdbMeta> {
-  const meta = parseMeta(await new QuickFile(file.fd).read(position, metaBytes), position);
+  const meta = parseMeta(await readableFile(file.fd).read(position, metaBytes), position);
   if (meta === undefined) throw new CorruptionError('backend', 'not a data file of lmdb', { path, position });
   return meta;
 }

@@ -2,11 +2,21 @@
  * Reads many places of a file at once, in the order in which they lie there. The pages of a tree
  * that was changed for long lie anywhere, so little else is read along.
  */
+import { fstat } from 'node:fs';
+import { promisify } from 'node:util';
 import type { DiskFile } from '@quorate/base';
+import { readByPool } from '@quorate/base/node';
 
-/** The methods of a file that reading needs; one that need not wait may answer at once. */
-export interface ReadableFile extends Pick<DiskFile, 'size'> {
-  read(...args: Parameters<DiskFile['read']>): Promise<Buffer> | Buffer;
+/** The read-only part of a file's interface. */
+export type ReadableFile = Pick<DiskFile, 'size' | 'read'>;
+
+/** Wraps a file descriptor, which must stay open while the result is in use. */
+export function readableFile(descriptor: number): ReadableFile {
+  return {
+    size: async () => (await promisify(fstat)(descriptor)).size,
+    read: async (position, length, target = Buffer.allocUnsafe(length)) =>
+      target.subarray(0, await readByPool(descriptor, target.subarray(0, length), position)),
+  };
 }
 
 export interface Place {
@@ -56,16 +66,13 @@ export async function readPlaces(
   const found = new Array<Buffer>(places.length);
   const runs = runsOf(places);
   const target = memory.take(runs.reduce((sum, { length }) => sum + length, 0));
-  const late: Promise<void>[] = [];
   let end = 0;
-  for (const run of runs) {
+  const reads = runs.map(async (run) => {
     const start = end;
     end += run.length;
-    const bytes = file.read(run.position, run.length, target.subarray(start, end));
-    if (bytes instanceof Promise) late.push(bytes.then((read) => take(run, read, places, found)));
-    else take(run, bytes, places, found);
-  }
-  if (late.length > 0) await Promise.all(late);
+    take(run, await file.read(run.position, run.length, target.subarray(start, end)), places, found);
+  });
+  await Promise.all(reads);
   return found;
 }
 

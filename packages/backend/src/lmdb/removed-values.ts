@@ -24,8 +24,7 @@ import {
   PageKind,
   storedRowKey,
 } from './lmdb-page.ts';
-import { type Place, readPlaces } from './page-reader.ts';
-import { QuickFile } from './quick-file.ts';
+import { type Place, type ReadableFile, readableFile, readPlaces } from './page-reader.ts';
 import { type ReadAt, readerOf } from './read-at.ts';
 
 /** Rows that are looked for at once: each may need a page of its own. */
@@ -49,11 +48,11 @@ interface Pages {
 }
 
 export class RemovedValues {
-  readonly #file: QuickFile;
+  readonly #file: ReadableFile;
   readonly #readNow: ReadAt;
 
   constructor(descriptor: number) {
-    this.#file = new QuickFile(descriptor);
+    this.#file = readableFile(descriptor);
     this.#readNow = readerOf(descriptor);
   }
 
