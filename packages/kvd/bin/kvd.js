@@ -7,10 +7,6 @@ if (major < 20 || (major === 20 && minor < 19)) {
 // CommonJS (see package.json beside this file), because the size of libuv's thread pool must be set before anything uses it, and
 // Node's loader of ES modules already does. The pool is shared by syncs of the log, commits of the store and name look-ups.
 process.env.UV_THREADPOOL_SIZE ??= '8';
-const { setFlagsFromString } = require('node:v8');
-// The young generation is collected on this thread alone: little of it survives, and to wake helpers for that costs more CPU than it
-// saves time, on cores that other members, clients and the kernel want too.
-setFlagsFromString('--no-parallel-scavenge');
 
 // Node.js 22.8 and newer. Other users can write to the default location, so it is not used.
 require('node:module').enableCompileCache?.(require('node:path').join(__dirname, '../dist/.compile-cache'));
