@@ -35,3 +35,8 @@ test('a process with few descriptors keeps half of them, one without a known lim
   expect([few.admits(socketWith(49)), few.admits(socketWith(50))]).toEqual([true, false]);
   expect(new DescriptorGuard({ ...parts, limit: 0 }).admits(socketWith(1_000_000))).toBe(true);
 });
+
+test('admits a socket that does not expose its file descriptor', () => {
+  const guard = new DescriptorGuard({ clock: new ManualClock(), logger: new MemoryLogger(), reserve: 150, limit: 100 });
+  expect([guard.admits({} as Socket), guard.admits({ _handle: {} } as unknown as Socket)]).toEqual([true, true]);
+});

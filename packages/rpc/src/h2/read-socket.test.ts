@@ -105,3 +105,13 @@ test('a stream that is none of Node’s own sockets is read as a stream', async 
   await read;
   expect(Buffer.concat(chunks).toString()).toBe('all');
 });
+
+test('falls back to stream reads when the socket handle has no useUserBuffer', async () => {
+  const ends = await pair();
+  Object.assign((ends.accepted as unknown as { _handle: object })._handle, { useUserBuffer: undefined });
+  const chunks: Buffer[] = [];
+  const read = readAll(ends.accepted, chunks);
+  ends.dialled.end('all');
+  await read;
+  expect([Buffer.concat(chunks).toString(), ends.accepted.listenerCount('data')]).toEqual(['all', 1]);
+});

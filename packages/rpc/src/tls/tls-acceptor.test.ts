@@ -1,6 +1,6 @@
 import { generateKeyPairSync, type KeyObject, X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { type AddressInfo, connect as connectTcp, createServer, type Server } from 'node:net';
+import { type AddressInfo, connect as connectTcp, createServer, type Server, Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
@@ -9,7 +9,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { type CertificateRequest, writeCertificate, writeRevocationList } from './certificate.ts';
 import { commonNameOf } from './client-rules.ts';
 import { TlsError, type TlsSettings, tlsDefaults } from './settings.ts';
-import { TlsAcceptor } from './tls-acceptor.ts';
+import { rejectedRemoteOf, TlsAcceptor } from './tls-acceptor.ts';
 
 const dayMs = 86_400_000;
 const authorityName = { commonName: 'authority' };
@@ -306,4 +306,8 @@ test('TLS settings that cannot work are refused before anything is accepted', ()
   expect(make({ ...own, certFile: own.keyFile })).toThrow('failed to find any PEM data');
   expect(make({ ...own, crlFile: path.replace('ca.pem', 'none') })).toThrow(TlsError);
   expect(make({ ...own, crlFile: write('bad', readFileSync(own.keyFile).subarray(0, 40)) })).toThrow('malformed DER');
+});
+
+test('logs an unknown address when a closed socket does not expose its TCP socket', () => {
+  expect(rejectedRemoteOf(new Socket())).toBe('unknown');
 });

@@ -115,10 +115,7 @@ export class TlsAcceptor {
   }
 
   #refuse(socket: TLSSocket, error: string): void {
-    // A closed TLS socket has forgotten its address; the one below was asked for it before.
-    const { _parent: below } = socket as unknown as { readonly _parent?: Socket | null };
-    const remote = remoteOf(socket.remoteAddress === undefined && below ? below : socket);
-    this.#options.logger.warn('rejected connection', { remote, error });
+    this.#options.logger.warn('rejected connection', { remote: rejectedRemoteOf(socket), error });
     socket.destroy();
   }
 
@@ -127,6 +124,16 @@ export class TlsAcceptor {
       error: error.message,
     });
   }
+}
+
+/**
+ * Returns the remote address to log for a rejected connection. A closed TLS socket no longer has
+ * one, but the TCP socket below it, which Node.js keeps in a private field, has cached it.
+ */
+export function rejectedRemoteOf(socket: Socket): string {
+  if (socket.remoteAddress !== undefined) return remoteOf(socket);
+  const { _parent: tcp } = socket as unknown as { readonly _parent?: Socket | null };
+  return tcp?.remoteAddress === undefined ? 'unknown' : remoteOf(tcp);
 }
 
 function remoteOf({ remoteAddress, remotePort }: Socket): string {
