@@ -1,5 +1,5 @@
 /** A set of half-open key ranges, kept sorted and merged so that a lookup is a binary search. */
-import type { Key } from '@quorate/base';
+import { binarySearch, type Key } from '@quorate/base';
 
 interface KeyInterval {
   readonly from: Key;
@@ -38,13 +38,6 @@ export class KeyIntervals {
   }
 
   #firstEndingAtOrAfter(key: Key): number {
-    let low = 0;
-    let high = this.#merged.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#merged[middle]!.to < key) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return binarySearch(0, this.#merged.length, (i) => this.#merged[i]!.to >= key);
   }
 }

@@ -2,7 +2,7 @@
  * Merges the key permissions of a user's roles and checks whether they cover a range. Adjacent and
  * overlapping ranges are merged, so a request may span several grants.
  */
-import { type Key, keyFromBytes } from '@quorate/base';
+import { binarySearch, type Key, keyFromBytes } from '@quorate/base';
 import { type Permission, PermissionType } from '@quorate/proto';
 
 /** Range end that selects all keys from the start key on. */
@@ -51,14 +51,7 @@ export class KeySet {
 
   /** Returns the index of the last range that starts at or before `key`, or -1. */
   #lastFrom(key: Key): number {
-    let low = 0;
-    let high = this.#starts.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (this.#starts[middle]! <= key) low = middle + 1;
-      else high = middle;
-    }
-    return low - 1;
+    return binarySearch(0, this.#starts.length, (i) => this.#starts[i]! > key) - 1;
   }
 }
 

@@ -2,6 +2,7 @@ export { type AbortSources, unlessAborted, withSignal } from './abort.ts';
 export { plainAddress } from './addresses.ts';
 export { invariant, unreachable } from './assert.ts';
 export { Deferred, microtask, Notifier } from './async.ts';
+export { binarySearch } from './binary-search.ts';
 export { type Clock, nextTurn, sleep, type Timer } from './clock.ts';
 export {
   type CrashPointName,
@@ -32,6 +33,7 @@ export {
 } from './flags.ts';
 export { DurationError, parseGoDuration } from './go-duration.ts';
 export { parseGoDigits } from './go-number.ts';
+export { Heap } from './heap.ts';
 export { IdTable, type Numbered } from './id-table.ts';
 export {
   type ClusterId,

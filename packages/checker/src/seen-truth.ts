@@ -2,7 +2,7 @@
  * The history of a store as far as its clients can know it: from acknowledged writes, and from what
  * readers and watchers saw of the others.
  */
-import type { Key } from '@quorate/base';
+import { binarySearch, type Key } from '@quorate/base';
 import { type Answered, type History, type Operation, wrote } from './calls.ts';
 import type { Held, Truth } from './truth.ts';
 import { firstAbove, type KnownWrites, WriteHistory, type Written } from './writes.ts';
@@ -82,13 +82,7 @@ export class SeenTruth implements Truth {
 }
 
 function firstNotBelow(sorted: readonly Key[], limit: Key): number {
-  let [low, high] = [0, sorted.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (sorted[middle]! < limit) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return binarySearch(0, sorted.length, (i) => sorted[i]! >= limit);
 }
 
 /** What calls say of the writes. `firstRevision`: the first after an empty state. */

@@ -1,4 +1,5 @@
 /** The writes of a store as far as its clients know them, and which of them have happened. */
+import { binarySearch } from '@quorate/base';
 
 /** One key changed by a write. Values of a history are unique. */
 export interface Written {
@@ -152,13 +153,7 @@ export class KnownWrites {
 
 /** Place of the first number above `limit` in a sorted list. */
 export function firstAbove(sorted: readonly number[], limit: number): number {
-  let [low, high] = [0, sorted.length];
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (sorted[middle]! > limit) high = middle;
-    else low = middle + 1;
-  }
-  return low;
+  return binarySearch(0, sorted.length, (i) => sorted[i]! > limit);
 }
 
 /** The writes that may have happened, each of them once. */

@@ -3,6 +3,7 @@
  * heap: each item stores its own position, so updating it on renewal takes a few swaps and no
  * search.
  */
+import { Heap } from '@quorate/base';
 
 /** An item that can be in one queue at a time. The queue manages these fields. */
 export interface Queued {
@@ -15,70 +16,37 @@ export interface Queued {
 }
 
 export class DeadlineHeap<Item extends Queued> {
-  readonly #heap: Item[] = [];
+  readonly #heap = new Heap<Item>(isDueBefore, setHeapIndex);
 
   /** The item with the earliest deadline. */
   get first(): Item | undefined {
-    return this.#heap[0];
+    return this.#heap.first;
   }
 
   /** Inserts an item or updates its deadline, removing it from any other queue. */
   set(item: Item, dueMs: number): void {
-    if (item.queue !== this) {
-      item.queue?.delete(item);
-      item.queue = this;
-      item.heapIndex = this.#heap.length;
-      this.#heap.push(item);
-    }
     item.dueMs = dueMs;
-    this.#up(item.heapIndex);
-    this.#down(item.heapIndex);
+    if (item.queue === this) {
+      this.#heap.fix(item.heapIndex);
+      return;
+    }
+    item.queue?.delete(item);
+    item.queue = this;
+    this.#heap.push(item);
   }
 
   /** Removes an item if it is in this queue. */
   delete(item: Item): void {
     if (item.queue !== this) return;
-    const at = item.heapIndex;
-    const last = this.#heap.pop()!;
     item.queue = undefined;
-    if (last === item) return;
-    this.#heap[at] = last;
-    last.heapIndex = at;
-    this.#up(at);
-    this.#down(at);
+    this.#heap.removeAt(item.heapIndex);
   }
+}
 
-  #up(from: number): void {
-    const heap = this.#heap;
-    const item = heap[from]!;
-    let at = from;
-    while (at > 0) {
-      const above = (at - 1) >> 1;
-      const parent = heap[above]!;
-      if (parent.dueMs <= item.dueMs) break;
-      heap[at] = parent;
-      parent.heapIndex = at;
-      at = above;
-    }
-    heap[at] = item;
-    item.heapIndex = at;
-  }
+function isDueBefore(a: Queued, b: Queued): boolean {
+  return a.dueMs < b.dueMs;
+}
 
-  #down(from: number): void {
-    const heap = this.#heap;
-    const item = heap[from]!;
-    let at = from;
-    for (;;) {
-      let below = 2 * at + 1;
-      if (below >= heap.length) break;
-      if (below + 1 < heap.length && heap[below + 1]!.dueMs < heap[below]!.dueMs) below++;
-      const child = heap[below]!;
-      if (item.dueMs <= child.dueMs) break;
-      heap[at] = child;
-      child.heapIndex = at;
-      at = below;
-    }
-    heap[at] = item;
-    item.heapIndex = at;
-  }
+function setHeapIndex(item: Queued, index: number): void {
+  item.heapIndex = index;
 }

@@ -4,7 +4,7 @@
  * seed. Real time, chance and timers are poisoned while it runs: a slip is an error, not a flake.
  */
 import { nextTick } from 'node:process';
-import { type Clock, invariant, SimulatedCrash, type Timer } from '@quorate/base';
+import { type Clock, Heap, invariant, SimulatedCrash, type Timer } from '@quorate/base';
 
 interface Event {
   readonly timeMs: number;
@@ -20,7 +20,7 @@ const nextLoop = setImmediate;
 export class Scheduler {
   #nowMs = 0;
   #sequence = 0;
-  readonly #heap: Event[] = [];
+  readonly #heap = new Heap<Event>(before);
   /** Called with anything an event threw that is not a simulated crash. */
   #failure: unknown;
   #failed = false;
@@ -31,12 +31,12 @@ export class Scheduler {
 
   /** Events still to come, cancelled ones included. */
   get pendingCount(): number {
-    return this.#heap.length;
+    return this.#heap.size;
   }
 
   after(delayMs: number, run: () => void): Timer {
     const event = { timeMs: this.#nowMs + Math.max(0, delayMs), sequence: this.#sequence++, run, cancelled: false };
-    push(this.#heap, event);
+    this.#heap.push(event);
     return {
       cancel: () => {
         event.cancelled = true;
@@ -74,9 +74,9 @@ export class Scheduler {
         nextLoop(resolve);
       });
       while (!this.#failed && !done()) {
-        const event = pop(this.#heap);
+        const event = this.#heap.pop();
         if (event === undefined || event.timeMs > untilMs) {
-          if (event !== undefined) push(this.#heap, event);
+          if (event !== undefined) this.#heap.push(event);
           this.#nowMs = untilMs;
           break;
         }
@@ -156,33 +156,4 @@ function poisonGlobals(): () => void {
 
 function before(a: Event, b: Event): boolean {
   return a.timeMs < b.timeMs || (a.timeMs === b.timeMs && a.sequence < b.sequence);
-}
-
-function push(heap: Event[], event: Event): void {
-  let at = heap.length;
-  heap.push(event);
-  while (at > 0) {
-    const parent = (at - 1) >> 1;
-    if (!before(event, heap[parent]!)) break;
-    heap[at] = heap[parent]!;
-    at = parent;
-  }
-  heap[at] = event;
-}
-
-function pop(heap: Event[]): Event | undefined {
-  const top = heap[0];
-  const last = heap.pop();
-  if (top === undefined || last === undefined || heap.length === 0) return top;
-  let at = 0;
-  for (;;) {
-    let child = 2 * at + 1;
-    if (child >= heap.length) break;
-    if (child + 1 < heap.length && before(heap[child + 1]!, heap[child]!)) child++;
-    if (!before(heap[child]!, last)) break;
-    heap[at] = heap[child]!;
-    at = child;
-  }
-  heap[at] = last;
-  return top;
 }

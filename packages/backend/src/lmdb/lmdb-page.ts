@@ -23,7 +23,7 @@
  * what is not free. The first key of a branch is empty, whatever its bytes are: everything below
  * the second one is there.
  */
-import { CorruptionError, type Key } from '@quorate/base';
+import { binarySearch, CorruptionError, type Key } from '@quorate/base';
 import type { ByteRange } from '../backend.ts';
 import { buckets } from '../buckets.ts';
 
@@ -195,14 +195,9 @@ function outOfOrder(at: number, { bytes, at: from, end }: ByteRange): Fault {
  * counts as below all keys.
  */
 export function lastUpTo(page: Buffer, key: Buffer): number {
-  let low = kindOf(page) === PageKind.branch ? 1 : 0;
-  let high = nodeCount(page);
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if (compareKey(page, nodePlace(page, middle), key) <= 0) low = middle + 1;
-    else high = middle;
-  }
-  return low === 0 ? -1 : nodePlace(page, low - 1);
+  const first = kindOf(page) === PageKind.branch ? 1 : 0;
+  const above = binarySearch(first, nodeCount(page), (i) => compareKey(page, nodePlace(page, i), key) > 0);
+  return above === 0 ? -1 : nodePlace(page, above - 1);
 }
 
 /** Below 0, 0 or above 0, as the key of the node is before, at or behind `key`. */

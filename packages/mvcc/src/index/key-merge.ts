@@ -3,6 +3,7 @@
  * per run. Cursors are first compared by a cached number: the six key bytes after the prefix that
  * all keys share.
  */
+import { Heap } from '@quorate/base';
 import { compareBytes, type KeyRun, type KeySlice } from './key-run.ts';
 
 const headBytes = 6;
@@ -57,7 +58,7 @@ export interface MergedRow extends KeySlice {
 /** Iterates over several sorted runs in merged order. */
 export class KeyMerge {
   /** Min-heap of the cursors that are not exhausted. */
-  readonly #heap: Cursor[] = [];
+  readonly #heap = new Heap<Cursor>((a, b) => a.isBefore(b));
 
   /** Each of `runs` must be sorted. */
   constructor(runs: readonly KeyRun[]) {
@@ -66,38 +67,17 @@ export class KeyMerge {
       const cursor = new Cursor(run, shared);
       if (cursor.advance()) this.#heap.push(cursor);
     }
-    for (let i = (this.#heap.length >>> 1) - 1; i >= 0; i--) this.#sink(i);
   }
 
   /** The current row, valid until {@link advance}, or undefined at the end. */
   get current(): MergedRow | undefined {
-    return this.#heap[0];
+    return this.#heap.first;
   }
 
   /** Moves to the next row. */
   advance(): void {
-    const heap = this.#heap;
-    if (!heap[0]!.advance()) {
-      const last = heap.pop()!;
-      if (heap.length === 0) return;
-      heap[0] = last;
-    }
-    this.#sink(0);
-  }
-
-  #sink(from: number): void {
-    const heap = this.#heap;
-    const moving = heap[from]!;
-    let at = from;
-    for (;;) {
-      let child = 2 * at + 1;
-      if (child >= heap.length) break;
-      if (child + 1 < heap.length && heap[child + 1]!.isBefore(heap[child]!)) child++;
-      if (!heap[child]!.isBefore(moving)) break;
-      heap[at] = heap[child]!;
-      at = child;
-    }
-    heap[at] = moving;
+    if (this.#heap.first!.advance()) this.#heap.fix(0);
+    else this.#heap.pop();
   }
 }
 

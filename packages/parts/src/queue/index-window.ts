@@ -2,6 +2,7 @@
  * An in-memory window on the head of the ready or delayed index, kept current by a watch. Range
  * reads are slow over deleted keys, so the index is read once, page by page, instead of polled.
  */
+import { binarySearch } from '@quorate/base';
 import {
   type CallOptions,
   ClosedError,
@@ -133,13 +134,8 @@ export class IndexWindow {
 
   /** Returns the position of a key, or its insertion point. Most new keys belong at the end. */
   #indexOf(key: string): number {
-    let [low, high] = [0, this.#jobs.length];
-    if (high > 0 && this.#jobs[high - 1]!.key < key) return high;
-    while (low < high) {
-      const middle = (low + high) >> 1;
-      if (this.#jobs[middle]!.key < key) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    const jobs = this.#jobs;
+    if (jobs.length > 0 && jobs.at(-1)!.key < key) return jobs.length;
+    return binarySearch(0, jobs.length, (i) => jobs[i]!.key >= key);
   }
 }
