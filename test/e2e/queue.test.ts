@@ -153,6 +153,23 @@ describe('a queue processes every job', () => {
     await db.close();
   });
 
+  test('by priority, when more are due than a worker keeps in memory', async () => {
+    const db = await open({ inMemory: true });
+    const queue = new Queue<Task>(db, 'tasks');
+    await queue.addAll(Array(3_200).fill({ n: 0 }), { delayMs: 1 });
+    const id = await queue.add({ n: 1 }, { delayMs: 1, priority: 100 });
+    const { readyAtMs } = (await queue.get(id))!;
+    await waitFor('the due time', 30_000, async () => (Date.now() > readyAtMs! ? true : undefined));
+    const first = await new Promise((resolve) => {
+      const worker = queue.work((job) => resolve(worker.close().then(() => job.id)));
+    });
+    expect(first).toBe(id);
+    const { value: promoted } = await queue.list('ready').next();
+    expect(await queue.get(promoted!.id)).toMatchObject({ state: 'ready' });
+    expect([await queue.remove(promoted!.id), await queue.clear()]).toEqual([true, 3_199]);
+    await db.close();
+  });
+
   test('and an idle worker closes promptly without a quorum', async () => {
     const ports = await freePorts(3);
     const members = Object.fromEntries(ports.map((port, i) => [`m${i}`, `http://127.0.0.1:${port}`]));

@@ -161,20 +161,6 @@ describe('prepare', () => {
 });
 
 describe('ordering', () => {
-  test('runs an urgent job before more due jobs than a worker keeps in memory', async () => {
-    const { cluster, clock, queue } = setUp();
-    await queue.addAll(Array(3_200).fill('bulk'), { delayMs: 1 });
-    await queue.add('urgent', { delayMs: 1, priority: 100 });
-    await clock.run(100);
-    const started: string[] = [];
-    cluster.work(({ data }) => started.push(data) && never());
-    await clock.run(100);
-    expect(started).toEqual(['urgent']);
-    const [promoted] = await collect(queue.list('ready', { limit: 1 }));
-    expect(await queue.get(promoted!.id)).toMatchObject({ state: 'ready' });
-    expect(await queue.remove(promoted!.id)).toBe(true);
-  });
-
   test('does not let a delay of centuries block other delayed jobs', async () => {
     const { cluster, clock, queue, done, record, ids } = setUp();
     const place = 'queue/tasks/delayed/11160800000000000-4999-old';
@@ -381,6 +367,33 @@ describe('a full store', () => {
     cluster.isFull = false;
     await clock.run(200_000);
     expect([done, await ids('active')]).toEqual([['a'], ['b']]);
+  });
+
+  test('does not strand a claim whose response was lost', async () => {
+    const { cluster, clock, queue, done, record, failNextWrite } = setUp();
+    await queue.add('a', { attempts: 1, delayMs: 1_000 });
+    cluster.work(record);
+    await clock.run(900);
+    failNextWrite('after');
+    await clock.run(200);
+    cluster.isFull = true;
+    await clock.run(5_000);
+    cluster.isFull = false;
+    await clock.run(60_000);
+    expect(done).toEqual(['a']);
+  });
+
+  test('does not hide a dead job whose response was lost', async () => {
+    const { cluster, clock, queue, failNextWrite } = setUp();
+    await queue.add('a', { attempts: 1 });
+    cluster.work(() => {
+      failNextWrite('after');
+      fail();
+    });
+    await clock.run(100);
+    cluster.isFull = true;
+    await clock.run(1_000);
+    expect(cluster.failures).toMatchObject([{ isDead: true }]);
   });
 
   test('can be cleared', async () => {

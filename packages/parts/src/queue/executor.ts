@@ -125,10 +125,11 @@ export class Executor<Data> {
       await this.#complete(claim, outcome.value);
       return undefined;
     }
+    const endedMs = this.#context.db.clock.wallMs();
     for (let current = outcome; ; ) {
       try {
         if (current.kind === 'released') await this.#context.store.release(claim, current.delayMs);
-        else await this.#fail(claim, job, current.error);
+        else await this.#fail(claim, job, current.error, endedMs);
         return undefined;
       } catch (error) {
         if (!isNoSpace(error)) throw error;
@@ -215,9 +216,8 @@ export class Executor<Data> {
     }
   }
 
-  async #fail(claim: Claim<Data>, job: Job<Data>, error: unknown): Promise<void> {
-    const { db, store } = this.#context;
-    const result = await store.fail(claim, { ...storedError(error), atMs: db.clock.wallMs() });
+  async #fail(claim: Claim<Data>, job: Job<Data>, error: unknown, atMs: number): Promise<void> {
+    const result = await this.#context.store.fail(claim, { ...storedError(error), atMs });
     this.#report(job, error, result === 'dead');
   }
 

@@ -9,7 +9,7 @@
 import { type Compare, compare, type KeyValue, op, type RequestOp, type ValueSpace } from '@quorate/client';
 import { pause } from '@quorate/client/internal';
 import { isTransient } from '../shared/errors.ts';
-import { isTooLarge } from './errors.ts';
+import { isNoSpace, isTooLarge } from './errors.ts';
 import type { WaitingJob } from './index-window.ts';
 import type { QueueKeys } from './keys.ts';
 import { backoffMsOf, type DecodedJob, decodeJob, type JobError, type StoredJob } from './stored-job.ts';
@@ -205,9 +205,15 @@ export class JobStore<Data> {
     const recordKey = isDead ? keys.dead(id) : keys.job(id);
     const moved = isDead ? op.delete(keys.job(id)) : op.put(place, '');
     const success = [op.delete(claim.key), op.put(recordKey, record), moved];
-    const result = await this.#write(id, { compare: guards, success, failure: [op.get(recordKey)] });
-    // After a lost response, the record shows whether the first write committed.
-    if (!result.succeeded && kvsOf(result)[0]?.value.toString() !== record) return 'stale';
+    // After a lost response, the record shows whether an earlier write committed.
+    const readBack = [op.get(recordKey)];
+    const isStored = (result: JobTxnResult): boolean => kvsOf(result)[0]?.value.toString() === record;
+    try {
+      const result = await this.#write(id, { compare: guards, success, failure: readBack });
+      if (!result.succeeded && !isStored(result)) return 'stale';
+    } catch (error) {
+      if (!isNoSpace(error) || !isStored(await this.#write(id, { compare: [], success: readBack }))) throw error;
+    }
     return isDead ? 'dead' : 'requeued';
   }
 

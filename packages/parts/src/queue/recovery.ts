@@ -1,6 +1,6 @@
-/** Requeues the jobs of workers that died, and deletes expired results and receipts. */
+/** Requeues jobs that no worker is processing, and deletes expired results and receipts. */
 import { unlessAborted } from '@quorate/base';
-import { compare, type KeyValue, op } from '@quorate/client';
+import { type Compare, compare, type KeyValue, op } from '@quorate/client';
 import { pause } from '@quorate/client/internal';
 import { isNoSpace } from './errors.ts';
 import type { Executor } from './executor.ts';
@@ -66,6 +66,7 @@ export class Recovery<Data> {
     while (!signal.aborted) {
       await unlessAborted(this.#deleteExpired(signal), signal);
       if (await this.#session.waitForSpace(signal, sweepIntervalMs)) {
+        await this.#whenSpaceAllows(() => this.#releaseUnnoticed(signal), signal);
         await this.#whenSpaceAllows(() => this.#recoverUntracked(signal), signal);
         await pause(this.#context.db.clock, sweepIntervalMs, signal);
       }
@@ -93,7 +94,27 @@ export class Recovery<Data> {
         const [active, record] = await this.#read([key, keys.job(id)], signal);
         if (active === undefined) continue;
         if (record === undefined) await store.deleteKey(active);
-        else await this.#fail(store.trackedClaim(active, record), `worker ${worker} died`, keys.worker(worker));
+        else
+          await this.#fail(store.trackedClaim(active, record), `worker ${worker} died`, [
+            isAbsent(keys.worker(worker)),
+          ]);
+      }
+    }
+  }
+
+  /**
+   * Requeues this worker's claims that committed without its knowledge, for example because the
+   * response was lost and the store was full when the request was resent.
+   */
+  async #releaseUnnoticed(signal: AbortSignal): Promise<void> {
+    const { db, keys, store } = this.#context;
+    for await (const kvs of scan(db, { prefix: keys.active(this.#session.name!, '') }, { signal })) {
+      for (const active of kvs) {
+        const { id } = keys.parseActive(active.key.toString());
+        if (this.#session.isWorkingOn(id)) continue;
+        const [record] = await this.#read([keys.job(id)], signal);
+        if (record === undefined) await store.deleteKey(active);
+        else await this.#requeue(store.trackedClaim(active, record), []);
       }
     }
   }
@@ -112,14 +133,17 @@ export class Recovery<Data> {
     const [record, held] = await this.#read([key, keys.held(id)], signal);
     if (record?.modRevision !== modRevision || held !== undefined) return;
     const claim = store.untrackedClaim(record, modRevision);
-    if (claim.isValid) await store.release(claim, undefined, [compare.version(claim.key, '=', 0)]);
-    else await this.#fail(claim, invalidRecordMessage, claim.key);
+    await this.#requeue(claim, [isAbsent(claim.key)]);
   }
 
-  /** Does nothing if `ownerKey` exists, which shows that the claim's owner is alive. */
-  async #fail(claim: Claim<Data>, message: string, ownerKey: string): Promise<void> {
+  async #requeue(claim: Claim<Data>, conditions: readonly Compare[]): Promise<void> {
+    if (claim.isValid) await this.#context.store.release(claim, undefined, conditions);
+    else await this.#fail(claim, invalidRecordMessage, conditions);
+  }
+
+  async #fail(claim: Claim<Data>, message: string, conditions: readonly Compare[]): Promise<void> {
     const { db, store } = this.#context;
-    const result = await store.fail(claim, { message, atMs: db.clock.wallMs() }, [compare.version(ownerKey, '=', 0)]);
+    const result = await store.fail(claim, { message, atMs: db.clock.wallMs() }, conditions);
     if (result !== 'stale') this.#executor.reportRecovered(claim, new Error(message), result === 'dead');
   }
 
@@ -133,4 +157,8 @@ export class Recovery<Data> {
     const { responses } = await this.#context.db.kv.txn({ success: keys.map((key) => op.get(key)) }, { signal });
     return responses.map(({ responseRange }) => responseRange!.kvs[0]);
   }
+}
+
+function isAbsent(key: string): Compare {
+  return compare.version(key, '=', 0);
 }

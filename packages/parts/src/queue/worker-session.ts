@@ -33,6 +33,8 @@ export class WorkerSession<Data> {
   readonly #spaceFreed: Wakeup;
   /** Untracked claims that are not yet protected from recovery. */
   readonly #unheld = new Set<Claim<Data>>();
+  /** The number of claims per job id that are in flight or being processed. */
+  readonly #claimCounts = new Map<string, number>();
   #session: Session | undefined;
   #name: string | undefined;
   #isFull = false;
@@ -68,27 +70,26 @@ export class WorkerSession<Data> {
     }
   }
 
+  /** A successful claim must be passed to {@link forget} later. */
   async claim(job: WaitingJob): Promise<ClaimResult<Data>> {
-    const { store } = this.#context;
-    if (!this.#isFull) {
-      try {
-        return await store.claim(job, this.#name!);
-      } catch (error) {
-        if (!isNoSpace(error)) throw error;
-        this.markFull(error);
-      }
+    let result: ClaimResult<Data> | undefined;
+    this.#countClaims(job.id, 1);
+    try {
+      result = await this.#claim(job);
+      return result;
+    } finally {
+      if (typeof result !== 'object') this.#countClaims(job.id, -1);
     }
-    const claim = await store.claimUntracked(job);
-    if (typeof claim === 'object') {
-      this.#unheld.add(claim);
-      void this.#probe();
-    }
-    return claim;
+  }
+
+  isWorkingOn(id: string): boolean {
+    return this.#claimCounts.has(id);
   }
 
   /** Stops protecting a claim whose outcome is recorded or that was given up. */
   forget(claim: Claim<Data>): void {
     this.#unheld.delete(claim);
+    this.#countClaims(claim.id, -1);
   }
 
   markFull(error: unknown): void {
@@ -117,6 +118,30 @@ export class WorkerSession<Data> {
   async close(limits: Limits): Promise<void> {
     this.abort(new SessionClosedError());
     await this.#session?.close(limits).catch(() => undefined);
+  }
+
+  async #claim(job: WaitingJob): Promise<ClaimResult<Data>> {
+    const { store } = this.#context;
+    if (!this.#isFull) {
+      try {
+        return await store.claim(job, this.#name!);
+      } catch (error) {
+        if (!isNoSpace(error)) throw error;
+        this.markFull(error);
+      }
+    }
+    const claim = await store.claimUntracked(job);
+    if (typeof claim === 'object') {
+      this.#unheld.add(claim);
+      void this.#probe();
+    }
+    return claim;
+  }
+
+  #countClaims(id: string, change: number): void {
+    const count = (this.#claimCounts.get(id) ?? 0) + change;
+    if (count === 0) this.#claimCounts.delete(id);
+    else this.#claimCounts.set(id, count);
   }
 
   /** Idempotent. Its write fails while the store is full. */
