@@ -265,19 +265,16 @@ test('workers and producers of 0.9.0 share a queue with new ones', needsRelease,
 
   // Each version leaves a dead job, and an active job of a worker that is gone.
   for (const [i, queue] of [queues.old, queues.new].entries()) {
-    await queue.add({ n: -1 - 2 * i }, { id: `dead-${i}`, attempts: 1, priority: 1 });
-    await queue.add({ n: -2 - 2 * i }, { backoffMs: 1 });
-    let isStuck = false;
-    const handler = ({ id }: Job<Task>): Promise<never> => {
-      isStuck = !id.startsWith('dead-');
-      return isStuck ? new Promise(() => {}) : Promise.reject(new Error(`failed in ${i}`));
-    };
+    const handler = ({ id }: Job<Task>): Promise<never> =>
+      id.startsWith('dead-') ? Promise.reject(new Error('failed')) : new Promise(() => {});
+    const reach = (id: string, state: string): Promise<unknown> =>
+      waitFor(id, 30_000, async () => ((await queues.new.get(id))?.state === state ? true : undefined));
     const worker = queue.work(handler, { ttl: 600, onFailed() {}, onProblem() {} });
-    await waitFor('an active job', 30_000, async () => (isStuck ? true : undefined));
+    await reach(await queue.add({ n: -1 - 2 * i }, { id: `dead-${i}`, attempts: 1 }), 'dead');
+    await reach(await queue.add({ n: -2 - 2 * i }, { id: `active-${i}`, backoffMs: 1 }), 'active');
     void worker.close();
   }
   const { leases } = await db.lease.list();
-  await waitFor('two dead jobs', 30_000, async () => ((await queues.new.counts()).dead === 2 ? true : undefined));
   expect([await queues.new.retry('dead-0'), await queues.old.retry('dead-1')]).toEqual([true, true]);
 
   await queues.old.addAll(tasks(0), { backoffMs: 1 });
