@@ -11,7 +11,7 @@ import type { Metadata, Reply } from '@quorate/rpc';
 import type { MemberConfig } from '../config.ts';
 import type { ProposalDone, Proposals } from '../consensus/proposals.ts';
 import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
-import type { ReplicatedState } from '../consensus/replicated-state.ts';
+import type { ReplicatedState } from '../consensus/replicated-state-machine.ts';
 import { answer, answerProposal } from '../consensus/reply.ts';
 import type { Runtime } from '../runtime.ts';
 import { SignedTokens, SimpleTokens, type Tokens } from './tokens.ts';

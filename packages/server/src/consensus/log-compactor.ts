@@ -2,7 +2,7 @@
  * Removes old entries of the write-ahead log (`--snapshot-count`), but for those that followers
  * which are a little late may need (`--snapshot-catchup-entries`); old revisions of keys go by
  * `state/auto-compactor.ts`. Entries may go once the store holds their effect durably. What members
- * need that lag (kept-log.ts) stays as well, but not in the WAL: in memory while it is little, else
+ * need that lag (log-retention.ts) stays as well, but not in the WAL: in memory while it is little, else
  * in files of its own (spilled-log.ts).
  */
 import { type CrashPoints, type Disk, invariant, type Logger } from '@quorate/base';
@@ -10,8 +10,8 @@ import { ConfState } from '@quorate/proto';
 import { type MemoryStorage, snapshotIndex } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
 import type { MemberConfig } from '../config.ts';
-import type { KeptLog, KeptSizes } from './kept-log.ts';
-import type { LocalSnapshot, ReplicatedState } from './replicated-state.ts';
+import type { KeptLog, KeptSizes } from './log-retention.ts';
+import type { LocalSnapshot, ReplicatedState } from './replicated-state-machine.ts';
 import type { SpilledLog } from './spilled-log.ts';
 
 export interface LogCompactorOptions {

@@ -27,7 +27,7 @@ import {
 import type { RawNode } from '@quorate/raft';
 import { RequestTimes } from '../common/request-times.ts';
 import type { Leadership } from './leadership.ts';
-import type { ReplicatedState } from './replicated-state.ts';
+import type { ReplicatedState } from './replicated-state-machine.ts';
 
 /**
  * Receives the applied result, or the reason why there is none, and the encoded request, for those

@@ -24,14 +24,14 @@ import {
 import type { Wal } from '@quorate/wal';
 import type { PeerTransport } from '../peers/peer-transport.ts';
 import { GroupCommit } from './group-commit.ts';
-import type { KeptLog } from './kept-log.ts';
 import { LateHeartbeats } from './late-heartbeats.ts';
 import type { Leadership } from './leadership.ts';
+import type { KeptLog } from './log-retention.ts';
 import { newestHeartbeats } from './newest-heartbeats.ts';
 import { ProposalQueue } from './proposal-queue.ts';
 import { type Proposal, Proposals } from './proposals.ts';
 import { ReadIndex } from './read-index.ts';
-import type { ReplicatedState } from './replicated-state.ts';
+import type { ReplicatedState } from './replicated-state-machine.ts';
 
 export interface RaftNodeOptions {
   readonly memberId: MemberId;

@@ -11,7 +11,7 @@ import type { Clock, Counter, MemberId, Meter } from '@quorate/base';
 import type { KvError } from '@quorate/proto';
 import type { RawNode } from '@quorate/raft';
 import type { Leadership } from './leadership.ts';
-import type { ReplicatedState } from './replicated-state.ts';
+import type { ReplicatedState } from './replicated-state-machine.ts';
 
 /**
  * Called once: undefined when the read may run now, else why not. `isBehind`: see

@@ -2,7 +2,7 @@ import { silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { Message } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import type { SendHooks } from './replicated-state.ts';
+import type { SendHooks } from './replicated-state-machine.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
 
 const message = Message.create({ to: 2n, term: 5 });

@@ -6,9 +6,9 @@
 import { type Clock, formatId, type Logger, type MemberId } from '@quorate/base';
 import type { Message } from '@quorate/proto';
 import type { RawNode } from '@quorate/raft';
-import type { KeptLog } from './kept-log.ts';
+import type { KeptLog } from './log-retention.ts';
 import type { RaftNode } from './raft-node.ts';
-import type { ReplicatedState } from './replicated-state.ts';
+import type { ReplicatedState } from './replicated-state-machine.ts';
 
 /** Pauses between a failed snapshot and the next one to the same member, in milliseconds. */
 const retryMs = { first: 500, max: 10_000 };

@@ -4,7 +4,9 @@
  * until it can. It never bootstraps while it finds a running cluster or is called by one, and
  * writes nothing but its note (forming-note.ts).
  */
+
 import { isAtLeast, release } from '@quorate/apply';
+import type { Clock } from '@quorate/base';
 import { formatId, noMember, randomId, sleep, unlessAborted } from '@quorate/base';
 import { FormingState, Founder, type Founding, type JoinAnswer, Status } from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
@@ -14,7 +16,6 @@ import { computeMemberId, initialClusterId, isBootstrappedBy, isVoterReplacement
 import type { FormingPeers, PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { nextStep, type Promised } from './agreement.ts';
-import { ClusterCalls } from './cluster-calls.ts';
 import { type FormingNote, readNote, writeNote } from './forming-note.ts';
 import { isReplacedBy, type Joiner } from './join-rules.ts';
 import { PeerSearch, type Sighting } from './peer-search.ts';
@@ -250,5 +251,43 @@ class Forming {
   async #write(note: FormingNote & { readonly promised?: Promised | undefined }): Promise<void> {
     await writeNote(this.#runtime.disk, note);
     this.#note = note;
+  }
+}
+
+/** Members redial an unreachable peer at least once per second. */
+const listenMs = 1_500;
+/** Covers a caller whose connection attempt times out (5 s) before it redials. */
+const rememberMs = 10_000;
+/** The description comes from the network and goes into the log. */
+const callerLengthMax = 200;
+
+class ClusterCalls {
+  readonly #clock: Clock;
+  readonly #startedMs: number;
+  #last: { readonly caller: string; readonly atMs: number } | undefined;
+
+  constructor(clock: Clock) {
+    this.#clock = clock;
+    this.#startedMs = clock.nowMs();
+  }
+
+  /** Whether a running cluster would have called by now. */
+  get hasListenedLongEnough(): boolean {
+    return this.#clock.nowMs() - this.#startedMs >= listenMs;
+  }
+
+  /** The address of a member that called recently. */
+  get recentCaller(): string | undefined {
+    const last = this.#last;
+    return last !== undefined && this.#clock.nowMs() - last.atMs < rememberMs ? last.caller : undefined;
+  }
+
+  /** Of several callers, keeps naming one while it calls, so that the logged reason is stable. */
+  record(address: string): void {
+    const caller = address.slice(0, callerLengthMax);
+    const nowMs = this.#clock.nowMs();
+    const last = this.#last;
+    if (last === undefined || last.caller === caller || nowMs - last.atMs >= listenMs)
+      this.#last = { caller, atMs: nowMs };
   }
 }

@@ -14,8 +14,8 @@ import { type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
 import { isStoreDamage } from '../common/corruption-marker.ts';
 import { exportSizes, exportSteps } from './backup-stream-rows.ts';
 import type { Checksum } from './snapshot-codec.ts';
-import { soundView } from './sound-view.ts';
 import type { UnfinishedBackups } from './unfinished-backups.ts';
+import { soundView } from './verified-view.ts';
 
 /** Largest blob of one message, as etcd's. */
 const blobBytesMax = 32 * 1024;

@@ -21,7 +21,7 @@ import {
 } from '@quorate/base';
 import type { Message } from '@quorate/proto';
 import type { Wal } from '@quorate/wal';
-import type { SendHooks } from '../consensus/replicated-state.ts';
+import type { SendHooks } from '../consensus/replicated-state-machine.ts';
 import type { PeerTransport, SnapshotChunks, StateStream } from '../peers/peer-transport.ts';
 import type { Snapshotter } from './snapshotter.ts';
 import { TransferRate } from './transfer-rate.ts';

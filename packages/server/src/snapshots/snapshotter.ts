@@ -30,7 +30,7 @@ import type { SnapshotChunks } from '../peers/peer-transport.ts';
 import { BulkCommits } from './bulk-commits.ts';
 import { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshot-codec.ts';
 import { SnapshotMetrics } from './snapshot-metrics.ts';
-import { soundView } from './sound-view.ts';
+import { soundView } from './verified-view.ts';
 
 /** Names of the live store and of the one being received, within the member's directory. */
 export const storeName = 'db';

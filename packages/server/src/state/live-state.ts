@@ -12,7 +12,7 @@ import { SliceQueue } from '../common/slice-queue.ts';
 import type { MemberConfig } from '../config.ts';
 import { confChangeOf } from '../consensus/conf-change.ts';
 import type { Consensus } from '../consensus/consensus.ts';
-import type { LocalSnapshot, ReplicatedState, SendHooks } from '../consensus/replicated-state.ts';
+import type { LocalSnapshot, ReplicatedState, SendHooks } from '../consensus/replicated-state-machine.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { SnapshotPacing } from '../snapshots/snapshot-pacing.ts';

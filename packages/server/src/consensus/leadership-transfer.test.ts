@@ -4,7 +4,7 @@ import { ConfState } from '@quorate/proto';
 import type { ProgressView } from '@quorate/raft';
 import { describe, expect, test } from 'vitest';
 import { leadershipOfFirst } from '../testing/leadership.ts';
-import { LeadershipHandOver } from './leadership-hand-over.ts';
+import { LeadershipHandOver } from './leadership-transfer.ts';
 
 /** Member 1 of voters 1, 2 and 3, and learner 4, which all are connected; 3 for longest. */
 function setUp({ voters = [1n, 2n, 3n] }: { voters?: readonly MemberId[] } = {}) {

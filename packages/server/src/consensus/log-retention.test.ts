@@ -1,7 +1,7 @@
 import { type MemberId, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { beforeEach, expect, test } from 'vitest';
-import { KeptLog } from './kept-log.ts';
+import { KeptLog } from './log-retention.ts';
 
 let clock: ManualClock;
 let matches: Map<MemberId, number>;
