@@ -59,7 +59,7 @@ export const snapshots: readonly Mutant[] = [
     {
       id: 'request-in-a-snapshot-repeated',
       fault: 'A request is proposed again that took effect before a snapshot, and happens twice.',
-      from: 'this.proposals.loseTrack();',
+      from: 'this.proposals.markOutcomesUnknown();',
       to: '',
     },
   ]),

@@ -1,5 +1,5 @@
 export { type Credentials, OwnMetadata } from './auth/access.ts';
-export { damageNote, isNoted, isStoreDamage, rebuildAdvice } from './common/corruption-marker.ts';
+export { damageNote, hasCorruptionMarker, isStoreDamage, rebuildAdvice } from './common/corruption-marker.ts';
 export { commonVersion, etcdVersion, storageVersion } from './common/etcd-versions.ts';
 export { StartError } from './common/start-error.ts';
 export {

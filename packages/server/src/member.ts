@@ -27,7 +27,7 @@ import type { HeaderSource } from './consensus/response-header.ts';
 import { CorruptionMonitor } from './corruption/corruption-monitor.ts';
 import { Scrubber } from './corruption/scrubber.ts';
 import { JoinServer } from './forming/join-server.ts';
-import { promoteWhenLevel, type SelfPromotion } from './forming/self-promotion.ts';
+import { promoteWhenCaughtUp, type SelfPromotion } from './forming/self-promotion.ts';
 import { LeaseKeeper } from './leases/lease-keeper.ts';
 import { LeaseServer } from './leases/lease-server.ts';
 import { ClusterServer } from './membership/cluster-server.ts';
@@ -128,7 +128,7 @@ export class Member implements MemberServices {
       if (config.initialCorruptCheck) await member.#corruptionMonitor.checkBeforeServing();
       member.#scrubber.start();
       member.#corruptionMonitor.start();
-      member.#promotion = await promoteWhenLevel(member.#layers, member.cluster);
+      member.#promotion = await promoteWhenCaughtUp(member.#layers, member.cluster);
     } catch (error) {
       await member.stop();
       throw error;
@@ -348,9 +348,9 @@ export class Member implements MemberServices {
     this.#stopAutoCompaction();
     this.#gate.stop();
     if (live.stopping) return;
-    await consensus.handOver.toAnyone();
+    await consensus.leadershipTransfer.toAnyone();
     live.markStopping();
-    consensus.refuse(new KvError('stopped'));
+    consensus.rejectRequests(new KvError('stopped'));
     this.#leaseKeeper.stop();
     await runtime.peers.stop();
     await consensus.node.stop();
@@ -368,7 +368,7 @@ export class Member implements MemberServices {
     const membersChanged = (): void => {
       this.#membersChanged();
       // A bootstrapped member learns only now that it is the sole voter.
-      consensus.leadWhenAlone();
+      consensus.campaignIfSoleVoter();
     };
     const { backend, knownIndex } = booted;
     booted.knownIndex = undefined;
@@ -457,7 +457,7 @@ function enforceQuota(layers: Layers, quota: Quota, readers: HistoryReaders): Sp
       done(error);
     }
   };
-  const compactor = new HistoryCompactor({ ...layers, quota, readers, propose, onRoom: () => gate.look() });
+  const compactor = new HistoryCompactor({ ...layers, quota, readers, propose, onRoom: () => gate.check() });
   const gate = new SpaceGate({
     memberId,
     clock,
@@ -471,8 +471,8 @@ function enforceQuota(layers: Layers, quota: Quota, readers: HistoryReaders): Sp
     timeoutMs: requestTimeoutMs(config),
   });
   consensus.onTick(() => {
-    compactor.look();
-    gate.look();
+    compactor.check();
+    gate.check();
   });
   return gate;
 }
@@ -498,7 +498,7 @@ function watchSpace(layers: Layers, quota: Quota): SpaceWatch {
   consensus.onTick(() => {
     if (!live.isServing) return;
     const { alarms, backend, store } = live.state;
-    watch.look({
+    watch.check({
       inUseBytes: backend.sizeInUseBytes(),
       historyBytes: store.historyBytes,
       revision: store.currentRevision,

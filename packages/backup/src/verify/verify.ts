@@ -12,7 +12,14 @@
 import { readConsistentIndex } from '@quorate/apply';
 import { buckets, type Row, type RowRange, walkLmdbFile } from '@quorate/backend';
 import { CorruptionError, type Disk, formatId, type Key, type Logger } from '@quorate/base';
-import { type Checksum, damageNote, isNoted, nextStoreName, storeName, walDirectory } from '@quorate/server';
+import {
+  type Checksum,
+  damageNote,
+  hasCorruptionMarker,
+  nextStoreName,
+  storeName,
+  walDirectory,
+} from '@quorate/server';
 import { verifyWal, Wal, type WalReport } from '@quorate/wal';
 import { RowVerifier } from './verify-rows.ts';
 
@@ -58,7 +65,7 @@ export async function verifyMember(options: VerifyOptions): Promise<VerifyReport
     else report.problem({ file: storeName, offset: undefined, key: '', reason: 'the store is missing' });
   }
   if (wal !== undefined) compare(wal, { store, next }, report);
-  if (await isNoted(options.disk))
+  if (await hasCorruptionMarker(options.disk))
     report.note(`${damageNote}: ${storeName} was found damaged, and no start takes it; rebuild it`);
   return report.end();
 }

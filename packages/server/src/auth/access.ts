@@ -11,7 +11,7 @@ import type { Metadata, Reply } from '@quorate/rpc';
 import type { MemberConfig } from '../config.ts';
 import type { ProposalDone, Proposals } from '../consensus/proposals.ts';
 import { caughtUp, type ReadIndex } from '../consensus/read-index.ts';
-import type { ReplicatedState } from '../consensus/replicated-state-machine.ts';
+import type { ReplicatedStateMachine } from '../consensus/replicated-state-machine.ts';
 import { answer, answerProposal } from '../consensus/reply.ts';
 import type { Runtime } from '../runtime.ts';
 import { SignedTokens, SimpleTokens, type Tokens } from './tokens.ts';
@@ -252,7 +252,7 @@ export class Access implements AuthListener {
 export interface MemberAccessOptions extends Pick<AccessOptions, 'auth' | 'reads' | 'proposals' | 'features'> {
   readonly runtime: Pick<Runtime, 'clock' | 'tokenSigner'>;
   readonly config: Pick<MemberConfig, 'authTokenTtlSeconds' | 'clientCertAuth'>;
-  readonly live: Pick<ReplicatedState, 'appliedIndex'>;
+  readonly live: Pick<ReplicatedStateMachine, 'appliedIndex'>;
 }
 
 export function accessOf({ runtime, config, live, ...parts }: MemberAccessOptions): Access {

@@ -24,13 +24,13 @@ export function isStoreDamage(error: unknown): error is CorruptionError {
 }
 
 /** Whether a note is there. */
-export function isNoted(disk: Disk): Promise<boolean> {
+export function hasCorruptionMarker(disk: Disk): Promise<boolean> {
   return disk.exists(damageNote);
 }
 
 /** Leaves a note, durably, unless there is one. */
-export async function note(disk: Disk, reason: string): Promise<void> {
-  if (await isNoted(disk)) return;
+export async function writeCorruptionMarker(disk: Disk, reason: string): Promise<void> {
+  if (await hasCorruptionMarker(disk)) return;
   const file = await disk.create(damageNote);
   await file.writeAndSync(0, [Buffer.from(`${reason}\n`, 'utf8')]);
   await file.close();
@@ -38,7 +38,7 @@ export async function note(disk: Disk, reason: string): Promise<void> {
 }
 
 /** Takes the note away, durably. */
-export async function removeNote(disk: Disk): Promise<void> {
+export async function removeCorruptionMarker(disk: Disk): Promise<void> {
   await disk.remove(damageNote);
   await disk.syncDirectory('.');
 }

@@ -1,7 +1,7 @@
 /**
  * Raft for one member: the core, the loop that drives it, and everything about the log, which
  * includes retention, spilling and compaction. It sees the state machine only as a
- * {@link ReplicatedState}.
+ * {@link ReplicatedStateMachine}.
  */
 import { invariant, type MemberId, nextTurn, noMember } from '@quorate/base';
 import { ConfState, type Entry, type HardState, type KvError, type Message } from '@quorate/proto';
@@ -14,13 +14,13 @@ import { confChangeCodec } from './conf-change.ts';
 import { EarlyElection } from './early-election.ts';
 import { ElectionLog } from './election-log.ts';
 import { Leadership } from './leadership.ts';
-import { LeadershipHandOver } from './leadership-transfer.ts';
+import { LeadershipTransfer } from './leadership-transfer.ts';
 import { LogCompactor } from './log-compactor.ts';
-import { KeptLog } from './log-retention.ts';
+import { LogRetention } from './log-retention.ts';
 import type { Proposals } from './proposals.ts';
 import { RaftNode, type RevisionReports } from './raft-node.ts';
 import type { ReadIndex } from './read-index.ts';
-import type { ReplicatedState } from './replicated-state-machine.ts';
+import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
 import { HeaderSource } from './response-header.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
 import { SpilledLog } from './spilled-log.ts';
@@ -43,7 +43,7 @@ export interface ConsensusOptions {
   readonly runtime: Runtime;
   readonly recovered: RecoveredLog;
   /** Must be open before {@link Consensus.start}. */
-  readonly state: ReplicatedState;
+  readonly state: ReplicatedStateMachine;
   readonly historyReaders: RevisionReports;
 }
 
@@ -52,17 +52,17 @@ export class Consensus {
   readonly rawNode: RawNode;
   readonly node: RaftNode;
   readonly leadership: Leadership;
-  readonly handOver: LeadershipHandOver;
+  readonly leadershipTransfer: LeadershipTransfer;
   readonly elections: EarlyElection;
   readonly proposals: Proposals;
   readonly reads: ReadIndex;
   readonly #config: MemberConfig;
   readonly #runtime: Runtime;
   readonly #memberId: MemberId;
-  readonly #state: ReplicatedState;
+  readonly #state: ReplicatedStateMachine;
   readonly #wal: Wal;
   readonly #storage: MemoryStorage;
-  readonly #retention: KeptLog;
+  readonly #retention: LogRetention;
   readonly #spilled: SpilledLog;
   readonly #compactor: LogCompactor;
   readonly #sender: SnapshotSender;
@@ -88,7 +88,7 @@ export class Consensus {
     this.headers = new HeaderSource(identity.clusterId, memberId);
     this.leadership = new Leadership(common);
 
-    this.#retention = new KeptLog({
+    this.#retention = new LogRetention({
       clock,
       logger,
       isLeader: () => rawNode.role === Role.leader,
@@ -120,7 +120,7 @@ export class Consensus {
           this.leadership.changed(leader);
         },
         onTick: () => this.#tick(),
-        onDiskStall: (forMs) => this.handOver.diskHangs(forMs),
+        onDiskStall: (forMs) => this.leadershipTransfer.onDiskStall(forMs),
         onApplied: (entries) => this.#applied(entries),
       },
     });
@@ -128,7 +128,7 @@ export class Consensus {
     this.proposals = node.proposals;
     this.reads = node.reads;
     this.elections = new EarlyElection({ config, runtime, rawNode, node });
-    this.handOver = new LeadershipHandOver({ ...common, leadership, node });
+    this.leadershipTransfer = new LeadershipTransfer({ ...common, leadership, node });
     this.#sender = new SnapshotSender({ ...common, node, state, retention: this.#retention });
 
     const gauge = (name: string, help: string, read: () => number): void => meter.observedGauge({ name, help }, read);
@@ -160,11 +160,11 @@ export class Consensus {
     const ticks = initialElectionTickAdvance ? Math.floor(electionMs / heartbeatMs) - 1 : 0;
     for (let i = 0; i < ticks; i++) this.rawNode.tick();
     this.node.start();
-    this.leadWhenAlone();
+    this.campaignIfSoleVoter();
   }
 
   /** A lone voter campaigns at once: there is no other member to wait for or to disturb. */
-  leadWhenAlone(): void {
+  campaignIfSoleVoter(): void {
     const { voters } = this.rawNode.confState();
     if (voters.length !== 1 || voters[0] !== this.#memberId) return;
     this.node.call(() => {
@@ -173,7 +173,7 @@ export class Consensus {
   }
 
   /** Answers those who wait, and whoever comes later. */
-  refuse(error: KvError): void {
+  rejectRequests(error: KvError): void {
     this.proposals.stop(error);
     this.reads.stop(error);
     this.leadership.stop();
@@ -225,7 +225,7 @@ export class Consensus {
   async #installSnapshot(message: Message): Promise<void> {
     const { crash } = this.#runtime;
     const wal = this.#wal;
-    this.proposals.loseTrack();
+    this.proposals.markOutcomesUnknown();
     const metadata = message.snapshot?.metadata;
     invariant(metadata !== undefined && metadata.confState !== undefined, 'snapshot without metadata');
     const { index, term, confState } = metadata;

@@ -4,7 +4,7 @@ import { ConfState } from '@quorate/proto';
 import type { ProgressView } from '@quorate/raft';
 import { describe, expect, test } from 'vitest';
 import { leadershipOfFirst } from '../testing/leadership.ts';
-import { LeadershipHandOver } from './leadership-transfer.ts';
+import { LeadershipTransfer } from './leadership-transfer.ts';
 
 /** Member 1 of voters 1, 2 and 3, and learner 4, which all are connected; 3 for longest. */
 function setUp({ voters = [1n, 2n, 3n] }: { voters?: readonly MemberId[] } = {}) {
@@ -20,7 +20,7 @@ function setUp({ voters = [1n, 2n, 3n] }: { voters?: readonly MemberId[] } = {})
   const done: string[] = [];
   /** The last index on the disk of each member. */
   const matches = new Map<MemberId, number>([2n, 3n, 4n].map((id) => [id, 10]));
-  const handOver = new LeadershipHandOver({
+  const leadershipTransfer = new LeadershipTransfer({
     memberId: 1n,
     clock,
     logger: silentLogger,
@@ -36,13 +36,13 @@ function setUp({ voters = [1n, 2n, 3n] }: { voters?: readonly MemberId[] } = {})
     },
     node: { call: (fn) => fn() },
   });
-  return { clock, connected, matches, leadership, done, handOver };
+  return { clock, connected, matches, leadership, done, leadershipTransfer };
 }
 
 test('a member that stops gives leadership to the voter connected longest, and waits for it to lead', async () => {
-  const { leadership, done, handOver } = setUp();
+  const { leadership, done, leadershipTransfer } = setUp();
   leadership.changed(1n);
-  const handed = handOver.toAnyone();
+  const handed = leadershipTransfer.toAnyone();
   expect(done).toEqual(['transfer to 3']);
   leadership.changed(noMember);
   leadership.changed(3n);
@@ -50,21 +50,21 @@ test('a member that stops gives leadership to the voter connected longest, and w
 });
 
 test('a member that stops waits for two election time-outs at most, and for nobody when there is nobody', async () => {
-  const { clock, connected, leadership, done, handOver } = setUp();
-  await handOver.toAnyone();
+  const { clock, connected, leadership, done, leadershipTransfer } = setUp();
+  await leadershipTransfer.toAnyone();
   leadership.changed(1n);
-  const handed = handOver.toAnyone();
+  const handed = leadershipTransfer.toAnyone();
   await pass(clock, 2_000);
   await handed;
   connected.clear();
-  await handOver.toAnyone();
+  await leadershipTransfer.toAnyone();
   expect(done).toEqual(['transfer to 3']);
 });
 
 test('a member that stops waits for nobody who stops as well', async () => {
-  const { clock, connected, leadership, done, handOver } = setUp();
+  const { clock, connected, leadership, done, leadershipTransfer } = setUp();
   leadership.changed(1n);
-  const handed = handOver.toAnyone();
+  const handed = leadershipTransfer.toAnyone();
   connected.delete(3n);
   await pass(clock, 50);
   connected.delete(2n);
@@ -74,30 +74,30 @@ test('a member that stops waits for nobody who stops as well', async () => {
 });
 
 test('a member that stops prefers the voter that has most of the log', async () => {
-  const { leadership, matches, done, handOver } = setUp();
+  const { leadership, matches, done, leadershipTransfer } = setUp();
   leadership.changed(1n);
   matches.set(2n, 11);
-  const handed = handOver.toAnyone();
+  const handed = leadershipTransfer.toAnyone();
   leadership.changed(2n);
   await handed;
   expect(done).toEqual(['transfer to 2']);
 });
 
 test('a leader that is to be removed is succeeded by the member that was asked to remove it', async () => {
-  const { leadership, done, handOver } = setUp();
+  const { leadership, done, leadershipTransfer } = setUp();
   leadership.changed(2n);
-  const moved = handOver.awayFrom(2n);
+  const moved = leadershipTransfer.awayFrom(2n);
   expect(done).toEqual(['transfer to 1']);
   leadership.changed(1n);
   await moved;
-  await handOver.awayFrom(2n);
+  await leadershipTransfer.awayFrom(2n);
   expect(done).toHaveLength(1);
 });
 
 test('a leader that is to be removed is not succeeded by a learner', async () => {
-  const { leadership, done, handOver } = setUp({ voters: [2n, 3n] });
+  const { leadership, done, leadershipTransfer } = setUp({ voters: [2n, 3n] });
   leadership.changed(2n);
-  await handOver.awayFrom(2n);
+  await leadershipTransfer.awayFrom(2n);
   expect(done).toEqual([]);
 });
 
@@ -117,7 +117,7 @@ describe('a leader whose disk hangs', () => {
     const all = setUp(voters === undefined ? {} : { voters });
     all.leadership.changed(1n);
     for (let ms = 600; ms <= forMs; ms += 100) {
-      all.handOver.diskHangs(ms);
+      all.leadershipTransfer.onDiskStall(ms);
       if (ms >= fromMs && ms < untilMs) for (const id of writes) all.matches.set(id, 10 + all.done.length);
     }
     return { ...all, did: () => all.done.filter((what) => what !== 'append') };

@@ -14,7 +14,7 @@ import type { PeerTransport } from '../peers/peer-transport.ts';
 import type { Leadership } from './leadership.ts';
 import type { RaftNode } from './raft-node.ts';
 
-export interface LeadershipHandOverOptions {
+export interface LeadershipTransferOptions {
   readonly memberId: MemberId;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -38,11 +38,11 @@ interface Hang {
 /** Milliseconds between two looks whether the heir is still there. */
 const lookMs = 50;
 
-export class LeadershipHandOver {
-  readonly #options: LeadershipHandOverOptions;
+export class LeadershipTransfer {
+  readonly #options: LeadershipTransferOptions;
   #hang: Hang | undefined;
 
-  constructor(options: LeadershipHandOverOptions) {
+  constructor(options: LeadershipTransferOptions) {
     this.#options = options;
   }
 
@@ -90,7 +90,7 @@ export class LeadershipHandOver {
    * Called on every tick while a write to this leader's log has taken longer than half an election
    * time-out.
    */
-  diskHangs(forMs: number): void {
+  onDiskStall(forMs: number): void {
     const { memberId, rawNode, node, electionMs } = this.#options;
     const all = this.#voters;
     if (all.length <= 1) return;

@@ -10,8 +10,8 @@ import { ConfState } from '@quorate/proto';
 import { type MemoryStorage, snapshotIndex } from '@quorate/raft';
 import type { Wal } from '@quorate/wal';
 import type { MemberConfig } from '../config.ts';
-import type { KeptLog, KeptSizes } from './log-retention.ts';
-import type { LocalSnapshot, ReplicatedState } from './replicated-state-machine.ts';
+import type { LogRetention, RetainedSizes } from './log-retention.ts';
+import type { LocalSnapshot, ReplicatedStateMachine } from './replicated-state-machine.ts';
 import type { SpilledLog } from './spilled-log.ts';
 
 export interface LogCompactorOptions {
@@ -24,7 +24,7 @@ export interface LogCompactorOptions {
   readonly logger: Logger;
   readonly wal: Wal;
   readonly storage: MemoryStorage;
-  readonly retention: Pick<KeptLog, 'bound' | 'lastUnneeded' | 'lost'>;
+  readonly retention: Pick<LogRetention, 'bound' | 'lastUnneeded' | 'lost'>;
   readonly spilled: Pick<SpilledLog, 'add' | 'bytesFrom' | 'diskBytesFrom' | 'entries' | 'release' | 'sizeBytes'>;
   readonly onFatal: (error: unknown) => void;
 }
@@ -54,7 +54,7 @@ export class LogCompactor {
   }
 
   /** Compacts when enough was applied since the last time. Cheap when there is nothing to do. */
-  maybeCompact(state: Pick<ReplicatedState, 'appliedIndex' | 'snapshot'>): void {
+  maybeCompact(state: Pick<ReplicatedStateMachine, 'appliedIndex' | 'snapshot'>): void {
     const { config, onFatal } = this.#options;
     if (this.#running) return;
     const grown = state.appliedIndex - this.#lastCompacted;
@@ -140,7 +140,7 @@ export class LogCompactor {
     const { config, retention, spilled, storage } = this.#options;
     const unspilledBytesFrom = (index: number): number =>
       bytesOf(storage, Math.max(index, storage.firstInMemory()), last + 1);
-    const sizes: KeptSizes = {
+    const sizes: RetainedSizes = {
       bytesFrom: (index) => spilled.bytesFrom(index) + unspilledBytesFrom(index),
       diskBytesFrom: (index) => spilled.diskBytesFrom(index) + unspilledBytesFrom(index),
     };

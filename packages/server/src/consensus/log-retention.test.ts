@@ -1,7 +1,7 @@
 import { type MemberId, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { beforeEach, expect, test } from 'vitest';
-import { KeptLog } from './log-retention.ts';
+import { LogRetention } from './log-retention.ts';
 
 let clock: ManualClock;
 let matches: Map<MemberId, number>;
@@ -9,7 +9,7 @@ let isLeader: boolean;
 let firstIndex: number;
 let lastIndex: number;
 let warnings: string[];
-let kept: KeptLog;
+let kept: LogRetention;
 beforeEach(() => {
   clock = new ManualClock();
   matches = new Map([
@@ -20,7 +20,7 @@ beforeEach(() => {
   firstIndex = 101;
   lastIndex = 1_000;
   warnings = [];
-  kept = new KeptLog({
+  kept = new LogRetention({
     clock,
     logger: { ...silentLogger, warn: (text) => void warnings.push(text) },
     isLeader: () => isLeader,

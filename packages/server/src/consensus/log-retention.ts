@@ -14,7 +14,7 @@ const levelMs = 1_000;
 /** Milliseconds after which a member that took a state, and then nothing more, counts as away. */
 const standstillMs = 30_000;
 
-export interface KeptLogOptions {
+export interface LogRetentionOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly logger: Logger;
   readonly isLeader: () => boolean;
@@ -30,7 +30,7 @@ export interface KeptLogOptions {
 }
 
 /** Size of the log from an index up to the last entry that could otherwise be dropped. */
-export interface KeptSizes {
+export interface RetainedSizes {
   /** What a member would be sent. */
   readonly bytesFrom: (index: number) => number;
   /** What it occupies on disk, including earlier entries that share a file with it. */
@@ -38,7 +38,7 @@ export interface KeptSizes {
 }
 
 /** Bytes that may be kept for one member. */
-export interface KeptLimits {
+export interface RetentionLimits {
   readonly roomBytes: number;
   /** For a member that is not being sent a state: it is sent one when it lacks more. */
   readonly awayBytes: number;
@@ -51,8 +51,8 @@ interface Receiver {
   following?: { readonly match: number; readonly sinceMs: number };
 }
 
-export class KeptLog {
-  readonly #options: KeptLogOptions;
+export class LogRetention {
+  readonly #options: LogRetentionOptions;
   /** Members that are being sent a state, or were and are not level yet. */
   readonly #receivers = new Map<MemberId, Receiver>();
   /** What members had when they were given up. */
@@ -62,7 +62,7 @@ export class KeptLog {
   /** What a level member has: the end of the log a while ago. */
   #level = { index: Number.POSITIVE_INFINITY, atMs: 0 };
 
-  constructor(options: KeptLogOptions) {
+  constructor(options: LogRetentionOptions) {
     this.#options = options;
   }
 
@@ -122,7 +122,7 @@ export class KeptLog {
   }
 
   /** Stops retaining the log for members that need more than the limits allow. */
-  bound({ bytesFrom, diskBytesFrom }: KeptSizes, { roomBytes, awayBytes }: KeptLimits): void {
+  bound({ bytesFrom, diskBytesFrom }: RetainedSizes, { roomBytes, awayBytes }: RetentionLimits): void {
     if (!this.#options.isLeader()) {
       // The leader judges who is away for too long, but this disk is ours.
       if (diskBytesFrom(this.firstNeeded) > roomBytes) this.#word = undefined;

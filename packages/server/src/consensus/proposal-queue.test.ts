@@ -29,7 +29,7 @@ function handingOver() {
     memberId: 1n,
     clock,
     rawNode,
-    proposals: { refuse: () => {} },
+    proposals: { reject: () => {} },
     peers: { takesRequests: () => true },
   });
   const entries = [{ type: 0, term: 0, index: 0, data: Buffer.from('a') }];

@@ -13,7 +13,7 @@ export interface ProposalQueueOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly rawNode: RawNode;
   readonly peers: Pick<PeerTransport, 'takesRequests'>;
-  readonly proposals: Pick<Proposals, 'refuse'>;
+  readonly proposals: Pick<Proposals, 'reject'>;
 }
 
 /**
@@ -79,7 +79,7 @@ export class ProposalQueue {
     const isLeader = rawNode.role === Role.leader;
     const batch = this.#forwarded.slice();
     for (const proposal of this.#own) {
-      proposal.fitTo(term, !isLeader);
+      proposal.stampTerm(term, !isLeader);
       batch.push(proposal.data);
     }
     if (batch.length === 0 || !this.#reachesLeader() || !rawNode.proposeBatch(batch)) {
@@ -118,7 +118,7 @@ export class ProposalQueue {
     const result = rawNode.proposeConfChange(next.change);
     if (result === 'dropped') return;
     this.#changes.shift();
-    if (result === 'rejected') proposals.refuse(next, new KvError('proposalDropped'));
+    if (result === 'rejected') proposals.reject(next, new KvError('proposalDropped'));
     else this.#changeUnderWay = next;
   }
 

@@ -102,7 +102,7 @@ describe('a proposal', () => {
     expect(answers).toEqual([new KvError('timeout')]);
     expect(queued[0]!.waiting).toBe(false);
     expect(() => proposals.resolve(idOf(queued[0]!), applied)).not.toThrow();
-    expect(() => proposals.refuse(queued[0]!, new KvError('proposalDropped'))).not.toThrow();
+    expect(() => proposals.reject(queued[0]!, new KvError('proposalDropped'))).not.toThrow();
     expect(answers).toHaveLength(1);
   });
 
@@ -188,7 +188,7 @@ describe('a change of leaders', () => {
     proposals.termBegins(4);
     expect(queued).toEqual([]);
     proposals.termBegins(6);
-    for (const proposal of queued) proposal.fitTo(6, true);
+    for (const proposal of queued) proposal.stampTerm(6, true);
     expect(headersOf(queued).map(({ leaderTerm }) => leaderTerm)).toEqual([6, 6]);
     // Entries of the first attempt that arrive all the same are refused, without an answer to a
     // caller.
@@ -203,7 +203,7 @@ describe('a change of leaders', () => {
     proposals.propose(put(), () => {});
     proposals.termBegins(6);
     queued[0]!.term = 6;
-    proposals.loseTrack();
+    proposals.markOutcomesUnknown();
     proposals.termBegins(7);
     expect(queued).toHaveLength(1);
   });

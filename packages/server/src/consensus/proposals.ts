@@ -27,7 +27,7 @@ import {
 import type { RawNode } from '@quorate/raft';
 import { RequestTimes } from '../common/request-times.ts';
 import type { Leadership } from './leadership.ts';
-import type { ReplicatedState } from './replicated-state-machine.ts';
+import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
 
 /**
  * Receives the applied result, or the reason why there is none, and the encoded request, for those
@@ -78,13 +78,13 @@ export class Proposal {
   }
 
   /** Makes it fit to be handed to raft now, by the leader of `term` or, `forwarded`, for it. */
-  fitTo(term: number, forwarded: boolean): void {
+  stampTerm(term: number, forwarded: boolean): void {
     if (this.isBound || (forwarded ? this.leaderTerm === term : this.leaderTerm === 0)) return;
-    this.rename({ leaderTerm: forwarded ? term : 0 });
+    this.rewriteHeader({ leaderTerm: forwarded ? term : 0 });
   }
 
   /** Changes what the header of the request says. */
-  rename(fields: { readonly id?: number; readonly leaderTerm: number }): void {
+  rewriteHeader(fields: { readonly id?: number; readonly leaderTerm: number }): void {
     const request = InternalRaftRequest.decode(this.data);
     request.header = RequestHeader.create({ ...request.header, ...fields });
     this.data = InternalRaftRequest.encode(request);
@@ -114,7 +114,7 @@ export interface ProposalsOptions {
   readonly node: { propose(proposal: Proposal): void };
   readonly rawNode: Pick<RawNode, 'term' | 'committedIndex'>;
   readonly leadership: Pick<Leadership, 'isLeader' | 'timeoutError'>;
-  readonly state: Pick<ReplicatedState, 'appliedIndex'>;
+  readonly state: Pick<ReplicatedStateMachine, 'appliedIndex'>;
 }
 
 export interface ProposalGate {
@@ -264,7 +264,7 @@ export class Proposals {
   termBegins(term: number): void {
     for (const proposal of this.#pending.all()) {
       if (proposal.term <= 0 || proposal.term >= term) continue;
-      if (proposal.isBound) this.refuse(proposal, new KvError('leaderChanged'));
+      if (proposal.isBound) this.reject(proposal, new KvError('leaderChanged'));
       else this.#proposeAgain(proposal);
     }
   }
@@ -273,7 +273,7 @@ export class Proposals {
    * Entries up to now may have been applied unseen, as a part of a received state: what waits may
    * or may not be among them.
    */
-  loseTrack(): void {
+  markOutcomesUnknown(): void {
     for (const proposal of this.#pending.all()) if (proposal.term > 0) proposal.term = unknownTerm;
   }
 
@@ -281,14 +281,14 @@ export class Proposals {
   #proposeAgain(proposal: Proposal): void {
     this.#pending.delete(proposal.id);
     proposal.term = 0;
-    proposal.rename({ id: this.#nextId(), leaderTerm: 0 });
+    proposal.rewriteHeader({ id: this.#nextId(), leaderTerm: 0 });
     proposal.id = this.#lastNumber;
     this.#pending.add(proposal);
     this.#options.node.propose(proposal);
   }
 
   /** Answers with `error`, whatever becomes of its entry. Fine when its caller waits no more. */
-  refuse(proposal: Proposal, error: KvError): void {
+  reject(proposal: Proposal, error: KvError): void {
     if (proposal.waiting) this.#fail(proposal, error);
   }
 
@@ -306,7 +306,7 @@ export class Proposals {
   stop(error: KvError): void {
     this.#stopped = error;
     // Refusing one proposal may lead its caller to refuse others.
-    for (const proposal of this.#pending.all()) this.refuse(proposal, error);
+    for (const proposal of this.#pending.all()) this.reject(proposal, error);
   }
 
   #fail(proposal: Proposal, error: KvError): void {

@@ -152,7 +152,7 @@ function leader() {
     apply,
     hooks: { onDiskStall: (forMs) => void hangs.push(forMs) },
   });
-  vi.spyOn(node.proposals, 'refuse').mockImplementation(({ id }) => void refused.push(id));
+  vi.spyOn(node.proposals, 'reject').mockImplementation(({ id }) => void refused.push(id));
   node.call(() => rawNode.campaign());
   const settle = async (ms = 100): Promise<void> => {
     for (let i = 0; i < 10; i++) {

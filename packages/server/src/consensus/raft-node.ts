@@ -26,12 +26,12 @@ import type { PeerTransport } from '../peers/peer-transport.ts';
 import { GroupCommit } from './group-commit.ts';
 import { LateHeartbeats } from './late-heartbeats.ts';
 import type { Leadership } from './leadership.ts';
-import type { KeptLog } from './log-retention.ts';
+import type { LogRetention } from './log-retention.ts';
 import { newestHeartbeats } from './newest-heartbeats.ts';
 import { ProposalQueue } from './proposal-queue.ts';
 import { type Proposal, Proposals } from './proposals.ts';
 import { ReadIndex } from './read-index.ts';
-import type { ReplicatedState } from './replicated-state-machine.ts';
+import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
 
 export interface RaftNodeOptions {
   readonly memberId: MemberId;
@@ -53,9 +53,9 @@ export interface RaftNodeOptions {
   readonly timeoutMs: number;
   readonly maxRequestBytes: number;
   readonly leadership: Pick<Leadership, 'isLeader' | 'timeoutError'>;
-  readonly state: Pick<ReplicatedState, 'apply' | 'appliedIndex'>;
+  readonly state: Pick<ReplicatedStateMachine, 'apply' | 'appliedIndex'>;
   /** Heartbeats carry the first log index that a lagging member needs. */
-  readonly retention: Pick<KeptLog, 'firstNeeded' | 'neededFrom'>;
+  readonly retention: Pick<LogRetention, 'firstNeeded' | 'neededFrom'>;
   readonly historyReaders: RevisionReports;
   readonly hooks: RaftNodeHooks;
   /** Any error here is the end of the member. */

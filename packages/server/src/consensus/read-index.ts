@@ -11,7 +11,7 @@ import type { Clock, Counter, MemberId, Meter } from '@quorate/base';
 import type { KvError } from '@quorate/proto';
 import type { RawNode } from '@quorate/raft';
 import type { Leadership } from './leadership.ts';
-import type { ReplicatedState } from './replicated-state-machine.ts';
+import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
 
 /**
  * Called once: undefined when the read may run now, else why not. `isBehind`: see
@@ -29,7 +29,7 @@ export interface ReadIndexOptions {
   readonly node: { wake(): void };
   readonly rawNode: Pick<RawNode, 'readIndex'>;
   readonly leadership: Pick<Leadership, 'timeoutError'>;
-  readonly state: Pick<ReplicatedState, 'appliedIndex'>;
+  readonly state: Pick<ReplicatedStateMachine, 'appliedIndex'>;
 }
 
 interface Read {

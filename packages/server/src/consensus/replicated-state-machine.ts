@@ -1,7 +1,7 @@
 /** The interface through which consensus sees the state machine. */
 import type { ConfState, Entry, Message } from '@quorate/proto';
 
-export interface ReplicatedState {
+export interface ReplicatedStateMachine {
   /** Highest index whose effect is visible to reads. */
   readonly appliedIndex: number;
   /**

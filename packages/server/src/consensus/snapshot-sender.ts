@@ -6,9 +6,9 @@
 import { type Clock, formatId, type Logger, type MemberId } from '@quorate/base';
 import type { Message } from '@quorate/proto';
 import type { RawNode } from '@quorate/raft';
-import type { KeptLog } from './log-retention.ts';
+import type { LogRetention } from './log-retention.ts';
 import type { RaftNode } from './raft-node.ts';
-import type { ReplicatedState } from './replicated-state-machine.ts';
+import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
 
 /** Pauses between a failed snapshot and the next one to the same member, in milliseconds. */
 const retryMs = { first: 500, max: 10_000 };
@@ -18,8 +18,8 @@ export interface SnapshotSenderOptions {
   readonly logger: Logger;
   readonly rawNode: Pick<RawNode, 'term' | 'reportSnapshotIndex' | 'reportSnapshot'>;
   readonly node: Pick<RaftNode, 'call'>;
-  readonly state: Pick<ReplicatedState, 'sendSnapshot'>;
-  readonly retention: Pick<KeptLog, 'keep' | 'arrived' | 'release'>;
+  readonly state: Pick<ReplicatedStateMachine, 'sendSnapshot'>;
+  readonly retention: Pick<LogRetention, 'keep' | 'arrived' | 'release'>;
 }
 
 export class SnapshotSender {

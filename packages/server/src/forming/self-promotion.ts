@@ -30,7 +30,10 @@ export interface SelfPromotion {
 }
 
 /** Begins to ask the leader where that is wanted. A learner that is not level yet is no error. */
-export async function promoteWhenLevel(options: SelfPromotionOptions, cluster: ClusterServer): Promise<SelfPromotion> {
+export async function promoteWhenCaughtUp(
+  options: SelfPromotionOptions,
+  cluster: ClusterServer,
+): Promise<SelfPromotion> {
   const { config, runtime, memberId } = options;
   const { clock, logger, disk } = runtime;
   const isReplacement = await isToBePromoted(disk);

@@ -123,7 +123,7 @@ export class ClusterServer {
     this.#options.live.state.members.check({ kind: 'remove', id });
     if (config.strictReconfigCheck) this.#judged('remove', () => checkRemove(this.#view(), id));
     if (leadership.leader === id) {
-      await consensus.handOver.awayFrom(id);
+      await consensus.leadershipTransfer.awayFrom(id);
       await caughtUp(this.#options.reads);
     }
     const members = await this.change(ConfChangeType.CONF_CHANGE_REMOVE_NODE, { id });

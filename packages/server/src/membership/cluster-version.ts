@@ -18,7 +18,7 @@ import type { LiveState } from '../state/live-state.ts';
 import { decideClusterVersion, isDowngraded, shortVersion, type VersionFacts } from './etcd-version-rules.ts';
 
 /** How often a leader looks at the members' versions, in milliseconds. */
-const lookMs = 1_000;
+const checkIntervalMs = 1_000;
 
 export interface ClusterVersionOptions {
   readonly runtime: Runtime;
@@ -34,7 +34,7 @@ export class ClusterVersion {
   /** Last index of the log that an earlier process wrote; 0 for a new member. */
   readonly #recoveredIndex: number;
   #proposing = false;
-  #lookedMs = Number.NEGATIVE_INFINITY;
+  #checkedMs = Number.NEGATIVE_INFINITY;
   /** As last shown in the metrics. */
   #shown: string | undefined;
   #gauge: Gauge | undefined;
@@ -45,7 +45,7 @@ export class ClusterVersion {
     // Term 1 holds only the bootstrap configuration.
     this.#recoveredIndex = term > 1 ? lastIndex : 0;
     options.leadership.onChange((leader) => {
-      if (leader !== noMember) this.#look();
+      if (leader !== noMember) this.#check();
     });
   }
 
@@ -53,14 +53,14 @@ export class ClusterVersion {
   tick(): void {
     const options = this.#options;
     if (options.live.isServing) this.#show(options.live.state.members.clusterVersion);
-    if (options.runtime.clock.nowMs() - this.#lookedMs >= lookMs) this.#look();
+    if (options.runtime.clock.nowMs() - this.#checkedMs >= checkIntervalMs) this.#check();
   }
 
-  #look(): void {
+  #check(): void {
     const options = this.#options;
     // After a crash, the current version may be in the part of the log that is not applied yet.
     if (options.live.appliedIndex < Math.min(this.#recoveredIndex, options.consensus.rawNode.lastIndex)) return;
-    this.#lookedMs = options.runtime.clock.nowMs();
+    this.#checkedMs = options.runtime.clock.nowMs();
     if (!options.live.isServing || this.#proposing || !options.leadership.isLeader) return;
     const facts = this.#facts();
     const version = decideClusterVersion(facts);

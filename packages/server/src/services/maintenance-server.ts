@@ -171,7 +171,7 @@ export class MaintenanceServer {
     const target = request.targetID;
     if (!consensus.isVoter(target)) throw new KvError('badLeaderTransferee');
     if (target !== leadership.leader) {
-      consensus.handOver.transfer(target);
+      consensus.leadershipTransfer.transfer(target);
       const moved = await leadership.waitFor((leader) => leader === target, 2 * config.electionMs);
       if (!moved) throw new KvError('timeoutLeaderTransfer');
     }

@@ -15,7 +15,7 @@ import { isStoreDamage } from '../common/corruption-marker.ts';
 import { exportSizes, exportSteps } from './backup-stream-rows.ts';
 import type { Checksum } from './snapshot-codec.ts';
 import type { UnfinishedBackups } from './unfinished-backups.ts';
-import { soundView } from './verified-view.ts';
+import { verifiedView } from './verified-view.ts';
 
 /** Largest blob of one message, as etcd's. */
 const blobBytesMax = 32 * 1024;
@@ -74,7 +74,7 @@ async function sendState(options: BackupOptions, backend: Backend, pace: Pace): 
   const view = await backend.openView();
   try {
     const layout = await planFile(view, options, pace);
-    return layout !== undefined && (await sendFile(soundView(view, options), layout, options, pace));
+    return layout !== undefined && (await sendFile(verifiedView(view, options), layout, options, pace));
   } finally {
     view.close();
   }

@@ -30,7 +30,7 @@ import type { SnapshotChunks } from '../peers/peer-transport.ts';
 import { BulkCommits } from './bulk-commits.ts';
 import { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshot-codec.ts';
 import { SnapshotMetrics } from './snapshot-metrics.ts';
-import { soundView } from './verified-view.ts';
+import { verifiedView } from './verified-view.ts';
 
 /** Names of the live store and of the one being received, within the member's directory. */
 export const storeName = 'db';
@@ -96,7 +96,7 @@ export class Snapshotter {
   async prepare(message: Message, backend: Backend): Promise<{ message: Message; chunks: SnapshotChunks }> {
     const { clusterId, crash } = this.#options;
     crash.hit('snapshotBeforeCreate');
-    const view = soundView(await backend.openView('member'), this.#options);
+    const view = verifiedView(await backend.openView('member'), this.#options);
     const { index, term, confState } = readConsistentIndex(view);
     invariant(index >= (message.snapshot?.metadata?.index ?? 0), 'state behind the log it is sent for', { index });
     const header = Header.create({

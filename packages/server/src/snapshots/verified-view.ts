@@ -17,7 +17,7 @@ export interface SoundViewOptions {
 }
 
 /** `view`, whose reads throw CorruptionError for damaged rows. */
-export function soundView(view: BackendView, { checksum, onFatal }: SoundViewOptions): BackendView {
+export function verifiedView(view: BackendView, { checksum, onFatal }: SoundViewOptions): BackendView {
   const reporting = <T>(read: () => T): T => {
     try {
       return read();

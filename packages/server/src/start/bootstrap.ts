@@ -26,7 +26,7 @@ import {
   MemberRecord,
 } from '@quorate/proto';
 import { Wal, type WalOptions, type WalRecovery } from '@quorate/wal';
-import { damageNote, isNoted, rebuildAdvice } from '../common/corruption-marker.ts';
+import { damageNote, hasCorruptionMarker, rebuildAdvice } from '../common/corruption-marker.ts';
 import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
 import type { RecoveredLog } from '../consensus/consensus.ts';
@@ -214,7 +214,7 @@ function foundingLog(
  */
 async function mustRebuild({ rebuildStore: when }: MemberConfig, { disk }: Runtime): Promise<boolean> {
   if (when === 'yes') return true;
-  if (!(await isNoted(disk))) return false;
+  if (!(await hasCorruptionMarker(disk))) return false;
   if (await disk.exists(storeName)) {
     const file = await disk.open(storeName, { write: false });
     await mustBeOfKnownFormat(file).finally(() => file.close());

@@ -14,7 +14,7 @@ import { ManualClock } from '@quorate/base/testing';
 import { ConfState, Message, PeerMember, SnapshotMark } from '@quorate/proto';
 import { crc32c, type Wal, type WalRecovery } from '@quorate/wal';
 import { expect, test } from 'vitest';
-import { isNoted, note } from '../common/corruption-marker.ts';
+import { hasCorruptionMarker, writeCorruptionMarker } from '../common/corruption-marker.ts';
 import { StartError } from '../common/start-error.ts';
 import { type MemberConfig, memberDefaults } from '../config.ts';
 import type { PeerTransport, RemoteInfo, StateStream } from '../peers/peer-transport.ts';
@@ -183,12 +183,12 @@ test('a rebuild takes the state of the leader, keeps the damaged store aside, an
     { id: 2n, index: 50 },
     { id: 3n, index: 40, leads: true },
   ]);
-  await note(w.disk, 'damaged');
+  await writeCorruptionMarker(w.disk, 'damaged');
   await w.rebuild();
   expect(await w.stored(storeName)).toBe('m3 at 40');
   expect(await w.stored(damagedStoreName)).toBe('own at 20');
   expect(w.marks).toEqual([40]);
-  expect(await isNoted(w.disk)).toBe(false);
+  expect(await hasCorruptionMarker(w.disk)).toBe(false);
 });
 
 test('a rebuild passes over those that are behind what is committed here, of another cluster, or fail', async () => {
@@ -219,7 +219,7 @@ test('a rebuild that finds nobody changes nothing', async () => {
   const w = await world([{ id: 2n, index: 29 }]);
   await expect(w.rebuild()).rejects.toThrow(StartError);
   expect(await w.stored(storeName)).toBe('own at 20');
-  expect(await isNoted(w.disk)).toBe(false);
+  expect(await hasCorruptionMarker(w.disk)).toBe(false);
   expect(w.marks).toEqual([]);
 });
 
@@ -245,10 +245,10 @@ test.each<CrashPointName>(['snapshotAfterWalRecord', 'snapshotBeforeSwap', 'snap
     const w = await world([{ id: 2n, index: 50 }]);
     w.arm(name);
     await expect(w.rebuild()).rejects.toThrow(SimulatedCrash);
-    expect(await isNoted(w.disk)).toBe(true);
+    expect(await hasCorruptionMarker(w.disk)).toBe(true);
     w.arm(undefined);
     await w.rebuild();
     expect(await w.stored(storeName)).toBe('m2 at 50');
-    expect(await isNoted(w.disk)).toBe(false);
+    expect(await hasCorruptionMarker(w.disk)).toBe(false);
   },
 );

@@ -20,7 +20,7 @@
 import { type ClusterId, CorruptionError, FatalError, formatId, nextTurn } from '@quorate/base';
 import { ConfState, type SnapshotMetadata } from '@quorate/proto';
 import type { Wal, WalRecovery } from '@quorate/wal';
-import { note, removeNote } from '../common/corruption-marker.ts';
+import { removeCorruptionMarker, writeCorruptionMarker } from '../common/corruption-marker.ts';
 import { StartError } from '../common/start-error.ts';
 import type { MemberConfig } from '../config.ts';
 import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
@@ -63,21 +63,21 @@ export async function rebuildStore(parts: RebuildParts): Promise<void> {
   if (urls.length === 0) {
     if (recovery.snapshot !== undefined) throw nobodyToAsk();
     logger.warn('moving the damaged store aside; it will be rebuilt from the log', { movedTo: damagedStoreName });
-    await note(disk, noteText);
+    await writeCorruptionMarker(disk, noteText);
     await moveAside(runtime);
-    await removeNote(disk);
+    await removeCorruptionMarker(disk);
     return;
   }
   const pause = (): Promise<void> => nextTurn(clock);
   const snapshotter = new Snapshotter({ backends, clusterId, checksum, crash, logger, clock, meter, pause, onFatal });
   const { index, term, confState } = await new Search(parts, urls, snapshotter).receive();
-  await note(disk, noteText);
+  await writeCorruptionMarker(disk, noteText);
   await moveAside(runtime);
   wal.append(undefined, [], { index, term, confState: ConfState.encode(confState ?? ConfState.create()) });
   await wal.sync();
   crash.hit('snapshotAfterWalRecord');
   await snapshotter.swap(index);
-  await removeNote(disk);
+  await removeCorruptionMarker(disk);
   logger.warn('rebuilt the store from another member', { index, damaged: damagedStoreName });
 }
 

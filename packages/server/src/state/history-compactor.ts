@@ -60,7 +60,7 @@ export class HistoryCompactor {
   }
 
   /** Looks at the history; cheap enough for every tick. */
-  look(): void {
+  check(): void {
     const { runtime, leadership, live, quota } = this.#options;
     if (!live.isServing) return;
     const { store, backend } = live.state;

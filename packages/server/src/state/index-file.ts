@@ -84,7 +84,7 @@ export async function writeIndexFile(
     else await disk.remove(unfinishedName);
     return isWhole;
   } catch (error) {
-    logger.warn('cannot write the index down: the next start takes longer', { reason: String(error) });
+    logger.warn('cannot save the key index: the next start takes longer', { reason: String(error) });
     await disk.remove(unfinishedName).catch(() => {});
     return false;
   }

@@ -64,7 +64,7 @@ beforeEach(async () => {
 /** Looks `laterMs` later, and waits for the index that is written down then. */
 async function written(laterMs = 60_000): ReturnType<typeof inFile> {
   nowMs += laterMs;
-  if (!keeper.look(state)) return undefined;
+  if (!keeper.maybeSave(state)) return undefined;
   const now = [store.currentRevision, store.compactRevision] as const;
   await vi.waitFor(async () => expect(await inFile()).toEqual(now), 30_000);
   return now;
@@ -133,7 +133,7 @@ test('a compaction or a stop ends the writing, and the file before it stays', as
   for (const end of [() => store.compact(100), () => keeper.stop()]) {
     put(500);
     nowMs += 60_000;
-    expect(keeper.look(state)).toBe(true);
+    expect(keeper.maybeSave(state)).toBe(true);
     await pause();
     await end();
     await vi.waitFor(async () => expect(await disk.list('')).toEqual(['db.index']), 30_000);

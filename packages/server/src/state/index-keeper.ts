@@ -89,7 +89,7 @@ export class IndexKeeper {
   /**
    * Begins to write the index down if it is time, and says so. Cheap when there is nothing to do.
    */
-  look(state: StateMachine): boolean {
+  maybeSave(state: StateMachine): boolean {
     const { runtime, versionsMin } = this.#options;
     const { versionCount, compactRevision, isCompacting } = state.store;
     if (versionCount < versionsMin || this.#writing !== undefined || isCompacting) return false;
@@ -102,7 +102,7 @@ export class IndexKeeper {
     const isMuch = isOld || fresh >= much;
     if (!isMuch && startedMs - this.#writtenMs < msPerVersion * versionCount) return false;
     const { logger } = runtime;
-    const warn = (error: unknown): void => logger.warn('cannot write the index down', { reason: String(error) });
+    const warn = (error: unknown): void => logger.warn('cannot save the key index', { reason: String(error) });
     this.#writing = this.#write(state)
       .catch(warn)
       .finally(() => {
@@ -120,13 +120,13 @@ export class IndexKeeper {
     await this.#writing;
   }
 
-  /** The place of a state that is about to be closed; for {@link writeLast}. */
+  /** The place of a state that is about to be closed; for {@link saveOnClose}. */
   placeOf({ backend }: StateMachine): IndexPlace | undefined {
     return placeOf(backend, this.#options.incarnation);
   }
 
   /** Writes down the index of a state that was closed at `place`. */
-  async writeLast({ store }: StateMachine, place: IndexPlace | undefined): Promise<void> {
+  async saveOnClose({ store }: StateMachine, place: IndexPlace | undefined): Promise<void> {
     const { runtime, versionsMin } = this.#options;
     const { versionCount: versions, compactRevision: compacted } = store;
     if (place === undefined || versions < versionsMin) return;

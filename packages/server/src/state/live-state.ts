@@ -12,7 +12,7 @@ import { SliceQueue } from '../common/slice-queue.ts';
 import type { MemberConfig } from '../config.ts';
 import { confChangeOf } from '../consensus/conf-change.ts';
 import type { Consensus } from '../consensus/consensus.ts';
-import type { LocalSnapshot, ReplicatedState, SendHooks } from '../consensus/replicated-state-machine.ts';
+import type { LocalSnapshot, ReplicatedStateMachine, SendHooks } from '../consensus/replicated-state-machine.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { SnapshotPacing } from '../snapshots/snapshot-pacing.ts';
@@ -41,7 +41,7 @@ export interface ApplyListeners {
 /** History that watchers are read in one turn. */
 const watchSliceBytes = 512 * 1024;
 
-export class LiveState implements ReplicatedState {
+export class LiveState implements ReplicatedStateMachine {
   /** Watchers of the state; they outlive its replacement. */
   readonly watches: WatchHub;
   /** Sends and receives snapshots. */
@@ -106,7 +106,7 @@ export class LiveState implements ReplicatedState {
   start(listeners: ApplyListeners, backend: Backend, knownIndex?: IndexRestore | SavedIndex): Promise<void> {
     const { consensus, authListener, membersChanged } = listeners;
     this.#listeners = listeners;
-    consensus.onApplied(() => this.#indexKeeper.look(this.#mustBeOpen()));
+    consensus.onApplied(() => this.#indexKeeper.maybeSave(this.#mustBeOpen()));
     consensus.onRestored(() => {
       membersChanged();
       // Users may have lost permissions in the entries that the snapshot replaced.
@@ -214,7 +214,7 @@ export class LiveState implements ReplicatedState {
     const state = this.#current;
     const place = state && this.#indexKeeper.placeOf(state);
     await this.#close();
-    if (state !== undefined) await this.#indexKeeper.writeLast(state, place);
+    if (state !== undefined) await this.#indexKeeper.saveOnClose(state, place);
   }
 
   async #close(): Promise<void> {

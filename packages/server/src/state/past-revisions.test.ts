@@ -1,6 +1,6 @@
 import { type Meter, silentMeter } from '@quorate/base';
 import { expect, test } from 'vitest';
-import { type NoteKeeper } from '../runtime.ts';
+import type { NoteKeeper } from '../runtime.ts';
 import { PastRevisions } from './past-revisions.ts';
 
 test('the newest revision of some time ago is known', () => {

@@ -84,10 +84,10 @@ test('a write that does not fit waits while history goes, and is made when there
   request(space, 'small');
   request(space, 'large', 100);
   request(space, 'free', 0);
-  space.look();
+  space.check();
   expect(outcomes).toEqual(['small: made', 'free: made']);
   inUseBytes = 500;
-  space.look();
+  space.check();
   expect(outcomes.at(-1)).toBe('large: made');
   expect(proposed).toEqual([]);
 });
@@ -97,7 +97,7 @@ test('when no history is left, the alarm is raised once and all waiting writes a
   inUseBytes = 995;
   request(space, 'first');
   hasHistory = false;
-  space.look();
+  space.check();
   request(space, 'second');
   expect(outcomes).toEqual([]);
   expect(proposed).toHaveLength(1);
@@ -116,12 +116,12 @@ test('the alarm is taken back when a twentieth of the quota is free, and what wa
   request(space, 'write');
   expect(outcomes).toEqual([]);
   inUseBytes = 950;
-  space.look();
-  space.look();
+  space.check();
+  space.check();
   expect(proposed).toHaveLength(1);
   proposed[0]!.decide(new KvError('timeout'));
   expect(alarms).toEqual([me]);
-  space.look();
+  space.check();
   proposed[1]!.decide();
   expect(alarms).toEqual([]);
   expect(outcomes).toEqual(['write: made']);
@@ -131,10 +131,10 @@ test('the leader takes back the alarm of a member that has left the cluster', ()
   const space = gate();
   alarms = [2n, 7n];
   isLeader = false;
-  space.look();
+  space.check();
   expect(proposed).toEqual([]);
   isLeader = true;
-  space.look();
+  space.check();
   proposed[0]!.decide();
   expect(alarms).toEqual([2n]);
   expect(proposed).toHaveLength(1);
@@ -147,7 +147,7 @@ test('the leader takes back the alarm of a member that does not do so itself, bu
   for (let second = 0; second < 200; second++) {
     // The member is full and raises it again at once.
     alarms = [2n];
-    space.look();
+    space.check();
     if (proposed.length > 0) taken.push(second);
     proposed.pop()?.decide();
     clock.advance(1_000);
@@ -156,7 +156,7 @@ test('the leader takes back the alarm of a member that does not do so itself, bu
   inUseBytes = 990;
   clock.advance(600_000);
   alarms = [2n];
-  space.look();
+  space.check();
   expect(proposed).toEqual([]);
 });
 
@@ -167,7 +167,7 @@ test('without automatic compaction the alarm for space stays until somebody take
   request(space, 'first');
   proposed[0]!.decide();
   inUseBytes = 100;
-  space.look();
+  space.check();
   // The log refuses it.
   request(space, 'second');
   expect(outcomes).toEqual(['first: noSpace', 'second: made']);
@@ -182,7 +182,7 @@ test('nothing waits longer than any request, and nothing after the end', () => {
   request(space, 'second');
   expect(outcomes).toEqual([]);
   clock.advance(1);
-  space.look();
+  space.check();
   expect(outcomes).toEqual(['first: noSpace']);
   space.stop();
   expect(outcomes).toEqual(['first: noSpace', 'second: stopped']);

@@ -79,11 +79,11 @@ export class SpaceGate {
     const { clock, timeoutMs } = this.#options;
     this.#waiting.push({ cost, reply, retry, untilMs: clock.nowMs() + timeoutMs });
     // Room is being made already for those who wait longer.
-    if (this.#waiting.length === 1) this.look();
+    if (this.#waiting.length === 1) this.check();
   }
 
   /** Looks whether there is room: on every tick, and when rows are gone. */
-  look(): void {
+  check(): void {
     const { clock, isServing, makeRoom, memberId, state } = this.#options;
     if (this.#isStopped || this.#isChangingAlarm || !isServing()) return;
     const over = this.#alarmThatIsOver();
@@ -91,7 +91,7 @@ export class SpaceGate {
     if (over !== undefined) {
       this.#changeAlarm(AlarmRequestAlarmAction.DEACTIVATE, over, (outcome) => {
         // After a failure there is another try with the next tick.
-        if (!(outcome instanceof KvError)) this.look();
+        if (!(outcome instanceof KvError)) this.check();
       });
       return;
     }
@@ -116,7 +116,7 @@ export class SpaceGate {
     if (this.#isStopped) return Promise.resolve();
     return new Promise((resolve) => {
       this.#settling.push(resolve);
-      this.look();
+      this.check();
     });
   }
 

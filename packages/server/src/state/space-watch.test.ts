@@ -30,38 +30,39 @@ function facts(inUseBytes: number, revision: number, more: Partial<StoreFacts> =
 test('the store filling up is said once per level, with the command to run, and again after it had room', () => {
   const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
   let revision = 0;
-  for (const bytes of [100, 799, 800, 850, 899, 900, 950, 1_000, 2_000, 100, 820]) watch.look(facts(bytes, ++revision));
+  for (const bytes of [100, 799, 800, 850, 899, 900, 950, 1_000, 2_000, 100, 820])
+    watch.check(facts(bytes, ++revision));
   expect(said.map(({ share }) => share)).toEqual(['80 %', '90 %', '100 %', '82 %']);
   expect(said[1]).toMatchObject({ run: 'kvctl compaction 6 --physical', inUseBytes: 900, quotaBytes: 1_000 });
   expect(levels).toEqual([0, 1, 2, 3, 0, 1]);
   expect(watch.report).toMatchObject({ pressure: 'high', inUseBytes: 820, run: 'kvctl compaction 11 --physical' });
-  watch.look(facts(10, 12));
+  watch.check(facts(10, 12));
   expect(watch.report).toEqual({ pressure: 'none', inUseBytes: 10, quotaBytes: 1_000, run: '' });
 });
 
 test('the command also ends the alarm when there is one', () => {
   const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
-  watch.look(facts(990, 7, { isAlarmed: true }));
+  watch.check(facts(990, 7, { isAlarmed: true }));
   expect(watch.report.run).toBe('kvctl compaction 7 --physical && kvctl alarm disarm');
   expect(said[0]).toMatchObject({ run: watch.report.run });
-  watch.look(facts(10, 8, { isAlarmed: true }));
+  watch.check(facts(10, 8, { isAlarmed: true }));
   expect(watch.report.run).toBe('kvctl alarm disarm');
 });
 
 test('no compaction is advised where the keys themselves fill the store', () => {
   const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
-  watch.look(facts(990, 7, { historyBytes: 10, isAlarmed: true }));
+  watch.check(facts(990, 7, { historyBytes: 10, isAlarmed: true }));
   expect(watch.report.run).toBe('');
   expect(said).toMatchObject([{ message: 'the store fills up: delete keys or raise --quota-backend-bytes' }]);
 });
 
 test('history that nobody compacts is spoken of at half of the quota', () => {
   const watch = new SpaceWatch({ quota, logger, meter, advice: programAdvice, compactsForRoom: false });
-  watch.look(facts(499, 5, { historyBytes: 490 }));
-  watch.look(facts(600, 6, { historyBytes: 290 }));
+  watch.check(facts(499, 5, { historyBytes: 490 }));
+  watch.check(facts(600, 6, { historyBytes: 290 }));
   expect(said).toEqual([]);
-  watch.look(facts(600, 7, { historyBytes: 310 }));
-  watch.look(facts(700, 8, { historyBytes: 410 }));
+  watch.check(facts(600, 7, { historyBytes: 310 }));
+  watch.check(facts(700, 8, { historyBytes: 410 }));
   expect(said).toEqual([
     expect.objectContaining({
       message: expect.stringMatching(/^most of the store is history.*use --auto-compaction-on-nospace$/),
@@ -69,18 +70,18 @@ test('history that nobody compacts is spoken of at half of the quota', () => {
       share: '60 %',
     }),
   ]);
-  watch.look(facts(800, 9, { historyBytes: 510 }));
+  watch.check(facts(800, 9, { historyBytes: 510 }));
   expect(said).toHaveLength(2);
 });
 
 test('where history goes by itself, only the space of the latest values is worth a warning', () => {
   const advice = { compact: () => 'compact()', disarm: 'disarm()', quota: 'quotaBytes', automatic: 'automatic' };
   const watch = new SpaceWatch({ quota, logger, meter, advice, compactsForRoom: true });
-  watch.look(facts(990, 5, { historyBytes: 900 }));
+  watch.check(facts(990, 5, { historyBytes: 900 }));
   expect(said).toEqual([]);
   expect(levels.at(-1)).toBe(2);
-  watch.look(facts(990, 6, { historyBytes: 100, isCompacting: true }));
+  watch.check(facts(990, 6, { historyBytes: 100, isCompacting: true }));
   expect(said).toEqual([]);
-  watch.look(facts(990, 6, { historyBytes: 100 }));
+  watch.check(facts(990, 6, { historyBytes: 100 }));
   expect(said).toEqual([expect.objectContaining({ message: 'the store fills up: delete keys or raise quotaBytes' })]);
 });

@@ -87,7 +87,7 @@ export class SpaceWatch {
   }
 
   /** Looks at the store; cheap enough for every tick. */
-  look(facts: StoreFacts): void {
+  check(facts: StoreFacts): void {
     const { quota } = this.#options;
     const { inUseBytes } = facts;
     const pressure = quota.pressure(inUseBytes);
