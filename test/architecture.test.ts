@@ -7,7 +7,7 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
-import { cyclesOf, importGraph } from './support/import-graph.ts';
+import { cyclesOf, importGraph, topLevelOf } from './support/import-graph.ts';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 /**
@@ -202,7 +202,6 @@ describe('import cycles', () => {
     'quorate',
     'raft',
     'rpc',
-    'server',
     'standby',
   ];
 
@@ -218,6 +217,23 @@ describe('import cycles', () => {
       ['top.ts', 'b/two.ts'],
     ]);
     expect(cycles).toEqual(['a/one.ts → a/two.ts, a/two.ts → a/one.ts', 'b/one.ts → top.ts, top.ts → b/two.ts']);
+  });
+});
+
+describe('layers of the server', () => {
+  const src = join(root, 'packages', 'server', 'src');
+  const page = readFileSync(join(root, 'docs', 'internals', 'architecture.md'), 'utf8');
+  const table = page.slice(page.indexOf('| folder or file |')).split('\n\n')[0]!;
+  const layers = [...table.matchAll(/^\| `([^`]+)` \|/gm)].map((match) => match[1]!);
+  const edges = importGraph(src);
+
+  test('the architecture page lists every folder and top-level file', () => {
+    expect([...layers].sort()).toEqual([...new Set(edges.flat().map(topLevelOf))].sort());
+  });
+
+  test('imports point down that list', () => {
+    const depthOf = (path: string): number => layers.indexOf(topLevelOf(path));
+    expect(edges.filter(([from, to]) => depthOf(to) < depthOf(from))).toEqual([]);
   });
 });
 
