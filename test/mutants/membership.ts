@@ -72,7 +72,7 @@ export const membership: readonly Mutant[] = [
     {
       id: 'removal-answered-before-it-is-durable',
       fault: 'Of two members one removes the other, loses power, and waits for the vote of a deleted disk.',
-      from: 'await this.#core.state.commits.commitDurably();',
+      from: 'await this.#options.live.state.commits.commitDurably();',
       to: '',
     },
   ]),

@@ -2,8 +2,8 @@
  * Removes old entries of the write-ahead log (`--snapshot-count`), but for those that followers
  * which are a little late may need (`--snapshot-catchup-entries`); old revisions of keys go by
  * `state/auto-compactor.ts`. Entries may go once the store holds their effect durably. What members
- * need that lag (log-retention.ts) stays as well, but not in the WAL: in memory while it is little, else
- * in files of its own (spilled-log.ts).
+ * need that lag (log-retention.ts) stays as well, but not in the WAL: in memory while it is little,
+ * else in files of its own (spilled-log.ts).
  */
 import { type CrashPoints, type Disk, invariant, type Logger } from '@quorate/base';
 import { ConfState } from '@quorate/proto';
