@@ -1,5 +1,5 @@
 /**
- * The secret of a cluster, as docs/operations.md describes it: brought in and changed member by
+ * The secret of a cluster, as docs/security.md describes it: brought in and changed member by
  * member while clients write, and from then on nobody without it gets anything from a peer port.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,5 +1,5 @@
 /**
- * docs/start.md, followed to the letter for three machines, which are three addresses of this one.
+ * docs/deploy.md, followed to the letter for three machines, which are three addresses of this one.
  */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
@@ -13,10 +13,10 @@ import { waitFor } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
-const page = readFileSync(join(root, 'docs', 'start.md'), 'utf8');
+const page = readFileSync(join(root, 'docs', 'deploy.md'), 'utf8');
 const [certificates, member, firstKey] = [...page.matchAll(/^```sh\n([\s\S]*?)^```$/gm)].map((match) => match[1]!);
 
-const directory = mkdtempSync(join(tmpdir(), 'quorate-start-docs-'));
+const directory = mkdtempSync(join(tmpdir(), 'quorate-deploy-docs-'));
 const started: ChildProcess[] = [];
 let ports: number[];
 let path: string;
@@ -47,7 +47,7 @@ function run(commands: string): { readonly status: number | null; readonly stdou
 
 const hasOpenssl = spawnSync('openssl', ['version']).status === 0;
 
-test('the commands of docs/start.md make a cluster with TLS', needs('openssl', hasOpenssl), async () => {
+test('the commands of docs/deploy.md make a cluster with TLS', needs('openssl', hasOpenssl), async () => {
   // All connections on this machine come from one address.
   expect(run(certificates!.replaceAll(/IP:\S+/g, '$&,IP:127.0.0.1'))).toMatchObject({ status: 0 });
   for (const n of [1, 2, 3]) {
