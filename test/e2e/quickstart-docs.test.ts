@@ -18,7 +18,10 @@ test('the commands of docs/quickstart.md print what the page shows', needs('cat'
   const text = page
     .replaceAll(/\$\{1\}(2379|2380)/g, (_, port) => `$(eval echo \\$p\${1}${port})`)
     .replaceAll(/:([123]23(?:79|80))/g, ':$$p$1');
-  const variables = ['12379', '12380', '22379', '22380', '32379', '32380'].map((name, i) => [`p${name}`, `${ports[i]}`]);
+  const variables = ['12379', '12380', '22379', '22380', '32379', '32380'].map((name, i) => [
+    `p${name}`,
+    `${ports[i]}`,
+  ]);
   const env = { ...process.env, ...Object.fromEntries(variables), PATH: commandPath(join(directory, 'bin')) };
   const blocks = (language: string): string[] =>
     [...text.matchAll(new RegExp(`^\`\`\`${language}\n([^]*?)^\`\`\`$`, 'gm'))].map((match) => match[1]!);
@@ -34,7 +37,11 @@ test('the commands of docs/quickstart.md print what the page shows', needs('cat'
   run(start);
   const endpoints = /KVCTL_ENDPOINTS=(.*)/.exec(start)![1]!;
   await waitFor('three healthy members', 60_000, async () => isHealthy(endpoints) || undefined);
-  const steps = [...blocks('console').join('').matchAll(/^\$ (.*)\n((?:[^$].*\n)*)/gm)];
+  const steps = [
+    ...blocks('console')
+      .join('')
+      .matchAll(/^\$ (.*)\n((?:[^$].*\n)*)/gm),
+  ];
   expect(steps).toHaveLength(7);
   for (const [, command = '', shown = ''] of steps) {
     const script = `${definitions}\n${command.replace(/^kvctl/, 'exec kvctl')}`;
