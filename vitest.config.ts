@@ -1,22 +1,58 @@
+/**
+ * The test projects, and their split into two suites. `--mode quick` (`npm test`) and `--mode full`
+ * (`npm run test:full`) are complements. Without a mode, vitest runs both.
+ *
+ * Groups of projects run one after another:
+ *
+ * | group | projects | workers |
+ * |---|---|---|
+ * | 0 | unit tests, also on newer versions of Node.js | all cores but one, at least 2 |
+ * | 1 | tests that start processes and spend most of their time waiting | 3 |
+ * | 2 | tests that assert deadlines, alongside CPU-bound tests at a lower priority | 3 |
+ * | 3 | fault scripts, which time out on a busy host | 1 |
+ */
 import { availableParallelism } from 'node:os';
+import { join } from 'node:path';
 import { defineConfig } from 'vitest/config';
 import './packages/proto/scripts/generate.mjs';
 import { LongestFirst } from './test/support/longest-first.ts';
 import { otherNodes, processPool } from './test/support/process-pool.ts';
 import { quickDirectory } from './test/support/quick-directory.ts';
 
-// Unit tests read the sources of all packages through the `kvsource` condition: no build, no
-// aliases. All other suites run what their global setup builds, the programs and the packages
-// alike: Node loads these by itself, and they are faster than sources in which the runner has
-// replaced every import.
-//
-// | group | projects | workers |
-// |---|---|---|
-// | 0 | unit tests, also on newer versions of Node.js | 2, or all cores but one |
-// | 1 | what starts processes and mostly waits for them | 3 |
-// | 2 | what holds a cluster to times, and at a lower priority what only computes | 3 |
-// | 3 | scripts that give up after a minute, alone | 1 |
-const fromSource = { conditions: ['kvsource'] };
+type Suite = 'quick' | 'full';
+
+/**
+ * The suite that runs each project's files, and the files that run in the other suite instead. A
+ * project without an entry runs in the full suite.
+ */
+const suites: Readonly<Record<string, { readonly suite: Suite; readonly except: readonly string[] }>> = {
+  unit: {
+    suite: 'quick',
+    except: [
+      'packages/*/src/**/*fuzz.test.ts',
+      'packages/*/src/queue/long.test.ts',
+      'packages/backup/src/continuity.test.ts',
+    ],
+  },
+  'unit-alone': { suite: 'quick', except: ['test/{legacy-history,suites,summary-reporter}.test.ts'] },
+  sim: { suite: 'full', except: ['test/sim/{crash-replay,seeds-1}.test.ts'] },
+  crash: { suite: 'full', except: ['test/crash/crash-points.test.ts'] },
+  e2e: { suite: 'full', except: ['test/e2e/{backup-restore,client-watch,cluster,daemon,embedded,queue,tls}.test.ts'] },
+};
+
+// Node.js 20 spends 40 ms loading this file at every startup. Only the test that downloads packages
+// needs it.
+const { NODE_EXTRA_CA_CERTS: downloadCertificates } = process.env;
+delete process.env['NODE_EXTRA_CA_CERTS'];
+const reportDirectory = process.env['QUORATE_TEST_REPORTS'];
+
+/** Unit tests import the sources of other packages through this condition, so they need no build. */
+const fromSource = { resolve: { conditions: ['kvsource'] }, ssr: { resolve: { conditions: ['kvsource'] } } };
+
+/**
+ * All other tests use the build output. Node.js loads it natively, which is faster than running
+ * sources whose imports vitest has rewritten.
+ */
 const built = {
   globalSetup: 'test/build.ts',
   server: { deps: { external: [/\/packages\/[^/]+\/dist\//] } },
@@ -24,45 +60,36 @@ const built = {
   hookTimeout: 120_000,
   env: { TMPDIR: quickDirectory() },
 };
+const group1 = { ...built, sequence: { groupOrder: 1 }, maxWorkers: 3 };
+const group2 = { ...built, sequence: { groupOrder: 2 }, maxWorkers: 3 };
 
-// Node.js 20 reads the file that this names at each start, for 40 ms. Only a test that downloads
-// packages needs it.
-const { NODE_EXTRA_CA_CERTS: downloadCertificates } = process.env;
-delete process.env['NODE_EXTRA_CA_CERTS'];
-
-const processes = { ...built, sequence: { groupOrder: 1 }, maxWorkers: 3 };
-const faults = 'test/e2e/faults.test.ts';
-/** `test/e2e/install.test.ts` runs it, on the installed package. */
-const neighbours = 'test/e2e/neighbours.test.ts';
-const last = { ...built, sequence: { groupOrder: 2 }, maxWorkers: 3 };
-const polite = processPool('polite', { program: process.execPath, nice: 15 });
-// Newer versions of Node.js simulate the same histories in four fifths of the time.
+const lowPriority = processPool('low-priority', { program: process.execPath, nice: 15 });
+// The simulator runs 20% faster on newer versions of Node.js.
 const simulator = processPool('simulator', { program: otherNodes()[0]?.program ?? process.execPath, nice: 15 });
 
+const faults = 'test/e2e/faults.test.ts';
+/** Run by `test/e2e/install.test.ts` against the installed package. */
+const integrations = 'test/e2e/neighbours.test.ts';
+/** The simulator rejects real timers, including any that another test file left behind. */
+const simulatorUnitTests = 'packages/sim/src/**/*.test.ts';
+
+// Property tests can take ten times as long on a busy host.
+const group0 = { sequence: { groupOrder: 0 }, testTimeout: 60_000, hookTimeout: 60_000 };
+
 const unit = {
-  sequence: { groupOrder: 0 },
-  // Properties that take a second here take ten where everybody builds.
-  testTimeout: 60_000,
-  hookTimeout: 60_000,
-};
-
-/** A simulation refuses real timers, also those that another file left behind. */
-const aloneInTheirProcess = ['packages/sim/src/**/*.test.ts'];
-
-const units = {
-  ...unit,
+  ...group0,
   name: 'unit',
-  // Files share what they import: to load it anew for each takes as long as the tests.
+  // Reloading the imported modules for each file would take as long as the tests themselves.
   isolate: false,
   include: ['packages/*/src/**/*.test.ts'],
-  exclude: aloneInTheirProcess,
+  exclude: [simulatorUnitTests],
 };
 
 /**
- * Tests of what another version of Node.js can break: sockets, HTTP, TLS, files, processes, native
- * modules. For everything else one version is enough.
+ * Tests that depend on the Node.js version: sockets, HTTP, TLS, files, processes and native modules.
+ * All other tests run on one version.
  */
-const atNode = [
+const nodeVersionTests = [
   'packages/{quorate,rpc,runtime}/src/**/*.test.ts',
   'packages/backend/src/lmdb/lmdb-backend.test.ts',
   'packages/backup/src/restore/offline-files.test.ts',
@@ -72,71 +99,86 @@ const atNode = [
   'packages/server/src/peers/*.test.ts',
 ];
 
-export default defineConfig({
+export default defineConfig(({ mode }) => ({
   test: {
     pool: 'forks',
-    // Properties and simulations make much that dies young.
+    // Property tests and simulations allocate many short-lived objects.
     execArgv: ['--max-semi-space-size=32'],
-    // On two cores the default is one worker, and the other core would watch.
+    // On two cores, the default of one worker would leave a core idle.
     maxWorkers: Math.max(2, availableParallelism() - 1),
-    reporters: ['default', './scripts/summary-reporter.mjs'],
+    reporters: ['default', ...(reportDirectory === undefined ? [] : ['json']), './scripts/summary-reporter.mjs'],
+    outputFile: reportDirectory === undefined ? {} : { json: join(reportDirectory, `${mode}.json`) },
     setupFiles: 'test/support/byte-equality.ts',
     sequence: { sequencer: LongestFirst },
-    projects: [
-      { extends: true, resolve: fromSource, ssr: { resolve: fromSource }, test: units },
-      {
-        extends: true,
-        resolve: fromSource,
-        ssr: { resolve: fromSource },
-        test: {
-          ...unit,
-          name: 'unit-alone',
-          include: [...aloneInTheirProcess, 'bench/src/**/*.test.ts', 'test/*.test.ts', 'test/wire/**/*.test.ts'],
-        },
-      },
-      ...otherNodes().map(({ line, program }) => ({
-        extends: true as const,
-        resolve: fromSource,
-        ssr: { resolve: fromSource },
-        test: {
-          ...units,
-          name: `node-${line}`,
-          pool: processPool(`node-${line}`, { program }),
-          include: atNode,
-          env: { QUORATE_CONFORMANCE_SCALE: '0.2' },
-        },
-      })),
-      {
-        extends: true,
-        test: {
-          ...processes,
-          name: 'e2e',
-          env: { ...built.env, ...(downloadCertificates === undefined ? {} : { downloadCertificates }) },
-          include: ['test/e2e/**/*.test.ts'],
-          exclude: [faults, neighbours],
-          testTimeout: 120_000,
-        },
-      },
-      {
-        extends: true,
-        test: {
-          ...processes,
-          name: 'crash',
-          include: ['test/crash/**/*.test.ts'],
-          exclude: ['test/crash/*-chaos.test.ts'],
-        },
-      },
-      { extends: true, test: { ...last, name: 'chaos', include: ['test/crash/*-chaos.test.ts'] } },
-      {
-        extends: true,
-        // One process goes on with the next file: the code it runs is compiled already.
-        test: { ...last, name: 'sim', pool: simulator, isolate: false, include: ['test/sim/**/*.test.ts'] },
-      },
-      {
-        extends: true,
-        test: { ...last, name: 'differential', pool: polite, include: ['test/differential/**/*.test.ts'] },
-      },
-      { extends: true, test: { ...built, env: {}, name: 'faults', sequence: { groupOrder: 3 }, include: [faults] } },
-    ],
+    projects: projects(mode).flatMap((project) => {
+      const files = filesInSuite(mode, project.test);
+      return files.include.length === 0 ? [] : [{ ...project, extends: true, test: { ...project.test, ...files } }];
+    }),
   },
-});
+}));
+
+function projects(mode: string) {
+  return [
+    { ...fromSource, test: unit },
+    {
+      ...fromSource,
+      test: {
+        ...group0,
+        name: 'unit-alone',
+        include: [simulatorUnitTests, 'bench/src/**/*.test.ts', 'test/*.test.ts', 'test/wire/**/*.test.ts'],
+      },
+    },
+    ...otherNodes().map(({ line, program }) => ({
+      ...fromSource,
+      test: {
+        ...unit,
+        name: `node-${line}`,
+        pool: processPool(`node-${line}`, { program }),
+        include: nodeVersionTests,
+        env: { QUORATE_CONFORMANCE_SCALE: '0.2' },
+      },
+    })),
+    {
+      test: {
+        ...group1,
+        name: 'e2e',
+        env: { ...built.env, ...(downloadCertificates === undefined ? {} : { downloadCertificates }) },
+        include: ['test/e2e/**/*.test.ts'],
+        exclude: [faults, integrations],
+        testTimeout: 120_000,
+      },
+    },
+    {
+      test: {
+        ...group1,
+        name: 'crash',
+        include: ['test/crash/**/*.test.ts'],
+        exclude: ['test/crash/*-chaos.test.ts'],
+      },
+    },
+    { test: { ...group2, name: 'chaos', include: ['test/crash/*-chaos.test.ts'] } },
+    {
+      test: {
+        // In the quick suite, the simulator uses the CPU time that end-to-end tests leave idle.
+        ...(mode === 'quick' ? group1 : group2),
+        name: 'sim',
+        pool: simulator,
+        // Reusing a process for the next file keeps its JIT-compiled code.
+        isolate: false,
+        include: ['test/sim/**/*.test.ts'],
+      },
+    },
+    { test: { ...group2, name: 'differential', pool: lowPriority, include: ['test/differential/**/*.test.ts'] } },
+    { test: { ...built, env: {}, name: 'faults', sequence: { groupOrder: 3 }, include: [faults] } },
+  ];
+}
+
+/** Narrows a project's file patterns to the suite that `mode` names, if it names one. */
+function filesInSuite(
+  mode: string,
+  { name, include, exclude = [] }: { name: string; include: string[]; exclude?: string[] },
+): { include: string[]; exclude?: string[] } {
+  if (mode !== 'quick' && mode !== 'full') return { include };
+  const { suite, except } = suites[name] ?? { suite: 'full', except: [] };
+  return mode === suite ? { include, exclude: [...exclude, ...except] } : { include: [...except] };
+}

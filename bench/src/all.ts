@@ -1,11 +1,11 @@
 /**
  * Every benchmark in order, into one file:
  *
- *   npm run bench:all -- [--quick] [--steps load,pauses] [--output bench/results/figures.json]
+ *   npm run bench -- all [--quick] [--steps load,pauses] [--output bench/results/figures.json]
  *
  * 35 minutes, in which nothing else may run; `--quick`, which is for trying it out, a little less.
  * Steps that are not named keep what the file holds of them. A step that fails is said so, and the
- * others are run. `npm run bench:page` makes the page of it.
+ * others are run. `npm run bench -- page` makes the page of it.
  */
 import { spawn } from 'node:child_process';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

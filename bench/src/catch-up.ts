@@ -3,7 +3,7 @@
  * is level, and what the callers and the leader's memory feel of it. For kvd and, where installed,
  * etcd.
  *
- *   node bench/dist/src/catch-up.js [--store-mb 300] [--value-bytes 100,50000,1000000] [--writers 24] [--only kvd]
+ *   npm run bench -- catch-up [--store-mb 300] [--value-bytes 100,50000,1000000] [--writers 24] [--only kvd]
  *     [--written-bytes N]       size of the values written meanwhile; that of the store's unless given
  *     [--puts-per-second 3000]  all writers together, and no more than [--mb-per-second 8]
  */

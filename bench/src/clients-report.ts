@@ -1,4 +1,4 @@
-/** The report of `bench:clients`: Node.js clients with the same server and load. */
+/** The report of `npm run bench -- clients`: Node.js clients with the same server and load. */
 import type { EmbeddedResult, EmbeddedTask, NodeClient } from './embedded-load.ts';
 import { count, times } from './goal.ts';
 import { markdownTable } from './report.ts';

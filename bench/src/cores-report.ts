@@ -65,7 +65,7 @@ keep up and etcd loses nothing between its threads.
 
 ${formatCores(findings)}
 
-- \`node bench/dist/src/cores.js\`, ${takenAt.slice(0, 10)}, Node.js ${node}; ${names.join(', ')}; ${seconds} s of each load,
+- \`npm run bench -- cores\`, ${takenAt.slice(0, 10)}, Node.js ${node}; ${names.join(', ')}; ${seconds} s of each load,
   with values of 256 bytes and 1,000 callers.
 - Other programs used ${(othersShare * 100).toFixed(0)} % of the processors meanwhile${disturbance}.
 - etcd documents [what version 3.2 did](${documentation}) on three

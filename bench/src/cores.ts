@@ -4,7 +4,7 @@
  * with more cores than this one follows from them. Processor time varies less than throughput
  * where others use the machine, too.
  *
- *   node bench/dist/src/cores.js [--seconds 4] [--rounds 3] [--only kvd]
+ *   npm run bench -- cores [--seconds 4] [--rounds 3] [--only kvd]
  */
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -2,7 +2,7 @@
  * Compares a member embedded in a Node.js service with an etcd server used through the npm client
  * `etcd3`: one member each, in turns; medians over the rounds.
  *
- *   npm run bench:embedded -- [--operations put,get] [--callers 1,100,1000] [--seconds 4] [--rounds 3] [--only embedded] [--plain]
+ *   npm run bench -- embedded [--operations put,get] [--callers 1,100,1000] [--seconds 4] [--rounds 3] [--only embedded] [--plain]
  *
  * Both processes are started as docs/embedding.md says for many writes; with `--plain` neither is.
  */

@@ -50,14 +50,14 @@ export interface Figures {
   readonly cores?: CoresFindings;
 }
 
-/** A result of `bench:growth`: CPU time of a put into a store with this many keys. */
+/** A result of `npm run bench -- growth`: CPU time of a put into a store with this many keys. */
 export interface GrowthSample {
   readonly kind: Kind;
   readonly keyCount: number;
   readonly cpuMicrosPerPut: number;
 }
 
-/** The results of `bench:memory`. */
+/** The results of `npm run bench -- memory`. */
 export interface MemoryFigures {
   readonly keyCount: number;
   readonly valueBytes: number;

@@ -50,7 +50,7 @@ test('on a network, a slow follower must not show in what etcd and kvd themselve
     name,
     figures: { etcd: took(etcd), kvd: took(kvd) },
   });
-  const verdict = (...network: NetworkRow[]): boolean | undefined => verdictOf('bench:network', { network });
+  const verdict = (...network: NetworkRow[]): boolean | undefined => verdictOf('bench -- network', { network });
   expect(verdict()).toBe(undefined);
   expect(verdict(scene('quick', 2, 1), scene('slow', 2, 1))).toBe(true);
   expect(verdict(scene('quick', 2, 1), scene('slow', 2, 1.5))).toBe(false);
@@ -71,10 +71,10 @@ test('with Node.js clients, many callers count by their rate and a lone one by i
     return { operation: 'put', client, callers, perSecond, p50Ms, p99Ms: p50Ms, cpuMicrosPerOperation: 1 };
   };
   const verdict = (lone: number, many: number): boolean | undefined =>
-    verdictOf('bench:clients', {
+    verdictOf('bench -- clients', {
       clients: [row('etcd3', 1, 100), row('quorate', 1, lone), row('etcd3', 100, 100), row('quorate', 100, many)],
     });
-  expect(verdictOf('bench:clients', {})).toBe(undefined);
+  expect(verdictOf('bench -- clients', {})).toBe(undefined);
   expect(verdict(200, 500)).toBe(true);
   expect(verdict(190, 500)).toBe(false);
   expect(verdict(200, 490)).toBe(false);

@@ -42,7 +42,7 @@ export function goalsInUse(figures: Figures): Goal[] {
     goal(
       'put, 1 caller, 3 members with 0.5 ms between them; also with one follower slow or stalling',
       'p50 and p99 ≤ 1.0×; p99 with a slow follower ≤ 1.0× that with both quick',
-      'npm run bench:network',
+      'npm run bench -- network',
       onNetwork(figures),
     ),
     goal(
@@ -60,13 +60,13 @@ export function goalsInUse(figures: Figures): Goal[] {
     goal(
       'put and get from a Node.js process, with this project’s client beside the npm client etcd3, on the same kvd',
       '100 callers: ≥ 5.0× throughput; 1 caller: ≤ 0.5× time',
-      'npm run bench:clients',
+      'npm run bench -- clients',
       byNodeClients(figures),
     ),
     goal(
       'a member of three is killed and started again, while puts go on',
       'healthy within 0.5 s; longest time without an acknowledged write ≤ 1.0×',
-      'node bench/dist/src/restarts.js',
+      'npm run bench -- restarts',
       afterKills(figures),
     ),
   ];

@@ -2,7 +2,7 @@
  * Measures the latency of callers while other clients open 200 backups that they do not read, and
  * ask for 50 hashes of the whole store at once, on a member that may have 512 file descriptors.
  *
- *   node bench/dist/src/greedy-clients.js [--backups 200] [--hashes 50] [--store-mb 100] [--seconds 10]
+ *   npm run bench -- greedy-clients [--backups 200] [--hashes 50] [--store-mb 100] [--seconds 10]
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -3,7 +3,7 @@
  * other, and at each overwrites keys spread over the whole store; medians over the rounds. kvd and,
  * where installed, etcd.
  *
- *   npm run bench:growth -- [--sizes 10000,100000,1000000,5000000] [--puts 200000] [--rounds 3] [--value-bytes 256] [--only kvd]
+ *   npm run bench -- growth [--sizes 10000,100000,1000000,5000000] [--puts 200000] [--rounds 3] [--value-bytes 256] [--only kvd]
  */
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -3,7 +3,7 @@
  * limiter key at a fixed rate. Exits with 1 unless every call completes and the followers' p99 is
  * within 5 times the leader's.
  *
- *   node bench/dist/src/hot-key.js [--rate 200] [--seconds 30]
+ *   npm run bench -- hot-key [--rate 200] [--seconds 30]
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';

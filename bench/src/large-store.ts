@@ -3,7 +3,7 @@
  * member while callers write, backup and restore. Fills a single member once, and does the steps
  * asked for, in this order.
  *
- *   node bench/dist/src/large-store.js [--store-mb 15000] [--steps starts,join,backups] [--only kvd]
+ *   npm run bench -- large-store [--store-mb 15000] [--steps starts,join,backups] [--only kvd]
  *     [--value-bytes 10000]   and half as many, and anything between
  *     [--overwrites 1]        times that the whole store is overwritten before a start, compacted after each half
  *     [--mb-per-second 10]    writes while the new member gets the store

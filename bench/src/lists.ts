@@ -3,7 +3,7 @@
  * list without pause. kvd and, where installed, etcd take turns, with the same puts; a server that
  * waits is suspended. Medians over the rounds.
  *
- *   npm run bench:lists -- [--keys 1000] [--value-bytes 5000] [--lists 1000] [--clients 20]
+ *   npm run bench -- lists [--keys 1000] [--value-bytes 5000] [--lists 1000] [--clients 20]
  *     [--listers 10] [--listed-mb 100] [--seconds 5] [--rounds 3] [--only kvd]
  *
  * Linux only. `--listers 0` leaves out the second part.

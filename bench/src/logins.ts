@@ -3,7 +3,7 @@
  * after a restart, and with wrong ones, of which each has to be hashed. Turns without and with
  * logins alternate.
  *
- *   node bench/dist/src/logins.js [--logins 100] [--turns 5] [--seconds 2] [--only kvd]
+ *   npm run bench -- logins [--logins 100] [--turns 5] [--seconds 2] [--only kvd]
  */
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

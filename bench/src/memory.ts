@@ -3,7 +3,7 @@
  * and the time from the start of the process to healthy, after a clean stop and after a kill. kvd
  * and, where installed, etcd, in turn on the same disk.
  *
- *   npm run bench:memory -- [--keys 1000000] [--value-bytes 256] [--starts 3] [--only kvd] [--directory DIR]
+ *   npm run bench -- memory [--keys 1000000] [--value-bytes 256] [--starts 3] [--only kvd] [--directory DIR]
  */
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

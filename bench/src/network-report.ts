@@ -1,4 +1,4 @@
-/** The report of `bench:network`: latencies of a lone caller's puts, from samples to a table. */
+/** The report of `npm run bench -- network`: latencies of a lone caller's puts, from samples to a table. */
 import { groupBy, markdownTable, medians } from './report.ts';
 import type { Kind } from './servers.ts';
 

@@ -4,7 +4,7 @@
  * slower, then with one that stalls now and then. kvd and, where installed, etcd are on the same
  * hosts and take turns:
  *
- *   npm run bench:network -- [--rounds 3] [--seconds 20] [--only kvd]
+ *   npm run bench -- network [--rounds 3] [--seconds 20] [--only kvd]
  *
  * The hosts are network namespaces, which takes root, and Debian's Go for the delay of packets.
  */

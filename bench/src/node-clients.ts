@@ -2,7 +2,7 @@
  * Compares the Node.js clients, ours and the npm client `etcd3`, with the same server and load, in
  * turns; medians over the rounds.
  *
- *   npm run bench:clients -- [--server kvd] [--operations put,get] [--callers 1,100] [--seconds 4] [--rounds 5] [--clients etcd3,quorate]
+ *   npm run bench -- clients [--server kvd] [--operations put,get] [--callers 1,100] [--seconds 4] [--rounds 5] [--clients etcd3,quorate]
  */
 import { execFile } from 'node:child_process';
 import { tmpdir } from 'node:os';

@@ -10,7 +10,7 @@ import type { Row } from './report.ts';
 const docs = join(dirname(fileURLToPath(import.meta.url)), '..', '..', 'docs', 'internals');
 const committed = JSON.parse(readFileSync(join(docs, figuresName), 'utf8')) as Figures;
 
-test('the page and its plots are what the committed figures give; npm run bench:page writes them', () => {
+test('the page and its plots are what the committed figures give; npm run bench -- page writes them', () => {
   for (const [name, content] of pageOf(committed)) expect(readFileSync(join(docs, name), 'utf8'), name).toBe(content);
 });
 

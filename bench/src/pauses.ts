@@ -4,7 +4,7 @@
  * beside what they usually take. kvd and, where installed, etcd in turn; medians over the rounds,
  * of the longest delays and times too.
  *
- *   npm run bench:pauses -- [--rounds 3] [--per-second 500] [--while ranges] [--only kvd]
+ *   npm run bench -- pauses [--rounds 3] [--per-second 500] [--while ranges] [--only kvd]
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -2,7 +2,7 @@
  * Where the time of kvd's main threads goes under a load, by package: shares, and microseconds of
  * an operation.
  *
- *   npm run bench:profile -- [--members 3] [--operation put] [--callers 100] [--values 256]
+ *   npm run bench -- profile [--members 3] [--operation put] [--callers 100] [--values 256]
  *     [--watchers 0] [--seconds 10] [--users] [--program path/to/another/bin/kvd.js]
  */
 import type { Profiler } from 'node:inspector';

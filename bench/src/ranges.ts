@@ -2,7 +2,7 @@
  * Measures how late a member's event loop is while a range of very many keys is read, sorted,
  * streamed, or counted at an old revision.
  *
- *   npm run bench:ranges -- [--keys 1000000] [--value-bytes 64]
+ *   npm run bench -- ranges [--keys 1000000] [--value-bytes 64]
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';

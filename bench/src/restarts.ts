@@ -2,7 +2,7 @@
  * Measures the kill and immediate restart of one member of three: how long until it is healthy, and
  * the longest time in which no write was acknowledged. For kvd and, where installed, etcd, in turn.
  *
- *   node bench/dist/src/restarts.js [--kills 10] [--rounds 2] [--only kvd] [--program other/kvd.js]
+ *   npm run bench -- restarts [--kills 10] [--rounds 2] [--only kvd] [--program other/kvd.js]
  */
 import { rmSync } from 'node:fs';
 import { Agent, get } from 'node:http';

@@ -3,7 +3,7 @@
  * overwrite its values: how long each is away, whether it is sent a whole state, and what the
  * callers feel of it. For kvd and, where installed, etcd.
  *
- *   node bench/dist/src/rolling-restart.js [--store-mb 5000] [--value-bytes 10000] [--mb-per-second 10] [--only kvd]
+ *   npm run bench -- rolling-restart [--store-mb 5000] [--value-bytes 10000] [--mb-per-second 10] [--only kvd]
  *     [--signal SIGKILL]
  *     [--reuse]   go on with the members that a run with KEEP=1 has left
  */

@@ -1,7 +1,7 @@
 /**
  * How watches and leases scale on one member, kvd and, where installed, etcd in turns:
  *
- *   npm run bench:scale -- [watches=1000,10000] [leases=100000] [writes=200] [rounds=1] [only=kvd] [output=DIR]
+ *   npm run bench -- scale [watches=1000,10000] [leases=100000] [writes=200] [rounds=1] [only=kvd] [output=DIR]
  *
  * Watches: all on one key, each on a stream of its own, a hundred to a connection; the next write
  * starts when every watcher has been given the last one. Leases: granted by 100 callers, renewed

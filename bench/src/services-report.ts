@@ -1,4 +1,4 @@
-/** The report of `bench:services`: small services on three stores, from their findings to a table. */
+/** The report of `npm run bench -- services`: small services on three stores, from their findings to a table. */
 import { count, seconds, times } from './goal.ts';
 import { markdownTable, median } from './report.ts';
 
@@ -44,7 +44,7 @@ export interface ServicesRow {
   readonly failovers: readonly Failover[];
 }
 
-/** The results of `bench:services`, which may be of another day than the other figures. */
+/** The results of `npm run bench -- services`, which may be of another day than the other figures. */
 export interface ServicesFindings {
   /** ISO 8601. */
   readonly takenAt: string;

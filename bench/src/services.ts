@@ -2,7 +2,7 @@
  * Compares small services written with ioredis, etcd3 and quorate: their length, what npm installs
  * for them, what they do in a second, and what callers see when the leader of the store is killed.
  *
- *   npm run bench:services -- [--rounds 3] [--only etcd3,quorate] [--speed queue,sessions]
+ *   npm run bench -- services [--rounds 3] [--only etcd3,quorate] [--speed queue,sessions]
  *
  * Needs `redis-server` and an etcd. Each library has three copies of its store on this machine, with
  * their defaults, one library after the other. `--speed=` measures none of the speeds, which say

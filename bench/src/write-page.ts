@@ -1,7 +1,7 @@
 /**
  * Writes docs/internals/performance-figures.md and its plots from docs/internals/figures/figures.json:
  *
- *   npm run bench:page -- [--from bench/results/figures.json]
+ *   npm run bench -- page [--from bench/results/figures.json]
  *
  * With `--from`, that file takes the place of the one under docs first, unless other programs
  * disturbed the run it is from.
