@@ -4,7 +4,16 @@
  * most of a millisecond, and kvd is made of 240. Libraries stay outside.
  */
 import { spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
@@ -15,21 +24,25 @@ import { bundlePrograms, inOneFile, isThirdParty, programInputs } from './progra
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const packages = join(root, 'packages');
+// Git leaves the ignored build output of a removed package behind, so check for a manifest.
+const packageNames = readdirSync(packages).filter((name) => existsSync(join(packages, name, 'package.json')));
 
 linkNewPackages();
 const compiler = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
 const { status } = spawnSync(process.execPath, [compiler, '-b'], { cwd: root, stdio: 'inherit' });
 if (status !== 0) process.exit(1);
-await Promise.all(readdirSync(packages).map((name) => bundle(join(packages, name))));
+await Promise.all(packageNames.map((name) => bundle(join(packages, name))));
 await Promise.all(['kvd', 'kvctl'].map((name) => updateProgram(name)));
 forwardFromRoot();
 
 /** A package that came with a pull is found without another installation. */
 function linkNewPackages() {
-  for (const directory of readdirSync(packages)) {
+  for (const directory of packageNames) {
     const { name } = JSON.parse(readFileSync(join(packages, directory, 'package.json'), 'utf8'));
     const link = join(root, 'node_modules', name);
     if (existsSync(link)) continue;
+    // A package that moved to another directory leaves a dangling link.
+    rmSync(link, { force: true });
     // On Windows a junction, for which nobody needs rights.
     symlinkSync(relative(dirname(link), join(packages, directory)), link, 'junction');
   }
@@ -85,10 +98,13 @@ async function bundle(directory) {
 /** A program is made of all packages. */
 async function updateProgram(name) {
   const directory = join(packages, name, 'dist');
-  const files = readdirSync(packages, { recursive: true }).map(withSlashes);
-  const sources = files.filter((path) => /^[^/]+\/src\/.*\.ts$/.test(path));
+  const sources = packageNames.flatMap((each) => {
+    const source = join(packages, each, 'src');
+    const files = readdirSync(source, { recursive: true });
+    return files.filter((file) => file.endsWith('.ts')).map((file) => join(source, file));
+  });
   const dashboard = join(packages, 'dashboard', 'dist', dashboardModule);
-  const inputs = [...programInputs, dashboard, ...sources.map((path) => join(packages, path))];
+  const inputs = [...programInputs, dashboard, ...sources];
   if (!isNewer(join(directory, 'program.cjs'), inputs)) {
     const input = { program: join(packages, name, 'src', 'main.ts') };
     // Profiles need to know where each line comes from.

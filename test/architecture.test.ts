@@ -3,7 +3,7 @@
  * sizes, and leftovers. The allowed imports are read from the table in docs/internals/architecture.md, so the
  * document cannot be out of date.
  */
-import { readdirSync, readFileSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
@@ -75,7 +75,7 @@ function filesUnder(directory: string): string[] {
 }
 
 const packageNames = readdirSync(join(root, 'packages')).filter((name) =>
-  statSync(join(root, 'packages', name)).isDirectory(),
+  existsSync(join(root, 'packages', name, 'package.json')),
 );
 
 const sources: readonly Source[] = packageNames.flatMap((name) =>
