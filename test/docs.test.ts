@@ -43,6 +43,7 @@ const documents: readonly Document[] = [
 
 const sources: readonly Document[] = ['packages', 'test', 'bench', 'scripts', 'proto']
   .flatMap((directory) => filesUnder(join(root, directory)))
+  .concat(join(root, 'vitest.config.ts'))
   .filter((path) => /\.(?:tsx?|mjs|js|proto|json)$/.test(path))
   .map((path) => ({ path: relative(root, path), text: readFileSync(path, 'utf8') }));
 
@@ -170,7 +171,7 @@ describe('names', () => {
 
   test('npm scripts exist', () => {
     const { scripts } = JSON.parse(read('package.json')) as { scripts: Record<string, string> };
-    expect(problems(/\bnpm run ([\w:]+)/g, (found) => scripts[found] !== undefined)).toEqual([]);
+    expect(problems(/\bnpm run ([\w:-]+)/g, (found) => scripts[found] !== undefined)).toEqual([]);
   });
 });
 
