@@ -10,11 +10,17 @@ export type Facts = Readonly<Record<string, string | number | bigint | boolean |
 
 /** The process must not continue: its state broke one of its own rules. */
 export class FatalError extends Error {
+  /** @deprecated Use {@link context}. */
   readonly facts: Facts;
   constructor(message: string, facts: Facts = {}, options?: ErrorOptions) {
     super(`${message}${formatFacts(facts)}`, options);
     this.name = 'FatalError';
     this.facts = facts;
+  }
+
+  /** Structured details of the error, such as the file and offset. */
+  get context(): Facts {
+    return this.facts;
   }
 }
 

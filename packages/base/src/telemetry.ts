@@ -8,15 +8,15 @@ import type { Facts } from './errors.ts';
 /** Receives lines of a log, each with its facts as an object. */
 export interface Logger {
   /** Takes a line that only helps to find a fault. */
-  debug(message: string, facts?: Facts): void;
+  debug(message: string, fields?: Facts): void;
   /** Takes a line about something normal. */
-  info(message: string, facts?: Facts): void;
+  info(message: string, fields?: Facts): void;
   /** Takes a line about something that needs a look. */
-  warn(message: string, facts?: Facts): void;
+  warn(message: string, fields?: Facts): void;
   /** Takes a line about something that failed. */
-  error(message: string, facts?: Facts): void;
-  /** A logger that adds `facts` to every line. */
-  with(facts: Facts): Logger;
+  error(message: string, fields?: Facts): void;
+  /** A logger that adds `fields` to every line. */
+  with(fields: Facts): Logger;
 }
 
 export interface Counter {

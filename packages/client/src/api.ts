@@ -27,7 +27,7 @@ export type StatusCode = StatusNumber;
  * An answer of a member. All of them say from whom they come, and at which revision; only the parts
  * of a transaction do not. What a member leaves out is 0 in the header.
  */
-export type Answer<Response> = Response & { header: ResponseHeader };
+export type ResponseWithHeader<Response> = Response & { header: ResponseHeader };
 
 /** A call whose answer has a header: a caller fills in one that is missing. */
 export function ask<Request, Response>(
@@ -35,8 +35,8 @@ export function ask<Request, Response>(
   method: MethodInfo<Request, Response, false, false>,
   request: Partial<Request>,
   call?: CallOptions,
-): Promise<Answer<Response>> {
-  return caller.unary(method, request, call) as Promise<Answer<Response>>;
+): Promise<ResponseWithHeader<Response>> {
+  return caller.unary(method, request, call) as Promise<ResponseWithHeader<Response>>;
 }
 
 /**

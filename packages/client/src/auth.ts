@@ -19,7 +19,7 @@ import {
   PermissionType,
   services,
 } from '@quorate/proto';
-import { type Answer, ask } from './api.ts';
+import { ask, type ResponseWithHeader } from './api.ts';
 import type { Bytes } from './bytes.ts';
 import type { Caller, CallOptions } from './call.ts';
 import { checkOnly } from './check-options.ts';
@@ -51,17 +51,17 @@ export class Auth {
   }
 
   /** Turns authentication on: callers have to log in. Needs a user `root` with the role `root`. */
-  enable(call?: CallOptions): Promise<Answer<AuthEnableResponse>> {
+  enable(call?: CallOptions): Promise<ResponseWithHeader<AuthEnableResponse>> {
     return ask(this.#caller, methods.authEnable, {}, call);
   }
 
   /** Turns authentication off: everybody may do everything. */
-  disable(call?: CallOptions): Promise<Answer<AuthDisableResponse>> {
+  disable(call?: CallOptions): Promise<ResponseWithHeader<AuthDisableResponse>> {
     return ask(this.#caller, methods.authDisable, {}, call);
   }
 
   /** Tells whether authentication is on, and how often users and roles were changed. */
-  status(call?: CallOptions): Promise<Answer<AuthStatusResponse>> {
+  status(call?: CallOptions): Promise<ResponseWithHeader<AuthStatusResponse>> {
     return ask(this.#caller, methods.authStatus, {}, call);
   }
 
@@ -69,23 +69,23 @@ export class Auth {
    * Adds a user without roles. One without a password can only log in with a certificate, whose
    * common name is the name of the user.
    */
-  userAdd(name: string, password?: string, call?: CallOptions): Promise<Answer<AuthUserAddResponse>> {
+  userAdd(name: string, password?: string, call?: CallOptions): Promise<ResponseWithHeader<AuthUserAddResponse>> {
     const options = { noPassword: password === undefined };
     return ask(this.#caller, methods.userAdd, { name, password: password ?? '', options }, call);
   }
 
   /** Deletes a user. */
-  userDelete(name: string, call?: CallOptions): Promise<Answer<AuthUserDeleteResponse>> {
+  userDelete(name: string, call?: CallOptions): Promise<ResponseWithHeader<AuthUserDeleteResponse>> {
     return ask(this.#caller, methods.userDelete, { name }, call);
   }
 
   /** Lists the roles of a user. */
-  userGet(name: string, call?: CallOptions): Promise<Answer<AuthUserGetResponse>> {
+  userGet(name: string, call?: CallOptions): Promise<ResponseWithHeader<AuthUserGetResponse>> {
     return ask(this.#caller, methods.userGet, { name }, call);
   }
 
   /** Lists the names of all users. */
-  userList(call?: CallOptions): Promise<Answer<AuthUserListResponse>> {
+  userList(call?: CallOptions): Promise<ResponseWithHeader<AuthUserListResponse>> {
     return ask(this.#caller, methods.userList, {}, call);
   }
 
@@ -94,37 +94,45 @@ export class Auth {
     name: string,
     password: string,
     call?: CallOptions,
-  ): Promise<Answer<AuthUserChangePasswordResponse>> {
+  ): Promise<ResponseWithHeader<AuthUserChangePasswordResponse>> {
     return ask(this.#caller, methods.userChangePassword, { name, password }, call);
   }
 
   /** Gives a role to a user. */
-  userGrantRole(user: string, role: string, call?: CallOptions): Promise<Answer<AuthUserGrantRoleResponse>> {
+  userGrantRole(
+    user: string,
+    role: string,
+    call?: CallOptions,
+  ): Promise<ResponseWithHeader<AuthUserGrantRoleResponse>> {
     return ask(this.#caller, methods.userGrantRole, { user, role }, call);
   }
 
   /** Takes a role from a user. */
-  userRevokeRole(name: string, role: string, call?: CallOptions): Promise<Answer<AuthUserRevokeRoleResponse>> {
+  userRevokeRole(
+    name: string,
+    role: string,
+    call?: CallOptions,
+  ): Promise<ResponseWithHeader<AuthUserRevokeRoleResponse>> {
     return ask(this.#caller, methods.userRevokeRole, { name, role }, call);
   }
 
   /** Adds a role, which may do nothing yet. */
-  roleAdd(name: string, call?: CallOptions): Promise<Answer<AuthRoleAddResponse>> {
+  roleAdd(name: string, call?: CallOptions): Promise<ResponseWithHeader<AuthRoleAddResponse>> {
     return ask(this.#caller, methods.roleAdd, { name }, call);
   }
 
   /** Deletes a role, and takes it from its users. */
-  roleDelete(role: string, call?: CallOptions): Promise<Answer<AuthRoleDeleteResponse>> {
+  roleDelete(role: string, call?: CallOptions): Promise<ResponseWithHeader<AuthRoleDeleteResponse>> {
     return ask(this.#caller, methods.roleDelete, { role }, call);
   }
 
   /** Lists what a role may do. */
-  roleGet(role: string, call?: CallOptions): Promise<Answer<AuthRoleGetResponse>> {
+  roleGet(role: string, call?: CallOptions): Promise<ResponseWithHeader<AuthRoleGetResponse>> {
     return ask(this.#caller, methods.roleGet, { role }, call);
   }
 
   /** Lists the names of all roles. */
-  roleList(call?: CallOptions): Promise<Answer<AuthRoleListResponse>> {
+  roleList(call?: CallOptions): Promise<ResponseWithHeader<AuthRoleListResponse>> {
     return ask(this.#caller, methods.roleList, {}, call);
   }
 
@@ -138,7 +146,7 @@ export class Auth {
     key: Bytes,
     range: KeyRange = {},
     call?: CallOptions,
-  ): Promise<Answer<AuthRoleGrantPermissionResponse>> {
+  ): Promise<ResponseWithHeader<AuthRoleGrantPermissionResponse>> {
     checkOnly('roleGrantPermission', range, rangeNames);
     const perm = { permType: numberOf('access', access, PermissionType), rangeEnd: noEnd, ...keyRange(key, range) };
     return ask(this.#caller, methods.roleGrantPermission, { name, perm }, call);
@@ -150,7 +158,7 @@ export class Auth {
     key: Bytes,
     range: KeyRange = {},
     call?: CallOptions,
-  ): Promise<Answer<AuthRoleRevokePermissionResponse>> {
+  ): Promise<ResponseWithHeader<AuthRoleRevokePermissionResponse>> {
     checkOnly('roleRevokePermission', range, rangeNames);
     return ask(this.#caller, methods.roleRevokePermission, { role, ...keyRange(key, range) }, call);
   }

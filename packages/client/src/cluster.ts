@@ -7,7 +7,7 @@ import {
   type MemberRemoveResponse,
   type MemberUpdateResponse,
 } from '@quorate/proto';
-import { type Answer, ask } from './api.ts';
+import { ask, type ResponseWithHeader } from './api.ts';
 import { type Caller, type CallOptions, callAmong } from './call.ts';
 import { checkNames, type Id, idOf } from './check-options.ts';
 
@@ -37,7 +37,7 @@ export class Cluster {
   async memberList(
     options: { readonly linearizable?: boolean } = {},
     call?: CallOptions,
-  ): Promise<Answer<MemberListResponse>> {
+  ): Promise<ResponseWithHeader<MemberListResponse>> {
     checkNames('memberList', options, { linearizable: 'flag' });
     const { linearizable = true } = options;
     return ask(this.#caller, memberList, { linearizable }, callAmong(options, call));
@@ -51,23 +51,27 @@ export class Cluster {
     peerURLs: readonly string[],
     options: { readonly isLearner?: boolean } = {},
     call?: CallOptions,
-  ): Promise<Answer<MemberAddResponse>> {
+  ): Promise<ResponseWithHeader<MemberAddResponse>> {
     checkNames('memberAdd', options, { isLearner: 'flag' });
     return ask(this.#caller, memberAdd, { ...options, peerURLs: listOf(peerURLs) }, callAmong(options, call));
   }
 
   /** Removes a member, which then stops. */
-  async memberRemove(id: Id, call?: CallOptions): Promise<Answer<MemberRemoveResponse>> {
+  async memberRemove(id: Id, call?: CallOptions): Promise<ResponseWithHeader<MemberRemoveResponse>> {
     return ask(this.#caller, memberRemove, { id: idOf('id', id) }, call);
   }
 
   /** Changes the URLs at which the other members reach a member. */
-  async memberUpdate(id: Id, peerURLs: readonly string[], call?: CallOptions): Promise<Answer<MemberUpdateResponse>> {
+  async memberUpdate(
+    id: Id,
+    peerURLs: readonly string[],
+    call?: CallOptions,
+  ): Promise<ResponseWithHeader<MemberUpdateResponse>> {
     return ask(this.#caller, memberUpdate, { id: idOf('id', id), peerURLs: listOf(peerURLs) }, call);
   }
 
   /** Gives a learner its vote. Rejects as long as the learner lags behind. */
-  async memberPromote(id: Id, call?: CallOptions): Promise<Answer<MemberPromoteResponse>> {
+  async memberPromote(id: Id, call?: CallOptions): Promise<ResponseWithHeader<MemberPromoteResponse>> {
     return ask(this.#caller, memberPromote, { id: idOf('id', id) }, call);
   }
 }

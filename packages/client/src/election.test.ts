@@ -51,7 +51,7 @@ describe('an election', () => {
     cluster.endLease(sessions[0]!.lease);
     await clock.outcome(campaign);
     await expect(elections[0]!.proclaim('still me')).rejects.toMatchObject({ code: 'electionNotLeader' });
-    expect(elections[0]!.place).toBeUndefined();
+    expect(elections[0]!.position).toBeUndefined();
     expect(cluster.state).toEqual({ [`post/${sessions[1]!.lease.toString(16)}`]: 'b' });
   });
 
@@ -68,7 +68,7 @@ describe('an election', () => {
   test('another object of the same session can resume an election', async () => {
     const { client, sessions, elections } = await setup(1);
     await elections[0]!.campaign('a');
-    const again = Election.resume(sessions[0]!, 'post', elections[0]!.place!);
+    const again = Election.resume(sessions[0]!, 'post', elections[0]!.position!);
     await again.proclaim('b');
     await again.resign();
     expect((await client.kv.get('post/', { prefix: true })).count).toBe(0);

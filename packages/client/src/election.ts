@@ -54,7 +54,7 @@ export class Election {
   }
 
   /**
-   * Goes on with an election that this session has won before; `leader` is what {@link place} gave.
+   * Goes on with an election that this session has won before; `leader` is what {@link position} gave.
    */
   static resume(session: Contender, name: Bytes, leader: QueuePosition): Election {
     const election = new Election(session, name);
@@ -65,8 +65,13 @@ export class Election {
   /**
    * Key and revision that stand for the leadership; undefined when this session was not elected.
    */
-  get place(): QueuePosition | undefined {
+  get position(): QueuePosition | undefined {
     return this.#position;
+  }
+
+  /** @deprecated Use {@link position}. */
+  get place(): QueuePosition | undefined {
+    return this.position;
   }
 
   /**

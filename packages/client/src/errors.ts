@@ -104,13 +104,16 @@ export class LeaseLostError extends Error {
    * `gone`: a member said so · `expired`: no renewal was acknowledged within its time, by the local
    * clock; `cause` is what renewals were refused with, if they were.
    */
+  readonly kind: 'gone' | 'expired';
+  /** @deprecated Use {@link kind}. */
   readonly how: 'gone' | 'expired';
 
-  constructor(lease: bigint, how: 'gone' | 'expired', options?: ErrorOptions) {
-    super(how === 'gone' ? 'requested lease not found' : 'lease not renewed within its TTL', options);
+  constructor(lease: bigint, kind: 'gone' | 'expired', options?: ErrorOptions) {
+    super(kind === 'gone' ? 'requested lease not found' : 'lease not renewed within its TTL', options);
     this.name = 'LeaseLostError';
     this.lease = lease;
-    this.how = how;
+    this.kind = kind;
+    this.how = kind;
   }
 }
 

@@ -5,7 +5,7 @@
  */
 export type { Clock, Logger, Random, Timer } from '@quorate/base';
 export { KvError, PermissionType } from '@quorate/proto';
-export { AlarmType, type Answer, EventType, StatusCode, type WatchEvent } from './api.ts';
+export { AlarmType, EventType, type ResponseWithHeader, StatusCode, type WatchEvent } from './api.ts';
 export {
   type Atomic,
   type AtomicOptions,

@@ -11,7 +11,7 @@ import {
   type TxnRequest,
   type TxnResponse,
 } from '@quorate/proto';
-import { type Answer, ask } from './api.ts';
+import { ask, type ResponseWithHeader } from './api.ts';
 import type { Bytes } from './bytes.ts';
 import { type Caller, type CallOptions, callAmong } from './call.ts';
 import { checkArgumentCount, checkNames, checkNumber, requestOf } from './check-options.ts';
@@ -50,7 +50,7 @@ export class Kv {
   }
 
   /** Reads a key or a range of keys. */
-  get(key: Bytes, options?: GetOptions, call?: CallOptions): Promise<Answer<RangeResponse>> {
+  get(key: Bytes, options?: GetOptions, call?: CallOptions): Promise<ResponseWithHeader<RangeResponse>> {
     try {
       return ask(this.#caller, range, rangeRequest(key, options), callAmong(options, call));
     } catch (error) {
@@ -82,7 +82,7 @@ export class Kv {
   }
 
   /** Writes a key. */
-  put(key: Bytes, value: Bytes, options?: PutOptions, call?: CallOptions): Promise<Answer<PutResponse>> {
+  put(key: Bytes, value: Bytes, options?: PutOptions, call?: CallOptions): Promise<ResponseWithHeader<PutResponse>> {
     try {
       return ask(this.#caller, put, putRequest(key, value, options), callAmong(options, call));
     } catch (error) {
@@ -91,7 +91,7 @@ export class Kv {
   }
 
   /** Deletes a key or a range of keys; deleting nothing is no error. */
-  delete(key: Bytes, options?: DeleteOptions, call?: CallOptions): Promise<Answer<DeleteRangeResponse>> {
+  delete(key: Bytes, options?: DeleteOptions, call?: CallOptions): Promise<ResponseWithHeader<DeleteRangeResponse>> {
     try {
       return ask(this.#caller, deleteRange, deleteRequest(key, options), callAmong(options, call));
     } catch (error) {
@@ -102,7 +102,7 @@ export class Kv {
   /**
    * All comparisons true: `success`, otherwise `failure`; the parts come from `compare` and `op`.
    */
-  async txn(request: Transaction, call?: CallOptions, ...extra: never[]): Promise<Answer<TxnResponse>> {
+  async txn(request: Transaction, call?: CallOptions, ...extra: never[]): Promise<ResponseWithHeader<TxnResponse>> {
     checkArgumentCount('txn(request, options)', extra);
     return ask(this.#caller, txn, requestOf(txn.request, request as Partial<TxnRequest>), call);
   }
@@ -115,7 +115,7 @@ export class Kv {
     revision: number,
     options: { readonly physical?: boolean } = {},
     call?: CallOptions,
-  ): Promise<Answer<CompactionResponse>> {
+  ): Promise<ResponseWithHeader<CompactionResponse>> {
     checkNumber('revision', revision);
     checkNames('compact', options, { physical: 'flag' });
     return ask(this.#caller, compact, { ...options, revision }, callAmong(options, call));

@@ -232,7 +232,7 @@ describe('keeping alive', () => {
     expect([alive.isAlive, alive.lost.aborted]).toEqual([true, false]);
     // Six seconds after the renewal that was answered had been sent, not after its answer had come.
     await clock.run(100);
-    expect(alive.lost.reason).toMatchObject({ how: 'expired' });
+    expect(alive.lost.reason).toMatchObject({ kind: 'expired' });
     expect(alive.isAlive).toBe(false);
   });
 
@@ -263,7 +263,7 @@ describe('keeping alive', () => {
     const alive = client.lease.keepAlive(7n, { validUntilMs: 5_000 });
     expect(alive.isAlive).toBe(true);
     await clock.run(5_000);
-    expect(alive.lost.reason).toMatchObject({ how: 'expired', lease: 7n });
+    expect(alive.lost.reason).toMatchObject({ kind: 'expired', lease: 7n });
     expect(client.lease.keepAlive(7n, { validUntilMs: 4_000 }).lost.aborted).toBe(true);
     await clock.run(10_000);
     expect(clock.timerCount).toBe(0);
@@ -307,7 +307,7 @@ describe('keeping alive', () => {
       await clock.run(4_999);
       expect(alive.lost.aborted).toBe(false);
       await clock.run(1);
-      expect(alive.lost.reason).toMatchObject({ how: 'expired', cause: { code: 'permissionDenied' } });
+      expect(alive.lost.reason).toMatchObject({ kind: 'expired', cause: { code: 'permissionDenied' } });
       await clock.run(1);
       expect(clock.timerCount).toBe(0);
     });
@@ -397,7 +397,7 @@ describe('keeping alive', () => {
           if (what === 'quick') members.delayMs = 0;
           if (alive.isAlive) expect(clock.nowMs()).toBeLessThan(members.expiryMs.get(7n)!);
           expect(alive.isAlive && alive.lost.aborted).toBe(false);
-          if (members.ttls.has(7n) && alive.lost.aborted) expect(alive.lost.reason).toMatchObject({ how: 'expired' });
+          if (members.ttls.has(7n) && alive.lost.aborted) expect(alive.lost.reason).toMatchObject({ kind: 'expired' });
         }
         alive.stop();
         client.close();

@@ -8,7 +8,7 @@ import {
   type LeaseTimeToLiveResponse,
   leaseService,
 } from '@quorate/proto';
-import { type Answer, ask } from './api.ts';
+import { ask, type ResponseWithHeader } from './api.ts';
 import { type Caller, type CallOptions, callAmong } from './call.ts';
 import { withStack } from './caller-stack.ts';
 import { checkArgumentCount, checkNames, checkNumber, type Id, idOf, type OptionTable } from './check-options.ts';
@@ -57,7 +57,7 @@ export class Lease {
     ttl: number,
     options: { readonly id?: bigint } = {},
     call?: CallOptions,
-  ): Promise<Answer<LeaseGrantResponse>> {
+  ): Promise<ResponseWithHeader<LeaseGrantResponse>> {
     checkNumber('ttl', ttl);
     checkNames('grant', options, { id: true });
     const id = options.id === undefined ? {} : { id: idOf('id', options.id) };
@@ -65,7 +65,7 @@ export class Lease {
   }
 
   /** Ends a lease now, which deletes its keys. */
-  async revoke(id: Id, call?: CallOptions, ...extra: never[]): Promise<Answer<LeaseRevokeResponse>> {
+  async revoke(id: Id, call?: CallOptions, ...extra: never[]): Promise<ResponseWithHeader<LeaseRevokeResponse>> {
     checkArgumentCount('revoke(id, options)', extra);
     return ask(this.#caller, leaseRevoke, { id: idOf('id', id) }, call);
   }
@@ -78,13 +78,13 @@ export class Lease {
     id: Id,
     options: { readonly keys?: boolean } = {},
     call?: CallOptions,
-  ): Promise<Answer<LeaseTimeToLiveResponse>> {
+  ): Promise<ResponseWithHeader<LeaseTimeToLiveResponse>> {
     checkNames('timeToLive', options, { keys: 'flag' });
     return ask(this.#caller, leaseTimeToLive, { ...options, id: idOf('id', id) }, callAmong(options, call));
   }
 
   /** Lists the ids of all leases. */
-  list(call?: CallOptions): Promise<Answer<LeaseLeasesResponse>> {
+  list(call?: CallOptions): Promise<ResponseWithHeader<LeaseLeasesResponse>> {
     return ask(this.#caller, leaseLeases, {}, call);
   }
 

@@ -1,6 +1,6 @@
 /** Copies a range of keys elsewhere and keeps the copy current, as clientv3/mirror has it. */
 import type { KeyValue, RangeResponse } from '@quorate/proto';
-import type { Answer } from './api.ts';
+import type { ResponseWithHeader } from './api.ts';
 import { type Bytes, endOfPrefix, toBuffer, zeroKey } from './bytes.ts';
 import type { CallOptions } from './call.ts';
 import { checkNames, type OptionTable } from './check-options.ts';
@@ -83,7 +83,7 @@ export async function* pagesOf(
   space: Space,
   { prefix, end, revision, pageKeys, after = noKey, limit = 0 }: PageOptions,
   call: CallOptions,
-): AsyncGenerator<Answer<RangeResponse>, void, undefined> {
+): AsyncGenerator<ResponseWithHeader<RangeResponse>, void, undefined> {
   let from = after.length > 0 && Buffer.compare(after, prefix) >= 0 ? successorOf(after) : undefined;
   for (let [at, left] = [revision, limit > 0 ? limit : Number.POSITIVE_INFINITY]; ; ) {
     const options = { limit: Math.min(pageKeys, left), revision: at };

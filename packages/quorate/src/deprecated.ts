@@ -5,6 +5,7 @@
 
 export type {
   /** @deprecated Use `QueuePosition`. */ QueuePosition as Place,
+  /** @deprecated Use `ResponseWithHeader`. */ ResponseWithHeader as Answer,
 } from '@quorate/client';
 export {
   /** @deprecated An inner part of the client. */ type Attempt,

@@ -1,7 +1,7 @@
 import { type AddressInfo, createServer } from 'node:net';
 import { afterEach, expect, test, vi } from 'vitest';
-import type { FormingOptions } from './forming.ts';
-import { type ClusterPlace, open, type Quorate } from './index.ts';
+import type { DiscoveryOptions } from './forming.ts';
+import { type ClusterOptions, open, type Quorate } from './index.ts';
 
 const members: Quorate[] = [];
 afterEach(async () => {
@@ -47,7 +47,7 @@ test('three members find each other, and one that lost its data comes back by it
 
 test('a learner that was added becomes a voter by itself where that is asked for', async () => {
   const [first, second] = await freeUrls(2);
-  const place = (url: string): ClusterPlace => ({ join: [first!], listenPeerUrls: [url], autoPromote: true });
+  const place = (url: string): ClusterOptions => ({ join: [first!], listenPeerUrls: [url], autoPromote: true });
   members.push(await open({ name: 'm1', inMemory: true, cluster: { ...place(first!), bootstrapExpect: 1 } }));
   const joining = open({ name: 'm2', inMemory: true, cluster: place(second!) });
   await members[0]!.cluster.memberAdd([second!], { isLearner: true });
@@ -68,7 +68,7 @@ test('opening ends at the time limit while members are missing, and says who is 
 });
 
 const listenPeerUrls = ['http://127.0.0.1:2380'];
-test.each<[ClusterPlace & FormingOptions, string]>([
+test.each<[ClusterOptions & DiscoveryOptions, string]>([
   [{}, 'cluster needs members, or join to find them'],
   [{ join: ['a'] }, 'cluster.join needs cluster.listenPeerUrls'],
   [{ join: ['a/b'], listenPeerUrls }, '"a/b" is no address'],

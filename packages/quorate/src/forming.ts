@@ -3,10 +3,10 @@ import { hostname } from 'node:os';
 import type { OptionTable } from '@quorate/client/internal';
 import { peerFinder, reachableUrls } from '@quorate/runtime';
 import type { FormingSettings, Runtime } from '@quorate/server';
-import type { ClusterPlace, OpenOptions } from './options.ts';
+import type { ClusterOptions, OpenOptions } from './options.ts';
 
 /** How a member finds its cluster, and comes back to it. */
-export interface FormingOptions {
+export interface DiscoveryOptions {
   /**
    * Where to find the other members, instead of `members`: host names or addresses, with a port
    * other than 2380 behind a colon. One name may have the addresses of all members. Needs
@@ -35,7 +35,7 @@ export interface FormingOptions {
   readonly initialAdvertisePeerUrls?: readonly string[];
 }
 
-export const formingNames: OptionTable<FormingOptions> = {
+export const formingNames: OptionTable<DiscoveryOptions> = {
   join: true,
   bootstrapExpect: 'number',
   rejoinAfterDataLoss: 'flag',
@@ -44,7 +44,7 @@ export const formingNames: OptionTable<FormingOptions> = {
 };
 
 /** Throws TypeError for options that contradict each other, or lack another one. */
-export function checkForming(place: ClusterPlace): void {
+export function checkForming(place: ClusterOptions): void {
   const { members, join, bootstrapExpect = 0, listenPeerUrls = [], initialAdvertisePeerUrls, state } = place;
   if (join === undefined) {
     if (members === undefined) throw new TypeError('cluster needs members, or join to find them');
@@ -73,7 +73,7 @@ export function withOwnMember<Options extends OpenOptions>(options: Options): Op
 }
 
 /** Undefined: the member starts with `members` alone. */
-export function formingOf(cluster: ClusterPlace | undefined): FormingSettings | undefined {
+export function formingOf(cluster: ClusterOptions | undefined): FormingSettings | undefined {
   const { join, members = {}, bootstrapExpect = 0, rejoinAfterDataLoss: rejoins = false, state } = cluster ?? {};
   if (join !== undefined) return { expected: bootstrapExpect, rejoins };
   if (!rejoins) return undefined;
@@ -81,7 +81,7 @@ export function formingOf(cluster: ClusterPlace | undefined): FormingSettings | 
 }
 
 /** Where the other members may be found. */
-export function findPeersOf(cluster: ClusterPlace | undefined): Runtime['findPeers'] {
+export function findPeersOf(cluster: ClusterOptions | undefined): Runtime['findPeers'] {
   const { join, members = {}, listenPeerUrls = [] } = cluster ?? {};
   if (formingOf(cluster) === undefined) return undefined;
   if (join !== undefined) return peerFinder(join, listenPeerUrls[0]?.startsWith('https:') === true ? 'https' : 'http');

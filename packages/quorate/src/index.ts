@@ -9,9 +9,19 @@ export * from '@quorate/client';
 export { PromMeter } from '@quorate/runtime';
 export { StartError } from '@quorate/server';
 export * from '@quorate/standby';
-export { EventEventType } from './deprecated.ts';
-export type { FormingOptions } from './forming.ts';
+export { type Answer, EventEventType } from './deprecated.ts';
+export type {
+  DiscoveryOptions,
+  /** @deprecated Use `DiscoveryOptions`. */ DiscoveryOptions as FormingOptions,
+} from './forming.ts';
 export type { LogTarget } from './logger.ts';
-export type { ClusterPlace, DurableOptions, InMemoryOptions, OpenOptions, Tuning } from './options.ts';
+export type {
+  ClusterOptions,
+  /** @deprecated Use `ClusterOptions`. */ ClusterOptions as ClusterPlace,
+  DurableOptions,
+  InMemoryOptions,
+  OpenOptions,
+  Tuning,
+} from './options.ts';
 export { open, Quorate } from './quorate.ts';
 export { TestClock } from './test-clock.ts';

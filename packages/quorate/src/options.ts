@@ -11,7 +11,7 @@ import {
   memberDefaults,
   type PeerSecretOptions,
 } from '@quorate/server';
-import { checkForming, type FormingOptions, formingNames, formingOf } from './forming.ts';
+import { checkForming, type DiscoveryOptions, formingNames, formingOf } from './forming.ts';
 import type { LogTarget } from './logger.ts';
 import { checkPorts, type PeerTlsOptions, type PortOptions, peerTlsNames, portNames } from './ports.ts';
 import type { TestClock } from './test-clock.ts';
@@ -56,7 +56,7 @@ const historyDefault: AutoCompaction = {
 };
 
 /** Where a member of several stands in its cluster. */
-export interface ClusterPlace extends PeerTlsOptions, FormingOptions {
+export interface ClusterOptions extends PeerTlsOptions, DiscoveryOptions {
   /**
    * Peer URLs of all founding members by name, this one included, `http://host:port` or
    * `https://host:port`; read only when there is no data yet. With `join`, members find each other.
@@ -87,7 +87,7 @@ interface CommonOptions extends PortOptions {
   /** This member's name in its cluster. Default `default`, as kvd's; with `join`, the host name. */
   readonly name?: string;
   /** Default: a cluster of this member alone, which listens nowhere. */
-  readonly cluster?: ClusterPlace;
+  readonly cluster?: ClusterOptions;
   readonly tuning?: Tuning;
   /**
    * Aborting gives up opening, with the signal's reason, and gives back what was taken. It has no
@@ -183,7 +183,7 @@ export function checkOptions(options: OpenOptions): void {
   checkName(options.name, cluster?.members);
 }
 
-function checkName(name: string | undefined, members: ClusterPlace['members']): void {
+function checkName(name: string | undefined, members: ClusterOptions['members']): void {
   if (members === undefined || (name ?? nameDefault) in members) return;
   const names = Object.keys(members);
   const known = names.length === 0 ? 'is empty' : `has ${names.join(', ')}`;
@@ -260,7 +260,7 @@ const optionNames: OptionTable<DurableOptions & InMemoryOptions> = {
   onFatal: true,
 };
 
-const placeNames: OptionTable<ClusterPlace> = {
+const placeNames: OptionTable<ClusterOptions> = {
   members: true,
   listenPeerUrls: true,
   state: true,
@@ -329,7 +329,7 @@ export function peerSecretOf({ cluster }: OpenOptions): PeerSecretOptions | unde
   return file === undefined ? undefined : { file, isRequired };
 }
 
-function foundersOf(name: string, cluster: ClusterPlace | undefined): InitialMember[] {
+function foundersOf(name: string, cluster: ClusterOptions | undefined): InitialMember[] {
   if (cluster === undefined) return [{ name, peerUrls: [lonePeerUrl] }];
   return Object.entries(cluster.members ?? {}).map(([member, urls]) => ({ name: member, peerUrls: urlsOf(urls) }));
 }

@@ -101,7 +101,7 @@ export class StandbyAdmin {
    * TypeError for an invalid value, and with {@link StandbyOperationError} for placement
    * constraints that cannot be satisfied.
    */
-  async set(changes: Partial<StandbySettings>, limits: Limits = {}): Promise<StandbySettings> {
+  async set(changes: Partial<StandbySettings>, limits: Limits = {}): Promise<Required<StandbySettings>> {
     const updates = checkedChanges(changes);
     await checkPlacement(this.#space, this.#keys.group, updates, limits);
     return publicSettings(await this.#group.change(() => updates, limits));

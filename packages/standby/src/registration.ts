@@ -2,7 +2,7 @@
  * A member's presence in its group: its lease, and the member key and role that are attached to it.
  * The registration ends with the lease.
  */
-import type { Answer, CallOptions, Space } from '@quorate/client';
+import type { CallOptions, ResponseWithHeader, Space } from '@quorate/client';
 import { isLate } from '@quorate/client/internal';
 import type { TxnRequest, TxnResponse } from '@quorate/proto';
 import type { GroupKeys } from './keys.ts';
@@ -237,7 +237,7 @@ export class Registration {
   /**
    * Retries on timeout, because a write that was pending on a failed leader never gets a response.
    */
-  async #txn(request: Partial<TxnRequest>): Promise<Answer<TxnResponse>> {
+  async #txn(request: Partial<TxnRequest>): Promise<ResponseWithHeader<TxnResponse>> {
     const { clock, kv } = this.#space;
     const untilMs = clock.nowMs() + writeMaxMs;
     for (let attemptMs = this.ttl * 1_000 * firstAttempt; ; attemptMs *= 2) {

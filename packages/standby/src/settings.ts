@@ -13,6 +13,9 @@ import { valueText } from './value-text.ts';
  *
  * In results, a setting that has a deprecated alias is a non-enumerable getter, so JSON output and
  * spread copies contain only the alias.
+ *
+ * The renamed settings are optional so that objects with only the aliases remain valid. Settings
+ * returned by the library have every field.
  */
 export interface StandbySettings {
   /** Number of members that are active at the same time. Default: 1. */
@@ -20,11 +23,11 @@ export interface StandbySettings {
   /** Seconds before a standby takes over from an unresponsive member. Default: 10, minimum: 2. */
   readonly failoverDelay: number;
   /** Returns the role to a preferred member when it is available again. Default: false. */
-  readonly failback: boolean;
+  readonly failback?: boolean;
   /**
    * Seconds that the preferred member must be continuously available before failback. Default: 30.
    */
-  readonly failbackDelay: number;
+  readonly failbackDelay?: number;
   /**
    * Disables automatic failover: roles move only by switch or drain, and a vacant role stays
    * vacant. Default: false.
@@ -35,13 +38,13 @@ export interface StandbySettings {
   /** Members that are ineligible until they are resumed. */
   readonly drained: readonly string[];
   /** Groups on whose host this group must run. It starts after them and stops before them. */
-  readonly colocation: readonly string[];
+  readonly colocation?: readonly string[];
   /** Groups with which this group must not share a host. */
-  readonly antiAffinity: readonly string[];
+  readonly antiAffinity?: readonly string[];
   /** Groups that must be active, on any host, before this group starts. */
   readonly after: readonly string[];
   /** Among equally ranked hosts, prefers the one on which the fewest of these groups are active. */
-  readonly spread: readonly string[];
+  readonly spread?: readonly string[];
   /** @deprecated Use {@link failback}. */
   readonly takeBack: boolean;
   /** @deprecated Use {@link failbackDelay}. */
@@ -66,7 +69,10 @@ const storedNames = {
 } as const satisfies Record<string, keyof StandbySettings>;
 
 /** The settings as plain data under their standard names, for use inside this package. */
-export type GroupSettings = Omit<StandbySettings, 'takeBack' | 'takeBackDelay' | 'beside' | 'apart' | 'fewest'>;
+export type GroupSettings = Omit<
+  Required<StandbySettings>,
+  'takeBack' | 'takeBackDelay' | 'beside' | 'apart' | 'fewest'
+>;
 
 export const defaultSettings: GroupSettings = {
   actives: 1,
@@ -83,7 +89,7 @@ export const defaultSettings: GroupSettings = {
 };
 
 /** The default settings of a group. */
-export const standbyDefaults: StandbySettings = publicSettings(defaultSettings);
+export const standbyDefaults: Required<StandbySettings> = publicSettings(defaultSettings);
 
 interface Rule {
   readonly allows: (value: unknown) => boolean;
@@ -159,8 +165,8 @@ export function readSettings(stored: Buffer | undefined): GroupSettings {
 }
 
 /** Converts settings to the public form, which has both the standard and the deprecated names. */
-export function publicSettings(settings: GroupSettings): StandbySettings {
-  return withAliases(withStoredNames(settings), storedNames) as unknown as StandbySettings;
+export function publicSettings(settings: GroupSettings): Required<StandbySettings> {
+  return withAliases(withStoredNames(settings), storedNames) as unknown as Required<StandbySettings>;
 }
 
 /** Lists the settings under their standard names. */

@@ -65,7 +65,7 @@ export interface StandbySlot {
 /** The current status of a standby group. */
 export interface StandbyStatus {
   readonly group: string;
-  readonly settings: StandbySettings;
+  readonly settings: Required<StandbySettings>;
   /** One entry per slot in order, including slots beyond `actives` that are still held. */
   readonly slots: readonly StandbySlot[];
   /** Sorted by name. Includes absent members until they are forgotten. */

@@ -5,9 +5,9 @@
 import { createHash } from 'node:crypto';
 import { BoltWriter, PagePacker } from '@quorate/bbolt';
 import {
-  type Answer,
   CompactedError,
   type GetOptions,
+  type ResponseWithHeader,
   type Watcher,
   type WatchOptions,
   type WatchUpdate,
@@ -179,7 +179,11 @@ export class FakeCluster implements SourceCluster {
       const found = prefix || end !== undefined ? this.stateAt(revision).filter(isInRange) : single ? [single] : [];
       const kvs = limit === 0 ? found : found.slice(0, limit);
       return Promise.resolve(
-        RangeResponse.create({ header: this.#header(), kvs, more: kvs.length < found.length }) as Answer<RangeResponse>,
+        RangeResponse.create({
+          header: this.#header(),
+          kvs,
+          more: kvs.length < found.length,
+        }) as ResponseWithHeader<RangeResponse>,
       );
     },
     txn: ({ compare = [], success = [] }) => {
@@ -189,7 +193,9 @@ export class FakeCluster implements SourceCluster {
         return (state.get(key.toString())?.modRevision ?? 0) === modRevision;
       });
       if (succeeded) this.write(success.map(writeOf));
-      return Promise.resolve(TxnResponse.create({ header: this.#header(), succeeded }) as Answer<TxnResponse>);
+      return Promise.resolve(
+        TxnResponse.create({ header: this.#header(), succeeded }) as ResponseWithHeader<TxnResponse>,
+      );
     },
   };
 
@@ -197,7 +203,7 @@ export class FakeCluster implements SourceCluster {
     timeToLive: (id) => {
       const grantedTTL = this.leases.get(BigInt(id)) ?? 0;
       const response = { header: this.#header(), id: BigInt(id), grantedTTL, ttl: grantedTTL || -1 };
-      return Promise.resolve(LeaseTimeToLiveResponse.create(response) as Answer<LeaseTimeToLiveResponse>);
+      return Promise.resolve(LeaseTimeToLiveResponse.create(response) as ResponseWithHeader<LeaseTimeToLiveResponse>);
     },
   };
 

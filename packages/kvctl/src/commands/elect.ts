@@ -39,7 +39,7 @@ async function campaign(session: Session, name: ByteString, proposal: ByteString
   await hold(session, { ttl, lost: expired }, async (holding) => {
     const election = new Election(holding.lease, toBytes(name));
     await election.campaign(toBytes(proposal), { signal: holding.stop });
-    show(await client.kv.get(election.place!.key, {}, call));
+    show(await client.kv.get(election.position!.key, {}, call));
     await untilStopped(holding, expired);
     await election.resign(call);
   });
