@@ -5,7 +5,7 @@ import { BoltFile } from './bolt-file.ts';
 import { ascending, boltFileOf, type Content } from './testing/bolt-content.ts';
 import { levelsByRules } from './testing/bolt-rules.ts';
 
-/** All of it in one string: thousands of rows are compared at once. */
+/** Serializes everything to one string, to compare thousands of rows quickly. */
 const textOf = (content: Content): string =>
   ascending(content)
     .map(([name, rows]) => `${name}:${ascending(rows).map(([key, value]) => `${key}=${value.toString('latin1')}`)}`)
@@ -25,7 +25,7 @@ async function read(bytes: Buffer): Promise<Content> {
   return content;
 }
 
-/** A bucket whose rows have these lengths. */
+/** Builds a bucket whose rows have these lengths. */
 const bucketOf = (lengths: readonly (readonly [keyBytes: number, valueBytes: number])[]): Record<Key, Buffer> =>
   Object.fromEntries(
     lengths.map(([keyBytes, valueBytes], i) => [
@@ -37,10 +37,10 @@ const keyBytes = fc.nat(600);
 const valueBytes = fc.oneof({ weight: 20, arbitrary: fc.nat(600) }, { weight: 1, arbitrary: fc.nat(20_000) });
 const bucket = fc.array(fc.tuple(keyBytes, valueBytes), { maxLength: 60, size: 'max' }).map(bucketOf);
 
-/** Rows of one length, so that pages and branches are often full to the last byte. */
+/** Equal-length rows often fill leaves and branches to the last byte. */
 const equalRows = fc.record({
   count: fc.oneof(fc.nat(3), fc.nat(700)),
-  // A quarter, a third and a half of a page; more than one.
+  // A quarter, a third and half of a page, and more than a page.
   keyBytes: fc.constantFrom(4, 17, 18, 239, 1_004, 1_005, 1_024, 1_344, 2_024, 2_025, 9_000),
   valueBytes: fc.constantFrom(0, 1, 987, 1_500, 4_047, 4_048, 30_000),
 });
@@ -52,13 +52,13 @@ const rowsOf = ({ count, keyBytes, valueBytes }: { count: number; keyBytes: numb
     ]),
   );
 
-/** Rows enough for two levels of branches. */
+/** Enough rows for two branch levels. */
 const many = Object.fromEntries(
   Array.from({ length: 600 }, (_, i) => [`${String(i).padStart(3, '0')}${'x'.repeat(900)}`, Buffer.alloc(300, i)]),
 );
 
-describe('a bbolt file', () => {
-  test('has what was written', async () => {
+describe('bbolt file', () => {
+  test('round-trips its buckets and rows', async () => {
     await fc.assert(
       fc.asyncProperty(bucket, bucket, async (a, b) => {
         const content = { a, b, c: {} };
@@ -68,12 +68,12 @@ describe('a bbolt file', () => {
     );
   });
 
-  test('of several levels, with an empty bucket beside, has what was written', async () => {
+  test('round-trips a multi-level tree and an empty bucket', async () => {
     const content = { empty: {}, many };
     expect(textOf(await read(boltFileOf(content))) === textOf(content)).toBe(true);
   });
 
-  test('keeps every rule that bbolt asserts, whatever the shape of its trees', () => {
+  test('satisfies every invariant that bbolt asserts, for any tree shape', () => {
     const levels = new Set<number>();
     const shape = fc.property(equalRows, bucket, (rows, b) => {
       levels.add(levelsByRules(boltFileOf({ a: rowsOf(rows), b })));
@@ -82,7 +82,7 @@ describe('a bbolt file', () => {
     expect(Math.max(...levels)).toBeGreaterThan(4);
   });
 
-  test('has two children at least in each branch, however many leaves there are', () => {
+  test('has at least two children per branch, for any number of leaves', () => {
     for (let leaves = 1; leaves < 260; leaves++) {
       expect(levelsByRules(boltFileOf({ a: rowsOf({ count: leaves, keyBytes: 17, valueBytes: 4_000 }) }))).toBeLessThan(
         4,
@@ -90,7 +90,7 @@ describe('a bbolt file', () => {
     }
   });
 
-  test('that is cut, or something else, is refused', async () => {
+  test('is rejected if truncated or in another format', async () => {
     const bytes = boltFileOf({ a: many });
     await expect(read(bytes.subarray(0, -1))).rejects.toThrow('the file is cut');
     await expect(read(bytes.subarray(0, 60))).rejects.toThrow('not a bbolt file');
@@ -98,7 +98,7 @@ describe('a bbolt file', () => {
     await expect(read(Buffer.alloc(100_000, 'x'))).rejects.toThrow('not a bbolt file');
   });
 
-  test('is read by its newer meta page, and by the other one when that is damaged', async () => {
+  test('is read through its newer meta page, or through the older one if that is corrupt', async () => {
     const bytes = boltFileOf({ a: { x: Buffer.from('1') } });
     for (const page of [0, 1]) {
       const damaged = Buffer.from(bytes);

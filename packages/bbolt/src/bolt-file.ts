@@ -1,9 +1,8 @@
 /**
- * Reads a bbolt file that no process writes to. Only its two meta pages have a checksum
- * (`format.ts`), so the contents of the others are checked before use: places within the file,
- * elements within their page, keys in ascending order and within what the branch above promised,
- * each page at most once. So a damaged file ends in an error, never in a circle, and memory stays
- * that of a few pages.
+ * Reads a bbolt file that no process is writing. Only the two meta pages have a checksum, so all
+ * other pages are validated before use: pages lie within the file, elements lie within their page,
+ * keys ascend within the bounds set by the parent, and no page is referenced twice. A corrupt file
+ * therefore causes an error, never an infinite loop, and memory use stays at a few pages.
  */
 import type { DiskFile, Key } from '@quorate/base';
 import {
@@ -21,7 +20,7 @@ import {
 } from './format.ts';
 import { PageReader } from './page-reader.ts';
 
-/** Why a file cannot be read. */
+/** The file is corrupt, truncated or not a bbolt file. */
 export class BoltError extends Error {
   constructor(message: string) {
     super(message);
@@ -29,19 +28,19 @@ export class BoltError extends Error {
   }
 }
 
-/** A bucket of the file. */
+/** A top-level bucket. */
 export interface BoltBucket {
   readonly name: Key;
-  /** Root page; 0: `inline` is the only one. */
+  /** The root page, or 0 for an inline bucket, whose only page is `inline`. */
   readonly rootPage: number;
   readonly inline: Buffer;
 }
 
-/** A page on the way down, with the range of keys that the branches above leave for it. */
+/** A page to visit, with the key range that its ancestors allow. */
 interface Step {
   readonly page: number;
   readonly from: Key;
-  /** Undefined: to the end. */
+  /** Exclusive upper bound; undefined means unbounded. */
   readonly to: Key | undefined;
 }
 
@@ -49,9 +48,9 @@ interface Element extends BoltRow {
   readonly isBucket: boolean;
 }
 
-/** A row is read as a whole. etcd takes requests of 1.5 MiB, unless told otherwise. */
+/** Rows are read into memory whole. etcd's default request limit is 1.5 MiB. */
 const rowBytesMax = 256 * 1024 * 1024;
-/** Where second meta pages are looked for: behind a first one of any size there is. */
+/** Possible offsets of the second meta page, one for each valid page size. */
 const secondMetaPlaces: readonly number[] = Array.from({ length: 16 }, (_, i) => 1024 << i);
 
 export class BoltFile {
@@ -63,9 +62,7 @@ export class BoltFile {
     this.#meta = meta;
   }
 
-  /**
-   * Reads the meta pages. Rejects with BoltError when there is no sound one, or the file is cut.
-   */
+  /** Reads the meta pages. Rejects with BoltError if both are invalid or the file is truncated. */
   static async open(file: DiskFile): Promise<BoltFile> {
     const meta = await newestMeta(file);
     if (meta === undefined) throw new BoltError('not a bbolt file, or one whose meta pages are damaged');
@@ -75,12 +72,12 @@ export class BoltFile {
     return new BoltFile(file, meta);
   }
 
-  /** Bytes of all pages, free ones included; the file may be longer. */
+  /** Total size of all pages, including free ones. The file may be longer. */
   get sizeBytes(): number {
     return this.#meta.pageCount * this.#meta.pageBytes;
   }
 
-  /** All buckets, by name. Rejects with BoltError. */
+  /** Returns all buckets, sorted by name. Rejects with BoltError. */
   async buckets(): Promise<BoltBucket[]> {
     const buckets: BoltBucket[] = [];
     for await (const elements of this.#leaves(this.#meta.rootPage)) {
@@ -97,8 +94,8 @@ export class BoltFile {
   }
 
   /**
-   * The rows of a bucket in key order, those of one page at a time. Values are views of what was
-   * read: copy what is kept. Rejects with BoltError at the first damage.
+   * Yields the rows of a bucket in key order, one page at a time. Values are views of the read
+   * buffer, so copy any that you keep. Rejects with BoltError on corruption.
    */
   async *rows({ name, rootPage, inline }: BoltBucket): AsyncGenerator<readonly BoltRow[]> {
     const leaves = rootPage === 0 ? [this.#inlineRows(inline)] : this.#leaves(rootPage);
@@ -137,7 +134,7 @@ export class BoltFile {
     }
   }
 
-  /** The page with those that belong to it. */
+  /** Reads a page together with its overflow pages. */
   async #read(id: number, seen: Uint8Array): Promise<Buffer> {
     const { pageCount } = this.#meta;
     if (id < 2 || id >= pageCount) throw damaged(id, 'outside of the file');
@@ -204,7 +201,9 @@ function elementsOf<T>(page: Buffer, id: number, read: (at: number) => T): T[] {
   return Array.from({ length: count }, (_, i) => read(headerBytes + i * elementBytes));
 }
 
-/** The first key of a branch may be below what is there: rows were deleted since. */
+/**
+ * Checks key order and bounds. After deletions, a branch key may be below its child's first key.
+ */
 function mustAscend(elements: readonly { readonly key: Key }[], { page, from, to }: Step): void {
   let previous: Key | undefined;
   for (const { key } of elements) {

@@ -1,8 +1,7 @@
 /**
- * Writes a bbolt file from its first byte to its last. The meta pages come first and say how large
- * the file is, so the rows are gone through twice: {@link PagePacker} needs only their lengths, and
- * what it found is the {@link BoltLayout} that the writer begins with. Memory is that of a few
- * pages.
+ * Writes a bbolt file sequentially, using only a few pages of memory. The meta pages come first and
+ * contain the file size, so writing takes two passes: {@link PagePacker} computes a
+ * {@link BoltLayout} from the row lengths, and then the writer is given the rows themselves.
  */
 import { invariant, type Key } from '@quorate/base';
 import {
@@ -18,7 +17,7 @@ import {
 } from './format.ts';
 import { type BoltLayout, headPages, type PageFiller, PagePacker } from './page-packer.ts';
 
-/** Pages are handed out in buffers of about this size. */
+/** Approximate size of each output buffer. */
 const outputBytes = 128 * 1024;
 
 export class BoltWriter {
@@ -35,23 +34,23 @@ export class BoltWriter {
     writeHead(this.#output, layout);
   }
 
-  /** Bytes of the whole file. */
+  /** Size of the finished file. */
   get sizeBytes(): number {
     return this.#layout.pageCount * pageBytes;
   }
 
-  /** The rows of another bucket follow. Names must ascend. */
+  /** Starts the next bucket. Names must be in ascending order. */
   beginBucket(name: Key): void {
     this.#packer.beginBucket(name);
   }
 
-  /** Another row of the bucket; `value` is copied. Keys must ascend. */
+  /** Adds a row to the current bucket, copying `value`. Keys must be in ascending order. */
   add(key: Key, value: Uint8Array): void {
     this.#packer.add(key, value.length);
     this.#pages.addRow(key, value);
   }
 
-  /** Nothing follows. Throws FatalError when the rows were not those of the layout. */
+  /** Completes the file. Throws FatalError if the rows did not match the layout. */
   finish(): void {
     const { rootPage, pageCount } = this.#packer.finish();
     const planned = this.#layout;
@@ -60,13 +59,13 @@ export class BoltWriter {
     this.#output.close();
   }
 
-  /** Bytes that can be written by now, in order. */
+  /** Returns the output that was completed since the last call, in order. */
   take(): Buffer[] {
     return this.#output.take();
   }
 }
 
-/** Both meta pages, and the list of free pages, which is empty. */
+/** Writes both meta pages and an empty freelist. */
 function writeHead(output: Output, { rootPage, pageCount }: BoltLayout): void {
   const head = output.reserve(headPages * pageBytes);
   const freelistPage = headPages - 1;
@@ -78,13 +77,13 @@ function writeHead(output: Output, { rootPage, pageCount }: BoltLayout): void {
   writeHeader(freelist, { id: freelistPage, flags: PageFlag.freelist, count: 0, overflow: 0 });
 }
 
-/** Collects pages that follow each other. */
+/** Collects consecutive pages into output buffers. */
 class Output {
   #full: Buffer[] = [];
   #open: Buffer = Buffer.alloc(0);
   #used = 0;
 
-  /** The next bytes of the file, all zero. */
+  /** Returns the next bytes of the file, zero-filled. */
   reserve(sizeBytes: number): Buffer {
     if (this.#used + sizeBytes > this.#open.length) {
       this.close();
@@ -108,7 +107,7 @@ class Output {
   }
 }
 
-/** Keeps what is in the open pages until they are placed. */
+/** Buffers the contents of each open page until its position is known. */
 class PageBuilder implements PageFiller {
   readonly #output: Output;
   readonly #levels: PageContent[] = [new PageContent()];
@@ -149,9 +148,7 @@ class PageBuilder implements PageFiller {
 
 const noValue = Buffer.alloc(0);
 
-/**
- * Keys and values of one page, and a number with each: length of the value, or page of the child.
- */
+/** The keys and values of one page. Each key has a number: its value length or child page ID. */
 class PageContent {
   #data: Buffer = Buffer.allocUnsafe(pageBytes);
   #used = 0;
@@ -196,8 +193,8 @@ class PageContent {
   }
 
   /**
-   * Writes elements and data behind the header, and begins anew. The position of a key counts from
-   * its element. `writeElement` returns how much data belongs to it.
+   * Writes the elements and their data after the page header, and resets. Key positions are
+   * relative to their element. `writeElement` returns the data length of its element.
    */
   #write(
     page: Buffer,
@@ -213,7 +210,7 @@ class PageContent {
     this.#used = 0;
     this.#keyLengths.length = 0;
     this.#numbers.length = 0;
-    // One huge value does not keep its memory.
+    // Release the memory after a very large value.
     if (this.#data.length > outputBytes) this.#data = Buffer.allocUnsafe(pageBytes);
   }
 }

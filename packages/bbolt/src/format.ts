@@ -1,35 +1,35 @@
 /**
- * Decodes the pages of bbolt's file format, version 2, meta pages with their checksum among them:
- * pages of one size, each a branch or a leaf of a B+ tree. The tree of the root holds one row per
- * bucket, which names the root page of the bucket's own tree.
+ * Encodes and decodes page headers and meta pages of bbolt's file format, version 2. A file
+ * consists of fixed-size pages that form B+ trees. The root tree has one row per bucket, which
+ * points to the root page of that bucket's tree.
  *
  * | page | content |
  * |---|---|
- * | 0, 1 | meta pages; the one with the higher transaction id counts |
- * | others | 16 bytes of header, one element of 16 bytes per row, then keys and values |
+ * | 0, 1 | checksummed meta pages; the one with the higher transaction ID is current |
+ * | others | a 16-byte header, a 16-byte element per row, then keys and values |
  *
  * All numbers are little endian. See bbolt's internal/common.
  */
 import type { Key } from '@quorate/base';
 
-/** Size of the pages that are written: that of etcd on most machines. */
+/** Page size for writing, the same as etcd's on most platforms. */
 export const pageBytes = 4096;
-/** Page id, flags, count of elements, count of further pages that belong to this one. */
+/** Size of a page header: page ID, flags, element count and overflow page count. */
 export const headerBytes = 16;
-/** An element of a page, without key and value. */
+/** Size of a page element, excluding its key and value. */
 export const elementBytes = 16;
-/** Header of a bucket in the value of its row: root page and sequence. */
+/** Size of the header in a bucket's value: root page and sequence. */
 export const bucketHeaderBytes = 16;
 
 export const PageFlag = { branch: 0x01, leaf: 0x02, meta: 0x04, freelist: 0x10 } as const;
-/** Flag of a leaf element whose value is a bucket. */
+/** Marks a leaf element whose value is a bucket. */
 export const bucketFlag = 0x01;
 
 const magic = 0xed0cdaed;
 const version = 2;
 const metaBytes = 64;
 const checkedBytes = 56;
-/** Smallest and largest size of pages that bbolt looks for. */
+/** The smallest and largest page sizes that bbolt supports. */
 const pageBytesMin = 1024;
 const pageBytesMax = 1024 << 15;
 const twoTo32 = 0x1_0000_0000;
@@ -43,10 +43,10 @@ export interface BoltRow {
 /** The fields of a meta page. */
 export interface Meta {
   readonly pageBytes: number;
-  /** Root page of the tree of buckets. */
+  /** Root page of the tree that lists the buckets. */
   readonly rootPage: number;
   readonly freelistPage: number;
-  /** Pages of the file, those that are free among them. */
+  /** Number of pages in the file, including free ones. */
   readonly pageCount: number;
   readonly transaction: number;
 }
@@ -65,7 +65,7 @@ export function writeMeta(page: Buffer, id: number, meta: Meta): void {
   body.writeBigUInt64LE(fnv1a(body.subarray(0, checkedBytes)), checkedBytes);
 }
 
-/** Reads a meta page; undefined when it is none, or damaged. */
+/** Parses a meta page. Returns undefined if it is invalid. */
 export function readMeta(page: Buffer): Meta | undefined {
   const body = page.subarray(headerBytes, headerBytes + metaBytes);
   const isMeta = body.length === metaBytes && body.readUInt32LE(0) === magic && body.readUInt32LE(4) === version;
@@ -81,7 +81,7 @@ export function readMeta(page: Buffer): Meta | undefined {
   };
 }
 
-/** Whether a file that begins with these bytes, 20 or more, is one of bbolt. */
+/** Whether the first bytes of a file (at least 20) contain bbolt's magic number. */
 export function isBoltFile(head: Buffer): boolean {
   return head.length >= headerBytes + 4 && head.readUInt32LE(headerBytes) === magic;
 }
@@ -109,7 +109,7 @@ export function readHeader(page: Buffer): PageHeader {
   };
 }
 
-/** Numbers above 2^53 come out inexact, and above every page there may be. */
+/** Values above 2^53 are rounded, but still exceed every valid page ID. */
 export function readUint64(bytes: Buffer, at: number): number {
   return bytes.readUInt32LE(at + 4) * twoTo32 + bytes.readUInt32LE(at);
 }
@@ -119,7 +119,7 @@ export function writeUint64(bytes: Buffer, value: number, at: number): void {
   bytes.writeUInt32LE(Math.floor(value / twoTo32), at + 4);
 }
 
-/** FNV-1a of 64 bits. */
+/** Computes 64-bit FNV-1a. */
 function fnv1a(bytes: Buffer): bigint {
   let hash = 0xcbf29ce484222325n;
   for (const byte of bytes) hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);

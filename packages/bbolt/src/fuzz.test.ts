@@ -1,4 +1,4 @@
-/** Corrupted bbolt files. Only their meta pages have a checksum. */
+/** Fuzzes the reader with corrupt bbolt files, in which only the meta pages have a checksum. */
 import { MemoryDisk } from '@quorate/base';
 import { applyEdits, edits, fuzz, fuzzing } from '@quorate/base/testing';
 import fc from 'fast-check';
@@ -7,7 +7,7 @@ import { BoltError, BoltFile } from './bolt-file.ts';
 import { elementBytes, headerBytes, PageFlag, pageBytes, readMeta, writeHeader, writeMeta } from './format.ts';
 import { boltFileOf } from './testing/bolt-content.ts';
 
-/** Two levels of branches, a row that overflows its page, and a small bucket. */
+/** A file with two branch levels, a row that overflows its page, and a small bucket. */
 const valid = boltFileOf({
   deep: Object.fromEntries(Array.from({ length: 20 }, (_, i) => [`${10 + i}`.padEnd(1_000, 'x'), Buffer.alloc(300)])),
   large: { key: Buffer.alloc(9_000) },
@@ -15,7 +15,7 @@ const valid = boltFileOf({
 });
 const meta = readMeta(valid)!;
 
-/** Reads all rows, and checks that those of a bucket ascend. */
+/** Reads all rows, and checks that the keys of each bucket ascend. */
 async function scan(bytes: Buffer): Promise<void> {
   const file = await new MemoryDisk().create('db');
   await file.write(0, bytes);
@@ -31,7 +31,7 @@ function ignoreBoltError(error: unknown): void {
   if (!(error instanceof BoltError)) throw error;
 }
 
-test('a corrupted file is rejected with BoltError, or has its rows in order', fuzzing, async () => {
+test('either rejects a corrupt file with BoltError or returns its rows in order', fuzzing, async () => {
   // Most of a file is keys and values, so most inputs corrupt the header and elements of a page.
   const pageStart = fc.nat(meta.pageCount - 1).map((page) => page * pageBytes);
   const inputs = fc.oneof(
@@ -44,7 +44,7 @@ test('a corrupted file is rejected with BoltError, or has its rows in order', fu
   });
 });
 
-test('so is a file whose meta pages are wrong but have valid checksums', fuzzing, async () => {
+test('either rejects forged meta pages with BoltError or returns the rows in order', fuzzing, async () => {
   const page = fc.oneof(fc.nat(meta.pageCount + 1), fc.maxSafeNat());
   const fields = fc.record(
     { pageBytes: fc.nat(30).map((bits) => 2 ** bits), rootPage: page, pageCount: page },

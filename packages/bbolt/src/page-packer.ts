@@ -1,34 +1,32 @@
 /**
- * Decides which rows share a page and where in the file it lies, from the lengths of keys and
- * values alone; `bolt-writer.ts` writes their bytes. Pages are placed in the order in which they
- * are full: leaves as rows come, a branch when it has no room for another child. So a file can be
- * written from its first byte to its last with one open page per level of the tree, once a run over
- * the lengths told how large it gets.
+ * Assigns rows to pages and pages to file positions, using only the lengths of keys and values.
+ * Pages are placed in the order in which they fill up. Once a first pass has computed the size, a
+ * file can therefore be written sequentially with one open page per tree level.
  *
- * A branch has two children at least: bbolt ends its process when it meets one with a single child.
- * So the two that came last are not placed before another comes, and the last two share a page.
+ * bbolt panics on a branch with a single child. To prevent one, the two most recent children are
+ * held back until another arrives, and the final two always share a page.
  */
 import type { Key } from '@quorate/base';
 import { bucketHeaderBytes, elementBytes, headerBytes, pageBytes } from './format.ts';
 
-/** Where a file has what its meta pages name. */
+/** The values that the meta pages need before the rest of the file is written. */
 export interface BoltLayout {
   readonly rootPage: number;
   readonly pageCount: number;
 }
 
-/** Fills the pages that are decided on. Levels count from the leaves, which are 0. */
+/** Fills the pages that the packer lays out. Leaves are level 0. */
 export interface PageFiller {
-  /** The open page of `level` takes no more: it lies at `page`, and is `pages` long. */
+  /** Completes the open page of `level`, which starts at `page` and spans `pages` pages. */
   close(level: number, page: number, pages: number): void;
-  /** The open page of `level`, a branch, has another child. */
+  /** Adds a child to the open branch page of `level`. */
   addChild(level: number, key: Key, page: number): void;
-  /** From now on the rows of the root tree follow. */
+  /** Starts the root tree, which lists the buckets. */
   beginRoot(): void;
   addBucket(name: Key, page: number): void;
 }
 
-/** Meta pages and the list of free pages. */
+/** Two meta pages and the freelist. */
 export const headPages = 3;
 
 interface Child {
@@ -40,16 +38,16 @@ interface OpenPage {
   bytes: number;
   count: number;
   firstKey: Key;
-  /** Of a branch: children that came last, at most {@link childrenMin}, not in it yet. */
+  /** The most recent children of a branch, at most {@link childrenMin}, that are held back. */
   readonly waiting: Child[];
 }
 
-/** Fewest children of a branch. */
+/** Minimum number of children per branch. */
 const childrenMin = 2;
 
 export class PagePacker {
   readonly #filler: PageFiller | undefined;
-  /** The open page of each level of the present tree. */
+  /** The open page of each level of the current tree. */
   #levels: OpenPage[] = [newPage()];
   #nextPage = headPages;
   #bucket: Key | undefined;
@@ -59,20 +57,20 @@ export class PagePacker {
     this.#filler = filler;
   }
 
-  /** The rows of another bucket follow. Names must ascend. */
+  /** Starts the next bucket. Names must be in ascending order. */
   beginBucket(name: Key): void {
     this.#endBucket();
     this.#bucket = name;
   }
 
-  /** Another row of the bucket. Keys must ascend, and have a byte at least. */
+  /** Adds a row to the current bucket. Keys must be non-empty and in ascending order. */
   add(key: Key, valueBytes: number): void {
     const dataBytes = key.length + valueBytes;
     if (this.#levels[0]!.count > 0 && !this.#hasRoom(0, elementBytes + dataBytes)) this.#close(0);
     this.#take(0, key, dataBytes);
   }
 
-  /** Nothing follows. */
+  /** Completes the last bucket and the root tree. */
   finish(): BoltLayout {
     this.#endBucket();
     this.#filler?.beginRoot();
@@ -99,7 +97,7 @@ export class PagePacker {
     open.count++;
   }
 
-  /** Places the open page of a level, and names it to the one above. */
+  /** Places the open page of a level, and adds it to its parent. */
   #close(level: number): void {
     const key = this.#levels[level]!.firstKey;
     const page = this.#takePage(level);
@@ -109,7 +107,7 @@ export class PagePacker {
     if (waiting.length > childrenMin) this.#addChildren(level + 1, waiting.splice(0, 1));
   }
 
-  /** Adds children to one branch: the open one, or the next when they do not fit. */
+  /** Adds children to a single branch: the open one, or a new one if they do not fit. */
   #addChildren(level: number, children: readonly Child[]): void {
     const neededBytes = children.reduce((sum, { key }) => sum + elementBytes + key.length, 0);
     if (this.#levels[level]!.count >= childrenMin && !this.#hasRoom(level, neededBytes)) this.#close(level);
@@ -119,7 +117,7 @@ export class PagePacker {
     }
   }
 
-  /** Closes what is open, from the leaves up. Returns the root. */
+  /** Closes all open pages from the leaves up. Returns the root page. */
   #endTree(): number {
     let level = 0;
     for (; ; level++) {

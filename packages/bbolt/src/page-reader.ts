@@ -1,22 +1,22 @@
 /**
- * Pages out of a file, which is read in larger pieces: neighbours in the tree are mostly neighbours
- * in the file. The pieces used last are kept. The memory of others is read into again: fresh memory
- * for a whole file costs more than to read it.
+ * Reads pages through an LRU cache of larger chunks, since pages that are adjacent in the tree are
+ * usually adjacent in the file. Evicted buffers are reused, because allocating fresh memory for a
+ * whole file costs more than reading it.
  */
 import type { DiskFile } from '@quorate/base';
 
 const pieceBytesMin = 64 * 1024;
-/** So many pieces are read at once when the reader goes forwards through the file. */
+/** Number of chunks to read ahead during sequential access. */
 const aheadPieces = 16;
 const piecesMax = 128;
 
-/** Bytes of the file from `start` on. */
+/** The result of one read at offset `start`. */
 interface Block {
   readonly start: number;
-  /** May be shorter than its memory, at the end of the file. */
+  /** The bytes read. At the end of the file, this may be shorter than `memory`. */
   readonly bytes: Buffer;
   readonly memory: Buffer;
-  /** Pieces of it that are kept. */
+  /** Number of this block's chunks that are still cached. */
   pieces: number;
 }
 
@@ -24,11 +24,11 @@ export class PageReader {
   readonly #file: DiskFile;
   readonly #pageBytes: number;
   readonly #pieceBytes: number;
-  /** The block that each piece is in, by its number; the one used last at the end. */
+  /** Maps each cached chunk number to its block, least recently used first. */
   readonly #pieces = new Map<number, Block>();
-  /** The piece behind those that were read last. */
+  /** The chunk that follows the previous read. */
   #next = 0;
-  /** Of the last large block of which no piece is kept. */
+  /** Buffer of the last fully evicted read-ahead block, for reuse. */
   #unused: Buffer | undefined;
 
   constructor(file: DiskFile, pageBytes: number) {
@@ -38,7 +38,8 @@ export class PageReader {
   }
 
   /**
-   * `count` pages from `page` on, all of which are in the file. Good until others have been read.
+   * Reads `count` pages starting at `page`, which must all be in the file. Later reads may
+   * overwrite the result.
    */
   async read(page: number, count: number): Promise<Buffer> {
     const start = page * this.#pageBytes;

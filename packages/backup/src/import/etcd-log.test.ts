@@ -16,7 +16,7 @@ async function read(files: EtcdLogFiles, after = 0): Promise<{ log: EtcdLog; ent
   return { log, entries };
 }
 
-/** Entries 1 to 9 in three files, of which 5 and 6 were written twice. */
+/** Entries 1 to 9 in three segments. Entries 5 and 6 were overwritten. */
 function threeFiles(): EtcdLogFiles {
   const files = new EtcdLogFiles(0xfedcba9876543210n);
   const add = (index: number, term: number): void => files.entry({ index, term, data: Buffer.from(`e${index}`) });
@@ -31,7 +31,7 @@ function threeFiles(): EtcdLogFiles {
   return files;
 }
 
-test.each([0, 3, 4, 5, 8, 9, 12])('a log of etcd is read behind index %i, the last of each entry', async (after) => {
+test.each([0, 3, 4, 5, 8, 9, 12])('reads the latest version of each etcd WAL entry after index %i', async (after) => {
   const all = ['1.1 e1', '1.2 e2', '1.3 e3', '1.4 e4', '2.5 e5', '2.6 e6', '2.7 e7', '2.8 e8', '2.9 e9'];
   const { log, entries } = await read(threeFiles(), after);
   expect(entries).toEqual(all.slice(after));
@@ -39,19 +39,19 @@ test.each([0, 3, 4, 5, 8, 9, 12])('a log of etcd is read behind index %i, the la
   expect(log.last).toEqual(after < 9 ? { term: 2, index: 9 } : undefined);
 });
 
-test('a log of etcd with a record half written at its end is read up to it', async () => {
+test('reads an etcd WAL up to a torn final record', async () => {
   const files = threeFiles();
   const whole = files.lastBytes.length;
   files.entry({ index: 10, data: Buffer.alloc(3_000, 'x') });
   const { lastBytes } = files;
-  // A sector of it never reached the disk.
+  // One sector of the record never reached the disk.
   lastBytes.fill(0, Math.ceil(whole / 512) * 512 + 512, Math.ceil(whole / 512) * 512 + 1_024);
   expect((await read(files)).entries).toHaveLength(9);
   files.lastBytes = lastBytes.subarray(0, whole);
   expect((await read(files)).entries).toHaveLength(9);
 });
 
-test('a log of etcd with any damage is refused, or lacks nothing that was committed', async () => {
+test('either rejects a corrupt etcd WAL or returns every committed entry', async () => {
   const files = threeFiles();
   const sound = files.lastBytes;
   const mustTell = async (at: number, change: number): Promise<void> => {
@@ -66,7 +66,7 @@ test('a log of etcd with any damage is refused, or lacks nothing that was commit
   await fc.assert(damage, { numRuns: 300 });
 });
 
-test('a log of etcd that lacks entries, or ends before what was committed, is refused', async () => {
+test('rejects an etcd WAL that has a gap or ends before the commit index', async () => {
   const gap = new EtcdLogFiles();
   gap.entry({ index: 7 });
   await expect(read(gap, 5)).rejects.toThrow('it has entry 7, but not 6');

@@ -1,17 +1,17 @@
 /**
- * Reads the write-ahead log of a stopped member of etcd, for `import`, and never changes it. See
- * etcd's server/storage/wal.
+ * Reads the write-ahead log of a stopped etcd member, without modifying it. The format is defined
+ * in etcd's server/storage/wal.
  *
  * | part | bytes | content |
  * |---|---|---|
- * | length | 8 | of the record in the lower 56 bits, little endian; 0 ends the file. The top byte is 0x80 and the count of padding bytes, or 0 |
- * | record | n | walpb.Record: type 1, crc 2, data 3; the checksum is CRC-32C over the data of all records |
+ * | length | 8 | record length in the lower 56 bits, little endian; 0 ends the file. The top byte is 0x80 plus the padding length, or 0 |
+ * | record | n | walpb.Record: type 1, crc 2, data 3; the checksum is a running CRC-32C over the data of all records |
  * | padding | 0–7 | up to a multiple of 8 |
  *
- * A first pass finds where the entries lie that count, because a later one replaces those of its
- * index and behind; they are read again one by one. What a crash left half written at the very end
- * was never acknowledged and is passed over. etcd does so, too, when more follows; here that is
- * damage, because a flipped bit would look alike and cost what was acknowledged.
+ * A later entry overwrites earlier ones from its index on, so a first pass locates the surviving
+ * entries, which are then read one by one. A torn write at the very end was never acknowledged and
+ * is skipped. etcd also skips one that is followed by more data. This reader treats that as
+ * corruption, because a flipped bit would look the same and lose acknowledged writes.
  */
 
 import { type Disk, type DiskFile, joinPath } from '@quorate/base';
@@ -19,26 +19,26 @@ import { Reader } from '@quorate/proto';
 import type { Checksum } from '@quorate/server';
 import { BackupError } from '../restore/backup-error.ts';
 
-/** An entry as etcd has it. */
+/** A raft entry in etcd's WAL. */
 export interface EtcdEntry {
   readonly index: number;
   readonly term: number;
-  /** 0 for a request, others for changes of members. */
+  /** 0 for a request; other values are configuration changes. */
   readonly type: number;
   readonly data: Buffer;
 }
 
 /** The result of {@link readEtcdLog}. */
 export interface EtcdLog {
-  /** Of the member whose log it is. */
+  /** ID of the member that wrote the WAL. */
   readonly memberId: bigint;
-  /** Index of the newest snapshot that the log knows; 0 for none. */
+  /** Index of the latest snapshot record in the WAL, or 0. */
   readonly snapshotIndex: number;
-  /** The last entry; undefined when there is none behind the index asked for. */
+  /** The last entry, or undefined if there is none after {@link EtcdLogOptions.after}. */
   readonly last: { readonly index: number; readonly term: number } | undefined;
-  /** The entries behind that index, or behind `after`, in order. */
+  /** Yields the entries after the given index in order; by default, all that were requested. */
   entries(after?: number): AsyncGenerator<EtcdEntry>;
-  /** Those of them that change who the members are. */
+  /** Yields only the membership changes. */
   memberChanges(): AsyncGenerator<EtcdEntry>;
 }
 
@@ -52,16 +52,16 @@ export interface EtcdLogOptions {
 
 const RecordType = { metadata: 1, entry: 2, state: 3, crc: 4, snapshot: 5 } as const;
 const recordTypes: ReadonlySet<number> = new Set(Object.values(RecordType));
-/** Type of an entry that adds, removes or changes a member. */
+/** Type of an entry that adds, removes or updates a member. */
 const memberChangeType = 1;
 const lengthBytes = 8;
-/** A write may reach the disk in part, but never a part of a sector. */
+/** Sector writes are atomic, but a larger write can be torn. */
 const sectorBytes = 512;
-/** Read in one go. */
+/** Size of each read. */
 const pieceBytes = 1024 * 1024;
 const namePattern = /^[0-9a-f]{16}-([0-9a-f]{16})\.wal$/;
 
-/** Rejects with BackupError when the log is damaged, or lacks entries behind `after`. */
+/** Rejects with BackupError if the WAL is corrupt or is missing entries after `after`. */
 export async function readEtcdLog(options: EtcdLogOptions): Promise<EtcdLog> {
   const { disk, directory, after } = options;
   const names = neededNames(await disk.list(directory), after);
@@ -85,14 +85,12 @@ export async function readEtcdLog(options: EtcdLogOptions): Promise<EtcdLog> {
   };
 }
 
-/**
- * Whether the log has its very first entry: etcd deletes files that a snapshot took the place of.
- */
+/** Whether the WAL still has its first entry. etcd purges segments that a snapshot covers. */
 export async function isWholeLog(disk: Disk, directory: string): Promise<boolean> {
   return (await disk.list(directory)).some((name) => namePattern.exec(name)?.[1] === '0'.repeat(16));
 }
 
-/** From the file on that has the entry behind `after`. */
+/** Returns the segment names, starting with the one that holds entry `after + 1`. */
 function neededNames(all: readonly string[], after: number): string[] {
   const names = all.filter((name) => namePattern.test(name));
   const first = names.findLastIndex((name) => Number.parseInt(namePattern.exec(name)![1]!, 16) <= after + 1);
@@ -112,13 +110,13 @@ interface EntryPlace extends Place {
 class Scan {
   memberId = 0n;
   snapshotIndex = 0;
-  /** Where the entries lie behind the index asked for, without a gap. */
+  /** Locations of the consecutive entries after the requested index. */
   readonly places: EntryPlace[] = [];
   last: EtcdLog['last'];
   readonly #after: number;
   readonly #checksum: Checksum;
   #commit = 0;
-  /** Undefined before the first record, which carries the one of the file before. */
+  /** Running checksum. Undefined until the first record supplies that of the previous segment. */
   #crc: number | undefined;
 
   constructor({ after, checksum }: EtcdLogOptions) {
@@ -148,7 +146,7 @@ class Scan {
     }
   }
 
-  /** Throws BackupError when entries are missing that were committed. */
+  /** Throws BackupError if committed entries are missing. */
   finish(): void {
     const lastIndex = this.#after + this.places.length;
     if (this.#commit > lastIndex) {
@@ -156,7 +154,7 @@ class Scan {
     }
   }
 
-  /** The fields of a record's data; undefined when the record is damaged. */
+  /** Returns the fields of a record's data, or undefined if the record is corrupt. */
   #soundFieldsOf({ type, crc, data }: EtcdRecord): Fields | undefined {
     if (type === RecordType.crc) {
       const isNext = this.#crc === undefined || this.#crc === crc;
@@ -179,7 +177,7 @@ class Scan {
     if (type === RecordType.entry) this.#takeEntry(fields, place);
   }
 
-  /** Replaces the entry of its index and those behind. */
+  /** Adds an entry, discarding existing entries from its index on. */
   #takeEntry(fields: Fields['numbers'], place: Place): void {
     const [type, term, index] = [1, 2, 3].map((field) => Number(fields.get(field) ?? 0n)) as [number, number, number];
     const at = index - this.#after - 1;
@@ -217,7 +215,7 @@ async function* entriesAt(disk: Disk, places: readonly Place[]): AsyncGenerator<
   }
 }
 
-/** Reads a file from front to back, more than is asked for at a time. */
+/** Reads a file sequentially, with read-ahead. */
 class Pieces {
   readonly sizeBytes: number;
   readonly #file: DiskFile;
@@ -237,7 +235,7 @@ class Pieces {
     return this.#bytes.subarray(at - this.#start, at - this.#start + length);
   }
 
-  /** Whether nothing was written behind `from`. */
+  /** Whether the file contains only zeros from offset `from` on. */
   async isZeroFrom(from: number): Promise<boolean> {
     for (let at = from; at < this.sizeBytes; at += pieceBytes) {
       const piece = await this.#file.read(at, Math.min(pieceBytes, this.sizeBytes - at));
@@ -263,16 +261,14 @@ function isTorn(record: Buffer, start: number): boolean {
   return false;
 }
 
-/**
- * False when the length before the record is damaged: the data come last, and end where it does.
- */
+/** Detects a corrupt frame length: the data field is last, so it must end where the record does. */
 function isAsLongAsItSays(record: Buffer): boolean {
   const reader = new Reader(record);
   try {
     while ((reader.tag() & 7) === 0) reader.biguint();
     return reader.delimited() === record.length;
   } catch {
-    // Not even their length can be read.
+    // The length of the data field is unreadable.
     return false;
   }
 }
@@ -284,8 +280,8 @@ interface EtcdRecord {
 }
 
 /**
- * Undefined for what is no record: the caller decides by its position whether this is damage or the
- * end of the log.
+ * Returns undefined for an invalid record. The caller decides from its position whether that is
+ * corruption or the end of the WAL.
  */
 function recordOf(bytes: Buffer): EtcdRecord | undefined {
   const fields = fieldsOf(bytes, 3);
@@ -294,7 +290,7 @@ function recordOf(bytes: Buffer): EtcdRecord | undefined {
   return { type: Number(numbers.get(1) ?? 0n), crc: Number(numbers.get(2) ?? 0n), data };
 }
 
-/** Where a raftpb.Entry of etcd's has its data; its fields have other numbers than ours. */
+/** Number of the data field in etcd's raftpb.Entry, whose field numbers differ from ours. */
 const entryDataField = 4;
 
 function entryOf({ numbers, data }: Fields): EtcdEntry {
@@ -303,21 +299,21 @@ function entryOf({ numbers, data }: Fields): EtcdEntry {
 }
 
 /**
- * False for the state of a member whose record has the type of an entry: it looks like a change of
- * members without a member.
+ * Returns false for a HardState record mislabeled as an entry, which parses as a configuration
+ * change without data.
  */
 function isEntry(fields: Fields): boolean {
   const { type, data } = entryOf(fields);
   return type === 0 || (type <= 2 && data.length > 0);
 }
 
-/** The fields of a message that are numbers, and one that is bytes. */
+/** The varint fields of a protobuf message, and one bytes field. */
 interface Fields {
   readonly numbers: ReadonlyMap<number, bigint>;
   readonly data: Buffer;
 }
 
-/** Undefined for what is no message. */
+/** Returns undefined if `bytes` is not a valid protobuf message. */
 function fieldsOf(bytes: Buffer, dataField = 0): Fields | undefined {
   const reader = new Reader(bytes);
   const numbers = new Map<number, bigint>();
@@ -335,7 +331,7 @@ function fieldsOf(bytes: Buffer, dataField = 0): Fields | undefined {
   return { numbers, data };
 }
 
-/** Opens a file for reading, and closes it when `use` is done with it. */
+/** Opens a file for reading, and closes it when `use` settles. */
 export async function withFile<T>(disk: Disk, path: string, use: (file: DiskFile) => Promise<T>): Promise<T> {
   const file = await disk.open(path, { write: false });
   try {

@@ -1,8 +1,8 @@
 /**
- * Finds out who the members of a stopped cluster of etcd are, for `import`. Up to etcd 3.6 raft's
- * configuration says so: that of the newest snapshot file, and the changes in the log behind it.
- * The store has their names and URLs, but may still list members that are gone (after a restore by
- * etcd 3.4, or `--force-new-cluster`), and call voters learners.
+ * Determines the membership of a stopped etcd cluster. Up to etcd 3.6, the raft configuration is
+ * authoritative: the one in the latest snapshot file, plus later changes in the WAL. The store has
+ * the names and URLs, but it may list removed members (after a restore by etcd 3.4, or
+ * `--force-new-cluster`) and mark voters as learners.
  */
 
 import { type Disk, joinPath, type MemberId } from '@quorate/base';
@@ -10,17 +10,16 @@ import { ConfChange, ConfChangeType, Reader, Snapshot } from '@quorate/proto';
 import type { Checksum } from '@quorate/server';
 import { type EtcdEntry, withFile } from './etcd-log.ts';
 
-/** A member as etcd's store lists it. */
+/** A member as recorded in etcd's store. */
 export interface EtcdMember {
   readonly id: MemberId;
-  /** Empty for one that was not started yet. */
+  /** Empty if the member was never started. */
   readonly name: string;
   readonly peerUrls: readonly string[];
-  /** Has no vote. */
   readonly isLearner: boolean;
 }
 
-/** The members in raft's configuration at an index of the log. */
+/** The raft configuration at a log index. */
 export interface EtcdConfiguration {
   readonly index: number;
   readonly voters: readonly MemberId[];
@@ -30,14 +29,16 @@ export interface EtcdConfiguration {
 /** The configuration before the first entry. */
 export const noConfiguration: EtcdConfiguration = { index: 0, voters: [], learners: [] };
 
-/** What the store alone says. */
+/** Derives a configuration from the store's member list alone. */
 export function configurationOf(members: readonly EtcdMember[], index: number): EtcdConfiguration {
   const idsOf = (isLearner: boolean): MemberId[] =>
     members.filter((member) => member.isLearner === isLearner).map(({ id }) => id);
   return { index, voters: idsOf(false), learners: idsOf(true) };
 }
 
-/** Term and index; those that a leader sends have the state in a file of their own beside them. */
+/**
+ * Matches `term-index.snap`. A snapshot received from a leader keeps its data in a separate file.
+ */
 const namePattern = /^[0-9a-f]{16}-([0-9a-f]{16})\.snap$/;
 
 interface SnapshotPlace {
@@ -47,8 +48,8 @@ interface SnapshotPlace {
 }
 
 /**
- * The configuration in the newest snapshot file of an index up to `last`; undefined when there is
- * none that is whole.
+ * Returns the configuration in the latest intact snapshot file with an index up to `last`, or
+ * undefined if there is none.
  */
 export async function newestConfiguration(
   { disk, directory, checksum }: SnapshotPlace,
@@ -65,7 +66,7 @@ export async function newestConfiguration(
   return undefined;
 }
 
-/** The file is a message of a checksum (1) and the snapshot (2) that it is of. */
+/** Parses a snapshot file: a message with a checksum (field 1) of the snapshot (field 2). */
 function configurationIn(bytes: Buffer, checksum: Checksum): EtcdConfiguration | undefined {
   const reader = new Reader(bytes);
   let expected = 0;
@@ -81,17 +82,17 @@ function configurationIn(bytes: Buffer, checksum: Checksum): EtcdConfiguration |
     const { confState, index = 0 } = Snapshot.decode(snapshot).metadata ?? {};
     return confState === undefined ? undefined : { index, voters: confState.voters, learners: confState.learners };
   } catch {
-    // Half written, or damaged: etcd passes over it, too.
+    // The file is torn or corrupt. etcd skips such files too.
     return undefined;
   }
 }
 
-/** Follows the changes of members in the log. */
+/** Tracks membership by replaying the configuration changes in the WAL. */
 export class EtcdMembers {
   readonly #voters: Set<MemberId>;
   readonly #learners: Set<MemberId>;
   readonly #known: Map<MemberId, EtcdMember>;
-  /** Index of the last entry that the store has. */
+  /** Index of the last entry applied to the store. */
   readonly #storedIndex: number;
 
   constructor(configuration: EtcdConfiguration, stored: readonly EtcdMember[], storedIndex: number) {
@@ -112,7 +113,7 @@ export class EtcdMembers {
     if (index > this.#storedIndex && context.length > 0) this.#learn(nodeId, context);
   }
 
-  /** Those that there are now, by id. */
+  /** Returns the current members, sorted by ID. */
   list(): EtcdMember[] {
     const ids = [...this.#voters, ...this.#learners].sort((a, b) => (a < b ? -1 : 1));
     return ids.map((id) => {
@@ -121,7 +122,7 @@ export class EtcdMembers {
     });
   }
 
-  /** A promotion names no URLs. */
+  /** Records a member's name and URLs. A promotion carries no URLs and is ignored. */
   #learn(id: MemberId, context: Buffer): void {
     const { name, peerUrls } = parseMember(id, context);
     const known = this.#known.get(id);
@@ -129,7 +130,10 @@ export class EtcdMembers {
   }
 }
 
-/** A member in JSON. Its id is given apart: JSON.parse would round it. Throws what that throws. */
+/**
+ * Parses a member's JSON, and throws if it is malformed. The ID is passed separately because
+ * JSON.parse would round it.
+ */
 export function parseMember(id: MemberId, json: Buffer): EtcdMember {
   const { name, peerURLs, isLearner } = JSON.parse(json.toString()) as Readonly<Record<string, unknown>>;
   const peerUrls = ((peerURLs ?? []) as unknown[]).map(String);

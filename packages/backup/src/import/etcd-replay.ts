@@ -1,7 +1,6 @@
 /**
- * Applies the entries of etcd's log that its store does not have yet, for `import`. A request is
- * encoded alike on both sides, so it goes through the same appliers as one of our own, with the
- * same outcome.
+ * Applies the entries of etcd's WAL that are not yet in its store. Requests have the same encoding
+ * in etcd and kvd, so they go through the regular appliers and produce the same result.
  */
 
 import { type Backend, isOfflineBatchFull } from '@quorate/backend';
@@ -12,38 +11,38 @@ import { BackupError } from '../restore/backup-error.ts';
 import type { EtcdEntry } from './etcd-log.ts';
 
 export interface ReplayOptions {
-  /** Has the state before the first entry; closed when this is over. */
+  /** The state before the first entry. It is closed when the replay ends. */
   readonly store: Backend;
   readonly entries: AsyncIterable<EtcdEntry>;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly checksum: Checksum;
-  /** With bcrypt, in its own text form. */
+  /** Returns a bcrypt hash string. */
   readonly hashPassword: (password: string) => Promise<string>;
 }
 
-/** Fields of an entry that change keys, leases, alarms, users or roles. */
+/** InternalRaftRequest fields that change keys, leases, alarms, users or roles. */
 const appliedFields: ReadonlySet<number> = new Set([
   ...[3, 4, 5, 6, 7, 8, 9, 10, 11, 1000, 1011],
   ...[1100, 1101, 1103, 1104, 1105, 1200, 1201, 1203, 1204],
 ]);
-/** A new user, and another password. */
+/** The requests that add a user or change a password. */
 const passwordFields: ReadonlySet<number> = new Set([1100, 1103]);
 /**
- * An id of old; a login; questions; what members are and which version they have: nothing of it is
- * in the state that is kept.
+ * Fields that do not affect the imported state: the legacy request ID, authentication, reads,
+ * member attributes and versions.
  */
 const passedFields: ReadonlySet<number> = new Set([
   ...[1, 1012, 1013, 1300, 1301, 1302, 9900],
   ...[1102, 1106, 1107, 1202],
 ]);
 const headerField = 100;
-/** In a request for the store of etcd 2, as such or within one of today. */
+/** Identifies an etcd v2 request, whether bare or wrapped in an InternalRaftRequest. */
 const oldRequestField = 2;
 
 /**
- * Returns the revision of the store behind the last entry. Rejects with BackupError at an entry
- * that this version does not know; what is in the store is of no use then.
+ * Returns the store's revision after the last entry. Rejects with BackupError on an unsupported
+ * entry, in which case the store must be discarded.
  */
 export async function replayEtcdLog(options: ReplayOptions): Promise<number> {
   const { store, clock, logger, checksum } = options;
@@ -61,7 +60,7 @@ export async function replayEtcdLog(options: ReplayOptions): Promise<number> {
       onFatal: () => {},
       passwords: { hash: unused, matches: unused },
     },
-    // Proposers of etcd's entries have none.
+    // etcd's entries carry no proposer ID, so none can match this one.
     memberId: 1n,
     backend: store,
     hooks: { resolve: unused, headerPrefix: unused, applyConfChange: unused, membersChanged: unused },
@@ -100,14 +99,14 @@ async function apply(
 }
 
 /**
- * An entry as our request, with the field that says what it asks for; empty when it changes nothing
- * here.
+ * Converts an entry to a kvd request, and returns it with the number of its request field. The data
+ * is empty if the entry is a no-op for kvd.
  */
 function requestOf({ type, data }: EtcdEntry): { data: Buffer; field: number } {
   const nothing = { data: Buffer.alloc(0), field: 0 };
   if (type !== 0) return nothing;
   const fields: Buffer[] = [];
-  // A header alone asks for nothing.
+  // A request with only a header is a no-op.
   let asked = 0;
   const reader = new Reader(data);
   while (reader.pos < data.length) {
@@ -124,7 +123,7 @@ function requestOf({ type, data }: EtcdEntry): { data: Buffer; field: number } {
 }
 
 /**
- * etcd 3.4 has passwords in its log as they were typed, and hashes them when it applies the entry.
+ * Hashes the password in a request. etcd 3.4 logs passwords in plaintext and hashes them on apply.
  */
 async function withHash(data: Buffer, hashPassword: ReplayOptions['hashPassword']): Promise<Buffer> {
   const request = InternalRaftRequest.decode(data);

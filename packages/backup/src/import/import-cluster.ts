@@ -1,6 +1,6 @@
 /**
- * `kvctl import` of all members of a stopped etcd cluster: from the one that has every acknowledged
- * write.
+ * Imports a whole stopped etcd cluster (`kvctl import`), using the member that has every
+ * acknowledged write as the source for all new members.
  */
 
 import { join } from 'node:path';
@@ -13,18 +13,18 @@ import { newestEtcd } from './newest-etcd.ts';
 
 export interface ImportClusterOptions
   extends Pick<ImportDataDirOptions, 'dataDir' | 'initialCluster' | 'clusterToken' | 'logger'> {
-  /** Data directories of etcd, of a majority of the members at least. */
+  /** etcd data directories of at least a quorum of the members. */
   readonly sources: readonly string[];
 }
 
 export interface ImportedCluster {
-  /** The directory of etcd that all were made from. */
+  /** The etcd data directory that was used for all members. */
   readonly source: string;
-  /** Each is in a directory of its name. */
+  /** The new members, each in a subdirectory named after it. */
   readonly members: readonly (Imported & { readonly name: string })[];
 }
 
-/** Makes all directories or none. Rejects as importDataDir does. */
+/** Creates all data directories or none. Rejects with the same errors as importDataDir. */
 export async function importCluster(options: ImportClusterOptions): Promise<ImportedCluster> {
   const ends = [];
   for (const source of options.sources) ends.push({ source, ...(await readEtcdEnd(await stoppedEtcd(source))) });
@@ -46,12 +46,12 @@ export async function importCluster(options: ImportClusterOptions): Promise<Impo
   }
 }
 
-/** Empty without a list: then it is as in etcd. */
+/** Returns the first name in `--initial-cluster`, or '' to keep the name from etcd. */
 function firstName({ initialCluster }: ImportClusterOptions): string {
   return initialCluster.split('=', 1)[0]!.trim();
 }
 
-/** They become names of directories. */
+/** Returns the sorted member names, which must be valid directory names. */
 function namesOf(members: readonly { readonly name: string }[]): string[] {
   const names = members.map(({ name }) => name).sort();
   const wrong = names.find((name) => name === '.' || name === '..' || name.includes('/'));

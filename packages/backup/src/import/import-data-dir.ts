@@ -1,6 +1,6 @@
 /**
- * `kvctl import` of one data directory of etcd into another place, whole or not at all; the data
- * themselves: `backup/src/import/import-etcd.ts`. Nothing in etcd's is changed.
+ * Atomically creates a data directory from that of an etcd member (`kvctl import`). The source is
+ * not modified.
  */
 
 import { readFile, stat } from 'node:fs/promises';
@@ -17,23 +17,23 @@ import { beginDirectory, type NewDirectory } from '../restore/offline-files.ts';
 import { diskFor } from '../restore/restore-data-dir.ts';
 import { type EtcdFiles, type Imported, importEtcd } from './import-etcd.ts';
 
-/** Texts of {@link FoundingFlags} may be empty: then it is as it was in etcd. */
+/** An empty string in {@link FoundingFlags} keeps the value from etcd. */
 export interface ImportDataDirOptions extends FoundingFlags {
-  /** The data directory of etcd. */
+  /** etcd's data directory. */
   readonly source: string;
-  /** Of its log; undefined: inside the data directory. */
+  /** etcd's WAL directory, if it is outside the data directory. */
   readonly sourceWalDir: string | undefined;
-  /** The new directory: absent or empty. */
+  /** The new data directory, which must be absent or empty. */
   readonly dataDir: string;
-  /** For the new log: absent or empty; undefined: inside the new data directory. */
+  /** A separate directory for the new WAL, which must be absent or empty. */
   readonly walDir: string | undefined;
   readonly clusterToken: string;
   readonly logger: Logger;
 }
 
 /**
- * Builds the directory as restoreDataDir does. Rejects with StartError, StorageError, BackupError
- * or CorruptionError, with nothing left.
+ * Builds the directory in a staging location, like restoreDataDir. On failure, cleans up and
+ * rejects with StartError, StorageError, BackupError or CorruptionError.
  */
 export async function importDataDir(options: ImportDataDirOptions): Promise<Imported> {
   const { logger, clusterToken } = options;
@@ -52,7 +52,7 @@ export async function importDataDir(options: ImportDataDirOptions): Promise<Impo
       random: nodeRandom,
       logger,
       clusterToken,
-      // On this thread, which has nothing else to do: one that waits for another alone would end.
+      // Hash on the idle main thread. If it only waited for a worker, the process would exit.
       hashPassword: async (password) => (await import('bcryptjs')).hash(password, memberDefaults.bcryptCost),
       found: (old) => foundingOfEtcd(old, options),
     });
@@ -64,7 +64,7 @@ export async function importDataDir(options: ImportDataDirOptions): Promise<Impo
   }
 }
 
-/** The files of a member, once it does not run. Rejects with BackupError. */
+/** Locates the files of an etcd member. Rejects with BackupError if it is still running. */
 export async function stoppedEtcd(directory: string, walDir?: string): Promise<EtcdFiles> {
   const storeDirectory = join(resolve(directory), 'member', 'snap');
   const logDirectory = resolve(walDir ?? join(directory, 'member', 'wal'));
@@ -73,9 +73,9 @@ export async function stoppedEtcd(directory: string, walDir?: string): Promise<E
 }
 
 /**
- * etcd locks its store with flock, and Linux lists locks by device and inode. The device is not
- * compared, because some file systems name another one to stat. Where there is no list, the caller
- * is believed.
+ * etcd locks its store with flock, and /proc/locks lists locks by device and inode. Only the inode
+ * is compared, because stat reports a different device on some file systems. Without /proc/locks,
+ * etcd is assumed to be stopped.
  */
 async function refuseRunning(path: string): Promise<void> {
   const [locks, file] = await Promise.all([

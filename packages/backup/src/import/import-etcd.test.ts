@@ -26,7 +26,7 @@ const put = (key: string, value: string, lease = 0n): Buffer =>
 const grant = InternalRaftRequest.encode(
   InternalRaftRequest.create({ leaseGrant: LeaseGrantRequest.create({ id: 5n, ttl: 60 }) }),
 );
-/** The request in the format of etcd 2 with which a member of etcd up to 3.5 publishes its name. */
+/** The v2 request with which a member of etcd 3.5 or earlier publishes its name. */
 const oldRequest = message([
   [1, 77],
   [2, Buffer.from('PUT')],
@@ -37,7 +37,7 @@ const m1 = { id: 7n, name: 'm1', peerUrls: ['http://a:1'], isLearner: false };
 const m2 = { id: 8n, name: 'm2', peerUrls: ['http://b:1'], isLearner: false };
 const m3 = { id: 9n, name: 'm3', peerUrls: ['http://c:1'], isLearner: false };
 
-/** The store of etcd, without keys. */
+/** An etcd store without keys. */
 async function storeAt(index: number, members: readonly Partial<MemberRecord>[] = [m1]): Promise<Backend> {
   const store = await new MemoryBackendFactory().open('db');
   const { key, value } = consistentIndexRow({ index, term: 1 });
@@ -48,7 +48,7 @@ async function storeAt(index: number, members: readonly Partial<MemberRecord>[] 
   return store;
 }
 
-/** A log that begins with the member 7. */
+/** A WAL that starts by adding member 7. */
 function logOfMember(): EtcdLogFiles {
   const log = new EtcdLogFiles();
   log.entry({ index: 1, type: 1, data: memberChange(change.add, 7n, { peerURLs: m1.peerUrls }) });
@@ -92,7 +92,7 @@ async function importOf(
   return { ...imported, keys, store };
 }
 
-test('entries that etcd had in its log alone are applied to its store; those that are not about keys are passed over', async () => {
+test('applies entries that are only in etcd’s WAL, and skips those that do not affect the state', async () => {
   const log = logOfMember();
   log.entry({ index: 2 });
   log.entry({ index: 3, data: oldRequest });
@@ -103,7 +103,7 @@ test('entries that etcd had in its log alone are applied to its store; those tha
   log.entry({ index: 8, term: 3, data: message([[1300, message([[1, Buffer.from('3.5.0')]])]]) });
   log.commit(6);
   const { keys, revision, last, index, old } = await importOf({ db: await storeAt(2) }, log);
-  // There is no lease 6: etcd refused that put, too.
+  // Lease 6 does not exist, so etcd rejected this put too.
   expect({ keys, revision, last, index }).toEqual({
     keys: ['a', 'b'],
     revision: 3,
@@ -113,7 +113,7 @@ test('entries that etcd had in its log alone are applied to its store; those tha
   expect(old).toEqual({ memberId: 7n, members: [m1] });
 });
 
-test('a state that the leader of etcd had sent takes the place of the store, if the log knows of it', async () => {
+test('uses a snapshot received from the etcd leader instead of the store if the WAL records it', async () => {
   const log = logOfMember();
   log.snapshot(20);
   log.commit(20);
@@ -124,10 +124,10 @@ test('a state that the leader of etcd had sent takes the place of the store, if 
   expect(imported).toMatchObject({ keys: ['x'], index: 21, old: { members: [m1] } });
 });
 
-test('the members of an etcd cluster are those of its newest snapshot and the log behind it, not all that the store lists', async () => {
+test('takes the membership from the latest snapshot file and the WAL, not from the store', async () => {
   const log = logOfMember();
   for (const index of [2, 3, 4]) log.entry({ index });
-  // The store has this one, and not the next two.
+  // The store includes this change, but not the next two.
   log.entry({ index: 5, type: 1, data: memberChange(change.remove, 9n) });
   log.entry({ index: 6, type: 1, data: memberChange(change.update, 7n, { peerURLs: ['http://a:2'] }) });
   log.entry({ index: 7, type: 1, data: memberChange(change.remove, 11n) });
@@ -139,7 +139,7 @@ test('the members of an etcd cluster are those of its newest snapshot and the lo
   expect(imported.old.members).toEqual([{ ...m1, peerUrls: ['http://a:2'] }, m2]);
 });
 
-test('learners of etcd stay learners, and one that was promoted is none', async () => {
+test('keeps learners as learners, and promoted learners as voters', async () => {
   const log = logOfMember();
   log.entry({ index: 2, type: 1, data: memberChange(change.addLearner, 8n, { peerURLs: m2.peerUrls }) });
   log.entry({ index: 3, type: 1, data: memberChange(change.addLearner, 9n, { peerURLs: m3.peerUrls }) });
@@ -154,14 +154,14 @@ test('learners of etcd stay learners, and one that was promoted is none', async 
   expect({ voters: voters.length, learners }).toEqual({ voters: 2, learners: [learner.id] });
 });
 
-test('without a snapshot file and the beginning of the log, the store of etcd says who the members are', async () => {
+test('falls back to the store’s member list without a snapshot file or the start of the WAL', async () => {
   const log = new EtcdLogFiles(7n, 5);
   log.entry({ index: 5 });
   log.entry({ index: 6, type: 1, data: memberChange(change.remove, 8n) });
   expect((await importOf({ db: await storeAt(5, [m1, m2, m3]) }, log)).old.members).toEqual([m1, m3]);
 });
 
-test('a password that etcd 3.4 had in its log alone is hashed', async () => {
+test('hashes a plaintext password that is only in an etcd 3.4 WAL', async () => {
   const log = logOfMember();
   const add = { authUserAdd: AuthUserAddRequest.create({ name: 'app', password: 'secret' }) };
   const set = { authUserChangePassword: AuthUserChangePasswordRequest.create({ name: 'ops', password: 'new' }) };
@@ -177,7 +177,7 @@ test('a password that etcd 3.4 had in its log alone is hashed', async () => {
   ]);
 });
 
-test('members made from logs that end differently belong to different clusters', async () => {
+test('assigns different cluster IDs to members imported from WALs with different last entries', async () => {
   const clusterOf = async (lastTerm: number): Promise<bigint> => {
     const log = new EtcdLogFiles();
     log.entry({ index: 1, term: lastTerm });
@@ -187,7 +187,7 @@ test('members made from logs that end differently belong to different clusters',
   expect(await clusterOf(2)).not.toBe(await clusterOf(3));
 });
 
-test('a request that nobody here knows is refused with the way out', async () => {
+test('rejects an unknown request type and suggests a workaround', async () => {
   const log = logOfMember();
   log.entry({ index: 2, data: message([[1400, Buffer.from('news')]]) });
   await expect(importOf({ db: await storeAt(0) }, log)).rejects.toThrow(

@@ -1,7 +1,7 @@
 /**
- * Imports the data of a stopped member of etcd (`kvctl import`): its store as a backup would be
- * restored, and then the entries of its log that the store does not have yet. Its store is written
- * every 100 ms and not always at its end, so the last acknowledged writes may be in the log alone.
+ * Imports the data of a stopped etcd member (`kvctl import`): restores its store like a backup,
+ * then replays the rest of its WAL. etcd commits its store every 100 ms and not always on exit, so
+ * the last acknowledged writes may be only in the WAL.
  */
 
 import { type Backend, buckets, isOfflineBatchFull } from '@quorate/backend';
@@ -16,13 +16,13 @@ import { type EtcdLog, isWholeLog, readEtcdLog, withFile } from './etcd-log.ts';
 import { configurationOf, type EtcdMember, EtcdMembers, newestConfiguration, noConfiguration } from './etcd-members.ts';
 import { type ReplayOptions, replayEtcdLog } from './etcd-replay.ts';
 
-/** Where the data of a member of etcd are. */
+/** Location of an etcd member's files. */
 export interface EtcdFiles {
-  /** Of etcd's data; only read. */
+  /** The disk with etcd's data, which is only read. */
   readonly source: Disk;
-  /** Directory of its store, `member/snap`. */
+  /** The store directory, `member/snap`. */
   readonly storeDirectory: string;
-  /** Directory of its log, `member/wal`. */
+  /** The WAL directory, `member/wal`. */
   readonly logDirectory: string;
   readonly checksum: Checksum;
 }
@@ -31,21 +31,23 @@ export interface ImportOptions
   extends EtcdFiles,
     Omit<NewMemberOptions, keyof Founding>,
     Pick<ReplayOptions, 'hashPassword'> {
-  /** Decides on the new cluster, given the members of the old one. Throws StartError. */
+  /** Chooses the members of the new cluster from those of the old one. Throws StartError. */
   readonly found: (old: EtcdCluster) => Founding;
 }
 
-/** A cluster of etcd, as one member has it. */
+/** An etcd cluster as seen by one of its members. */
 export interface EtcdCluster {
-  /** The one whose directory it is. */
+  /** The member that owns the directory. */
   readonly memberId: MemberId;
   readonly members: readonly EtcdMember[];
 }
 
-/** What a member of etcd left behind. */
+/** The final membership and log position of an etcd member. */
 export interface EtcdEnd {
   readonly old: EtcdCluster;
-  /** The last entry of etcd's log: the member with the highest term, then index, has all writes. */
+  /**
+   * The last WAL entry. The member with the highest term, then index, has all acknowledged writes.
+   */
   readonly last: { readonly index: number; readonly term: number };
 }
 
@@ -54,8 +56,8 @@ export interface Imported extends Restored, EtcdEnd {}
 const receivedPattern = /^([0-9a-f]{16})\.snap\.db$/;
 
 /**
- * Makes the directory. Rejects with BackupError, CorruptionError or StartError; what is in it is
- * then to be thrown away.
+ * Fills a new data directory. Rejects with BackupError, CorruptionError or StartError, in which
+ * case the caller must discard the directory.
  */
 export async function importEtcd(options: ImportOptions): Promise<Imported> {
   const { backends } = options;
@@ -68,11 +70,11 @@ export async function importEtcd(options: ImportOptions): Promise<Imported> {
   const revision = await replayEtcdLog({ ...options, store: await backends.open(storeName), entries });
   const store = await backends.open(storeName);
   try {
-    // They were needed until here: what is applied depends on them.
+    // Alarms had to stay until now, because they affect how entries are applied.
     for (const { key } of store.range(buckets.alarm, { from: '' })) store.remove(buckets.alarm, key);
     const last = log.last ?? facts;
-    // Logs that end with the same entry are the same. Members made from others must not meet: one
-    // of them may have applied what the rest never saw.
+    // Logs with the same last entry are identical. Members imported from different logs must not
+    // join one cluster, because one may have applied entries that the others never saw.
     const origin = founding.members.length > 1 ? [BigInt(last.index), BigInt(last.term)] : [];
     const made = await foundMember(store, { ...options, ...founding }, origin);
     return { ...made, revision, old, last };
@@ -81,7 +83,7 @@ export async function importEtcd(options: ImportOptions): Promise<Imported> {
   }
 }
 
-/** Reads no keys. Rejects with BackupError or CorruptionError. */
+/** Reads only the membership and log position. Rejects with BackupError or CorruptionError. */
 export async function readEtcdEnd(files: EtcdFiles): Promise<EtcdEnd> {
   const { facts } = await newestState(files);
   const { log, members } = await logAndMembers(files, facts);
@@ -90,14 +92,14 @@ export async function readEtcdEnd(files: EtcdFiles): Promise<EtcdEnd> {
 }
 
 interface EtcdState {
-  /** The file with the store. */
+  /** Path of the store file. */
   readonly path: string;
   readonly facts: EtcdFacts;
 }
 
 /**
- * A state that the leader had sent takes the place of the store when etcd starts the next time, if
- * the log knows of it; so it does here.
+ * Selects the store file. As in etcd's own startup, a snapshot received from the leader replaces
+ * `db` if the WAL records it.
  */
 async function newestState(options: EtcdFiles): Promise<EtcdState> {
   const { source, storeDirectory, logDirectory: directory, checksum } = options;
@@ -117,14 +119,14 @@ async function newestState(options: EtcdFiles): Promise<EtcdState> {
   return stored;
 }
 
-/** The log from the newest configuration on, and the members at its end. */
+/** Returns the WAL from the latest known configuration on, and the final membership. */
 async function logAndMembers(
   { source: disk, storeDirectory, logDirectory: directory, checksum }: EtcdFiles,
   { index, members }: EtcdFacts,
 ): Promise<{ log: EtcdLog; members: EtcdMember[] }> {
   const place = { disk, directory: storeDirectory, checksum };
   const known = await newestConfiguration(place, index);
-  // Without a snapshot file etcd has all of its log. If neither is there, the store must do.
+  // Without a snapshot file, etcd keeps its whole WAL. If both are missing, rely on the store.
   const start = known ?? ((await isWholeLog(disk, directory)) ? noConfiguration : configurationOf(members, index));
   const log = await readEtcdLog({ disk, directory, checksum, after: start.index });
   const followed = new EtcdMembers(start, members, index);

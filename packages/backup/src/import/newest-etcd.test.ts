@@ -8,19 +8,19 @@ const end = (memberId: bigint, term: number, index: number): EtcdEnd => ({
   last: { term, index },
 });
 
-test('the log with the highest term, and then the highest index, has every acknowledged write', () => {
+test('selects the log with the highest term, then the highest index', () => {
   const newest = end(2n, 3, 8);
   expect(newestEtcd([end(1n, 2, 9), newest, end(3n, 3, 7)])).toBe(newest);
   expect(newestEtcd([newest, end(1n, 3, 8)])).toBe(newest);
 });
 
-test('less than a majority of the voters may lack acknowledged writes', () => {
+test('rejects fewer directories than a quorum of voters', () => {
   const refusal = /^directories of 2 of the members m1, m2, m3 are needed, not 1: /;
   expect(() => newestEtcd([end(1n, 3, 8)])).toThrow(refusal);
   expect(() => newestEtcd([end(1n, 3, 8), end(1n, 3, 8)])).toThrow(refusal);
   expect(() => newestEtcd([end(1n, 3, 8), end(4n, 3, 8)])).toThrow(refusal);
 });
 
-test('the directory of a member that the others do not have is refused', () => {
+test('rejects the directory of a member of another cluster', () => {
   expect(() => newestEtcd([end(1n, 3, 8), end(2n, 3, 8), end(9n, 1, 5)])).toThrow('member 9 is not in the cluster');
 });

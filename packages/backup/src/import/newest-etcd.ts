@@ -1,12 +1,12 @@
-/** Finds the member of a stopped cluster of etcd that has every acknowledged write. */
+/** Finds the member of a stopped etcd cluster that has every acknowledged write. */
 import { formatId } from '@quorate/base';
 import { BackupError } from '../restore/backup-error.ts';
 import type { EtcdEnd } from './import-etcd.ts';
 
 /**
- * The one whose log would win an election: a write is acknowledged when a majority of the voters
- * has it, so the newest log of any majority has it, too. Throws BackupError when there are fewer,
- * or one is of another cluster.
+ * Returns the member whose log would win an election. An acknowledged write is on a quorum of
+ * voters, so the most up-to-date log of any quorum has it. Throws BackupError if `ends` is less
+ * than a quorum or includes a member of another cluster.
  */
 export function newestEtcd<T extends EtcdEnd>(ends: readonly T[]): T {
   const newest = ends.reduce((best, one) => (isNewer(one, best) ? one : best));

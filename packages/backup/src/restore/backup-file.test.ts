@@ -27,7 +27,7 @@ async function read(bytes: Buffer, skipHashCheck = false): Promise<SnapshotRow[]
   return rows;
 }
 
-/** Refused as a file that is no whole backup. */
+/** Expects the file to be rejected as an invalid backup, and returns the error. */
 async function refused(bytes: Buffer, skipHashCheck = false): Promise<Error> {
   const error: unknown = await read(bytes, skipHashCheck).then(
     () => new Error('it was taken'),
@@ -46,14 +46,14 @@ const rehashed = (bytes: Buffer): Buffer => {
   return Buffer.concat([content, createHash('sha256').update(content).digest()]);
 };
 
-describe('a backup file of kvd 0.2.0', { timeout: 60_000 }, () => {
-  test.each([0, 1, 3_000])('a backup file of kvd 0.2.0 of %i rows is read as it was written', async (count) => {
+describe('backup file of kvd 0.2.0', { timeout: 60_000 }, () => {
+  test.each([0, 1, 3_000])('round-trips %i rows', async (count) => {
     const rows = await read(await filled(count));
     expect(rows).toHaveLength(count);
     expect(rows.every(({ value }, i) => value.equals(Buffer.alloc(i % 300, i)))).toBe(true);
   });
 
-  test('a backup file of kvd 0.2.0 with any one bit flipped is refused', async () => {
+  test('rejects any single flipped bit', async () => {
     const bytes = await filled(20);
     await fc.assert(
       fc.asyncProperty(fc.nat(bytes.length * 8 - 1), async (bit) => {
@@ -64,7 +64,7 @@ describe('a backup file of kvd 0.2.0', { timeout: 60_000 }, () => {
     );
   });
 
-  test('cut anywhere, or with bytes behind its end, is refused, also without the hash check', async () => {
+  test('rejects truncation and trailing bytes, even without the hash check', async () => {
     const bytes = await filled(200);
     await fc.assert(
       fc.asyncProperty(fc.nat(bytes.length - 600), fc.boolean(), async (length, skip) => {
@@ -77,34 +77,34 @@ describe('a backup file of kvd 0.2.0', { timeout: 60_000 }, () => {
     }
   });
 
-  test('a backup file of kvd 0.2.0 with a wrong hash is refused in etcd’s words, and taken when the check is skipped', async () => {
+  test('rejects a wrong hash with etcd’s message unless the check is skipped', async () => {
     const bytes = await filled(20);
     bytes[bytes.length - 1]! ^= 1;
     expect((await refused(bytes)).message).toMatch(/^expected sha256 [0-9a-f]{64}, got [0-9a-f]{64}: /);
     expect(await read(bytes, true)).toHaveLength(20);
   });
 
-  test('a backup file of kvd 0.2.0 without its hash is refused in etcd’s words, and taken when the check is skipped', async () => {
+  test('rejects a missing hash with etcd’s message unless the check is skipped', async () => {
     const bytes = (await filled(20)).subarray(0, -32);
     expect((await refused(bytes)).message).toMatch(/^snapshot missing hash but --skip-hash-check=false: /);
     expect(await read(bytes, true)).toHaveLength(20);
   });
 
-  test('a backup file of kvd 0.2.0 whose damage was hashed again is still refused by the checksum of the frame', async () => {
+  test('detects corruption by the frame checksum even if the SHA-256 was recomputed', async () => {
     const bytes = await filled(20);
     bytes[200]! ^= 1;
     expect(await refused(rehashed(bytes))).toBeInstanceOf(CorruptionError);
     expect(await refused(rehashed(bytes), true)).toBeInstanceOf(CorruptionError);
   });
 
-  test('a backup file of kvd 0.2.0 that is something else is refused', async () => {
+  test('rejects a file that is not a backup', async () => {
     await refused(Buffer.alloc(0), true);
     await refused(Buffer.alloc(512), true);
     expect((await refused(rehashed(Buffer.alloc(1_024 + 32)))).message).toContain('not a snapshot');
   });
 });
 
-test('the status of a backup of kvd 0.2.0 counts rows of all buckets, and its hash depends on the rows alone', async () => {
+test('the status of a kvd 0.2.0 backup counts the rows of all buckets and hashes only the rows', async () => {
   const backend = await new MemoryBackendFactory().open('db');
   backend.put(buckets.lease, 'a', Buffer.from('1'));
   const key = '\0\0\0\0\0\0\0\x07_\0\0\0\0\0\0\0\0';
@@ -116,13 +116,13 @@ test('the status of a backup of kvd 0.2.0 counts rows of all buckets, and its ha
   expect((await backupStatus(await fileOf(await streamBackupOf(backend)), crc32c)).hash).not.toBe(one.hash);
 });
 
-test('the status of a backup of kvd 0.2.0 is refused for a damaged file', async () => {
+test('the status of a corrupt kvd 0.2.0 backup is an error', async () => {
   const bytes = await filled(3);
   bytes[50]! ^= 1;
   await expect(backupStatus(await fileOf(bytes), crc32c)).rejects.toThrow(CorruptionError);
 });
 
-/** A store at index 3 with some history, and something in other buckets. */
+/** A store at index 3 with some history, and rows in other buckets. */
 async function smallStore(): Promise<Backend> {
   const store = await new MemoryBackendFactory().open('db');
   const { key, value } = consistentIndexRow({ index: 3, term: 2 });
@@ -139,7 +139,7 @@ async function smallStore(): Promise<Backend> {
   return store;
 }
 
-test('a backup file is read as it was written, with and without its hash', async () => {
+test('round-trips a backup file with and without its hash', async () => {
   const store = await smallStore();
   const bytes = await backupOf(store);
   for (const [file, skip] of [
@@ -154,7 +154,7 @@ test('a backup file is read as it was written, with and without its hash', async
   }
 });
 
-test('a backup file that is damaged or cut is refused, or reads as something else when nobody checks the hash', async () => {
+test('always rejects a corrupt or truncated backup file unless the hash check is skipped', async () => {
   const bytes = await backupOf(await smallStore());
   await fc.assert(
     fc.asyncProperty(fc.nat(bytes.length - 1), fc.integer({ min: 1, max: 255 }), async (at, change) => {
@@ -169,7 +169,7 @@ test('a backup file that is damaged or cut is refused, or reads as something els
   );
 });
 
-test('a backup file has a status that counts the keys that exist', async () => {
+test('counts only live keys in the status of a backup file', async () => {
   const bytes = await backupOf(await smallStore());
   const status = await backupStatus(await fileOf(bytes), crc32c);
   expect(status).toMatchObject({ revision: 600, totalKey: 49, totalSize: bytes.length - 32, version: '3.6.0' });
@@ -178,7 +178,7 @@ test('a backup file has a status that counts the keys that exist', async () => {
   await expect(backupStatus(await fileOf(bytes), crc32c)).rejects.toThrow('expected sha256');
 });
 
-test('a backup file of a bbolt that is not etcd’s is refused', async () => {
+test('rejects a bbolt file that is not an etcd store', async () => {
   const writer = new BoltWriter(new PagePacker().finish());
   writer.finish();
   expect((await refused(Buffer.concat(writer.take()), true)).message).toContain('not one of etcd');

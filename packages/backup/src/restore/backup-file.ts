@@ -1,8 +1,7 @@
 /**
- * Reads and checks a backup file, as `snapshot save` wrote it, for a restore. It is a file of
- * etcd's store, or, from kvd 0.1.0 and 0.2.0, the stream that members send each other. The SHA-256
- * at the end is over all bytes before it; each frame of that stream has a checksum of its own
- * besides.
+ * Reads and verifies a file written by `snapshot save`. It is either an etcd store or, from kvd
+ * 0.1.0 and 0.2.0, a raft snapshot stream with a checksum in each frame. Both end with a SHA-256
+ * trailer.
  */
 
 import { createHash } from 'node:crypto';
@@ -27,34 +26,33 @@ const formatVersion = 1;
 export interface ReadBackupOptions {
   readonly checksum: Checksum;
   /**
-   * Takes a file without SHA-256, such as that of a member, or with one that does not fit. What is
-   * in it is checked all the same, as far as it can be.
+   * Accepts a file with a missing or wrong SHA-256, such as an etcd member's `db`. The contents are
+   * still validated as far as possible.
    */
   readonly skipHashCheck: boolean;
 }
 
-/** Where the state in a whole backup stands. */
+/** Log position and size of a verified backup. */
 export interface BackupRead {
   readonly index: number;
   readonly term: number;
-  /** Without the SHA-256. */
+  /** File size without the SHA-256 trailer. */
   readonly sizeBytes: number;
 }
 
 /**
- * Hands the state in `file` to `sink`, piece by piece. Whatever the sink made of it counts only
- * when this resolves: the last byte is part of the proof. Rejects with BackupError, or with
- * CorruptionError for something that is not what was written.
+ * Streams the rows in `file` to `sink`. They are valid only once this resolves, because the hash
+ * covers the whole file. Rejects with BackupError or CorruptionError.
  */
 export async function readBackup(file: DiskFile, sink: RowSink, options: ReadBackupOptions): Promise<BackupRead> {
   const sizeBytes = await contentBytes(file, options);
   if (!(await isEtcdFile(file))) return readStream(file, sizeBytes, sink, options);
-  // Beside the rows, which wait for the disk now and then.
+  // Hash concurrently, since writing the rows often waits for the disk.
   const hash = options.skipHashCheck ? undefined : hashOf(file, sizeBytes);
   const check = async (): Promise<void> => hash && checkHash(file, sizeBytes, await hash);
   hash?.catch(() => {});
   const { index, term } = await readEtcdFile(file, sink, options.checksum).catch(async (error: unknown) => {
-    // That the file is not whole says more than what is wrong in it.
+    // A hash mismatch explains the failure better than the parse error that it caused.
     await check();
     throw error;
   });
@@ -63,7 +61,7 @@ export async function readBackup(file: DiskFile, sink: RowSink, options: ReadBac
   return { index, term, sizeBytes };
 }
 
-/** Bytes before the SHA-256. Rejects with BackupError when there is none and it is needed. */
+/** Returns the size without the trailer. Rejects with BackupError if a required one is missing. */
 async function contentBytes(
   file: DiskFile,
   { skipHashCheck }: Pick<ReadBackupOptions, 'skipHashCheck'>,
@@ -79,7 +77,7 @@ async function contentBytes(
   return hasHash ? fileBytes - hashBytes : fileBytes;
 }
 
-/** The format of kvd 0.1.0 and 0.2.0. */
+/** Reads the format of kvd 0.1.0 and 0.2.0. */
 async function readStream(
   file: DiskFile,
   sizeBytes: number,

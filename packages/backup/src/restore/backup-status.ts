@@ -1,4 +1,4 @@
-/** `snapshot status`: hash, revision, keys and size of a backup file. */
+/** Computes the hash, revision, key count and size of a backup file for `snapshot status`. */
 
 import { buckets } from '@quorate/backend';
 import type { DiskFile } from '@quorate/base';
@@ -7,22 +7,22 @@ import { type Checksum, commonVersion, type SnapshotRow } from '@quorate/server'
 import { checkHashIfAny, readBackup } from './backup-file.ts';
 import { etcdFileStatus, isEtcdFile } from './etcd-file.ts';
 
-/** Named as etcdutl names them. */
+/** The field names match etcdutl's output. */
 export interface BackupStatus {
-  /** CRC-32C over the rows, whatever the file around them. */
+  /** CRC-32C of the rows, independent of the file layout. */
   readonly hash: number;
   readonly revision: number;
-  /** Keys that exist; in a backup of kvd 0.1.0 or 0.2.0 the rows of all buckets. */
+  /** Number of live keys. For a kvd 0.1.0 or 0.2.0 backup, the number of rows in all buckets. */
   readonly totalKey: number;
-  /** Bytes of the file without its SHA-256, and without what follows the last page. */
+  /** Size in bytes, excluding the SHA-256 trailer and anything after the last page. */
   readonly totalSize: number;
-  /** Of the stored schema; empty before etcd 3.6. */
+  /** Storage schema version; empty before etcd 3.6. */
   readonly version: string;
 }
 
 /**
- * Reads and checks all of `file`. The file of a member of etcd will do, too. Rejects as readBackup
- * does.
+ * Reads and verifies all of `file`, which may also be an etcd member's `db`. Rejects with the same
+ * errors as readBackup.
  */
 export async function backupStatus(file: DiskFile, checksum: Checksum): Promise<BackupStatus> {
   if (!(await isEtcdFile(file))) return streamStatus(file, checksum);
@@ -48,8 +48,7 @@ async function streamStatus(file: DiskFile, checksum: Checksum): Promise<BackupS
 }
 
 /**
- * The revision a store has that holds these rows: that of the newest change, or of a compaction
- * that took it.
+ * Derives a store's revision from its rows: the latest change, or the compaction that removed it.
  */
 export class RevisionSeen {
   value = 0;

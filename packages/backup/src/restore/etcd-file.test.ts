@@ -8,7 +8,7 @@ import { expect, test } from 'vitest';
 import { readBackup } from './backup-file.ts';
 import { backupStatus } from './backup-status.ts';
 
-/** A backup that etcdctl saved of an etcd 3.5.30 with three keys, a lease and a compaction. */
+/** Saved by etcdctl from etcd 3.5.30, with three keys, a lease and a compaction. */
 const savedByEtcd = inflateSync(
   Buffer.from(
     'eNrtmktoE0EYx7ObTVJLW6NecrPsTSltkk2yTY5WbwpS24LVErabCVncR8huQqXUx8GT6EEQPChKC+LBkw8QwUtB8KKCQhErehIU7c2TKDqb' +
@@ -25,7 +25,7 @@ const savedByEtcd = inflateSync(
   ),
 );
 
-test('a backup of etcd 3.5.30 has the status that its etcdutl tells, but for the keys that are gone', async () => {
+test('reports the same status as etcdutl 3.5.30 for its backup, except that only live keys count', async () => {
   expect(await backupStatus(await fileOf(savedByEtcd), crc32c)).toEqual({
     hash: 1038954437,
     revision: 8,
@@ -35,7 +35,7 @@ test('a backup of etcd 3.5.30 has the status that its etcdutl tells, but for the
   });
 });
 
-test('a backup of etcd 3.5.30 is read with its history and its lease, each version with our checksum', async () => {
+test('reads the history and lease of an etcd 3.5.30 backup, and adds a checksum to each version', async () => {
   const rows: SnapshotRow[] = [];
   const sink = { onRows: (more: readonly SnapshotRow[]): void => void rows.push(...more) };
   const read = await readBackup(await fileOf(savedByEtcd), sink, { checksum: crc32c, skipHashCheck: false });

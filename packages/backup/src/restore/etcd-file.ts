@@ -1,6 +1,6 @@
 /**
- * Reads a file of etcd's store: a backup that etcd or kvd saved, or the file that a member of etcd
- * left behind.
+ * Reads an etcd store file: a snapshot saved from etcd or kvd, or the `db` of a stopped etcd
+ * member.
  */
 
 import { type Bucket, buckets } from '@quorate/backend';
@@ -14,10 +14,10 @@ import type { BackupStatus } from './backup-status.ts';
 import { type EtcdFacts, EtcdImport } from './etcd-rows.ts';
 import { LiveKeys } from './live-keys.ts';
 
-/** Takes rows as they are stored here. */
+/** Receives rows in kvd's storage format. */
 export interface RowSink {
   onRows(rows: readonly SnapshotRow[]): void;
-  /** Awaited now and then; more rows come when it resolves. */
+  /** Awaited between batches of rows, for backpressure. */
   readonly onPiece?: () => Promise<void>;
 }
 
@@ -26,8 +26,8 @@ export async function isEtcdFile(file: DiskFile): Promise<boolean> {
 }
 
 /**
- * Hands all rows to `sink` as they are stored here, and returns what else was in the file. Rejects
- * with BackupError or CorruptionError; what the sink made of the rows is worth nothing then.
+ * Passes all rows to `sink` in kvd's storage format, and returns the file's metadata. Rejects with
+ * BackupError or CorruptionError, in which case the rows must be discarded.
  */
 export async function readEtcdFile(file: DiskFile, sink: RowSink, checksum: Checksum): Promise<EtcdFacts> {
   const found = new EtcdImport(checksum);
@@ -39,9 +39,7 @@ export async function readEtcdFile(file: DiskFile, sink: RowSink, checksum: Chec
   return found;
 }
 
-/**
- * Where the state in `file` stands, and who its members are. Rejects as {@link readEtcdFile} does.
- */
+/** Reads only the log position and the members. Rejects like {@link readEtcdFile}. */
 export async function readEtcdFacts(file: DiskFile, checksum: Checksum): Promise<EtcdFacts> {
   const found = new EtcdImport(checksum);
   const isWanted = (name: string): boolean => name === buckets.meta.name || name === buckets.members.name;
@@ -49,7 +47,7 @@ export async function readEtcdFacts(file: DiskFile, checksum: Checksum): Promise
   return found;
 }
 
-/** The same status as `etcdutl snapshot status` prints for the file. */
+/** Computes the status that `etcdutl snapshot status` prints for the file. */
 export async function etcdFileStatus(file: DiskFile, checksum: Checksum): Promise<BackupStatus> {
   const keys = new LiveKeys(checksum);
   let hash = 0;
@@ -77,8 +75,7 @@ type Visit = (bucket: BoltBucket, rows: readonly BoltRow[], isFirst: boolean) =>
 const requiredBuckets: readonly Bucket[] = [buckets.key, buckets.meta];
 
 /**
- * Shows the rows of all buckets, or of those that are `wanted`, one page at a time. Returns the
- * size of all pages.
+ * Visits the rows of the `wanted` buckets, one page at a time. Returns the total size of all pages.
  */
 async function eachPage(file: DiskFile, visit: Visit, wanted = (_name: string): boolean => true): Promise<number> {
   try {

@@ -1,6 +1,6 @@
 /**
- * Converts rows of etcd's store to those stored here; snapshots/backup-stream-rows.ts has the
- * differences.
+ * Converts the rows of an etcd store to kvd's storage format. This is the inverse of the server's
+ * export for Maintenance.Snapshot.
  */
 
 import { clusterVersionKey, consistentIndexRow, neededVersionKey, withNeeded } from '@quorate/apply';
@@ -11,24 +11,24 @@ import { slabForKept } from '@quorate/proto';
 import { type Checksum, type SnapshotRow, storageVersion } from '@quorate/server';
 import { type EtcdMember, parseMember } from '../import/etcd-members.ts';
 
-/** Buckets whose rows are the same bytes on both sides. */
+/** Buckets whose rows have the same encoding in etcd and kvd. */
 const equalBuckets: ReadonlyMap<Key, Bucket> = new Map(
   [buckets.lease, buckets.alarm, buckets.auth, buckets.authUsers, buckets.authRoles].map((one) => [one.name, one]),
 );
 
-/** Metadata of a store of etcd. */
+/** Metadata of an etcd store. */
 export interface EtcdFacts {
-  /** Index of the last entry that it has; 0 for none. */
+  /** Index of the last applied entry, or 0. */
   readonly index: number;
-  /** Its term; the first one for a store of etcd 3.4, which does not say. */
+  /** Term of that entry. It is 1 for etcd 3.4, which does not store the term. */
   readonly term: number;
-  /** May have some that are gone, see etcd-members.ts. */
+  /** May include members that were removed from the raft configuration. */
   readonly members: readonly EtcdMember[];
 }
 
 /**
- * Takes the rows of etcd's store, whose values it copies, and remembers what is not a row here:
- * where the store stands, and who its members are.
+ * Converts rows, copying their values, and collects the metadata that kvd stores differently: the
+ * log position and the members.
  */
 export class EtcdImport implements EtcdFacts {
   readonly members: EtcdMember[] = [];
@@ -51,7 +51,7 @@ export class EtcdImport implements EtcdFacts {
   }
 
   /**
-   * Converts a row of the bucket `name`; undefined for one without a meaning here. Throws
+   * Converts a row of the bucket `name`. Returns undefined if kvd has no equivalent row. Throws
    * CorruptionError.
    */
   take(name: Key, { key, value }: Row): SnapshotRow | undefined {
@@ -64,7 +64,7 @@ export class EtcdImport implements EtcdFacts {
     return undefined;
   }
 
-  /** The rows that stand for what was remembered. */
+  /** Returns the rows that encode the collected metadata. */
   rest(): SnapshotRow[] {
     const index = { bucket: buckets.meta, ...consistentIndexRow(this) };
     if (this.#neededVersion === undefined) return [index];
@@ -77,8 +77,8 @@ export class EtcdImport implements EtcdFacts {
   }
 
   /**
-   * `etcdutl snapshot restore --bump-revision` leaves a row without a key; the mark of the
-   * compaction beside it keeps the revision.
+   * Skips the empty record that `etcdutl snapshot restore --bump-revision` writes. The accompanying
+   * compaction mark preserves the revision.
    */
   #version(key: Key, record: Buffer): SnapshotRow | undefined {
     parseRowKey(key);

@@ -1,6 +1,6 @@
 /**
- * The members of a restored cluster, as `--initial-cluster` names them to `snapshot restore`;
- * checked as etcd checks them.
+ * Parses the initial members of a restored cluster from `--initial-cluster`, with the same
+ * validation as etcd.
  */
 
 import { KvError } from '@quorate/proto';
@@ -8,18 +8,18 @@ import { type InitialMember, StartError, sortedPeerUrls } from '@quorate/server'
 import type { EtcdCluster } from '../import/import-etcd.ts';
 
 export interface FoundingMember extends InitialMember {
-  /** Has no vote. Absent: it has. */
+  /** Defaults to false. */
   readonly isLearner?: boolean;
 }
 
-/** Which member of which cluster a directory is for. */
+/** The cluster, and the member within it, that a new data directory is for. */
 export interface Founding {
   readonly name: string;
-  /** All of them. */
+  /** All members, including the local one. */
   readonly members: readonly FoundingMember[];
 }
 
-/** The flags that describe the new cluster, as text. */
+/** Unparsed flags that describe the new cluster. */
 export interface FoundingFlags {
   /** `--name` */
   readonly name: string;
@@ -29,7 +29,7 @@ export interface FoundingFlags {
   readonly advertisePeerUrls: string;
 }
 
-/** All founding members, the one of this name among them. Throws StartError. */
+/** Returns all initial members. Throws StartError if the flags are invalid or inconsistent. */
 export function foundingMembers(flags: FoundingFlags): readonly InitialMember[] {
   const members = parseMembers(flags.initialCluster);
   const own = members.find(({ name }) => name === flags.name);
@@ -48,16 +48,15 @@ export function foundingMembers(flags: FoundingFlags): readonly InitialMember[] 
 }
 
 /**
- * A cluster of the members that one of etcd had, as far as `given` does not say otherwise (its
- * texts may be empty). Learners stay learners. Throws StartError when the old cluster does not
- * tell.
+ * Returns the membership of the etcd cluster, overridden by the non-empty flags in `given`.
+ * Learners stay learners. Throws StartError if a needed value is in neither.
  */
 export function foundingOfEtcd(old: EtcdCluster, given: FoundingFlags): Founding {
   const flags = flagsOfEtcd(old, given);
   const members = foundingMembers(flags);
   const learners = new Set(old.members.filter(({ isLearner }) => isLearner).map(({ name }) => name));
   const hasVoter = members.some(({ name }) => !learners.has(name));
-  // Learners that are to live on without the others need votes.
+  // A cluster of only learners needs voters, so promote them.
   if (!hasVoter) return { name: flags.name, members };
   return { name: flags.name, members: members.map((one) => ({ ...one, isLearner: learners.has(one.name) })) };
 }
@@ -76,7 +75,7 @@ function flagsOfEtcd({ memberId, members }: EtcdCluster, given: FoundingFlags): 
   return { name, initialCluster, advertisePeerUrls: given.advertisePeerUrls || urls.join(',') };
 }
 
-/** A name given more than once has more than one URL. */
+/** Parses `name=url` pairs. A repeated name gives that member several URLs. */
 function parseMembers(text: string): InitialMember[] {
   const urlsOf = new Map<string, string[]>();
   for (const part of text.split(',')) {
@@ -89,7 +88,7 @@ function parseMembers(text: string): InitialMember[] {
   return [...urlsOf].map(([name, urls]) => ({ name, peerUrls: parseUrls(urls.join(','), '--initial-cluster') }));
 }
 
-/** Sorted, each once: ids are made of them in this form. */
+/** Returns the URLs sorted and deduplicated, the form from which member IDs are computed. */
 function parseUrls(text: string, flag: string): string[] {
   try {
     return sortedPeerUrls([...new Set(text.split(',').map((url) => url.trim()))]);

@@ -17,7 +17,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(root, { recursive: true }));
 
-/** Everything below `root`, relative. */
+/** Lists all paths under `root`, relative to it. */
 const tree = (): string[] => (readdirSync(root, { recursive: true }) as string[]).sort();
 
 function fill(staging: string): void {
@@ -27,8 +27,8 @@ function fill(staging: string): void {
   writeFileSync(join(staging, 'zz'), '');
 }
 
-describe('a directory that is built', { timeout: 60_000 }, () => {
-  test('beside its place is not there until it is published, and then whole', async () => {
+describe('staged directory', { timeout: 60_000 }, () => {
+  test('appears at its target only when published, with all its files', async () => {
     const built = await beginDirectory(join(root, 'deep', 'm1'), 'data-dir');
     fill(built.staging);
     expect(tree()).not.toContain('deep/m1');
@@ -37,7 +37,7 @@ describe('a directory that is built', { timeout: 60_000 }, () => {
     expect(tree()).toEqual(['deep', 'deep/m1', 'deep/m1/db', 'deep/m1/wal', 'deep/m1/wal/segment', 'deep/m1/zz']);
   });
 
-  test('a directory that is built in an empty one, which may be a mount point, keeps that directory and gives its user the files', async () => {
+  test('keeps an existing empty target, which may be a mount point, and gives the files to its owner', async () => {
     const target = join(root, 'm1');
     mkdirSync(target);
     if (isRoot) chownSync(target, 1234, 1235);
@@ -51,7 +51,7 @@ describe('a directory that is built', { timeout: 60_000 }, () => {
     for (const path of tree()) expect(statSync(join(root, path))).toMatchObject({ uid, gid });
   });
 
-  test('a directory that is built on a new volume passes over what its file system put there', async () => {
+  test('treats a new volume with only lost+found as empty', async () => {
     mkdirSync(join(root, 'lost+found'));
     const built = await beginDirectory(root, 'data-dir');
     fill(built.staging);
@@ -60,7 +60,7 @@ describe('a directory that is built', { timeout: 60_000 }, () => {
   });
 
   test.each(['absent', 'empty'])(
-    'a directory that is built where a symbolic link leads is published, an %s one',
+    'publishes through a symbolic link to an %s target',
     async (kind) => {
       mkdirSync(join(root, 'disk'));
       symlinkSync('disk', join(root, 'link'));
@@ -72,17 +72,17 @@ describe('a directory that is built', { timeout: 60_000 }, () => {
     },
   );
 
-  test('a directory that is built on a file system that syncs no directories is refused before it is built', async () => {
+  test('fails early on a file system that cannot sync directories', async () => {
     await expect(beginDirectory('/proc/self/m1', 'data-dir')).rejects.toThrow('cannot sync directories');
   });
 
-  test('a directory that is built in one that a member has is refused', async () => {
+  test('rejects a target that a member has locked', async () => {
     const owned = await acquireDataDir(join(root, 'm1'), nodeClock);
     await expect(beginDirectory(owned.path, 'data-dir')).rejects.toThrow('in use by this process');
     await owned.release();
   });
 
-  test.each(['absent', 'empty'])('a directory that is built and discarded leaves an %s one as it was', async (kind) => {
+  test.each(['absent', 'empty'])('leaves an %s target unchanged when discarded', async (kind) => {
     const target = join(root, 'm1');
     if (kind === 'empty') mkdirSync(target);
     const before = tree();
@@ -92,7 +92,7 @@ describe('a directory that is built', { timeout: 60_000 }, () => {
     expect(tree()).toEqual(before);
   });
 
-  test('a directory that is built is refused where something is, and where another is being built', async () => {
+  test('rejects a non-empty target, and one that another restore is building', async () => {
     const target = join(root, 'm1');
     mkdirSync(target);
     writeFileSync(join(target, 'x'), '');
@@ -105,7 +105,7 @@ describe('a directory that is built', { timeout: 60_000 }, () => {
     expect(tree()).toEqual(before);
   });
 
-  test('a directory that is built does not take the place of what came there meanwhile', async () => {
+  test('does not overwrite a target that appeared during the build', async () => {
     const target = join(root, 'm1');
     const built = await beginDirectory(target, 'data-dir');
     fill(built.staging);
@@ -117,7 +117,7 @@ describe('a directory that is built', { timeout: 60_000 }, () => {
   });
 });
 
-test('a backup file that is not there is refused in etcd’s words', async () => {
+test('reports a missing backup file with etcd’s message', async () => {
   const message = `open ${root}/x: no such file or directory`;
   await expect(backupFileStatus(join(root, 'x'))).rejects.toThrow(new BackupError(message));
 });

@@ -1,4 +1,4 @@
-/** Opens backup files, and builds a new directory under another name until it is whole. */
+/** Builds a new directory in a staging location, and publishes it only when it is complete. */
 
 import { mkdir, readdir, realpath, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
@@ -20,10 +20,10 @@ import { crc32c } from '@quorate/wal';
 import { BackupError } from './backup-error.ts';
 import { type BackupStatus, backupStatus } from './backup-status.ts';
 
-/** Where a directory is built, in it or beside it. */
+/** Name of the staging directory inside the target, or its suffix next to the target. */
 const stagingName = 'restoring';
 
-/** Opens a backup for reading. Rejects with BackupError in etcdutl's words. */
+/** Opens a backup for reading. Rejects with a BackupError that has etcdutl's message. */
 export async function openBackupFile(path: string): Promise<DiskFile> {
   try {
     return await new NodeDisk('/').open(await realpath(path), { write: false });
@@ -32,7 +32,9 @@ export async function openBackupFile(path: string): Promise<DiskFile> {
   }
 }
 
-/** Reads and checks a backup. Rejects with BackupError, or CorruptionError for a damaged frame. */
+/**
+ * Reads and verifies a backup. Rejects with BackupError, or CorruptionError for a corrupt frame.
+ */
 export async function backupFileStatus(path: string): Promise<BackupStatus> {
   const file = await openBackupFile(path);
   try {
@@ -44,22 +46,22 @@ export async function backupFileStatus(path: string): Promise<BackupStatus> {
 
 /** A directory under construction. */
 export interface NewDirectory {
-  /** Where to build; exists, with mode 0700, and is empty. */
+  /** The empty directory to build in, with mode 0700. */
   readonly staging: string;
   /**
-   * Gives what was built its name, durably, `last` after everything else. One rename when the
-   * directory did not exist; one for each entry when it did, because it may be a mount point.
+   * Durably moves the contents to the target. A new target takes a single rename. An existing one
+   * may be a mount point, so its entries are renamed one by one, ending with `last`.
    */
   publish(last?: string): Promise<void>;
-  /** Removes what was built. */
+  /** Removes the staging directory. */
   discard(): Promise<void>;
 }
 
 /**
- * Begins a directory at `path`, which must be absent or empty. `flag` is what the person called it.
- * Rejects with StartError, with nothing changed, when there is something, or when another restore
- * builds there or died there, and with StorageError when another process uses the directory. One
- * that exists is owned until it is published or discarded, and its user gets the files.
+ * Stages a directory for `path`, which must be absent or empty. `flag` names it in error messages.
+ * Rejects with StartError, without changing anything, if it is not empty or another restore is
+ * running or crashed there, and with StorageError if another process has locked it. An existing
+ * directory stays locked until publish or discard, and the new files are given to its owner.
  */
 export async function beginDirectory(path: string, flag: string): Promise<NewDirectory> {
   const target = resolve(path);
@@ -67,7 +69,7 @@ export async function beginDirectory(path: string, flag: string): Promise<NewDir
   const owned = exists ? await acquireExistingDataDir(target, nodeClock) : undefined;
   const staging = exists ? join(target, stagingName) : `${target}.${stagingName}`;
   try {
-    // Another process may have used it until a moment ago.
+    // Check again under the lock: another process may have just released the directory.
     if (exists) await isEmptyDirectory(path, flag);
     await attempt(flag, () => makeDirectory(dirname(staging)));
     await makeStaging(staging, flag);
@@ -103,7 +105,7 @@ export async function beginDirectory(path: string, flag: string): Promise<NewDir
 function makeStaging(staging: string, flag: string): Promise<void> {
   return attempt(flag, async () => {
     try {
-      // What is built for minutes must not fail at its end.
+      // Fail now, not after minutes of work, if the file system cannot sync directories.
       await syncName(staging);
       await mkdir(staging, { mode: 0o700 });
     } catch (error) {
@@ -115,7 +117,7 @@ function makeStaging(staging: string, flag: string): Promise<void> {
   });
 }
 
-/** False when there is none. What a file system puts into a new volume does not count. */
+/** Returns false if `path` does not exist, and throws if it is not empty. Ignores `lost+found`. */
 async function isEmptyDirectory(path: string, flag: string): Promise<boolean> {
   try {
     const names = await readdir(path);

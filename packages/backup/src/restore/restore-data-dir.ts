@@ -1,7 +1,4 @@
-/**
- * `kvctl snapshot restore` into a directory of this machine, whole or not at all; what is restored:
- * `backup/src/restore/restore.ts`.
- */
+/** Atomically restores a backup into a local data directory (`kvctl snapshot restore`). */
 
 import { rm } from 'node:fs/promises';
 import { isAbsolute, join, relative, resolve } from 'node:path';
@@ -17,13 +14,13 @@ import { type Restored, restoreBackup } from './restore.ts';
 
 export interface RestoreDataDirOptions extends FoundingFlags {
   /**
-   * The backup, or what makes it in a directory on the disk of the new one: for as long as the
-   * restore takes.
+   * Path of the backup, or a function that writes a temporary one into the given directory, which
+   * is on the target's file system, and returns its path.
    */
   readonly file: string | ((directory: string) => Promise<string>);
-  /** `--data-dir`: absent or empty. */
+  /** `--data-dir`, which must be absent or empty. */
   readonly dataDir: string;
-  /** `--wal-dir`: absent or empty; undefined: inside the data directory. */
+  /** `--wal-dir`, which must be absent or empty. By default the WAL is in the data directory. */
   readonly walDir: string | undefined;
   readonly clusterToken: string;
   readonly skipHashCheck: boolean;
@@ -32,8 +29,8 @@ export interface RestoreDataDirOptions extends FoundingFlags {
 }
 
 /**
- * Builds the directory beside its place (or in it, when it is there and empty) and renames it when
- * all of it is durable; on failure nothing is left. Rejects with StartError, StorageError or
+ * Builds the directory next to its target (or inside it, if it exists and is empty), and renames it
+ * once everything is durable. On failure, cleans up and rejects with StartError, StorageError or
  * BackupError.
  */
 export async function restoreDataDir(options: RestoreDataDirOptions): Promise<Restored> {
@@ -55,8 +52,7 @@ export async function restoreDataDir(options: RestoreDataDirOptions): Promise<Re
     });
     const world = { disk, backends, clock: nodeClock, random: nodeRandom, checksum: crc32c };
     const restored = await restoreBackup({ ...options, ...world, file: file!, members });
-    // The store comes last: a log without it is refused at a start, a store without its log as
-    // well.
+    // Publish the store last. Startup rejects both a WAL without its store and the reverse.
     for (const directory of [...begun].reverse()) await directory.publish('db');
     return restored;
   } catch (error) {
@@ -67,14 +63,14 @@ export async function restoreDataDir(options: RestoreDataDirOptions): Promise<Re
   }
 }
 
-/** The file can be read until it is closed, and leaves nothing in the directory. */
+/** Opens and unlinks a file, which stays readable until it is closed. */
 async function openAndRemove(path: string): Promise<DiskFile> {
   const file = await openBackupFile(path);
   await rm(path);
   return file;
 }
 
-/** The disk of the new directory, with the log where `--wal-dir` wants it. */
+/** Returns the Disk of the new directory, with the WAL relocated to `--wal-dir`. */
 export async function diskFor(
   options: Pick<RestoreDataDirOptions, 'dataDir' | 'walDir'>,
   data: NewDirectory,
@@ -93,7 +89,7 @@ export async function diskFor(
   return new RelocatedDisk(disk, walDirectory, new NodeDisk(wal.staging));
 }
 
-/** Whether a relative path leads down. */
+/** Whether a relative path names a descendant of its base directory. */
 function isBelow(path: string): boolean {
   return path !== '' && path !== '..' && !path.startsWith('../') && !isAbsolute(path);
 }

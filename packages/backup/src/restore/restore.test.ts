@@ -16,7 +16,7 @@ const row = storedRow(rowKey, Buffer.from('record'));
 const ids = ['http://a:1', 'http://b:1'].map((url) => computeMemberId([url], 'new'));
 const members = ['a', 'b'].map((name) => ({ name, peerUrls: [`http://${name}:1`] }));
 
-/** A store of the old cluster at index 3 of term 2, with a row in each bucket. */
+/** A store of the old cluster at index 3 and term 2, with a row in each bucket. */
 async function oldStore(): Promise<Backend> {
   const store = await new MemoryBackendFactory().open('db');
   const index = new ConsistentIndex(store);
@@ -68,8 +68,8 @@ async function restore(bytes: Buffer, more: Partial<RestoreOptions> = {}): Promi
   return { ...restored, disk, store: await backends.open('db') };
 }
 
-describe('a restored directory', { timeout: 60_000 }, () => {
-  test('a restored directory has the ids that a first start with these flags would have, and the index and term of the backup', async () => {
+describe('restored directory', { timeout: 60_000 }, () => {
+  test('has the IDs of a bootstrap with the same flags, and the index and term of the backup', async () => {
     const made = await restore(await backupOf(await oldStore()));
     expect(made).toMatchObject({ clusterId: computeClusterId(ids), memberId: ids[1], index: 3, revision: 7 });
     const { index, term, confState } = readConsistentIndex(made.store);
@@ -81,14 +81,14 @@ describe('a restored directory', { timeout: 60_000 }, () => {
     });
   });
 
-  test('a restored directory has a log that begins behind the backup, is committed up to it and belongs to the new member', async () => {
+  test('has a WAL for the new member that starts after the backup and is committed up to it', async () => {
     const { disk, clusterId, memberId } = await restore(await backupOf(await oldStore()));
     const report = await verifyWal({ disk, directory: 'wal', logger: silentLogger }, { committedAtLeast: 3 });
     expect(report).toMatchObject({ snapshotIndex: 3, lastIndex: 3, commitIndex: 3, tornBytes: 0 });
     expect(report.metadata).toMatchObject({ clusterId, memberId });
   });
 
-  test('a restored directory lists the new members, not started yet, and forgets the old ones, those removed and all alarms', async () => {
+  test('lists the new members as unstarted, and drops old members, removed members and alarms', async () => {
     const { store } = await restore(await backupOf(await storeWithoutUsers()));
     const list = MembershipStore.open(store);
     expect(new Map(list.records().map((record) => [record.id, record]))).toEqual(
@@ -97,27 +97,27 @@ describe('a restored directory', { timeout: 60_000 }, () => {
       ),
     );
     expect(list.removedIds()).toEqual([]);
-    // Decided again, as at a first start.
+    // The cluster version is negotiated again, as after a bootstrap.
     expect(list.clusterVersion).toBeUndefined();
     expect(store.range(buckets.alarm, { from: '' })).toEqual([]);
   });
 
-  test('a restored directory needs the version of kvd that the old cluster needed', async () => {
+  test('keeps the minimum kvd version of the old cluster', async () => {
     const old = await storeWithoutUsers();
     MembershipStore.open(old).setClusterVersion(withNeeded('3.6.0', '0.2.0'));
     const { store } = await restore(await backupOf(old));
     expect(MembershipStore.open(store).neededVersion).toBe('0.2.0');
   });
 
-  test('a restored directory with users needs a version of kvd that knows them, whatever the backup says', async () => {
+  test('requires a kvd version with auth support if the backup has users', async () => {
     const { store } = await restore(await backupOf(await oldStore()));
     expect(MembershipStore.open(store).neededVersion).toBe('0.3.0');
   });
 
   test.each([
-    ['the present version', backupOf],
+    ['the current version', backupOf],
     ['kvd 0.2.0', streamBackupOf],
-  ])('a restored directory keeps keys, leases, users and roles of a backup of %s byte for byte', async (_, save) => {
+  ])('keeps keys, leases, users and roles byte for byte from a backup of %s', async (_, save) => {
     const { store } = await restore(await save(await oldStore()));
     for (const bucket of [buckets.lease, buckets.auth, buckets.authUsers, buckets.authRoles]) {
       expect(store.range(bucket, { from: '' })).toEqual([{ key: 'row', value: Buffer.from(bucket.name) }]);
@@ -126,17 +126,17 @@ describe('a restored directory', { timeout: 60_000 }, () => {
     expect(store.get(buckets.meta, compactionMarks.scheduled)).toBeUndefined();
   });
 
-  test('a restored directory with a raised revision counts everything below it as compacted', async () => {
+  test('marks everything below a bumped revision as compacted', async () => {
     const old = await oldStore();
     const once = await restore(await backupOf(old), { bumpRevision: 1_000 });
     expect(once.revision).toBe(1_007);
     expect(decodeMark(once.store.get(buckets.meta, compactionMarks.scheduled)!)).toBe(1_007);
-    // Also above a compaction that took the newest row.
+    // The bump also starts from a compaction that removed the latest row.
     old.put(buckets.meta, compactionMarks.finished, encodeMark(50));
     expect(await restore(await backupOf(old), { bumpRevision: 10 })).toMatchObject({ revision: 60 });
   });
 
-  test('a restored directory is the same on all members but for the id and the incarnation in the log', async () => {
+  test('is identical on all members except for the member ID and incarnation in the WAL', async () => {
     const bytes = await backupOf(await oldStore());
     const all = await Promise.all([restore(bytes, { name: 'a' }), restore(bytes, { name: 'b' })]);
     const rows = all.map(({ store }) => Object.values(buckets).map((bucket) => store.range(bucket, { from: '' })));
@@ -145,7 +145,7 @@ describe('a restored directory', { timeout: 60_000 }, () => {
     expect(new Set(all.map(({ memberId }) => memberId)).size).toBe(2);
   });
 
-  test('a restored directory is not made of a file that contradicts its own consistent index, or of a cluster that never was', async () => {
+  test('is not created from a file with a contradictory consistent index or from an empty store', async () => {
     const empty = await new MemoryBackendFactory().open('db');
     await expect(restore(await backupOf(empty))).rejects.toThrow(BackupError);
     const bytes = await streamBackupOf(await oldStore());

@@ -1,18 +1,18 @@
 /**
- * Makes the data directory of a new cluster's member from a backup (`snapshot restore`). The store
- * keeps what clients wrote: keys with all their revisions, leases, users and roles. What was true
- * of the old cluster goes:
+ * Creates the data directory for a member of a new cluster from a backup (`snapshot restore`).
+ * Client data is kept: keys with all their revisions, leases, users and roles. The identity of the
+ * old cluster is replaced:
  *
- * | of the old cluster | in the new one |
+ * | old cluster | new cluster |
  * |---|---|
- * | members, removed members, configuration | the founding members, none started yet |
- * | member and cluster id, incarnation | computed from the flags, as at a first start; a new incarnation |
+ * | members, removed members, configuration | the initial members, all unstarted |
+ * | member and cluster ID, incarnation | IDs computed from the flags, as in a bootstrap; a new incarnation |
  * | alarms | none |
- * | log | begins behind the backup: one mark with its index, term and the new configuration |
- * | index and term | kept, so that all members restored from one file stand at the same place |
+ * | log | starts after the backup, with a snapshot record of its index, its term and the new configuration |
+ * | index and term | kept, so that all members restored from one file start at the same position |
  *
- * The result is what a member leaves that compacted its log right at the backup, and it starts like
- * one. Everything is durable when {@link restoreBackup} resolves.
+ * The result looks like a member that compacted its log at the backup's index, and starts like one.
+ * Everything is durable when {@link restoreBackup} resolves.
  */
 
 import { ConsistentIndex, isAtLeast, MembershipStore, release, versionFor, withNeeded } from '@quorate/apply';
@@ -45,19 +45,19 @@ import { readBackup } from './backup-file.ts';
 import { RevisionSeen } from './backup-status.ts';
 import type { FoundingMember } from './founding.ts';
 
-/** Where the directory of a member is made, and of which cluster it becomes a part. */
+/** The location of a new data directory, and the cluster that its member belongs to. */
 export interface NewMemberOptions {
-  /** Of the new data directory, which is empty. */
+  /** The new data directory, which is empty. */
   readonly disk: Disk;
-  /** In the same directory. */
+  /** Opens stores in the same directory. */
   readonly backends: BackendFactory;
   readonly clock: Clock;
   readonly random: Random;
   readonly logger: Logger;
   readonly checksum: Checksum;
-  /** `--name`: which of the members this directory is for. */
+  /** `--name`: the member that this directory is for. */
   readonly name: string;
-  /** All of them, see foundingMembers. */
+  /** All initial members, including this one. */
   readonly members: readonly FoundingMember[];
   /** `--initial-cluster-token` */
   readonly clusterToken: string;
@@ -68,9 +68,9 @@ export interface RestoreOptions extends NewMemberOptions {
   /** `--skip-hash-check` */
   readonly skipHashCheck: boolean;
   /**
-   * `--bump-revision` with `--mark-compacted`: the revision is raised by this much and everything
-   * below counts as compacted, so that clients that saw revisions missing in the backup have to
-   * read everything again. 0: neither.
+   * `--bump-revision` with `--mark-compacted`: raises the revision by this much and marks
+   * everything below it as compacted. This forces clients that saw revisions newer than the backup
+   * to resync. 0 disables both.
    */
   readonly bumpRevision: number;
 }
@@ -80,7 +80,7 @@ export interface Restored {
   readonly clusterId: ClusterId;
   readonly memberId: MemberId;
   readonly index: number;
-  /** Of the store, once it is opened. */
+  /** The revision at which the store will open. */
   readonly revision: number;
 }
 
@@ -88,8 +88,8 @@ export interface Restored {
 const dropped: ReadonlySet<Bucket> = new Set([buckets.members, buckets.membersRemoved, buckets.alarm]);
 
 /**
- * Makes the directory. Rejects with BackupError or CorruptionError when the file is not whole; what
- * is in the directory is then to be thrown away.
+ * Fills a new data directory. Rejects with BackupError or CorruptionError if the file is invalid,
+ * in which case the caller must discard the directory.
  */
 export async function restoreBackup(options: RestoreOptions): Promise<Restored> {
   const store = await options.backends.open(storeName);
@@ -102,8 +102,8 @@ export async function restoreBackup(options: RestoreOptions): Promise<Restored> 
 }
 
 /**
- * Makes the state in `store` that of a member of a new cluster, and its log beside it. Members
- * whose `origin` differs belong to different clusters.
+ * Turns `store` into the state of a member of a new cluster, and creates its WAL. `origin` is mixed
+ * into the cluster ID.
  */
 export async function foundMember(
   store: Backend,
@@ -121,7 +121,7 @@ export async function foundMember(
   return { clusterId, memberId, index: index.index };
 }
 
-/** Copies the rows that stay. Returns the revision the store will open at. */
+/** Copies the rows that are kept. Returns the revision at which the store will open. */
 async function fillStore(store: Backend, options: RestoreOptions): Promise<number> {
   const { file, checksum, skipHashCheck, bumpRevision } = options;
   const seen = new RevisionSeen();
@@ -142,13 +142,12 @@ async function fillStore(store: Backend, options: RestoreOptions): Promise<numbe
   if (bumpRevision === 0) return seen.value;
   const revision = seen.value + bumpRevision;
   if (!Number.isSafeInteger(revision)) throw new BackupError(`--bump-revision goes beyond the last revision there is`);
-  // The store opens at the revision of the mark when no row is newer, and forgets what is behind
-  // it.
+  // If no row is newer, the store opens at the revision of this mark and compacts up to it.
   store.put(buckets.meta, compactionMarks.scheduled, encodeMark(revision));
   return revision;
 }
 
-/** The founding members in the place of the old ones. Returns where the store stands. */
+/** Records the initial members and their raft configuration. Returns the store's log position. */
 function foundCluster(
   store: Backend,
   members: readonly FoundingMember[],
@@ -156,7 +155,7 @@ function foundCluster(
 ): ConsistentIndex {
   const list = MembershipStore.open(store);
   for (const { name, peerUrls, isLearner = false } of members) {
-    // As at a first start: a member brings its name when it runs.
+    // As in a bootstrap, each member publishes its name when it starts.
     const member = MemberRecord.create({ id: ids.get(name)!, name: '', peerUrls: [...peerUrls], isLearner });
     list.apply({ kind: 'add', member, learnersMax: 0 });
   }
@@ -169,8 +168,8 @@ function foundCluster(
 }
 
 /**
- * A backup of etcd may have users and does not say which kvd they need: members that do not know
- * users would give everyone access.
+ * Raises the minimum kvd version if there are users. A backup from etcd does not record one, and a
+ * member without auth support would give every client full access.
  */
 function needVersionOfUsers(store: Backend, list: MembershipStore): void {
   if (store.range(buckets.authUsers, { from: '', limit: 1 }).length === 0) return;
@@ -179,7 +178,7 @@ function needVersionOfUsers(store: Backend, list: MembershipStore): void {
   list.setClusterVersion(withNeeded(list.clusterVersion ?? storageVersion, needed));
 }
 
-/** A log that begins behind the store. */
+/** Creates a WAL that starts after the store's consistent index. */
 async function beginLog(
   { disk, clock, random, logger }: NewMemberOptions,
   ids: { readonly clusterId: ClusterId; readonly memberId: MemberId },

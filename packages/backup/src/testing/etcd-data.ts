@@ -1,8 +1,8 @@
-/** Logs of etcd for tests, written as etcd writes them. */
+/** Writes WALs and snapshot files in etcd's format, for tests. */
 import { type Disk, joinPath } from '@quorate/base';
 import { crc32c } from '@quorate/wal';
 
-/** A field of a message: a number, or bytes. */
+/** Protobuf fields, each a varint or bytes. */
 type Fields = readonly (readonly [field: number, value: number | bigint | Buffer])[];
 
 export interface LoggedEntry {
@@ -26,10 +26,10 @@ export function message(fields: Fields): Buffer {
 /** Types of {@link memberChange}. */
 export const change = { add: 0, remove: 1, update: 2, addLearner: 3 } as const;
 
-/** The data of an entry of type 1: a change of members, with what etcd says of the member. */
+/** Encodes the data of a configuration change entry, with the member's JSON as its context. */
 export function memberChange(type: number, id: bigint, member: object = {}): Buffer {
   return message([
-    // Larger than a number of JavaScript is exact.
+    // An ID that a JavaScript number cannot represent exactly.
     [1, 0x7fff_ffff_ffff_ffffn],
     [2, type],
     [3, id],
@@ -37,7 +37,7 @@ export function memberChange(type: number, id: bigint, member: object = {}): Buf
   ]);
 }
 
-/** A snapshot file of etcd, with raft's configuration at `index`. */
+/** Builds an etcd snapshot file with the raft configuration at `index`. */
 export function snapshotFile(
   index: number,
   { voters, learners = [] }: { readonly voters: readonly bigint[]; readonly learners?: readonly bigint[] },
@@ -62,7 +62,7 @@ export function snapshotFile(
 
 const hex = (value: number): string => value.toString(16).padStart(16, '0');
 
-/** The files of a log, in memory. */
+/** Builds the segments of a WAL in memory. */
 export class EtcdLogFiles {
   readonly #files: { readonly firstIndex: number; bytes: Buffer }[] = [];
   #crc = 0;
@@ -74,7 +74,7 @@ export class EtcdLogFiles {
 
   readonly #memberId: bigint;
 
-  /** Begins another file, for the entries from `firstIndex` on. */
+  /** Starts a new segment for the entries from `firstIndex` on. */
   cut(firstIndex: number): void {
     this.#files.push({ firstIndex, bytes: Buffer.alloc(0) });
     this.#append(
@@ -125,7 +125,7 @@ export class EtcdLogFiles {
     );
   }
 
-  /** The last file, without the space behind the log. */
+  /** The last segment, without its preallocated space. */
   get lastBytes(): Buffer {
     return this.#files.at(-1)!.bytes;
   }
@@ -134,7 +134,7 @@ export class EtcdLogFiles {
     this.#files.at(-1)!.bytes = bytes;
   }
 
-  /** Writes the files, each with free space at its end. */
+  /** Writes the segments, each followed by preallocated space. */
   async write(disk: Disk, directory: string): Promise<void> {
     for (const [i, { firstIndex, bytes }] of this.#files.entries()) {
       const file = await disk.create(joinPath(directory, `${hex(i)}-${hex(firstIndex)}.wal`));

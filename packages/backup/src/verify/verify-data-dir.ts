@@ -1,7 +1,4 @@
-/**
- * `kvctl verify`: all files of a member that does not run; the checks themselves:
- * `backup/src/verify/verify.ts`.
- */
+/** Locks and verifies the data directory of a stopped member (`kvctl verify`). */
 
 import { resolve } from 'node:path';
 import type { Logger } from '@quorate/base';
@@ -13,15 +10,14 @@ import { type VerifyReport, verifyMember } from './verify.ts';
 
 export interface VerifyDataDirOptions {
   readonly dataDir: string;
-  /** `--wal-dir`; undefined: `wal` inside the data directory. */
+  /** `--wal-dir`. The default is `wal` in the data directory. */
   readonly walDir: string | undefined;
   readonly logger: Logger;
 }
 
 /**
- * Holds the directories while it reads, so that no daemon changes them meanwhile; it writes nothing
- * but its ownership. Rejects with StorageError when there is no such directory, or another process
- * uses it.
+ * Locks the directories while reading, so that no member can modify them. Writes only the lock.
+ * Rejects with StorageError if a directory is missing or in use by another process.
  */
 export async function verifyDataDir({ dataDir, walDir, logger }: VerifyDataDirOptions): Promise<VerifyReport> {
   const held = [await hold(dataDir)];
@@ -38,7 +34,9 @@ export async function verifyDataDir({ dataDir, walDir, logger }: VerifyDataDirOp
   }
 }
 
-/** Undefined on a read-only file system: no process can own the directory there. */
+/**
+ * Locks a directory. Returns undefined on a read-only file system, where no process can lock it.
+ */
 async function hold(path: string): Promise<DataDir | undefined> {
   try {
     return await acquireExistingDataDir(path, nodeClock);

@@ -10,7 +10,7 @@ import { RowVerifier, type VerifiedRow } from './verify-rows.ts';
 
 const format: VerifiedRow = { bucketId: 0, key: 'format', value: Buffer.from('quorate 1'), offset: 0 };
 
-/** The problems of these rows, as `key: reason`. */
+/** Returns the problems in these rows, formatted as `key: reason`. */
 function problemsOf(rows: readonly VerifiedRow[], prefix: readonly VerifiedRow[] = [format]): string[] {
   const problems: string[] = [];
   const verifier = new RowVerifier(crc32c, ({ key }, reason) => problems.push(`${key}: ${reason}`));
@@ -25,7 +25,7 @@ function rowsOf(backend: Backend): VerifiedRow[] {
   );
 }
 
-/** A store after these transactions. A number compacts that far back. */
+/** Builds a store from these transactions. A number compacts that many revisions back. */
 async function storeAfter(history: readonly (number | readonly string[])[]): Promise<Backend> {
   const backend = await new MemoryBackendFactory().open('db');
   const clock = new ManualClock();
@@ -51,7 +51,7 @@ async function storeAfter(history: readonly (number | readonly string[])[]): Pro
   return backend;
 }
 
-/** A row of the key bucket with a checksum that fits. */
+/** Builds a row of the key bucket with a valid checksum. */
 function version(main: number, kv: Partial<KeyValue>, mark = ''): Row {
   const key = encodeMark(main).toString('latin1') + mark;
   const record = KeyValue.encode(KeyValue.create({ key: Buffer.from('a'), modRevision: main, ...kv }));
@@ -69,7 +69,7 @@ const step = fc.oneof(
 );
 
 describe('rows', { timeout: 60_000 }, () => {
-  test('rows of any store that transactions and compactions made are right', async () => {
+  test('accepts any store produced by transactions and compactions', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 40 }), async (history) => {
         expect(problemsOf(rowsOf(await storeAfter(history)))).toEqual([]);
@@ -77,7 +77,7 @@ describe('rows', { timeout: 60_000 }, () => {
     );
   });
 
-  test('rows with any byte of a version changed are wrong at that row', async () => {
+  test('reports a change to any byte of a version at that row', async () => {
     const rows = rowsOf(await storeAfter([['a'], ['a', 'b'], ['-a'], ['a']]));
     for (const [i, row] of rows.entries()) {
       if (row.bucketId !== buckets.key.id) continue;
@@ -89,7 +89,7 @@ describe('rows', { timeout: 60_000 }, () => {
     }
   });
 
-  test('rows that stand under the key of another are wrong', async () => {
+  test('reports a version stored under the row key of another', async () => {
     const rows = rowsOf(await storeAfter([['a'], ['b']]));
     const [a, b] = rows as [VerifiedRow, VerifiedRow];
     expect(
@@ -100,7 +100,7 @@ describe('rows', { timeout: 60_000 }, () => {
     ).toHaveLength(2);
   });
 
-  test('rows of which one in the middle of a key’s life is missing are wrong', async () => {
+  test('reports a version missing from the middle of a key’s history', async () => {
     const rows = rowsOf(await storeAfter([['a'], ['a'], ['a'], ['-a'], ['a']]));
     expect(problemsOf(rows.toSpliced(0, 1))[0]).toContain('version 2 of key/a has no version before it');
     expect(problemsOf(rows.toSpliced(1, 1))).toEqual([
@@ -110,25 +110,25 @@ describe('rows', { timeout: 60_000 }, () => {
   });
 
   test.each([
-    ['a deletion of nothing', [version(5, {}, 't')], 'a deletion of key/a, which is not there'],
-    ['a first version made earlier', [version(5, { version: 1, createRevision: 4 })], 'has no version before it'],
+    ['a tombstone for a missing key', [version(5, {}, 't')], 'a deletion of key/a, which is not there'],
+    ['a first version with an earlier create revision', [version(5, { version: 1, createRevision: 4 })], 'has no version before it'],
     [
-      'a version of another revision',
+      'a version with the wrong mod revision',
       [version(5, { version: 1, createRevision: 5, modRevision: 6 })],
       'of revision 6 under another',
     ],
-    ['a key of no revision', [{ key: 'x', value: Buffer.alloc(9) }], 'invalid revision key'],
+    ['a row key that is not a revision', [{ key: 'x', value: Buffer.alloc(9) }], 'invalid revision key'],
     ['a value too short for a checksum', [{ key: version(5, {}).key, value: Buffer.alloc(3) }], 'checksum mismatch'],
     [
-      'a lease that is gone',
+      'a missing lease',
       [version(5, { version: 1, createRevision: 5, lease: 0x2an })],
       'names lease 2a, which there is not',
     ],
-  ])('rows with %s are wrong', (_, rows, reason) => {
+  ])('reports %s', (_, rows, reason) => {
     expect(problemsOf(inKey(rows))).toEqual([expect.stringContaining(reason)]);
   });
 
-  test('rows in buckets other than keys are decoded and held against each other', () => {
+  test('decodes and cross-checks the buckets other than keys', () => {
     const leaseId = Buffer.alloc(8, 1).toString('latin1');
     const lease = LeaseRecord.encode(LeaseRecord.create({ id: 0x0101010101010101n, ttl: 5 }));
     const member = MemberRecord.encode(MemberRecord.create({ id: 0xabn }));
@@ -154,7 +154,7 @@ describe('rows', { timeout: 60_000 }, () => {
     expect(problemsOf([row(20, 'x', member)])).toEqual(['bucket 20/x: a row of no bucket of this program']);
   });
 
-  test('rows of another format, or of none, are wrong', () => {
+  test('reports an unknown or missing store format', () => {
     expect(problemsOf([], [])).toEqual(['format: the row that names the format is missing']);
     expect(problemsOf([], [{ ...format, value: Buffer.from('quorate 1, in use by kvd 0.2.0') }])).toEqual([]);
     expect(problemsOf([], [{ ...format, value: Buffer.from('quorate 2') }])[0]).toContain('of another format');

@@ -1,7 +1,7 @@
 /**
- * Checks the rows of a store for `kvctl verify`: each by itself (checksum, form), the history of
- * each key from row to row, and at the end the references between buckets. It takes rows in the
- * order of the store, which ends with the key bucket.
+ * Checks the rows of a store for `kvctl verify`: the checksum and encoding of each row, the history
+ * of each key, and finally the references between buckets. Rows must arrive in store order, which
+ * ends with the key bucket.
  */
 
 import { allBuckets, type Bucket, buckets, isReadableFormat } from '@quorate/backend';
@@ -10,7 +10,7 @@ import { compactionMarks, decodeMark, hasValidChecksum, isTombstoneKey, parseRow
 import { AlarmMember, ConfState, DecodeError, KeyValue, LeaseRecord, MemberRecord } from '@quorate/proto';
 import type { Checksum } from '@quorate/server';
 
-/** A row, as verifyRows is given it. */
+/** A row to verify, with its offset in the store file. */
 export interface VerifiedRow {
   readonly bucketId: number;
   readonly key: Key;
@@ -18,10 +18,10 @@ export interface VerifiedRow {
   readonly offset: number;
 }
 
-/** Reports a damaged row. `key` is for people. */
+/** Reports a corrupt row. `key` is formatted for display. */
 export type TellProblem = (at: { readonly offset: number; readonly key: string }, reason: string) => void;
 
-/** Newest row seen of a key. */
+/** The latest version of a key seen so far. */
 interface Life {
   readonly created: number;
   readonly version: number;
@@ -54,12 +54,12 @@ export class RowVerifier {
     return this.#rows;
   }
 
-  /** Keys that are alive at the newest revision. */
+  /** Number of live keys at the latest revision. */
   get keyCount(): number {
     return this.#lives.size;
   }
 
-  /** The revision the store opens at. */
+  /** The revision at which the store opens. */
   get revision(): number {
     return Math.max(1, this.#newest, this.#compacted);
   }
@@ -77,7 +77,7 @@ export class RowVerifier {
     }
   }
 
-  /** Reports problems that show only after all rows. */
+  /** Reports the problems that can be detected only after the last row. */
   finish(): void {
     if (!this.#hasFormat) this.#tell({ offset: 0, key: 'format' }, 'the row that names the format is missing');
     for (const [key, { lease, offset }] of this.#lives) {
@@ -150,21 +150,21 @@ export class RowVerifier {
     }
     tell('checksum mismatch');
     try {
-      // It still stands for its version, so that the next one is not called wrong as well.
+      // Track the corrupt version anyway, so that its successor is not reported too.
       this.#live(main, KeyValue.decode(record), row, () => undefined);
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;
     }
   }
 
-  /** The next row in the life of a key. */
+  /** Checks that a version continues the history of its key. */
   #live(main: number, record: KeyValue, { key: rowKey, offset }: VerifiedRow, tell: (reason: string) => void): void {
     const { createRevision, modRevision, version, lease } = record;
     const key = record.key.toString('latin1');
     const before = this.#lives.get(key);
     const name = `of ${nameOf('key', key)}`;
     if (isTombstoneKey(rowKey)) {
-      // Compaction may have removed everything of a key before its deletion.
+      // Compaction may have removed all versions before the tombstone.
       if (before === undefined && main > this.#compacted) tell(`a deletion ${name}, which is not there`);
       this.#lives.delete(key);
       return;
@@ -179,7 +179,7 @@ export class RowVerifier {
     }
   }
 
-  /** The list of members and the configuration of raft change with the same entries. */
+  /** The member list and the raft configuration must agree, since the same entries change both. */
   #compareMembers(): void {
     if (this.#confState === undefined) return;
     const { voters, votersOutgoing, learners, learnersNext } = this.#confState;
@@ -197,7 +197,7 @@ export class RowVerifier {
   }
 }
 
-/** `key/text`, or `key/0xhex` for what does not print. */
+/** Formats a key as `bucket/text`, or as `bucket/0xhex` if it is not printable. */
 function nameOf(bucket: string, key: Key): string {
   const shown = key.slice(0, shownMax);
   const rest = key.length > shownMax ? '…' : '';

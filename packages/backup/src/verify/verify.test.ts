@@ -18,11 +18,11 @@ afterEach(() => rmSync(directory, { recursive: true }));
 interface StoreAt {
   readonly index: number;
   readonly term: number;
-  /** Further rows. */
+  /** Additional rows. */
   readonly fill?: (store: Backend) => void;
 }
 
-/** The data file of a store at this index. */
+/** Returns the data file of a store at this index. */
 async function storeFile({ index, term, fill }: StoreAt): Promise<Buffer> {
   const tools = { clock: new ManualClock(), logger: silentLogger, meter: silentMeter, crash: noCrashPoints };
   const backends = lmdbBackendFactory({ directory, ...tools });
@@ -37,13 +37,13 @@ async function storeFile({ index, term, fill }: StoreAt): Promise<Buffer> {
 }
 
 interface LogAt {
-  /** The log begins behind this index. */
+  /** The WAL starts after this index. */
   readonly mark: number;
   readonly last: number;
   readonly term: number;
 }
 
-/** A disk with this log and these stores. */
+/** Builds a disk with this WAL and these stores. */
 async function member(log: LogAt | undefined, stores: Readonly<Record<string, StoreAt>>): Promise<MemoryDisk> {
   const disk = new MemoryDisk();
   if (log !== undefined) {
@@ -86,8 +86,8 @@ function verify(disk: MemoryDisk): Promise<VerifyReport> {
 
 const log: LogAt = { mark: 3, last: 9, term: 2 };
 
-describe('the files of a member', { timeout: 60_000 }, () => {
-  test('the files of a member that belong together are reported, and stay as they are', async () => {
+describe('verifyMember', { timeout: 60_000 }, () => {
+  test('summarizes consistent files without modifying them', async () => {
     const disk = await member(log, { db: { index: 5, term: 2 } });
     const before = disk.contents();
     expect(await verify(disk)).toEqual({
@@ -101,18 +101,18 @@ describe('the files of a member', { timeout: 60_000 }, () => {
   });
 
   test.each([
-    ['a store beyond the log', log, { db: { index: 10, term: 2 } }, 'ends before the applied index'],
-    ['a store before the log', log, { db: { index: 2, term: 2 } }, 'is at index 2, before the log begins, at 4'],
-    ['a store of another term', log, { db: { index: 5, term: 1 } }, 'of term 2 in the log, of term 1 in the store'],
-    ['a store of another term at the mark', log, { db: { index: 3, term: 1 } }, 'of term 2 in the log, of term 1'],
-    ['no store behind a mark', log, {}, 'the store is missing'],
-    ['no log', undefined, { db: { index: 5, term: 2 } }, 'there is no log'],
-  ])('the files of a member with %s are wrong', async (_, wal, stores, reason) => {
+    ['a store that is ahead of the WAL', log, { db: { index: 10, term: 2 } }, 'ends before the applied index'],
+    ['a store that is older than the start of the WAL', log, { db: { index: 2, term: 2 } }, 'is at index 2, before the log begins, at 4'],
+    ['a store with the wrong term', log, { db: { index: 5, term: 1 } }, 'of term 2 in the log, of term 1 in the store'],
+    ['a store with the wrong term at the snapshot index', log, { db: { index: 3, term: 1 } }, 'of term 2 in the log, of term 1'],
+    ['a missing store after a snapshot', log, {}, 'the store is missing'],
+    ['a missing WAL', undefined, { db: { index: 5, term: 2 } }, 'there is no log'],
+  ])('reports %s', async (_, wal, stores, reason) => {
     const { problems } = await verify(await member(wal, stores as Record<string, StoreAt>));
     expect(problems).toMatchObject([{ reason: expect.stringContaining(reason) }]);
   });
 
-  test('the files of a first start that was cut short are right', async () => {
+  test('accepts the files of an interrupted bootstrap', async () => {
     const { notes, problems } = await verify(await member({ mark: 0, last: 1, term: 1 }, {}));
     expect({ notes: notes[1], problems }).toEqual({
       notes: 'there is no store yet; the next start makes it',
@@ -120,18 +120,18 @@ describe('the files of a member', { timeout: 60_000 }, () => {
     });
   });
 
-  test('the files of a member with a received state that waits to be put in place are right', async () => {
+  test('accepts a received snapshot that is waiting to be installed', async () => {
     const complete = (store: Backend): void => store.put(buckets.meta, 'snapshotComplete', Buffer.from('3'));
     const stores = { db: { index: 1, term: 1 }, 'db.next': { index: 3, term: 2, fill: complete } };
     const { notes, problems } = await verify(await member(log, stores));
     expect(problems).toEqual([]);
     expect(notes.at(-1)).toBe('db.next: a received state that the next start puts in the place of db');
-    // One that is not whole does not count, and then the store is too old.
+    // An incomplete snapshot does not count, which leaves the store too old.
     const cutShort = { ...stores, 'db.next': { index: 3, term: 2 } };
     expect((await verify(await member(log, cutShort))).problems).toMatchObject([{ file: 'db' }]);
   });
 
-  test('damage in the files of a member is reported with file, offset and key', async () => {
+  test('reports corruption with its file, offset and key', async () => {
     const disk = await member(log, { db: { index: 5, term: 2 } });
     const [segment] = [...disk.contents().keys()].filter((name) => name.endsWith('.wal'));
     const bytes = Buffer.from(disk.contents().get(segment!)!);
@@ -153,7 +153,7 @@ describe('the files of a member', { timeout: 60_000 }, () => {
     expect(report.notes.at(-1)).toBe('db: 50 more problems');
   });
 
-  test('the files of a member that found its store damaged say so', async () => {
+  test('reports the corruption marker of a member', async () => {
     const disk = await member(log, { db: { index: 5, term: 2 } });
     await write(disk, 'store-damaged', Buffer.from('checksum mismatch'));
     expect((await verify(disk)).notes.at(-1)).toBe(
@@ -161,7 +161,7 @@ describe('the files of a member', { timeout: 60_000 }, () => {
     );
   });
 
-  test('a torn tail of the log of a member is reported, and nothing is wrong', async () => {
+  test('notes a torn WAL tail without reporting a problem', async () => {
     const disk = await member({ mark: 0, last: 9, term: 2 }, { db: { index: 5, term: 2 } });
     const [segment] = [...disk.contents().keys()].filter((name) => name.endsWith('.wal'));
     const bytes = Buffer.from(disk.contents().get(segment!)!);

@@ -1,12 +1,13 @@
 /**
- * Checks the files of a member that does not run (`kvctl verify`): its log, its store, and whether
- * they belong together. A start reads what it needs, this reads everything. Nothing is written.
- * What belongs together:
+ * Verifies the WAL and the store of a stopped member, and that they match (`kvctl verify`). Unlike
+ * startup, it reads everything. It writes nothing.
  *
- *   log        segments, groups, chain, marks, hard state, as a start judges them (package wal)
- *   store      pages and trees of its file, every row's checksum, the life of every key, leases and members against each other
- *   both       the store's consistent index lies in the log, with the term the log has there
- *   received   a state that waits to be put in place of the store is whole
+ * | part | checks |
+ * |---|---|
+ * | WAL | segments, groups, checksum chain, snapshot records and hard state, as at startup |
+ * | store | pages and trees, row checksums, key histories, references to leases and members |
+ * | both | the store's consistent index is in the WAL, with the same term |
+ * | received snapshot | it is complete if it is waiting to be installed |
  */
 
 import { readConsistentIndex } from '@quorate/apply';
@@ -24,43 +25,43 @@ import { verifyWal, Wal, type WalReport } from '@quorate/wal';
 import { RowVerifier } from './verify-rows.ts';
 
 export interface VerifyOptions {
-  /** Of the member; opened for reading only. */
+  /** The member's data directory, which is only read. */
   readonly disk: Disk;
   readonly checksum: Checksum;
-  /** Receives the notes of the log's reader. */
+  /** Receives the log messages of the WAL reader. */
   readonly logger: Logger;
 }
 
-/** Something that no crash explains. */
+/** An inconsistency that a crash cannot explain. */
 export interface Problem {
-  /** In the data directory. */
+  /** Path relative to the data directory. */
   readonly file: string;
-  /** Undefined when it is about the file as a whole. */
+  /** Undefined if the problem concerns the whole file. */
   readonly offset: number | undefined;
-  /** Which row, readable; empty when it is about none. */
+  /** The affected row, formatted for display, or empty. */
   readonly key: string;
   readonly reason: string;
 }
 
-/** The result of a check. */
+/** The result of {@link verifyMember}. */
 export interface VerifyReport {
-  /** The files read, and other notes that are no problems, one sentence each. */
+  /** File summaries and other harmless findings, one sentence each. */
   readonly notes: readonly string[];
-  /** At most {@link problemsMax} of each file. */
+  /** At most {@link problemsMax} per file. */
   readonly problems: readonly Problem[];
 }
 
-/** Further problems of a file are counted, not listed. */
+/** Problems beyond this number per file are only counted. */
 const problemsMax = 100;
 
-/** Reads everything. Rejects only when the disk does. */
+/** Verifies all files. Rejects only on I/O errors. */
 export async function verifyMember(options: VerifyOptions): Promise<VerifyReport> {
   const report = new Report();
   const store = await verifyStore(storeName, options, report);
   const wal = await verifyLog(options, report, store?.index ?? 0);
   const next = await verifyStore(nextStoreName, options, report);
   if (!(await options.disk.exists(storeName))) {
-    // A first start makes the log first; one that died then is continued by the next.
+    // A bootstrap creates the WAL first. If it crashes then, the next startup completes it.
     if (wal?.snapshotIndex === 0) report.note('there is no store yet; the next start makes it');
     else report.problem({ file: storeName, offset: undefined, key: '', reason: 'the store is missing' });
   }
@@ -97,11 +98,11 @@ class Report {
 interface StoreFacts {
   readonly index: number;
   readonly term: number;
-  /** Index of a received state that is whole. */
+  /** Index of a completely received snapshot. */
   readonly complete: number | undefined;
 }
 
-/** Undefined when there is no such store, or none that can be believed. */
+/** Returns undefined if the store is missing or its consistent index is unreadable. */
 async function verifyStore(name: string, options: VerifyOptions, report: Report): Promise<StoreFacts | undefined> {
   const { disk, checksum } = options;
   if (!(await disk.exists(name))) return undefined;
@@ -142,7 +143,7 @@ function rowsIn(rows: readonly Row[], { from, to }: RowRange): Row[] {
   return rows.filter(({ key }) => key >= from && isBefore(key));
 }
 
-/** Undefined when it cannot be believed, or is not there. */
+/** Returns undefined if the WAL is missing or corrupt. */
 async function verifyLog(
   { disk, logger }: VerifyOptions,
   report: Report,
@@ -180,7 +181,7 @@ async function verifyLog(
   }
 }
 
-/** Whether stores and log are of one member and one time. */
+/** Checks that the log position of each store matches the WAL. */
 function compare(
   wal: WalReport,
   { store, next }: { store: StoreFacts | undefined; next: StoreFacts | undefined },
@@ -204,7 +205,7 @@ function compare(
     const { index, term } = facts;
     const logTerm = wal.termAt(index);
     if (index < wal.snapshotIndex) {
-      // The old store, while a received one waits to take its place.
+      // The old store may lag while a received snapshot is waiting to replace it.
       if (file === storeName && waits) continue;
       problem(file, `the store is at index ${index}, before the log begins, at ${wal.snapshotIndex + 1}`);
     } else if (logTerm !== undefined && logTerm !== term) {

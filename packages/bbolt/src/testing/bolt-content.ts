@@ -3,7 +3,7 @@ import { invariant, type Key } from '@quorate/base';
 import { BoltWriter } from '../bolt-writer.ts';
 import { PagePacker } from '../page-packer.ts';
 
-/** Rows by key, in buckets by name. */
+/** Maps bucket names to their rows. */
 export type Content = Readonly<Record<Key, Readonly<Record<Key, Buffer>>>>;
 
 export function ascending<T>(record: Readonly<Record<string, T>>): [string, T][] {

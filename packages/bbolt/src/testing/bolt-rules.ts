@@ -1,7 +1,8 @@
 /**
- * The rules that bbolt asserts, or relies on, when it changes a file: what it finds otherwise ends
- * its process, also at every later start. Read from its node.go, bucket.go, tx_check.go and
- * freelist; written apart from the reader and the writer here, which could share a mistake.
+ * Checks the invariants that bbolt asserts or relies on when it modifies a file. A violation
+ * crashes its process, also on every restart. They come from bbolt's node.go, bucket.go,
+ * tx_check.go and freelist. This code is independent of our reader and writer, which could share a
+ * bug.
  */
 
 const headerBytes = 16;
@@ -20,14 +21,14 @@ interface Page {
 
 interface Element {
   readonly key: Buffer;
-  /** Of a leaf. */
+  /** Set only in a leaf. */
   readonly value: Buffer;
   readonly isBucket: boolean;
-  /** Of a branch: the page of the child. */
+  /** The child's page ID; set only in a branch. */
   readonly child: number;
 }
 
-/** What is between a branch's key for a page and the next one. */
+/** The key range between a page's key in its parent and the next key there. */
 interface Span {
   /** Undefined for the root of a tree. */
   readonly from: Buffer | undefined;
@@ -35,8 +36,8 @@ interface Span {
 }
 
 /**
- * Returns the levels of the deepest tree in the file. Throws an error that names the first rule
- * that is broken, and the page.
+ * Returns the depth of the deepest tree in the file. Throws an error that names the first violated
+ * invariant and its page.
  */
 export function levelsByRules(file: Buffer): number {
   return new Walk(file).all();
@@ -47,7 +48,7 @@ class Walk {
   readonly #pageBytes: number;
   readonly #pageCount: number;
   readonly #root: number;
-  /** What each page is used for. */
+  /** Maps each page to its purpose. */
   readonly #used = new Map<number, string>([
     [0, 'meta page'],
     [1, 'meta page'],
@@ -93,7 +94,7 @@ class Walk {
   #freelist(id: number): void {
     const { flags, count, bytes } = this.#page(id, 'list of free pages');
     must(flags === flagOf.freelist, id, 'not a list of free pages');
-    // A longer list says its length in its first number.
+    // A long freelist stores its length in its first element.
     const isLong = count === 0xffff;
     const length = isLong ? Number(bytes.readBigUInt64LE(headerBytes)) : count;
     const start = headerBytes + (isLong ? 8 : 0);
@@ -123,7 +124,7 @@ class Walk {
     const levels = elements.map(({ key, child }, i) =>
       this.#tree(child, { from: key, to: elements[i + 1]?.key ?? span.to }),
     );
-    // Neighbours are merged, whatever they are.
+    // bbolt merges siblings without checking that they are of the same kind.
     must(new Set(levels).size === 1, id, 'its children are not of one level');
     return levels[0]! + 1;
   }
@@ -141,7 +142,7 @@ class Walk {
     must(!rows.some(({ isBucket }) => isBucket), id, 'a bucket in a small bucket');
   }
 
-  /** The rows of a leaf, or the children of a branch. */
+  /** Returns the rows of a leaf or the children of a branch. */
   #elements({ id, flags, count, bytes }: Page, { from, to }: Span): Element[] {
     must(flags === flagOf.leaf || flags === flagOf.branch, id, `neither a branch nor a leaf (flags ${flags})`);
     must(count < 0xffff, id, 'too many elements');
@@ -151,13 +152,13 @@ class Walk {
       must(i === 0 || key.compare(elements[i - 1]!.key) > 0, id, 'its keys do not ascend');
       must(to === undefined || key.compare(to) < 0, id, 'a key that belongs to the next page');
     }
-    // By this key bbolt finds the page in the branch above when it writes it anew.
+    // bbolt uses this key to find the page in its parent when it rewrites the page.
     if (from !== undefined)
       must(elements[0]?.key.equals(from) === true, id, 'the branch above names another first key');
     return elements;
   }
 
-  /** Takes the page, with those that belong to it, for `use`. */
+  /** Reads a page, and marks it and its overflow pages as used for `use`. */
   #page(id: number, use: string): Page {
     must(id > 1 && id < this.#pageCount, id, 'outside of the file');
     const start = id * this.#pageBytes;
@@ -178,7 +179,7 @@ function pageOf(bytes: Buffer, id: number): Page {
   return { id, flags: bytes.readUInt16LE(8), count: bytes.readUInt16LE(10), bytes };
 }
 
-/** Reading beyond the page throws. */
+/** Parses an element. Throws if it extends beyond the page. */
 function elementOf(page: Buffer, at: number, flags: number): Element {
   const numbers = [0, 4, 8, 12].map((offset) => page.readUInt32LE(at + offset)) as [number, number, number, number];
   const isLeaf = flags === flagOf.leaf;
@@ -194,7 +195,7 @@ function elementOf(page: Buffer, at: number, flags: number): Element {
   };
 }
 
-/** FNV-1a of 64 bits. */
+/** Computes 64-bit FNV-1a. */
 function checksumOf(bytes: Buffer): bigint {
   let hash = 14695981039346656037n;
   for (const byte of bytes) hash = ((hash ^ BigInt(byte)) * 1099511628211n) & 0xffff_ffff_ffff_ffffn;
