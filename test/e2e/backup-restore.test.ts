@@ -160,7 +160,7 @@ describe('a backup taken under load', () => {
       ]) {
         const { code, stdout, stderr } = await runKvctlHere({ args: ['snapshot', ...command] }, '127.0.0.1:1');
         expect({ name, code, stdout }).toEqual({ name, code: 1, stdout: '' });
-        expect(stderr).toMatch(/^Error: .*(sha256|missing hash|the file is cut|snapshot)/);
+        expect(stderr).toMatch(/^Error: .*(sha256|missing hash|the file is truncated|snapshot)/);
       }
       expect(readdirSync(directory)).toEqual(before);
     }

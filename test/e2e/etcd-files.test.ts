@@ -180,7 +180,7 @@ describe('the data of an etcd that was killed', needsEtcd, () => {
     const { initialCluster } = cluster.members[0]!.options;
     const flags = ['--to', cluster.directory, '--initial-cluster', initialCluster];
     const few = await runKvctlHere({ args: ['import', behind.dataDir, ...flags] }, '127.0.0.1:1');
-    expect(few.stderr).toMatch(/^Error: directories of 2 of the members m1, m2, m3 are needed, not 1/);
+    expect(few.stderr).toMatch(/^Error: need the data directories of at least 2 of the members m1, m2, m3, but got 1/);
     const said = await kvctl(['import', behind.dataDir, second.dataDir, ...flags]);
     expect(said).toContain(`${second.dataDir} has every acknowledged write\n`);
     for (const member of cluster.members) member.start();

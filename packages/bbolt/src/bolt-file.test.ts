@@ -92,7 +92,7 @@ describe('bbolt file', () => {
 
   test('is rejected if truncated or in another format', async () => {
     const bytes = boltFileOf({ a: many });
-    await expect(read(bytes.subarray(0, -1))).rejects.toThrow('the file is cut');
+    await expect(read(bytes.subarray(0, -1))).rejects.toThrow('the file is truncated');
     await expect(read(bytes.subarray(0, 60))).rejects.toThrow('not a bbolt file');
     await expect(read(Buffer.alloc(0))).rejects.toThrow('not a bbolt file');
     await expect(read(Buffer.alloc(100_000, 'x'))).rejects.toThrow('not a bbolt file');

@@ -65,10 +65,10 @@ export class BoltFile {
   /** Reads the meta pages. Rejects with BoltError if both are invalid or the file is truncated. */
   static async open(file: DiskFile): Promise<BoltFile> {
     const meta = await newestMeta(file);
-    if (meta === undefined) throw new BoltError('not a bbolt file, or one whose meta pages are damaged');
+    if (meta === undefined) throw new BoltError('not a bbolt file, or its meta pages are corrupt');
     const sizeBytes = await file.size();
     const wholeBytes = meta.pageCount * meta.pageBytes;
-    if (wholeBytes > sizeBytes) throw new BoltError(`the file is cut: it has ${sizeBytes} bytes of ${wholeBytes}`);
+    if (wholeBytes > sizeBytes) throw new BoltError(`the file is truncated: it has ${sizeBytes} of ${wholeBytes} bytes`);
     return new BoltFile(file, meta);
   }
 
@@ -82,7 +82,7 @@ export class BoltFile {
     const buckets: BoltBucket[] = [];
     for await (const elements of this.#leaves(this.#meta.rootPage)) {
       for (const { key, value, isBucket } of elements) {
-        if (!isBucket || value.length < bucketHeaderBytes) throw new BoltError('the list of buckets is damaged');
+        if (!isBucket || value.length < bucketHeaderBytes) throw new BoltError('the bucket list is corrupt');
         buckets.push({
           name: key,
           rootPage: readUint64(value, 0),
@@ -100,13 +100,13 @@ export class BoltFile {
   async *rows({ name, rootPage, inline }: BoltBucket): AsyncGenerator<readonly BoltRow[]> {
     const leaves = rootPage === 0 ? [this.#inlineRows(inline)] : this.#leaves(rootPage);
     for await (const rows of leaves) {
-      if (rows.some(({ isBucket }) => isBucket)) throw new BoltError(`a bucket within the bucket "${name}"`);
+      if (rows.some(({ isBucket }) => isBucket)) throw new BoltError(`unexpected nested bucket in bucket "${name}"`);
       yield rows;
     }
   }
 
   #inlineRows(page: Buffer): Element[] {
-    if (page.length < headerBytes) throw damaged(0, 'a small bucket is cut');
+    if (page.length < headerBytes) throw damaged(0, 'an inline bucket is truncated');
     const rows = leafElements(page, 0);
     mustAscend(rows, { page: 0, from: '', to: undefined });
     return rows;
@@ -139,13 +139,13 @@ export class BoltFile {
     const { pageCount } = this.#meta;
     if (id < 2 || id >= pageCount) throw damaged(id, 'outside of the file');
     const header = readHeader(await this.#pages.read(id, 1));
-    if (header.id !== id) throw damaged(id, `it says that it is page ${header.id}`);
+    if (header.id !== id) throw damaged(id, `its header has page ID ${header.id}`);
     const pages = header.overflow + 1;
-    if (id + pages > pageCount) throw damaged(id, 'longer than the file');
-    if (pages * this.#meta.pageBytes > rowBytesMax) throw damaged(id, 'longer than any row');
+    if (id + pages > pageCount) throw damaged(id, 'it extends beyond the end of the file');
+    if (pages * this.#meta.pageBytes > rowBytesMax) throw damaged(id, 'it exceeds the maximum row size');
     for (let page = id; page < id + pages; page++) {
       const bit = 1 << (page & 7);
-      if ((seen[page >>> 3]! & bit) !== 0) throw damaged(page, 'in use twice');
+      if ((seen[page >>> 3]! & bit) !== 0) throw damaged(page, 'it is referenced twice');
       seen[page >>> 3]! |= bit;
     }
     return this.#pages.read(id, pages);
@@ -170,7 +170,7 @@ function leafElements(page: Buffer, id: number): Element[] {
     const keyAt = at + page.readUInt32LE(at + 4);
     const valueAt = keyAt + page.readUInt32LE(at + 8);
     const end = valueAt + page.readUInt32LE(at + 12);
-    if (end > page.length) throw damaged(id, 'a row does not fit into it');
+    if (end > page.length) throw damaged(id, 'a row extends beyond the page');
     rowsBytes += end - keyAt;
     if (rowsBytes > page.length) throw damaged(id, 'its rows overlap');
     return {
@@ -186,7 +186,7 @@ function branchElements(page: Buffer, id: number): { key: Key; page: number }[] 
   const children = elementsOf(page, id, (at) => {
     const keyAt = at + page.readUInt32LE(at);
     const end = keyAt + page.readUInt32LE(at + 4);
-    if (end > page.length) throw damaged(id, 'a key does not fit into it');
+    if (end > page.length) throw damaged(id, 'a key extends beyond the page');
     keysBytes += end - keyAt;
     if (keysBytes > page.length) throw damaged(id, 'its rows overlap');
     return { key: page.toString('latin1', keyAt, end), page: readUint64(page, at + 8) };
@@ -197,7 +197,7 @@ function branchElements(page: Buffer, id: number): { key: Key; page: number }[] 
 
 function elementsOf<T>(page: Buffer, id: number, read: (at: number) => T): T[] {
   const { count } = readHeader(page);
-  if (headerBytes + count * elementBytes > page.length) throw damaged(id, 'it has more rows than room');
+  if (headerBytes + count * elementBytes > page.length) throw damaged(id, 'its row count exceeds its capacity');
   return Array.from({ length: count }, (_, i) => read(headerBytes + i * elementBytes));
 }
 
@@ -210,9 +210,9 @@ function mustAscend(elements: readonly { readonly key: Key }[], { page, from, to
     if (previous === undefined ? key < from : key <= previous) throw damaged(page, 'its keys are not in order');
     previous = key;
   }
-  if (previous !== undefined && to !== undefined && previous >= to) throw damaged(page, 'its keys are out of place');
+  if (previous !== undefined && to !== undefined && previous >= to) throw damaged(page, 'its keys are outside the range of its parent');
 }
 
 function damaged(page: number, reason: string): BoltError {
-  return new BoltError(`page ${page} is damaged: ${reason}`);
+  return new BoltError(`page ${page} is corrupt: ${reason}`);
 }

@@ -55,7 +55,7 @@ export class BoltWriter {
     const { rootPage, pageCount } = this.#packer.finish();
     const planned = this.#layout;
     const isAsPlanned = rootPage === planned.rootPage && pageCount === planned.pageCount;
-    invariant(isAsPlanned, 'rows changed while a file was written', { pageCount, planned: planned.pageCount });
+    invariant(isAsPlanned, 'rows changed between layout and write', { pageCount, planned: planned.pageCount });
     this.#output.close();
   }
 

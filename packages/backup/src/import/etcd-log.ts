@@ -65,7 +65,7 @@ const namePattern = /^[0-9a-f]{16}-([0-9a-f]{16})\.wal$/;
 export async function readEtcdLog(options: EtcdLogOptions): Promise<EtcdLog> {
   const { disk, directory, after } = options;
   const names = neededNames(await disk.list(directory), after);
-  if (names.length === 0) throw new BackupError(`${directory} has no write-ahead log of etcd`);
+  if (names.length === 0) throw new BackupError(`${directory} contains no etcd write-ahead log`);
   const scan = new Scan(options);
   for (const name of names) {
     const path = joinPath(directory, name);
@@ -138,7 +138,7 @@ class Scan {
           recordBytes === 0 || (isLast && frame !== undefined && isTorn(frame.subarray(0, recordBytes), start));
         if (isEnd && (await pieces.isZeroFrom(end))) return;
         throw new BackupError(
-          `${path} is damaged at offset ${at}; start etcd on the directory again, which may repair it, or import another member`,
+          `${path} is corrupt at offset ${at}; restart etcd on the directory, which may repair it, or import another member`,
         );
       }
       this.#take(record.type, fields.numbers, { path, at: start, sizeBytes: recordBytes });
@@ -192,7 +192,7 @@ class Scan {
 }
 
 function incomplete(reason: string): BackupError {
-  return new BackupError(`the log of etcd is incomplete: ${reason}; import another member, or restore a backup`);
+  return new BackupError(`etcd's write-ahead log is incomplete: ${reason}; import another member, or restore a backup`);
 }
 
 async function* entriesAt(disk: Disk, places: readonly Place[]): AsyncGenerator<EtcdEntry> {

@@ -47,7 +47,7 @@ const oldRequestField = 2;
 export async function replayEtcdLog(options: ReplayOptions): Promise<number> {
   const { store, clock, logger, checksum } = options;
   const unused = (): never => {
-    throw new FatalError('nobody waits for an entry of etcd');
+    throw new FatalError('unexpected callback while replaying an etcd entry');
   };
   const state = await StateMachine.open({
     config: { ...memberDefaults, name: '', initialCluster: [], advertiseClientUrls: [] },
@@ -91,7 +91,7 @@ async function apply(
   } catch (cause) {
     const reason = cause instanceof Error ? cause.message : String(cause);
     throw new BackupError(
-      `entry ${index} of etcd's log cannot be applied (${reason}); start etcd on the directory again, save a snapshot ` +
+      `entry ${index} of etcd's log cannot be applied (${reason}); restart etcd on the directory, save a snapshot ` +
         'with etcdctl, and restore that',
       { cause },
     );

@@ -56,5 +56,5 @@ function namesOf(members: readonly { readonly name: string }[]): string[] {
   const names = members.map(({ name }) => name).sort();
   const wrong = names.find((name) => name === '.' || name === '..' || name.includes('/'));
   if (wrong === undefined) return names;
-  throw new StartError(`no directory can have the name of the member "${wrong}": set others with --initial-cluster`);
+  throw new StartError(`member name "${wrong}" is not a valid directory name: rename it with --initial-cluster`);
 }

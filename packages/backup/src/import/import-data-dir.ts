@@ -82,7 +82,7 @@ async function refuseRunning(path: string): Promise<void> {
     readFile('/proc/locks', 'utf8').catch(() => ''),
     stat(path).catch(() => undefined),
   ]);
-  if (file === undefined) throw new BackupError(`${path} does not exist: this is not a data directory of etcd`);
+  if (file === undefined) throw new BackupError(`${path} does not exist: this is not an etcd data directory`);
   const isLocked = locks
     .split('\n')
     .some((line) => / (FLOCK|OFDLCK|POSIX) /.test(line) && line.includes(`:${file.ino} `));

@@ -104,7 +104,7 @@ interface EtcdState {
 async function newestState(options: EtcdFiles): Promise<EtcdState> {
   const { source, storeDirectory, logDirectory: directory, checksum } = options;
   const names = await source.list(storeDirectory);
-  if (!names.includes('db')) throw new BackupError(`${storeDirectory} has no file db: not the data of etcd`);
+  if (!names.includes('db')) throw new BackupError(`${storeDirectory} has no db file: this is not an etcd data directory`);
   const stateIn = async (name: string): Promise<EtcdState> => {
     const path = joinPath(storeDirectory, name);
     return { path, facts: await withFile(source, path, (file) => readEtcdFacts(file, checksum)) };

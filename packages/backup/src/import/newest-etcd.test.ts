@@ -15,7 +15,7 @@ test('selects the log with the highest term, then the highest index', () => {
 });
 
 test('rejects fewer directories than a quorum of voters', () => {
-  const refusal = /^directories of 2 of the members m1, m2, m3 are needed, not 1: /;
+  const refusal = /^need the data directories of at least 2 of the members m1, m2, m3, but got 1: /;
   expect(() => newestEtcd([end(1n, 3, 8)])).toThrow(refusal);
   expect(() => newestEtcd([end(1n, 3, 8), end(1n, 3, 8)])).toThrow(refusal);
   expect(() => newestEtcd([end(1n, 3, 8), end(4n, 3, 8)])).toThrow(refusal);

@@ -14,7 +14,7 @@ export function newestEtcd<T extends EtcdEnd>(ends: readonly T[]): T {
   const given = new Set(ends.map(({ old }) => old.memberId));
   const stranger = [...given].find((id) => !members.some((member) => member.id === id));
   if (stranger !== undefined) {
-    throw new BackupError(`member ${formatId(stranger)} is not in the cluster of the others: leave its directory out`);
+    throw new BackupError(`member ${formatId(stranger)} is not in the cluster of the other members: omit its directory`);
   }
   const voters = members.filter(({ isLearner }) => !isLearner);
   const count = voters.filter(({ id }) => given.has(id)).length;
@@ -22,7 +22,7 @@ export function newestEtcd<T extends EtcdEnd>(ends: readonly T[]): T {
   if (count >= needed) return newest;
   const names = voters.map(({ id, name }) => name || formatId(id)).sort();
   throw new BackupError(
-    `directories of ${needed} of the members ${names.join(', ')} are needed, not ${count}: others may have writes that are missing here`,
+    `need the data directories of at least ${needed} of the members ${names.join(', ')}, but got ${count}: the others may have newer writes`,
   );
 }
 

@@ -30,7 +30,7 @@ async function read(bytes: Buffer, skipHashCheck = false): Promise<SnapshotRow[]
 /** Expects the file to be rejected as an invalid backup, and returns the error. */
 async function refused(bytes: Buffer, skipHashCheck = false): Promise<Error> {
   const error: unknown = await read(bytes, skipHashCheck).then(
-    () => new Error('it was taken'),
+    () => new Error('the file was accepted'),
     (reason: unknown) => reason,
   );
   mustBeRefusal(error);
@@ -181,5 +181,5 @@ test('counts only live keys in the status of a backup file', async () => {
 test('rejects a bbolt file that is not an etcd store', async () => {
   const writer = new BoltWriter(new PagePacker().finish());
   writer.finish();
-  expect((await refused(Buffer.concat(writer.take()), true)).message).toContain('not one of etcd');
+  expect((await refused(Buffer.concat(writer.take()), true)).message).toContain('not an etcd store');
 });

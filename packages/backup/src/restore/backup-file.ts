@@ -57,7 +57,7 @@ export async function readBackup(file: DiskFile, sink: RowSink, options: ReadBac
     throw error;
   });
   await check();
-  if (index === 0) throw new BackupError(`${file.path} does not say at which index of the log it stands`);
+  if (index === 0) throw new BackupError(`${file.path} has no consistent index`);
   return { index, term, sizeBytes };
 }
 
@@ -70,7 +70,7 @@ async function contentBytes(
   const hasHash = fileBytes % backupAlignment === hashBytes;
   if (!hasHash && !skipHashCheck) {
     throw new BackupError(
-      `snapshot missing hash but --skip-hash-check=false: ${file.path} has ${fileBytes} bytes, and a whole snapshot ` +
+      `snapshot missing hash but --skip-hash-check=false: ${file.path} has ${fileBytes} bytes, but a complete snapshot ` +
         `has ${hashBytes} more than a multiple of ${backupAlignment}; it is truncated or not a snapshot`,
     );
   }
@@ -86,7 +86,7 @@ async function readStream(
 ): Promise<BackupRead> {
   let header: Header | undefined;
   const onHeader = (found: Header): void => {
-    if (found.format !== formatVersion) throw new BackupError(`snapshot of unknown format ${found.format}`);
+    if (found.format !== formatVersion) throw new BackupError(`unknown snapshot format ${found.format}`);
     header = found;
   };
   const decoder = new SnapshotDecoder(

@@ -82,7 +82,7 @@ async function eachPage(file: DiskFile, visit: Visit, wanted = (_name: string): 
     const bolt = await BoltFile.open(file);
     const found = await bolt.buckets();
     if (!requiredBuckets.every((bucket) => found.some(({ name }) => name === bucket.name))) {
-      throw new BackupError(`${file.path} is a bbolt file, but not one of etcd's`);
+      throw new BackupError(`${file.path} is a bbolt file, but not an etcd store`);
     }
     for (const bucket of found.filter(({ name }) => wanted(name))) {
       await visit(bucket, [], true);

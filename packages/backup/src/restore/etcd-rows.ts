@@ -98,12 +98,12 @@ function memberOf(key: Key, value: Buffer): EtcdMember {
   try {
     return parseMember(BigInt(`0x${key}`), value);
   } catch (cause) {
-    throw new CorruptionError('backend', 'not a member', { key, reason: String(cause) });
+    throw new CorruptionError('backend', 'invalid member record', { key, reason: String(cause) });
   }
 }
 
 function readUint64(key: Key, value: Buffer): number {
   const number = value.length === 8 ? Number(value.readBigUInt64BE()) : Number.NaN;
   if (Number.isSafeInteger(number)) return number;
-  throw new CorruptionError('backend', 'not a number', { key, value: value.toString('hex') });
+  throw new CorruptionError('backend', 'invalid 64-bit number', { key, value: value.toString('hex') });
 }

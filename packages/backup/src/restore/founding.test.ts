@@ -23,7 +23,7 @@ test.each([
     { advertisePeerUrls: 'http://x:2' },
     '--initial-cluster has a=http://x:1 but --initial-advertise-peer-urls=http://x:2',
   ],
-  ['are not name=URL pairs', { initialCluster: 'http' }, '--initial-cluster is a list of name=http://host:port'],
+  ['are not name=URL pairs', { initialCluster: 'http' }, '--initial-cluster must be a comma-separated list of name=http://host:port'],
   [
     'contain an invalid URL',
     { initialCluster: 'a=x' },

@@ -64,12 +64,12 @@ export function foundingOfEtcd(old: EtcdCluster, given: FoundingFlags): Founding
 function flagsOfEtcd({ memberId, members }: EtcdCluster, given: FoundingFlags): FoundingFlags {
   const own = members.find(({ id }) => id === memberId);
   const name = given.name || own?.name || '';
-  if (name === '') throw new StartError('etcd does not tell the name of this member: give --name');
+  if (name === '') throw new StartError("etcd's data does not contain the name of this member: set --name");
   const old = members.flatMap((member) => member.peerUrls.map((url) => `${member.name}=${url}`));
   const initialCluster = given.initialCluster || old.join(',');
   const names = new Set(members.map((member) => member.name));
   if (given.initialCluster === '' && (old.length === 0 || names.has('') || names.size < members.length)) {
-    throw new StartError('the data of etcd does not contain a name for each member: set --initial-cluster');
+    throw new StartError("etcd's data does not contain a unique name for each member: set --initial-cluster");
   }
   const urls = parseMembers(initialCluster).find((member) => member.name === name)?.peerUrls ?? [];
   return { name, initialCluster, advertisePeerUrls: given.advertisePeerUrls || urls.join(',') };
@@ -81,7 +81,7 @@ function parseMembers(text: string): InitialMember[] {
   for (const part of text.split(',')) {
     const [, name, url] = /^([^=]*)=(.*)$/.exec(part) ?? [];
     if (name === undefined || url === undefined) {
-      throw new StartError(`--initial-cluster is a list of name=http://host:port with commas, not "${text}"`);
+      throw new StartError(`--initial-cluster must be a comma-separated list of name=http://host:port, not "${text}"`);
     }
     urlsOf.set(name.trim(), [...(urlsOf.get(name.trim()) ?? []), url]);
   }

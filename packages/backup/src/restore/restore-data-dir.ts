@@ -81,7 +81,7 @@ export async function diskFor(
   const inside = relative(resolve(options.dataDir), resolve(options.walDir));
   const around = relative(resolve(options.walDir), resolve(options.dataDir));
   if (isBelow(around) || inside === '') {
-    throw new StartError('wal-dir must not be, or hold, the data directory');
+    throw new StartError('wal-dir must not be or contain the data directory');
   }
   if (isBelow(inside)) return new RelocatedDisk(disk, walDirectory, new NodeDisk(join(data.staging, inside)));
   const wal = await beginDirectory(options.walDir, 'wal-dir');

@@ -137,11 +137,11 @@ async function fillStore(store: Backend, options: RestoreOptions): Promise<numbe
   const said = await readBackup(file, { onRows, onPiece }, { checksum, skipHashCheck });
   const { index, term } = new ConsistentIndex(store);
   if (index !== said.index || term !== said.term || index === 0) {
-    throw new BackupError(`snapshot contradicts its own consistent index: ${said.index}, and ${index} inside`);
+    throw new BackupError(`snapshot contradicts its own consistent index: expected ${said.index}, found ${index}`);
   }
   if (bumpRevision === 0) return seen.value;
   const revision = seen.value + bumpRevision;
-  if (!Number.isSafeInteger(revision)) throw new BackupError(`--bump-revision goes beyond the last revision there is`);
+  if (!Number.isSafeInteger(revision)) throw new BackupError('--bump-revision exceeds the maximum revision');
   // If no row is newer, the store opens at the revision of this mark and compacts up to it.
   store.put(buckets.meta, compactionMarks.scheduled, encodeMark(revision));
   return revision;

@@ -102,7 +102,7 @@ describe('rows', { timeout: 60_000 }, () => {
 
   test('reports a version missing from the middle of a key’s history', async () => {
     const rows = rowsOf(await storeAfter([['a'], ['a'], ['a'], ['-a'], ['a']]));
-    expect(problemsOf(rows.toSpliced(0, 1))[0]).toContain('version 2 of key/a has no version before it');
+    expect(problemsOf(rows.toSpliced(0, 1))[0]).toContain('version 2 of key/a has no previous version');
     expect(problemsOf(rows.toSpliced(1, 1))).toEqual([
       expect.stringContaining('version 3 of key/a does not follow version 1'),
     ]);
@@ -110,19 +110,19 @@ describe('rows', { timeout: 60_000 }, () => {
   });
 
   test.each([
-    ['a tombstone for a missing key', [version(5, {}, 't')], 'a deletion of key/a, which is not there'],
-    ['a first version with an earlier create revision', [version(5, { version: 1, createRevision: 4 })], 'has no version before it'],
+    ['a tombstone for a missing key', [version(5, {}, 't')], 'deletion of key/a, which does not exist'],
+    ['a first version with an earlier create revision', [version(5, { version: 1, createRevision: 4 })], 'has no previous version'],
     [
       'a version with the wrong mod revision',
       [version(5, { version: 1, createRevision: 5, modRevision: 6 })],
-      'of revision 6 under another',
+      'with mod revision 6 is stored under another revision',
     ],
     ['a row key that is not a revision', [{ key: 'x', value: Buffer.alloc(9) }], 'invalid revision key'],
     ['a value too short for a checksum', [{ key: version(5, {}).key, value: Buffer.alloc(3) }], 'checksum mismatch'],
     [
       'a missing lease',
       [version(5, { version: 1, createRevision: 5, lease: 0x2an })],
-      'names lease 2a, which there is not',
+      'references lease 2a, which does not exist',
     ],
   ])('reports %s', (_, rows, reason) => {
     expect(problemsOf(inKey(rows))).toEqual([expect.stringContaining(reason)]);
@@ -140,23 +140,23 @@ describe('rows', { timeout: 60_000 }, () => {
       row(buckets.members.id, 'ab', member),
     ];
     expect(problemsOf(right)).toEqual([]);
-    expect(problemsOf(right.toSpliced(2, 1))).toEqual(['meta/conf_state: names member ab, which is not in the list']);
+    expect(problemsOf(right.toSpliced(2, 1))).toEqual(['meta/conf_state: references member ab, which is not in the member list']);
     const learner = MemberRecord.encode(MemberRecord.create({ id: 0xabn, isLearner: true }));
     expect(problemsOf(right.with(2, row(buckets.members.id, 'ab', learner)))).toEqual([
-      'members/ab: the configuration of the cluster says otherwise',
+      'members/ab: does not match the raft configuration',
     ]);
     expect(problemsOf(right.with(2, row(buckets.members.id, 'ac', member)))).toEqual([
-      'members/ac: a member under the id of another',
+      'members/ac: member is stored under the wrong ID',
     ]);
     const other = Buffer.alloc(8, 2).toString('latin1');
-    expect(problemsOf([row(buckets.lease.id, other, lease)])[0]).toContain('a lease under the id of another');
+    expect(problemsOf([row(buckets.lease.id, other, lease)])[0]).toContain('lease is stored under the wrong ID');
     expect(problemsOf([row(buckets.lease.id, other, Buffer.from([0xff]))])[0]).toContain('cannot be decoded');
-    expect(problemsOf([row(20, 'x', member)])).toEqual(['bucket 20/x: a row of no bucket of this program']);
+    expect(problemsOf([row(20, 'x', member)])).toEqual(['bucket 20/x: row belongs to an unknown bucket']);
   });
 
   test('reports an unknown or missing store format', () => {
-    expect(problemsOf([], [])).toEqual(['format: the row that names the format is missing']);
+    expect(problemsOf([], [])).toEqual(['format: the format row is missing']);
     expect(problemsOf([], [{ ...format, value: Buffer.from('quorate 1, in use by kvd 0.2.0') }])).toEqual([]);
-    expect(problemsOf([], [{ ...format, value: Buffer.from('quorate 2') }])[0]).toContain('of another format');
+    expect(problemsOf([], [{ ...format, value: Buffer.from('quorate 2') }])[0]).toContain('unsupported store format');
   });
 });

@@ -79,10 +79,10 @@ export class RowVerifier {
 
   /** Reports the problems that can be detected only after the last row. */
   finish(): void {
-    if (!this.#hasFormat) this.#tell({ offset: 0, key: 'format' }, 'the row that names the format is missing');
+    if (!this.#hasFormat) this.#tell({ offset: 0, key: 'format' }, 'the format row is missing');
     for (const [key, { lease, offset }] of this.#lives) {
       if (lease === noLease || this.#leases.has(lease)) continue;
-      this.#tell({ offset, key: nameOf('key', key) }, `names lease ${formatId(lease)}, which there is not`);
+      this.#tell({ offset, key: nameOf('key', key) }, `references lease ${formatId(lease)}, which does not exist`);
     }
     this.#compareMembers();
   }
@@ -90,9 +90,9 @@ export class RowVerifier {
   #addTo(bucket: Bucket | undefined, row: VerifiedRow, tell: (reason: string) => void): void {
     switch (bucket) {
       case undefined:
-        if (row.bucketId !== formatBucketId || row.key !== 'format') tell('a row of no bucket of this program');
+        if (row.bucketId !== formatBucketId || row.key !== 'format') tell('row belongs to an unknown bucket');
         else if (isReadableFormat(row.value.toString('latin1'))) this.#hasFormat = true;
-        else tell('the store is of another format');
+        else tell('unsupported store format');
         break;
       case buckets.key:
         this.#addVersion(row, tell);
@@ -110,7 +110,7 @@ export class RowVerifier {
         this.#addMember(row, tell);
         break;
       case buckets.membersRemoved:
-        if (parseId(row.key) === undefined) tell('not the id of a member');
+        if (parseId(row.key) === undefined) tell('invalid member ID');
         break;
       default:
         break;
@@ -126,17 +126,17 @@ export class RowVerifier {
 
   #addLease({ key, value }: VerifiedRow, tell: (reason: string) => void): void {
     if (key.length !== 8) {
-      tell('not the id of a lease');
+      tell('invalid lease ID');
       return;
     }
     const id = Buffer.from(key, 'latin1').readBigUInt64BE();
-    if (LeaseRecord.decode(value).id !== id) tell('a lease under the id of another');
+    if (LeaseRecord.decode(value).id !== id) tell('lease is stored under the wrong ID');
     this.#leases.add(id);
   }
 
   #addMember({ key, value, offset }: VerifiedRow, tell: (reason: string) => void): void {
     const { id, isLearner } = MemberRecord.decode(value);
-    if (parseId(key) !== id) tell('a member under the id of another');
+    if (parseId(key) !== id) tell('member is stored under the wrong ID');
     this.#members.set(id, { isLearner, offset });
   }
 
@@ -165,17 +165,17 @@ export class RowVerifier {
     const name = `of ${nameOf('key', key)}`;
     if (isTombstoneKey(rowKey)) {
       // Compaction may have removed all versions before the tombstone.
-      if (before === undefined && main > this.#compacted) tell(`a deletion ${name}, which is not there`);
+      if (before === undefined && main > this.#compacted) tell(`deletion ${name}, which does not exist`);
       this.#lives.delete(key);
       return;
     }
     this.#lives.set(key, { created: createRevision, version, modified: main, lease, offset });
-    if (modRevision !== main) tell(`a version ${name} of revision ${modRevision} under another`);
+    if (modRevision !== main) tell(`a version ${name} with mod revision ${modRevision} is stored under another revision`);
     else if (before !== undefined) {
       const follows = version === before.version + 1 && createRevision === before.created && main >= before.modified;
       if (!follows) tell(`version ${version} ${name} does not follow version ${before.version}`);
     } else if (version === 1 ? createRevision !== main : createRevision >= main || main > this.#compacted) {
-      tell(`version ${version} ${name} has no version before it`);
+      tell(`version ${version} ${name} has no previous version`);
     }
   }
 
@@ -188,11 +188,11 @@ export class RowVerifier {
     for (const id of [...voters, ...votersOutgoing]) named.set(id, false);
     for (const [id, { isLearner, offset }] of this.#members) {
       const at = { offset, key: `members/${formatId(id)}` };
-      if (named.get(id) !== isLearner) this.#tell(at, 'the configuration of the cluster says otherwise');
+      if (named.get(id) !== isLearner) this.#tell(at, 'does not match the raft configuration');
       named.delete(id);
     }
     for (const id of named.keys()) {
-      this.#tell({ offset: 0, key: 'meta/conf_state' }, `names member ${formatId(id)}, which is not in the list`);
+      this.#tell({ offset: 0, key: 'meta/conf_state' }, `references member ${formatId(id)}, which is not in the member list`);
     }
   }
 }

@@ -102,9 +102,9 @@ describe('verifyMember', { timeout: 60_000 }, () => {
 
   test.each([
     ['a store that is ahead of the WAL', log, { db: { index: 10, term: 2 } }, 'ends before the applied index'],
-    ['a store that is older than the start of the WAL', log, { db: { index: 2, term: 2 } }, 'is at index 2, before the log begins, at 4'],
-    ['a store with the wrong term', log, { db: { index: 5, term: 1 } }, 'of term 2 in the log, of term 1 in the store'],
-    ['a store with the wrong term at the snapshot index', log, { db: { index: 3, term: 1 } }, 'of term 2 in the log, of term 1'],
+    ['a store that is older than the start of the WAL', log, { db: { index: 2, term: 2 } }, 'is at index 2, but the log starts at 4'],
+    ['a store with the wrong term', log, { db: { index: 5, term: 1 } }, 'has term 2 in the log, but term 1 in the store'],
+    ['a store with the wrong term at the snapshot index', log, { db: { index: 3, term: 1 } }, 'has term 2 in the log, but term 1'],
     ['a missing store after a snapshot', log, {}, 'the store is missing'],
     ['a missing WAL', undefined, { db: { index: 5, term: 2 } }, 'there is no log'],
   ])('reports %s', async (_, wal, stores, reason) => {
@@ -115,7 +115,7 @@ describe('verifyMember', { timeout: 60_000 }, () => {
   test('accepts the files of an interrupted bootstrap', async () => {
     const { notes, problems } = await verify(await member({ mark: 0, last: 1, term: 1 }, {}));
     expect({ notes: notes[1], problems }).toEqual({
-      notes: 'there is no store yet; the next start makes it',
+      notes: 'there is no store yet; the next startup creates it',
       problems: [],
     });
   });
@@ -125,7 +125,7 @@ describe('verifyMember', { timeout: 60_000 }, () => {
     const stores = { db: { index: 1, term: 1 }, 'db.next': { index: 3, term: 2, fill: complete } };
     const { notes, problems } = await verify(await member(log, stores));
     expect(problems).toEqual([]);
-    expect(notes.at(-1)).toBe('db.next: a received state that the next start puts in the place of db');
+    expect(notes.at(-1)).toBe('db.next: a received snapshot that the next startup installs as db');
     // An incomplete snapshot does not count, which leaves the store too old.
     const cutShort = { ...stores, 'db.next': { index: 3, term: 2 } };
     expect((await verify(await member(log, cutShort))).problems).toMatchObject([{ file: 'db' }]);
@@ -141,7 +141,7 @@ describe('verifyMember', { timeout: 60_000 }, () => {
     await write(disk, 'db', await storeFile({ index: 5, term: 2, fill: lease }));
     const { problems } = await verify(disk);
     expect(problems).toMatchObject([
-      { file: 'db', key: 'lease/short', reason: 'not the id of a lease' },
+      { file: 'db', key: 'lease/short', reason: 'invalid lease ID' },
       { file: segment, offset: expect.any(Number) },
     ]);
     expect(problems[0]!.offset).toBeGreaterThan(8_192);
@@ -157,7 +157,7 @@ describe('verifyMember', { timeout: 60_000 }, () => {
     const disk = await member(log, { db: { index: 5, term: 2 } });
     await write(disk, 'store-damaged', Buffer.from('checksum mismatch'));
     expect((await verify(disk)).notes.at(-1)).toBe(
-      'store-damaged: db was found damaged, and no start takes it; rebuild it',
+      'store-damaged: db is marked as corrupt and the member will not start with it; rebuild it',
     );
   });
 

@@ -62,12 +62,12 @@ export async function verifyMember(options: VerifyOptions): Promise<VerifyReport
   const next = await verifyStore(nextStoreName, options, report);
   if (!(await options.disk.exists(storeName))) {
     // A bootstrap creates the WAL first. If it crashes then, the next startup completes it.
-    if (wal?.snapshotIndex === 0) report.note('there is no store yet; the next start makes it');
+    if (wal?.snapshotIndex === 0) report.note('there is no store yet; the next startup creates it');
     else report.problem({ file: storeName, offset: undefined, key: '', reason: 'the store is missing' });
   }
   if (wal !== undefined) compare(wal, { store, next }, report);
   if (await hasCorruptionMarker(options.disk))
-    report.note(`${damageNote}: ${storeName} was found damaged, and no start takes it; rebuild it`);
+    report.note(`${damageNote}: ${storeName} is marked as corrupt and the member will not start with it; rebuild it`);
   return report.end();
 }
 
@@ -163,8 +163,8 @@ async function verifyLog(
     );
     if (tornBytes > 0) {
       report.note(
-        `wal: a torn tail of ${tornBytes} bytes in ${segments.at(-1)!.name}, as a crash leaves it; nobody was told of what is in it, ` +
-          'and the next start cuts it',
+        `wal: a torn tail of ${tornBytes} bytes in ${segments.at(-1)!.name}, left by a crash; its contents were never acknowledged, ` +
+          'and the next startup truncates it',
       );
     }
     return wal;
@@ -191,8 +191,8 @@ function compare(
   if (next !== undefined) {
     report.note(
       waits
-        ? `${nextStoreName}: a received state that the next start puts in the place of ${storeName}`
-        : `${nextStoreName}: a state that was being received; the next start removes it`,
+        ? `${nextStoreName}: a received snapshot that the next startup installs as ${storeName}`
+        : `${nextStoreName}: a partially received snapshot; the next startup removes it`,
     );
   }
   const problem = (file: string, reason: string): void =>
@@ -207,9 +207,9 @@ function compare(
     if (index < wal.snapshotIndex) {
       // The old store may lag while a received snapshot is waiting to replace it.
       if (file === storeName && waits) continue;
-      problem(file, `the store is at index ${index}, before the log begins, at ${wal.snapshotIndex + 1}`);
+      problem(file, `the store is at index ${index}, but the log starts at ${wal.snapshotIndex + 1}`);
     } else if (logTerm !== undefined && logTerm !== term) {
-      problem(file, `the entry at index ${index} is of term ${logTerm} in the log, of term ${term} in the store`);
+      problem(file, `the entry at index ${index} has term ${logTerm} in the log, but term ${term} in the store`);
     }
   }
 }

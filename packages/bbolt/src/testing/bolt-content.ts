@@ -27,6 +27,6 @@ export function boltFileOf(content: Content): Buffer {
   }
   writer.finish();
   const bytes = Buffer.concat([...written, ...writer.take()]);
-  invariant(bytes.length === writer.sizeBytes, 'the file has another size than planned');
+  invariant(bytes.length === writer.sizeBytes, 'file size differs from the layout');
   return bytes;
 }

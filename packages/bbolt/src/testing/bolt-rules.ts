@@ -62,8 +62,8 @@ class Walk {
     const newest = metas[0]!.transaction > metas[1]!.transaction ? metas[0]! : metas[1]!;
     this.#pageCount = newest.pageCount;
     this.#root = newest.root;
-    must(newest.root < newest.pageCount, 0, 'its root is behind the last page');
-    must(newest.pageCount * this.#pageBytes <= file.length, 0, 'the file is shorter than it says');
+    must(newest.root < newest.pageCount, 0, 'its root is beyond the last page');
+    must(newest.pageCount * this.#pageBytes <= file.length, 0, 'the file is shorter than its page count');
     if (newest.freelist !== noFreelist) this.#freelist(Number(newest.freelist));
   }
 
@@ -75,11 +75,11 @@ class Walk {
 
   #meta(id: number): { pageCount: number; root: number; freelist: bigint; transaction: bigint } {
     const page = this.#file.subarray(id * this.#pageBytes, (id + 1) * this.#pageBytes);
-    must(page.length === this.#pageBytes && page.readBigUInt64LE(0) === BigInt(id), id, 'not where it belongs');
+    must(page.length === this.#pageBytes && page.readBigUInt64LE(0) === BigInt(id), id, 'wrong page ID');
     must(page.readUInt16LE(8) === flagOf.meta, id, 'not a meta page');
     const meta = page.subarray(headerBytes);
-    must(meta.readUInt32LE(0) === 0xed0cdaed && meta.readUInt32LE(4) === 2, id, 'not of version 2');
-    must(meta.readUInt32LE(8) === this.#pageBytes, id, 'the meta pages disagree about the size of pages');
+    must(meta.readUInt32LE(0) === 0xed0cdaed && meta.readUInt32LE(4) === 2, id, 'wrong magic number or version');
+    must(meta.readUInt32LE(8) === this.#pageBytes, id, 'the meta pages disagree about the page size');
     must(meta.readBigUInt64LE(56) === checksumOf(meta.subarray(0, 56)), id, 'its checksum is wrong');
     const transaction = meta.readBigUInt64LE(48);
     must(transaction % 2n === BigInt(id), id, 'its transaction belongs to the other meta page');
@@ -92,8 +92,8 @@ class Walk {
   }
 
   #freelist(id: number): void {
-    const { flags, count, bytes } = this.#page(id, 'list of free pages');
-    must(flags === flagOf.freelist, id, 'not a list of free pages');
+    const { flags, count, bytes } = this.#page(id, 'freelist');
+    must(flags === flagOf.freelist, id, 'not a freelist');
     // A long freelist stores its length in its first element.
     const isLong = count === 0xffff;
     const length = isLong ? Number(bytes.readBigUInt64LE(headerBytes)) : count;
@@ -101,7 +101,7 @@ class Walk {
     let previous = 1;
     for (let i = 0; i < length; i++) {
       const free = Number(bytes.readBigUInt64LE(start + 8 * i));
-      must(free > previous && free < this.#pageCount, id, `it lists page ${free} behind ${previous}`);
+      must(free > previous && free < this.#pageCount, id, `it lists page ${free} after ${previous}`);
       this.#use(free, 'free');
       previous = free;
     }
@@ -125,7 +125,7 @@ class Walk {
       this.#tree(child, { from: key, to: elements[i + 1]?.key ?? span.to }),
     );
     // bbolt merges siblings without checking that they are of the same kind.
-    must(new Set(levels).size === 1, id, 'its children are not of one level');
+    must(new Set(levels).size === 1, id, 'its children have different depths');
     return levels[0]! + 1;
   }
 
@@ -137,9 +137,9 @@ class Walk {
       return;
     }
     const inline = pageOf(value.subarray(bucketBytes), 0);
-    must(inline.flags === flagOf.leaf, id, 'a small bucket that is not a leaf');
+    must(inline.flags === flagOf.leaf, id, 'an inline bucket that is not a leaf');
     const rows = this.#elements(inline, { from: undefined, to: undefined });
-    must(!rows.some(({ isBucket }) => isBucket), id, 'a bucket in a small bucket');
+    must(!rows.some(({ isBucket }) => isBucket), id, 'a nested bucket in an inline bucket');
   }
 
   /** Returns the rows of a leaf or the children of a branch. */
@@ -154,7 +154,7 @@ class Walk {
     }
     // bbolt uses this key to find the page in its parent when it rewrites the page.
     if (from !== undefined)
-      must(elements[0]?.key.equals(from) === true, id, 'the branch above names another first key');
+      must(elements[0]?.key.equals(from) === true, id, 'its first key differs from its key in the parent');
     return elements;
   }
 
@@ -175,7 +175,7 @@ class Walk {
 }
 
 function pageOf(bytes: Buffer, id: number): Page {
-  must(bytes.length >= headerBytes && bytes.readBigUInt64LE(0) === BigInt(id), id, 'not where it belongs');
+  must(bytes.length >= headerBytes && bytes.readBigUInt64LE(0) === BigInt(id), id, 'wrong page ID');
   return { id, flags: bytes.readUInt16LE(8), count: bytes.readUInt16LE(10), bytes };
 }
 
@@ -186,7 +186,7 @@ function elementOf(page: Buffer, at: number, flags: number): Element {
   const [position, keyBytes, valueBytes] = isLeaf ? numbers.slice(1) : [numbers[0], numbers[1], 0];
   const keyAt = at + position!;
   const valueAt = keyAt + keyBytes!;
-  must(valueAt + valueBytes! <= page.length, Number(page.readBigUInt64LE(0)), 'an element that does not fit into it');
+  must(valueAt + valueBytes! <= page.length, Number(page.readBigUInt64LE(0)), 'an element extends beyond the page');
   return {
     key: page.subarray(keyAt, valueAt),
     value: page.subarray(valueAt, valueAt + valueBytes!),
