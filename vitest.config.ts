@@ -92,7 +92,7 @@ const unit = {
 const nodeVersionTests = [
   'packages/{quorate,rpc,runtime}/src/**/*.test.ts',
   'packages/backend/src/lmdb/lmdb-backend.test.ts',
-  'packages/backup/src/restore/offline-files.test.ts',
+  'packages/backup/src/restore/staged-directory.test.ts',
   'packages/client/src/{bad-answers,grpc-proxy,transport}.test.ts',
   'packages/kvctl/src/process.test.ts',
   'packages/kvd/src/config.test.ts',

@@ -4,7 +4,7 @@
  */
 import type { Key } from '@quorate/base';
 import { KeyTable } from './key-table.ts';
-import type { Version } from './version.ts';
+import type { Version } from './continuous/version.ts';
 
 export class LiveVersions {
   readonly #prefix: Key;

@@ -5,8 +5,8 @@
 
 import { join } from 'node:path';
 import { StartError } from '@quorate/server';
-import { foundingOfEtcd } from '../restore/founding.ts';
-import { beginDirectory } from '../restore/offline-files.ts';
+import { foundingOfEtcd } from '../restore/initial-cluster.ts';
+import { beginDirectory } from '../restore/staged-directory.ts';
 import { type ImportDataDirOptions, importDataDir, stoppedEtcd } from './import-data-dir.ts';
 import { type Imported, readEtcdEnd } from './import-etcd.ts';
 import { newestEtcd } from './newest-etcd.ts';

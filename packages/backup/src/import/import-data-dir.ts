@@ -12,8 +12,8 @@ import { NodeDisk, nodeRandom } from '@quorate/runtime';
 import { memberDefaults } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import { BackupError } from '../restore/backup-error.ts';
-import { type FoundingFlags, foundingOfEtcd } from '../restore/founding.ts';
-import { beginDirectory, type NewDirectory } from '../restore/offline-files.ts';
+import { type FoundingFlags, foundingOfEtcd } from '../restore/initial-cluster.ts';
+import { beginDirectory, type NewDirectory } from '../restore/staged-directory.ts';
 import { diskFor } from '../restore/restore-data-dir.ts';
 import { type EtcdFiles, type Imported, importEtcd } from './import-etcd.ts';
 

@@ -15,7 +15,7 @@ import {
 import { backupOf } from '@quorate/server/testing';
 import { crc32c } from '@quorate/wal';
 import { expect, test } from 'vitest';
-import { foundingOfEtcd } from '../restore/founding.ts';
+import { foundingOfEtcd } from '../restore/initial-cluster.ts';
 import { change, EtcdLogFiles, memberChange, message, snapshotFile } from '../testing/etcd-data.ts';
 import { type Imported, importEtcd } from './import-etcd.ts';
 

@@ -10,7 +10,7 @@ import { BulkCommits, type Checksum, type SnapshotRow, storeName } from '@quorat
 import { BackupError } from '../restore/backup-error.ts';
 import { readEtcdFacts, readEtcdFile } from '../restore/etcd-file.ts';
 import type { EtcdFacts } from '../restore/etcd-rows.ts';
-import type { Founding } from '../restore/founding.ts';
+import type { Founding } from '../restore/initial-cluster.ts';
 import { foundMember, type NewMemberOptions, type Restored } from '../restore/restore.ts';
 import { type EtcdLog, isWholeLog, readEtcdLog, withFile } from './etcd-log.ts';
 import { configurationOf, type EtcdMember, EtcdMembers, newestConfiguration, noConfiguration } from './etcd-members.ts';

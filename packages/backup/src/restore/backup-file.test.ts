@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { consistentIndexRow } from '@quorate/apply';
 import { type Backend, buckets, MemoryBackendFactory } from '@quorate/backend';
 import { CorruptionError } from '@quorate/base';
-import { BoltWriter, PagePacker } from '@quorate/bbolt';
+import { BoltWriter, PagePacker } from '@quorate/snapshot';
 import { encodeMark } from '@quorate/mvcc';
 import { KeyValue } from '@quorate/proto';
 import type { SnapshotRow } from '@quorate/server';

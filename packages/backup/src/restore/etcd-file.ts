@@ -5,7 +5,7 @@
 
 import { type Bucket, buckets } from '@quorate/backend';
 import type { DiskFile } from '@quorate/base';
-import { type BoltBucket, BoltError, BoltFile, type BoltRow, isBoltFile } from '@quorate/bbolt';
+import { type BoltBucket, BoltError, BoltFile, type BoltRow, isBoltFile } from '@quorate/snapshot';
 import { isTombstoneKey, parseRowKey } from '@quorate/mvcc';
 import { readKeyValueKey } from '@quorate/proto';
 import type { Checksum, SnapshotRow } from '@quorate/server';

@@ -8,8 +8,8 @@ import { nodeClock } from '@quorate/base/node';
 import { NodeDisk, nodeRandom, RelocatedDisk } from '@quorate/runtime';
 import { StartError, walDirectory } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
-import { type FoundingFlags, foundingMembers } from './founding.ts';
-import { beginDirectory, type NewDirectory, openBackupFile } from './offline-files.ts';
+import { type FoundingFlags, foundingMembers } from './initial-cluster.ts';
+import { beginDirectory, type NewDirectory, openBackupFile } from './staged-directory.ts';
 import { type Restored, restoreBackup } from './restore.ts';
 
 export interface RestoreDataDirOptions extends FoundingFlags {

@@ -43,7 +43,7 @@ import { Wal } from '@quorate/wal';
 import { BackupError } from './backup-error.ts';
 import { readBackup } from './backup-file.ts';
 import { RevisionSeen } from './backup-status.ts';
-import type { FoundingMember } from './founding.ts';
+import type { FoundingMember } from './initial-cluster.ts';
 
 /** The location of a new data directory, and the cluster that its member belongs to. */
 export interface NewMemberOptions {

@@ -3,7 +3,7 @@
  * and restores, and serves the recorder's requests immediately and in order.
  */
 import { createHash } from 'node:crypto';
-import { BoltWriter, PagePacker } from '@quorate/bbolt';
+import { BoltWriter, PagePacker } from '@quorate/snapshot';
 import {
   CompactedError,
   type GetOptions,
@@ -28,9 +28,9 @@ import {
   SnapshotResponse,
   TxnResponse,
 } from '@quorate/proto';
-import { type Change, isDelete } from '../change-format.ts';
-import type { RestoredCluster } from '../restore-keys.ts';
-import type { SourceCluster } from '../source-cluster.ts';
+import { type Change, isDelete } from '../continuous/change-format.ts';
+import type { RestoredCluster } from '../continuous/restore-keys.ts';
+import type { SourceCluster } from '../continuous/source-cluster.ts';
 
 export interface Write {
   readonly key: string;

@@ -2,11 +2,11 @@
 import { type Disk, MemoryDisk, type Random } from '@quorate/base';
 import { ManualClock, settled } from '@quorate/base/testing';
 import { KeyValue, LeaseRecord } from '@quorate/proto';
-import { changePayload, frameHeaderBytes, putOf } from '../change-format.ts';
-import { FullBackup } from '../full-backup.ts';
-import { type RecorderEvent, type RecorderOptions, record } from '../recorder.ts';
-import { openState, type SelectedState, type StateSelector } from '../select-state.ts';
-import { writeSnapshot } from '../write-snapshot.ts';
+import { changePayload, frameHeaderBytes, putOf } from '../continuous/change-format.ts';
+import { FullBackup } from '../continuous/full-backup.ts';
+import { type RecorderEvent, type RecorderOptions, record } from '../continuous/recorder.ts';
+import { openState, type SelectedState, type StateSelector } from '../continuous/select-state.ts';
+import { writeSnapshot } from '../continuous/write-snapshot.ts';
 import { FakeCluster } from './fake-cluster.ts';
 import { type KillableDisk, killableDisk } from './killable-disk.ts';
 

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { type Backend, buckets, MemoryBackendFactory } from '@quorate/backend';
 import { CorruptionError, type Facts, FatalError, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
-import { BoltFile } from '@quorate/bbolt';
+import { BoltFile } from '@quorate/snapshot';
 import { KvError, type SnapshotResponse, Status } from '@quorate/proto';
 import type { ServerCall, ServerStream } from '@quorate/rpc';
 import { crc32c } from '@quorate/wal';

@@ -8,7 +8,7 @@
 import { createHash, type Hash } from 'node:crypto';
 import type { Backend, BackendView } from '@quorate/backend';
 import type { Clock, Timer } from '@quorate/base';
-import { type BoltLayout, BoltWriter, PagePacker } from '@quorate/bbolt';
+import { type BoltLayout, BoltWriter, PagePacker } from '@quorate/snapshot';
 import { KvError, SnapshotResponse, Status } from '@quorate/proto';
 import { type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
 import { isStoreDamage } from '../common/corruption-marker.ts';

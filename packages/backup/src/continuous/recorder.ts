@@ -1,0 +1,86 @@
+/**
+ * Keeps a backup directory up to date (`backup run`). It continues the newest series for as long
+ * as the cluster continues that history. Otherwise it starts the next series, with its own full
+ * backup: after a compaction, a restore, or a switch to another cluster.
+ */
+import type { Clock } from '@quorate/base';
+import { BackupError, orBackupError } from '../backup-error.ts';
+import { listSeries } from './catalog.ts';
+import type { FileLimits } from './change-writer.ts';
+import type { BreakReason, ContinuityOptions } from './continuity.ts';
+import { fullPartName } from './file-names.ts';
+import { endOf } from './recorded-changes.ts';
+import { applyRetention } from './retention.ts';
+import { SeriesRecorder, type SeriesStart } from './series-recorder.ts';
+import type { TakenFull } from './take-full.ts';
+
+/** Progress and problems of a running recorder. */
+export type RecorderEvent =
+  | { readonly kind: 'begun' | 'continued'; readonly revision: number }
+  | { readonly kind: 'broken'; readonly reason: BreakReason }
+  | ({ readonly kind: 'full' } & TakenFull)
+  | { readonly kind: 'fullFailed'; readonly error: unknown }
+  | { readonly kind: 'removed'; readonly names: readonly string[] }
+  /** Since `sinceMs`, the cluster has neither sent changes nor confirmed that there are none. */
+  | { readonly kind: 'stalled'; readonly sinceMs: number }
+  | { readonly kind: 'recovered' };
+
+/**
+ * `disk` is the backup directory, which has no other writer. `signal` stops the recorder cleanly.
+ */
+export interface RecorderOptions extends ContinuityOptions {
+  readonly clock: Clock;
+  readonly fullEveryMs: number;
+  /** Retention period within which every revision can be restored. 0 keeps everything. */
+  readonly keepMs: number;
+  /** Stops once everything that the cluster had at startup is recorded. */
+  readonly isOnce: boolean;
+  readonly onEvent: (event: RecorderEvent) => void;
+  readonly limits?: FileLimits;
+}
+
+/**
+ * Records until `signal` is aborted, or once. Resolves to the last revision when everything is
+ * durable. Rejects if the disk fails or the cluster rejects a request.
+ */
+export async function record(options: RecorderOptions): Promise<number> {
+  // If the disk is full, nothing can be written before space is freed.
+  await options.disk.remove(fullPartName);
+  await applyRetention(options);
+  let start = await resumeSeries(options);
+  for (;;) {
+    start ??= await nextSeries(options);
+    const { revision, reason } = await new SeriesRecorder(options, start).run();
+    if (reason === undefined) return revision;
+    options.onEvent({ kind: 'broken', reason });
+    start = undefined;
+  }
+}
+
+/** Finds the end of the newest series. Undefined if there is none that could continue. */
+async function resumeSeries({ disk, onEvent }: RecorderOptions): Promise<SeriesStart | undefined> {
+  const series = (await listSeries(disk)).at(-1);
+  const file = series?.changes.at(-1);
+  if (series === undefined || file === undefined) return undefined;
+  const end = await orBackupError(endOf(disk, file));
+  if (end instanceof BackupError) {
+    onEvent({ kind: 'broken', reason: 'corrupt' });
+    return undefined;
+  }
+  return {
+    series: series.number,
+    clusterId: end.clusterId,
+    revision: end.revision,
+    isNew: false,
+    // A file with an unreadable tail is left as it is.
+    appendTo: end.unreadableBytes > 0 ? undefined : file,
+    lastFullMs: series.fulls.at(-1)?.timeMs,
+  };
+}
+
+/** Starts the next series at the current revision of the cluster. */
+async function nextSeries({ disk, cluster, signal }: RecorderOptions): Promise<SeriesStart> {
+  const { clusterId, revision } = (await cluster.kv.get('\0', { keysOnly: true }, { signal })).header;
+  const series = ((await listSeries(disk)).at(-1)?.number ?? 0) + 1;
+  return { series, clusterId, revision, isNew: true, appendTo: undefined, lastFullMs: undefined };
+}

@@ -1,0 +1,205 @@
+/**
+ * Restores the keys under a prefix to an earlier state in the running cluster (`backup
+ * restore-keys`). It loses no later writes: keys written since are skipped unless `overwrites` is
+ * set, and every write is conditional on its key being unchanged since it was read.
+ */
+import type { Key, LeaseId } from '@quorate/base';
+import { type Client, compare, op } from '@quorate/client';
+import { KeyValue, type RequestOp, type TxnRequest } from '@quorate/proto';
+import { clusterKeys } from './cluster-keys.ts';
+import { hashOf, KeyTable } from '../key-table.ts';
+import type { StateAt } from './state-at.ts';
+import type { Version } from './version.ts';
+
+export interface RestoreKeysOptions {
+  readonly cluster: RestoredCluster;
+  /** Opened with `prefix`. */
+  readonly state: StateAt;
+  readonly prefix: Key;
+  /** Also restores keys that were written since, and deletes new ones. */
+  readonly overwrites: boolean;
+  /** False makes it a dry run. */
+  readonly writes: boolean;
+}
+
+export interface RestoredCluster {
+  readonly kv: Pick<Client['kv'], 'get' | 'txn'>;
+  readonly lease: Pick<Client['lease'], 'timeToLive'>;
+}
+
+/** The number of keys in a category, with a few examples. */
+export interface KeyGroup {
+  readonly count: number;
+  readonly examples: readonly Key[];
+}
+
+export interface RestoredKeys {
+  /** Keys that were deleted since, and are restored. */
+  readonly deleted: KeyGroup;
+  /** Keys that have another value now. */
+  readonly changed: KeyGroup;
+  /** Keys that did not exist in the restored state. */
+  readonly added: KeyGroup;
+  /** Keys whose lease expired or was revoked. Restored without it, they would never expire. */
+  readonly expired: KeyGroup;
+  /** Number of keys that still have the same value. */
+  readonly unchanged: number;
+  /** Keys that were skipped because another client wrote them concurrently. */
+  readonly conflicts: KeyGroup;
+}
+
+const examplesMax = 10;
+/** Both are below etcd's limits for a transaction. */
+const opsMax = 100;
+const bytesMax = 512 * 1024;
+
+class Group implements KeyGroup {
+  count = 0;
+  readonly examples: Key[] = [];
+
+  add(key: Key): void {
+    this.count++;
+    if (this.examples.length < examplesMax) this.examples.push(key);
+  }
+}
+
+/**
+ * Compares the keys with the cluster, and restores them if `writes` is set. Rejects with
+ * BackupError if the backup is corrupt, or with the error of a request. Earlier writes are not
+ * rolled back.
+ */
+export async function restoreKeys(options: RestoreKeysOptions): Promise<RestoredKeys> {
+  return new KeyRestore(options).run();
+}
+
+class KeyRestore {
+  readonly #options: RestoreKeysOptions;
+  readonly #state: StateAt;
+  readonly #writer: ConditionalWriter;
+  readonly #leases: LiveLeases;
+  /** The mod revisions and value hashes of the keys in the cluster. */
+  readonly #revisions = new KeyTable();
+  readonly #values = new KeyTable();
+  readonly #deleted = new Group();
+  readonly #changed = new Group();
+  readonly #added = new Group();
+  readonly #expired = new Group();
+  #unchanged = 0;
+
+  constructor(options: RestoreKeysOptions) {
+    this.#options = options;
+    this.#state = options.state;
+    this.#writer = new ConditionalWriter(options);
+    this.#leases = new LiveLeases(options.cluster);
+  }
+
+  async run(): Promise<RestoredKeys> {
+    const { cluster, prefix } = this.#options;
+    const range = { prefix: Buffer.from(prefix, 'latin1'), revision: 0 };
+    for await (const kvs of clusterKeys(cluster, range)) for (const kv of kvs) await this.#noteCurrent(kv);
+    for await (const versions of this.#state.versions()) for (const version of versions) await this.#restore(version);
+    await this.#writer.flush();
+    return {
+      deleted: this.#deleted,
+      changed: this.#changed,
+      added: this.#added,
+      expired: this.#expired,
+      unchanged: this.#unchanged,
+      conflicts: this.#writer.conflicts,
+    };
+  }
+
+  async #noteCurrent({ key: name, value, modRevision }: KeyValue): Promise<void> {
+    const key = name.toString('latin1');
+    this.#revisions.set(key, modRevision);
+    this.#values.set(key, hashOf(value));
+    if (this.#state.has(key)) return;
+    this.#added.add(key);
+    if (!this.#options.overwrites) return;
+    await this.#writer.write({ key, modRevision, change: op.delete(name), sizeBytes: name.length });
+  }
+
+  async #restore({ key, record }: Version): Promise<void> {
+    const { key: name, value, lease } = KeyValue.decode(record);
+    const modRevision = this.#revisions.get(key) ?? 0;
+    const isChanged = modRevision > 0;
+    if (this.#values.get(key) === hashOf(value)) {
+      this.#unchanged++;
+    } else if (isChanged && !this.#options.overwrites) {
+      this.#changed.add(key);
+    } else if (!(await this.#leases.isLive(lease))) {
+      this.#expired.add(key);
+    } else {
+      (isChanged ? this.#changed : this.#deleted).add(key);
+      await this.#writer.write({ key, modRevision, change: op.put(name, value, { lease }), sizeBytes: record.length });
+    }
+  }
+}
+
+interface ConditionalWrite {
+  readonly key: Key;
+  /** The key's mod revision when it was read; 0 if it did not exist. */
+  readonly modRevision: number;
+  readonly change: RequestOp;
+  readonly sizeBytes: number;
+}
+
+/**
+ * Batches writes into transactions. If a condition fails, retries each write of the batch alone.
+ */
+class ConditionalWriter {
+  readonly conflicts = new Group();
+  readonly #cluster: RestoredCluster;
+  readonly #isDryRun: boolean;
+  #batch: ConditionalWrite[] = [];
+  #sizeBytes = 0;
+
+  constructor({ cluster, writes }: RestoreKeysOptions) {
+    this.#cluster = cluster;
+    this.#isDryRun = !writes;
+  }
+
+  async write(write: ConditionalWrite): Promise<void> {
+    if (this.#isDryRun) return;
+    if (this.#batch.length >= opsMax || this.#sizeBytes + write.sizeBytes > bytesMax) await this.flush();
+    this.#batch.push(write);
+    this.#sizeBytes += write.sizeBytes;
+  }
+
+  async flush(): Promise<void> {
+    const writes = this.#batch;
+    this.#batch = [];
+    this.#sizeBytes = 0;
+    if (writes.length === 0 || (await this.#commit(writes))) return;
+    for (const write of writes) if (!(await this.#commit([write]))) this.conflicts.add(write.key);
+  }
+
+  async #commit(writes: readonly ConditionalWrite[]): Promise<boolean> {
+    const request: Partial<TxnRequest> = {
+      compare: writes.map(({ key, modRevision }) => compare.modRevision(Buffer.from(key, 'latin1'), '=', modRevision)),
+      success: writes.map(({ change }) => change),
+    };
+    return (await this.#cluster.kv.txn(request)).succeeded;
+  }
+}
+
+/** Caches whether each lease still exists. */
+class LiveLeases {
+  readonly #cluster: RestoredCluster;
+  readonly #known = new Map<LeaseId, boolean>();
+
+  constructor(cluster: RestoredCluster) {
+    this.#cluster = cluster;
+  }
+
+  /** Also true for 0, which means no lease. */
+  async isLive(lease: LeaseId): Promise<boolean> {
+    if (lease === 0n) return true;
+    let isLive = this.#known.get(lease);
+    if (isLive === undefined) {
+      isLive = (await this.#cluster.lease.timeToLive(lease)).ttl > 0;
+      this.#known.set(lease, isLive);
+    }
+    return isLive;
+  }
+}

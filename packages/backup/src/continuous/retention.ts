@@ -1,0 +1,48 @@
+/** Deletes the files that the retention period no longer needs. */
+import type { Disk } from '@quorate/base';
+import { BackupError, orBackupError } from '../backup-error.ts';
+import { listSeries, type Series } from './catalog.ts';
+import { type BackupFile, compareFiles } from './file-names.ts';
+import { FullBackup } from './full-backup.ts';
+import type { RecorderOptions } from './recorder.ts';
+import { syncDirectory } from './sync-directory.ts';
+
+/**
+ * Keeps the newest intact full backup from before the retention period, and everything after it.
+ */
+export async function applyRetention({ disk, clock, keepMs, onEvent }: RecorderOptions): Promise<void> {
+  if (keepMs === 0) return;
+  const sinceMs = clock.wallMs() - keepMs;
+  const all = await listSeries(disk);
+  const candidates = all.flatMap(({ fulls }) => fulls).filter(({ timeMs }) => timeMs <= sinceMs);
+  for (const base of candidates.reverse()) {
+    const names = filesBefore(all, base).map(({ name }) => name);
+    if (names.length === 0) return;
+    if (!(await isIntact(disk, base))) continue;
+    for (const name of names) await disk.remove(name);
+    await syncDirectory(disk);
+    onEvent({ kind: 'removed', names });
+    return;
+  }
+}
+
+/** Full backups come first, so an interrupted deletion leaves none whose changes are missing. */
+function filesBefore(all: readonly Series[], base: BackupFile): BackupFile[] {
+  const fulls = all.flatMap((series) => series.fulls).filter((full) => compareFiles(full, base) < 0);
+  // A change file ends where the next one of its series starts.
+  const endsBeforeBase = (next: BackupFile | undefined): boolean =>
+    next !== undefined && next.revision <= base.revision + 1;
+  const changes = all.flatMap((series) =>
+    series.changes.filter(
+      (_, i) => series.number < base.series || (series.number === base.series && endsBeforeBase(series.changes[i + 1])),
+    ),
+  );
+  return [...fulls, ...changes];
+}
+
+async function isIntact(disk: Disk, { name }: BackupFile): Promise<boolean> {
+  const full = await orBackupError(FullBackup.open(disk, name));
+  if (full instanceof BackupError) return false;
+  await full.close();
+  return true;
+}

@@ -1,0 +1,112 @@
+/**
+ * The keys of a cluster at one past revision, built from a full backup and the changes after it.
+ * Memory holds only which version of each key is live; the versions are reread from the files.
+ */
+import type { Disk, Key, LeaseId } from '@quorate/base';
+import { BackupError } from '../backup-error.ts';
+import type { BackupFile } from './file-names.ts';
+import { FullBackup } from './full-backup.ts';
+import { LiveVersions } from '../live-versions.ts';
+import { recordedChanges } from './recorded-changes.ts';
+import { type Version, versionsOf } from './version.ts';
+
+/** The files that hold a state. */
+export interface StateFiles {
+  readonly full: BackupFile;
+  /** All change files of the same series, in order. */
+  readonly changes: readonly BackupFile[];
+  /** May precede the full backup, if that still contains the history. */
+  readonly revision: number;
+}
+
+export class StateAt {
+  readonly full: FullBackup;
+  readonly revision: number;
+  readonly #disk: Disk;
+  readonly #files: StateFiles;
+  readonly #live: LiveVersions;
+  readonly #leaseTtls = new Map<LeaseId, number>();
+  #recordedMs: number | undefined;
+
+  private constructor(disk: Disk, files: StateFiles, full: FullBackup, prefix: Key) {
+    this.#disk = disk;
+    this.#files = files;
+    this.full = full;
+    this.revision = files.revision;
+    this.#live = new LiveVersions(prefix);
+  }
+
+  /**
+   * Reads the files once, keeping only keys with `prefix`. Rejects with BackupError if anything
+   * that the state needs is corrupt or missing.
+   */
+  static async open(disk: Disk, files: StateFiles, prefix: Key = ''): Promise<StateAt> {
+    const state = new StateAt(disk, files, await FullBackup.open(disk, files.full.name), prefix);
+    try {
+      await state.#load();
+      return state;
+    } catch (error) {
+      await state.close();
+      throw error;
+    }
+  }
+
+  get keyCount(): number {
+    return this.#live.count;
+  }
+
+  /** Granted TTLs in seconds, for the leases whose TTL was recorded. */
+  get leaseTtls(): ReadonlyMap<LeaseId, number> {
+    return this.#leaseTtls;
+  }
+
+  /** When the revision was recorded. Undefined if it precedes the full backup. */
+  get recordedMs(): number | undefined {
+    return this.#recordedMs;
+  }
+
+  has(key: Key): boolean {
+    return this.#live.has(key);
+  }
+
+  /** Yields the live version of every key, ordered by revision, in small batches. */
+  async *versions(): AsyncGenerator<readonly Version[], void, undefined> {
+    let index = 0;
+    const isLive = (): boolean => this.#live.isLive(index++);
+    for await (const versions of this.full.versions(this.revision)) yield versions.filter(isLive);
+    for await (const { changes } of this.#changes()) yield versionsOf(changes).filter(isLive);
+  }
+
+  async close(): Promise<void> {
+    await this.full.close();
+  }
+
+  async #load(): Promise<void> {
+    const { full, revision } = this.#files;
+    if (revision < full.revision && revision < (await this.full.compactRevision())) {
+      throw new BackupError(`revision ${revision} was already compacted when ${full.name} was taken`);
+    }
+    if (revision === full.revision) this.#recordedMs = full.timeMs;
+    for await (const versions of this.full.versions(revision)) this.#live.add(versions);
+    for await (const { timeMs, changes, lease } of this.#changes()) {
+      this.#live.add(versionsOf(changes));
+      if (changes.length > 0) this.#recordedMs = timeMs;
+      if (lease !== undefined) this.#leaseTtls.set(lease.id, lease.ttl);
+    }
+  }
+
+  #changes(): ReturnType<typeof recordedChanges> {
+    const { full, changes, revision } = this.#files;
+    return recordedChanges(this.#disk, changes, { after: full.revision, upTo: revision });
+  }
+}
+
+/** Opens a state for the duration of `work`. */
+export async function withState<T>(disk: Disk, files: StateFiles, work: (state: StateAt) => Promise<T>): Promise<T> {
+  const state = await StateAt.open(disk, files);
+  try {
+    return await work(state);
+  } finally {
+    await state.close();
+  }
+}

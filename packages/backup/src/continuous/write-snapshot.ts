@@ -1,0 +1,126 @@
+/**
+ * Writes a state as a snapshot file (`backup export`, `backup restore`) that kvctl and etcd's tools
+ * can restore. Each key has one version and no history. Users, roles and leases, which watch events
+ * do not carry, come from the full backup. A lease granted later is added if a key uses it.
+ */
+import { createHash } from 'node:crypto';
+import type { DiskFile, LeaseId } from '@quorate/base';
+import { type BoltRow, BoltWriter, PagePacker } from '@quorate/snapshot';
+import { compactionMarks, encodeMark, rowKey } from '@quorate/mvcc';
+import { LeaseRecord, readKeyValueLease } from '@quorate/proto';
+import { bucketNames, type FullBackup } from './full-backup.ts';
+import type { StateAt } from './state-at.ts';
+
+/**
+ * TTL in seconds for a lease that was gone before its TTL could be fetched. Its keys were about to
+ * be deleted, so they expire soon after a restore unless a client renews the lease.
+ */
+export const unknownLeaseTtl = 60;
+
+/** Receives buckets sorted by name, each with its rows sorted by key. */
+interface RowTarget {
+  beginBucket(name: string): void;
+  add(key: string, value: Buffer): void;
+}
+
+/** Writes the snapshot to an empty file, and syncs it. */
+export async function writeSnapshot(state: StateAt, file: DiskFile): Promise<void> {
+  let sizeBytes = 0;
+  for await (const piece of snapshotPieces(state)) {
+    await file.write(sizeBytes, piece);
+    sizeBytes += piece.length;
+  }
+  await file.sync();
+}
+
+/** Yields the bytes of the snapshot. The last piece is the SHA-256 of the others. */
+export async function* snapshotPieces(state: StateAt): AsyncGenerator<Buffer, void, undefined> {
+  const packer = new PagePacker();
+  const lengths = {
+    beginBucket: (name: string) => packer.beginBucket(name),
+    add: (key: string, value: Buffer) => packer.add(key, value.length),
+  };
+  for await (const _ of exportRows(state, lengths));
+  const writer = new BoltWriter(packer.finish());
+  const hash = createHash('sha256');
+  const take = (): Buffer[] => {
+    const pieces = writer.take();
+    for (const piece of pieces) hash.update(piece);
+    return pieces;
+  };
+  for await (const _ of exportRows(state, writer)) yield* take();
+  writer.finish();
+  yield* take();
+  yield hash.digest();
+}
+
+/** Yields after each batch, so that the caller can drain the output of `target`. */
+async function* exportRows(state: StateAt, target: RowTarget): AsyncGenerator<void, void, undefined> {
+  const { full } = state;
+  const names = new Set([...full.buckets, ...Object.values(bucketNames)]);
+  const leases = await leaseRows(full);
+  for (const name of [...names].sort()) {
+    target.beginBucket(name);
+    if (name === bucketNames.keys) {
+      for await (const versions of state.versions()) {
+        for (const { main, sub, record } of versions) {
+          target.add(rowKey(main, sub, false), record);
+          const lease = full.decode(() => readKeyValueLease(record));
+          addLease(leases, lease, state);
+        }
+        yield;
+      }
+    } else if (name === bucketNames.leases) {
+      addInOrder(target, leases);
+    } else if (name === bucketNames.meta) {
+      addInOrder(target, await metaRows(state));
+    } else {
+      for await (const rows of full.rows(name)) {
+        for (const { key, value } of rows) target.add(key, value);
+        yield;
+      }
+    }
+  }
+}
+
+type Rows = Map<string, Buffer>;
+
+async function leaseRows(full: FullBackup): Promise<Rows> {
+  return copyOf(full.rows(bucketNames.leases));
+}
+
+function addLease(leases: Rows, id: LeaseId, { leaseTtls }: StateAt): void {
+  if (id === 0n) return;
+  const key = uint64(id).toString('latin1');
+  if (leases.has(key)) return;
+  leases.set(key, LeaseRecord.encode(LeaseRecord.create({ id, ttl: leaseTtls.get(id) ?? unknownLeaseTtl })));
+}
+
+/**
+ * Marks everything before the state's revision as compacted. The log index depends only on the
+ * revision, not on the full backup used: members restored to different indexes could not form a
+ * cluster.
+ */
+async function metaRows({ full, revision }: StateAt): Promise<Rows> {
+  const rows = await copyOf(full.rows(bucketNames.meta));
+  for (const mark of Object.values(compactionMarks)) rows.set(mark, encodeMark(revision));
+  rows.set('consistent_index', uint64(revision));
+  rows.set('term', uint64(1));
+  return rows;
+}
+
+function uint64(value: number | bigint): Buffer {
+  const bytes = Buffer.alloc(8);
+  bytes.writeBigUInt64BE(BigInt.asUintN(64, BigInt(value)));
+  return bytes;
+}
+
+async function copyOf(pages: AsyncIterable<readonly BoltRow[]>): Promise<Rows> {
+  const copy: Rows = new Map();
+  for await (const rows of pages) for (const { key, value } of rows) copy.set(key, Buffer.from(value));
+  return copy;
+}
+
+function addInOrder(target: RowTarget, rows: Rows): void {
+  for (const [key, value] of [...rows].sort(([a], [b]) => (a < b ? -1 : 1))) target.add(key, value);
+}
