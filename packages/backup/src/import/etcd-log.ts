@@ -58,7 +58,7 @@ const lengthBytes = 8;
 /** Sector writes are atomic, but a larger write can be torn. */
 const sectorBytes = 512;
 /** Size of each read. */
-const pieceBytes = 1024 * 1024;
+const chunkBytes = 1024 * 1024;
 const namePattern = /^[0-9a-f]{16}-([0-9a-f]{16})\.wal$/;
 
 /** Rejects with BackupError if the WAL is corrupt or is missing entries after `after`. */
@@ -72,21 +72,21 @@ export async function readEtcdLog(options: EtcdLogOptions): Promise<EtcdLog> {
     await withFile(disk, path, (file) => scan.read(file, { path, isLast: name === names.at(-1) }));
   }
   scan.finish();
-  const { memberId, snapshotIndex, places, last } = scan;
+  const { memberId, snapshotIndex, locations, last } = scan;
   return {
     memberId,
     snapshotIndex,
     last,
-    entries: (from = after) => entriesAt(disk, places.slice(Math.max(0, from - after))),
+    entries: (from = after) => entriesAt(disk, locations.slice(Math.max(0, from - after))),
     memberChanges: () => {
-      const changes = places.filter(({ type }) => type === memberChangeType);
+      const changes = locations.filter(({ type }) => type === memberChangeType);
       return entriesAt(disk, changes);
     },
   };
 }
 
 /** Whether the WAL still has its first entry. etcd purges segments that a snapshot covers. */
-export async function isWholeLog(disk: Disk, directory: string): Promise<boolean> {
+export async function hasFirstSegment(disk: Disk, directory: string): Promise<boolean> {
   return (await disk.list(directory)).some((name) => namePattern.exec(name)?.[1] === '0'.repeat(16));
 }
 
@@ -97,13 +97,13 @@ function neededNames(all: readonly string[], after: number): string[] {
   return names.slice(Math.max(0, first));
 }
 
-interface Place {
+interface RecordLocation {
   readonly path: string;
   readonly at: number;
   readonly sizeBytes: number;
 }
 
-interface EntryPlace extends Place {
+interface EntryLocation extends RecordLocation {
   readonly type: number;
 }
 
@@ -111,7 +111,7 @@ class Scan {
   memberId = 0n;
   snapshotIndex = 0;
   /** Locations of the consecutive entries after the requested index. */
-  readonly places: EntryPlace[] = [];
+  readonly locations: EntryLocation[] = [];
   last: EtcdLog['last'];
   readonly #after: number;
   readonly #checksum: Checksum;
@@ -125,18 +125,18 @@ class Scan {
   }
 
   async read(file: DiskFile, { path, isLast }: { readonly path: string; readonly isLast: boolean }): Promise<void> {
-    const pieces = new Pieces(file, await file.size());
-    for (let at = 0; at + lengthBytes <= pieces.sizeBytes; ) {
-      const { recordBytes, paddingBytes } = frameOf(await pieces.read(at, lengthBytes));
+    const reader = new BufferedReader(file, await file.size());
+    for (let at = 0; at + lengthBytes <= reader.sizeBytes; ) {
+      const { recordBytes, paddingBytes } = frameOf(await reader.read(at, lengthBytes));
       const start = at + lengthBytes;
       const end = start + recordBytes + paddingBytes;
-      const frame = end > pieces.sizeBytes ? undefined : await pieces.read(start, end - start);
+      const frame = end > reader.sizeBytes ? undefined : await reader.read(start, end - start);
       const record = frame === undefined ? undefined : recordOf(frame.subarray(0, recordBytes));
-      const fields = record === undefined ? undefined : this.#soundFieldsOf(record);
+      const fields = record === undefined ? undefined : this.#verifiedFieldsOf(record);
       if (recordBytes === 0 || record === undefined || fields === undefined) {
         const isEnd =
           recordBytes === 0 || (isLast && frame !== undefined && isTorn(frame.subarray(0, recordBytes), start));
-        if (isEnd && (await pieces.isZeroFrom(end))) return;
+        if (isEnd && (await reader.isZeroFrom(end))) return;
         throw new BackupError(
           `${path} is corrupt at offset ${at}; restart etcd on the directory, which may repair it, or import another member`,
         );
@@ -148,14 +148,14 @@ class Scan {
 
   /** Throws BackupError if committed entries are missing. */
   finish(): void {
-    const lastIndex = this.#after + this.places.length;
+    const lastIndex = this.#after + this.locations.length;
     if (this.#commit > lastIndex) {
       throw incomplete(`it ends at entry ${lastIndex}, but ${this.#commit} were committed`);
     }
   }
 
   /** Returns the fields of a record's data, or undefined if the record is corrupt. */
-  #soundFieldsOf({ type, crc, data }: EtcdRecord): Fields | undefined {
+  #verifiedFieldsOf({ type, crc, data }: EtcdRecord): Fields | undefined {
     if (type === RecordType.crc) {
       const isNext = this.#crc === undefined || this.#crc === crc;
       this.#crc = crc;
@@ -170,23 +170,23 @@ class Scan {
     return fields;
   }
 
-  #take(type: number, fields: Fields['numbers'], place: Place): void {
+  #take(type: number, fields: Fields['numbers'], location: RecordLocation): void {
     if (type === RecordType.metadata) this.memberId = fields.get(1) ?? 0n;
     if (type === RecordType.state) this.#commit = Number(fields.get(3) ?? 0n);
     if (type === RecordType.snapshot) this.snapshotIndex = Number(fields.get(1) ?? 0n);
-    if (type === RecordType.entry) this.#takeEntry(fields, place);
+    if (type === RecordType.entry) this.#takeEntry(fields, location);
   }
 
   /** Adds an entry, discarding existing entries from its index on. */
-  #takeEntry(fields: Fields['numbers'], place: Place): void {
+  #takeEntry(fields: Fields['numbers'], location: RecordLocation): void {
     const [type, term, index] = [1, 2, 3].map((field) => Number(fields.get(field) ?? 0n)) as [number, number, number];
     const at = index - this.#after - 1;
     if (at < 0) return;
-    if (at > this.places.length) {
-      throw incomplete(`it has entry ${index}, but not ${this.#after + this.places.length + 1}`);
+    if (at > this.locations.length) {
+      throw incomplete(`it has entry ${index}, but not ${this.#after + this.locations.length + 1}`);
     }
-    this.places.length = at;
-    this.places.push({ ...place, type });
+    this.locations.length = at;
+    this.locations.push({ ...location, type });
     this.last = { index, term };
   }
 }
@@ -195,19 +195,19 @@ function incomplete(reason: string): BackupError {
   return new BackupError(`etcd's write-ahead log is incomplete: ${reason}; import another member, or restore a backup`);
 }
 
-async function* entriesAt(disk: Disk, places: readonly Place[]): AsyncGenerator<EtcdEntry> {
+async function* entriesAt(disk: Disk, locations: readonly RecordLocation[]): AsyncGenerator<EtcdEntry> {
   let path: string | undefined;
   let file: DiskFile | undefined;
-  let pieces: Pieces | undefined;
+  let reader: BufferedReader | undefined;
   try {
-    for (const place of places) {
-      if (place.path !== path) {
+    for (const location of locations) {
+      if (location.path !== path) {
         await file?.close();
-        path = place.path;
+        path = location.path;
         file = await disk.open(path, { write: false });
-        pieces = new Pieces(file, await file.size());
+        reader = new BufferedReader(file, await file.size());
       }
-      const { data } = recordOf(await pieces!.read(place.at, place.sizeBytes))!;
+      const { data } = recordOf(await reader!.read(location.at, location.sizeBytes))!;
       yield entryOf(fieldsOf(data, entryDataField)!);
     }
   } finally {
@@ -216,7 +216,7 @@ async function* entriesAt(disk: Disk, places: readonly Place[]): AsyncGenerator<
 }
 
 /** Reads a file sequentially, with read-ahead. */
-class Pieces {
+class BufferedReader {
   readonly sizeBytes: number;
   readonly #file: DiskFile;
   #start = 0;
@@ -229,7 +229,7 @@ class Pieces {
 
   async read(at: number, length: number): Promise<Buffer> {
     if (at < this.#start || at + length > this.#start + this.#bytes.length) {
-      this.#bytes = await this.#file.read(at, Math.max(length, pieceBytes));
+      this.#bytes = await this.#file.read(at, Math.max(length, chunkBytes));
       this.#start = at;
     }
     return this.#bytes.subarray(at - this.#start, at - this.#start + length);
@@ -237,9 +237,9 @@ class Pieces {
 
   /** Whether the file contains only zeros from offset `from` on. */
   async isZeroFrom(from: number): Promise<boolean> {
-    for (let at = from; at < this.sizeBytes; at += pieceBytes) {
-      const piece = await this.#file.read(at, Math.min(pieceBytes, this.sizeBytes - at));
-      if (!piece.equals(Buffer.alloc(piece.length))) return false;
+    for (let at = from; at < this.sizeBytes; at += chunkBytes) {
+      const chunk = await this.#file.read(at, Math.min(chunkBytes, this.sizeBytes - at));
+      if (!chunk.equals(Buffer.alloc(chunk.length))) return false;
     }
     return true;
   }
@@ -252,7 +252,7 @@ function frameOf(length: Buffer): { readonly recordBytes: number; readonly paddi
 
 /** Whether a sector of the record never reached the disk. */
 function isTorn(record: Buffer, start: number): boolean {
-  if (record[0] !== 0 && !isAsLongAsItSays(record)) return false;
+  if (record[0] !== 0 && !hasConsistentLength(record)) return false;
   for (let at = 0; at < record.length; ) {
     const end = Math.min(record.length, at + sectorBytes - ((start + at) % sectorBytes));
     if (record.subarray(at, end).every((byte) => byte === 0)) return true;
@@ -262,7 +262,7 @@ function isTorn(record: Buffer, start: number): boolean {
 }
 
 /** Detects a corrupt frame length: the data field is last, so it must end where the record does. */
-function isAsLongAsItSays(record: Buffer): boolean {
+function hasConsistentLength(record: Buffer): boolean {
   const reader = new Reader(record);
   try {
     while ((reader.tag() & 7) === 0) reader.biguint();

@@ -41,7 +41,7 @@ export function configurationOf(members: readonly EtcdMember[], index: number): 
  */
 const namePattern = /^[0-9a-f]{16}-([0-9a-f]{16})\.snap$/;
 
-interface SnapshotPlace {
+interface SnapshotDirectory {
   readonly disk: Disk;
   readonly directory: string;
   readonly checksum: Checksum;
@@ -52,7 +52,7 @@ interface SnapshotPlace {
  * undefined if there is none.
  */
 export async function newestConfiguration(
-  { disk, directory, checksum }: SnapshotPlace,
+  { disk, directory, checksum }: SnapshotDirectory,
   last: number,
 ): Promise<EtcdConfiguration | undefined> {
   const indexOf = (name: string): number => Number.parseInt(namePattern.exec(name)?.[1] ?? '', 16);

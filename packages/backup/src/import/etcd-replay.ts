@@ -32,13 +32,13 @@ const passwordFields: ReadonlySet<number> = new Set([1100, 1103]);
  * Fields that do not affect the imported state: the legacy request ID, authentication, reads,
  * member attributes and versions.
  */
-const passedFields: ReadonlySet<number> = new Set([
+const ignoredFields: ReadonlySet<number> = new Set([
   ...[1, 1012, 1013, 1300, 1301, 1302, 9900],
   ...[1102, 1106, 1107, 1202],
 ]);
 const headerField = 100;
 /** Identifies an etcd v2 request, whether bare or wrapped in an InternalRaftRequest. */
-const oldRequestField = 2;
+const v2RequestField = 2;
 
 /**
  * Returns the store's revision after the last entry. Rejects with BackupError on an unsupported
@@ -113,11 +113,11 @@ function requestOf({ type, data }: EtcdEntry): { data: Buffer; field: number } {
     const start = reader.pos;
     const tag = reader.tag();
     const field = tag >>> 3;
-    if (field === oldRequestField) return nothing;
+    if (field === v2RequestField) return nothing;
     reader.skip(tag);
     if (appliedFields.has(field)) asked = field;
     if (field === headerField || appliedFields.has(field)) fields.push(data.subarray(start, reader.pos));
-    else if (!passedFields.has(field)) throw new BackupError(`unknown request ${field}`);
+    else if (!ignoredFields.has(field)) throw new BackupError(`unknown request ${field}`);
   }
   return asked === 0 ? nothing : { data: Buffer.concat(fields), field: asked };
 }

@@ -5,10 +5,10 @@
 
 import { join } from 'node:path';
 import { StartError } from '@quorate/server';
-import { foundingOfEtcd } from '../restore/initial-cluster.ts';
-import { beginDirectory } from '../restore/staged-directory.ts';
+import { initialClusterFromEtcd } from '../restore/initial-cluster.ts';
+import { stageDirectory } from '../restore/staged-directory.ts';
 import { type ImportDataDirOptions, importDataDir, stoppedEtcd } from './import-data-dir.ts';
-import { type Imported, readEtcdEnd } from './import-etcd.ts';
+import { type Imported, readEtcdFinalState } from './import-etcd.ts';
 import { newestEtcd } from './newest-etcd.ts';
 
 export interface ImportClusterOptions
@@ -27,15 +27,15 @@ export interface ImportedCluster {
 /** Creates all data directories or none. Rejects with the same errors as importDataDir. */
 export async function importCluster(options: ImportClusterOptions): Promise<ImportedCluster> {
   const ends = [];
-  for (const source of options.sources) ends.push({ source, ...(await readEtcdEnd(await stoppedEtcd(source))) });
+  for (const source of options.sources) ends.push({ source, ...(await readEtcdFinalState(await stoppedEtcd(source))) });
   const { source, old } = newestEtcd(ends);
-  const names = namesOf(foundingOfEtcd(old, { ...options, name: firstName(options), advertisePeerUrls: '' }).members);
-  const { staging, publish, discard } = await beginDirectory(options.dataDir, 'to');
+  const names = namesOf(initialClusterFromEtcd(old, { ...options, name: firstName(options), advertisePeerUrls: '' }).members);
+  const { staging, publish, discard } = await stageDirectory(options.dataDir, 'to');
   try {
-    const place = { source, sourceWalDir: undefined, walDir: undefined, advertisePeerUrls: '' };
+    const location = { source, sourceWalDir: undefined, walDir: undefined, advertisePeerUrls: '' };
     const members = [];
     for (const name of names) {
-      const imported = await importDataDir({ ...options, ...place, name, dataDir: join(staging, name) });
+      const imported = await importDataDir({ ...options, ...location, name, dataDir: join(staging, name) });
       members.push({ ...imported, name });
     }
     await publish();

@@ -12,13 +12,13 @@ import { NodeDisk, nodeRandom } from '@quorate/runtime';
 import { memberDefaults } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import { BackupError } from '../restore/backup-error.ts';
-import { type FoundingFlags, foundingOfEtcd } from '../restore/initial-cluster.ts';
-import { beginDirectory, type NewDirectory } from '../restore/staged-directory.ts';
+import { type InitialClusterFlags, initialClusterFromEtcd } from '../restore/initial-cluster.ts';
+import { stageDirectory, type StagedDirectory } from '../restore/staged-directory.ts';
 import { diskFor } from '../restore/restore-data-dir.ts';
 import { type EtcdFiles, type Imported, importEtcd } from './import-etcd.ts';
 
-/** An empty string in {@link FoundingFlags} keeps the value from etcd. */
-export interface ImportDataDirOptions extends FoundingFlags {
+/** An empty string in {@link InitialClusterFlags} keeps the value from etcd. */
+export interface ImportDataDirOptions extends InitialClusterFlags {
   /** etcd's data directory. */
   readonly source: string;
   /** etcd's WAL directory, if it is outside the data directory. */
@@ -38,28 +38,28 @@ export interface ImportDataDirOptions extends FoundingFlags {
 export async function importDataDir(options: ImportDataDirOptions): Promise<Imported> {
   const { logger, clusterToken } = options;
   const files = await stoppedEtcd(options.source, options.sourceWalDir);
-  const begun: NewDirectory[] = [];
+  const staged: StagedDirectory[] = [];
   try {
-    const data = await beginDirectory(options.dataDir, 'to');
-    begun.push(data);
-    const disk = await diskFor(options, data, begun);
-    const place = { directory: data.staging, clock: nodeClock, logger, meter: silentMeter, crash: noCrashPoints };
+    const data = await stageDirectory(options.dataDir, 'to');
+    staged.push(data);
+    const disk = await diskFor(options, data, staged);
+    const location = { directory: data.staging, clock: nodeClock, logger, meter: silentMeter, crash: noCrashPoints };
     const imported = await importEtcd({
       ...files,
       disk,
-      backends: lmdbBackendFactory(place),
+      backends: lmdbBackendFactory(location),
       clock: nodeClock,
       random: nodeRandom,
       logger,
       clusterToken,
       // Hash on the idle main thread. If it only waited for a worker, the process would exit.
       hashPassword: async (password) => (await import('bcryptjs')).hash(password, memberDefaults.bcryptCost),
-      found: (old) => foundingOfEtcd(old, options),
+      initialClusterFor: (old) => initialClusterFromEtcd(old, options),
     });
-    for (const directory of [...begun].reverse()) await directory.publish('db');
+    for (const directory of [...staged].reverse()) await directory.publish('db');
     return imported;
   } catch (error) {
-    for (const directory of begun) await directory.discard();
+    for (const directory of staged) await directory.discard();
     throw error;
   }
 }
@@ -68,7 +68,7 @@ export async function importDataDir(options: ImportDataDirOptions): Promise<Impo
 export async function stoppedEtcd(directory: string, walDir?: string): Promise<EtcdFiles> {
   const storeDirectory = join(resolve(directory), 'member', 'snap');
   const logDirectory = resolve(walDir ?? join(directory, 'member', 'wal'));
-  await refuseRunning(join(storeDirectory, 'db'));
+  await ensureStopped(join(storeDirectory, 'db'));
   return { source: new NodeDisk('/'), storeDirectory, logDirectory, checksum: crc32c };
 }
 
@@ -77,7 +77,7 @@ export async function stoppedEtcd(directory: string, walDir?: string): Promise<E
  * is compared, because stat reports a different device on some file systems. Without /proc/locks,
  * etcd is assumed to be stopped.
  */
-async function refuseRunning(path: string): Promise<void> {
+async function ensureStopped(path: string): Promise<void> {
   const [locks, file] = await Promise.all([
     readFile('/proc/locks', 'utf8').catch(() => ''),
     stat(path).catch(() => undefined),

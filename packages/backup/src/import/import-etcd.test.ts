@@ -15,7 +15,7 @@ import {
 import { backupOf } from '@quorate/server/testing';
 import { crc32c } from '@quorate/wal';
 import { expect, test } from 'vitest';
-import { foundingOfEtcd } from '../restore/initial-cluster.ts';
+import { initialClusterFromEtcd } from '../restore/initial-cluster.ts';
 import { change, EtcdLogFiles, memberChange, message, snapshotFile } from '../testing/etcd-data.ts';
 import { type Imported, importEtcd } from './import-etcd.ts';
 
@@ -85,7 +85,7 @@ async function importOf(
     checksum: crc32c,
     clusterToken: 'etcd-cluster',
     hashPassword: async (password) => `hash of ${password}`,
-    found: (old) => foundingOfEtcd(old, { name: '', initialCluster: '', advertisePeerUrls: '' }),
+    initialClusterFor: (old) => initialClusterFromEtcd(old, { name: '', initialCluster: '', advertisePeerUrls: '' }),
   });
   const store = await backends.open('db');
   const keys = store.range(buckets.key, { from: '' }).map(({ value }) => value.toString('latin1', 6, 7));

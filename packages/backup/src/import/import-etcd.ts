@@ -8,11 +8,11 @@ import { type Backend, buckets, isOfflineBatchFull } from '@quorate/backend';
 import { type Disk, joinPath, type MemberId } from '@quorate/base';
 import { BulkCommits, type Checksum, type SnapshotRow, storeName } from '@quorate/server';
 import { BackupError } from '../restore/backup-error.ts';
-import { readEtcdFacts, readEtcdFile } from '../restore/etcd-file.ts';
-import type { EtcdFacts } from '../restore/etcd-rows.ts';
-import type { Founding } from '../restore/initial-cluster.ts';
-import { foundMember, type NewMemberOptions, type Restored } from '../restore/restore.ts';
-import { type EtcdLog, isWholeLog, readEtcdLog, withFile } from './etcd-log.ts';
+import { readEtcdMetadata, readEtcdFile } from '../restore/etcd-file.ts';
+import type { EtcdMetadata } from '../restore/etcd-rows.ts';
+import type { InitialCluster } from '../restore/initial-cluster.ts';
+import { bootstrapMember, type NewMemberOptions, type Restored } from '../restore/restore.ts';
+import { type EtcdLog, hasFirstSegment, readEtcdLog, withFile } from './etcd-log.ts';
 import { configurationOf, type EtcdMember, EtcdMembers, newestConfiguration, noConfiguration } from './etcd-members.ts';
 import { type ReplayOptions, replayEtcdLog } from './etcd-replay.ts';
 
@@ -29,10 +29,10 @@ export interface EtcdFiles {
 
 export interface ImportOptions
   extends EtcdFiles,
-    Omit<NewMemberOptions, keyof Founding>,
+    Omit<NewMemberOptions, keyof InitialCluster>,
     Pick<ReplayOptions, 'hashPassword'> {
   /** Chooses the members of the new cluster from those of the old one. Throws StartError. */
-  readonly found: (old: EtcdCluster) => Founding;
+  readonly initialClusterFor: (old: EtcdCluster) => InitialCluster;
 }
 
 /** An etcd cluster as seen by one of its members. */
@@ -43,7 +43,7 @@ export interface EtcdCluster {
 }
 
 /** The final membership and log position of an etcd member. */
-export interface EtcdEnd {
+export interface EtcdFinalState {
   readonly old: EtcdCluster;
   /**
    * The last WAL entry. The member with the highest term, then index, has all acknowledged writes.
@@ -51,7 +51,7 @@ export interface EtcdEnd {
   readonly last: { readonly index: number; readonly term: number };
 }
 
-export interface Imported extends Restored, EtcdEnd {}
+export interface Imported extends Restored, EtcdFinalState {}
 
 const receivedPattern = /^([0-9a-f]{16})\.snap\.db$/;
 
@@ -61,22 +61,22 @@ const receivedPattern = /^([0-9a-f]{16})\.snap\.db$/;
  */
 export async function importEtcd(options: ImportOptions): Promise<Imported> {
   const { backends } = options;
-  const { path, facts } = await newestState(options);
-  const { log, members } = await logAndMembers(options, facts);
+  const { path, metadata } = await newestState(options);
+  const { log, members } = await logAndMembers(options, metadata);
   const old = { memberId: log.memberId, members };
-  const founding = options.found(old);
+  const cluster = options.initialClusterFor(old);
   await fillStore(path, options);
-  const entries = log.entries(facts.index);
+  const entries = log.entries(metadata.index);
   const revision = await replayEtcdLog({ ...options, store: await backends.open(storeName), entries });
   const store = await backends.open(storeName);
   try {
     // Alarms had to stay until now, because they affect how entries are applied.
     for (const { key } of store.range(buckets.alarm, { from: '' })) store.remove(buckets.alarm, key);
-    const last = log.last ?? facts;
+    const last = log.last ?? metadata;
     // Logs with the same last entry are identical. Members imported from different logs must not
     // join one cluster, because one may have applied entries that the others never saw.
-    const origin = founding.members.length > 1 ? [BigInt(last.index), BigInt(last.term)] : [];
-    const made = await foundMember(store, { ...options, ...founding }, origin);
+    const origin = cluster.members.length > 1 ? [BigInt(last.index), BigInt(last.term)] : [];
+    const made = await bootstrapMember(store, { ...options, ...cluster }, origin);
     return { ...made, revision, old, last };
   } finally {
     await store.close();
@@ -84,17 +84,17 @@ export async function importEtcd(options: ImportOptions): Promise<Imported> {
 }
 
 /** Reads only the membership and log position. Rejects with BackupError or CorruptionError. */
-export async function readEtcdEnd(files: EtcdFiles): Promise<EtcdEnd> {
-  const { facts } = await newestState(files);
-  const { log, members } = await logAndMembers(files, facts);
-  const { index, term } = log.last ?? facts;
+export async function readEtcdFinalState(files: EtcdFiles): Promise<EtcdFinalState> {
+  const { metadata } = await newestState(files);
+  const { log, members } = await logAndMembers(files, metadata);
+  const { index, term } = log.last ?? metadata;
   return { old: { memberId: log.memberId, members }, last: { index, term } };
 }
 
 interface EtcdState {
   /** Path of the store file. */
   readonly path: string;
-  readonly facts: EtcdFacts;
+  readonly metadata: EtcdMetadata;
 }
 
 /**
@@ -107,12 +107,12 @@ async function newestState(options: EtcdFiles): Promise<EtcdState> {
   if (!names.includes('db')) throw new BackupError(`${storeDirectory} has no db file: this is not an etcd data directory`);
   const stateIn = async (name: string): Promise<EtcdState> => {
     const path = joinPath(storeDirectory, name);
-    return { path, facts: await withFile(source, path, (file) => readEtcdFacts(file, checksum)) };
+    return { path, metadata: await withFile(source, path, (file) => readEtcdMetadata(file, checksum)) };
   };
   const stored = await stateIn('db');
   for (const name of names.reverse()) {
     const received = Number.parseInt(receivedPattern.exec(name)?.[1] ?? '0', 16);
-    if (received <= stored.facts.index) continue;
+    if (received <= stored.metadata.index) continue;
     const log = await readEtcdLog({ disk: source, directory, checksum, after: received });
     if (log.snapshotIndex === received) return stateIn(name);
   }
@@ -122,12 +122,12 @@ async function newestState(options: EtcdFiles): Promise<EtcdState> {
 /** Returns the WAL from the latest known configuration on, and the final membership. */
 async function logAndMembers(
   { source: disk, storeDirectory, logDirectory: directory, checksum }: EtcdFiles,
-  { index, members }: EtcdFacts,
+  { index, members }: EtcdMetadata,
 ): Promise<{ log: EtcdLog; members: EtcdMember[] }> {
-  const place = { disk, directory: storeDirectory, checksum };
-  const known = await newestConfiguration(place, index);
+  const location = { disk, directory: storeDirectory, checksum };
+  const known = await newestConfiguration(location, index);
   // Without a snapshot file, etcd keeps its whole WAL. If both are missing, rely on the store.
-  const start = known ?? ((await isWholeLog(disk, directory)) ? noConfiguration : configurationOf(members, index));
+  const start = known ?? ((await hasFirstSegment(disk, directory)) ? noConfiguration : configurationOf(members, index));
   const log = await readEtcdLog({ disk, directory, checksum, after: start.index });
   const followed = new EtcdMembers(start, members, index);
   for await (const change of log.memberChanges()) followed.apply(change);
@@ -140,9 +140,9 @@ async function fillStore(path: string, { source, backends, checksum }: ImportOpt
     for (const { bucket, key, value } of rows) store.put(bucket, key, value);
   };
   const commits = new BulkCommits(store, isOfflineBatchFull);
-  const onPiece = (): Promise<void> => commits.staged();
+  const onBatch = (): Promise<void> => commits.staged();
   try {
-    await withFile(source, path, (file) => readEtcdFile(file, { onRows, onPiece }, checksum));
+    await withFile(source, path, (file) => readEtcdFile(file, { onRows, onBatch }, checksum));
   } finally {
     await store.close();
   }

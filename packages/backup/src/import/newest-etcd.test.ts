@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
-import type { EtcdEnd } from './import-etcd.ts';
+import type { EtcdFinalState } from './import-etcd.ts';
 import { newestEtcd } from './newest-etcd.ts';
 
 const members = [1n, 2n, 3n, 4n].map((id) => ({ id, name: `m${id}`, peerUrls: [], isLearner: id === 4n }));
-const end = (memberId: bigint, term: number, index: number): EtcdEnd => ({
+const end = (memberId: bigint, term: number, index: number): EtcdFinalState => ({
   old: { memberId, members },
   last: { term, index },
 });
@@ -15,10 +15,10 @@ test('selects the log with the highest term, then the highest index', () => {
 });
 
 test('rejects fewer directories than a quorum of voters', () => {
-  const refusal = /^need the data directories of at least 2 of the members m1, m2, m3, but got 1: /;
-  expect(() => newestEtcd([end(1n, 3, 8)])).toThrow(refusal);
-  expect(() => newestEtcd([end(1n, 3, 8), end(1n, 3, 8)])).toThrow(refusal);
-  expect(() => newestEtcd([end(1n, 3, 8), end(4n, 3, 8)])).toThrow(refusal);
+  const rejection = /^need the data directories of at least 2 of the members m1, m2, m3, but got 1: /;
+  expect(() => newestEtcd([end(1n, 3, 8)])).toThrow(rejection);
+  expect(() => newestEtcd([end(1n, 3, 8), end(1n, 3, 8)])).toThrow(rejection);
+  expect(() => newestEtcd([end(1n, 3, 8), end(4n, 3, 8)])).toThrow(rejection);
 });
 
 test('rejects the directory of a member of another cluster', () => {

@@ -28,7 +28,7 @@ async function read(bytes: Buffer, skipHashCheck = false): Promise<SnapshotRow[]
 }
 
 /** Expects the file to be rejected as an invalid backup, and returns the error. */
-async function refused(bytes: Buffer, skipHashCheck = false): Promise<Error> {
+async function rejected(bytes: Buffer, skipHashCheck = false): Promise<Error> {
   const error: unknown = await read(bytes, skipHashCheck).then(
     () => new Error('the file was accepted'),
     (reason: unknown) => reason,
@@ -57,9 +57,9 @@ describe('backup file of kvd 0.2.0', { timeout: 60_000 }, () => {
     const bytes = await filled(20);
     await fc.assert(
       fc.asyncProperty(fc.nat(bytes.length * 8 - 1), async (bit) => {
-        const damaged = Buffer.from(bytes);
-        damaged[bit >> 3]! ^= 1 << (bit & 7);
-        await refused(damaged);
+        const corrupt = Buffer.from(bytes);
+        corrupt[bit >> 3]! ^= 1 << (bit & 7);
+        await rejected(corrupt);
       }),
     );
   });
@@ -68,39 +68,39 @@ describe('backup file of kvd 0.2.0', { timeout: 60_000 }, () => {
     const bytes = await filled(200);
     await fc.assert(
       fc.asyncProperty(fc.nat(bytes.length - 600), fc.boolean(), async (length, skip) => {
-        await refused(bytes.subarray(0, length), skip);
+        await rejected(bytes.subarray(0, length), skip);
       }),
     );
-    for (const more of [1, 32, 512, 544]) await refused(Buffer.concat([bytes, Buffer.alloc(more)]));
+    for (const more of [1, 32, 512, 544]) await rejected(Buffer.concat([bytes, Buffer.alloc(more)]));
     for (const more of [1, 512, 544]) {
-      await refused(Buffer.concat([bytes.subarray(0, -32), Buffer.alloc(more, 1)]), true);
+      await rejected(Buffer.concat([bytes.subarray(0, -32), Buffer.alloc(more, 1)]), true);
     }
   });
 
   test('rejects a wrong hash with etcd’s message unless the check is skipped', async () => {
     const bytes = await filled(20);
     bytes[bytes.length - 1]! ^= 1;
-    expect((await refused(bytes)).message).toMatch(/^expected sha256 [0-9a-f]{64}, got [0-9a-f]{64}: /);
+    expect((await rejected(bytes)).message).toMatch(/^expected sha256 [0-9a-f]{64}, got [0-9a-f]{64}: /);
     expect(await read(bytes, true)).toHaveLength(20);
   });
 
   test('rejects a missing hash with etcd’s message unless the check is skipped', async () => {
     const bytes = (await filled(20)).subarray(0, -32);
-    expect((await refused(bytes)).message).toMatch(/^snapshot missing hash but --skip-hash-check=false: /);
+    expect((await rejected(bytes)).message).toMatch(/^snapshot missing hash but --skip-hash-check=false: /);
     expect(await read(bytes, true)).toHaveLength(20);
   });
 
   test('detects corruption by the frame checksum even if the SHA-256 was recomputed', async () => {
     const bytes = await filled(20);
     bytes[200]! ^= 1;
-    expect(await refused(rehashed(bytes))).toBeInstanceOf(CorruptionError);
-    expect(await refused(rehashed(bytes), true)).toBeInstanceOf(CorruptionError);
+    expect(await rejected(rehashed(bytes))).toBeInstanceOf(CorruptionError);
+    expect(await rejected(rehashed(bytes), true)).toBeInstanceOf(CorruptionError);
   });
 
   test('rejects a file that is not a backup', async () => {
-    await refused(Buffer.alloc(0), true);
-    await refused(Buffer.alloc(512), true);
-    expect((await refused(rehashed(Buffer.alloc(1_024 + 32)))).message).toContain('not a snapshot');
+    await rejected(Buffer.alloc(0), true);
+    await rejected(Buffer.alloc(512), true);
+    expect((await rejected(rehashed(Buffer.alloc(1_024 + 32)))).message).toContain('not a snapshot');
   });
 });
 
@@ -158,12 +158,12 @@ test('always rejects a corrupt or truncated backup file unless the hash check is
   const bytes = await backupOf(await smallStore());
   await fc.assert(
     fc.asyncProperty(fc.nat(bytes.length - 1), fc.integer({ min: 1, max: 255 }), async (at, change) => {
-      const damaged = Buffer.from(bytes);
-      damaged[at]! ^= change;
-      expect((await refused(damaged)).message).toMatch(/^expected sha256|not a snapshot/);
-      await read(damaged, true).catch(mustBeRefusal);
-      await refused(bytes.subarray(0, at));
-      await refused(bytes.subarray(0, Math.min(at, bytes.length - 33)), true);
+      const corrupt = Buffer.from(bytes);
+      corrupt[at]! ^= change;
+      expect((await rejected(corrupt)).message).toMatch(/^expected sha256|not a snapshot/);
+      await read(corrupt, true).catch(mustBeRefusal);
+      await rejected(bytes.subarray(0, at));
+      await rejected(bytes.subarray(0, Math.min(at, bytes.length - 33)), true);
     }),
     { numRuns: 50 },
   );
@@ -181,5 +181,5 @@ test('counts only live keys in the status of a backup file', async () => {
 test('rejects a bbolt file that is not an etcd store', async () => {
   const writer = new BoltWriter(new PagePacker().finish());
   writer.finish();
-  expect((await refused(Buffer.concat(writer.take()), true)).message).toContain('not an etcd store');
+  expect((await rejected(Buffer.concat(writer.take()), true)).message).toContain('not an etcd store');
 });

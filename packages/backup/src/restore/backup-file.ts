@@ -18,7 +18,7 @@ import { isEtcdFile, type RowSink, readEtcdFile } from './etcd-file.ts';
 const backupAlignment = 512;
 const hashBytes = 32;
 /** Read in one go. */
-const pieceBytes = 1024 * 1024;
+const chunkBytes = 1024 * 1024;
 /** To hash so much takes longer than to start a thread for it. */
 const largeBytes = 64 * 1024 * 1024;
 const formatVersion = 1;
@@ -85,7 +85,7 @@ async function readStream(
   options: ReadBackupOptions,
 ): Promise<BackupRead> {
   let header: Header | undefined;
-  const onHeader = (found: Header): void => {
+  const onHeader = (initialClusterFor: Header): void => {
     if (found.format !== formatVersion) throw new BackupError(`unknown snapshot format ${found.format}`);
     header = found;
   };
@@ -95,11 +95,11 @@ async function readStream(
     backupAlignment - 1,
   );
   const hash = createHash('sha256');
-  for (let at = 0; at < sizeBytes; at += pieceBytes) {
-    const piece = await file.read(at, Math.min(pieceBytes, sizeBytes - at));
+  for (let at = 0; at < sizeBytes; at += chunkBytes) {
+    const piece = await file.read(at, Math.min(chunkBytes, sizeBytes - at));
     hash.update(piece);
     decoder.push(piece);
-    await sink.onPiece?.();
+    await sink.onBatch?.();
   }
   decoder.finish();
   if (!options.skipHashCheck) await checkHash(file, sizeBytes, hash.digest());
@@ -116,9 +116,9 @@ export async function checkHashIfAny(file: DiskFile): Promise<void> {
 async function hashOf(file: DiskFile, sizeBytes: number): Promise<Buffer> {
   if (file.sha256 !== undefined && sizeBytes >= largeBytes) return file.sha256(sizeBytes);
   const hash = createHash('sha256');
-  const target = Buffer.allocUnsafe(pieceBytes);
-  for (let at = 0; at < sizeBytes; at += pieceBytes) {
-    hash.update(await file.read(at, Math.min(pieceBytes, sizeBytes - at), target));
+  const target = Buffer.allocUnsafe(chunkBytes);
+  for (let at = 0; at < sizeBytes; at += chunkBytes) {
+    hash.update(await file.read(at, Math.min(chunkBytes, sizeBytes - at), target));
   }
   return hash.digest();
 }

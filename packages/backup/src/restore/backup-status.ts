@@ -33,7 +33,7 @@ export async function backupStatus(file: DiskFile, checksum: Checksum): Promise<
 async function streamStatus(file: DiskFile, checksum: Checksum): Promise<BackupStatus> {
   let hash = 0;
   let totalKey = 0;
-  const revision = new RevisionSeen();
+  const revision = new RevisionTracker();
   const onRows = (rows: readonly SnapshotRow[]): void => {
     totalKey += rows.length;
     for (const row of rows) {
@@ -50,7 +50,7 @@ async function streamStatus(file: DiskFile, checksum: Checksum): Promise<BackupS
 /**
  * Derives a store's revision from its rows: the latest change, or the compaction that removed it.
  */
-export class RevisionSeen {
+export class RevisionTracker {
   value = 0;
 
   see({ bucket, key, value }: SnapshotRow): void {

@@ -11,14 +11,14 @@ import { readKeyValueKey } from '@quorate/proto';
 import type { Checksum, SnapshotRow } from '@quorate/server';
 import { BackupError } from './backup-error.ts';
 import type { BackupStatus } from './backup-status.ts';
-import { type EtcdFacts, EtcdImport } from './etcd-rows.ts';
+import { type EtcdMetadata, EtcdRowConverter } from './etcd-rows.ts';
 import { LiveKeys } from './live-keys.ts';
 
 /** Receives rows in kvd's storage format. */
 export interface RowSink {
   onRows(rows: readonly SnapshotRow[]): void;
   /** Awaited between batches of rows, for backpressure. */
-  readonly onPiece?: () => Promise<void>;
+  readonly onBatch?: () => Promise<void>;
 }
 
 export async function isEtcdFile(file: DiskFile): Promise<boolean> {
@@ -29,19 +29,19 @@ export async function isEtcdFile(file: DiskFile): Promise<boolean> {
  * Passes all rows to `sink` in kvd's storage format, and returns the file's metadata. Rejects with
  * BackupError or CorruptionError, in which case the rows must be discarded.
  */
-export async function readEtcdFile(file: DiskFile, sink: RowSink, checksum: Checksum): Promise<EtcdFacts> {
-  const found = new EtcdImport(checksum);
+export async function readEtcdFile(file: DiskFile, sink: RowSink, checksum: Checksum): Promise<EtcdMetadata> {
+  const found = new EtcdRowConverter(checksum);
   await eachPage(file, async ({ name }, rows) => {
     sink.onRows(rows.map((row) => found.take(name, row)).filter((row) => row !== undefined));
-    await sink.onPiece?.();
+    await sink.onBatch?.();
   });
   sink.onRows(found.rest());
   return found;
 }
 
 /** Reads only the log position and the members. Rejects like {@link readEtcdFile}. */
-export async function readEtcdFacts(file: DiskFile, checksum: Checksum): Promise<EtcdFacts> {
-  const found = new EtcdImport(checksum);
+export async function readEtcdMetadata(file: DiskFile, checksum: Checksum): Promise<EtcdMetadata> {
+  const found = new EtcdRowConverter(checksum);
   const isWanted = (name: string): boolean => name === buckets.meta.name || name === buckets.members.name;
   await eachPage(file, ({ name }, rows) => void rows.map((row) => found.take(name, row)), isWanted);
   return found;

@@ -17,7 +17,7 @@ const equalBuckets: ReadonlyMap<Key, Bucket> = new Map(
 );
 
 /** Metadata of an etcd store. */
-export interface EtcdFacts {
+export interface EtcdMetadata {
   /** Index of the last applied entry, or 0. */
   readonly index: number;
   /** Term of that entry. It is 1 for etcd 3.4, which does not store the term. */
@@ -30,7 +30,7 @@ export interface EtcdFacts {
  * Converts rows, copying their values, and collects the metadata that kvd stores differently: the
  * log position and the members.
  */
-export class EtcdImport implements EtcdFacts {
+export class EtcdRowConverter implements EtcdMetadata {
   readonly members: EtcdMember[] = [];
   readonly #checksum: Checksum;
   readonly #slab = slabForKept();

@@ -1,18 +1,18 @@
 import { StartError } from '@quorate/server';
 import { expect, test } from 'vitest';
-import { foundingMembers } from './initial-cluster.ts';
+import { initialMembers } from './initial-cluster.ts';
 
 const flags = { name: 'a', initialCluster: 'a=http://x:1,b=http://y:2', advertisePeerUrls: 'http://x:1' };
 
 test('takes the members from --initial-cluster and sorts their URLs', () => {
-  expect(foundingMembers(flags)).toEqual([
+  expect(initialMembers(flags)).toEqual([
     { name: 'a', peerUrls: ['http://x:1'] },
     { name: 'b', peerUrls: ['http://y:2'] },
   ]);
   const tls = { ...flags, initialCluster: 'a=https://x:1', advertisePeerUrls: 'https://x:1' };
-  expect(foundingMembers(tls)).toEqual([{ name: 'a', peerUrls: ['https://x:1'] }]);
+  expect(initialMembers(tls)).toEqual([{ name: 'a', peerUrls: ['https://x:1'] }]);
   const two = { ...flags, initialCluster: 'a=http://x:2,a=http://x:1', advertisePeerUrls: 'http://x:2,http://x:1' };
-  expect(foundingMembers(two)).toEqual([{ name: 'a', peerUrls: ['http://x:1', 'http://x:2'] }]);
+  expect(initialMembers(two)).toEqual([{ name: 'a', peerUrls: ['http://x:1', 'http://x:2'] }]);
 });
 
 test.each([
@@ -31,7 +31,7 @@ test.each([
   ],
   ['advertise an invalid URL', { advertisePeerUrls: '' }, '--initial-advertise-peer-urls: "" is not a list'],
 ])('rejects initial cluster flags that %s', (_, wrong, message) => {
-  const attempt = (): unknown => foundingMembers({ ...flags, ...wrong });
+  const attempt = (): unknown => initialMembers({ ...flags, ...wrong });
   expect(attempt).toThrow(StartError);
   expect(attempt).toThrow(message);
 });

@@ -7,20 +7,20 @@ import { KvError } from '@quorate/proto';
 import { type InitialMember, StartError, sortedPeerUrls } from '@quorate/server';
 import type { EtcdCluster } from '../import/import-etcd.ts';
 
-export interface FoundingMember extends InitialMember {
+export interface BootstrapMember extends InitialMember {
   /** Defaults to false. */
   readonly isLearner?: boolean;
 }
 
 /** The cluster, and the member within it, that a new data directory is for. */
-export interface Founding {
+export interface InitialCluster {
   readonly name: string;
   /** All members, including the local one. */
-  readonly members: readonly FoundingMember[];
+  readonly members: readonly BootstrapMember[];
 }
 
 /** Unparsed flags that describe the new cluster. */
-export interface FoundingFlags {
+export interface InitialClusterFlags {
   /** `--name` */
   readonly name: string;
   /** `--initial-cluster` */
@@ -30,7 +30,7 @@ export interface FoundingFlags {
 }
 
 /** Returns all initial members. Throws StartError if the flags are invalid or inconsistent. */
-export function foundingMembers(flags: FoundingFlags): readonly InitialMember[] {
+export function initialMembers(flags: InitialClusterFlags): readonly InitialMember[] {
   const members = parseMembers(flags.initialCluster);
   const own = members.find(({ name }) => name === flags.name);
   if (own === undefined) {
@@ -51,9 +51,9 @@ export function foundingMembers(flags: FoundingFlags): readonly InitialMember[] 
  * Returns the membership of the etcd cluster, overridden by the non-empty flags in `given`.
  * Learners stay learners. Throws StartError if a needed value is in neither.
  */
-export function foundingOfEtcd(old: EtcdCluster, given: FoundingFlags): Founding {
+export function initialClusterFromEtcd(old: EtcdCluster, given: InitialClusterFlags): InitialCluster {
   const flags = flagsOfEtcd(old, given);
-  const members = foundingMembers(flags);
+  const members = initialMembers(flags);
   const learners = new Set(old.members.filter(({ isLearner }) => isLearner).map(({ name }) => name));
   const hasVoter = members.some(({ name }) => !learners.has(name));
   // A cluster of only learners needs voters, so promote them.
@@ -61,7 +61,7 @@ export function foundingOfEtcd(old: EtcdCluster, given: FoundingFlags): Founding
   return { name: flags.name, members: members.map((one) => ({ ...one, isLearner: learners.has(one.name) })) };
 }
 
-function flagsOfEtcd({ memberId, members }: EtcdCluster, given: FoundingFlags): FoundingFlags {
+function flagsOfEtcd({ memberId, members }: EtcdCluster, given: InitialClusterFlags): InitialClusterFlags {
   const own = members.find(({ id }) => id === memberId);
   const name = given.name || own?.name || '';
   if (name === '') throw new StartError("etcd's data does not contain the name of this member: set --name");

@@ -8,11 +8,11 @@ import { nodeClock } from '@quorate/base/node';
 import { NodeDisk, nodeRandom, RelocatedDisk } from '@quorate/runtime';
 import { StartError, walDirectory } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
-import { type FoundingFlags, foundingMembers } from './initial-cluster.ts';
-import { beginDirectory, type NewDirectory, openBackupFile } from './staged-directory.ts';
+import { type InitialClusterFlags, initialMembers } from './initial-cluster.ts';
+import { stageDirectory, type StagedDirectory, openBackupFile } from './staged-directory.ts';
 import { type Restored, restoreBackup } from './restore.ts';
 
-export interface RestoreDataDirOptions extends FoundingFlags {
+export interface RestoreDataDirOptions extends InitialClusterFlags {
   /**
    * Path of the backup, or a function that writes a temporary one into the given directory, which
    * is on the target's file system, and returns its path.
@@ -34,15 +34,15 @@ export interface RestoreDataDirOptions extends FoundingFlags {
  * BackupError.
  */
 export async function restoreDataDir(options: RestoreDataDirOptions): Promise<Restored> {
-  const members = foundingMembers(options);
+  const members = initialMembers(options);
   const { file: source } = options;
   let file = typeof source === 'string' ? await openBackupFile(source) : undefined;
-  const begun: NewDirectory[] = [];
+  const staged: StagedDirectory[] = [];
   try {
-    const data = await beginDirectory(options.dataDir, 'data-dir');
-    begun.push(data);
+    const data = await stageDirectory(options.dataDir, 'data-dir');
+    staged.push(data);
     if (typeof source !== 'string') file = await openAndRemove(await source(data.staging));
-    const disk = await diskFor(options, data, begun);
+    const disk = await diskFor(options, data, staged);
     const backends = lmdbBackendFactory({
       directory: data.staging,
       clock: nodeClock,
@@ -50,13 +50,13 @@ export async function restoreDataDir(options: RestoreDataDirOptions): Promise<Re
       meter: silentMeter,
       crash: noCrashPoints,
     });
-    const world = { disk, backends, clock: nodeClock, random: nodeRandom, checksum: crc32c };
-    const restored = await restoreBackup({ ...options, ...world, file: file!, members });
+    const dependencies = { disk, backends, clock: nodeClock, random: nodeRandom, checksum: crc32c };
+    const restored = await restoreBackup({ ...options, ...dependencies, file: file!, members });
     // Publish the store last. Startup rejects both a WAL without its store and the reverse.
-    for (const directory of [...begun].reverse()) await directory.publish('db');
+    for (const directory of [...staged].reverse()) await directory.publish('db');
     return restored;
   } catch (error) {
-    for (const directory of begun) await directory.discard();
+    for (const directory of staged) await directory.discard();
     throw error;
   } finally {
     await file?.close();
@@ -73,8 +73,8 @@ async function openAndRemove(path: string): Promise<DiskFile> {
 /** Returns the Disk of the new directory, with the WAL relocated to `--wal-dir`. */
 export async function diskFor(
   options: Pick<RestoreDataDirOptions, 'dataDir' | 'walDir'>,
-  data: NewDirectory,
-  begun: NewDirectory[],
+  data: StagedDirectory,
+  staged: StagedDirectory[],
 ): Promise<Disk> {
   const disk = new NodeDisk(data.staging);
   if (options.walDir === undefined) return disk;
@@ -84,8 +84,8 @@ export async function diskFor(
     throw new StartError('wal-dir must not be or contain the data directory');
   }
   if (isBelow(inside)) return new RelocatedDisk(disk, walDirectory, new NodeDisk(join(data.staging, inside)));
-  const wal = await beginDirectory(options.walDir, 'wal-dir');
-  begun.push(wal);
+  const wal = await stageDirectory(options.walDir, 'wal-dir');
+  staged.push(wal);
   return new RelocatedDisk(disk, walDirectory, new NodeDisk(wal.staging));
 }
 

@@ -42,8 +42,8 @@ import {
 import { Wal } from '@quorate/wal';
 import { BackupError } from './backup-error.ts';
 import { readBackup } from './backup-file.ts';
-import { RevisionSeen } from './backup-status.ts';
-import type { FoundingMember } from './initial-cluster.ts';
+import { RevisionTracker } from './backup-status.ts';
+import type { BootstrapMember } from './initial-cluster.ts';
 
 /** The location of a new data directory, and the cluster that its member belongs to. */
 export interface NewMemberOptions {
@@ -58,7 +58,7 @@ export interface NewMemberOptions {
   /** `--name`: the member that this directory is for. */
   readonly name: string;
   /** All initial members, including this one. */
-  readonly members: readonly FoundingMember[];
+  readonly members: readonly BootstrapMember[];
   /** `--initial-cluster-token` */
   readonly clusterToken: string;
 }
@@ -95,7 +95,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<Restored> 
   const store = await options.backends.open(storeName);
   try {
     const revision = await fillStore(store, options);
-    return { ...(await foundMember(store, options)), revision };
+    return { ...(await bootstrapMember(store, options)), revision };
   } finally {
     await store.close();
   }
@@ -105,7 +105,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<Restored> 
  * Turns `store` into the state of a member of a new cluster, and creates its WAL. `origin` is mixed
  * into the cluster ID.
  */
-export async function foundMember(
+export async function bootstrapMember(
   store: Backend,
   options: NewMemberOptions,
   origin: readonly bigint[] = [],
@@ -115,7 +115,7 @@ export async function foundMember(
   );
   const clusterId = computeClusterId([...ids.values(), ...origin]);
   const memberId = ids.get(options.name)!;
-  const index = foundCluster(store, options.members, ids);
+  const index = addInitialMembers(store, options.members, ids);
   await store.commit().durable;
   await beginLog(options, { clusterId, memberId }, index);
   return { clusterId, memberId, index: index.index };
@@ -124,7 +124,7 @@ export async function foundMember(
 /** Copies the rows that are kept. Returns the revision at which the store will open. */
 async function fillStore(store: Backend, options: RestoreOptions): Promise<number> {
   const { file, checksum, skipHashCheck, bumpRevision } = options;
-  const seen = new RevisionSeen();
+  const seen = new RevisionTracker();
   const onRows = (rows: readonly SnapshotRow[]): void => {
     for (const row of rows) {
       if (dropped.has(row.bucket)) continue;
@@ -133,11 +133,11 @@ async function fillStore(store: Backend, options: RestoreOptions): Promise<numbe
     }
   };
   const commits = new BulkCommits(store, isOfflineBatchFull);
-  const onPiece = (): Promise<void> => commits.staged();
-  const said = await readBackup(file, { onRows, onPiece }, { checksum, skipHashCheck });
+  const onBatch = (): Promise<void> => commits.staged();
+  const declared = await readBackup(file, { onRows, onBatch }, { checksum, skipHashCheck });
   const { index, term } = new ConsistentIndex(store);
-  if (index !== said.index || term !== said.term || index === 0) {
-    throw new BackupError(`snapshot contradicts its own consistent index: expected ${said.index}, found ${index}`);
+  if (index !== declared.index || term !== declared.term || index === 0) {
+    throw new BackupError(`snapshot contradicts its own consistent index: expected ${declared.index}, found ${index}`);
   }
   if (bumpRevision === 0) return seen.value;
   const revision = seen.value + bumpRevision;
@@ -148,9 +148,9 @@ async function fillStore(store: Backend, options: RestoreOptions): Promise<numbe
 }
 
 /** Records the initial members and their raft configuration. Returns the store's log position. */
-function foundCluster(
+function addInitialMembers(
   store: Backend,
-  members: readonly FoundingMember[],
+  members: readonly BootstrapMember[],
   ids: ReadonlyMap<string, MemberId>,
 ): ConsistentIndex {
   const list = MembershipStore.open(store);
@@ -159,7 +159,7 @@ function foundCluster(
     const member = MemberRecord.create({ id: ids.get(name)!, name: '', peerUrls: [...peerUrls], isLearner });
     list.apply({ kind: 'add', member, learnersMax: 0 });
   }
-  needVersionOfUsers(store, list);
+  requireAuthSupport(store, list);
   const index = new ConsistentIndex(store);
   const idsOf = (isLearner: boolean): MemberId[] =>
     list.records().flatMap((member) => (member.isLearner === isLearner ? [member.id] : []));
@@ -171,7 +171,7 @@ function foundCluster(
  * Raises the minimum kvd version if there are users. A backup from etcd does not record one, and a
  * member without auth support would give every client full access.
  */
-function needVersionOfUsers(store: Backend, list: MembershipStore): void {
+function requireAuthSupport(store: Backend, list: MembershipStore): void {
   if (store.range(buckets.authUsers, { from: '', limit: 1 }).length === 0) return;
   const needed = versionFor(InternalRaftRequest.create({ authEnable: {} }), release.features)!;
   if (isAtLeast(list.neededVersion, needed)) return;
@@ -184,8 +184,8 @@ async function beginLog(
   ids: { readonly clusterId: ClusterId; readonly memberId: MemberId },
   { index, term, confState }: ConsistentIndex,
 ): Promise<void> {
-  const place = { disk, directory: walDirectory, clock, random, logger };
-  const options = { ...place, meter: silentMeter, crash: noCrashPoints };
+  const location = { disk, directory: walDirectory, clock, random, logger };
+  const options = { ...location, meter: silentMeter, crash: noCrashPoints };
   const wal = await Wal.create(options, { ...ids, incarnation: randomId(random) });
   try {
     const hardState = { term, vote: 0n, commit: index };

@@ -7,7 +7,7 @@ import { acquireDataDir } from '@quorate/runtime';
 import { StartError } from '@quorate/server';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { BackupError } from './backup-error.ts';
-import { backupFileStatus, beginDirectory } from './staged-directory.ts';
+import { backupFileStatus, stageDirectory } from './staged-directory.ts';
 
 const isRoot = process.geteuid?.() === 0;
 
@@ -29,7 +29,7 @@ function fill(staging: string): void {
 
 describe('staged directory', { timeout: 60_000 }, () => {
   test('appears at its target only when published, with all its files', async () => {
-    const built = await beginDirectory(join(root, 'deep', 'm1'), 'data-dir');
+    const built = await stageDirectory(join(root, 'deep', 'm1'), 'data-dir');
     fill(built.staging);
     expect(tree()).not.toContain('deep/m1');
     expect(statSync(built.staging).mode & 0o777).toBe(0o700);
@@ -42,7 +42,7 @@ describe('staged directory', { timeout: 60_000 }, () => {
     mkdirSync(target);
     if (isRoot) chownSync(target, 1234, 1235);
     const { ino, uid, gid } = statSync(target);
-    const built = await beginDirectory(target, 'data-dir');
+    const built = await stageDirectory(target, 'data-dir');
     fill(built.staging);
     expect(tree()).toContain('m1/restoring/db');
     await built.publish('db');
@@ -53,7 +53,7 @@ describe('staged directory', { timeout: 60_000 }, () => {
 
   test('treats a new volume with only lost+found as empty', async () => {
     mkdirSync(join(root, 'lost+found'));
-    const built = await beginDirectory(root, 'data-dir');
+    const built = await stageDirectory(root, 'data-dir');
     fill(built.staging);
     await built.publish('db');
     expect(tree()).toEqual(['db', 'lost+found', 'wal', 'wal/segment', 'zz']);
@@ -64,7 +64,7 @@ describe('staged directory', { timeout: 60_000 }, () => {
     async (kind) => {
       mkdirSync(join(root, 'disk'));
       symlinkSync('disk', join(root, 'link'));
-      const built = await beginDirectory(kind === 'empty' ? join(root, 'link') : join(root, 'link', 'm1'), 'data-dir');
+      const built = await stageDirectory(kind === 'empty' ? join(root, 'link') : join(root, 'link', 'm1'), 'data-dir');
       fill(built.staging);
       await built.publish('db');
       const place = kind === 'empty' ? 'disk' : 'disk/m1';
@@ -73,12 +73,12 @@ describe('staged directory', { timeout: 60_000 }, () => {
   );
 
   test('fails early on a file system that cannot sync directories', async () => {
-    await expect(beginDirectory('/proc/self/m1', 'data-dir')).rejects.toThrow('cannot sync directories');
+    await expect(stageDirectory('/proc/self/m1', 'data-dir')).rejects.toThrow('cannot sync directories');
   });
 
   test('rejects a target that a member has locked', async () => {
     const owned = await acquireDataDir(join(root, 'm1'), nodeClock);
-    await expect(beginDirectory(owned.path, 'data-dir')).rejects.toThrow('in use by this process');
+    await expect(stageDirectory(owned.path, 'data-dir')).rejects.toThrow('in use by this process');
     await owned.release();
   });
 
@@ -86,7 +86,7 @@ describe('staged directory', { timeout: 60_000 }, () => {
     const target = join(root, 'm1');
     if (kind === 'empty') mkdirSync(target);
     const before = tree();
-    const built = await beginDirectory(target, 'data-dir');
+    const built = await stageDirectory(target, 'data-dir');
     fill(built.staging);
     await built.discard();
     expect(tree()).toEqual(before);
@@ -97,17 +97,17 @@ describe('staged directory', { timeout: 60_000 }, () => {
     mkdirSync(target);
     writeFileSync(join(target, 'x'), '');
     const message = `data-dir "${target}" not empty or could not be read`;
-    await expect(beginDirectory(target, 'data-dir')).rejects.toThrow(new StartError(message));
-    await expect(beginDirectory(join(target, 'x'), 'data-dir')).rejects.toThrow(StartError);
-    await beginDirectory(join(root, 'm2'), 'data-dir');
+    await expect(stageDirectory(target, 'data-dir')).rejects.toThrow(new StartError(message));
+    await expect(stageDirectory(join(target, 'x'), 'data-dir')).rejects.toThrow(StartError);
+    await stageDirectory(join(root, 'm2'), 'data-dir');
     const before = tree();
-    await expect(beginDirectory(join(root, 'm2'), 'data-dir')).rejects.toThrow('another restore is running');
+    await expect(stageDirectory(join(root, 'm2'), 'data-dir')).rejects.toThrow('another restore is running');
     expect(tree()).toEqual(before);
   });
 
   test('does not overwrite a target that appeared during the build', async () => {
     const target = join(root, 'm1');
-    const built = await beginDirectory(target, 'data-dir');
+    const built = await stageDirectory(target, 'data-dir');
     fill(built.staging);
     mkdirSync(target);
     writeFileSync(join(target, 'theirs'), '');

@@ -45,7 +45,7 @@ export async function backupFileStatus(path: string): Promise<BackupStatus> {
 }
 
 /** A directory under construction. */
-export interface NewDirectory {
+export interface StagedDirectory {
   /** The empty directory to build in, with mode 0700. */
   readonly staging: string;
   /**
@@ -63,7 +63,7 @@ export interface NewDirectory {
  * running or crashed there, and with StorageError if another process has locked it. An existing
  * directory stays locked until publish or discard, and the new files are given to its owner.
  */
-export async function beginDirectory(path: string, flag: string): Promise<NewDirectory> {
+export async function stageDirectory(path: string, flag: string): Promise<StagedDirectory> {
   const target = resolve(path);
   const exists = await isEmptyDirectory(path, flag);
   const owned = exists ? await acquireExistingDataDir(target, nodeClock) : undefined;

@@ -19,10 +19,10 @@ export interface VerifiedRow {
 }
 
 /** Reports a corrupt row. `key` is formatted for display. */
-export type TellProblem = (at: { readonly offset: number; readonly key: string }, reason: string) => void;
+export type ReportProblem = (at: { readonly offset: number; readonly key: string }, reason: string) => void;
 
 /** The latest version of a key seen so far. */
-interface Life {
+interface LatestVersion {
   readonly created: number;
   readonly version: number;
   readonly modified: number;
@@ -35,8 +35,8 @@ const formatBucketId = 0;
 
 export class RowVerifier {
   readonly #checksum: Checksum;
-  readonly #tell: TellProblem;
-  readonly #lives = new KeyMap<Life>();
+  readonly #report: ReportProblem;
+  readonly #liveKeys = new KeyMap<LatestVersion>();
   readonly #leases = new Set<bigint>();
   readonly #members = new Map<bigint, { readonly isLearner: boolean; readonly offset: number }>();
   #hasFormat = false;
@@ -45,9 +45,9 @@ export class RowVerifier {
   #newest = 0;
   #rows = 0;
 
-  constructor(checksum: Checksum, tell: TellProblem) {
+  constructor(checksum: Checksum, report: ReportProblem) {
     this.#checksum = checksum;
-    this.#tell = tell;
+    this.#report = report;
   }
 
   get rowCount(): number {
@@ -56,7 +56,7 @@ export class RowVerifier {
 
   /** Number of live keys at the latest revision. */
   get keyCount(): number {
-    return this.#lives.size;
+    return this.#liveKeys.size;
   }
 
   /** The revision at which the store opens. */
@@ -68,49 +68,49 @@ export class RowVerifier {
     this.#rows++;
     const bucket = bucketById.get(row.bucketId);
     const at = { offset: row.offset, key: nameOf(bucket?.name ?? `bucket ${row.bucketId}`, row.key) };
-    const tell = (reason: string): void => this.#tell(at, reason);
+    const report = (reason: string): void => this.#report(at, reason);
     try {
-      this.#addTo(bucket, row, tell);
+      this.#addTo(bucket, row, report);
     } catch (error) {
       if (!(error instanceof DecodeError || error instanceof CorruptionError)) throw error;
-      tell(`cannot be decoded: ${error.message}`);
+      report(`cannot be decoded: ${error.message}`);
     }
   }
 
   /** Reports the problems that can be detected only after the last row. */
   finish(): void {
-    if (!this.#hasFormat) this.#tell({ offset: 0, key: 'format' }, 'the format row is missing');
-    for (const [key, { lease, offset }] of this.#lives) {
+    if (!this.#hasFormat) this.#report({ offset: 0, key: 'format' }, 'the format row is missing');
+    for (const [key, { lease, offset }] of this.#liveKeys) {
       if (lease === noLease || this.#leases.has(lease)) continue;
-      this.#tell({ offset, key: nameOf('key', key) }, `references lease ${formatId(lease)}, which does not exist`);
+      this.#report({ offset, key: nameOf('key', key) }, `references lease ${formatId(lease)}, which does not exist`);
     }
     this.#compareMembers();
   }
 
-  #addTo(bucket: Bucket | undefined, row: VerifiedRow, tell: (reason: string) => void): void {
+  #addTo(bucket: Bucket | undefined, row: VerifiedRow, report: (reason: string) => void): void {
     switch (bucket) {
       case undefined:
-        if (row.bucketId !== formatBucketId || row.key !== 'format') tell('row belongs to an unknown bucket');
+        if (row.bucketId !== formatBucketId || row.key !== 'format') report('row belongs to an unknown bucket');
         else if (isReadableFormat(row.value.toString('latin1'))) this.#hasFormat = true;
-        else tell('unsupported store format');
+        else report('unsupported store format');
         break;
       case buckets.key:
-        this.#addVersion(row, tell);
+        this.#addVersion(row, report);
         break;
       case buckets.meta:
         this.#addMeta(row);
         break;
       case buckets.lease:
-        this.#addLease(row, tell);
+        this.#addLease(row, report);
         break;
       case buckets.alarm:
         AlarmMember.decode(Buffer.from(row.key, 'latin1'));
         break;
       case buckets.members:
-        this.#addMember(row, tell);
+        this.#addMember(row, report);
         break;
       case buckets.membersRemoved:
-        if (parseId(row.key) === undefined) tell('invalid member ID');
+        if (parseId(row.key) === undefined) report('invalid member ID');
         break;
       default:
         break;
@@ -124,58 +124,58 @@ export class RowVerifier {
     }
   }
 
-  #addLease({ key, value }: VerifiedRow, tell: (reason: string) => void): void {
+  #addLease({ key, value }: VerifiedRow, report: (reason: string) => void): void {
     if (key.length !== 8) {
-      tell('invalid lease ID');
+      report('invalid lease ID');
       return;
     }
     const id = Buffer.from(key, 'latin1').readBigUInt64BE();
-    if (LeaseRecord.decode(value).id !== id) tell('lease is stored under the wrong ID');
+    if (LeaseRecord.decode(value).id !== id) report('lease is stored under the wrong ID');
     this.#leases.add(id);
   }
 
-  #addMember({ key, value, offset }: VerifiedRow, tell: (reason: string) => void): void {
+  #addMember({ key, value, offset }: VerifiedRow, report: (reason: string) => void): void {
     const { id, isLearner } = MemberRecord.decode(value);
-    if (parseId(key) !== id) tell('member is stored under the wrong ID');
+    if (parseId(key) !== id) report('member is stored under the wrong ID');
     this.#members.set(id, { isLearner, offset });
   }
 
-  #addVersion(row: VerifiedRow, tell: (reason: string) => void): void {
+  #addVersion(row: VerifiedRow, report: (reason: string) => void): void {
     const { main } = parseRowKey(row.key);
     this.#newest = Math.max(this.#newest, main);
     const record = recordOf(row.value);
     if (hasValidChecksum(row, this.#checksum)) {
-      this.#live(main, KeyValue.decode(record), row, tell);
+      this.#checkHistory(main, KeyValue.decode(record), row, report);
       return;
     }
-    tell('checksum mismatch');
+    report('checksum mismatch');
     try {
       // Track the corrupt version anyway, so that its successor is not reported too.
-      this.#live(main, KeyValue.decode(record), row, () => undefined);
+      this.#checkHistory(main, KeyValue.decode(record), row, () => undefined);
     } catch (error) {
       if (!(error instanceof DecodeError)) throw error;
     }
   }
 
   /** Checks that a version continues the history of its key. */
-  #live(main: number, record: KeyValue, { key: rowKey, offset }: VerifiedRow, tell: (reason: string) => void): void {
+  #checkHistory(main: number, record: KeyValue, { key: rowKey, offset }: VerifiedRow, report: (reason: string) => void): void {
     const { createRevision, modRevision, version, lease } = record;
     const key = record.key.toString('latin1');
-    const before = this.#lives.get(key);
+    const before = this.#liveKeys.get(key);
     const name = `of ${nameOf('key', key)}`;
     if (isTombstoneKey(rowKey)) {
       // Compaction may have removed all versions before the tombstone.
-      if (before === undefined && main > this.#compacted) tell(`deletion ${name}, which does not exist`);
-      this.#lives.delete(key);
+      if (before === undefined && main > this.#compacted) report(`deletion ${name}, which does not exist`);
+      this.#liveKeys.delete(key);
       return;
     }
-    this.#lives.set(key, { created: createRevision, version, modified: main, lease, offset });
-    if (modRevision !== main) tell(`a version ${name} with mod revision ${modRevision} is stored under another revision`);
+    this.#liveKeys.set(key, { created: createRevision, version, modified: main, lease, offset });
+    if (modRevision !== main) report(`a version ${name} with mod revision ${modRevision} is stored under another revision`);
     else if (before !== undefined) {
       const follows = version === before.version + 1 && createRevision === before.created && main >= before.modified;
-      if (!follows) tell(`version ${version} ${name} does not follow version ${before.version}`);
+      if (!follows) report(`version ${version} ${name} does not follow version ${before.version}`);
     } else if (version === 1 ? createRevision !== main : createRevision >= main || main > this.#compacted) {
-      tell(`version ${version} ${name} has no previous version`);
+      report(`version ${version} ${name} has no previous version`);
     }
   }
 
@@ -188,11 +188,11 @@ export class RowVerifier {
     for (const id of [...voters, ...votersOutgoing]) named.set(id, false);
     for (const [id, { isLearner, offset }] of this.#members) {
       const at = { offset, key: `members/${formatId(id)}` };
-      if (named.get(id) !== isLearner) this.#tell(at, 'does not match the raft configuration');
+      if (named.get(id) !== isLearner) this.#report(at, 'does not match the raft configuration');
       named.delete(id);
     }
     for (const id of named.keys()) {
-      this.#tell({ offset: 0, key: 'meta/conf_state' }, `references member ${formatId(id)}, which is not in the member list`);
+      this.#report({ offset: 0, key: 'meta/conf_state' }, `references member ${formatId(id)}, which is not in the member list`);
     }
   }
 }

@@ -95,7 +95,7 @@ class Report {
 }
 
 /** Metadata of a store. */
-interface StoreFacts {
+interface StoreMetadata {
   readonly index: number;
   readonly term: number;
   /** Index of a completely received snapshot. */
@@ -103,7 +103,7 @@ interface StoreFacts {
 }
 
 /** Returns undefined if the store is missing or its consistent index is unreadable. */
-async function verifyStore(name: string, options: VerifyOptions, report: Report): Promise<StoreFacts | undefined> {
+async function verifyStore(name: string, options: VerifyOptions, report: Report): Promise<StoreMetadata | undefined> {
   const { disk, checksum } = options;
   if (!(await disk.exists(name))) return undefined;
   const problem = (offset: number | undefined, key: string, reason: string): void =>
@@ -149,13 +149,13 @@ async function verifyLog(
   report: Report,
   committedAtLeast: number,
 ): Promise<WalReport | undefined> {
-  const place = { disk, directory: walDirectory, logger };
+  const location = { disk, directory: walDirectory, logger };
   try {
-    if (!(await Wal.exists(place))) {
+    if (!(await Wal.exists(location))) {
       report.problem({ file: walDirectory, offset: undefined, key: '', reason: 'there is no log' });
       return undefined;
     }
-    const wal = await verifyWal(place, { committedAtLeast });
+    const wal = await verifyWal(location, { committedAtLeast });
     const { metadata, segments, snapshotIndex, lastIndex, commitIndex, tornBytes } = wal;
     report.note(
       `wal: ${segments.length} segments, entries ${snapshotIndex + 1} to ${lastIndex}, commit index ${commitIndex}, ` +
@@ -184,7 +184,7 @@ async function verifyLog(
 /** Checks that the log position of each store matches the WAL. */
 function compare(
   wal: WalReport,
-  { store, next }: { store: StoreFacts | undefined; next: StoreFacts | undefined },
+  { store, next }: { store: StoreMetadata | undefined; next: StoreMetadata | undefined },
   report: Report,
 ): void {
   const waits = next?.complete !== undefined && next.complete === wal.snapshotIndex;

@@ -51,7 +51,7 @@ interface Element extends BoltRow {
 /** Rows are read into memory whole. etcd's default request limit is 1.5 MiB. */
 const rowBytesMax = 256 * 1024 * 1024;
 /** Possible offsets of the second meta page, one for each valid page size. */
-const secondMetaPlaces: readonly number[] = Array.from({ length: 16 }, (_, i) => 1024 << i);
+const secondMetaOffsets: readonly number[] = Array.from({ length: 16 }, (_, i) => 1024 << i);
 
 export class BoltFile {
   readonly #pages: PageReader;
@@ -106,7 +106,7 @@ export class BoltFile {
   }
 
   #inlineRows(page: Buffer): Element[] {
-    if (page.length < headerBytes) throw damaged(0, 'an inline bucket is truncated');
+    if (page.length < headerBytes) throw corrupt(0, 'an inline bucket is truncated');
     const rows = leafElements(page, 0);
     mustAscend(rows, { page: 0, from: '', to: undefined });
     return rows;
@@ -129,7 +129,7 @@ export class BoltFile {
           steps.push({ page: children[i]!.page, from: children[i]!.key, to: children[i + 1]?.key ?? step.to });
         }
       } else {
-        throw damaged(step.page, `neither a branch nor a leaf (flags ${flags})`);
+        throw corrupt(step.page, `neither a branch nor a leaf (flags ${flags})`);
       }
     }
   }
@@ -137,15 +137,15 @@ export class BoltFile {
   /** Reads a page together with its overflow pages. */
   async #read(id: number, seen: Uint8Array): Promise<Buffer> {
     const { pageCount } = this.#meta;
-    if (id < 2 || id >= pageCount) throw damaged(id, 'outside of the file');
+    if (id < 2 || id >= pageCount) throw corrupt(id, 'outside of the file');
     const header = readHeader(await this.#pages.read(id, 1));
-    if (header.id !== id) throw damaged(id, `its header has page ID ${header.id}`);
+    if (header.id !== id) throw corrupt(id, `its header has page ID ${header.id}`);
     const pages = header.overflow + 1;
-    if (id + pages > pageCount) throw damaged(id, 'it extends beyond the end of the file');
-    if (pages * this.#meta.pageBytes > rowBytesMax) throw damaged(id, 'it exceeds the maximum row size');
+    if (id + pages > pageCount) throw corrupt(id, 'it extends beyond the end of the file');
+    if (pages * this.#meta.pageBytes > rowBytesMax) throw corrupt(id, 'it exceeds the maximum row size');
     for (let page = id; page < id + pages; page++) {
       const bit = 1 << (page & 7);
-      if ((seen[page >>> 3]! & bit) !== 0) throw damaged(page, 'it is referenced twice');
+      if ((seen[page >>> 3]! & bit) !== 0) throw corrupt(page, 'it is referenced twice');
       seen[page >>> 3]! |= bit;
     }
     return this.#pages.read(id, pages);
@@ -154,8 +154,8 @@ export class BoltFile {
 
 async function newestMeta(file: DiskFile): Promise<Meta | undefined> {
   const first = readMeta(await file.read(0, pageBytes));
-  const places = first === undefined ? secondMetaPlaces : [first.pageBytes];
-  for (const at of places) {
+  const offsets = first === undefined ? secondMetaOffsets : [first.pageBytes];
+  for (const at of offsets) {
     const second = readMeta(await file.read(at, pageBytes));
     if (second !== undefined && second.pageBytes === at) {
       return first !== undefined && first.transaction > second.transaction ? first : second;
@@ -170,9 +170,9 @@ function leafElements(page: Buffer, id: number): Element[] {
     const keyAt = at + page.readUInt32LE(at + 4);
     const valueAt = keyAt + page.readUInt32LE(at + 8);
     const end = valueAt + page.readUInt32LE(at + 12);
-    if (end > page.length) throw damaged(id, 'a row extends beyond the page');
+    if (end > page.length) throw corrupt(id, 'a row extends beyond the page');
     rowsBytes += end - keyAt;
-    if (rowsBytes > page.length) throw damaged(id, 'its rows overlap');
+    if (rowsBytes > page.length) throw corrupt(id, 'its rows overlap');
     return {
       key: page.toString('latin1', keyAt, valueAt),
       value: page.subarray(valueAt, end),
@@ -186,18 +186,18 @@ function branchElements(page: Buffer, id: number): { key: Key; page: number }[] 
   const children = elementsOf(page, id, (at) => {
     const keyAt = at + page.readUInt32LE(at);
     const end = keyAt + page.readUInt32LE(at + 4);
-    if (end > page.length) throw damaged(id, 'a key extends beyond the page');
+    if (end > page.length) throw corrupt(id, 'a key extends beyond the page');
     keysBytes += end - keyAt;
-    if (keysBytes > page.length) throw damaged(id, 'its rows overlap');
+    if (keysBytes > page.length) throw corrupt(id, 'its rows overlap');
     return { key: page.toString('latin1', keyAt, end), page: readUint64(page, at + 8) };
   });
-  if (children.length === 0) throw damaged(id, 'a branch without children');
+  if (children.length === 0) throw corrupt(id, 'a branch without children');
   return children;
 }
 
 function elementsOf<T>(page: Buffer, id: number, read: (at: number) => T): T[] {
   const { count } = readHeader(page);
-  if (headerBytes + count * elementBytes > page.length) throw damaged(id, 'its row count exceeds its capacity');
+  if (headerBytes + count * elementBytes > page.length) throw corrupt(id, 'its row count exceeds its capacity');
   return Array.from({ length: count }, (_, i) => read(headerBytes + i * elementBytes));
 }
 
@@ -207,12 +207,12 @@ function elementsOf<T>(page: Buffer, id: number, read: (at: number) => T): T[] {
 function mustAscend(elements: readonly { readonly key: Key }[], { page, from, to }: Step): void {
   let previous: Key | undefined;
   for (const { key } of elements) {
-    if (previous === undefined ? key < from : key <= previous) throw damaged(page, 'its keys are not in order');
+    if (previous === undefined ? key < from : key <= previous) throw corrupt(page, 'its keys are not in order');
     previous = key;
   }
-  if (previous !== undefined && to !== undefined && previous >= to) throw damaged(page, 'its keys are outside the range of its parent');
+  if (previous !== undefined && to !== undefined && previous >= to) throw corrupt(page, 'its keys are outside the range of its parent');
 }
 
-function damaged(page: number, reason: string): BoltError {
+function corrupt(page: number, reason: string): BoltError {
   return new BoltError(`page ${page} is corrupt: ${reason}`);
 }

@@ -66,7 +66,7 @@ export class PagePacker {
   /** Adds a row to the current bucket. Keys must be non-empty and in ascending order. */
   add(key: Key, valueBytes: number): void {
     const dataBytes = key.length + valueBytes;
-    if (this.#levels[0]!.count > 0 && !this.#hasRoom(0, elementBytes + dataBytes)) this.#close(0);
+    if (this.#levels[0]!.count > 0 && !this.#fits(0, elementBytes + dataBytes)) this.#close(0);
     this.#take(0, key, dataBytes);
   }
 
@@ -86,7 +86,7 @@ export class PagePacker {
     this.#bucket = undefined;
   }
 
-  #hasRoom(level: number, neededBytes: number): boolean {
+  #fits(level: number, neededBytes: number): boolean {
     return this.#levels[level]!.bytes + neededBytes <= pageBytes;
   }
 
@@ -110,7 +110,7 @@ export class PagePacker {
   /** Adds children to a single branch: the open one, or a new one if they do not fit. */
   #addChildren(level: number, children: readonly Child[]): void {
     const neededBytes = children.reduce((sum, { key }) => sum + elementBytes + key.length, 0);
-    if (this.#levels[level]!.count >= childrenMin && !this.#hasRoom(level, neededBytes)) this.#close(level);
+    if (this.#levels[level]!.count >= childrenMin && !this.#fits(level, neededBytes)) this.#close(level);
     for (const { key, page } of children) {
       this.#take(level, key, key.length);
       this.#filler?.addChild(level, key, page);

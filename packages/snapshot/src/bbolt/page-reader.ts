@@ -5,10 +5,10 @@
  */
 import type { DiskFile } from '@quorate/base';
 
-const pieceBytesMin = 64 * 1024;
+const chunkBytesMin = 64 * 1024;
 /** Number of chunks to read ahead during sequential access. */
-const aheadPieces = 16;
-const piecesMax = 128;
+const aheadChunks = 16;
+const chunksMax = 128;
 
 /** The result of one read at offset `start`. */
 interface Block {
@@ -17,15 +17,15 @@ interface Block {
   readonly bytes: Buffer;
   readonly memory: Buffer;
   /** Number of this block's chunks that are still cached. */
-  pieces: number;
+  chunks: number;
 }
 
 export class PageReader {
   readonly #file: DiskFile;
   readonly #pageBytes: number;
-  readonly #pieceBytes: number;
+  readonly #chunkBytes: number;
   /** Maps each cached chunk number to its block, least recently used first. */
-  readonly #pieces = new Map<number, Block>();
+  readonly #chunks = new Map<number, Block>();
   /** The chunk that follows the previous read. */
   #next = 0;
   /** Buffer of the last fully evicted read-ahead block, for reuse. */
@@ -34,7 +34,7 @@ export class PageReader {
   constructor(file: DiskFile, pageBytes: number) {
     this.#file = file;
     this.#pageBytes = pageBytes;
-    this.#pieceBytes = Math.max(pieceBytesMin, pageBytes);
+    this.#chunkBytes = Math.max(chunkBytesMin, pageBytes);
   }
 
   /**
@@ -44,27 +44,27 @@ export class PageReader {
   async read(page: number, count: number): Promise<Buffer> {
     const start = page * this.#pageBytes;
     const sizeBytes = count * this.#pageBytes;
-    const block = await this.#blockOf(Math.floor(start / this.#pieceBytes));
+    const block = await this.#blockOf(Math.floor(start / this.#chunkBytes));
     const offset = start - block.start;
     if (offset + sizeBytes > block.bytes.length) return this.#file.read(start, sizeBytes);
     return block.bytes.subarray(offset, offset + sizeBytes);
   }
 
-  async #blockOf(piece: number): Promise<Block> {
-    const kept = this.#pieces.get(piece);
+  async #blockOf(chunk: number): Promise<Block> {
+    const kept = this.#chunks.get(chunk);
     if (kept !== undefined) {
-      this.#pieces.delete(piece);
-      this.#pieces.set(piece, kept);
+      this.#chunks.delete(chunk);
+      this.#chunks.set(chunk, kept);
       return kept;
     }
-    const count = piece === this.#next ? aheadPieces : 1;
-    const start = piece * this.#pieceBytes;
-    const length = count * this.#pieceBytes;
+    const count = chunk === this.#next ? aheadChunks : 1;
+    const start = chunk * this.#chunkBytes;
+    const length = count * this.#chunkBytes;
     const memory = this.#memoryFor(length);
-    const block: Block = { start, bytes: await this.#file.read(start, length, memory), memory, pieces: 0 };
-    for (let i = 0; i < count; i++) this.#keep(piece + i, block);
-    this.#next = piece + count;
-    while (this.#pieces.size > piecesMax) this.#drop(this.#pieces.keys().next().value!);
+    const block: Block = { start, bytes: await this.#file.read(start, length, memory), memory, chunks: 0 };
+    for (let i = 0; i < count; i++) this.#keep(chunk + i, block);
+    this.#next = chunk + count;
+    while (this.#chunks.size > chunksMax) this.#drop(this.#chunks.keys().next().value!);
     return block;
   }
 
@@ -75,17 +75,17 @@ export class PageReader {
     return unused;
   }
 
-  #keep(piece: number, block: Block): void {
-    this.#drop(piece);
-    this.#pieces.set(piece, block);
-    block.pieces++;
+  #keep(chunk: number, block: Block): void {
+    this.#drop(chunk);
+    this.#chunks.set(chunk, block);
+    block.chunks++;
   }
 
-  #drop(piece: number): void {
-    const block = this.#pieces.get(piece);
+  #drop(chunk: number): void {
+    const block = this.#chunks.get(chunk);
     if (block === undefined) return;
-    this.#pieces.delete(piece);
-    block.pieces--;
-    if (block.pieces === 0 && block.memory.length > this.#pieceBytes) this.#unused = block.memory;
+    this.#chunks.delete(chunk);
+    block.chunks--;
+    if (block.chunks === 0 && block.memory.length > this.#chunkBytes) this.#unused = block.memory;
   }
 }
