@@ -94,7 +94,7 @@ function importsOf(source: Source): Import[] {
 
 /** A package, or the part of one that has a module of its own. */
 const ownPackage = new RegExp(
-  `^(?:@quorate/)?((?:${packageNames.join('|')})(?:/(?:client|internal|rpc|tls|gateway|node|runner|serving))?)$`,
+  `^(?:@quorate/)?((?:${packageNames.join('|')})(?:/(?:client|internal|rpc|tls|gateway|node|runner|serving|trailer))?)$`,
 );
 const packageOf = (own: string): string => own.split('/')[0]!;
 
@@ -191,19 +191,7 @@ describe('packages', () => {
 });
 
 describe('import cycles', () => {
-  const exempt = [
-    'backup',
-    'client',
-    'dashboard',
-    'kvd',
-    'mvcc',
-    'parts',
-    'proto',
-    'quorate',
-    'raft',
-    'rpc',
-    'standby',
-  ];
+  const exempt = ['client', 'dashboard', 'kvd', 'mvcc', 'parts', 'proto', 'quorate', 'raft', 'rpc', 'standby'];
 
   test.each(packageNames.filter((name) => !exempt.includes(name)))('%s has none between files or folders', (name) => {
     expect(cyclesOf(importGraph(join(root, 'packages', name, 'src')))).toEqual([]);

@@ -1,4 +1,4 @@
-/** The backup cannot provide what was requested: it is corrupt, incomplete or ambiguous. */
+/** A backup, or the etcd data to import, is corrupt, incomplete or ambiguous. */
 export class BackupError extends Error {
   constructor(message: string, options?: ErrorOptions) {
     super(message, options);

@@ -4,7 +4,6 @@
  */
 import type { Key } from '@quorate/base';
 import { KeyTable } from './key-table.ts';
-import type { Version } from './continuous/version.ts';
 
 export class LiveVersions {
   readonly #prefix: Key;
@@ -24,7 +23,7 @@ export class LiveVersions {
     return this.#count;
   }
 
-  add(versions: readonly Version[]): void {
+  add(versions: readonly { readonly key: Key; readonly isDelete: boolean }[]): void {
     for (const { key, isDelete } of versions) {
       const index = this.#added++;
       if (!key.startsWith(this.#prefix)) continue;

@@ -1,10 +1,6 @@
 /** Checks the stream of a backup while it is received. */
-import { createHash } from 'node:crypto';
 import type { SnapshotResponse } from '@quorate/proto';
-
-const hashBytes = 32;
-/** The length of a complete file is a multiple of this plus that of its SHA-256. */
-const alignment = 512;
+import { hasTrailer, trailerBytes, trailerHash, trailerMismatch } from '@quorate/snapshot/trailer';
 
 /** What was received. */
 export interface ReceivedSnapshot {
@@ -22,7 +18,7 @@ export async function receiveSnapshot(
   write: (bytes: Buffer, position: number) => Promise<void>,
   onBytes: (sizeBytes: number) => void = () => undefined,
 ): Promise<ReceivedSnapshot> {
-  const hash = createHash('sha256');
+  const hash = trailerHash();
   let last: Buffer = Buffer.alloc(0);
   let writtenBytes = 0;
   let version = '';
@@ -38,16 +34,11 @@ export async function receiveSnapshot(
     version ||= response.version;
   }
   const sizeBytes = writtenBytes + last.length;
-  mustFit(last, hash.digest(), sizeBytes);
-  await writeLast();
-  return { version, sizeBytes };
-}
-
-function mustFit(last: Buffer, actual: Buffer, sizeBytes: number): void {
-  if (last.length !== hashBytes || sizeBytes % alignment !== hashBytes) {
+  if (last.length !== trailerBytes || !hasTrailer(sizeBytes)) {
     throw new Error(`sha256 checksum not found [bytes: ${sizeBytes}]`);
   }
-  if (!actual.equals(last)) {
-    throw new Error(`expected sha256 ${last.toString('hex')}, got ${actual.toString('hex')}: damaged on its way`);
-  }
+  const mismatch = trailerMismatch(last, hash.digest());
+  if (mismatch !== undefined) throw new Error(`${mismatch}: corrupted in transit`);
+  await writeLast();
+  return { version, sizeBytes };
 }

@@ -3,11 +3,11 @@ import { randomRuns } from '@quorate/base/testing';
 import { SnapshotResponse } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
+import type { FakeCluster, Write } from '../testing/fake-cluster.ts';
+import { copyOf, replaceChange, restoredFrom, TestBackup } from '../testing/test-backup.ts';
 import { endOfSeries, listSeries } from './catalog.ts';
 import type { BackupFile } from './file-names.ts';
 import type { StateSelector } from './select-state.ts';
-import type { FakeCluster, Write } from '../testing/fake-cluster.ts';
-import { copyOf, replaceChange, restoredFrom, TestBackup } from '../testing/test-backup.ts';
 import { unknownLeaseTtl } from './write-snapshot.ts';
 
 const hourMs = 3_600_000;

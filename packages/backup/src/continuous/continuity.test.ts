@@ -4,10 +4,10 @@ import type { KeyValue } from '@quorate/proto';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { BackupError } from '../backup-error.ts';
+import { TestBackup, writeFile } from '../testing/test-backup.ts';
 import { endOfSeries, listSeries } from './catalog.ts';
 import { parseName } from './file-names.ts';
 import type { StateSelector } from './select-state.ts';
-import { TestBackup, writeFile } from '../testing/test-backup.ts';
 import { verifyBackup } from './verify.ts';
 
 const put = (key: string, value = '1') => ({ key, value });

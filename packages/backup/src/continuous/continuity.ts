@@ -6,11 +6,11 @@
 import type { ClusterId, Disk, Key } from '@quorate/base';
 import { KvError } from '@quorate/proto';
 import { BackupError } from '../backup-error.ts';
+import { hashOf } from '../key-table.ts';
 import { listSeries, type Series, totalBytes } from './catalog.ts';
 import { isDelete } from './change-format.ts';
 import { clusterState } from './cluster-keys.ts';
 import type { BackupFile } from './file-names.ts';
-import { hashOf } from '../key-table.ts';
 import { recordedChanges } from './recorded-changes.ts';
 import type { SourceCluster } from './source-cluster.ts';
 import { withState } from './state-at.ts';

@@ -2,19 +2,16 @@
  * Reads a full backup, in the format of `snapshot save`: etcd's bbolt file, followed by its
  * SHA-256.
  */
-import { createHash } from 'node:crypto';
 import { CorruptionError, type Disk, type DiskFile, type Key } from '@quorate/base';
-import { type BoltBucket, BoltError, BoltFile, type BoltRow } from '@quorate/snapshot';
 import { compactionMarks, decodeMark, isTombstoneKey, parseRowKey } from '@quorate/mvcc';
 import { DecodeError, readKeyValueKey } from '@quorate/proto';
+import { type BoltBucket, BoltError, BoltFile, type BoltRow } from '@quorate/snapshot';
+import { fileTrailerMismatch } from '@quorate/snapshot/trailer';
 import { BackupError } from '../backup-error.ts';
 import type { Version } from './version.ts';
 
 /** The buckets that an export rewrites. All others are copied unchanged. */
 export const bucketNames = { keys: 'key', leases: 'lease', meta: 'meta' } as const;
-
-const hashBytes = 32;
-const pieceBytes = 1024 * 1024;
 
 export class FullBackup {
   readonly name: string;
@@ -33,7 +30,9 @@ export class FullBackup {
   static async open(disk: Disk, name: string): Promise<FullBackup> {
     const file = await disk.open(name, { write: false });
     try {
-      await verifyHash(file, name);
+      if ((await fileTrailerMismatch(file)) !== undefined) {
+        throw new BackupError(`${name} does not match its SHA-256: it is corrupt or truncated`);
+      }
       const bolt = await BoltFile.open(file);
       return new FullBackup(file, name, bolt, await bolt.buckets());
     } catch (error) {
@@ -107,16 +106,6 @@ export class FullBackup {
 function versionOf({ key, value }: BoltRow): Version {
   const { main, sub } = parseRowKey(key);
   return { key: readKeyValueKey(value), main, sub, isDelete: isTombstoneKey(key), record: value };
-}
-
-async function verifyHash(file: DiskFile, name: string): Promise<void> {
-  const sizeBytes = (await file.size()) - hashBytes;
-  const hash = createHash('sha256');
-  for (let at = 0; at < sizeBytes; at += pieceBytes) {
-    hash.update(await file.read(at, Math.min(pieceBytes, sizeBytes - at)));
-  }
-  if (sizeBytes > 0 && hash.digest().equals(await file.read(sizeBytes, hashBytes))) return;
-  throw new BackupError(`${name} does not match its SHA-256: it is corrupt or truncated`);
 }
 
 function asBackupError(name: string, error: unknown): unknown {

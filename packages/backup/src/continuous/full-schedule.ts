@@ -1,5 +1,5 @@
 /** Takes a full backup of a series whenever one is due, and applies retention around it. */
-import type { RecorderOptions } from './recorder.ts';
+import type { RecorderOptions } from './recorder-options.ts';
 import { applyRetention } from './retention.ts';
 import { type TakeOptions, takeFull } from './take-full.ts';
 

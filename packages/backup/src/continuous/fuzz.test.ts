@@ -8,12 +8,12 @@ import { applyEdits, type Edit, edits, fuzz, fuzzing } from '@quorate/base/testi
 import fc from 'fast-check';
 import { beforeAll, expect, test } from 'vitest';
 import { BackupError } from '../backup-error.ts';
+import { copyOf, restoredFrom, TestBackup, writeFile } from '../testing/test-backup.ts';
 import { listSeries } from './catalog.ts';
 import { encodeFrame, FrameType, frameHeaderBytes, frameSize, isTornWrite } from './change-format.ts';
 import { listChanges } from './change-log.ts';
 import { listContents } from './contents.ts';
 import { openState, type StateSelector } from './select-state.ts';
-import { copyOf, restoredFrom, TestBackup, writeFile } from '../testing/test-backup.ts';
 import { verifyBackup } from './verify.ts';
 import { snapshotPieces } from './write-snapshot.ts';
 

@@ -5,7 +5,7 @@
 import type { LeaseId } from '@quorate/base';
 import type { Change } from './change-format.ts';
 import type { ChangeWriter } from './change-writer.ts';
-import type { RecorderOptions } from './recorder.ts';
+import type { RecorderOptions } from './recorder-options.ts';
 
 /** Size at which the set of requested leases is cleared. A repeated request is harmless. */
 const requestedMax = 100_000;

@@ -3,41 +3,13 @@
  * as the cluster continues that history. Otherwise it starts the next series, with its own full
  * backup: after a compaction, a restore, or a switch to another cluster.
  */
-import type { Clock } from '@quorate/base';
 import { BackupError, orBackupError } from '../backup-error.ts';
 import { listSeries } from './catalog.ts';
-import type { FileLimits } from './change-writer.ts';
-import type { BreakReason, ContinuityOptions } from './continuity.ts';
 import { fullPartName } from './file-names.ts';
 import { endOf } from './recorded-changes.ts';
+import type { RecorderOptions } from './recorder-options.ts';
 import { applyRetention } from './retention.ts';
 import { SeriesRecorder, type SeriesStart } from './series-recorder.ts';
-import type { TakenFull } from './take-full.ts';
-
-/** Progress and problems of a running recorder. */
-export type RecorderEvent =
-  | { readonly kind: 'begun' | 'continued'; readonly revision: number }
-  | { readonly kind: 'broken'; readonly reason: BreakReason }
-  | ({ readonly kind: 'full' } & TakenFull)
-  | { readonly kind: 'fullFailed'; readonly error: unknown }
-  | { readonly kind: 'removed'; readonly names: readonly string[] }
-  /** Since `sinceMs`, the cluster has neither sent changes nor confirmed that there are none. */
-  | { readonly kind: 'stalled'; readonly sinceMs: number }
-  | { readonly kind: 'recovered' };
-
-/**
- * `disk` is the backup directory, which has no other writer. `signal` stops the recorder cleanly.
- */
-export interface RecorderOptions extends ContinuityOptions {
-  readonly clock: Clock;
-  readonly fullEveryMs: number;
-  /** Retention period within which every revision can be restored. 0 keeps everything. */
-  readonly keepMs: number;
-  /** Stops once everything that the cluster had at startup is recorded. */
-  readonly isOnce: boolean;
-  readonly onEvent: (event: RecorderEvent) => void;
-  readonly limits?: FileLimits;
-}
 
 /**
  * Records until `signal` is aborted, or once. Resolves to the last revision when everything is

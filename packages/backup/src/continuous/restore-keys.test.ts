@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
+import { TestBackup } from '../testing/test-backup.ts';
 import { type RestoredKeys, restoreKeys } from './restore-keys.ts';
 import { openState } from './select-state.ts';
-import { TestBackup } from '../testing/test-backup.ts';
 
 const put = (key: string, value: string, lease = 0n) => ({ key, value, lease });
 const remove = (key: string) => ({ key, value: undefined });

@@ -6,8 +6,8 @@
 import type { Key, LeaseId } from '@quorate/base';
 import { type Client, compare, op } from '@quorate/client';
 import { KeyValue, type RequestOp, type TxnRequest } from '@quorate/proto';
-import { clusterKeys } from './cluster-keys.ts';
 import { hashOf, KeyTable } from '../key-table.ts';
+import { clusterKeys } from './cluster-keys.ts';
 import type { StateAt } from './state-at.ts';
 import type { Version } from './version.ts';
 

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest';
-import { listSeries } from './catalog.ts';
 import { TestBackup, writeFile } from '../testing/test-backup.ts';
+import { listSeries } from './catalog.ts';
 
 /** Takes full backups at revisions 2 to 5, ten seconds apart, which all expire in the end. */
 async function withExpiredFulls(): Promise<TestBackup> {

@@ -4,7 +4,7 @@ import { BackupError, orBackupError } from '../backup-error.ts';
 import { listSeries, type Series } from './catalog.ts';
 import { type BackupFile, compareFiles } from './file-names.ts';
 import { FullBackup } from './full-backup.ts';
-import type { RecorderOptions } from './recorder.ts';
+import type { RecorderOptions } from './recorder-options.ts';
 import { syncDirectory } from './sync-directory.ts';
 
 /**

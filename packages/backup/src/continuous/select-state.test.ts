@@ -1,9 +1,9 @@
 import { describe, expect, test } from 'vitest';
+import { TestBackup, writeFile } from '../testing/test-backup.ts';
 import { listSeries, timeText } from './catalog.ts';
 import { frameSize } from './change-format.ts';
 import { type LoggedChange, listChanges } from './change-log.ts';
 import { listContents } from './contents.ts';
-import { TestBackup, writeFile } from '../testing/test-backup.ts';
 import { verifyBackup } from './verify.ts';
 
 /** Puts each value into the key `k`, and runs the recorder once after each, ten seconds apart. */

@@ -16,7 +16,7 @@ import type { BackupFile } from './file-names.ts';
 import { FullSchedule, type FullSource } from './full-schedule.ts';
 import { LeaseTtls } from './lease-ttls.ts';
 import { GapError, Position } from './position.ts';
-import type { RecorderOptions } from './recorder.ts';
+import type { RecorderOptions } from './recorder-options.ts';
 import { DisconnectedError, WatchConnection } from './watch-connection.ts';
 
 export interface SeriesStart extends SeriesPosition {

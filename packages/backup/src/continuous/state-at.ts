@@ -4,9 +4,9 @@
  */
 import type { Disk, Key, LeaseId } from '@quorate/base';
 import { BackupError } from '../backup-error.ts';
+import { LiveVersions } from '../live-versions.ts';
 import type { BackupFile } from './file-names.ts';
 import { FullBackup } from './full-backup.ts';
-import { LiveVersions } from '../live-versions.ts';
 import { recordedChanges } from './recorded-changes.ts';
 import { type Version, versionsOf } from './version.ts';
 

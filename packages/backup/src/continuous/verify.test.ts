@@ -1,8 +1,8 @@
 import type { KeyValue } from '@quorate/proto';
 import { expect, test } from 'vitest';
+import { replaceChange, TestBackup } from '../testing/test-backup.ts';
 import { listSeries } from './catalog.ts';
 import { changePayload, encodeFrame, FrameType, frameHeaderBytes, putOf } from './change-format.ts';
-import { replaceChange, TestBackup } from '../testing/test-backup.ts';
 import { verifyBackup } from './verify.ts';
 
 const hourMs = 3_600_000;

@@ -3,11 +3,10 @@
  * can restore. Each key has one version and no history. Users, roles and leases, which watch events
  * do not carry, come from the full backup. A lease granted later is added if a key uses it.
  */
-import { createHash } from 'node:crypto';
 import type { DiskFile, LeaseId } from '@quorate/base';
-import { type BoltRow, BoltWriter, PagePacker } from '@quorate/snapshot';
 import { compactionMarks, encodeMark, rowKey } from '@quorate/mvcc';
 import { LeaseRecord, readKeyValueLease } from '@quorate/proto';
+import { type BoltRow, PagePacker, SnapshotWriter } from '@quorate/snapshot';
 import { bucketNames, type FullBackup } from './full-backup.ts';
 import type { StateAt } from './state-at.ts';
 
@@ -41,17 +40,11 @@ export async function* snapshotPieces(state: StateAt): AsyncGenerator<Buffer, vo
     add: (key: string, value: Buffer) => packer.add(key, value.length),
   };
   for await (const _ of exportRows(state, lengths));
-  const writer = new BoltWriter(packer.finish());
-  const hash = createHash('sha256');
-  const take = (): Buffer[] => {
-    const pieces = writer.take();
-    for (const piece of pieces) hash.update(piece);
-    return pieces;
-  };
-  for await (const _ of exportRows(state, writer)) yield* take();
+  const writer = new SnapshotWriter(packer.finish());
+  for await (const _ of exportRows(state, writer)) yield* writer.take();
   writer.finish();
-  yield* take();
-  yield hash.digest();
+  yield* writer.take();
+  yield writer.trailer();
 }
 
 /** Yields after each batch, so that the caller can drain the output of `target`. */

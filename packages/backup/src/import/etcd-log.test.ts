@@ -2,7 +2,7 @@ import { MemoryDisk } from '@quorate/base';
 import { crc32c } from '@quorate/wal';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { BackupError } from '../restore/backup-error.ts';
+import { BackupError } from '../backup-error.ts';
 import { EtcdLogFiles } from '../testing/etcd-data.ts';
 import { type EtcdLog, readEtcdLog } from './etcd-log.ts';
 

@@ -17,7 +17,7 @@
 import { type Disk, type DiskFile, joinPath } from '@quorate/base';
 import { Reader } from '@quorate/proto';
 import type { Checksum } from '@quorate/server';
-import { BackupError } from '../restore/backup-error.ts';
+import { BackupError } from '../backup-error.ts';
 
 /** A raft entry in etcd's WAL. */
 export interface EtcdEntry {

@@ -8,16 +8,8 @@
 import { type Disk, joinPath, type MemberId } from '@quorate/base';
 import { ConfChange, ConfChangeType, Reader, Snapshot } from '@quorate/proto';
 import type { Checksum } from '@quorate/server';
+import { type EtcdMember, parseMember } from '../restore/etcd-rows.ts';
 import { type EtcdEntry, withFile } from './etcd-log.ts';
-
-/** A member as recorded in etcd's store. */
-export interface EtcdMember {
-  readonly id: MemberId;
-  /** Empty if the member was never started. */
-  readonly name: string;
-  readonly peerUrls: readonly string[];
-  readonly isLearner: boolean;
-}
 
 /** The raft configuration at a log index. */
 export interface EtcdConfiguration {
@@ -128,14 +120,4 @@ export class EtcdMembers {
     const known = this.#known.get(id);
     if (peerUrls.length > 0) this.#known.set(id, { id, name: name || known?.name || '', peerUrls, isLearner: false });
   }
-}
-
-/**
- * Parses a member's JSON, and throws if it is malformed. The ID is passed separately because
- * JSON.parse would round it.
- */
-export function parseMember(id: MemberId, json: Buffer): EtcdMember {
-  const { name, peerURLs, isLearner } = JSON.parse(json.toString()) as Readonly<Record<string, unknown>>;
-  const peerUrls = ((peerURLs ?? []) as unknown[]).map(String);
-  return { id, name: String(name ?? ''), peerUrls, isLearner: isLearner === true };
 }

@@ -7,7 +7,7 @@ import { type Backend, isOfflineBatchFull } from '@quorate/backend';
 import { type Clock, FatalError, type Logger, nextTurn, noCrashPoints, silentMeter } from '@quorate/base';
 import { Entry, EntryType, InternalRaftRequest, Reader } from '@quorate/proto';
 import { type Checksum, memberDefaults, StateMachine } from '@quorate/server';
-import { BackupError } from '../restore/backup-error.ts';
+import { BackupError } from '../backup-error.ts';
 import type { EtcdEntry } from './etcd-log.ts';
 
 export interface ReplayOptions {

@@ -5,10 +5,10 @@
 
 import { join } from 'node:path';
 import { StartError } from '@quorate/server';
-import { initialClusterFromEtcd } from '../restore/initial-cluster.ts';
 import { stageDirectory } from '../restore/staged-directory.ts';
 import { type ImportDataDirOptions, importDataDir, stoppedEtcd } from './import-data-dir.ts';
 import { type Imported, readEtcdFinalState } from './import-etcd.ts';
+import { initialClusterFromEtcd } from './new-cluster.ts';
 import { newestEtcd } from './newest-etcd.ts';
 
 export interface ImportClusterOptions
@@ -29,7 +29,9 @@ export async function importCluster(options: ImportClusterOptions): Promise<Impo
   const ends = [];
   for (const source of options.sources) ends.push({ source, ...(await readEtcdFinalState(await stoppedEtcd(source))) });
   const { source, old } = newestEtcd(ends);
-  const names = namesOf(initialClusterFromEtcd(old, { ...options, name: firstName(options), advertisePeerUrls: '' }).members);
+  const names = namesOf(
+    initialClusterFromEtcd(old, { ...options, name: firstName(options), advertisePeerUrls: '' }).members,
+  );
   const { staging, publish, discard } = await stageDirectory(options.dataDir, 'to');
   try {
     const location = { source, sourceWalDir: undefined, walDir: undefined, advertisePeerUrls: '' };

@@ -11,11 +11,12 @@ import { nodeClock } from '@quorate/base/node';
 import { NodeDisk, nodeRandom } from '@quorate/runtime';
 import { memberDefaults } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
-import { BackupError } from '../restore/backup-error.ts';
-import { type InitialClusterFlags, initialClusterFromEtcd } from '../restore/initial-cluster.ts';
-import { stageDirectory, type StagedDirectory } from '../restore/staged-directory.ts';
+import { BackupError } from '../backup-error.ts';
+import type { InitialClusterFlags } from '../restore/initial-cluster.ts';
 import { diskFor } from '../restore/restore-data-dir.ts';
+import { type StagedDirectory, stageDirectory } from '../restore/staged-directory.ts';
 import { type EtcdFiles, type Imported, importEtcd } from './import-etcd.ts';
+import { initialClusterFromEtcd } from './new-cluster.ts';
 
 /** An empty string in {@link InitialClusterFlags} keeps the value from etcd. */
 export interface ImportDataDirOptions extends InitialClusterFlags {

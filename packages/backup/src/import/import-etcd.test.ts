@@ -15,9 +15,9 @@ import {
 import { backupOf } from '@quorate/server/testing';
 import { crc32c } from '@quorate/wal';
 import { expect, test } from 'vitest';
-import { initialClusterFromEtcd } from '../restore/initial-cluster.ts';
 import { change, EtcdLogFiles, memberChange, message, snapshotFile } from '../testing/etcd-data.ts';
 import { type Imported, importEtcd } from './import-etcd.ts';
+import { initialClusterFromEtcd } from './new-cluster.ts';
 
 const put = (key: string, value: string, lease = 0n): Buffer =>
   InternalRaftRequest.encode(

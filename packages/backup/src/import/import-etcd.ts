@@ -7,13 +7,13 @@
 import { type Backend, buckets, isOfflineBatchFull } from '@quorate/backend';
 import { type Disk, joinPath, type MemberId } from '@quorate/base';
 import { BulkCommits, type Checksum, type SnapshotRow, storeName } from '@quorate/server';
-import { BackupError } from '../restore/backup-error.ts';
-import { readEtcdMetadata, readEtcdFile } from '../restore/etcd-file.ts';
-import type { EtcdMetadata } from '../restore/etcd-rows.ts';
+import { BackupError } from '../backup-error.ts';
+import { readEtcdFile, readEtcdMetadata } from '../restore/etcd-file.ts';
+import type { EtcdMember, EtcdMetadata } from '../restore/etcd-rows.ts';
 import type { InitialCluster } from '../restore/initial-cluster.ts';
 import { bootstrapMember, type NewMemberOptions, type Restored } from '../restore/restore.ts';
 import { type EtcdLog, hasFirstSegment, readEtcdLog, withFile } from './etcd-log.ts';
-import { configurationOf, type EtcdMember, EtcdMembers, newestConfiguration, noConfiguration } from './etcd-members.ts';
+import { configurationOf, EtcdMembers, newestConfiguration, noConfiguration } from './etcd-members.ts';
 import { type ReplayOptions, replayEtcdLog } from './etcd-replay.ts';
 
 /** Location of an etcd member's files. */
@@ -104,7 +104,8 @@ interface EtcdState {
 async function newestState(options: EtcdFiles): Promise<EtcdState> {
   const { source, storeDirectory, logDirectory: directory, checksum } = options;
   const names = await source.list(storeDirectory);
-  if (!names.includes('db')) throw new BackupError(`${storeDirectory} has no db file: this is not an etcd data directory`);
+  if (!names.includes('db'))
+    throw new BackupError(`${storeDirectory} has no db file: this is not an etcd data directory`);
   const stateIn = async (name: string): Promise<EtcdState> => {
     const path = joinPath(storeDirectory, name);
     return { path, metadata: await withFile(source, path, (file) => readEtcdMetadata(file, checksum)) };

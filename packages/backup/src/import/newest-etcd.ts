@@ -1,6 +1,6 @@
 /** Finds the member of a stopped etcd cluster that has every acknowledged write. */
 import { formatId } from '@quorate/base';
-import { BackupError } from '../restore/backup-error.ts';
+import { BackupError } from '../backup-error.ts';
 import type { EtcdFinalState } from './import-etcd.ts';
 
 /**
@@ -14,7 +14,9 @@ export function newestEtcd<T extends EtcdFinalState>(ends: readonly T[]): T {
   const given = new Set(ends.map(({ old }) => old.memberId));
   const foreignId = [...given].find((id) => !members.some((member) => member.id === id));
   if (foreignId !== undefined) {
-    throw new BackupError(`member ${formatId(foreignId)} is not in the cluster of the other members: omit its directory`);
+    throw new BackupError(
+      `member ${formatId(foreignId)} is not in the cluster of the other members: omit its directory`,
+    );
   }
   const voters = members.filter(({ isLearner }) => !isLearner);
   const count = voters.filter(({ id }) => given.has(id)).length;

@@ -2,15 +2,15 @@ import { createHash } from 'node:crypto';
 import { consistentIndexRow } from '@quorate/apply';
 import { type Backend, buckets, MemoryBackendFactory } from '@quorate/backend';
 import { CorruptionError } from '@quorate/base';
-import { BoltWriter, PagePacker } from '@quorate/snapshot';
 import { encodeMark } from '@quorate/mvcc';
 import { KeyValue } from '@quorate/proto';
 import type { SnapshotRow } from '@quorate/server';
 import { backupOf, fileOf, storedRow, streamBackupOf } from '@quorate/server/testing';
+import { PagePacker, SnapshotWriter } from '@quorate/snapshot';
 import { crc32c } from '@quorate/wal';
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import { BackupError } from './backup-error.ts';
+import { BackupError } from '../backup-error.ts';
 import { readBackup } from './backup-file.ts';
 import { backupStatus } from './backup-status.ts';
 
@@ -179,7 +179,7 @@ test('counts only live keys in the status of a backup file', async () => {
 });
 
 test('rejects a bbolt file that is not an etcd store', async () => {
-  const writer = new BoltWriter(new PagePacker().finish());
+  const writer = new SnapshotWriter(new PagePacker().finish());
   writer.finish();
   expect((await rejected(Buffer.concat(writer.take()), true)).message).toContain('not an etcd store');
 });

@@ -4,23 +4,16 @@
  * trailer.
  */
 
-import { createHash } from 'node:crypto';
+import { realpath } from 'node:fs/promises';
 import type { DiskFile } from '@quorate/base';
 import type { Header } from '@quorate/proto';
+import { NodeDisk, reasonOf } from '@quorate/runtime';
 import { type Checksum, SnapshotDecoder } from '@quorate/server';
-import { BackupError } from './backup-error.ts';
+import { fileTrailerMismatch, hasTrailer, snapshotAlignment, trailerBytes } from '@quorate/snapshot/trailer';
+import { BackupError } from '../backup-error.ts';
 import { isEtcdFile, type RowSink, readEtcdFile } from './etcd-file.ts';
 
-/**
- * The stream in a file is filled up with zeros to a multiple of this; what is 32 bytes longer has a
- * SHA-256 (etcd's rule).
- */
-const backupAlignment = 512;
-const hashBytes = 32;
-/** Read in one go. */
 const chunkBytes = 1024 * 1024;
-/** To hash so much takes longer than to start a thread for it. */
-const largeBytes = 64 * 1024 * 1024;
 const formatVersion = 1;
 
 export interface ReadBackupOptions {
@@ -40,6 +33,15 @@ export interface BackupRead {
   readonly sizeBytes: number;
 }
 
+/** Opens a backup for reading. Rejects with a BackupError that has etcdutl's message. */
+export async function openBackupFile(path: string): Promise<DiskFile> {
+  try {
+    return await new NodeDisk('/').open(await realpath(path), { write: false });
+  } catch (error) {
+    throw new BackupError(`open ${path}: ${reasonOf(error)}`, { cause: error });
+  }
+}
+
 /**
  * Streams the rows in `file` to `sink`. They are valid only once this resolves, because the hash
  * covers the whole file. Rejects with BackupError or CorruptionError.
@@ -48,17 +50,22 @@ export async function readBackup(file: DiskFile, sink: RowSink, options: ReadBac
   const sizeBytes = await contentBytes(file, options);
   if (!(await isEtcdFile(file))) return readStream(file, sizeBytes, sink, options);
   // Hash concurrently, since writing the rows often waits for the disk.
-  const hash = options.skipHashCheck ? undefined : hashOf(file, sizeBytes);
-  const check = async (): Promise<void> => hash && checkHash(file, sizeBytes, await hash);
-  hash?.catch(() => {});
+  const verified = options.skipHashCheck ? undefined : verifyTrailer(file);
+  verified?.catch(() => {});
   const { index, term } = await readEtcdFile(file, sink, options.checksum).catch(async (error: unknown) => {
     // A hash mismatch explains the failure better than the parse error that it caused.
-    await check();
+    await verified;
     throw error;
   });
-  await check();
+  await verified;
   if (index === 0) throw new BackupError(`${file.path} has no consistent index`);
   return { index, term, sizeBytes };
+}
+
+/** Rejects with BackupError if the SHA-256 at the end of the file does not match. */
+export async function verifyTrailer(file: DiskFile): Promise<void> {
+  const mismatch = await fileTrailerMismatch(file);
+  if (mismatch !== undefined) throw new BackupError(`${mismatch}: ${file.path}`);
 }
 
 /** Returns the size without the trailer. Rejects with BackupError if a required one is missing. */
@@ -67,14 +74,14 @@ async function contentBytes(
   { skipHashCheck }: Pick<ReadBackupOptions, 'skipHashCheck'>,
 ): Promise<number> {
   const fileBytes = await file.size();
-  const hasHash = fileBytes % backupAlignment === hashBytes;
+  const hasHash = hasTrailer(fileBytes);
   if (!hasHash && !skipHashCheck) {
     throw new BackupError(
       `snapshot missing hash but --skip-hash-check=false: ${file.path} has ${fileBytes} bytes, but a complete snapshot ` +
-        `has ${hashBytes} more than a multiple of ${backupAlignment}; it is truncated or not a snapshot`,
+        `has ${trailerBytes} more than a multiple of ${snapshotAlignment}; it is truncated or not a snapshot`,
     );
   }
-  return hasHash ? fileBytes - hashBytes : fileBytes;
+  return hasHash ? fileBytes - trailerBytes : fileBytes;
 }
 
 /** Reads the format of kvd 0.1.0 and 0.2.0. */
@@ -85,46 +92,21 @@ async function readStream(
   options: ReadBackupOptions,
 ): Promise<BackupRead> {
   let header: Header | undefined;
-  const onHeader = (initialClusterFor: Header): void => {
+  const onHeader = (found: Header): void => {
     if (found.format !== formatVersion) throw new BackupError(`unknown snapshot format ${found.format}`);
     header = found;
   };
   const decoder = new SnapshotDecoder(
     { onHeader, onRows: (rows) => sink.onRows(rows) },
     options.checksum,
-    backupAlignment - 1,
+    snapshotAlignment - 1,
   );
-  const hash = createHash('sha256');
   for (let at = 0; at < sizeBytes; at += chunkBytes) {
-    const piece = await file.read(at, Math.min(chunkBytes, sizeBytes - at));
-    hash.update(piece);
-    decoder.push(piece);
+    decoder.push(await file.read(at, Math.min(chunkBytes, sizeBytes - at)));
     await sink.onBatch?.();
   }
   decoder.finish();
-  if (!options.skipHashCheck) await checkHash(file, sizeBytes, hash.digest());
+  if (!options.skipHashCheck) await verifyTrailer(file);
   const { index, term } = header!;
   return { index, term, sizeBytes };
-}
-
-/** Rejects with BackupError when there is a SHA-256 and it does not fit. */
-export async function checkHashIfAny(file: DiskFile): Promise<void> {
-  const sizeBytes = await contentBytes(file, { skipHashCheck: true });
-  if (sizeBytes < (await file.size())) await checkHash(file, sizeBytes, await hashOf(file, sizeBytes));
-}
-
-async function hashOf(file: DiskFile, sizeBytes: number): Promise<Buffer> {
-  if (file.sha256 !== undefined && sizeBytes >= largeBytes) return file.sha256(sizeBytes);
-  const hash = createHash('sha256');
-  const target = Buffer.allocUnsafe(chunkBytes);
-  for (let at = 0; at < sizeBytes; at += chunkBytes) {
-    hash.update(await file.read(at, Math.min(chunkBytes, sizeBytes - at), target));
-  }
-  return hash.digest();
-}
-
-async function checkHash(file: DiskFile, at: number, actual: Buffer): Promise<void> {
-  const expected = await file.read(at, hashBytes);
-  if (expected.equals(actual)) return;
-  throw new BackupError(`expected sha256 ${expected.toString('hex')}, got ${actual.toString('hex')}: ${file.path}`);
 }

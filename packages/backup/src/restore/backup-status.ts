@@ -2,10 +2,15 @@
 
 import { buckets } from '@quorate/backend';
 import type { DiskFile } from '@quorate/base';
-import { compactionMarks, decodeMark, parseRowKey } from '@quorate/mvcc';
+import { compactionMarks, decodeMark, isTombstoneKey, parseRowKey } from '@quorate/mvcc';
+import { readKeyValueKey } from '@quorate/proto';
 import { type Checksum, commonVersion, type SnapshotRow } from '@quorate/server';
-import { checkHashIfAny, readBackup } from './backup-file.ts';
-import { etcdFileStatus, isEtcdFile } from './etcd-file.ts';
+import type { BoltRow } from '@quorate/snapshot';
+import { hasTrailer } from '@quorate/snapshot/trailer';
+import { crc32c } from '@quorate/wal';
+import { LiveVersions } from '../live-versions.ts';
+import { openBackupFile, readBackup, verifyTrailer } from './backup-file.ts';
+import { eachPage, isEtcdFile } from './etcd-file.ts';
 
 /** The field names match etcdutl's output. */
 export interface BackupStatus {
@@ -21,13 +26,46 @@ export interface BackupStatus {
 }
 
 /**
+ * Reads and verifies a backup. Rejects with BackupError, or CorruptionError for a corrupt frame.
+ */
+export async function backupFileStatus(path: string): Promise<BackupStatus> {
+  const file = await openBackupFile(path);
+  try {
+    return await backupStatus(file, crc32c);
+  } finally {
+    await file.close();
+  }
+}
+
+/**
  * Reads and verifies all of `file`, which may also be an etcd member's `db`. Rejects with the same
  * errors as readBackup.
  */
 export async function backupStatus(file: DiskFile, checksum: Checksum): Promise<BackupStatus> {
   if (!(await isEtcdFile(file))) return streamStatus(file, checksum);
-  await checkHashIfAny(file);
+  if (hasTrailer(await file.size())) await verifyTrailer(file);
   return etcdFileStatus(file, checksum);
+}
+
+/** Computes the status that `etcdutl snapshot status` prints for the file. */
+async function etcdFileStatus(file: DiskFile, checksum: Checksum): Promise<BackupStatus> {
+  const keys = new LiveVersions('');
+  let hash = 0;
+  let revision = 0;
+  let version = '';
+  const seeVersion = ({ key, value }: BoltRow): void => {
+    revision = parseRowKey(key).main;
+    keys.add([{ key: readKeyValueKey(value), isDelete: isTombstoneKey(key) }]);
+  };
+  const sizeBytes = await eachPage(file, ({ name }, rows, isFirst) => {
+    if (isFirst) hash = checksum(Buffer.from(name, 'latin1'), hash);
+    for (const row of rows) {
+      hash = checksum(row.value, checksum(Buffer.from(row.key, 'latin1'), hash));
+      if (name === buckets.key.name) seeVersion(row);
+      if (name === buckets.meta.name && row.key === 'storageVersion') version = row.value.toString();
+    }
+  });
+  return { hash: hash >>> 0, revision, totalKey: keys.count, totalSize: sizeBytes, version };
 }
 
 async function streamStatus(file: DiskFile, checksum: Checksum): Promise<BackupStatus> {

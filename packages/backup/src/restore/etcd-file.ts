@@ -5,14 +5,10 @@
 
 import { type Bucket, buckets } from '@quorate/backend';
 import type { DiskFile } from '@quorate/base';
-import { type BoltBucket, BoltError, BoltFile, type BoltRow, isBoltFile } from '@quorate/snapshot';
-import { isTombstoneKey, parseRowKey } from '@quorate/mvcc';
-import { readKeyValueKey } from '@quorate/proto';
 import type { Checksum, SnapshotRow } from '@quorate/server';
-import { BackupError } from './backup-error.ts';
-import type { BackupStatus } from './backup-status.ts';
+import { type BoltBucket, BoltError, BoltFile, type BoltRow, isBoltFile } from '@quorate/snapshot';
+import { BackupError } from '../backup-error.ts';
 import { type EtcdMetadata, EtcdRowConverter } from './etcd-rows.ts';
-import { LiveKeys } from './live-keys.ts';
 
 /** Receives rows in kvd's storage format. */
 export interface RowSink {
@@ -47,29 +43,6 @@ export async function readEtcdMetadata(file: DiskFile, checksum: Checksum): Prom
   return found;
 }
 
-/** Computes the status that `etcdutl snapshot status` prints for the file. */
-export async function etcdFileStatus(file: DiskFile, checksum: Checksum): Promise<BackupStatus> {
-  const keys = new LiveKeys(checksum);
-  let hash = 0;
-  let revision = 0;
-  let version = '';
-  const seeVersion = ({ key, value }: BoltRow): void => {
-    revision = parseRowKey(key).main;
-    const userKey = Buffer.from(readKeyValueKey(value), 'latin1');
-    if (isTombstoneKey(key)) keys.delete(userKey);
-    else keys.add(userKey);
-  };
-  const sizeBytes = await eachPage(file, ({ name }, rows, isFirst) => {
-    if (isFirst) hash = checksum(Buffer.from(name, 'latin1'), hash);
-    for (const row of rows) {
-      hash = checksum(row.value, checksum(Buffer.from(row.key, 'latin1'), hash));
-      if (name === buckets.key.name) seeVersion(row);
-      if (name === buckets.meta.name && row.key === 'storageVersion') version = row.value.toString();
-    }
-  });
-  return { hash: hash >>> 0, revision, totalKey: keys.count, totalSize: sizeBytes, version };
-}
-
 type Visit = (bucket: BoltBucket, rows: readonly BoltRow[], isFirst: boolean) => Promise<void> | void;
 
 const requiredBuckets: readonly Bucket[] = [buckets.key, buckets.meta];
@@ -77,7 +50,11 @@ const requiredBuckets: readonly Bucket[] = [buckets.key, buckets.meta];
 /**
  * Visits the rows of the `wanted` buckets, one page at a time. Returns the total size of all pages.
  */
-async function eachPage(file: DiskFile, visit: Visit, wanted = (_name: string): boolean => true): Promise<number> {
+export async function eachPage(
+  file: DiskFile,
+  visit: Visit,
+  wanted = (_name: string): boolean => true,
+): Promise<number> {
   try {
     const bolt = await BoltFile.open(file);
     const found = await bolt.buckets();

@@ -5,16 +5,24 @@
 
 import { clusterVersionKey, consistentIndexRow, neededVersionKey, withNeeded } from '@quorate/apply';
 import { type Bucket, buckets, type Row } from '@quorate/backend';
-import { CorruptionError, type Key } from '@quorate/base';
+import { CorruptionError, type Key, type MemberId } from '@quorate/base';
 import { compactionMarks, parseRowKey, sealRecord } from '@quorate/mvcc';
 import { slabForKept } from '@quorate/proto';
 import { type Checksum, type SnapshotRow, storageVersion } from '@quorate/server';
-import { type EtcdMember, parseMember } from '../import/etcd-members.ts';
 
 /** Buckets whose rows have the same encoding in etcd and kvd. */
 const equalBuckets: ReadonlyMap<Key, Bucket> = new Map(
   [buckets.lease, buckets.alarm, buckets.auth, buckets.authUsers, buckets.authRoles].map((one) => [one.name, one]),
 );
+
+/** A member as recorded in etcd's store. */
+export interface EtcdMember {
+  readonly id: MemberId;
+  /** Empty if the member was never started. */
+  readonly name: string;
+  readonly peerUrls: readonly string[];
+  readonly isLearner: boolean;
+}
 
 /** Metadata of an etcd store. */
 export interface EtcdMetadata {
@@ -92,6 +100,16 @@ export class EtcdRowConverter implements EtcdMetadata {
     if (!Object.values<string>(compactionMarks).includes(key)) return undefined;
     return { bucket: buckets.meta, key, value: Buffer.from(value) };
   }
+}
+
+/**
+ * Parses a member's JSON, and throws if it is malformed. The ID is passed separately because
+ * JSON.parse would round it.
+ */
+export function parseMember(id: MemberId, json: Buffer): EtcdMember {
+  const { name, peerURLs, isLearner } = JSON.parse(json.toString()) as Readonly<Record<string, unknown>>;
+  const peerUrls = ((peerURLs ?? []) as unknown[]).map(String);
+  return { id, name: String(name ?? ''), peerUrls, isLearner: isLearner === true };
 }
 
 function memberOf(key: Key, value: Buffer): EtcdMember {

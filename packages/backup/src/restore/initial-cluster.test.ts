@@ -23,12 +23,12 @@ test.each([
     { advertisePeerUrls: 'http://x:2' },
     '--initial-cluster has a=http://x:1 but --initial-advertise-peer-urls=http://x:2',
   ],
-  ['are not name=URL pairs', { initialCluster: 'http' }, '--initial-cluster must be a comma-separated list of name=http://host:port'],
   [
-    'contain an invalid URL',
-    { initialCluster: 'a=x' },
-    '--initial-cluster: "x" is not a list of URLs',
+    'are not name=URL pairs',
+    { initialCluster: 'http' },
+    '--initial-cluster must be a comma-separated list of name=http://host:port',
   ],
+  ['contain an invalid URL', { initialCluster: 'a=x' }, '--initial-cluster: "x" is not a list of URLs'],
   ['advertise an invalid URL', { advertisePeerUrls: '' }, '--initial-advertise-peer-urls: "" is not a list'],
 ])('rejects initial cluster flags that %s', (_, wrong, message) => {
   const attempt = (): unknown => initialMembers({ ...flags, ...wrong });

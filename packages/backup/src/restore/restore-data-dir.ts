@@ -8,9 +8,10 @@ import { nodeClock } from '@quorate/base/node';
 import { NodeDisk, nodeRandom, RelocatedDisk } from '@quorate/runtime';
 import { StartError, walDirectory } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
+import { openBackupFile } from './backup-file.ts';
 import { type InitialClusterFlags, initialMembers } from './initial-cluster.ts';
-import { stageDirectory, type StagedDirectory, openBackupFile } from './staged-directory.ts';
 import { type Restored, restoreBackup } from './restore.ts';
+import { type StagedDirectory, stageDirectory } from './staged-directory.ts';
 
 export interface RestoreDataDirOptions extends InitialClusterFlags {
   /**

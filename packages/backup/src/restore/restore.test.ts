@@ -8,7 +8,7 @@ import { computeClusterId, computeMemberId } from '@quorate/server';
 import { backupOf, fileOf, storedRow, streamBackupOf } from '@quorate/server/testing';
 import { crc32c, verifyWal } from '@quorate/wal';
 import { describe, expect, test } from 'vitest';
-import { BackupError } from './backup-error.ts';
+import { BackupError } from '../backup-error.ts';
 import { type Restored, type RestoreOptions, restoreBackup } from './restore.ts';
 
 const rowKey = '\0\0\0\0\0\0\0\x07_\0\0\0\0\0\0\0\0';

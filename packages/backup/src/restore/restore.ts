@@ -40,7 +40,7 @@ import {
   walDirectory,
 } from '@quorate/server';
 import { Wal } from '@quorate/wal';
-import { BackupError } from './backup-error.ts';
+import { BackupError } from '../backup-error.ts';
 import { readBackup } from './backup-file.ts';
 import { RevisionTracker } from './backup-status.ts';
 import type { BootstrapMember } from './initial-cluster.ts';

@@ -6,8 +6,9 @@ import { nodeClock } from '@quorate/base/node';
 import { acquireDataDir } from '@quorate/runtime';
 import { StartError } from '@quorate/server';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { BackupError } from './backup-error.ts';
-import { backupFileStatus, stageDirectory } from './staged-directory.ts';
+import { BackupError } from '../backup-error.ts';
+import { backupFileStatus } from './backup-status.ts';
+import { stageDirectory } from './staged-directory.ts';
 
 const isRoot = process.geteuid?.() === 0;
 
@@ -59,18 +60,15 @@ describe('staged directory', { timeout: 60_000 }, () => {
     expect(tree()).toEqual(['db', 'lost+found', 'wal', 'wal/segment', 'zz']);
   });
 
-  test.each(['absent', 'empty'])(
-    'publishes through a symbolic link to an %s target',
-    async (kind) => {
-      mkdirSync(join(root, 'disk'));
-      symlinkSync('disk', join(root, 'link'));
-      const built = await stageDirectory(kind === 'empty' ? join(root, 'link') : join(root, 'link', 'm1'), 'data-dir');
-      fill(built.staging);
-      await built.publish('db');
-      const place = kind === 'empty' ? 'disk' : 'disk/m1';
-      expect(tree()).toEqual(expect.arrayContaining([`${place}/db`, `${place}/wal/segment`]));
-    },
-  );
+  test.each(['absent', 'empty'])('publishes through a symbolic link to an %s target', async (kind) => {
+    mkdirSync(join(root, 'disk'));
+    symlinkSync('disk', join(root, 'link'));
+    const built = await stageDirectory(kind === 'empty' ? join(root, 'link') : join(root, 'link', 'm1'), 'data-dir');
+    fill(built.staging);
+    await built.publish('db');
+    const place = kind === 'empty' ? 'disk' : 'disk/m1';
+    expect(tree()).toEqual(expect.arrayContaining([`${place}/db`, `${place}/wal/segment`]));
+  });
 
   test('fails early on a file system that cannot sync directories', async () => {
     await expect(stageDirectory('/proc/self/m1', 'data-dir')).rejects.toThrow('cannot sync directories');

@@ -1,48 +1,23 @@
 /** Builds a new directory in a staging location, and publishes it only when it is complete. */
 
-import { mkdir, readdir, realpath, rename, rm, stat } from 'node:fs/promises';
+import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
-import { type DiskFile, StorageError } from '@quorate/base';
+import { StorageError } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 import {
   acquireExistingDataDir,
   giveTreeTo,
   hasCode,
   makeDirectory,
-  NodeDisk,
   ownershipNames,
   reasonOf,
   syncDirectory,
   syncName,
 } from '@quorate/runtime';
 import { StartError } from '@quorate/server';
-import { crc32c } from '@quorate/wal';
-import { BackupError } from './backup-error.ts';
-import { type BackupStatus, backupStatus } from './backup-status.ts';
 
 /** Name of the staging directory inside the target, or its suffix next to the target. */
 const stagingName = 'restoring';
-
-/** Opens a backup for reading. Rejects with a BackupError that has etcdutl's message. */
-export async function openBackupFile(path: string): Promise<DiskFile> {
-  try {
-    return await new NodeDisk('/').open(await realpath(path), { write: false });
-  } catch (error) {
-    throw new BackupError(`open ${path}: ${reasonOf(error)}`, { cause: error });
-  }
-}
-
-/**
- * Reads and verifies a backup. Rejects with BackupError, or CorruptionError for a corrupt frame.
- */
-export async function backupFileStatus(path: string): Promise<BackupStatus> {
-  const file = await openBackupFile(path);
-  try {
-    return await backupStatus(file, crc32c);
-  } finally {
-    await file.close();
-  }
-}
 
 /** A directory under construction. */
 export interface StagedDirectory {

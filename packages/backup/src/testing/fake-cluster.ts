@@ -2,8 +2,7 @@
  * An in-memory cluster that keeps every past state. It supports transactions, leases, compactions
  * and restores, and serves the recorder's requests immediately and in order.
  */
-import { createHash } from 'node:crypto';
-import { BoltWriter, PagePacker } from '@quorate/snapshot';
+
 import {
   CompactedError,
   type GetOptions,
@@ -28,6 +27,7 @@ import {
   SnapshotResponse,
   TxnResponse,
 } from '@quorate/proto';
+import { PagePacker, SnapshotWriter } from '@quorate/snapshot';
 import { type Change, isDelete } from '../continuous/change-format.ts';
 import type { RestoredCluster } from '../continuous/restore-keys.ts';
 import type { SourceCluster } from '../continuous/source-cluster.ts';
@@ -259,7 +259,7 @@ export class FakeCluster implements SourceCluster {
       packer.beginBucket(bucket);
       for (const [key, value] of own) packer.add(key, value.length);
     }
-    const writer = new BoltWriter(packer.finish());
+    const writer = new SnapshotWriter(packer.finish());
     for (const [bucket, own] of rows) {
       writer.beginBucket(bucket);
       for (const [key, value] of own) writer.add(key, value);
@@ -269,7 +269,7 @@ export class FakeCluster implements SourceCluster {
     for (let at = 0; at < file.length; at += blobBytes) {
       yield SnapshotResponse.create({ blob: file.subarray(at, at + blobBytes) });
     }
-    yield SnapshotResponse.create({ blob: createHash('sha256').update(file).digest() });
+    yield SnapshotResponse.create({ blob: writer.trailer() });
   }
 
   /** The sorted buckets and rows of etcd's store. */

@@ -111,7 +111,11 @@ describe('rows', { timeout: 60_000 }, () => {
 
   test.each([
     ['a tombstone for a missing key', [version(5, {}, 't')], 'deletion of key/a, which does not exist'],
-    ['a first version with an earlier create revision', [version(5, { version: 1, createRevision: 4 })], 'has no previous version'],
+    [
+      'a first version with an earlier create revision',
+      [version(5, { version: 1, createRevision: 4 })],
+      'has no previous version',
+    ],
     [
       'a version with the wrong mod revision',
       [version(5, { version: 1, createRevision: 5, modRevision: 6 })],
@@ -140,7 +144,9 @@ describe('rows', { timeout: 60_000 }, () => {
       row(buckets.members.id, 'ab', member),
     ];
     expect(problemsOf(right)).toEqual([]);
-    expect(problemsOf(right.toSpliced(2, 1))).toEqual(['meta/conf_state: references member ab, which is not in the member list']);
+    expect(problemsOf(right.toSpliced(2, 1))).toEqual([
+      'meta/conf_state: references member ab, which is not in the member list',
+    ]);
     const learner = MemberRecord.encode(MemberRecord.create({ id: 0xabn, isLearner: true }));
     expect(problemsOf(right.with(2, row(buckets.members.id, 'ab', learner)))).toEqual([
       'members/ab: does not match the raft configuration',

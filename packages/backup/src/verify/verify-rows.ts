@@ -158,7 +158,12 @@ export class RowVerifier {
   }
 
   /** Checks that a version continues the history of its key. */
-  #checkHistory(main: number, record: KeyValue, { key: rowKey, offset }: VerifiedRow, report: (reason: string) => void): void {
+  #checkHistory(
+    main: number,
+    record: KeyValue,
+    { key: rowKey, offset }: VerifiedRow,
+    report: (reason: string) => void,
+  ): void {
     const { createRevision, modRevision, version, lease } = record;
     const key = record.key.toString('latin1');
     const before = this.#liveKeys.get(key);
@@ -170,7 +175,8 @@ export class RowVerifier {
       return;
     }
     this.#liveKeys.set(key, { created: createRevision, version, modified: main, lease, offset });
-    if (modRevision !== main) report(`a version ${name} with mod revision ${modRevision} is stored under another revision`);
+    if (modRevision !== main)
+      report(`a version ${name} with mod revision ${modRevision} is stored under another revision`);
     else if (before !== undefined) {
       const follows = version === before.version + 1 && createRevision === before.created && main >= before.modified;
       if (!follows) report(`version ${version} ${name} does not follow version ${before.version}`);
@@ -192,7 +198,10 @@ export class RowVerifier {
       named.delete(id);
     }
     for (const id of named.keys()) {
-      this.#report({ offset: 0, key: 'meta/conf_state' }, `references member ${formatId(id)}, which is not in the member list`);
+      this.#report(
+        { offset: 0, key: 'meta/conf_state' },
+        `references member ${formatId(id)}, which is not in the member list`,
+      );
     }
   }
 }

@@ -102,9 +102,24 @@ describe('verifyMember', { timeout: 60_000 }, () => {
 
   test.each([
     ['a store that is ahead of the WAL', log, { db: { index: 10, term: 2 } }, 'ends before the applied index'],
-    ['a store that is older than the start of the WAL', log, { db: { index: 2, term: 2 } }, 'is at index 2, but the log starts at 4'],
-    ['a store with the wrong term', log, { db: { index: 5, term: 1 } }, 'has term 2 in the log, but term 1 in the store'],
-    ['a store with the wrong term at the snapshot index', log, { db: { index: 3, term: 1 } }, 'has term 2 in the log, but term 1'],
+    [
+      'a store that is older than the start of the WAL',
+      log,
+      { db: { index: 2, term: 2 } },
+      'is at index 2, but the log starts at 4',
+    ],
+    [
+      'a store with the wrong term',
+      log,
+      { db: { index: 5, term: 1 } },
+      'has term 2 in the log, but term 1 in the store',
+    ],
+    [
+      'a store with the wrong term at the snapshot index',
+      log,
+      { db: { index: 3, term: 1 } },
+      'has term 2 in the log, but term 1',
+    ],
     ['a missing store after a snapshot', log, {}, 'the store is missing'],
     ['a missing WAL', undefined, { db: { index: 5, term: 2 } }, 'there is no log'],
   ])('reports %s', async (_, wal, stores, reason) => {

@@ -5,12 +5,11 @@
  * gone through twice, first for their sizes alone: a bbolt file says at its beginning how large it
  * is.
  */
-import { createHash, type Hash } from 'node:crypto';
 import type { Backend, BackendView } from '@quorate/backend';
 import type { Clock, Timer } from '@quorate/base';
-import { type BoltLayout, BoltWriter, PagePacker } from '@quorate/snapshot';
 import { KvError, SnapshotResponse, Status } from '@quorate/proto';
 import { type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
+import { type BoltLayout, PagePacker, SnapshotWriter } from '@quorate/snapshot';
 import { isStoreDamage } from '../common/corruption-marker.ts';
 import { exportSizes, exportSteps } from './backup-stream-rows.ts';
 import type { Checksum } from './snapshot-codec.ts';
@@ -96,21 +95,20 @@ async function planFile(view: BackendView, options: BackupOptions, pace: Pace): 
 }
 
 async function sendFile(view: BackendView, layout: BoltLayout, options: BackupOptions, pace: Pace): Promise<boolean> {
-  const writer = new BoltWriter(layout);
+  const writer = new SnapshotWriter(layout);
   const file = new BackupFile(pace, options.storageVersion, writer.sizeBytes);
   for (const _ of exportSteps(view, options, writer)) {
     if (!(await file.append(writer.take()))) return false;
     await options.pause();
   }
   writer.finish();
-  return (await file.append(writer.take())) && file.finish();
+  return (await file.append(writer.take())) && file.finish(writer.trailer());
 }
 
-/** The file that the caller writes: counts and hashes what goes into it. */
+/** Splits the file into messages, and counts the remaining bytes. */
 class BackupFile {
   readonly #pace: Pace;
   readonly #version: string;
-  readonly #hash: Hash = createHash('sha256');
   #remainingBytes: number;
 
   constructor(pace: Pace, version: string, sizeBytes: number) {
@@ -122,7 +120,6 @@ class BackupFile {
   /** Sends `pieces` in messages of the allowed size; false when the caller went away. */
   async append(pieces: readonly Buffer[]): Promise<boolean> {
     for (const bytes of pieces) {
-      this.#hash.update(bytes);
       for (let at = 0; at < bytes.length; at += blobBytesMax) {
         const blob = bytes.subarray(at, at + blobBytesMax);
         this.#remainingBytes -= blob.length;
@@ -132,8 +129,8 @@ class BackupFile {
     return true;
   }
 
-  finish(): Promise<boolean> {
-    return this.#send(this.#hash.digest());
+  finish(trailer: Buffer): Promise<boolean> {
+    return this.#send(trailer);
   }
 
   #send(blob: Buffer): Promise<boolean> {

@@ -68,7 +68,8 @@ export class BoltFile {
     if (meta === undefined) throw new BoltError('not a bbolt file, or its meta pages are corrupt');
     const sizeBytes = await file.size();
     const wholeBytes = meta.pageCount * meta.pageBytes;
-    if (wholeBytes > sizeBytes) throw new BoltError(`the file is truncated: it has ${sizeBytes} of ${wholeBytes} bytes`);
+    if (wholeBytes > sizeBytes)
+      throw new BoltError(`the file is truncated: it has ${sizeBytes} of ${wholeBytes} bytes`);
     return new BoltFile(file, meta);
   }
 
@@ -210,7 +211,8 @@ function mustAscend(elements: readonly { readonly key: Key }[], { page, from, to
     if (previous === undefined ? key < from : key <= previous) throw corrupt(page, 'its keys are not in order');
     previous = key;
   }
-  if (previous !== undefined && to !== undefined && previous >= to) throw corrupt(page, 'its keys are outside the range of its parent');
+  if (previous !== undefined && to !== undefined && previous >= to)
+    throw corrupt(page, 'its keys are outside the range of its parent');
 }
 
 function corrupt(page: number, reason: string): BoltError {
