@@ -1,4 +1,14 @@
-import { chownSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  chownSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { StorageError } from '@quorate/base';
@@ -112,6 +122,28 @@ describe('staged directory', { timeout: 60_000 }, () => {
     await expect(built.publish('db')).rejects.toThrow(StorageError);
     expect(tree()).toContain('m1/theirs');
     expect(tree()).not.toContain('m1/db');
+  });
+
+  test('neither publishes into nor cleans up a directory that replaced the locked target', async () => {
+    const target = join(root, 'm1');
+    mkdirSync(target);
+    const built = await stageDirectory(target, 'data-dir');
+    fill(built.staging);
+    renameSync(target, join(root, 'moved'));
+    // Another restore is staging its files at the same path.
+    mkdirSync(built.staging, { recursive: true });
+    writeFileSync(join(built.staging, 'theirs'), '');
+    await expect(built.publish('db')).rejects.toThrow('moved, replaced or mounted over');
+    await built.discard();
+    expect(tree()).toEqual(['m1', 'm1/restoring', 'm1/restoring/theirs', 'moved']);
+  });
+
+  test('keeps published files when it is discarded afterwards', async () => {
+    const built = await stageDirectory(root, 'data-dir');
+    fill(built.staging);
+    await built.publish('db');
+    await built.discard();
+    expect(tree()).toEqual(['db', 'wal', 'wal/segment', 'zz']);
   });
 });
 

@@ -52,6 +52,7 @@ export async function stageDirectory(path: string, flag: string): Promise<Staged
     await owned?.release();
     throw error;
   }
+  let isPublished = false;
   const publish = async (last?: string): Promise<void> => {
     owned?.pinned.check();
     if (exists) await giveTreeTo(await stat(target), staging);
@@ -65,14 +66,22 @@ export async function stageDirectory(path: string, flag: string): Promise<Staged
       await syncDirectory(target);
     }
     await syncName(target);
+    isPublished = true;
     await owned?.release();
   };
   return {
     staging,
     publish: (last) => attempt(flag, () => publish(last)),
     discard: async () => {
-      await rm(staging, { recursive: true, force: true });
-      await owned?.release();
+      if (isPublished) return;
+      const remove = (directory: string): Promise<void> => rm(directory, { recursive: true, force: true });
+      if (owned === undefined) return remove(staging);
+      try {
+        // The path may now name another directory, which must not be touched.
+        await owned.pinned.useWhereverItIs((root) => remove(join(root, stagingName)));
+      } finally {
+        await owned.release();
+      }
     },
   };
 }
