@@ -191,6 +191,6 @@ test('rejects an unknown request type and suggests a workaround', async () => {
   const log = logOfMember();
   log.entry({ index: 2, data: message([[1400, Buffer.from('news')]]) });
   await expect(importOf({ db: await storeAt(0) }, log)).rejects.toThrow(
-    /^entry 2 of etcd's log cannot be applied \(unknown request 1400.*\); start etcd .* save a snapshot/,
+    /^entry 2 of etcd's log cannot be applied \(unknown request 1400.*\); restart etcd .* save a snapshot/,
   );
 });
