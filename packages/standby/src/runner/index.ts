@@ -4,5 +4,6 @@ export { reasonText } from '../guard/text.ts';
 export { settingEntries } from '../settings.ts';
 export { addressStep, toolsFor } from './address-step.ts';
 export { allInterfaces } from './network-interfaces.ts';
-export { type RunnerEnvironment, type RunnerOptions, runMember } from './run-member.ts';
+export type { RunnerEnvironment, RunnerOptions } from './options.ts';
+export { runMember } from './run-member.ts';
 export { watchdogTimeout } from './watchdog-device.ts';

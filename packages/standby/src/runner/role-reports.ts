@@ -1,8 +1,8 @@
 /** Reports role changes to the log, the service manager, the hook command and Prometheus. */
 import { logLine } from '../guard/log-line.ts';
 import type { StandbyChange } from '../member-options.ts';
+import type { RunnerEnvironment, RunnerOptions } from './options.ts';
 import { RoleHook } from './role-hook.ts';
-import type { RunnerEnvironment, RunnerOptions } from './run-member.ts';
 import type { RunnerMetrics } from './runner-metrics.ts';
 import { serviceNotifier } from './service-notifier.ts';
 

@@ -1,38 +1,11 @@
 /** The implementation of `kvctl standby run`, apart from flag parsing. */
-import type { Clock } from '@quorate/base';
 import type { Space } from '@quorate/client';
-import type { Plan, StopReason } from '../guard/protocol.ts';
-import type { StandbyMemberOptions } from '../member-options.ts';
+import type { StopReason } from '../guard/protocol.ts';
 import { serveMetrics } from './metrics-server.ts';
+import type { RunnerEnvironment, RunnerOptions } from './options.ts';
 import { RoleReports } from './role-reports.ts';
 import { Runner } from './runner.ts';
 import { RunnerMetrics } from './runner-metrics.ts';
-
-export interface RunnerOptions {
-  readonly group: string;
-  readonly member: StandbyMemberOptions;
-  readonly plan: Plan;
-  /** Exits when the program does. */
-  readonly once: boolean;
-  /** Path of the program's state file; empty for none. */
-  readonly stateFile: string;
-  /** Shell command to run on each role change; empty for none. */
-  readonly onChange: string;
-  /** `host:port` on which to serve metrics; empty for none. */
-  readonly listenMetrics: string;
-}
-
-/** The runner's interface to its process. */
-export interface RunnerEnvironment {
-  readonly clock: Clock;
-  readonly env: Readonly<Record<string, string | undefined>>;
-  /** Writes log output. */
-  readonly write: (text: string) => void;
-  /** Calls `fn` on SIGINT and SIGTERM, until the returned function is called. */
-  readonly onInterrupt: (fn: (signal: string) => void) => () => void;
-  /** Returns the path of the guard's script. */
-  readonly findGuard: () => string;
-}
 
 /**
  * Runs until the process is interrupted, then leaves the group. With `once`, it also ends when the
