@@ -1,4 +1,6 @@
-/** Schedules of several processes, on a member whose clock is moved. */
+/** Tests schedules with several participants, on a member with a test clock. */
+import { once } from 'node:events';
+import { Queue } from '@quorate/parts/queue';
 import { type Run, type ScheduleOptions, schedule } from '@quorate/parts/scheduler';
 import { op, open, TestClock } from 'quorate';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
@@ -14,7 +16,7 @@ beforeEach(async () => {
 });
 afterEach(() => db.close());
 
-/** Runs seen, by whoever made them. */
+/** Starts a participant that appends its runs to `runs`. */
 function begin(runs: Run[], options: Partial<ScheduleOptions> = {}, body: (run: Run) => unknown = () => {}) {
   return schedule(db, 'report', { cron: '* * * * *', ...options }, (run) => {
     runs.push(run);
@@ -22,14 +24,16 @@ function begin(runs: Run[], options: Partial<ScheduleOptions> = {}, body: (run: 
   });
 }
 
-/** Moves the clock until so many runs were made, and a little further for one too many. */
+/**
+ * Advances the clock until `count` runs have happened, and a little further to reveal an extra one.
+ */
 async function pass(runs: readonly Run[], count: number): Promise<void> {
   while (runs.length < count) await clock.advance(minuteMs / 4);
   await clock.advance(5_000);
 }
 
 describe('a schedule', () => {
-  test('has one run for each time, however many processes take part', async () => {
+  test('runs each scheduled time once across several processes', async () => {
     const runs: Run[] = [];
     const schedules = [1, 2, 3].map(() => begin(runs));
     await pass(runs, 3);
@@ -43,13 +47,13 @@ describe('a schedule', () => {
     ['once', [3]],
     ['all', [1, 2, 3]],
     ['skip', []],
-  ] as const)('does with the times at which no process ran what missed says: %s', async (missed, minutes) => {
-    // To the middle of a minute.
+  ] as const)('handles missed times according to missed: %s', async (missed, minutes) => {
+    // Start in the middle of a minute.
     await clock.advance(1.5 * minuteMs - (clock.wallMs() % minuteMs));
     const startMs = clock.wallMs() - (clock.wallMs() % minuteMs);
     const runs: Run[] = [];
     const before = begin(runs, { missed });
-    await waitFor('the first look', 30_000, () => db.json.get('queue/schedule:report/last-run'));
+    await waitFor('the first record', 30_000, () => db.json.get('queue/schedule:report/last-run'));
     await before.close();
     await clock.advance(3 * minuteMs);
     const after = begin(runs, { missed });
@@ -58,7 +62,7 @@ describe('a schedule', () => {
     expect(runs.map(({ dueAt }) => (dueAt.getTime() - startMs) / minuteMs)).toEqual([...minutes, 4]);
   });
 
-  test('a run that fails is repeated, and one that is not over keeps the next one waiting', async () => {
+  test('retries a failed run, and delays the next one until it finishes', async () => {
     const runs: Run[] = [];
     let end = (): void => {};
     const schedules = [1, 2].map(() =>
@@ -83,7 +87,8 @@ describe('a schedule', () => {
 });
 
 test('reports a last run in the future and keeps running', async () => {
-  await db.json.put('queue/schedule:report/last-run', { dueMs: Date.parse('2999-01-01T00:00Z') });
+  const job = await new Queue(db, 'schedule:report').add({}, { delayMs: 1e12 });
+  await db.json.put('queue/schedule:report/last-run', { dueMs: Date.parse('2999-01-01T00:00Z'), job });
   const runs: Run[] = [];
   const problems: unknown[] = [];
   const report = begin(runs, { onProblem: (problem) => problem && problems.push(problem) });
@@ -101,6 +106,18 @@ test('a run can finish in the same transaction as its effect', async () => {
   await pass(runs, 1);
   await report.close();
   expect([await db.text.get('report'), runs.filter(({ attempt }) => attempt > 1)]).toEqual(['written', []]);
+});
+
+test('retries a run that exceeds attemptTimeoutMs', async () => {
+  const runs: Run[] = [];
+  const report = begin(
+    runs,
+    { attemptTimeoutMs: 1_000 },
+    ({ attempt, signal }) => attempt === 1 && once(signal, 'abort'),
+  );
+  await pass(runs, 2);
+  await report.close();
+  expect(runs.slice(0, 2).map(({ attempt }) => attempt)).toEqual([1, 2]);
 });
 
 test('rejects invalid options', () => {

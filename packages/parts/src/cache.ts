@@ -7,11 +7,18 @@
 import { inspect } from 'node:util';
 import { unlessAborted, withSignal } from '@quorate/base';
 import { ClosedError, EventType, type Limits, type ValueSpace, type WatchEvent } from '@quorate/client';
-import { callListener, checkOnly, errorText, type OptionTable, warn, within } from '@quorate/client/internal';
+import {
+  callListener,
+  checkArgumentCount,
+  checkOnly,
+  errorText,
+  type OptionTable,
+  warn,
+  within,
+} from '@quorate/client/internal';
 import type { Found } from './cache/entry.ts';
 import { LocalCopies } from './cache/local-copies.ts';
 import { StoredEntries } from './cache/stored-entries.ts';
-import { checkArgumentCount } from './shared/arguments.ts';
 import { followChanges } from './shared/changes.ts';
 import { checkSpace } from './shared/check-space.ts';
 

@@ -9,7 +9,7 @@ import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
 import { unlessAborted } from '@quorate/base';
 import type { Limits, RequestOp, ValueSpace } from '@quorate/client';
-import { checkOnly, type OptionTable, putMany, within } from '@quorate/client/internal';
+import { checkArgumentCount, checkOnly, type OptionTable, putMany, within } from '@quorate/client/internal';
 import { DuplicateJobError } from './queue/errors.ts';
 import type { JobHandler, WorkOptions } from './queue/job.ts';
 import { JobAdmin, type JobInfo } from './queue/job-admin.ts';
@@ -19,9 +19,8 @@ import { type NewJob, Producer } from './queue/producer.ts';
 import { countKeys } from './queue/scans.ts';
 import type { JobError, JobOptions } from './queue/stored-job.ts';
 import { Worker } from './queue/worker.ts';
-import { checkArgumentCount } from './shared/arguments.ts';
+import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
-import { checkPartName } from './shared/part-name.ts';
 
 export { DuplicateJobError, JobFailedError, NoResultError } from './queue/errors.ts';
 export type { Job, JobFailure, JobHandler, WorkOptions } from './queue/job.ts';
@@ -116,7 +115,7 @@ export class Queue<Data = any> {
     checkSpace('a queue', db);
     checkArgumentCount('new Queue(db, name)', extra);
     this.#db = db;
-    this.#keys = new QueueKeys(checkPartName('a queue', name));
+    this.#keys = new QueueKeys(checkName('a queue', name));
     this.#producer = new Producer(db, this.#keys);
     this.#admin = new JobAdmin(db, this.#keys);
   }

@@ -9,7 +9,7 @@ function setUp() {
 }
 
 describe('a rate limiter', () => {
-  test('allows what the bucket has, over all processes, and then what flows back', async () => {
+  test('shares one bucket between processes and refills it over time', async () => {
     const { cluster, limiter } = setUp();
     const limiters = [limiter(), limiter()];
     const answers = await Promise.all(Array.from({ length: 12 }, (_, i) => limiters[i % 2]!.consume('ada')));
@@ -23,7 +23,7 @@ describe('a rate limiter', () => {
     expect(later.map(({ isAllowed }) => isAllowed)).toEqual([true, false]);
   });
 
-  test('writes once for calls that meet, and asks nobody about a key that has no points', async () => {
+  test('batches concurrent calls into one write, and rejects an empty bucket without a request', async () => {
     const { cluster, limiter } = setUp();
     const one = limiter();
     await Promise.all(Array.from({ length: 50 }, () => one.consume('ada')));
@@ -33,7 +33,7 @@ describe('a rate limiter', () => {
     expect(cluster.network.seen).toHaveLength(callCount);
   });
 
-  test('forgets a key that is reset', async () => {
+  test('refills a bucket on reset', async () => {
     const { limiter } = setUp();
     const one = limiter();
     await one.consume('ada', 5);
@@ -77,11 +77,11 @@ describe('a rate limiter', () => {
     expect(cluster.state).toEqual({});
   });
 
-  test('refuses options and points that cannot be meant', async () => {
+  test('rejects invalid options and point counts', async () => {
     const { cluster, limiter } = setUp();
     const make = (options: object) => () => new RateLimiter(cluster.client(), 'a', options as never);
     expect(make({ points: 5, durations: 60 })).toThrow('it is called duration');
     expect(make({ points: 0, duration: 60 })).toThrow('points must be a number above 0, not 0');
-    await expect(limiter().consume('ada', 6)).rejects.toThrow('a key never has 6 points: the limit is 5');
+    await expect(limiter().consume('ada', 6)).rejects.toThrow('cannot consume 6 points: the limit is 5');
   });
 });

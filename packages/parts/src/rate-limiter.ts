@@ -1,5 +1,5 @@
 /**
- * Limits how often something may happen, counted over all processes.
+ * A distributed token-bucket rate limiter.
  *
  * @module rate-limiter
  */
@@ -7,36 +7,38 @@
 import { inspect } from 'node:util';
 import type { Limits, ValueSpace } from '@quorate/client';
 import { checkArgumentCount, checkOnly, limitNames, type OptionTable } from '@quorate/client/internal';
+import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
-import { checkPartName } from './shared/part-name.ts';
 
-/** How much is allowed. */
+/** Options of a rate limiter. */
 export interface RateLimiterOptions {
-  /** What a key may use at once. */
+  /** Bucket capacity: the points that a key can consume in one burst. */
   readonly points: number;
-  /** Seconds in which a key gets all its points back, one after the other. */
+  /** Seconds in which an empty bucket refills. */
   readonly duration: number;
 }
 
 /** The result of {@link RateLimiter.consume} or {@link RateLimiter.peek}. */
 export interface RateLimit {
   readonly isAllowed: boolean;
-  /** What the key may use now. */
+  /** Points that the key has left. */
   readonly remaining: number;
-  /** After how many milliseconds the same call would be allowed; 0 when it was. */
+  /** Milliseconds until the same call would be allowed, or 0 if it was allowed. */
   readonly retryAfterMs: number;
 }
 
 const optionNames: OptionTable<RateLimiterOptions> = { points: 'number', duration: 'number' };
-/** Leases for a shorter time would not be shared, and each write would need one of its own. */
+/** Minimum TTL of a key. Shorter leases would not be shared, so each write would need its own. */
 const ttlMin = 60;
-/** So long is a refusal remembered here: others may reset the key. */
+/**
+ * How long a rejection is cached locally. It is short because another process may reset the key.
+ */
 const refusalMs = 1_000;
 const refusalsMax = 10_000;
-/** Times since 1970 in milliseconds have so many decimals in a double. */
+/** Absorbs the rounding error of Unix times in milliseconds, stored as doubles. */
 const roundingMs = 1e-3;
 
-/** Thrown within an update: a call that is refused writes nothing. */
+/** Aborts an update, so that a rejected call writes nothing. */
 class Refusal extends Error {
   readonly fullAtMs: number;
 
@@ -47,10 +49,9 @@ class Refusal extends Error {
 }
 
 /**
- * Gives every key a bucket of points (a token bucket) that all processes share. A key with a full
- * bucket may use all its points at once, and gets one back every `duration / points` seconds. Calls
- * for one key that meet in a process are one write, and a key that was refused is refused without a
- * call for up to a second, as long as it has no points.
+ * Gives each key a token bucket that all processes share. A key can consume all its points in a
+ * burst, and regains one every `duration / points` seconds. Each process batches concurrent calls
+ * for a key into one write, and caches a rejection for up to a second.
  *
  * @example
  * ```ts
@@ -63,22 +64,22 @@ export class RateLimiter {
   readonly #prefix: string;
   readonly #points: number;
   readonly #durationMs: number;
-  /** When the buckets of refused keys will be full, and until when that is certain. */
+  /** Cached rejections: when each bucket will be full, and when that information expires. */
   readonly #refused = new Map<string, { readonly fullAtMs: number; readonly untilMs: number }>();
 
-  /** Limiters of the same name share their keys; they must have the same options. */
+  /** Limiters with the same name share their buckets and must have the same options. */
   constructor(db: ValueSpace, name: string, options: RateLimiterOptions) {
     checkSpace('a rate limiter', db);
     checkOnly('a rate limiter', options, optionNames);
     this.#db = db;
-    this.#prefix = `rate-limiter/${checkPartName('a rate limiter', name)}/`;
+    this.#prefix = `rate-limiter/${checkName('a rate limiter', name)}/`;
     this.#points = aboveZero('points', options.points);
     this.#durationMs = aboveZero('duration', options.duration) * 1_000;
   }
 
   /**
-   * Takes points from a key, if it has that many. After a timeout or an abort, the points may have
-   * been taken.
+   * Consumes points if the key has enough. After a timeout or an abort, they may have been
+   * consumed.
    */
   async consume(key: string, points = 1, options: Limits = {}, ...extra: never[]): Promise<RateLimit> {
     checkArgumentCount('consume(key, points, options)', extra);
@@ -116,9 +117,9 @@ export class RateLimiter {
     return { ...this.#limitOf(fullAtMs, points), remaining: this.#limitOf(fullAtMs, 0).remaining };
   }
 
-  /** Gives a key all its points back. Other processes may reject it for another second. */
+  /** Refills a key's bucket. Other processes may keep rejecting the key for up to a second. */
   reset(key: string, options?: Limits): Promise<void>;
-  /** The form for callbacks: `keys.map(limiter.reset, limiter)`. */
+  /** Accepts the arguments of an array callback: `keys.map(limiter.reset, limiter)`. */
   reset(key: string): Promise<void>;
   async reset(key: string, options: Limits = {}, ...extra: unknown[]): Promise<void> {
     checkArgumentCount('reset(key, options)', extra);
@@ -132,7 +133,7 @@ export class RateLimiter {
 
   #check(method: string, points: number, options: Limits): void {
     if (aboveZero('points', points) > this.#points)
-      throw new RangeError(`a key never has ${points} points: the limit is ${this.#points}`);
+      throw new RangeError(`cannot consume ${points} points: the limit is ${this.#points}`);
     checkOnly(method, options, limitNames);
     options.signal?.throwIfAborted();
   }
@@ -145,7 +146,7 @@ export class RateLimiter {
     return this.#prefix + key;
   }
 
-  /** The answer to a call for a key whose bucket is full at that time, before the call. */
+  /** Computes the result of a call from the time at which the bucket would otherwise be full. */
   #limitOf(fullAtMs: number, points: number): RateLimit {
     const missingMs = this.#within(fullAtMs) - this.#db.clock.wallMs();
     const leftMs = this.#durationMs - missingMs - this.#timeOf(points);
@@ -155,13 +156,13 @@ export class RateLimiter {
     return { isAllowed, remaining, retryAfterMs: isAllowed ? 0 : Math.ceil(-leftMs) };
   }
 
-  /** No later than an empty bucket is full: a clock that was wrong must not lock a key out. */
+  /** Caps the time at one full refill, so that a wrong clock cannot lock a key out. */
   #within(fullAtMs: number): number {
     const nowMs = this.#db.clock.wallMs();
     return Math.min(Math.max(fullAtMs, nowMs), nowMs + this.#durationMs);
   }
 
-  /** How long it takes to get points back. */
+  /** Returns the milliseconds that it takes to regain the points. */
   #timeOf(points: number): number {
     return (points * this.#durationMs) / this.#points;
   }

@@ -5,7 +5,15 @@
  */
 
 import { ClosedError, compare, type Limits, op, type ValueSpace } from '@quorate/client';
-import { callListener, checkOnly, type OptionTable, pause, retryDelayMs, warn } from '@quorate/client/internal';
+import {
+  callListener,
+  checkArgumentCount,
+  checkOnly,
+  type OptionTable,
+  pause,
+  retryDelayMs,
+  warn,
+} from '@quorate/client/internal';
 import type { Job, JobFailure, WorkOptions } from './queue/job.ts';
 import { QueueKeys } from './queue/keys.ts';
 import { ProblemReports } from './queue/problem-reports.ts';
@@ -15,16 +23,15 @@ import { Queue } from './queue.ts';
 import { DueTimes, type Missed } from './scheduler/due-times.ts';
 import { type LastRun, lastRunKey, scheduleQueuePrefix } from './scheduler/last-run.ts';
 import { Planner } from './scheduler/planner.ts';
-import { checkArgumentCount } from './shared/arguments.ts';
+import { checkName } from './shared/check-name.ts';
 import { checkSpace } from './shared/check-space.ts';
-import { checkPartName } from './shared/part-name.ts';
 
 export type { Missed } from './scheduler/due-times.ts';
 
 /** Options of a schedule. */
 export interface ScheduleOptions
   extends Pick<JobOptions, 'attempts' | 'backoffMs'>,
-    Pick<WorkOptions<unknown>, 'ttl' | 'onProblem'> {
+    Pick<WorkOptions<unknown>, 'ttl' | 'attemptTimeoutMs' | 'onProblem'> {
   /** Cron expression: minute, hour, day, month and weekday, optionally preceded by seconds. */
   readonly cron: string;
   /** IANA time zone of the expression, such as `Europe/Berlin`. Default: `UTC`. */
@@ -59,6 +66,7 @@ const optionNames: OptionTable<ScheduleOptions> = {
   attempts: 'number',
   backoffMs: 'number',
   ttl: 'number',
+  attemptTimeoutMs: 'number',
   onFailed: true,
   onProblem: true,
 };
@@ -112,12 +120,13 @@ export class Schedule {
     this.#db = db;
     this.#options = options;
     this.#planner = new Planner(this.#times, db.clock.wallMs());
-    const queueName = scheduleQueuePrefix + checkPartName('a schedule', name);
+    const queueName = scheduleQueuePrefix + checkName('a schedule', name);
     this.#keys = new QueueKeys(queueName);
     this.#queue = new Queue(db, queueName);
     this.#problems = new ProblemReports(`schedule ${name}`, onProblem);
     this.#worker = this.#queue.work((job) => run(runOf(job)), {
       ttl,
+      attemptTimeoutMs: options.attemptTimeoutMs,
       onFailed: (failure) => this.#reportFailure(name, failure),
       onProblem,
     });
@@ -175,6 +184,9 @@ export class Schedule {
     }
     const { dueMs, replacedMs } = plan.record;
     const { attempts, backoffMs } = this.#options;
+    // A retry that the wrong clock scheduled would block the schedule until that time.
+    const previous = replacedMs !== undefined && last?.job ? await this.#queue.get(last.job, { signal }) : undefined;
+    if (previous?.state === 'delayed') await this.#queue.remove(previous.id, { signal });
     const { id, ops } = this.#queue.prepare({ dueMs }, { attempts, backoffMs });
     const isFinished = last?.job === undefined ? [] : [compare.version(this.#keys.job(last.job), '=', 0)];
     // Safe to retry: once this has taken effect, the revision no longer matches.

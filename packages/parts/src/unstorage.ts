@@ -11,18 +11,18 @@ import type { Driver, TransactionOptions, Unwatch, WatchCallback } from 'unstora
 import { followChanges } from './shared/changes.ts';
 import { checkSpace } from './shared/check-space.ts';
 
-/** Where items are stored, and for how long. */
+/** Options of the driver. */
 export interface QuorateDriverOptions {
-  /** Items are stored as keys below `BASE/`; default `unstorage`. */
+  /** Items are stored under the key prefix `BASE/`. Default: `unstorage`. */
   readonly base?: string;
-  /** Seconds until an item is deleted that is written without a `ttl` of its own; default never. */
+  /** TTL in seconds for items that are written without one. Default: no expiry. */
   readonly ttl?: number;
 }
 
 const optionNames: OptionTable<QuorateDriverOptions> = { base: true, ttl: 'number' };
 
 /**
- * Keeps the items of an `unstorage`, for all processes. Its `watch` tells of the changes of every
+ * Stores the items of an `unstorage` for all processes. Its `watch` reports changes from every
  * process.
  *
  * @example
@@ -36,7 +36,7 @@ export function quorateDriver(db: ValueSpace, options: QuorateDriverOptions = {}
   checkOnly('a driver', options, optionNames);
   const prefix = `${options.base ?? 'unstorage'}/`;
   const disposed = new AbortController();
-  // Items that are written together may come without options.
+  // Batch writes may pass no options.
   const limits = ({ ttl = options.ttl }: TransactionOptions = {}): PutValueOptions => (ttl ? { ttl } : {});
   return {
     name: 'quorate',
@@ -69,7 +69,7 @@ function bytesOf(value: unknown): Uint8Array {
   throw new TypeError(`a raw item must be bytes or text, not ${inspect(value)}`);
 }
 
-/** Resolves when every change from now on will be told. */
+/** Resolves once the watch is established. */
 function watchItems(db: ValueSpace, prefix: string, disposed: AbortSignal, callback: WatchCallback): Promise<Unwatch> {
   const ended = new AbortController();
   return new Promise((resolve, reject) => {
@@ -88,7 +88,7 @@ function watchItems(db: ValueSpace, prefix: string, disposed: AbortSignal, callb
         reject(error);
       },
     });
-    // When there is nothing to begin with.
+    // Has an effect only if the client was closed before the watch was established.
     void following.then(() => reject(new ClosedError()));
   });
 }

@@ -16,7 +16,7 @@ describe('local copies', () => {
     copies.begin();
   });
 
-  test('a change that was seen while an older value was read is not covered by it', async () => {
+  test('does not let a slow read overwrite a newer change', async () => {
     const read = await copies.fill('a', async () => {
       copies.change('a', 5, () => found(5));
       return found(4);
@@ -29,7 +29,7 @@ describe('local copies', () => {
     expect(revisionOf('a')).toBe(6);
   });
 
-  test('of two reads that overtake each other, the newer one is kept', async () => {
+  test('keeps the newer of two reads that complete out of order', async () => {
     await copies.fill('a', async () => {
       await copies.fill('a', async () => found(5));
       return found(4);
@@ -37,7 +37,7 @@ describe('local copies', () => {
     expect(revisionOf('a')).toBe(5);
   });
 
-  test('changes older than the copy are passed over, newer ones replace or delete it', async () => {
+  test('ignores changes older than the copy, and applies newer ones', async () => {
     await copies.fill('a', async () => found(4));
     copies.change('a', 3, () => undefined);
     expect(revisionOf('a')).toBe(4);
@@ -49,7 +49,7 @@ describe('local copies', () => {
     expect(revisionOf('a')).toBeUndefined();
   });
 
-  test('nothing is kept that was read before changes were followed, or after that has ended', async () => {
+  test('keeps nothing while the watch is not established', async () => {
     await copies.fill('a', async () => {
       copies.begin();
       return found(4);
@@ -62,7 +62,7 @@ describe('local copies', () => {
     expect(revisionOf('a')).toBeUndefined();
   });
 
-  test('a value that is larger than all the room there is leaves the others alone', async () => {
+  test('does not evict other values for one that exceeds the whole capacity', async () => {
     await copies.fill('a', async () => found(4));
     await copies.fill('b', async () => found(5, 5_000));
     expect([revisionOf('a'), revisionOf('b')]).toEqual([4, undefined]);

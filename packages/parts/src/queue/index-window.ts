@@ -12,7 +12,6 @@ import {
   type WatchEvent,
 } from '@quorate/client';
 import { RangeFollower } from '@quorate/client/internal';
-import { hashOf } from './job-selection.ts';
 import { type IndexEntry, type QueueKeys, timeMicrosMax, type WaitingState } from './keys.ts';
 
 /** A job that is unclaimed as far as this worker knows. */
@@ -138,4 +137,11 @@ export class IndexWindow {
     if (jobs.length > 0 && jobs.at(-1)!.key < key) return jobs.length;
     return binarySearch(0, jobs.length, (i) => jobs[i]!.key >= key);
   }
+}
+
+/** Returns the FNV-1a hash of a job id. */
+export function hashOf(id: string): number {
+  let hash = 0x811c9dc5;
+  for (let i = 0; i < id.length; i++) hash = Math.imul(hash ^ id.charCodeAt(i), 0x01000193);
+  return hash >>> 0;
 }

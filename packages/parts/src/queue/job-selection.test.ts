@@ -1,7 +1,8 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import type { WaitingJob } from './index-window.ts';
-import { hashOf, rankOf, selectJobs } from './job-selection.ts';
+import { hashOf } from './index-window.ts';
+import { rankOf, selectJobs } from './job-selection.ts';
 
 function job(id: string, priority = 0): WaitingJob {
   return { id, key: id, state: 'ready', priority, atMicros: 0, hash: hashOf(id), seenMs: 0 };

@@ -29,13 +29,6 @@ const rankMax = 5;
  */
 const lookaheadFactor = 10;
 
-/** FNV-1a. */
-export function hashOf(id: string): number {
-  let hash = 0x811c9dc5;
-  for (let i = 0; i < id.length; i++) hash = Math.imul(hash ^ id.charCodeAt(i), 0x01000193);
-  return hash >>> 0;
-}
-
 /** Returns how many workers precede this one for a job. The preferred worker has rank 0. */
 export function rankOf(hash: number, { index, count }: WorkerPosition): number {
   return (index - (hash % count) + count) % count;

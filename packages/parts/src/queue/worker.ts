@@ -2,8 +2,7 @@
 import { setMaxListeners } from 'node:events';
 import { unlessAborted } from '@quorate/base';
 import { ClosedError, KvError, type Limits, type ValueSpace } from '@quorate/client';
-import { checkNames, pause, retryDelayMs, within } from '@quorate/client/internal';
-import { checkArgumentCount } from '../shared/arguments.ts';
+import { checkArgumentCount, checkNames, pause, retryDelayMs, within } from '@quorate/client/internal';
 import { isTransient } from '../shared/errors.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { Executor } from './executor.ts';
