@@ -1,6 +1,6 @@
 /**
- * The examples of docs/client.md, docs/parts.md and docs/embedding.md: each is run, in a process of
- * its own that must end by itself, and prints what its comments say.
+ * Runs the examples of the manual's library pages. Each must print what its comments say, and its
+ * process must exit on its own.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
@@ -30,7 +30,8 @@ function examplesOf(page: string): [Example, ...Example[]] {
 }
 
 const [connecting, ...others] = examplesOf('client.md');
-const [choosing, ...recipes] = examplesOf('parts.md');
+const [locksSetup, ...locks] = examplesOf('locks.md');
+const [choosing, ...recipes] = examplesOf('recipes.md');
 const [queueSetup, ...queue] = examplesOf('queue.md');
 const parts = [...recipes, ...queue];
 const [opening, ...embedded] = examplesOf('embedding.md');
@@ -67,13 +68,15 @@ describe('with a cluster', () => {
 
   test.each(others)('docs/client.md: $name', (example) => expectPromised(connecting, example, 'client.close();'));
 
+  test.each(locks)('docs/locks.md: $name', (example) => expectPromised(locksSetup, example, 'client.close();'));
+
   test('the manual has an example of every published recipe', () => {
     const files = readdirSync(join(root, 'packages', 'parts', 'src')).filter((name) => /^[^.]+\.ts$/.test(name));
     const code = parts.map((part) => part.code).join('');
     expect(files.filter((name) => !code.includes(`from 'quorate/${name.slice(0, -3)}'`))).toEqual([]);
   });
 
-  test.each(recipes)('docs/parts.md: $name', (example) => expectPromised(choosing, example, 'db.close();'));
+  test.each(recipes)('docs/recipes.md: $name', (example) => expectPromised(choosing, example, 'db.close();'));
 
   test.each(queue)('docs/queue.md: $name', (example) => expectPromised(queueSetup, example, 'db.close();'));
 });
@@ -110,7 +113,11 @@ test('the examples compile as strict TypeScript', () => {
   try {
     symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
     writeFileSync(join(directory, 'package.json'), '{ "type": "module" }');
-    const pages = { 'client.ts': [connecting, ...others], 'embedding.ts': [opening, ...embedded] };
+    const pages = {
+      'client.ts': [connecting, ...others],
+      'locks.ts': [locksSetup, ...locks],
+      'embedding.ts': [opening, ...embedded],
+    };
     for (const [file, [first, ...more]] of Object.entries(pages)) {
       writeFileSync(join(directory, file), `${first!.code}${more.map(({ code }) => `{\n${code}}\n`).join('')}`);
     }
