@@ -1,5 +1,5 @@
 /**
- * The ready parts under the tests of their neighbours: Keyv, unstorage, the sessions of Express and
+ * The recipes under the tests of their neighbours: Keyv, unstorage, the sessions of Express and
  * Fastify. `test/e2e/install.test.ts` runs this with the package that it has installed:
  *
  *   QUORATE_INSTALLED=my-app npx vitest run --config vitest.installed.config.ts
@@ -17,9 +17,9 @@ const installed: Plugin = {
   name: 'installed-package',
   enforce: 'pre',
   async resolveId(id, importer) {
-    const isPublished = id === 'quorate' || /^@quorate\/(?:client$|parts\/)/.test(id);
+    const isPublished = id === 'quorate' || /^@quorate\/(?:client$|recipes\/)/.test(id);
     if (folder === undefined || !isPublished || !importer?.endsWith('.test.ts')) return undefined;
-    const name = id.replace(/^@quorate\/(?:parts\/)?/, 'quorate/');
+    const name = id.replace(/^@quorate\/(?:recipes\/)?/, 'quorate/');
     return this.resolve(name, join(folder, 'package.json'), { skipSelf: true });
   },
 };

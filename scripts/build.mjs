@@ -19,8 +19,8 @@ import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
 import '../packages/proto/scripts/generate.mjs';
 import { bundleDashboard, dashboardModule } from './dashboard.mjs';
-import { partNames } from './parts.mjs';
 import { bundlePrograms, inOneFile, isThirdParty, programInputs } from './programs.mjs';
+import { recipeNames } from './recipes.mjs';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const packages = join(root, 'packages');
@@ -57,7 +57,7 @@ function forwardFromRoot() {
   mkdirSync(output, { recursive: true });
   mkdirSync(join(output, 'parts'), { recursive: true });
   const modules = { quorate: 'quorate/dist/index.js', client: 'quorate/dist/client.js' };
-  for (const part of partNames()) modules[`parts/${part}`] = `parts/dist/${part}.js`;
+  for (const part of recipeNames()) modules[`parts/${part}`] = `recipes/dist/${part}.js`;
   for (const [name, module] of Object.entries(modules)) {
     const target = join(output, `${name}.js`);
     const path = withSlashes(relative(dirname(target), join(packages, module)));
@@ -75,7 +75,7 @@ async function bundle(directory) {
   const { exports = {} } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'));
   const exported = Object.values(exports).flatMap((paths) => {
     const file = paths.default?.replace(/^\.\/dist\/(.*)\.js$/, '$1.ts');
-    return file === '*.ts' ? partNames().map((part) => `${part}.ts`) : [file];
+    return file === '*.ts' ? recipeNames().map((part) => `${part}.ts`) : [file];
   });
   const isPage = existsSync(join(source, 'index.html'));
   const first = join(output, isPage ? dashboardModule : (exported[0]?.replace(/\.ts$/, '.js') ?? 'index.js'));

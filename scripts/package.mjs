@@ -11,8 +11,8 @@ import { build } from 'rolldown';
 import { dashboardModule } from './dashboard.mjs';
 import { copyDeclarations } from './declarations.mjs';
 import { bundleLibraries, fileOf, librariesInside } from './libraries.mjs';
-import { partNames } from './parts.mjs';
 import { bundlePrograms, inOneFile, isThirdParty } from './programs.mjs';
+import { recipeNames } from './recipes.mjs';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const packages = join(root, 'packages');
@@ -22,7 +22,7 @@ const { engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
 const libraries = {
   quorate: ['quorate', 'index'],
   client: ['quorate', 'client'],
-  ...Object.fromEntries(partNames().map((part) => [`parts/${part}`, ['parts', part]])),
+  ...Object.fromEntries(recipeNames().map((part) => [`parts/${part}`, ['recipes', part]])),
 };
 const libraryInputs = Object.fromEntries(
   Object.entries(libraries).map(([name, [owner, file]]) => [name, sourceOf(owner, `${file}.ts`)]),

@@ -191,7 +191,7 @@ describe('packages', () => {
 });
 
 describe('import cycles', () => {
-  const exempt = ['client', 'dashboard', 'kvd', 'mvcc', 'parts', 'proto', 'quorate', 'raft', 'rpc', 'standby'];
+  const exempt = ['client', 'dashboard', 'kvd', 'mvcc', 'proto', 'quorate', 'raft', 'rpc'];
 
   test.each(packageNames.filter((name) => !exempt.includes(name)))('%s has none between files or folders', (name) => {
     expect(cyclesOf(importGraph(join(root, 'packages', name, 'src')))).toEqual([]);

@@ -6,8 +6,8 @@
 import type * as current from 'quorate';
 import { describe, expect, expectTypeOf, onTestFinished, test } from 'vitest';
 import * as client from './released/client.ts';
-import * as parts from './released/parts.ts';
 import * as quorate from './released/quorate.ts';
+import * as parts from './released/recipes.ts';
 import { releasedBuild } from './support/released.ts';
 
 describe.each(Object.entries({ quorate, 'quorate/client': client, recipes: parts }))('%s', (_, released) => {

@@ -13,7 +13,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { RateLimiter } from '@quorate/parts/rate-limiter';
+import { RateLimiter } from '@quorate/recipes/rate-limiter';
 import { open } from 'quorate';
 import { Histogram } from './load/histogram.ts';
 

@@ -71,7 +71,7 @@ describe('with a cluster', () => {
   test.each(locks)('docs/locks.md: $name', (example) => expectPromised(locksSetup, example, 'client.close();'));
 
   test('the manual has an example of every published recipe', () => {
-    const files = readdirSync(join(root, 'packages', 'parts', 'src')).filter((name) => /^[^.]+\.ts$/.test(name));
+    const files = readdirSync(join(root, 'packages', 'recipes', 'src')).filter((name) => /^[^.]+\.ts$/.test(name));
     const code = parts.map((part) => part.code).join('');
     expect(files.filter((name) => !code.includes(`from 'quorate/${name.slice(0, -3)}'`))).toEqual([]);
   });
@@ -123,7 +123,7 @@ test('the examples compile as strict TypeScript', () => {
     }
     // These import what they show: in the package `quorate`, and here in one of its own.
     const partFiles = parts.map(({ code }, i) => {
-      const text = `${choosing.code}${code.replaceAll(/'quorate\/(?!client')/g, "'@quorate/parts/")}`;
+      const text = `${choosing.code}${code.replaceAll(/'quorate\/(?!client')/g, "'@quorate/recipes/")}`;
       writeFileSync(join(directory, `part-${i}.ts`), text);
       return `part-${i}.ts`;
     });

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { needs } from '@quorate/base/testing';
 import { Client, KvError, op, type ValueSpace } from '@quorate/client';
-import { type Job, type JobFailure, Queue } from '@quorate/parts/queue';
+import { type Job, type JobFailure, Queue } from '@quorate/recipes/queue';
 import { open } from 'quorate';
 import { describe, expect, onTestFinished, test } from 'vitest';
 import { EtcdProcess, etcdsToCompare, needsEtcd } from '../support/etcd-process.ts';

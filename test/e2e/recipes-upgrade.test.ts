@@ -1,8 +1,8 @@
 /** Schedules, sessions and caches that processes of 0.9.0 and of this version share. */
 import { promisify } from 'node:util';
-import * as cache from '@quorate/parts/cache';
-import * as sessions from '@quorate/parts/fastify-session';
-import * as scheduler from '@quorate/parts/scheduler';
+import * as cache from '@quorate/recipes/cache';
+import * as sessions from '@quorate/recipes/fastify-session';
+import * as scheduler from '@quorate/recipes/scheduler';
 import type * as quorate from 'quorate';
 import { Client, open } from 'quorate';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';

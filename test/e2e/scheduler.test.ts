@@ -1,7 +1,7 @@
 /** Tests schedules with several participants, on a member with a test clock. */
 import { once } from 'node:events';
-import { Queue } from '@quorate/parts/queue';
-import { type Run, type ScheduleOptions, schedule } from '@quorate/parts/scheduler';
+import { Queue } from '@quorate/recipes/queue';
+import { type Run, type ScheduleOptions, schedule } from '@quorate/recipes/scheduler';
 import { op, open, TestClock } from 'quorate';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { waitFor } from '../support/kvd-process.ts';

@@ -1,5 +1,5 @@
 /** A queue. */
-import { Queue, type Worker } from '@quorate/parts/queue';
+import { Queue, type Worker } from '@quorate/recipes/queue';
 import { db } from './connect.ts';
 
 const jobs = new Queue(db, 'jobs');

@@ -1,0 +1,31 @@
+/**
+ * All names that released versions of the ready parts exported (`quorate/queue` and the others):
+ * this file does not compile when one is gone. A release adds those that are new in it.
+ */
+export type { CacheOptions } from '@quorate/recipes/cache';
+export { Cache } from '@quorate/recipes/cache';
+export type { SessionStoreOptions as ExpressStoreOptions } from '@quorate/recipes/express-session';
+export { SessionStore as ExpressStore } from '@quorate/recipes/express-session';
+export type { SessionStoreOptions as FastifyStoreOptions } from '@quorate/recipes/fastify-session';
+export { SessionStore as FastifyStore } from '@quorate/recipes/fastify-session';
+export type { KeyvEntry } from '@quorate/recipes/keyv';
+export { KeyvStore } from '@quorate/recipes/keyv';
+export type {
+  AddOptions,
+  DeadJob,
+  Job,
+  JobCounts,
+  JobError,
+  JobFailure,
+  JobHandler,
+  JobOptions,
+  PreparedJob,
+  WorkOptions,
+} from '@quorate/recipes/queue';
+export { Queue, Worker } from '@quorate/recipes/queue';
+export type { RateLimit, RateLimiterOptions } from '@quorate/recipes/rate-limiter';
+export { RateLimiter } from '@quorate/recipes/rate-limiter';
+export type { Missed, Run, RunFailure, ScheduleOptions } from '@quorate/recipes/scheduler';
+export { Schedule, schedule } from '@quorate/recipes/scheduler';
+export type { QuorateDriverOptions } from '@quorate/recipes/unstorage';
+export { quorateDriver } from '@quorate/recipes/unstorage';
