@@ -1,6 +1,6 @@
 /**
- * deploy/alerts.yml: its metrics exist and its links lead to help. Where promtool is installed, each
- * rule must fire for its trouble, and all must be silent for a cluster that is well.
+ * Tests deploy/alerts.yml: its metrics exist and its runbook links resolve. If promtool is
+ * installed, each rule must fire for its failure scenario and stay silent for a healthy cluster.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -24,18 +24,18 @@ const alertsFile = join(root, 'deploy', 'alerts.yml');
 const { groups } = parse(readFileSync(alertsFile, 'utf8')) as { readonly groups: readonly { rules: Rule[] }[] };
 const rules = groups.flatMap((group) => group.rules);
 
-test('the metrics of all alerts are those of the reference', () => {
+test('alerts use only metrics that the reference documents', () => {
   expect(unknownMetrics(rules.map(({ expr }) => expr))).toEqual([]);
 });
 
-test('the metrics of standby groups are those of their page', () => {
+test('standby alerts use only metrics that the standby page documents', () => {
   const page = readFileSync(join(root, 'docs', 'standby.md'), 'utf8');
   const used = rules.flatMap(({ expr }) => expr.match(/\bstandby_\w+/g) ?? []);
   expect(used.length).toBeGreaterThan(0);
   expect(used.filter((name) => !page.includes(`| \`${name}\` |`))).toEqual([]);
 });
 
-test('each alert names a heading that says what to do', () => {
+test('each runbook link points to an existing heading', () => {
   const lost = rules.filter(({ annotations }) => {
     const [page, heading] = annotations.runbook.split('#');
     return !headingsOf(readFileSync(join(root, page!), 'utf8')).has(heading!);
@@ -43,7 +43,7 @@ test('each alert names a heading that says what to do', () => {
   expect(lost).toEqual([]);
 });
 
-/** Series of a member that is well, one value a minute for an hour. */
+/** The series of a healthy member, with one sample per minute for an hour. */
 const well: Readonly<Record<string, string>> = {
   up: '1x60',
   etcd_server_has_leader: '1x60',
@@ -76,7 +76,7 @@ const well: Readonly<Record<string, string>> = {
   'standby_members{group="web",condition="unavailable"}': '0x60',
 };
 
-/** By alert: what its trouble changes in the series of one of two members. */
+/** For each alert, the series that differ on one of two members in its failure scenario. */
 const troubles: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   KvdMemberDown: { up: '1x10 0x50', quorate_heap_limit_bytes: '1000x10' },
   KvdNoLeader: { etcd_server_has_leader: '0x60' },
@@ -100,7 +100,7 @@ const troubles: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   StandbyMachineSilent: { 'standby_active{group="web"}': '1x10' },
 };
 
-/** `name` or `name{labels}` with the labels that Prometheus adds. */
+/** Adds the job and instance labels to `name` or `name{labels}`, as Prometheus does. */
 function seriesOf(name: string, instance: string): string {
   const [metric, labels = ''] = name.replace('}', '').split('{');
   return `${metric}{${[`job="kvd",instance="${instance}"`, labels].filter(Boolean).join()}}`;
@@ -110,7 +110,7 @@ function inputOf(instance: string, series: Readonly<Record<string, string>>): ob
   return Object.entries(series).map(([name, values]) => ({ series: seriesOf(name, instance), values }));
 }
 
-/** A test for promtool: which alerts fire after 50 minutes. */
+/** Builds a promtool test that checks which alerts are firing after 50 minutes. */
 function firing(trouble: Readonly<Record<string, string>>, expected: readonly string[]): object {
   return {
     interval: '1m',
@@ -125,7 +125,7 @@ function firing(trouble: Readonly<Record<string, string>>, expected: readonly st
   };
 }
 
-test('each alert fires for its trouble alone', needs('promtool'), () => {
+test('each failure scenario fires exactly its own alert', needs('promtool'), () => {
   const directory = mkdtempSync(join(tmpdir(), 'kvd-alerts-'));
   try {
     const file = join(directory, 'tests.yml');

@@ -1,4 +1,4 @@
-/** deploy/dashboard.json: its metrics exist, and Prometheus understands what it asks. */
+/** Tests the Grafana dashboard in deploy/: its metrics exist and its queries are valid PromQL. */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -17,12 +17,12 @@ const file = new URL('../deploy/dashboard.json', import.meta.url);
 const { panels } = JSON.parse(readFileSync(file, 'utf8')) as { readonly panels: readonly Panel[] };
 const expressions = panels.flatMap(({ targets = [] }) => targets.map(({ expr }) => expr));
 
-test('the metrics of the dashboard are those of the reference', () => {
+test('Grafana panels use only metrics that the reference documents', () => {
   expect(unknownMetrics(expressions)).toEqual([]);
   expect(expressions.length).toBeGreaterThan(panels.length / 2);
 });
 
-test('Prometheus understands every panel of the dashboard', needs('promtool'), () => {
+test('every Grafana panel has a valid PromQL query', needs('promtool'), () => {
   const directory = mkdtempSync(join(tmpdir(), 'kvd-dashboard-'));
   try {
     const rules = expressions.map((expr, i) => ({ record: `panel_${i}`, expr: withValues(expr) }));
@@ -34,7 +34,7 @@ test('Prometheus understands every panel of the dashboard', needs('promtool'), (
   }
 });
 
-/** With what Grafana puts in place of its variables. */
+/** Substitutes sample values for Grafana's variables. */
 function withValues(expression: string): string {
   return expression.replaceAll('$job', 'kvd').replaceAll('$__rate_interval', '1m');
 }

@@ -1,6 +1,6 @@
 /**
- * Pictures of every view of the dashboard, narrow and wide, light and dark, into the directory that
- * `QUORATE_PICTURES` names: to look at before a change of the page is done.
+ * Saves screenshots of every dashboard view, in three widths and both color schemes, to the
+ * directory in `QUORATE_PICTURES`. Review them after changing the dashboard.
  */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -31,7 +31,7 @@ const sizes = [
 ];
 
 test.skipIf(directory === undefined)(
-  'pictures of every view',
+  'captures every view without horizontal overflow',
   async () => {
     mkdirSync(directory!, { recursive: true });
     const cluster = await KvdCluster.start(3);

@@ -1,6 +1,6 @@
 /**
- * The dashboard in a real browser, against three members: every view, also after one member was
- * killed, with TLS and a login; and that nothing out of the store runs or hides.
+ * Tests the dashboard in Chromium against three members: every view, member failures, TLS and
+ * login, and that stored data is rendered as visible text and never executed.
  */
 import { hostname } from 'node:os';
 import { pid } from 'node:process';
@@ -15,7 +15,7 @@ import { freePorts } from '../support/ports.ts';
 import { enableUsers } from '../support/users.ts';
 
 const needsChromium = { ...needs('chromium', chromiumProgram !== undefined), timeout: 300_000 };
-/** Each view, and a text that shows that it has found what it is for. */
+/** The title of each view, and a text that appears once it has loaded its data. */
 const views: Readonly<Record<string, string>> = {
   Cluster: 'Space on m1',
   Load: 'Time to answer',
@@ -28,7 +28,7 @@ const views: Readonly<Record<string, string>> = {
   'Users and roles': 'Authentication is',
 };
 
-/** Of what is waited for, on machines that have much else to do. */
+/** A generous timeout for polling assertions on busy hosts. */
 const patience = { timeout: 30_000 };
 
 let cluster: KvdCluster;
@@ -54,7 +54,7 @@ async function visitAll(dashboard: DashboardPage, look: (title: string) => Promi
   }
 }
 
-test('every view shows what it is for, and asks the gateway and the metrics alone', needsChromium, async () => {
+test('renders every view accessibly, using only the gateway and /metrics', needsChromium, async () => {
   const url = `http://${cluster.endpoints[0]}`;
   const dashboard = await DashboardPage.open(browser, url, { viewport: { width: 390, height: 844 } });
   await visitAll(dashboard, async (title) => {
@@ -68,7 +68,7 @@ test('every view shows what it is for, and asks the gateway and the metrics alon
   await dashboard.close();
 });
 
-test('what is in the store is shown as text, and runs nothing', needsChromium, async () => {
+test('renders keys and values as text and never executes them', needsChromium, async () => {
   const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
   const { page } = dashboard;
   const value = page.getByRole('region', { name: 'Value' });
@@ -85,7 +85,7 @@ test('what is in the store is shown as text, and runs nothing', needsChromium, a
   await dashboard.close();
 });
 
-test('a value is changed only if nobody changed it meanwhile; its history has them all', needsChromium, async () => {
+test('rejects an edit after a concurrent change and lists every version in the history', needsChromium, async () => {
   const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[1]}`);
   const { page } = dashboard;
   const write = async (value: string): Promise<void> => {
@@ -111,11 +111,11 @@ test('a value is changed only if nobody changed it meanwhile; its history has th
   await dashboard.close();
 });
 
-test('a time of the past can be chosen, together with a prefix that was typed', needsChromium, async () => {
+test('shows keys as of a past time, combined with a typed prefix', needsChromium, async () => {
   const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
   const { page } = dashboard;
   const hourMs = 3_600_000;
-  // Five hours ago the colour was red, and since three hours ago all is as it is now.
+  // The value was red five hours ago, and nothing has changed in the last three hours.
   const notes = [
     [5, 2],
     [3, 4],
@@ -144,7 +144,7 @@ async function optionText(page: Page, beginning: string): Promise<string> {
   return page.getByLabel('As of').locator('option', { hasText: beginning }).innerText();
 }
 
-test('a lock names its holder, and Keys is as it was left', needsChromium, async () => {
+test('names the holder of a lock and restores the Keys view after navigating away', needsChromium, async () => {
   const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
   const { page } = dashboard;
   await dashboard.go('keys?prefix=shop/config/&key=shop/config/colour');
@@ -152,7 +152,7 @@ test('a lock names its holder, and Keys is as it was left', needsChromium, async
   await page.getByText(`${hostname()}, process ${pid}`).first().waitFor();
   await dashboard.visit('Keys');
   await page.getByRole('heading', { name: 'shop/config/colour' }).waitFor();
-  // A narrow page has room for the list alone.
+  // A narrow screen fits only the list.
   await page.setViewportSize({ width: 390, height: 844 });
   await dashboard.visit('Locks and elections');
   await dashboard.visit('Keys');
@@ -164,7 +164,7 @@ test('a lock names its holder, and Keys is as it was left', needsChromium, async
   await dashboard.close();
 });
 
-test('a killed member is named, and without a majority the reason is', needsChromium, async () => {
+test('names a killed member and explains the loss of quorum', needsChromium, async () => {
   const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
   const { page } = dashboard;
   await page.getByText('The cluster takes reads and writes').waitFor();
@@ -175,14 +175,14 @@ test('a killed member is named, and without a majority the reason is', needsChro
   await cluster.members[1]!.kill('SIGKILL');
   await page.getByText('Writes are refused: the cluster has no leader').waitFor();
   await page.getByText('Not reachable: m2 and m3.').waitFor();
-  // Keys can be read all the same.
+  // Keys can still be read.
   await dashboard.go('keys?key=shop/config/colour');
   await page.getByRole('region', { name: 'Value' }).getByText('violet').waitFor();
   expect(dashboard.faults).toEqual([]);
   await dashboard.close();
 });
 
-test('with TLS and authentication, it shows what its user may see', needsChromium, async () => {
+test('shows only what the logged-in user may see, over TLS', needsChromium, async () => {
   const authority = new TestAuthority();
   const { cert, key } = authority.issue('server');
   const secured = await KvdCluster.create(3, ['--cert-file', cert, '--key-file', key]);

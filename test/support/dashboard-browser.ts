@@ -1,32 +1,34 @@
-/** A browser that looks at the dashboard as a user does: by the names of what it shows. */
+/**
+ * Drives the dashboard in Chromium as a user would, locating elements by their accessible names.
+ */
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { findProgram } from '@quorate/base/testing';
 import { type Browser, type BrowserContextOptions, chromium, type Page } from 'playwright-core';
 
-/** Undefined where it is not installed. */
+/** The path of Chromium; undefined if it is not installed. */
 export const chromiumProgram: string | undefined = findProgram('chromium');
 
 const axeSource = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
 export async function openBrowser(): Promise<Browser> {
-  // Without its own sandbox it also runs as root, as in containers. It sees pages of tests alone.
+  // Chromium needs --no-sandbox to run as root, as in containers. It only loads test pages.
   return chromium.launch({ executablePath: chromiumProgram!, args: ['--no-sandbox', '--disable-dev-shm-usage'] });
 }
 
-/** A tab in which the dashboard is open, and what went wrong in it. */
+/** A browser tab with the dashboard open, which records errors and requests. */
 export class DashboardPage {
   readonly page: Page;
-  /** Errors of the page, and what its content security policy stopped. */
+  /** Page errors and content security policy violations. */
   readonly faults: string[] = [];
-  /** Paths that it asked for, without what follows a `?`. */
+  /** The requested URLs, without query strings. */
   readonly asked: Set<string> = new Set<string>();
 
   private constructor(page: Page) {
     this.page = page;
     page.on('pageerror', (error) => this.faults.push(error.message));
     page.on('console', (message) => {
-      // A request that fails is told to the user.
+      // Failed requests are expected: the dashboard reports them to the user.
       if (message.type() === 'error' && !/Failed to load resource/.test(message.text()))
         this.faults.push(message.text());
     });
@@ -34,14 +36,14 @@ export class DashboardPage {
   }
 
   static async open(browser: Browser, url: string, options: BrowserContextOptions = {}): Promise<DashboardPage> {
-    // The browser knows no authority of tests.
+    // The browser does not trust the test CA.
     const context = await browser.newContext({ ignoreHTTPSErrors: true, ...options });
     const opened = new DashboardPage(await context.newPage());
     await opened.page.goto(`${url}/dashboard`);
     return opened;
   }
 
-  /** Opens a view by its link, and waits until its first answers are there. */
+  /** Opens a view through the navigation and waits for it to load. */
   async visit(title: string): Promise<void> {
     const { page } = this;
     const menu = page.getByRole('button', { name: 'Menu' });
@@ -57,13 +59,13 @@ export class DashboardPage {
     await this.page.getByRole('button', { name: 'Log in' }).click();
   }
 
-  /** Goes to the address of a view, such as `keys?prefix=a/`. */
+  /** Navigates to a route such as `keys?prefix=a/`. */
   async go(address: string): Promise<void> {
     await this.page.evaluate(`location.hash = ${JSON.stringify(`#/${address}`)}`);
     await this.settled();
   }
 
-  /** Nothing is being loaded any more. */
+  /** Waits until nothing is loading. */
   async settled(): Promise<void> {
     await this.page
       .getByText(/^(?:Loading…|Asking this member…)$/)
@@ -71,9 +73,9 @@ export class DashboardPage {
       .waitFor({ state: 'detached' });
   }
 
-  /** Serious faults of accessibility, each with the elements that have it. */
+  /** Returns the serious accessibility violations, with the offending elements. */
   async accessibilityFaults(): Promise<string[]> {
-    // The page's policy forbids scripts of others, but not those of the debugger.
+    // The content security policy blocks injected script tags but not debugger evaluation.
     await this.page.evaluate(axeSource);
     const results = await this.page.evaluate<{ violations: Violation[] }>('axe.run()');
     return results.violations
@@ -81,7 +83,7 @@ export class DashboardPage {
       .map(({ id, nodes }) => `${id}: ${nodes.map(({ html }) => html).join(' | ')}`);
   }
 
-  /** Pixels by which the page is wider than the window. */
+  /** Returns the horizontal overflow of the page in pixels. */
   async overhang(): Promise<number> {
     return this.page.evaluate<number>('document.documentElement.scrollWidth - innerWidth');
   }

@@ -1,4 +1,6 @@
-/** What there is to see on the dashboard: keys of all kinds, locks, an election, a standby group. */
+/**
+ * Sample data for the dashboard: keys, locks, an election, standby groups, queues and schedules.
+ */
 import { Client, Election, Mutex, Session, StandbyGroup } from 'quorate/client';
 
 export const markup = '<img src=x onerror="document.title=1"><script>document.title = 2</script>';
@@ -10,7 +12,7 @@ function untilAborted(signal: AbortSignal, started: () => void): Promise<void> {
   return new Promise((resolve) => signal.addEventListener('abort', () => resolve()));
 }
 
-/** Fills the cluster; `close` ends what it keeps alive. */
+/** Fills the cluster. `close` releases the leases and stops everything that is still running. */
 export async function fillForDashboard(endpoints: readonly string[]): Promise<{ close: () => Promise<void> }> {
   const client = new Client({ endpoints: [...endpoints] });
   const { kv } = client;
@@ -28,7 +30,7 @@ export async function fillForDashboard(endpoints: readonly string[]): Promise<{ 
   const sessions = [await Session.open(client, { ttl: 60 }), await Session.open(client, { ttl: 60 })] as const;
   for (const [i, { lease }] of sessions.entries()) await kv.put(`services/billing-${i + 1}`, 'up', { lease });
   await new Mutex(sessions[0], 'locks/nightly-report').lock();
-  // They wait until their session ends.
+  // The waiters block until their sessions close.
   new Mutex(sessions[1], 'locks/nightly-report').lock().catch(() => {});
   await new Election(sessions[1], 'elections/scheduler').campaign('scheduler on host-b');
   new Election(sessions[0], 'elections/scheduler').campaign('scheduler on host-a').catch(() => {});

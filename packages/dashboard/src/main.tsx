@@ -1,4 +1,4 @@
-/** The page: its frame with the list of views, and the view that the address names. */
+/** The dashboard's entry point. Renders the navigation and the view that the URL selects. */
 import { render, type VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { loggedOut } from './api/session.ts';
@@ -48,7 +48,7 @@ function App(): VNode {
   const isFirst = useRef(true);
   useEffect(() => {
     document.title = `${view.title} · quorate`;
-    // Who follows a link by keyboard or ear goes on in the new view.
+    // Moves keyboard and screen reader focus to the new view.
     if (!isFirst.current) heading.current?.focus();
     isFirst.current = false;
   }, [view]);
@@ -123,7 +123,7 @@ function Top({ live, view }: { readonly live: Live; readonly view: View }): VNod
   );
 }
 
-/** In a word, on all views. */
+/** A badge that summarizes cluster health on every view. */
 function Health({ live: { latest, outage } }: { readonly live: Live }): VNode {
   if (outage !== undefined) return <Tag kind="error">no answer</Tag>;
   if (latest === undefined) return <Tag>…</Tag>;

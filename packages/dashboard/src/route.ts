@@ -1,7 +1,4 @@
-/**
- * The address of a view, behind the # of the page's: `#/keys?prefix=app/`. Values are bytes, as
- * keys are.
- */
+/** Hash-based routing, as in `#/keys?prefix=app/`. Query values are byte strings, like keys. */
 import { useEffect, useState } from 'preact/hooks';
 import { type ByteString, fromAddress, toAddress } from './text/bytes.ts';
 
@@ -33,12 +30,12 @@ function routeOf(hash: string): Route {
   };
 }
 
-/** The last address of each view. */
+/** The last URL visited in each view. */
 const addresses = new Map<string, string>();
 
 /**
- * Where a view was left, so that who comes back goes on there. Where there is no room for a list
- * and a chosen key beside each other, that is the list.
+ * Returns the URL at which the user left a view. On screens too narrow for both the list and the
+ * selected key, it leads to the list.
  */
 export function lastAddress(view: string): string {
   const address = addresses.get(view) ?? addressOf(view);

@@ -1,12 +1,12 @@
 /**
- * Calls the JSON gateway of the member that served the page. Together with /metrics it is all that
- * the page asks, so it can do what its user may, and no more.
+ * Calls the JSON gateway of the member that served the page. The dashboard uses only the gateway
+ * and /metrics, so it has exactly the permissions of its user.
  */
 import { loggedOut, session } from './session.ts';
 
-/** A call that failed, in the member's words. */
+/** A failed call, with the member's error message. */
 export class GatewayError extends Error {
-  /** The status code of gRPC; 14 when the member did not answer. */
+  /** The gRPC status code; 14 (UNAVAILABLE) if the member did not respond. */
   readonly code: number;
 
   constructor(message: string, code: number) {
@@ -18,7 +18,7 @@ export class GatewayError extends Error {
 
 export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
-  /** After so many seconds the member gives up; default 10. */
+  /** Server-side timeout in seconds; default 10. */
   readonly seconds?: number;
 }
 
@@ -26,7 +26,7 @@ const unavailable = 14;
 const permissionDenied = 7;
 const unauthenticated = 16;
 
-/** The answer of the method at `/v3/<path>`. Rejects with GatewayError. */
+/** Calls the unary method at `/v3/<path>`. Rejects with GatewayError. */
 export async function call<Answer>(path: string, request: object = {}, options: CallOptions = {}): Promise<Answer> {
   const response = await send(path, JSON.stringify(request), { seconds: 10, ...options });
   const answer = (await response.json().catch(() => ({}))) as { message?: string; code?: number };
@@ -34,7 +34,7 @@ export async function call<Answer>(path: string, request: object = {}, options: 
   throw refused(answer.message ?? `the member answered ${response.status}`, answer.code ?? unavailable);
 }
 
-/** The answers of a method that has many, to one or more requests, until `signal` ends it. */
+/** Sends `requests` to a streaming method and yields its responses until `signal` is aborted. */
 export async function* stream<Answer>(
   path: string,
   requests: readonly object[],
@@ -48,7 +48,7 @@ export async function* stream<Answer>(
   }
 }
 
-/** Whether the user may not do this, as opposed to a failure. */
+/** Checks whether a call failed because the user lacks a permission. */
 export function isDenied(error: unknown): boolean {
   return error instanceof GatewayError && error.code === permissionDenied;
 }
@@ -66,7 +66,7 @@ async function send(path: string, body: string, { signal, seconds }: CallOptions
   }
 }
 
-/** The error of a refused call. One that asks for a login ends the session. */
+/** Builds the error of a rejected call. An authentication error also logs the user out. */
 function refused(message: string, code: number): GatewayError {
   if (code === unauthenticated || /user name is empty|auth store is old/.test(message)) loggedOut(true);
   return new GatewayError(message.replace(/^etcdserver: /, ''), code);
@@ -74,7 +74,7 @@ function refused(message: string, code: number): GatewayError {
 
 async function* linesOf(response: Response): AsyncGenerator<string> {
   const reader = response.body!.pipeThrough(new TextDecoderStream()).getReader();
-  // A line may come in many pieces: they are joined once, at its end.
+  // A long line arrives in many chunks, which are joined only once it is complete.
   let pieces: string[] = [];
   try {
     for (;;) {

@@ -1,6 +1,6 @@
 /**
- * Messages of the gateway as they come: bytes in base64, 64-bit numbers as text, and without fields
- * that have their default value.
+ * The JSON messages of the gateway. Bytes are base64, 64-bit integers are strings, and fields with
+ * default values are omitted.
  */
 
 export interface Header {
@@ -78,12 +78,12 @@ export interface LeaseAnswer {
   readonly keys?: readonly string[];
 }
 
-/** A number that is absent when it is 0. */
+/** Parses an integer field, which the gateway omits when it is 0. */
 export function numberOf(text: string | undefined): number {
   return Number(text ?? 0);
 }
 
-/** An id as the command line prints it. */
+/** Formats an ID in hex, as kvctl does. */
 export function idText(id: string | undefined): string {
   return BigInt.asUintN(64, BigInt(id ?? 0)).toString(16);
 }

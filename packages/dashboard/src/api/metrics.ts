@@ -1,4 +1,4 @@
-/** Reads the text of /metrics, and computes what a chart needs of two readings. */
+/** Parses the Prometheus text format of /metrics and computes quantiles between two scrapes. */
 
 export type Labels = Readonly<Record<string, string>>;
 
@@ -19,7 +19,7 @@ export class Metrics {
     }
   }
 
-  /** Those that have all of `labels`. */
+  /** Returns the samples of a metric that match all of `labels`. */
   all(name: string, labels: Labels = {}): readonly Sample[] {
     const wanted = Object.entries(labels);
     const samples = this.#samples.get(name) ?? [];
@@ -28,7 +28,7 @@ export class Metrics {
       : samples.filter((sample) => wanted.every(([label, value]) => sample.labels[label] === value));
   }
 
-  /** The sum of all that have `labels`; undefined when there is none. */
+  /** Returns the sum of the matching samples, or undefined if there are none. */
   value(name: string, labels: Labels = {}): number | undefined {
     const samples = this.all(name, labels);
     return samples.length === 0 ? undefined : samples.reduce((sum, { value }) => sum + value, 0);
@@ -36,8 +36,8 @@ export class Metrics {
 }
 
 /**
- * The value below which a `share` of what a histogram counted between two readings lies; undefined
- * when it counted nothing.
+ * Estimates the quantile `share` of the observations that a histogram recorded between two scrapes.
+ * Returns undefined if there were none.
  */
 export function quantile(
   share: number,
@@ -59,7 +59,7 @@ export function quantile(
   const at = buckets.findIndex(([, count]) => count >= share * total);
   const [limit, count] = buckets[at]!;
   const [lower, countBelow] = buckets[at - 1] ?? [0, 0];
-  // Beyond the last limit nothing is known but that.
+  // The +Inf bucket has no upper bound to interpolate to.
   if (limit === Number.POSITIVE_INFINITY) return lower;
   return lower + ((limit - lower) * (share * total - countBelow)) / (count - countBelow);
 }

@@ -1,18 +1,18 @@
 /**
- * Who uses the page: the token of a login, kept until the browser's tab is closed, so that a reload
- * does not log out.
+ * The login session. Its token is kept in session storage, so it survives a reload but not closing
+ * the tab.
  */
 
 const name = 'quorate-token';
 const userName = 'quorate-user';
 const listeners = new Set<() => void>();
-/** Set when a member refuses the token, or asks for one. */
+/** Set when the member rejects the token or requires one. */
 let isNeeded = false;
 
 export interface Session {
   readonly token: string | undefined;
   readonly user: string | undefined;
-  /** The member serves nobody who is not logged in. */
+  /** True if the user must log in before anything can be shown. */
   readonly isNeeded: boolean;
 }
 
@@ -28,7 +28,7 @@ export function loggedIn(user: string, token: string): void {
   tell();
 }
 
-/** Forgets the token; `needed` says whether nothing can be shown without another. */
+/** Discards the token. If `needed` is true, the login form is shown. */
 export function loggedOut(needed: boolean): void {
   if (needed === isNeeded && session().token === undefined) return;
   sessionStorage.removeItem(name);
@@ -37,7 +37,7 @@ export function loggedOut(needed: boolean): void {
   tell();
 }
 
-/** Calls `listener` after each change; returns what ends that. */
+/** Calls `listener` after each change. Returns a function that unsubscribes it. */
 export function onSession(listener: () => void): () => void {
   listeners.add(listener);
   return () => listeners.delete(listener);

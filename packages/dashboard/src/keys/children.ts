@@ -1,37 +1,36 @@
 /**
- * Lists keys as a tree: what directly follows a prefix, up to the next separator. A folder is
- * passed over by asking for the first key behind it, so a million keys in ten folders take ten
- * questions.
+ * Lists keys as a tree by grouping them at the next separator after a prefix. Each folder is
+ * skipped by seeking past it, so a million keys in ten folders take ten requests.
  */
 import type { KeyValue, RangeAnswer } from '../api/messages.ts';
 import { type ByteString, fromBase64, prefixEnd, toBase64 } from '../text/bytes.ts';
 
-/** Asks for a range; the page gives the gateway, tests a store of their own. */
+/** Sends a range request. The dashboard passes the gateway, and tests pass a fake store. */
 export type Ask = (request: Readonly<Record<string, unknown>>) => Promise<RangeAnswer>;
 
 export interface Child {
-  /** The whole key, or all that the keys of the folder begin with. */
+  /** The full key, or the common prefix of the folder's keys. */
   readonly path: ByteString;
   readonly isFolder: boolean;
-  /** The key itself, or the first one of the folder, without the value. */
+  /** The key itself or the first key in the folder, without its value. */
   readonly first: KeyValue;
 }
 
 export interface Children {
-  /** What was listed: all of them begin with it. */
+  /** The prefix that was listed. */
   readonly prefix: ByteString;
   readonly list: readonly Child[];
-  /** Where to go on; undefined when this was all. */
+  /** Start key of the next page; undefined on the last page. */
   readonly next: ByteString | undefined;
 }
 
 export interface Place {
   readonly prefix: ByteString;
-  /** Empty: there are no folders. */
+  /** An empty separator lists the keys without folders. */
   readonly separator: ByteString;
-  /** As it was then; 0 or nothing for now. */
+  /** The revision to read at. Default, or 0: the latest. */
   readonly revision?: number;
-  /** `next` of the part before. */
+  /** The `next` key of the previous page. */
   readonly from?: ByteString | undefined;
 }
 
@@ -62,8 +61,8 @@ export async function childrenOf(place: Place, listedMax: number, ask: Ask): Pro
 }
 
 /**
- * As {@link childrenOf}, but goes into a folder that is only the separator and has all keys: its
- * name says nothing.
+ * Works like {@link childrenOf}, but descends into the root folder when every key starts with the
+ * separator.
  */
 export async function firstChildrenOf(place: Place, listedMax: number, ask: Ask): Promise<Children> {
   const found = await childrenOf(place, listedMax, ask);
@@ -79,7 +78,7 @@ function childOf(first: KeyValue, prefix: ByteString, separator: ByteString): Ch
   return { path: path.slice(0, at + separator.length), isFolder: true, first };
 }
 
-/** The first key that can follow a folder; undefined when none can. */
+/** Returns the first possible key after a folder, or undefined if it is outside the prefix. */
 function behind(folder: ByteString, prefix: ByteString): ByteString | undefined {
   const end = prefixEnd(folder);
   return end === '\0' || end === prefixEnd(prefix) ? undefined : end;

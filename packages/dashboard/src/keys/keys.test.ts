@@ -3,7 +3,7 @@ import { fromBase64, toBase64 } from '../text/bytes.ts';
 import { type Ask, childrenOf, firstChildrenOf } from './children.ts';
 import { isElection, isProgram, queueName } from './leases.ts';
 
-/** Answers as a member with these keys does. */
+/** Fakes the range requests of a member that stores these keys. */
 function storeOf(keys: readonly string[]): { ask: Ask; asked: () => number } {
   const sorted = keys.toSorted((a, b) => (a < b ? -1 : 1));
   let asked = 0;
@@ -19,7 +19,7 @@ function storeOf(keys: readonly string[]): { ask: Ask; asked: () => number } {
 
 const many = Array.from({ length: 5_000 }, (_, i) => `big/${i}`);
 
-test('folders with very many keys are passed over', async () => {
+test('skips over large folders without reading their keys', async () => {
   const { ask, asked } = storeOf(['a', ...many, 'big', 'c/x', 'c/y', 'z\xff']);
   const { list, next } = await childrenOf({ prefix: '', separator: '/' }, 100, ask);
   expect(list.map(({ path, isFolder }) => [path, isFolder])).toEqual([
@@ -33,7 +33,7 @@ test('folders with very many keys are passed over', async () => {
   expect(asked()).toBe(2);
 });
 
-test('a folder that all keys are in, and that is only the separator, is passed over', async () => {
+test('descends into the root folder when every key starts with the separator', async () => {
   const paths = async (...keys: string[]): Promise<string[]> =>
     (await firstChildrenOf({ prefix: '', separator: '/' }, 100, storeOf(keys).ask)).list.map(({ path }) => path);
   expect(await paths('/a', '/b/1', '/b/2')).toEqual(['/a', '/b/']);
@@ -41,7 +41,7 @@ test('a folder that all keys are in, and that is only the separator, is passed o
   expect(await paths('/')).toEqual(['/']);
 });
 
-test('a long list comes in parts, each key once', async () => {
+test('pages through a long list without duplicates or gaps', async () => {
   const { ask } = storeOf(many);
   const paths: string[] = [];
   let from: string | undefined;
@@ -53,20 +53,20 @@ test('a long list comes in parts, each key once', async () => {
   expect(paths).toEqual(many.toSorted());
 });
 
-test('a folder at the very end of all keys ends the list', async () => {
+test('ends the list at a folder at the end of the keyspace', async () => {
   const { ask } = storeOf(Array.from({ length: 300 }, (_, i) => `\xff/${i}`));
   const { list, next } = await childrenOf({ prefix: '', separator: '\xff/' }, 100, ask);
   expect([list.length, next]).toEqual([1, undefined]);
 });
 
-test('a place in a queue is known by the lease in its name, negative ones too', () => {
+test('recognizes a contender key by its lease ID suffix, including negative IDs', () => {
   expect(queueName('locks/job/1f', '31')).toBe('locks/job');
   expect(queueName('locks/job/-1f', '-31')).toBe('locks/job');
   expect(queueName('locks/job/1e', '31')).toBeUndefined();
   expect(queueName('/1f', '31')).toBeUndefined();
 });
 
-test('a lock names a program, a candidate what it likes', () => {
+test('distinguishes elections from locks by their values', () => {
   const queue = (...values: string[]) => ({
     name: 'q',
     contenders: values.map((value) => ({

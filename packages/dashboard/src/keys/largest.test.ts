@@ -4,10 +4,10 @@ import { fromBase64, toBase64 } from '../text/bytes.ts';
 import type { Ask } from './children.ts';
 import { largest } from './largest.ts';
 
-/** Keys that were written at each revision from 10 on. */
+/** Keys that were written at consecutive revisions, starting at 10. */
 type Written = Readonly<Record<string, readonly [writes: number, bytes: number]>>;
 
-/** Answers as a member with these keys does, and counts what it was asked. */
+/** Fakes the range requests of a member that stores these keys, and counts them. */
 function storeOf(written: Written): { ask: Ask; asked: () => number } {
   const sorted = Object.entries(written).toSorted(([a], [b]) => (a < b ? -1 : 1));
   let asked = 0;
@@ -29,7 +29,7 @@ const orders: Written = Object.fromEntries(
   Array.from({ length: 3_000 }, (_, i) => [`/app/orders/${1_000 + i}`, [2, 50]]),
 );
 
-test('a single key that is written again and again takes more than thousands of small ones', async () => {
+test('ranks one large, frequently rewritten key above thousands of small keys', async () => {
   const { ask, asked } = storeOf({
     ...orders,
     '/app/batch/last': [33, 240_000],
@@ -48,7 +48,7 @@ test('a single key that is written again and again takes more than thousands of 
   expect(asked()).toBeLessThan(30);
 });
 
-test('a key with most writes of its folder is a row of its own, and the rest another', async () => {
+test('lists a hot key separately from the rest of its folder', async () => {
   const { ask } = storeOf({ 'jobs/counter': [500, 10], 'jobs/a': [1, 10], 'jobs/b': [3, 10], x: [1, 1] });
   const { parts } = await largest(ask, 0);
   expect(parts.map(({ path, keys, versions }) => [path, keys, versions])).toEqual([
@@ -58,9 +58,9 @@ test('a key with most writes of its folder is a row of its own, and the rest ano
   ]);
 });
 
-test('versions that a compaction removed take nothing', async () => {
+test('does not count compacted versions', async () => {
   const { ask } = storeOf({ counter: [101, 10] });
-  // Written at the revisions 10 to 110.
+  // The key was written at revisions 10 to 110.
   const versions = async (compacted: number): Promise<number> => (await largest(ask, compacted)).parts[0]!.versions;
   expect([await versions(9), await versions(60), await versions(200)]).toEqual([101, 51, 1]);
 });

@@ -1,37 +1,36 @@
 /**
- * What takes the space of a store: folders, and single keys that alone take much. Sizes would need
- * all values to be read. Instead, the first keys of a folder tell how many versions keys have
- * there, and one value how large they are.
+ * Estimates which folders and keys use the most space. Exact sizes would require reading every
+ * value, so it samples the version counts of each folder's first keys and the size of one value.
  */
 import { type KeyValue, numberOf } from '../api/messages.ts';
 import { type ByteString, fromBase64, prefixRange, toBase64 } from '../text/bytes.ts';
 import { type Ask, childrenOf, firstChildrenOf } from './children.ts';
 
 export interface Part {
-  /** The whole key, or all that the keys of the folder begin with. */
+  /** The full key, or the common prefix of the folder's keys. */
   readonly path: ByteString;
   readonly isFolder: boolean;
-  /** Of the folder, some keys are parts of their own. */
+  /** True if some keys of this folder are listed separately. */
   readonly isRest?: boolean;
   readonly keys: number;
-  /** Of one key, the newest one included: the mean of some. */
+  /** Mean number of stored versions per sampled key, including the current one. */
   readonly versions: number;
-  /** The size of one value. */
+  /** Size of one sampled value. */
   readonly valueBytes: number;
-  /** All of that together. */
+  /** Estimated total size. */
   readonly bytes: number;
 }
 
 export interface Largest {
-  /** The largest first. */
+  /** Sorted by size, largest first. */
   readonly parts: readonly Part[];
-  /** False: there is more than was looked at. */
+  /** False if some folders or keys were not examined. */
   readonly isAll: boolean;
 }
 
-/** A part of which no value was read yet. */
+/** An entry whose value size has not been sampled yet. */
 interface Unread extends Pick<Part, 'path' | 'isFolder' | 'isRest' | 'keys' | 'versions'> {
-  /** The key whose value is read. */
+  /** The key whose value is sampled. */
   readonly example: ByteString;
 }
 
@@ -39,10 +38,10 @@ const separator = '/';
 const lookedAtMax = 100;
 const sampled = 100;
 const readMax = 20;
-/** A key with fewer versions is one of its folder. */
+/** Minimum number of versions for a key to be listed separately from its folder. */
 const aloneMin = 10;
 
-/** `compacted`: older versions were removed up to this revision. */
+/** Returns the largest entries under `prefix`. `compacted` is the compaction revision. */
 export async function largest(ask: Ask, compacted: number, prefix: ByteString = ''): Promise<Largest> {
   const { list, next } = await firstChildrenOf({ prefix, separator }, lookedAtMax, ask);
   const unread: Unread[] = [];
@@ -56,7 +55,9 @@ export async function largest(ask: Ask, compacted: number, prefix: ByteString = 
   return withInside(found, compacted, ask);
 }
 
-/** A folder that has most of all is told by what is in it, if that has folders, too. */
+/**
+ * Replaces a folder that uses at least half of the space with its contents, if it has subfolders.
+ */
 async function withInside({ parts, isAll }: Largest, compacted: number, ask: Ask): Promise<Largest> {
   const [top] = parts;
   const all = parts.reduce((sum, { bytes }) => sum + bytes, 0);
@@ -92,7 +93,7 @@ function partOfKey(kv: KeyValue, compacted: number): Unread {
   return { path, isFolder: false, keys: 1, versions: keptVersions(kv, compacted), example: path };
 }
 
-/** How many a compaction has left, if the key was written evenly. */
+/** Estimates how many versions survived compaction, assuming evenly spaced writes. */
 function keptVersions({ version, create_revision, mod_revision }: KeyValue, compacted: number): number {
   const [written, created, last] = [numberOf(version), numberOf(create_revision), numberOf(mod_revision)];
   if (compacted < created || written <= 1) return written;

@@ -1,4 +1,4 @@
-/** Leases with their keys, and the locks and elections among these. */
+/** Reads leases with their keys, and finds the locks and elections among those keys. */
 import { call } from '../api/gateway.ts';
 import { type LeaseAnswer, numberOf, type RangeAnswer } from '../api/messages.ts';
 import { type ByteString, fromBase64, prefixRange } from '../text/bytes.ts';
@@ -6,22 +6,22 @@ import { type Version, versionOf } from './version.ts';
 
 export interface Lease {
   readonly id: string;
-  /** Seconds left, and what it was granted for. */
+  /** Remaining and granted TTL, in seconds. */
   readonly left: number;
   readonly granted: number;
   readonly keys: readonly ByteString[];
 }
 
-/** Ids of all leases that exist. */
+/** Returns the IDs of all leases. */
 export async function leaseIds(signal: AbortSignal): Promise<readonly string[]> {
   const { leases = [] } = await call<{ leases?: readonly { ID: string }[] }>('lease/leases', {}, { signal });
   return leases.map(({ ID }) => ID);
 }
 
-/** A browser opens six connections at most; one stays for the rest of the page. */
+/** Browsers open at most six connections per host. This leaves one for the rest of the page. */
 const atOnce = 5;
 
-/** Those of `ids` that have not ended, in their order. */
+/** Reads the leases in the order of `ids`, skipping those that have expired. */
 export async function readLeases(ids: readonly string[], signal: AbortSignal): Promise<readonly Lease[]> {
   const found: (Lease | undefined)[] = [];
   const left = ids.map((id, i) => [i, id] as const);
@@ -43,25 +43,27 @@ async function readLease(id: string, signal: AbortSignal): Promise<Lease | undef
   return { id, left: numberOf(TTL), granted: numberOf(grantedTTL), keys: keys.map(fromBase64) };
 }
 
-/** One who has a lock or leads, or waits for it. */
+/** A client that holds a lock, leads an election, or waits to do so. */
 export interface Contender {
   readonly version: Version;
   readonly lease: Lease | undefined;
-  /** What else the same program keeps alive: it may tell who it is. */
+  /** Other keys attached to the same lease, which may identify the client. */
   readonly others: readonly ByteString[];
 }
 
-/** A lock or an election: all contenders have a key under its name, and the oldest one has it. */
+/** A lock or an election. Each contender has a key under its name, and the oldest key wins. */
 export interface Queue {
   readonly name: ByteString;
-  /** In the order of their turns. */
+  /** The holder, followed by the waiters in order. */
   readonly contenders: readonly Contender[];
 }
 
-/** What the clients of this project write into locks; candidates of elections name themselves. */
+/**
+ * Matches the value that quorate's client stores in a lock. Election candidates choose their own.
+ */
 const lockOwner = /^.+, process \d+$/;
 
-/** Whether a value names a machine and a process. */
+/** Checks whether a value identifies a host and a process. */
 export function isProgram(value: ByteString): boolean {
   return lockOwner.test(value);
 }
@@ -71,8 +73,8 @@ export function isElection({ contenders }: Queue): boolean {
 }
 
 /**
- * Finds them by their keys, which end with the id of the lease that they are bound to, whichever
- * client of etcd made them.
+ * Finds locks and elections by their keys. With any etcd client, such a key ends with the ID of its
+ * lease.
  */
 export async function queuesOf(leases: readonly Lease[], signal: AbortSignal): Promise<readonly Queue[]> {
   const names = new Set(leases.flatMap((lease) => lease.keys.flatMap((key) => queueName(key, lease.id) ?? [])));
@@ -96,15 +98,15 @@ export async function queuesOf(leases: readonly Lease[], signal: AbortSignal): P
   return queues;
 }
 
-/** Undefined for a key that is no place in a queue. */
+/** Returns the lock or election that `key` contends for, or undefined for any other key. */
 export function queueName(key: ByteString, lease: string): ByteString | undefined {
-  // As Go prints an int64.
+  // The lease ID is formatted as a signed int64, as in Go.
   const ending = `/${BigInt.asIntN(64, BigInt(lease)).toString(16)}`;
   return lease !== '0' && key.length > ending.length && key.endsWith(ending) ? key.slice(0, -ending.length) : undefined;
 }
 
 function contenderOf(version: Version, lease: Lease | undefined): Contender {
-  // Places in other queues say no more than this one.
+  // Keys of other locks and elections do not help to identify the client.
   const others = (lease?.keys ?? []).filter((key) => queueName(key, version.lease) === undefined);
   return { version, lease, others };
 }

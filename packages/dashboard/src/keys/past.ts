@@ -1,27 +1,27 @@
 /**
- * The times of revisions. The store has none, but the member notes which revision was the newest
- * one when: every half a minute, and sparser with the age of the notes.
+ * Maps revisions to wall-clock times. The store has no timestamps, but each member records its
+ * latest revision every 30 seconds and thins out these records as they age.
  */
 import type { Metrics } from '../api/metrics.ts';
 import { moment, period, roughly } from '../text/format.ts';
 
-/** The newest revision at a time of day. */
+/** The latest revision at a point in time. */
 export interface Note {
   readonly at: Date;
   readonly revision: number;
 }
 
-/** Oldest first, from the answer to `/metrics?past-revisions`. */
+/** Parses the response of `/metrics?past-revisions`, oldest first. */
 export function notesOf(metrics: Metrics): readonly Note[] {
   return metrics
     .all('quorate_noted_revision')
     .map(({ labels, value }) => ({ at: new Date(labels['time'] ?? 0), revision: value }));
 }
 
-/** Notes that are no further apart tell one time. */
+/** Timestamps that are at most this far apart are shown as a single time. */
 const closeMs = 90_000;
 
-/** When a revision was written: between two notes, so that the text stays the same. */
+/** Describes when a revision was written, as the interval between the surrounding timestamps. */
 export function timeOf(revision: number, notes: readonly Note[], now: Date): string | undefined {
   const before = notes.findLast((note) => note.revision < revision);
   const after = notes.find((note) => note.revision >= revision);
@@ -37,14 +37,14 @@ function ago(then: Date, now: Date): string {
   return `${roughly((now.getTime() - then.getTime()) / 1_000)} ago`;
 }
 
-/** What was the newest revision at a time, or at the last noted time before it. */
+/** Returns the latest revision at `time`, or at the last recorded time before it. */
 export function stateAt(time: Date, notes: readonly Note[]): Note | undefined {
   const before = notes.findLast(({ at }) => at <= time);
   const after = notes.find(({ at }) => at > time);
   return before !== undefined && before.revision === after?.revision ? { ...before, at: time } : before;
 }
 
-/** Those whose state no compaction has removed. */
+/** Returns the timestamps whose revisions have not been compacted. */
 export function readable(notes: readonly Note[], compacted: number): readonly Note[] {
   return notes.filter(({ revision }) => revision > 0 && revision >= compacted);
 }
@@ -52,11 +52,11 @@ export function readable(notes: readonly Note[], compacted: number): readonly No
 const minuteS = 60;
 const hourS = 60 * minuteS;
 const dayS = 24 * hourS;
-/** How long ago, in seconds, the times are that can be chosen. */
+/** The ages offered in the "As of" menu, in seconds. */
 const ages = [10 * minuteS, ...[1, 2, 4, 8, 12].map((h) => h * hourS), ...[1, 2, 3, 5, 7].map((d) => d * dayS)];
 
 export interface Choice {
-  /** `1 h ago (04:53)`. */
+  /** The menu label, such as `1 h ago (04:53)`. */
   readonly text: string;
   readonly state: Note;
 }

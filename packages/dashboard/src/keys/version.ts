@@ -1,18 +1,20 @@
-/** Reads keys and writes them, without ever undoing what somebody else wrote meanwhile. */
+/**
+ * Reads and writes keys. Writes use compare-and-swap, so they never overwrite a concurrent change.
+ */
 import { call } from '../api/gateway.ts';
 import { type KeyValue, numberOf, type RangeAnswer, type TxnAnswer } from '../api/messages.ts';
 import { type ByteString, fromBase64, prefixRange, toBase64 } from '../text/bytes.ts';
 
-/** A key as it was from one revision on. */
+/** One version of a key. */
 export interface Version {
   readonly key: ByteString;
   readonly value: ByteString;
-  /** When it was written, and when the key was created: revisions. */
+  /** The revisions at which this version was written and the key was created. */
   readonly revision: number;
   readonly created: number;
-  /** How many times it has been written since. */
+  /** The number of writes since the key was created. */
   readonly number: number;
-  /** `0` for none. */
+  /** The lease ID; `0` if the key has no lease. */
   readonly lease: string;
 }
 
@@ -28,8 +30,8 @@ export function versionOf({ key, value, mod_revision, create_revision, version, 
 }
 
 /**
- * The key now or at a revision, as this member knows it: that also works while the cluster has no
- * majority. Undefined when there is none.
+ * Reads a key at `revision`, by default the latest. The read is serializable, so it also works
+ * without a quorum. Returns undefined if the key does not exist.
  */
 export async function readKey(key: ByteString, revision = 0, signal?: AbortSignal): Promise<Version | undefined> {
   const request = { key: toBase64(key), revision, serializable: true };
@@ -42,9 +44,9 @@ export async function countPrefix(prefix: ByteString, revision: number, signal?:
   return numberOf((await call<RangeAnswer>('kv/range', request, { signal, seconds: 60 })).count);
 }
 
-/** Writes a value, if the key is still at `revision`; 0: if it does not exist. */
+/** Writes a value if the key's mod revision is still `revision`. Pass 0 to create a key. */
 export async function writeKey(key: ByteString, value: ByteString, revision: number): Promise<number> {
-  // A key that had a lease keeps it.
+  // An existing key keeps its lease.
   const put = { key: toBase64(key), value: toBase64(value), ...(revision > 0 && { ignore_lease: true }) };
   return change(key, revision, { request_put: put });
 }
@@ -63,7 +65,7 @@ async function change(key: ByteString, revision: number, request: object): Promi
   );
 }
 
-/** Returns how many there were. */
+/** Deletes all keys with the prefix and returns their number. */
 export async function deletePrefix(prefix: ByteString): Promise<number> {
   const { deleted } = await call<{ deleted?: string }>('kv/deleterange', prefixRange(prefix), { seconds: 60 });
   return numberOf(deleted);

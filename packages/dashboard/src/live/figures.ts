@@ -1,8 +1,8 @@
-/** The figures of the charts, from two readings of the member's metrics. */
+/** Computes chart data and space usage from a member's metrics. */
 import { type Labels, type Metrics, quantile } from '../api/metrics.ts';
 import type { Snapshot } from './poll.ts';
 
-/** One point of the charts; undefined where nothing was counted. */
+/** One point in the charts. A field is undefined if nothing was observed. */
 export interface Moment {
   readonly at: Date;
   readonly reads: number | undefined;
@@ -61,15 +61,15 @@ export function figuresOf({ at, metrics: now }: Snapshot, { at: then, metrics: b
   };
 }
 
-/** Whether the store holds what it may. */
+/** The space usage of a member's database. */
 export interface Space {
-  /** All that counts against the quota. */
+  /** Bytes that count against the quota. */
   readonly usedBytes: number;
-  /** The part of it that is old versions; undefined where the member does not say. */
+  /** The part of `usedBytes` taken by old versions; undefined if the member does not report it. */
   readonly historyBytes: number | undefined;
-  /** On the disk, with free pages. */
+  /** Size of the database file, including free pages. */
   readonly fileBytes: number;
-  /** Undefined: there is no quota. */
+  /** Undefined if there is no quota. */
   readonly quotaBytes: number | undefined;
 }
 

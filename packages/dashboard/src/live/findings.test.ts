@@ -5,7 +5,7 @@ import type { Snapshot } from './poll.ts';
 
 const members = [1, 2, 3].map((id) => ({ ID: String(id), name: `m${id}` }));
 
-/** What member m1 says. `lines` are further metrics. */
+/** Builds a snapshot of member m1, with `lines` as additional metrics. */
 function snapshot(lines: readonly string[], status: Partial<Snapshot['status']> = {}): Snapshot {
   const connected = ['2', '3'].map((id) => `etcd_network_active_peers{Local="1",Remote="${id}"} 1`);
   return {
@@ -28,11 +28,11 @@ function snapshot(lines: readonly string[], status: Partial<Snapshot['status']> 
 const away = (id: number): string => `etcd_network_active_peers{Local="1",Remote="${id}"} 0`;
 const titles = (given: Snapshot): string[] => findingsOf(given).map(({ level, title }) => `${level}: ${title}`);
 
-test('nothing is found of a cluster that is well', () => {
+test('reports nothing for a healthy cluster', () => {
   expect(titles(snapshot([]))).toEqual([]);
 });
 
-test('a full store comes with the command that makes room', () => {
+test('lists the steps and commands that free space in a full database', () => {
   const full = snapshot(['etcd_debugging_server_alarms{server_id="3",alarm_type="NOSPACE"} 1']);
   expect(titles(full)).toEqual(['error: Writes are refused: the store of m3 is full']);
   const { steps, reason } = findingsOf(full)[0]!;
@@ -45,7 +45,7 @@ test('a full store comes with the command that makes room', () => {
   ]);
 });
 
-test('keys are to be deleted only where they take most of the space', () => {
+test('advises deleting keys only if current keys use most of the space', () => {
   const isAdvised = (historyBytes: number): boolean => {
     const [finding] = findingsOf(snapshot([`quorate_history_size_in_bytes ${historyBytes}`], { dbSizeInUse: '90' }));
     return finding!.steps.some(({ text }) => text.includes('delete those that nobody needs'));
@@ -53,7 +53,7 @@ test('keys are to be deleted only where they take most of the space', () => {
   expect([isAdvised(10), isAdvised(80)]).toEqual([true, false]);
 });
 
-test('it is said whether one member is full, some or all are', () => {
+test('reports whether one, some or all members are full', () => {
   const alarm = 'etcd_debugging_server_alarms{server_id="3",alarm_type="NOSPACE"} 1';
   const used = (id: number, bytes: number): string => `quorate_peer_store_in_use_bytes{To="${id}"} ${bytes}`;
   const title = (own: number, second: number): string | undefined =>
@@ -63,7 +63,7 @@ test('it is said whether one member is full, some or all are', () => {
   expect(title(97, 98)).toBe('error: Writes are refused: the stores of all members are full');
 });
 
-test('without a majority it is said who is missing', () => {
+test('names the unreachable members when quorum is lost', () => {
   const [finding, ...others] = findingsOf(snapshot([away(2), away(3)], { leader: '0' }));
   expect(others).toEqual([]);
   expect(finding).toMatchObject({ level: 'error', title: 'Writes are refused: the cluster has no leader' });
@@ -71,11 +71,11 @@ test('without a majority it is said who is missing', () => {
   expect(finding!.reason).toContain('Not reachable: m2 and m3.');
 });
 
-test('one member less is a warning', () => {
+test('warns when one member is unreachable', () => {
   expect(titles(snapshot([away(3)]))).toEqual(['warning: m3 cannot be reached']);
 });
 
-test('a quantile is that of what was counted in between', () => {
+test('computes quantiles from the observations between two scrapes', () => {
   const reading = (...counts: number[]): Metrics =>
     new Metrics(counts.map((count, i) => `h_bucket{le="${['0.1', '0.2', '+Inf'][i]}"} ${count}`).join('\n'));
   expect(quantile(0.5, reading(100, 110, 110), reading(100, 100, 100), 'h')).toBeCloseTo(0.15);

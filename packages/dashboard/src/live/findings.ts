@@ -1,6 +1,6 @@
 /**
- * What is wrong with a cluster, in the order in which it matters, with what to do: each finding
- * first says what its users feel.
+ * Diagnoses the problems of a cluster, most severe first. Each finding states the impact on clients
+ * and the steps to fix it.
  */
 import { idText } from '../api/messages.ts';
 import { count, counted, size, span } from '../text/format.ts';
@@ -9,23 +9,25 @@ import { type Machine, machinesOf, ownName, votesOf } from './machines.ts';
 import type { Snapshot } from './poll.ts';
 
 export interface Finding {
-  /** `error`: requests are refused. `warning`: they will be, or a failure more would do it. */
+  /**
+   * `error`: requests are being rejected. `warning`: they will be soon, or after another failure.
+   */
   readonly level: 'error' | 'warning';
   readonly title: string;
   readonly reason: string;
-  /** What to do, one after the other. */
+  /** The steps to fix the problem, in order. */
   readonly steps: readonly Step[];
-  /** What helps instead of all of them. */
+  /** An alternative to all of the steps. */
   readonly otherwise?: Step;
 }
 
 export interface Step {
   readonly text: string;
-  /** The same on a command line. */
+  /** The equivalent command. */
   readonly command?: string;
-  /** What the page can do itself. */
+  /** The dashboard action that performs this step. */
   readonly action?: 'backup' | 'compact' | 'disarm';
-  /** The page can tell there what takes the space. */
+  /** Shows the breakdown of space usage with this step. */
   readonly isSpaceShown?: true;
 }
 
@@ -42,7 +44,7 @@ export function findingsOf(snapshot: Snapshot): readonly Finding[] {
   ];
 }
 
-/** The alarms that stand, by type, with the names of the members that raised them. */
+/** Returns the active alarms by type, with the names of the members that raised them. */
 export function alarmsOf({ metrics }: Snapshot, machines: readonly Machine[]): ReadonlyMap<string, readonly string[]> {
   const found = new Map<string, string[]>();
   for (const { labels, value } of metrics.all('etcd_debugging_server_alarms')) {
@@ -114,10 +116,12 @@ function alarms(snapshot: Snapshot, machines: readonly Machine[]): readonly Find
   return findings;
 }
 
-/** The quota counts as used up from this part on: a large write may not fit any more. */
+/**
+ * A member counts as full from this share of its quota, because a large write may no longer fit.
+ */
 const fullShare = 0.95;
 
-/** Those with the alarm, and those that have no room either: only the first one raises it. */
+/** Names the full members. Only the first to fill up raises the alarm, so usage is checked too. */
 function fullText(alarmed: readonly string[], snapshot: Snapshot, machines: readonly Machine[]): string {
   const { quotaBytes = Number.POSITIVE_INFINITY } = spaceOf(snapshot);
   const hasNoRoom = ({ usedBytes = 0 }: Machine): boolean => usedBytes >= fullShare * quotaBytes;
@@ -195,7 +199,7 @@ function unreachable({ status }: Snapshot, machines: readonly Machine[]): readon
   ];
 }
 
-/** Of the machine that serves the page; the others say so on their own pages. */
+/** Checks the host of the serving member. Other members report theirs on their own dashboards. */
 function ofThisMachine({ metrics, at }: Snapshot, name: string): readonly Finding[] {
   const findings: Finding[] = [];
   const warn = (title: string, reason: string, step: string): number =>

@@ -1,24 +1,24 @@
-/** The members of the cluster as the asked one sees them. */
+/** The status of each cluster member, as seen by the member that serves the dashboard. */
 import { idText, type Member } from '../api/messages.ts';
 import type { Snapshot } from './poll.ts';
 
 export interface Machine {
-  /** As the command line prints it. */
+  /** The member ID in hex, as kvctl prints it. */
   readonly id: string;
   readonly member: Member;
   readonly name: string;
-  /** The one that serves the page. */
+  /** True for the member that serves the dashboard. */
   readonly isOwn: boolean;
   readonly role: 'leader' | 'follower' | 'learner' | 'unknown';
   readonly isConnected: boolean;
-  /** Entries of the log that it still had to apply when it was last asked. */
+  /** Raft entries that the member had not yet applied when it was last probed. */
   readonly behind: number | undefined;
-  /** Bytes of its store in use. */
+  /** Bytes in use in its database. */
   readonly usedBytes: number | undefined;
   readonly version: string | undefined;
-  /** Mean of all round trips, in seconds. */
+  /** Mean round-trip time in seconds. */
   readonly roundTrip: number | undefined;
-  /** How far its clock is ahead, in seconds. */
+  /** Seconds by which its clock is ahead of the serving member's. */
   readonly clockAhead: number | undefined;
 }
 
@@ -30,12 +30,14 @@ export function machinesOf(snapshot: Snapshot): readonly Machine[] {
     .toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
 }
 
-/** The member that serves the page, as people call it. */
+/** Returns the display name of the member that serves the dashboard. */
 export function ownName(machines: readonly Machine[]): string {
   return machines.find(({ isOwn }) => isOwn)?.name ?? 'this member';
 }
 
-/** Votes that are needed, that there are, and that this member reaches, with its own. */
+/**
+ * Returns the quorum size, the number of voters, and the reachable voters including this member.
+ */
 export function votesOf(machines: readonly Machine[]): { needed: number; all: number; reached: number } {
   const voters = machines.filter(({ member }) => member.isLearner !== true);
   return {

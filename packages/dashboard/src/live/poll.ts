@@ -1,6 +1,6 @@
 /**
- * Asks the member every two seconds how it and its cluster are, while somebody looks, and keeps the
- * figures of the last quarter of an hour in the page.
+ * Polls the member's status and metrics every two seconds while the page is visible, and keeps the
+ * last 15 minutes of chart data in memory.
  */
 import { call, GatewayError } from '../api/gateway.ts';
 import type { Member, StatusAnswer } from '../api/messages.ts';
@@ -9,7 +9,7 @@ import { onSession, session } from '../api/session.ts';
 import { type Note, notesOf } from '../keys/past.ts';
 import { figuresOf, type Moment } from './figures.ts';
 
-/** What was last heard. */
+/** The result of one poll. */
 export interface Snapshot {
   readonly at: Date;
   readonly metrics: Metrics;
@@ -19,19 +19,19 @@ export interface Snapshot {
 
 export interface Change {
   readonly at: Date;
-  /** Id of the leader; undefined for none. */
+  /** The leader's ID; undefined if there is no leader. */
   readonly leader: string | undefined;
   readonly term: string;
 }
 
 export interface Live {
   readonly latest: Snapshot | undefined;
-  /** Why the last question had no answer, and since when there is none. */
+  /** Set while polls fail, with the time of the first failure and the latest error. */
   readonly outage: { readonly since: Date; readonly reason: string } | undefined;
   readonly moments: readonly Moment[];
-  /** Leaders that the page has seen, newest first. */
+  /** Leader changes observed since the page was opened, newest first. */
   readonly leaders: readonly Change[];
-  /** Which revision was the newest one when, oldest first. */
+  /** The member's revision timestamps, oldest first. */
   readonly notes: readonly Note[];
 }
 
@@ -49,20 +49,20 @@ export function current(): Live {
   return live;
 }
 
-/** Calls `listener` after each change; returns what ends that. */
+/** Calls `listener` after each change. Returns a function that unsubscribes it. */
 export function onLive(listener: () => void): () => void {
   listeners.add(listener);
   return () => listeners.delete(listener);
 }
 
-/** Asks from now on, except while the page is hidden. */
+/** Starts polling, which pauses while the page is hidden. */
 export function startPolling(): void {
   document.addEventListener('visibilitychange', () => void refresh());
   onSession(() => void refresh());
   void refresh();
 }
 
-/** Asks now, and not only when it is time. */
+/** Polls immediately instead of waiting for the timer. */
 export async function refresh(): Promise<void> {
   clearTimeout(timer);
   if (document.hidden || isAsking || session().isNeeded) return;
@@ -82,13 +82,15 @@ async function ask(): Promise<Snapshot> {
   const [metrics, status, { members = [] }] = await Promise.all([
     readMetrics(),
     call<StatusAnswer>('maintenance/status', {}, { seconds: 5 }),
-    // Also without a majority: what this member knows of the others is enough.
+    // A serializable read also works without a quorum.
     call<{ members?: readonly Member[] }>('cluster/member/list', { linearizable: false }, { seconds: 5 }),
   ]);
   return { at: new Date(), metrics, status, members };
 }
 
-/** They change slowly, and are many. */
+/**
+ * Reads the revision timestamps at most once a minute, because they are large and change slowly.
+ */
 async function readNotes(): Promise<readonly Note[]> {
   if (performance.now() - notesAskedMs < notesEveryMs) return live.notes;
   const notes = notesOf(await readMetrics('?past-revisions'));
@@ -108,7 +110,7 @@ async function readMetrics(query = ''): Promise<Metrics> {
 function update(latest: Snapshot, notes: readonly Note[]): void {
   const { latest: before, moments, leaders } = live;
   const oldest = latest.at.getTime() - keptMs;
-  // After a restart counters begin anew, and a gap has no rate.
+  // Rates are not computed across a gap, during which a restart may have reset the counters.
   const isNext = before !== undefined && latest.at.getTime() - before.at.getTime() < 5 * everyMs;
   const fresh = isNext ? [figuresOf(latest, before)] : [];
   live = {

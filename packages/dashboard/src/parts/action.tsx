@@ -1,6 +1,6 @@
 /**
- * Everything that changes something: a button, and a dialog that says what will be done, and the
- * command that does the same, before anything happens.
+ * The button and confirmation dialog of every action that changes something. The dialog explains
+ * the effect and shows the equivalent command.
  */
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
@@ -14,7 +14,7 @@ export interface Field {
   readonly hint?: string;
   readonly value?: string;
   readonly kind?: 'text' | 'password' | 'number' | 'lines';
-  /** To choose from. */
+  /** Renders the field as a drop-down with these options. */
   readonly choices?: readonly { readonly value: string; readonly label: string }[];
   readonly isOptional?: boolean;
 }
@@ -23,22 +23,22 @@ type Values = Readonly<Record<string, string>>;
 
 export interface Action {
   readonly title: string;
-  /** On the button that does it. */
+  /** The label of the confirmation button. */
   readonly verb: string;
-  /** What will happen, as it depends on the fields. */
+  /** Describes the effect for the current field values. */
   readonly effect: (values: Values) => ComponentChildren;
   readonly fields?: readonly Field[];
-  /** The same on a command line. */
+  /** Returns the equivalent command. */
   readonly command?: (values: Values) => string;
-  /** Data are lost, or clients feel it. */
+  /** True if the action loses data or disrupts clients. */
   readonly isHarmful?: boolean;
-  /** Resolves with what was done. */
+  /** Performs the action and resolves with a success message. */
   readonly run: (values: Values, progress: (text: string) => void) => Promise<string>;
 }
 
 interface ButtonProps {
   readonly action: Action;
-  /** Called when it was done. */
+  /** Called after the action has succeeded. */
   readonly onDone?: () => void;
   readonly label?: string;
   readonly isSmall?: boolean;
@@ -70,7 +70,7 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
   const [progress, setProgress] = useState<string>();
   const [error, setError] = useState<string>();
   const dialog = useRef<HTMLDialogElement>(null);
-  // Holds the focus until it is closed, and gives it back then.
+  // A modal dialog traps the focus and restores it when it closes.
   useEffect(() => dialog.current?.showModal(), []);
   const submit = async (event: Event): Promise<void> => {
     event.preventDefault();

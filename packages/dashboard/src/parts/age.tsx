@@ -1,4 +1,4 @@
-/** When a revision was written, as far as the member noted. */
+/** Shows the approximate time at which a revision was written. */
 import type { VNode } from 'preact';
 import { timeOf } from '../keys/past.ts';
 import { timeZone } from '../text/format.ts';
@@ -10,7 +10,7 @@ export function Age({ revision }: { readonly revision: number }): VNode | null {
   return time === undefined ? null : <span class="quiet"> · {time}</span>;
 }
 
-/** Said once, below what has times. */
+/** Names the browser's time zone. Views render it once, below their timestamps. */
 export function TimeZone(): VNode | null {
   const { notes } = useLive();
   return notes.length === 0 ? null : <p class="quiet">Time zone: {timeZone()}</p>;

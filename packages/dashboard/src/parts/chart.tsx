@@ -1,4 +1,4 @@
-/** Lines over the last quarter of an hour. The last values also stand beside it as text. */
+/** A line chart of up to 15 minutes, with the latest values in its legend. */
 import type { VNode } from 'preact';
 import type { Figure, Moment } from '../live/figures.ts';
 import { keptMs } from '../live/poll.ts';
@@ -13,14 +13,14 @@ interface ChartProps {
   readonly lines: readonly Line[];
   readonly moments: readonly Moment[];
   readonly format: (value: number) => string;
-  /** Bytes are counted in powers of 1,024. */
+  /** Scales the axis in powers of 1,024. */
   readonly isBytes?: boolean;
 }
 
 const [width, height] = [600, 120];
-/** Minutes that a chart may show; the first that has room for all moments. */
+/** Candidate time spans in minutes. A chart uses the shortest one that fits its points. */
 const spans: readonly number[] = [1, 2, 5, 10];
-/** A line has no point for so long: then it is broken. */
+/** A line is interrupted where its points are further apart than this. */
 const gapMs = 10_000;
 
 export function Chart({ title, lines, moments, format, isBytes = false }: ChartProps): VNode {
@@ -88,7 +88,7 @@ function pathOf(moments: readonly Moment[], figure: Figure, { endMs, spanMs, top
     .join('');
 }
 
-/** The next of 1, 2, 3 and 5, with zeros. */
+/** Rounds up to 1, 2, 3 or 5 times a power of ten. */
 function niceAbove(value: number): number {
   if (value <= 0) return 1;
   const power = 10 ** Math.floor(Math.log10(value));

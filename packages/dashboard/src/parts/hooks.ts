@@ -1,4 +1,4 @@
-/** Hooks for what views have in common: live figures, answers of the member, the address. */
+/** Hooks shared by the views: cluster status, the login session, requests and polling. */
 import { useCallback, useEffect, useRef, useState } from 'preact/hooks';
 import { onSession, type Session, session } from '../api/session.ts';
 import { current, type Live, onLive } from '../live/poll.ts';
@@ -16,14 +16,14 @@ export function useSession(): Session {
 function useSource<T>(listen: (listener: () => void) => () => void, read: () => T): T {
   const [value, setValue] = useState(read);
   useEffect(() => {
-    // It may have changed since the view was drawn.
+    // The value may have changed between rendering and subscribing.
     setValue(read());
     return listen(() => setValue(read()));
   }, []);
   return value;
 }
 
-/** What was asked for, as far as it is known. */
+/** The state of an asynchronous request. */
 export interface Asked<T> {
   readonly value: T | undefined;
   readonly error: Error | undefined;
@@ -32,8 +32,8 @@ export interface Asked<T> {
 }
 
 /**
- * Asks when it is first shown and when one of `inputs` changes. The last answer stays until the
- * next one is there, except that of other inputs.
+ * Sends a request on mount and whenever one of `inputs` changes. A reload keeps the previous result
+ * until the next one arrives, whereas a change of inputs clears it.
  */
 export function useAnswer<T>(ask: (signal: AbortSignal) => Promise<T>, inputs: readonly unknown[]): Asked<T> {
   const [round, setRound] = useState(0);
@@ -59,7 +59,7 @@ export function useAnswer<T>(ask: (signal: AbortSignal) => Promise<T>, inputs: r
   return { ...state, reload };
 }
 
-/** Calls `tick` again and again while the view is there and the page is seen. */
+/** Calls `tick` periodically while the component is mounted and the page is visible. */
 export function useEvery(everyMs: number, tick: () => void): void {
   const latest = useRef(tick);
   latest.current = tick;
@@ -71,7 +71,7 @@ export function useEvery(everyMs: number, tick: () => void): void {
   }, [everyMs]);
 }
 
-/** Asks again and again, each time only when the last answer is there: it may take long. */
+/** Reloads a request periodically, skipping a turn while the previous one is still in flight. */
 export function useRepeated<T>(everyMs: number, { isBusy, reload }: Asked<T>): void {
   useEvery(everyMs, () => {
     if (!isBusy) reload();

@@ -1,10 +1,12 @@
-/** What all views are made of: sections, figures, tables that become lists on narrow screens. */
+/**
+ * Layout components: sections, statistics, tags, and tables that become lists on narrow screens.
+ */
 import type { ComponentChildren, VNode } from 'preact';
 import type { Asked } from './hooks.ts';
 
 interface SectionProps {
   readonly title: string;
-  /** Beside the title. */
+  /** Controls shown next to the title. */
   readonly actions?: ComponentChildren;
   readonly children: ComponentChildren;
 }
@@ -24,17 +26,17 @@ export function Section({ title, actions, children }: SectionProps): VNode {
 export interface Column<Row> {
   readonly title: string;
   readonly cell: (row: Row) => ComponentChildren;
-  /** Figures stand below each other. */
+  /** Right-aligns the column. */
   readonly isNumber?: boolean;
 }
 
 interface TableProps<Row> {
-  /** What it lists, for screen readers. */
+  /** The table's name for screen readers. */
   readonly label: string;
   readonly columns: readonly Column<Row>[];
   readonly rows: readonly Row[];
   readonly keyOf: (row: Row, index: number) => string;
-  /** Said where there is no row. */
+  /** Shown in place of a table without rows. */
   readonly empty?: ComponentChildren;
 }
 
@@ -71,7 +73,7 @@ interface FigureProps {
   readonly value: ComponentChildren;
 }
 
-/** A list of them is a `<dl class="figures">`. */
+/** One labeled statistic. Group them in a `<dl class="figures">`. */
 export function Figure({ label, value }: FigureProps): VNode {
   return (
     <div>
@@ -88,7 +90,7 @@ interface TagProps {
   readonly children: ComponentChildren;
 }
 
-/** A state in a word, with a sign, so that its colour is not needed. */
+/** A status badge. It has a symbol so that it does not rely on color alone. */
 export function Tag({ kind = 'plain', children }: TagProps): VNode {
   return (
     <span class={`tag ${kind}`}>
@@ -98,7 +100,7 @@ export function Tag({ kind = 'plain', children }: TagProps): VNode {
   );
 }
 
-/** The answer once it is there; until then that it is asked for, or why it was refused. */
+/** Renders the result of a request, or its loading or error state. */
 export function Answer<T>({
   of,
   children,

@@ -1,4 +1,4 @@
-/** Says what was done, for eyes and for screen readers alike. */
+/** Shows a temporary success message and announces it to screen readers. */
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 

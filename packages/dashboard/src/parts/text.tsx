@@ -1,6 +1,6 @@
 /**
- * Shows what came out of the store. It is only ever set as text; what could not be seen in it is
- * named; a long one is cut, with a way to see it all.
+ * Renders stored data as text, never as markup. Invisible characters are marked, and long values
+ * are truncated until the user expands them.
  */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
@@ -8,7 +8,7 @@ import type { ByteString } from '../text/bytes.ts';
 import { counted } from '../text/format.ts';
 import { type Piece, piecesOf, piecesOfBytes } from '../text/visible.ts';
 
-/** A key or a name, on one line. */
+/** Renders a key or a name on one line. */
 export function Key({ bytes, max = 400 }: { readonly bytes: ByteString; readonly max?: number }): VNode {
   const isCut = bytes.length > max;
   return (
@@ -19,7 +19,7 @@ export function Key({ bytes, max = 400 }: { readonly bytes: ByteString; readonly
   );
 }
 
-/** A command, or a part of one: it is broken between words only, since people copy it. */
+/** Renders a command. It wraps only between words, so that it is safe to copy. */
 export function Code({ text }: { readonly text: string }): VNode {
   return (
     <code class="words">{text.split(' ').flatMap((word, i) => [i === 0 ? '' : ' ', <span key={i}>{word}</span>])}</code>
@@ -28,13 +28,13 @@ export function Code({ text }: { readonly text: string }): VNode {
 
 const shownMax = 8_192;
 
-/** Text with its lines. */
+/** Renders multi-line text in a scrollable box. */
 export function LongText({ text, label }: { readonly text: string; readonly label: string }): VNode {
   const [isWhole, setWhole] = useState(false);
   const isCut = text.length > shownMax && !isWhole;
   return (
     <>
-      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: it scrolls, also for those without a mouse */}
+      {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must be able to scroll it */}
       <section class="value" tabIndex={0} aria-label={label}>
         <pre>
           <Pieces pieces={piecesOf(isCut ? text.slice(0, shownMax) : text, false)} />

@@ -1,6 +1,6 @@
 /**
- * Keys and values inside the page: strings with one character for each byte. They compare in the
- * order of the store, and browsers turn them from and into base64.
+ * The dashboard represents keys and values as strings with one character per byte. These sort in
+ * the same order as the store, and browsers convert them to and from base64 natively.
  */
 
 export type ByteString = string;
@@ -14,7 +14,7 @@ export function fromText(text: string): ByteString {
 
 function ofArray(array: Uint8Array): ByteString {
   const pieces: string[] = [];
-  // An engine takes so many arguments and not many more.
+  // JavaScript engines limit the number of arguments in a call.
   for (let at = 0; at < array.length; at += 8_192) pieces.push(String.fromCharCode(...array.subarray(at, at + 8_192)));
   return pieces.join('');
 }
@@ -27,7 +27,7 @@ export function toArray(bytes: ByteString): Uint8Array<ArrayBuffer> {
 
 const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** Undefined for bytes that are no UTF-8. */
+/** Decodes UTF-8. Returns undefined for invalid bytes. */
 export function toText(bytes: ByteString): string | undefined {
   try {
     return strict.decode(toArray(bytes));
@@ -36,19 +36,19 @@ export function toText(bytes: ByteString): string | undefined {
   }
 }
 
-/** The end of the range of all keys that begin with `prefix`; a zero byte means all there are. */
+/** Returns the range end for all keys with `prefix`. A zero byte means the end of the keyspace. */
 export function prefixEnd(prefix: ByteString): ByteString {
   const kept = prefix.replace(/\xff+$/, '');
   if (kept === '') return '\0';
   return kept.slice(0, -1) + String.fromCharCode(kept.charCodeAt(kept.length - 1) + 1);
 }
 
-/** The fields of a request that select all keys that begin with `prefix`. */
+/** Returns the request fields that select all keys with `prefix`. */
 export function prefixRange(prefix: ByteString): { readonly key: string; readonly range_end: string } {
   return { key: toBase64(prefix === '' ? '\0' : prefix), range_end: toBase64(prefixEnd(prefix)) };
 }
 
-/** For an address, with the same result as encodeURIComponent has for text. */
+/** Percent-encodes bytes for use in a URL. */
 export function toAddress(bytes: ByteString): string {
   return bytes.replace(/[^\w.~/:-]/g, (byte) => `%${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);
 }

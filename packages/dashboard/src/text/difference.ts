@@ -1,11 +1,11 @@
-/** What changed from one text to another, line by line. */
+/** Computes line-based diffs. */
 
 export interface DifferenceLine {
   readonly kind: 'same' | 'removed' | 'added';
   readonly text: string;
 }
 
-/** Beyond so many pairs of lines all that differs counts as replaced. */
+/** Above this many line pairs, the whole changed region is reported as replaced. */
 const pairsMax = 4_000_000;
 
 export function difference(before: string, after: string): readonly DifferenceLine[] {
@@ -22,7 +22,7 @@ export function difference(before: string, after: string): readonly DifferenceLi
   ];
 }
 
-/** By the longest common subsequence. */
+/** Diffs two regions by their longest common subsequence. */
 function changed(old: readonly string[], fresh: readonly string[]): readonly DifferenceLine[] {
   const removed = (text: string): DifferenceLine => ({ kind: 'removed', text });
   const added = (text: string): DifferenceLine => ({ kind: 'added', text });
@@ -50,10 +50,12 @@ function changed(old: readonly string[], fresh: readonly string[]): readonly Dif
   return lines;
 }
 
-/** Fewer lines than this are not worth a line that says how many they are. */
+/** Minimum number of unchanged lines that are worth collapsing. */
 const foldedMin = 3;
 
-/** The changes with some lines around each; a number stands for so many lines in between. */
+/**
+ * Keeps the changes and `around` lines of context. A number stands for a run of collapsed lines.
+ */
 export function withoutFar(lines: readonly DifferenceLine[], around = 2): readonly (DifferenceLine | number)[] {
   const shown: (DifferenceLine | number)[] = [];
   let far: DifferenceLine[] = [];

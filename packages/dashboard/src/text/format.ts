@@ -1,4 +1,4 @@
-/** Figures as people read them. */
+/** Formats numbers, sizes, durations and times for display. */
 
 const whole = new Intl.NumberFormat('en');
 
@@ -6,12 +6,12 @@ export function count(value: number): string {
   return whole.format(Math.round(value));
 }
 
-/** `1 key`, `2 keys`. */
+/** Formats a count with its noun: `1 key`, `2 keys`. */
 export function counted(value: number, noun: string, nouns = `${noun}s`): string {
   return `${count(value)} ${value === 1 ? noun : nouns}`;
 }
 
-/** Three digits, more or less. */
+/** Formats a number with about three significant digits. */
 export function short(value: number): string {
   if (value >= 100 || Number.isInteger(value)) return count(value);
   return value.toFixed(value >= 10 ? 1 : 2);
@@ -25,7 +25,7 @@ export function size(bytes: number): string {
   return `${power === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${units[power]}`;
 }
 
-/** A latency. */
+/** Formats a latency. */
 export function time(seconds: number): string {
   if (seconds >= 1) return `${short(seconds)} s`;
   return seconds >= 0.001 ? `${short(seconds * 1_000)} ms` : `${count(seconds * 1_000_000)} µs`;
@@ -38,7 +38,7 @@ const steps = [
   ['s', 1],
 ] as const;
 
-/** A span, to two of its units: `2 h 5 min`. */
+/** Formats a duration with up to two units: `2 h 5 min`. */
 export function span(seconds: number): string {
   const first = steps.findIndex(([, length]) => seconds >= length);
   if (first === -1) return '0 s';
@@ -49,13 +49,13 @@ export function span(seconds: number): string {
   return rest > 0 && nextUnit !== '' ? `${amount} ${unit} ${rest} ${nextUnit}` : `${amount} ${unit}`;
 }
 
-/** A span, to its largest unit. */
+/** Formats a duration with only its largest unit. */
 export function roughly(seconds: number): string {
   const step = steps.find(([unit, length]) => unit !== 's' && seconds >= length);
   return step === undefined ? 'less than 1 min' : `${Math.floor(seconds / step[1])} ${step[0]}`;
 }
 
-/** The time of day, with the date when that is another one. */
+/** Formats a time of day, with the date unless it is today. */
 export function clock(at: Date, now: Date = new Date()): string {
   const isToday = at.toDateString() === now.toDateString();
   const day = isToday ? {} : ({ month: 'short', day: 'numeric' } as const);
@@ -71,7 +71,7 @@ const dayAndTime = new Intl.DateTimeFormat(undefined, {
 });
 const dayName = new Intl.RelativeTimeFormat(undefined, { numeric: 'auto' });
 
-/** `yesterday, 18:00 – 21:00`, in the language and the time zone of the browser. */
+/** Formats an interval in the browser's locale and time zone: `yesterday, 18:00 – 21:00`. */
 export function period(from: Date, to: Date, now: Date): string {
   const days = daysBetween(from, now);
   if (days > 1 || days !== daysBetween(to, now)) return dayAndTime.formatRange(from, to);
@@ -79,22 +79,22 @@ export function period(from: Date, to: Date, now: Date): string {
   return days === 0 ? times : `${dayName.format(-days, 'day')}, ${times}`;
 }
 
-/** `yesterday, 18:00`. */
+/** Formats a point in time: `yesterday, 18:00`. */
 export function moment(at: Date, now: Date): string {
   return period(at, at, now);
 }
 
-/** `Europe/Berlin`: that of all times which are shown. */
+/** Returns the time zone of all displayed times, such as `Europe/Berlin`. */
 export function timeZone(): string {
   return timeOfDay.resolvedOptions().timeZone;
 }
 
-/** As fields for a time have it: `2026-06-01T18:00`. */
+/** Formats a time for a `datetime-local` input: `2026-06-01T18:00`. */
 export function fieldTime(at: Date): string {
   return new Date(at.getTime() - 60_000 * at.getTimezoneOffset()).toISOString().slice(0, 16);
 }
 
-/** How many midnights lie between them. */
+/** Counts the calendar days between two times. */
 function daysBetween(from: Date, to: Date): number {
   const [first, last] = [from, to].map((date) => new Date(date).setHours(0, 0, 0, 0)) as [number, number];
   // A day may have 23 or 25 hours.

@@ -1,4 +1,4 @@
-/** Bytes as numbers, sixteen to a line, with the ASCII of them beside. */
+/** Hex dumps with 16 bytes per line and an ASCII column, and parsing of hex input. */
 import type { ByteString } from './bytes.ts';
 
 const perLine = 16;
@@ -14,10 +14,7 @@ export function hexLines(bytes: ByteString): string {
   return lines.join('\n');
 }
 
-/**
- * Reads what people type: pairs of hex digits, with spaces and lines between. Undefined for
- * anything else.
- */
+/** Parses pairs of hex digits, ignoring whitespace. Returns undefined for any other input. */
 export function fromHex(text: string): ByteString | undefined {
   const digits = text.replace(/\s+/g, '');
   if (!/^(?:[0-9a-f]{2})*$/i.test(digits)) return undefined;

@@ -1,9 +1,9 @@
 /**
- * Indents JSON without reading it into numbers and objects: long numbers, repeated names and the
- * way strings are written stay as they are in the store.
+ * Indents JSON without reserializing it, so that large numbers, duplicate keys and string escapes
+ * appear exactly as stored.
  */
 
-/** Undefined for what is no JSON object or list. */
+/** Returns undefined unless `text` is a JSON object or array. */
 export function indented(text: string): string | undefined {
   if (!/^\s*[[{]/.test(text)) return undefined;
   try {

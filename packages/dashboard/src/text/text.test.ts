@@ -8,7 +8,7 @@ import { piecesOf, plain } from './visible.ts';
 
 const everyByte = String.fromCharCode(...Array(256).keys());
 
-test('bytes survive base64, addresses and hex', () => {
+test('round-trips all bytes through base64, URL encoding and hex', () => {
   expect(fromBase64(toBase64(everyByte))).toBe(everyByte);
   expect(fromAddress(toAddress(everyByte))).toBe(everyByte);
   expect(fromHex(toHex(everyByte))).toBe(everyByte);
@@ -18,13 +18,13 @@ test('bytes survive base64, addresses and hex', () => {
   expect(hexLines('ab\n')).toBe(`000000  61 62 0a${' '.repeat(40)} ab.`);
 });
 
-test('a prefix ends before the next one', () => {
+test('computes the range end of a prefix', () => {
   expect(prefixEnd('a/')).toBe('a0');
   expect(prefixEnd('a\xff\xff')).toBe('b');
   expect(prefixRange('')).toEqual({ key: 'AA==', range_end: 'AA==' });
 });
 
-test('what cannot be seen, or changes the direction, is named; text and emoji stay', () => {
+test('marks invisible and bidirectional control characters but leaves text and emoji intact', () => {
   const pieces = piecesOf('a\u202eb\x07\tשלום\n👩‍🚒', false);
   expect(pieces.map(({ text, mark }) => mark ?? text)).toEqual(['a', 'U+202E', 'b', '\\x07', '\tשלום\n👩‍🚒']);
   expect(plain('a\tb')).toBe('a\\tb');
@@ -32,7 +32,7 @@ test('what cannot be seen, or changes the direction, is named; text and emoji st
   expect(piecesOf('<b>&amp;</b>', true)).toEqual([{ text: '<b>&amp;</b>' }]);
 });
 
-test('JSON is indented without a change of what it says', () => {
+test('indents JSON without changing its content', () => {
   const text = '{"id":12345678901234567890, "id": "a \\"b\\" {}","none":[ ],"list":[1.0,{"x":null}]}';
   const lines = indented(text)!;
   expect(lines.split('\n').slice(0, 4)).toEqual([
@@ -46,7 +46,7 @@ test('JSON is indented without a change of what it says', () => {
   expect(indented('{')).toBeUndefined();
 });
 
-test('a difference has what was removed and added, and folds what is far away', () => {
+test('diffs lines and collapses unchanged regions', () => {
   const before = ['a', 'b', 'c', 'd', 'e', 'f', 'g'].join('\n');
   const lines = difference(before, before.replace('b', 'B'));
   expect(lines.filter(({ kind }) => kind !== 'same')).toEqual([
@@ -61,7 +61,7 @@ test('a difference has what was removed and added, and folds what is far away', 
   ]);
 });
 
-test('figures are short', () => {
+test('formats sizes, latencies and durations compactly', () => {
   expect([size(0), size(1_536), size(150 * 2 ** 20)]).toEqual(['0 B', '1.5 KiB', '150 MiB']);
   expect([time(0.0000052), time(0.0123), time(2)]).toEqual(['5 µs', '12.3 ms', '2 s']);
   expect([span(0), span(59), span(7_500), span(90_000)]).toEqual(['0 s', '59 s', '2 h 5 min', '1 d 1 h']);

@@ -1,21 +1,19 @@
 /**
- * Splits text into what can be shown as it is and what could not be seen, or would change how its
- * neighbours are seen: control characters, marks of direction, invisible ones.
+ * Splits text into printable runs and characters that need a visible marker: control characters,
+ * bidirectional controls and invisible characters.
  */
 import { type ByteString, toText } from './bytes.ts';
 
-/** Plain text, or one character that has to be named. */
+/** A run of printable text, or one character that needs a marker. */
 export interface Piece {
   readonly text: string;
-  /** What stands for the character: `U+202E`, or `\x07`. */
+  /** The marker shown in place of the character, such as `U+202E` or `\x07`. */
   readonly mark?: string;
-  /** What the character does, for who asks. */
+  /** The character's name, shown as a tooltip. */
   readonly title?: string;
 }
 
-/**
- * Code points that nobody sees, or that change how others are seen: the first and last of each row.
- */
+/** Inclusive ranges of code points that are invisible or change how nearby text is displayed. */
 const hiddenCodes: readonly (readonly [first: number, last: number])[] = [
   [0x00, 0x08],
   [0x0b, 0x1f],
@@ -38,7 +36,7 @@ const hiddenCodes: readonly (readonly [first: number, last: number])[] = [
 ];
 const hex = (code: number): string => code.toString(16).toUpperCase();
 const hiddenClass = hiddenCodes.map(([first, last]) => `\\u{${hex(first)}}-\\u{${hex(last)}}`).join('');
-/** Between the parts of an emoji a zero-width joiner is what makes it one. */
+/** Matches a zero-width joiner, except where it joins the parts of an emoji. */
 const joiner = String.raw`(?<!\p{Extended_Pictographic}(?:\u{fe0f}|[\u{1f3fb}-\u{1f3ff}])?)\u{200d}`;
 const hidden = new RegExp(`[${hiddenClass}]|${joiner}`, 'gu');
 const hiddenInLine = new RegExp(`[\\t\\n${hiddenClass}]|${joiner}`, 'gu');
@@ -67,7 +65,7 @@ const names: Readonly<Record<string, string>> = {
 };
 const short: Readonly<Record<string, string>> = { '\t': '\\t', '\n': '\\n', '\r': '\\r', '\0': '\\0' };
 
-/** `isLine`: lines and tabs are named, too, as in a key. */
+/** Splits text into pieces. With `isLine`, as for keys, newlines and tabs are marked too. */
 export function piecesOf(text: string, isLine: boolean): readonly Piece[] {
   return split(text, isLine ? hiddenInLine : hidden, (found) => {
     const code = found.codePointAt(0)!;
@@ -77,7 +75,7 @@ export function piecesOf(text: string, isLine: boolean): readonly Piece[] {
   });
 }
 
-/** Text where the bytes are UTF-8; else what is ASCII, and the other bytes by number. */
+/** Splits valid UTF-8 as text. In other data, it marks every byte that is not printable ASCII. */
 export function piecesOfBytes(bytes: ByteString, isLine: boolean): readonly Piece[] {
   const text = toText(bytes);
   if (text !== undefined) return piecesOf(text, isLine);
@@ -87,7 +85,7 @@ export function piecesOfBytes(bytes: ByteString, isLine: boolean): readonly Piec
   });
 }
 
-/** As one line of plain text, for titles and messages. */
+/** Formats bytes as one line of plain text, for titles and messages. */
 export function plain(bytes: ByteString): string {
   return piecesOfBytes(bytes, true)
     .map(({ text, mark }) => mark ?? text)

@@ -1,4 +1,4 @@
-/** How the cluster is: what is wrong first, then its members, its space and its leaders. */
+/** The Cluster view: current problems, members, space usage and leader elections. */
 import type { VNode } from 'preact';
 import { spaceOf } from '../live/figures.ts';
 import { alarmsOf, type Finding, findingsOf, listed, type Step } from '../live/findings.ts';
@@ -46,7 +46,7 @@ interface FindingsProps {
   readonly machines: readonly Machine[];
 }
 
-/** By their names in findings; `revision` is the newest one. */
+/** The actions that findings refer to by name. `revision` is the current revision. */
 const actions: Readonly<Record<NonNullable<Step['action']>, (revision: number) => Action>> = {
   backup: () => backup,
   compact: compaction,
@@ -124,7 +124,7 @@ function MemberName({ machine }: { readonly machine: Machine }): VNode {
       </>
     );
   }
-  // An address that somebody entered: nothing but a page of a member may be behind it.
+  // Client URLs are user input, so only HTTP and HTTPS URLs become links.
   if (url === undefined || !/^https?:\/\//.test(url) || !isOnClientPort()) return <b>{name}</b>;
   return (
     <a href={`${url.replace(/\/$/, '')}/dashboard`} rel="noreferrer">
@@ -133,7 +133,7 @@ function MemberName({ machine }: { readonly machine: Machine }): VNode {
   );
 }
 
-/** With --dashboard=metrics the pages of the others are on ports that nobody tells. */
+/** With --dashboard=metrics, the other members' dashboards are on ports that are not advertised. */
 function isOnClientPort(): boolean {
   const own = current().latest;
   const { clientURLs = [] } = own?.members.find(({ ID }) => ID === own.status.header.member_id) ?? {};

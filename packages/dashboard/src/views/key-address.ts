@@ -1,16 +1,16 @@
-/** The addresses of the view of keys; what is as usual is left out of them. */
+/** Builds and parses the URLs of the Keys view. Default values are omitted. */
 
 import type { Note } from '../keys/past.ts';
 import { addressOf, type Query } from '../route.ts';
 import type { ByteString } from '../text/bytes.ts';
 import { count, moment } from '../text/format.ts';
 
-/** What the list of keys shows. */
+/** The part of the keyspace that the key list shows. */
 export interface KeyPlace {
   readonly prefix: ByteString;
-  /** Empty: there are no folders. */
+  /** An empty separator lists the keys without folders. */
   readonly separator: ByteString;
-  /** What {@link stateAddress} gives: everything is shown as it was then. Empty: as it is now. */
+  /** A past state as encoded by {@link stateAddress}; empty for the current state. */
   readonly at: string;
 }
 
@@ -20,23 +20,23 @@ export function placeOf({ prefix = '', separator = usualSeparator, at = '' }: Qu
   return { prefix, separator, at: /^\d{1,15}(?:~\d{1,15})?$/.test(at) ? at : '' };
 }
 
-/** `14~1797910678000`: a revision, and the time of day for which it was chosen. */
+/** Encodes a revision and the time for which it was selected: `14~1797910678000`. */
 export function stateAddress({ revision, at }: Note): string {
   return `${revision}~${at.getTime()}`;
 }
 
-/** 0: now. */
+/** Returns the revision of an encoded state, or 0 for the current state. */
 export function revisionOf(at: string): number {
   return Number(at.split('~')[0]);
 }
 
-/** `yesterday, 18:00`. Links may have a revision alone. */
+/** Describes an encoded state by its time, or by its revision if it has no time. */
 export function stateText(at: string): string {
   const [, time] = at.split('~');
   return time === undefined ? `revision ${count(revisionOf(at))}` : moment(new Date(Number(time)), new Date());
 }
 
-/** With a key: the list and that key beside it. */
+/** Returns the URL of a key list, optionally with `key` selected. */
 export function keysAddress({ prefix, separator, at }: KeyPlace, key?: ByteString): string {
   return addressOf('keys', {
     prefix: prefix || undefined,
@@ -46,7 +46,7 @@ export function keysAddress({ prefix, separator, at }: KeyPlace, key?: ByteStrin
   });
 }
 
-/** A key among all keys, as it is now. */
+/** Returns the URL that shows the current value of a key. */
 export function keyAddress(key: ByteString): string {
   return keysAddress(placeOf({}), key);
 }

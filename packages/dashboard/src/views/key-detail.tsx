@@ -1,4 +1,4 @@
-/** One key: its value, what it was before, and the changes that can be made to it. */
+/** The detail pane of a key: its value, its history, and the edit and delete actions. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { idText } from '../api/messages.ts';
@@ -19,9 +19,9 @@ import { ValueEditor } from './value-editor.tsx';
 
 interface DetailProps {
   readonly name: ByteString;
-  /** As it was then; empty: as it is now. */
+  /** The encoded past state to show; empty for the current state. */
   readonly at: string;
-  /** The address of the list. */
+  /** The URL of the key list. */
   readonly back: string;
 }
 
@@ -73,7 +73,7 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
 
 interface State {
   readonly found: Version | undefined;
-  /** There was none, and the one of today is younger. */
+  /** True if the key did not exist at that revision but exists now. */
   readonly isLater: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** What a key was before, newest first, each with what changed. */
+/** The history of a key, newest first, with a diff for each version. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { type Change, type History, historyOf } from '../keys/history.ts';
@@ -17,7 +17,7 @@ import { Value } from './value.tsx';
 
 interface HistoryProps {
   readonly name: ByteString;
-  /** Asked again when it changes. */
+  /** The key's latest revision. The history is reloaded when it changes. */
   readonly newest: number | undefined;
 }
 
@@ -132,7 +132,7 @@ function Line({ line: { kind, text } }: { readonly line: DifferenceLine }): VNod
   );
 }
 
-/** JSON by its fields, and what is no text by its bytes. */
+/** Prepares a value for diffing: JSON is indented, and binary data becomes a hex dump. */
 function linesOf(bytes: ByteString): string {
   const text = toText(bytes);
   return text === undefined ? hexLines(bytes) : (indented(text) ?? text);

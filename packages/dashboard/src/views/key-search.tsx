@@ -1,4 +1,4 @@
-/** What the list of keys shows: a prefix, folders, and a time of the past. */
+/** The filter form of the key list: prefix, separator and point in time. */
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { choicesOf, type Note, readable, stateAt } from '../keys/past.ts';
@@ -17,11 +17,11 @@ export function KeySearch({ chosen, ...place }: SearchProps): VNode {
   const shown = toText(prefix) ?? plain(prefix);
   const [text, setText] = useState(shown);
   const states = useStates();
-  /** As its field has it; undefined while there is no field. */
+  /** The value of the time input; undefined while the input is hidden. */
   const [time, setTime] = useState<string>();
   useEffect(() => setText(shown), [shown]);
   useEffect(() => setTime(undefined), [at]);
-  /** What was typed holds for each choice, and a key that was open is not one of another search. */
+  /** Applies a change along with the typed prefix. A new prefix closes the selected key. */
   const go = (change: Partial<KeyPlace>): void => {
     const isSame = text === shown;
     location.hash = keysAddress(
@@ -68,7 +68,7 @@ export function KeySearch({ chosen, ...place }: SearchProps): VNode {
   );
 }
 
-/** Those of the past that can still be read. */
+/** Returns the revision timestamps that have not been compacted. */
 function useStates(): readonly Note[] {
   const { latest, notes } = useLive();
   return readable(notes, latest?.metrics.value('etcd_debugging_mvcc_compact_revision') ?? 0);
@@ -76,7 +76,7 @@ function useStates(): readonly Note[] {
 
 const otherTime = 'other';
 
-/** Of yesterday, or the earliest one there is. */
+/** Returns the initial value of the time input: 24 hours ago, or the earliest available time. */
 function firstTime([earliest]: readonly Note[]): string {
   return fieldTime(new Date(Math.max(Date.now() - 86_400_000, earliest?.at.getTime() ?? 0)));
 }
@@ -89,7 +89,7 @@ interface WhenProps {
 
 function When({ at, states, onAt }: WhenProps): VNode {
   const choices = choicesOf(states, new Date());
-  // Their times go on while the list is open: they are known by their places.
+  // Options are identified by index, because their times advance while the menu is open.
   const choose = (value: string): void => {
     const choice = choices[Number(value)];
     onAt(value === '' || choice === undefined ? value : stateAddress(choice.state));
@@ -122,7 +122,7 @@ interface TimeFieldProps {
 }
 
 function TimeField({ time, states, onTime }: TimeFieldProps): VNode {
-  // A limit that changes would empty a field that is half filled in.
+  // Changing the limits would clear a partially filled input.
   const [limits] = useState(() => ({ min: fieldTime(states[0]?.at ?? new Date()), max: fieldTime(new Date()) }));
   return (
     <label>

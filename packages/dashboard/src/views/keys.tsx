@@ -1,4 +1,4 @@
-/** The keys as a tree, and beside it the one that was chosen. */
+/** The Keys view: a tree of keys next to the details of the selected key. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { call, isDenied } from '../api/gateway.ts';
@@ -98,7 +98,7 @@ function Listing({ prefix, separator, at, chosen }: ListingProps): VNode {
           <ActionButton
             action={deletion(prefix, total.value ?? 0)}
             onDone={() => {
-              // The chosen key may be gone.
+              // The selected key may have been deleted.
               location.hash = keysAddress({ prefix, separator, at });
               reload();
             }}
@@ -110,7 +110,7 @@ function Listing({ prefix, separator, at, chosen }: ListingProps): VNode {
   );
 }
 
-/** A deleted key is on no list, and still has a history. */
+/** The empty state. It links to the prefix as a key, because a deleted key still has a history. */
 function Nothing({ prefix, separator, at }: KeyPlace): VNode {
   return (
     <p class="empty">
@@ -128,7 +128,9 @@ function asker(signal?: AbortSignal): Ask {
   return (request) => call<RangeAnswer>('kv/range', request, { signal });
 }
 
-/** The folder in which a prefix ends: names are shown from there on. */
+/**
+ * Returns the length of the prefix up to its last separator. The list omits that part of each key.
+ */
 function baseOf(prefix: ByteString, separator: ByteString): number {
   const at = separator === '' ? -1 : prefix.lastIndexOf(separator);
   return at === -1 ? 0 : at + separator.length;
@@ -177,7 +179,7 @@ function Entry({ child: { path, isFolder }, base, prefix, separator, at, isChose
   );
 }
 
-/** For users who may not read everything: where they may begin. */
+/** Lists the readable ranges for a user who cannot read the requested prefix. */
 function Allowed({ separator }: { readonly separator: ByteString }): VNode {
   const { user = '' } = useSession();
   const ranges = useAnswer(() => ownRanges(user), [user]);

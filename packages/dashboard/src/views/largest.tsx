@@ -1,4 +1,4 @@
-/** Which folders and keys take the space: asked for only when somebody wants to know. */
+/** Shows which folders and keys use the most space. The estimate is computed only on request. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { call } from '../api/gateway.ts';

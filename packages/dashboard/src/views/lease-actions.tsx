@@ -1,4 +1,4 @@
-/** What can be done to a lease. */
+/** The action that revokes a lease. */
 import { call } from '../api/gateway.ts';
 import { idText } from '../api/messages.ts';
 import type { Lease } from '../keys/leases.ts';

@@ -1,4 +1,4 @@
-/** Leases, a part at a time, with their keys and how long they have left. */
+/** The Leases view: a paginated list of leases with their TTLs and keys. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { idText } from '../api/messages.ts';
@@ -14,7 +14,7 @@ import { revocation } from './lease-actions.tsx';
 const pageSize = 50;
 
 interface LeasesProps {
-  /** The id of the lease that a link named: it comes first. */
+  /** The lease ID from the URL. That lease is listed first. */
   readonly chosen: string | undefined;
 }
 

@@ -1,4 +1,4 @@
-/** What this member has to do, over the last quarter of an hour. */
+/** The Load view: charts of this member's throughput, latency and resource use. */
 import type { VNode } from 'preact';
 import { machinesOf, ownName } from '../live/machines.ts';
 import { Chart } from '../parts/chart.tsx';

@@ -1,4 +1,4 @@
-/** Who holds which lock, who leads which election, and who waits. */
+/** The view of locks and elections, with their holders, leaders and waiters. */
 import type { VNode } from 'preact';
 import { idText } from '../api/messages.ts';
 import { type Contender, isElection, isProgram, leaseIds, type Queue, queuesOf, readLeases } from '../keys/leases.ts';
@@ -11,10 +11,10 @@ import { count, counted, span } from '../text/format.ts';
 import { keyAddress } from './key-address.ts';
 import { revocation } from './lease-actions.tsx';
 
-/** So many leases are looked at; a store may have a million. */
+/** Maximum number of leases to inspect. A cluster may have a million. */
 const leasesMax = 1_000;
 const everyMs = 5_000;
-/** Further keys of a holder that are named. */
+/** Maximum number of other keys listed for a contender. */
 const listedMax = 5;
 
 interface Found {
@@ -61,7 +61,7 @@ async function find(signal: AbortSignal): Promise<Found> {
   return { queues: await queuesOf(await readLeases(ids.slice(0, leasesMax), signal), signal), leases: ids.length };
 }
 
-/** Other clients write no name into a lock. */
+/** Checks for contenders from other etcd clients, which store no name in a lock. */
 function isNameless({ contenders }: Queue): boolean {
   return contenders.some(({ version }) => version.value === '');
 }
@@ -92,9 +92,9 @@ function QueueSection({ queue, onDone }: { readonly queue: Queue; readonly onDon
 
 interface FactsProps {
   readonly contender: Contender;
-  /** 0 has it. */
+  /** Position in the wait queue; 0 for the holder. */
   readonly place: number;
-  /** It is an election. */
+  /** True for an election, false for a lock. */
   readonly isLed: boolean;
   readonly onDone: () => void;
 }
@@ -132,7 +132,7 @@ function ContenderFacts({ contender, place, isLed, onDone }: FactsProps): VNode 
   );
 }
 
-/** What else the program keeps alive tells more about it. */
+/** Lists the other keys on a contender's lease, which help to identify the client. */
 function Others({ keys }: { readonly keys: Contender['others'] }): VNode | null {
   if (keys.length === 0) return null;
   return (

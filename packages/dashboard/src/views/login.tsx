@@ -1,4 +1,4 @@
-/** Asks for user and password where authentication is on. */
+/** The login form, shown when authentication is enabled. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { call } from '../api/gateway.ts';

@@ -1,4 +1,4 @@
-/** What operators do to a cluster, each with what it does. */
+/** Cluster maintenance actions: compaction, alarms, defragmentation, snapshots and membership. */
 import { call, stream } from '../api/gateway.ts';
 import type { Header, Member } from '../api/messages.ts';
 import type { Machine } from '../live/machines.ts';
@@ -7,7 +7,7 @@ import { Code } from '../parts/text.tsx';
 import { fromBase64, toArray } from '../text/bytes.ts';
 import { count, counted, size } from '../text/format.ts';
 
-/** `revision` is the newest one. */
+/** Compacts the history, by default up to `revision`, the current revision. */
 export function compaction(revision: number): Action {
   return {
     title: 'Remove old versions',
@@ -53,7 +53,7 @@ export const disarm: Action = {
   },
 };
 
-/** `name` is that of the member that serves the page. */
+/** Defragments the member that serves the dashboard, which is called `name`. */
 export function defragmentation(name: string): Action {
   return {
     title: `Defragment ${name}`,
@@ -113,7 +113,7 @@ function save(blob: Blob, name: string): void {
   link.href = URL.createObjectURL(blob);
   link.download = name;
   link.click();
-  // The browser takes its time to begin.
+  // The browser starts the download asynchronously.
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }
 

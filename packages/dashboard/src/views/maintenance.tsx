@@ -1,4 +1,4 @@
-/** Work on the cluster: each button first says what it will do. */
+/** The Maintenance view: storage and membership operations. */
 import type { VNode } from 'preact';
 import { machinesOf, ownName } from '../live/machines.ts';
 import { ActionButton } from '../parts/action.tsx';

@@ -1,4 +1,4 @@
-/** Which keys a user may read, from the user's own roles. */
+/** Determines the key ranges that a user can read from the user's roles. */
 import { call } from '../api/gateway.ts';
 import { type ByteString, fromBase64, prefixEnd } from '../text/bytes.ts';
 
@@ -10,15 +10,15 @@ export interface Permission {
 
 export interface KeyRange {
   readonly key: ByteString;
-  /** All keys that begin with `key`. */
+  /** True if the range covers all keys with the prefix `key`. */
   readonly isPrefix: boolean;
-  /** Of any other range. */
+  /** The end of a range that is not a prefix. */
   readonly end: ByteString;
 }
 
 export function rangeOf({ key, range_end }: Permission): KeyRange {
   const [start, end] = [fromBase64(key), fromBase64(range_end)];
-  // All keys are written as the range from the zero byte.
+  // A permission for all keys is stored as the range that starts at the zero byte.
   const isAll = end === '\0' && (start === '' || start === '\0');
   return { key: isAll ? '' : start, isPrefix: isAll || (end !== '' && end === prefixEnd(start)), end };
 }

@@ -1,4 +1,4 @@
-/** Changes to users, roles and their permissions. */
+/** Actions that change users, roles and permissions. */
 import { call } from '../api/gateway.ts';
 import type { Action, Field } from '../parts/action.tsx';
 import { fromText, prefixRange, toBase64 } from '../text/bytes.ts';

@@ -1,4 +1,4 @@
-/** Users, their roles, and what roles may do with which keys. */
+/** The view of users, roles and their permissions. */
 import type { VNode } from 'preact';
 import { call, isDenied } from '../api/gateway.ts';
 import { ActionButton } from '../parts/action.tsx';
@@ -78,7 +78,7 @@ interface UsersProps extends Pick<Found, 'users' | 'roles'> {
 }
 
 function Users({ users, roles, onDone }: UsersProps): VNode {
-  // Everybody may have the role root, which is on no list until somebody adds it.
+  // The root role can be granted even if it has not been created.
   const names = [...new Set([...roles.map(({ name }) => name), 'root'])];
   return (
     <Section title="Users" actions={<ActionButton action={addUser} onDone={onDone} />}>

@@ -1,6 +1,6 @@
 /**
- * Edits a value. It is written only if nobody wrote the key since it was loaded, and what cannot
- * pass through a text field unchanged is edited as bytes.
+ * The value editor. It saves only if the key has not changed since it was loaded. Values that a
+ * text area would alter are edited as hex.
  */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
@@ -13,7 +13,7 @@ import { fromHex, toHex } from '../text/hex.ts';
 interface EditorProps {
   readonly version: Version;
   readonly onDone: () => void;
-  /** Loads the key again, and so drops what was typed. */
+  /** Reloads the key, discarding the edits. */
   readonly onReload: () => void;
 }
 
@@ -70,7 +70,7 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
   );
 }
 
-/** A text field makes one kind of line end of all, and drops what cannot be typed. */
+/** Checks that a text area would preserve the value. It normalizes line endings and drops NULs. */
 function isEditable(text: string | undefined): boolean {
   return text !== undefined && !/[\0\r]/.test(text);
 }

@@ -1,4 +1,4 @@
-/** A value as text, as indented JSON, or as bytes; what fits is chosen first. */
+/** Shows a value as text, indented JSON or a hex dump, defaulting to the best format for it. */
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { LongText } from '../parts/text.tsx';

@@ -1,6 +1,6 @@
 /**
- * Live changes of the keys under a prefix. Events are counted as they come; the page is drawn four
- * times a second with the latest of them, however many there are.
+ * The Watch view: live events under a prefix. Every event is counted, but only the latest are
+ * rendered, four times per second.
  */
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
@@ -15,14 +15,14 @@ import { keyAddress } from './key-address.ts';
 
 const listedMax = 100;
 const drawnEveryMs = 250;
-/** The rate is that of the last seconds. */
+/** The window over which the event rate is averaged. */
 const rateOverMs = 2_000;
 
-/** What came, which changes without the page being drawn. */
+/** The received events. Updating this object does not trigger a render. */
 interface Seen {
   events: WatchEvent[];
   total: number;
-  /** Totals of the last seconds, oldest first. */
+  /** Recent samples of `total`, oldest first. */
   totals: { atMs: number; total: number }[];
 }
 
@@ -81,7 +81,7 @@ export function WatchView(): VNode {
         <Table
           label="Changes, newest first"
           rows={shown.events}
-          // Rows take other texts, which costs less than other rows, four times a second.
+          // Keying by index reuses the rows, which is cheaper than replacing them.
           keyOf={(_, i) => String(i)}
           empty={isOn ? 'Nothing has changed since.' : 'Shows changes from the moment on in which you begin.'}
           columns={[
@@ -106,7 +106,7 @@ export function WatchView(): VNode {
   );
 }
 
-/** Watches while `prefix` is given, and gives what is to be shown. */
+/** Watches `prefix` while it is defined, and returns the events to display. */
 function useEvents(prefix: string | undefined, isPaused: boolean): { shown: Shown; error: string | undefined } {
   const seen = useRef<Seen>({ events: [], total: 0, totals: [] });
   const [shown, setShown] = useState(nothing);
