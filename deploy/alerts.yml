@@ -1,5 +1,5 @@
-# Alert rules for Prometheus. They take a member for what it is by its metrics, so the job may have any name; give each cluster a job of its
-# own. `runbook` names the page and heading that say what to do.
+# Alert rules for Prometheus. They identify members by their metrics, so the job can have any name.
+# Use a separate job for each cluster. `runbook` points to the section of the manual that explains the fix.
 #
 #   rule_files: [alerts.yml]
 groups:
@@ -10,80 +10,80 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not answer"
+          summary: "{{ $labels.instance }} is not responding"
           runbook: docs/troubleshooting.md#a-member-cannot-be-reached
       - alert: KvdNoLeader
         expr: etcd_server_has_leader == 0
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} sees no leader: writes wait"
+          summary: "{{ $labels.instance }} has no leader: writes are blocked"
           runbook: docs/troubleshooting.md#the-cluster-has-no-leader
       - alert: KvdNoSpace
         expr: max by (job) (etcd_debugging_server_alarms{alarm_type="NOSPACE"}) == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} refuses writes: the quota is used up"
+          summary: "{{ $labels.job }} is rejecting writes: the space quota is exceeded"
           runbook: docs/troubleshooting.md#writes-fail-with-etcdserver-mvcc-database-space-exceeded
       - alert: KvdCorrupt
         expr: max by (job) (etcd_debugging_server_alarms{alarm_type="CORRUPT"}) == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.job }} refuses writes: its members have different data"
+          summary: "{{ $labels.job }} is rejecting writes: its members have inconsistent data"
           runbook: docs/troubleshooting.md#members-have-different-data-the-corrupt-alarm
       - alert: KvdQuotaNearlyUsed
         expr: quorate_quota_pressure >= 2
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} uses more than 90 % of the quota"
+          summary: "{{ $labels.instance }} is using more than 90% of its space quota"
           runbook: docs/troubleshooting.md#writes-fail-with-etcdserver-mvcc-database-space-exceeded
       - alert: KvdDiskNearlyFull
         expr: quorate_disk_free_bytes / quorate_disk_size_bytes < 0.1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "less than 10 % of the disk with {{ $labels.path }} on {{ $labels.instance }} is free"
+          summary: "the disk holding {{ $labels.path }} on {{ $labels.instance }} has less than 10% free space"
           runbook: docs/troubleshooting.md#the-disk-is-full-or-files-cannot-be-opened
       - alert: KvdFilesDeleted
         expr: quorate_files_deleted == 1
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.path }} on {{ $labels.instance }} was emptied: do not stop this member before you have read the runbook"
+          summary: "the files in {{ $labels.path }} on {{ $labels.instance }} were deleted: read the runbook before you stop this member"
           runbook: docs/troubleshooting.md#the-files-of-this-member-were-deleted
       - alert: KvdDiskSlow
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m])) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "one write in a hundred takes the disk of {{ $labels.instance }} more than {{ $value | humanizeDuration }}"
+          summary: "p99 WAL fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           runbook: docs/troubleshooting.md#the-disk-of-the-log-is-slow
       - alert: KvdLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total[15m]) > 3
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} saw more than three leaders in 15 minutes"
+          summary: "{{ $labels.instance }} saw more than 3 leader changes in 15 minutes"
           runbook: docs/troubleshooting.md#the-leader-changes-often
       - alert: KvdMemberLags
         expr: max by (job) (etcd_server_proposals_applied_total) - on (job) group_right () etcd_server_proposals_applied_total > 5000
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} lacks {{ $value }} writes that others have"
+          summary: "{{ $labels.instance }} is lagging by {{ $value }} Raft entries"
           runbook: docs/troubleshooting.md#a-member-lags
       - alert: KvdMembersDisconnected
         expr: etcd_network_active_peers == 0 and etcd_network_known_peers == 1
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} does not reach member {{ $labels.Remote }}"
+          summary: "{{ $labels.instance }} cannot reach member {{ $labels.Remote }}"
           runbook: docs/troubleshooting.md#a-member-cannot-be-reached
       - alert: KvdClocksDiffer
         expr: abs(quorate_peer_clock_ahead_seconds) > 1
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "the clocks of {{ $labels.instance }} and of member {{ $labels.To }} differ by {{ $value | humanizeDuration }}"
+          summary: "the clocks of {{ $labels.instance }} and member {{ $labels.To }} differ by {{ $value | humanizeDuration }}"
           runbook: docs/troubleshooting.md#the-clocks-of-members-differ
       - alert: KvdCertificateEnds
         expr: quorate_certificate_expiration_timestamp_seconds - time() < 7 * 86400
@@ -96,24 +96,24 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} uses more than 80 % of the memory that JavaScript may have"
+          summary: "{{ $labels.instance }} is using more than 80% of its JavaScript heap limit"
           runbook: docs/troubleshooting.md#a-member-ends-with-134
       - alert: KvdOverloaded
         expr: histogram_quantile(0.99, rate(quorate_event_loop_delay_seconds_bucket[5m])) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "calls to {{ $labels.instance }} wait more than {{ $value | humanizeDuration }} for the processor"
+          summary: "p99 event loop delay on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
           runbook: docs/troubleshooting.md#requests-take-seconds-the-event-loop-was-blocked
       - alert: KvdManyWatchesOrLeases
         expr: etcd_debugging_mvcc_watcher_total > 10000 or quorate_leases > 5000
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} holds {{ $value }} watches or leases: a client may open them without end"
+          summary: "{{ $labels.instance }} has {{ $value }} watches or leases: a client may be leaking them"
           runbook: docs/troubleshooting.md#a-client-overloads-a-member
 
-  # Of `kvctl standby run --listen-metrics`.
+  # These rules use the metrics of `kvctl standby run --listen-metrics`.
   - name: standby
     rules:
       - alert: StandbyRoleFree
@@ -121,26 +121,26 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "nobody has the work of {{ $labels.group }}: {{ $value }} roles are free"
+          summary: "standby group {{ $labels.group }} has vacant roles: {{ $value }}"
           runbook: docs/standby.md#no-active-host
       - alert: StandbyMemberFails
         expr: max by (job, group, condition) (standby_members{condition=~"failing|cannot write|unavailable"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $value }} machines of {{ $labels.group }} are {{ $labels.condition }}"
+          summary: "standby group {{ $labels.group }} has hosts in condition '{{ $labels.condition }}': {{ $value }}"
           runbook: docs/standby.md#member-conditions
       - alert: StandbyNoSpare
         expr: max by (job, group) (standby_members{condition="standby"}) == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "no machine could take over {{ $labels.group }}"
+          summary: "standby group {{ $labels.group }} has no host to fail over to"
           runbook: docs/standby.md#member-conditions
       - alert: StandbyMachineSilent
         expr: last_over_time(standby_active[1d]) unless standby_active
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "kvctl on {{ $labels.instance }}, a machine of {{ $labels.group }}, does not answer"
+          summary: "kvctl on {{ $labels.instance }} in standby group {{ $labels.group }} is not responding"
           runbook: docs/standby.md#member-conditions

@@ -17,14 +17,14 @@ import { enableUsers } from '../support/users.ts';
 const needsChromium = { ...needs('chromium', chromiumProgram !== undefined), timeout: 300_000 };
 /** The title of each view, and a text that appears once it has loaded its data. */
 const views: Readonly<Record<string, string>> = {
-  Cluster: 'Space on m1',
-  Load: 'Time to answer',
+  Cluster: 'Storage on m1',
+  Load: 'Write p50',
   Keys: 'shop/',
-  Watch: 'Changes of keys that begin with',
+  Watch: 'Key prefix to watch',
   Leases: 'services/billing-1',
   'Locks and elections': 'scheduler on host-b',
   'Standby groups': 'rack-1',
-  Maintenance: 'Download a backup',
+  Maintenance: 'Save snapshot',
   'Users and roles': 'Authentication is',
 };
 
@@ -97,8 +97,8 @@ test('rejects an edit after a concurrent change and lists every version in the h
   await page.getByRole('textbox', { name: 'Value' }).fill('violet');
   await write('yellow');
   await page.getByRole('button', { name: 'Save' }).click();
-  await page.getByText('somebody else changed this key meanwhile').waitFor();
-  await page.getByRole('button', { name: 'Load again' }).click();
+  await page.getByText('the key was modified by another client').waitFor();
+  await page.getByRole('alert').getByRole('button', { name: 'Reload' }).click();
   await expect.poll(() => page.getByRole('textbox', { name: 'Value' }).inputValue(), patience).toBe('yellow');
   await page.getByRole('textbox', { name: 'Value' }).fill('violet');
   await page.getByRole('button', { name: 'Save' }).click();
@@ -132,7 +132,7 @@ test('shows keys as of a past time, combined with a typed prefix', needsChromium
     .waitFor();
   await page.getByLabel('As of').selectOption({ label: await optionText(page, '4 h ago') });
   await page.getByRole('region', { name: 'Value' }).getByText('red').waitFor();
-  await page.getByLabel('Keys that begin with').click();
+  await page.getByLabel('Key prefix').click();
   await page.keyboard.type('sho');
   await page.getByLabel('As of').selectOption({ label: await optionText(page, '2 h ago') });
   await page.getByRole('listitem').getByRole('link', { name: 'shop/' }).waitFor();
@@ -159,22 +159,22 @@ test('names the holder of a lock and restores the Keys view after navigating awa
   await page.getByRole('link', { name: 'limits' }).waitFor();
   expect(await page.getByRole('heading', { name: 'shop/config/colour' }).count()).toBe(0);
   await dashboard.go('keys?key=services/billing-1');
-  await page.getByRole('region', { name: 'Chosen key' }).locator('dd a').click();
-  await page.getByRole('row', { name: 'chosen' }).getByText('services/billing-1').waitFor();
+  await page.getByRole('region', { name: 'Selected key' }).locator('dd a').click();
+  await page.getByRole('row', { name: 'selected' }).getByText('services/billing-1').waitFor();
   await dashboard.close();
 });
 
 test('names a killed member and explains the loss of quorum', needsChromium, async () => {
   const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
   const { page } = dashboard;
-  await page.getByText('The cluster takes reads and writes').waitFor();
+  await page.getByText('The cluster is accepting reads and writes').waitFor();
   await cluster.members[2]!.kill('SIGKILL');
-  await page.getByText('m3 cannot be reached').waitFor();
+  await page.getByText('m3 is unreachable').waitFor();
   await visitAll(dashboard, async () => {});
   await dashboard.visit('Cluster');
   await cluster.members[1]!.kill('SIGKILL');
-  await page.getByText('Writes are refused: the cluster has no leader').waitFor();
-  await page.getByText('Not reachable: m2 and m3.').waitFor();
+  await page.getByText('Writes are failing: the cluster has no leader').waitFor();
+  await page.getByText('Unreachable: m2 and m3.').waitFor();
   // Keys can still be read.
   await dashboard.go('keys?key=shop/config/colour');
   await page.getByRole('region', { name: 'Value' }).getByText('violet').waitFor();
@@ -203,14 +203,14 @@ test('shows only what the logged-in user may see, over TLS', needsChromium, asyn
     expect(await dashboard.accessibilityFaults()).toEqual([]);
     await dashboard.logIn('alice', 'alice');
     await dashboard.visit('Keys');
-    await page.getByText('alice may not read all of these keys').waitFor();
+    await page.getByText('alice cannot read all of these keys').waitFor();
     await page.getByRole('link', { name: 'shop/' }).click();
     await page.getByRole('link', { name: 'config/' }).waitFor();
     await dashboard.visit('Users and roles');
-    await page.getByText('Only users with the role root').waitFor();
+    await page.getByText('requires the root role').waitFor();
     await page.getByRole('button', { name: 'Log out' }).click();
     await dashboard.logIn('root', 'root');
-    await page.getByText('Authentication is on').waitFor();
+    await page.getByText('Authentication is enabled').waitFor();
     await page.getByRole('cell', { name: 'alice' }).first().waitFor();
     expect(dashboard.faults).toEqual([]);
   } finally {

@@ -68,7 +68,7 @@ export class DashboardPage {
   /** Waits until nothing is loading. */
   async settled(): Promise<void> {
     await this.page
-      .getByText(/^(?:Loading…|Asking this member…)$/)
+      .getByText(/^Loading…$/)
       .first()
       .waitFor({ state: 'detached' });
   }

@@ -62,7 +62,7 @@ function App(): VNode {
   return (
     <>
       <button type="button" class="skip" onClick={() => heading.current?.focus()}>
-        Skip to the content
+        Skip to content
       </button>
       <Top live={live} view={view} />
       <main>
@@ -125,7 +125,7 @@ function Top({ live, view }: { readonly live: Live; readonly view: View }): VNod
 
 /** A badge that summarizes cluster health on every view. */
 function Health({ live: { latest, outage } }: { readonly live: Live }): VNode {
-  if (outage !== undefined) return <Tag kind="error">no answer</Tag>;
+  if (outage !== undefined) return <Tag kind="error">not responding</Tag>;
   if (latest === undefined) return <Tag>…</Tag>;
   const findings = findingsOf(latest);
   if (findings.length === 0) return <Tag kind="good">healthy</Tag>;
@@ -133,7 +133,7 @@ function Health({ live: { latest, outage } }: { readonly live: Live }): VNode {
   return (
     <a href="#/cluster">
       <Tag kind={isRefusing ? 'error' : 'warning'}>
-        {isRefusing ? 'refuses writes' : counted(findings.length, 'warning')}
+        {isRefusing ? 'writes failing' : counted(findings.length, 'warning')}
       </Tag>
     </a>
   );
@@ -144,8 +144,8 @@ function Outage({ live: { outage, latest } }: { readonly live: Live }): VNode {
     <div role="alert">
       {outage !== undefined && (
         <p class="refusal">
-          No answer since {clock(outage.since)}: {outage.reason}.{' '}
-          {latest !== undefined && 'What you see is from before. Other members have this page, too.'}
+          No response since {clock(outage.since)}: {outage.reason}.{' '}
+          {latest !== undefined && 'The data shown is stale. Try the dashboard of another member.'}
         </p>
       )}
     </div>

@@ -31,7 +31,10 @@ export async function call<Answer>(path: string, request: object = {}, options: 
   const response = await send(path, JSON.stringify(request), { seconds: 10, ...options });
   const answer = (await response.json().catch(() => ({}))) as { message?: string; code?: number };
   if (response.ok) return answer as Answer;
-  throw refused(answer.message ?? `the member answered ${response.status}`, answer.code ?? unavailable);
+  throw refused(
+    answer.message ?? `the member responded with HTTP status ${response.status}`,
+    answer.code ?? unavailable,
+  );
 }
 
 /** Sends `requests` to a streaming method and yields its responses until `signal` is aborted. */
@@ -62,7 +65,7 @@ async function send(path: string, body: string, { signal, seconds }: CallOptions
     return await fetch(`v3/${path}`, { method: 'POST', headers, body, ...(signal && { signal }) });
   } catch (error) {
     if (signal?.aborted === true) throw error;
-    throw new GatewayError('this member does not answer', unavailable);
+    throw new GatewayError('this member is not responding', unavailable);
   }
 }
 

@@ -37,7 +37,7 @@ export async function historyOf(key: ByteString, compacted: number, signal: Abor
     const { created, canceled, cancel_reason, compact_revision, events = [] } = answer;
     // A compaction ran since the revision was chosen.
     if (canceled && compact_revision !== undefined) return historyOf(key, numberOf(compact_revision), signal);
-    if (canceled) throw new Error(cancel_reason ?? 'the member ended the watch');
+    if (canceled) throw new Error(cancel_reason ?? 'the member canceled the watch');
     for (const { type, kv } of events) {
       changes.push({ revision: numberOf(kv.mod_revision), version: type === 'DELETE' ? undefined : versionOf(kv) });
     }

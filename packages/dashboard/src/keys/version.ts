@@ -61,7 +61,7 @@ async function change(key: ByteString, revision: number, request: object): Promi
   const { succeeded, header } = await call<TxnAnswer>('kv/txn', { compare, success: [request] });
   if (succeeded === true) return numberOf(header.revision);
   throw new Error(
-    revision === 0 ? 'this key exists already' : 'somebody else changed this key meanwhile: load it again to see how',
+    revision === 0 ? 'the key already exists' : 'the key was modified by another client; reload it to see the change',
   );
 }
 

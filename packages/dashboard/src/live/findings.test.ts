@@ -34,21 +34,21 @@ test('reports nothing for a healthy cluster', () => {
 
 test('lists the steps and commands that free space in a full database', () => {
   const full = snapshot(['etcd_debugging_server_alarms{server_id="3",alarm_type="NOSPACE"} 1']);
-  expect(titles(full)).toEqual(['error: Writes are refused: the store of m3 is full']);
+  expect(titles(full)).toEqual(['error: Writes are rejected: the database on m3 is full']);
   const { steps, reason } = findingsOf(full)[0]!;
   expect(steps.map(({ action }) => action)).toEqual([undefined, 'backup', undefined, 'compact', 'disarm']);
   expect(steps.map(({ isSpaceShown }) => isSpaceShown)).toEqual([true, ...Array(4)]);
   expect(steps.map(({ command }) => command)).toContain('kvctl compaction 70 --physical');
   expect(reason).toContain('m1 uses 50 B of 100 B.');
   expect(titles(snapshot([], { dbSizeInUse: '85' }))).toEqual([
-    'warning: The store of m1 is 85 % full: writes are refused when it is full',
+    'warning: The database on m1 is 85% full: writes are rejected at 100%',
   ]);
 });
 
 test('advises deleting keys only if current keys use most of the space', () => {
   const isAdvised = (historyBytes: number): boolean => {
     const [finding] = findingsOf(snapshot([`quorate_history_size_in_bytes ${historyBytes}`], { dbSizeInUse: '90' }));
-    return finding!.steps.some(({ text }) => text.includes('delete those that nobody needs'));
+    return finding!.steps.some(({ text }) => text.includes('Delete the keys that you no longer need'));
   };
   expect([isAdvised(10), isAdvised(80)]).toEqual([true, false]);
 });
@@ -58,21 +58,21 @@ test('reports whether one, some or all members are full', () => {
   const used = (id: number, bytes: number): string => `quorate_peer_store_in_use_bytes{To="${id}"} ${bytes}`;
   const title = (own: number, second: number): string | undefined =>
     titles(snapshot([alarm, used(2, second), used(3, 99)], { dbSizeInUse: String(own) }))[0];
-  expect(title(50, 50)).toBe('error: Writes are refused: the store of m3 is full');
-  expect(title(50, 98)).toBe('error: Writes are refused: the stores of m2 and m3 are full');
-  expect(title(97, 98)).toBe('error: Writes are refused: the stores of all members are full');
+  expect(title(50, 50)).toBe('error: Writes are rejected: the database on m3 is full');
+  expect(title(50, 98)).toBe('error: Writes are rejected: the database is full on m2 and m3');
+  expect(title(97, 98)).toBe('error: Writes are rejected: the database is full on all members');
 });
 
 test('names the unreachable members when quorum is lost', () => {
   const [finding, ...others] = findingsOf(snapshot([away(2), away(3)], { leader: '0' }));
   expect(others).toEqual([]);
-  expect(finding).toMatchObject({ level: 'error', title: 'Writes are refused: the cluster has no leader' });
-  expect(finding!.reason).toContain('needs the votes of 2 of 3 members, and m1 reaches only itself');
-  expect(finding!.reason).toContain('Not reachable: m2 and m3.');
+  expect(finding).toMatchObject({ level: 'error', title: 'Writes are failing: the cluster has no leader' });
+  expect(finding!.reason).toContain('A quorum is 2 of 3 voting members, but m1 can reach only itself');
+  expect(finding!.reason).toContain('Unreachable: m2 and m3.');
 });
 
 test('warns when one member is unreachable', () => {
-  expect(titles(snapshot([away(3)]))).toEqual(['warning: m3 cannot be reached']);
+  expect(titles(snapshot([away(3)]))).toEqual(['warning: m3 is unreachable']);
 });
 
 test('computes quantiles from the observations between two scrapes', () => {
@@ -81,4 +81,14 @@ test('computes quantiles from the observations between two scrapes', () => {
   expect(quantile(0.5, reading(100, 110, 110), reading(100, 100, 100), 'h')).toBeCloseTo(0.15);
   expect(quantile(0.99, reading(0, 0, 5), reading(0, 0, 0), 'h')).toBe(0.2);
   expect(quantile(0.5, reading(5, 5, 5), reading(5, 5, 5), 'h')).toBeUndefined();
+});
+
+test('advises rebuilding the store of a corrupt member', () => {
+  const [finding] = findingsOf(snapshot(['etcd_debugging_server_alarms{server_id="3",alarm_type="CORRUPT"} 1']));
+  expect(finding!.title).toBe('Writes are rejected: the data on m3 differs from the other members');
+  expect(finding!.steps.map(({ command }) => command)).toEqual([
+    'kvctl endpoint hashkv --cluster -w table',
+    '--rebuild-store=yes',
+    'kvctl alarm disarm',
+  ]);
 });

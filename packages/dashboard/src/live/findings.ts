@@ -60,21 +60,21 @@ function leaderless({ status }: Snapshot, machines: readonly Machine[]): readonl
   if (idText(status.leader) !== '0') return [];
   const { all, needed, reached } = votesOf(machines);
   const away = machines.filter(({ isConnected, member }) => !isConnected && !member.isLearner).map(({ name }) => name);
-  const title = 'Writes are refused: the cluster has no leader';
+  const title = 'Writes are failing: the cluster has no leader';
   if (reached >= needed) {
-    const reason = `${ownName(machines)} reaches ${reached} of ${all} voting members, which is enough to elect one.`;
-    return [{ level: 'error', title, reason, steps: [{ text: 'Wait some seconds: an election is under way.' }] }];
+    const reason = `${ownName(machines)} can reach ${reached} of ${all} voting members, which is a quorum.`;
+    return [{ level: 'error', title, reason, steps: [{ text: 'An election is in progress. Wait a few seconds.' }] }];
   }
   return [
     {
       level: 'error',
       title,
       reason:
-        `A leader needs the votes of ${needed} of ${all} members, and ${ownName(machines)} reaches ` +
-        `${reached === 1 ? 'only itself' : `only ${reached}`}. Not reachable: ${listed(away)}. ` +
-        'Keys can still be read here, but may be out of date.',
+        `A quorum is ${needed} of ${all} voting members, but ${ownName(machines)} can reach ` +
+        `${reached === 1 ? 'only itself' : `only ${reached}`}. Unreachable: ${listed(away)}. ` +
+        'Keys can still be read here, but may be stale.',
       steps: [
-        { text: `Start ${away.length > 1 ? 'one of them' : 'it'} again, or mend the network between the members.` },
+        { text: `Restart the unreachable ${away.length > 1 ? 'members' : 'member'}, or restore network connectivity.` },
       ],
     },
   ];
@@ -87,12 +87,12 @@ function alarms(snapshot: Snapshot, machines: readonly Machine[]): readonly Find
   if (full !== undefined) {
     findings.push({
       level: 'error',
-      title: `Writes are refused: ${fullText(full, snapshot, machines)}`,
-      reason: `A write did not fit into the quota (alarm NOSPACE). ${spaceText(snapshot, machines)} Reads and deletes still work.`,
+      title: `Writes are rejected: ${fullText(full, snapshot, machines)}`,
+      reason: `A write exceeded the space quota and raised the NOSPACE alarm. ${spaceText(snapshot, machines)} Reads and deletes still work.`,
       steps: [
         ...roomSteps(snapshot),
         {
-          text: 'If the alarm is still there, lift it. Once is enough for all members.',
+          text: 'If the alarm is still active, disarm it. This applies to all members.',
           command: 'kvctl alarm disarm',
           action: 'disarm',
         },
@@ -103,13 +103,18 @@ function alarms(snapshot: Snapshot, machines: readonly Machine[]): readonly Find
   if (corrupt !== undefined) {
     findings.push({
       level: 'error',
-      title: `Requests are refused: the data of ${listed(corrupt)} differ from those of the other members`,
-      reason: 'The alarm CORRUPT was raised by a comparison of the members.',
+      title: `Writes are rejected: the data on ${listed(corrupt)} differs from the other members`,
+      reason: 'A consistency check raised the CORRUPT alarm. Reads and watches still work.',
       steps: [
         {
-          text: 'Check that the other members have the right data. Then stop that member, keep its data directory, and add it as a new member with a new one.',
+          text: 'Compare the hashes at the same revision to confirm which member differs.',
+          command: 'kvctl endpoint hashkv --cluster -w table',
         },
-        { text: 'Then lift the alarm.', command: 'kvctl alarm disarm', action: 'disarm' },
+        {
+          text: 'Restart that member once with this additional flag, so that it copies the data from the others. Keep its data directory.',
+          command: '--rebuild-store=yes',
+        },
+        { text: 'Disarm the alarm.', command: 'kvctl alarm disarm', action: 'disarm' },
       ],
     });
   }
@@ -127,38 +132,38 @@ function fullText(alarmed: readonly string[], snapshot: Snapshot, machines: read
   const hasNoRoom = ({ usedBytes = 0 }: Machine): boolean => usedBytes >= fullShare * quotaBytes;
   const others = machines.filter((machine) => hasNoRoom(machine) && !alarmed.includes(machine.name));
   const names = [...alarmed, ...others.map(({ name }) => name)].toSorted();
-  if (names.length === 1) return `the store of ${names[0]} is full`;
+  if (names.length === 1) return `the database on ${names[0]} is full`;
   return names.length === machines.length
-    ? 'the stores of all members are full'
-    : `the stores of ${listed(names)} are full`;
+    ? 'the database is full on all members'
+    : `the database is full on ${listed(names)}`;
 }
 
 function spaceText(snapshot: Snapshot, machines: readonly Machine[]): string {
   const { usedBytes, quotaBytes, historyBytes } = spaceOf(snapshot);
   const quota = quotaBytes === undefined ? '' : ` of ${size(quotaBytes)}`;
-  const history = historyBytes === undefined ? '' : `, of which ${size(historyBytes)} are old versions`;
+  const history = historyBytes === undefined ? '' : `, including ${size(historyBytes)} of history`;
   const others = machines.flatMap(({ isOwn, name, usedBytes: used }) =>
     isOwn || used === undefined ? [] : [`${name} uses ${size(used)}`],
   );
   return `${[`${ownName(machines)} uses ${size(usedBytes)}${quota}${history}`, ...others].join('; ')}.`;
 }
 
-const largerQuota: Step = { text: 'Start all members with a larger quota:', command: '--quota-backend-bytes' };
+const largerQuota: Step = { text: 'restart all members with a larger', command: '--quota-backend-bytes' };
 
 function roomSteps(snapshot: Snapshot): readonly Step[] {
   const { revision = '0' } = snapshot.status.header;
   const { usedBytes, historyBytes = 0 } = spaceOf(snapshot);
-  const deletion = { text: 'The keys as they are now take most of the space: delete those that nobody needs.' };
+  const deletion = { text: 'Current keys use most of the space. Delete the keys that you no longer need.' };
   return [
-    { text: 'Find out which keys are written so much, and stop the program that does it.', isSpaceShown: true },
+    { text: 'Find the keys that use the most space, and stop the client that writes them.', isSpaceShown: true },
     {
-      text: 'If somebody may still ask what a key was before, download a backup: the next steps remove what History shows.',
+      text: 'If you may need old versions later, save a snapshot. Compaction discards them.',
       command: 'kvctl snapshot save backup.db',
       action: 'backup',
     },
     ...(historyBytes < usedBytes / 2 ? [deletion] : []),
     {
-      text: 'Remove the old versions of all keys.',
+      text: 'Compact the history.',
       command: `kvctl compaction ${revision} --physical`,
       action: 'compact',
     },
@@ -173,7 +178,7 @@ function nearlyFull(snapshot: Snapshot, machines: readonly Machine[]): readonly 
   return [
     {
       level: 'warning',
-      title: `The store of ${ownName(machines)} is ${used} % full: writes are refused when it is full`,
+      title: `The database on ${ownName(machines)} is ${used}% full: writes are rejected at 100%`,
       reason: spaceText(snapshot, machines),
       steps: roomSteps(snapshot),
       otherwise: largerQuota,
@@ -189,12 +194,12 @@ function unreachable({ status }: Snapshot, machines: readonly Machine[]): readon
   return [
     {
       level: 'warning',
-      title: `${listed(away.map(({ name }) => name))} cannot be reached`,
+      title: `${listed(away.map(({ name }) => name))} ${away.length > 1 ? 'are' : 'is'} unreachable`,
       reason:
         spare > 0
-          ? `The cluster works, and still would without ${counted(spare, 'further member')}.`
-          : 'The cluster works, but if one more member fails, it refuses writes.',
-      steps: [{ text: `Look at ${away.length > 1 ? 'their machines and logs' : 'its machine and its log'}.` }],
+          ? `The cluster is available and can tolerate ${counted(spare, 'more failure')}.`
+          : 'The cluster is available, but it will lose quorum if one more member fails.',
+      steps: [{ text: `Check ${away.length > 1 ? 'their hosts and logs' : 'its host and its log'}.` }],
     },
   ];
 }
@@ -207,24 +212,32 @@ function ofThisMachine({ metrics, at }: Snapshot, name: string): readonly Findin
   metrics.all('quorate_disk_free_bytes').forEach(({ labels, value: free }) => {
     const whole = metrics.value('quorate_disk_size_bytes', labels) ?? Number.POSITIVE_INFINITY;
     if (free / whole >= 0.1) return;
-    const reason = `${size(free)} of ${size(whole)} are free. A member ends when it cannot write its log.`;
-    warn(`The disk of ${name} is nearly full`, reason, 'Delete other files, or give it a larger disk.');
+    const reason = `${size(free)} of ${size(whole)} is free. A member exits when it cannot write its WAL.`;
+    warn(
+      `The disk on ${name} is nearly full`,
+      reason,
+      'Free up space outside the data directory, or enlarge the disk.',
+    );
   });
   const ends = metrics.all('quorate_certificate_expiration_timestamp_seconds').map(({ value }) => value);
   const left = Math.min(...ends) - at.getTime() / 1_000;
   if (left < 14 * dayS) {
     const title =
-      left > 0 ? `A certificate of ${name} expires in ${span(left)}` : `A certificate of ${name} has expired`;
+      left > 0 ? `A certificate on ${name} expires in ${span(left)}` : `A certificate on ${name} has expired`;
     warn(
       title,
-      'Clients and members refuse connections with an expired one.',
-      'Replace the file: it is read again by itself.',
+      'Clients and peers refuse connections that use an expired certificate.',
+      'Replace the certificate file. It is reloaded automatically.',
     );
   }
   const [open, openMax] = [metrics.value('os_fd_used'), metrics.value('os_fd_limit')];
   if (open !== undefined && openMax !== undefined && open > 0.8 * openMax) {
-    const reason = `${count(open)} of ${count(openMax)} are open. Further clients are refused.`;
-    warn(`${name} runs out of file descriptors`, reason, 'Close connections, or raise its limit of open files.');
+    const reason = `${count(open)} of ${count(openMax)} are in use. At the limit, new connections are refused.`;
+    warn(
+      `${name} is running out of file descriptors`,
+      reason,
+      'Close unused connections, or raise the open file limit.',
+    );
   }
   return findings;
 }

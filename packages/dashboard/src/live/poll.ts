@@ -103,7 +103,7 @@ async function readMetrics(query = ''): Promise<Metrics> {
     const response = await fetch(`metrics${query}`, { signal: AbortSignal.timeout(10_000) });
     return new Metrics(response.ok ? await response.text() : '');
   } catch {
-    throw new GatewayError('this member does not answer', 14);
+    throw new GatewayError('this member is not responding', 14);
   }
 }
 

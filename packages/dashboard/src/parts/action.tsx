@@ -101,7 +101,7 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
         ))}
         <div class="effect">{effect(values)}</div>
         {command !== undefined && <Command text={command(values)} />}
-        <div role="alert">{error !== undefined && <p class="refusal">Not done: {error}</p>}</div>
+        <div role="alert">{error !== undefined && <p class="refusal">Failed: {error}</p>}</div>
         <div class="buttons">
           <span role="status">{progress}</span>
           <button type="button" onClick={() => dialog.current?.close()}>
@@ -119,7 +119,7 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
 function Command({ text }: { readonly text: string }): VNode {
   return (
     <p class="command">
-      <span class="quiet">On a command line:</span> <Code text={text} />
+      <span class="quiet">Equivalent command:</span> <Code text={text} />
     </p>
   );
 }

@@ -112,7 +112,7 @@ export function Answer<T>({
   if (error !== undefined) {
     return (
       <p class="refusal" role="alert">
-        The member refused this: {error.message}.{' '}
+        The request failed: {error.message}.{' '}
         <button type="button" onClick={reload}>
           Try again
         </button>

@@ -5,7 +5,7 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { ByteString } from '../text/bytes.ts';
-import { counted } from '../text/format.ts';
+import { count, counted } from '../text/format.ts';
 import { type Piece, piecesOf, piecesOfBytes } from '../text/visible.ts';
 
 /** Renders a key or a name on one line. */
@@ -43,7 +43,7 @@ export function LongText({ text, label }: { readonly text: string; readonly labe
       </section>
       {isCut && (
         <p class="cut">
-          The first {counted(shownMax, 'character')} of {counted(text.length, 'character')}.{' '}
+          Showing the first {count(shownMax)} of {counted(text.length, 'character')}.{' '}
           <button type="button" onClick={() => setWhole(true)}>
             Show all
           </button>

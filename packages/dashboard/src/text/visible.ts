@@ -54,13 +54,13 @@ const names: Readonly<Record<string, string>> = {
   '\u061c': 'Arabic letter mark',
   '\u202a': 'left-to-right embedding',
   '\u202b': 'right-to-left embedding',
-  '\u202c': 'end of a change of direction',
+  '\u202c': 'pop directional formatting',
   '\u202d': 'left-to-right override',
   '\u202e': 'right-to-left override',
   '\u2066': 'left-to-right isolate',
   '\u2067': 'right-to-left isolate',
-  '\u2068': 'isolate',
-  '\u2069': 'end of an isolate',
+  '\u2068': 'first strong isolate',
+  '\u2069': 'pop directional isolate',
   '\ufeff': 'byte order mark',
 };
 const short: Readonly<Record<string, string>> = { '\t': '\\t', '\n': '\\n', '\r': '\\r', '\0': '\\0' };
@@ -81,7 +81,7 @@ export function piecesOfBytes(bytes: ByteString, isLine: boolean): readonly Piec
   if (text !== undefined) return piecesOf(text, isLine);
   return split(bytes, /[^\x20-\x7e]/g, (found) => {
     const mark = `\\x${hex(found.charCodeAt(0)).padStart(2, '0')}`;
-    return { text: found, mark, title: 'a byte that is no text' };
+    return { text: found, mark, title: 'non-text byte' };
   });
 }
 

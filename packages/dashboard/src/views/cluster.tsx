@@ -14,7 +14,7 @@ import { backup, compaction, disarm } from './maintenance-actions.tsx';
 
 export function ClusterView(): VNode {
   const { latest, moments, leaders } = useLive();
-  if (latest === undefined) return <p class="empty">Asking this member…</p>;
+  if (latest === undefined) return <p class="empty">Loading…</p>;
   const machines = machinesOf(latest);
   const last = moments.at(-1);
   const { header } = latest.status;
@@ -24,8 +24,8 @@ export function ClusterView(): VNode {
       <dl class="figures">
         <Figure label="Revision" value={count(Number(header.revision ?? 0))} />
         <Figure label="Keys" value={count(latest.metrics.value('etcd_debugging_mvcc_keys_total') ?? 0)} />
-        <Figure label="Reads a second" value={last?.reads === undefined ? '–' : short(last.reads)} />
-        <Figure label="Writes a second" value={last?.writes === undefined ? '–' : short(last.writes)} />
+        <Figure label="Reads/s" value={last?.reads === undefined ? '–' : short(last.reads)} />
+        <Figure label="Writes/s" value={last?.writes === undefined ? '–' : short(last.writes)} />
         <Figure label="Watches" value={count(latest.metrics.value('etcd_debugging_mvcc_watcher_total') ?? 0)} />
         <Figure label="Leases" value={count(latest.metrics.value('quorate_leases') ?? 0)} />
       </dl>
@@ -62,10 +62,10 @@ function Findings({ findings, snapshot, machines }: FindingsProps): VNode {
       {findings.length === 0 && (
         <p class="finding good">
           <b>
-            <span aria-hidden="true">✓ </span>The cluster takes reads and writes
+            <span aria-hidden="true">✓ </span>The cluster is accepting reads and writes
           </b>
           <br />
-          {reached} of {all} voting members are connected, {leader?.name} leads.
+          {reached} of {all} voting members are connected. The leader is {leader?.name}.
         </p>
       )}
       {findings.map(({ level, title, reason, steps, otherwise }) => (
@@ -80,10 +80,10 @@ function Findings({ findings, snapshot, machines }: FindingsProps): VNode {
               <li key={text}>
                 {text}
                 {isSpaceShown && <LargestParts />}
-                {action !== undefined && (
+                {command !== undefined && (
                   <div class="step">
-                    <ActionButton action={actions[action](revision)} isSmall />
-                    {command !== undefined && <Code text={command} />}
+                    {action !== undefined && <ActionButton action={actions[action](revision)} isSmall />}
+                    <Code text={command} />
                   </div>
                 )}
               </li>
@@ -91,7 +91,7 @@ function Findings({ findings, snapshot, machines }: FindingsProps): VNode {
           </ol>
           {otherwise !== undefined && (
             <p>
-              <b>Or instead:</b> {otherwise.text} {otherwise.command && <Code text={otherwise.command} />}
+              <b>Alternatively,</b> {otherwise.text} {otherwise.command && <Code text={otherwise.command} />}
             </p>
           )}
         </article>
@@ -105,13 +105,17 @@ const columns: readonly Column<Machine>[] = [
   { title: 'Role', cell: ({ role }) => (role === 'leader' ? <b>leader</b> : role) },
   {
     title: 'State',
-    cell: ({ isConnected }) => (isConnected ? <Tag kind="good">connected</Tag> : <Tag kind="error">not reachable</Tag>),
+    cell: ({ isConnected }) => (isConnected ? <Tag kind="good">connected</Tag> : <Tag kind="error">unreachable</Tag>),
   },
-  { title: 'Entries behind', isNumber: true, cell: ({ behind }) => (behind === undefined ? '–' : count(behind)) },
-  { title: 'Store in use', isNumber: true, cell: ({ usedBytes }) => (usedBytes === undefined ? '–' : size(usedBytes)) },
-  { title: 'Round trip', isNumber: true, cell: ({ roundTrip }) => (roundTrip === undefined ? '–' : time(roundTrip)) },
+  { title: 'Lag (entries)', isNumber: true, cell: ({ behind }) => (behind === undefined ? '–' : count(behind)) },
+  {
+    title: 'DB size in use',
+    isNumber: true,
+    cell: ({ usedBytes }) => (usedBytes === undefined ? '–' : size(usedBytes)),
+  },
+  { title: 'RTT', isNumber: true, cell: ({ roundTrip }) => (roundTrip === undefined ? '–' : time(roundTrip)) },
   { title: 'Version', cell: ({ version }) => version ?? '–' },
-  { title: 'Id', cell: ({ id }) => <code>{id}</code> },
+  { title: 'ID', cell: ({ id }) => <code>{id}</code> },
 ];
 
 function MemberName({ machine }: { readonly machine: Machine }): VNode {
@@ -120,7 +124,7 @@ function MemberName({ machine }: { readonly machine: Machine }): VNode {
   if (isOwn) {
     return (
       <>
-        <b>{name}</b> <span class="quiet">this page</span>
+        <b>{name}</b> <span class="quiet">this member</span>
       </>
     );
   }
@@ -153,33 +157,33 @@ function SpaceSection({ snapshot, machines }: SpaceProps): VNode {
   const share = (bytes: number): number => Math.min(100, (100 * bytes) / Math.max(1, whole));
   const alarms = alarmsOf(snapshot, machines);
   return (
-    <Section title={`Space on ${ownName(machines)}`}>
+    <Section title={`Storage on ${ownName(machines)}`}>
       <svg class="bar" viewBox="0 0 100 4" preserveAspectRatio="none" aria-hidden="true">
         <rect class="live" width={share(live)} height="4" />
         <rect class="history" x={share(live)} width={share(historyBytes)} height="4" />
       </svg>
       <dl class="list">
         <dt>
-          <span class="swatch live" aria-hidden="true" /> Keys as they are now
+          <span class="swatch live" aria-hidden="true" /> Current keys
         </dt>
         <dd>{size(live)}</dd>
         {space.historyBytes !== undefined && (
           <>
             <dt>
-              <span class="swatch history" aria-hidden="true" /> Old versions
+              <span class="swatch history" aria-hidden="true" /> History
             </dt>
             <dd>{size(historyBytes)}</dd>
           </>
         )}
         <dt>Quota</dt>
-        <dd>{quotaBytes === undefined ? 'none' : `${Math.round(share(usedBytes))} % of ${size(quotaBytes)}`}</dd>
-        <dt>File on the disk</dt>
+        <dd>{quotaBytes === undefined ? 'none' : `${Math.round(share(usedBytes))}% of ${size(quotaBytes)}`}</dd>
+        <dt>Database file</dt>
         <dd>{size(fileBytes)}</dd>
         <dt>Alarms</dt>
         <dd>
           {alarms.size === 0
             ? 'none'
-            : [...alarms].map(([type, names]) => `${type}, for all members; raised by ${listed(names)}`).join('. ')}
+            : [...alarms].map(([type, names]) => `${type} (cluster-wide), raised by ${listed(names)}`).join('. ')}
         </dd>
       </dl>
       <LargestParts />
@@ -196,16 +200,16 @@ function LeadersSection({ leaders, machines, snapshot }: LeadersProps): VNode {
     machines.find(({ member }) => member.ID === id)?.name ?? (id === undefined ? 'no leader' : 'a former member');
   const changes = snapshot.metrics.value('etcd_server_leader_changes_seen_total') ?? 0;
   const startedS = snapshot.metrics.value('process_start_time_seconds');
-  const runs = startedS === undefined ? '' : `, ${span(snapshot.at.getTime() / 1_000 - startedS)} ago`;
+  const runs = startedS === undefined ? '' : ` (${span(snapshot.at.getTime() / 1_000 - startedS)} ago)`;
   return (
-    <Section title="Elections">
+    <Section title="Leader elections">
       <dl class="list">
-        <dt>Term</dt>
+        <dt>Raft term</dt>
         <dd>{snapshot.status.raftTerm ?? 0}</dd>
-        <dt>Changes of leader since this member started{runs}</dt>
+        <dt>Leader changes since startup{runs}</dt>
         <dd>{count(changes)}</dd>
       </dl>
-      <h3>Seen by this page</h3>
+      <h3>Leaders since this page was opened</h3>
       <ol class="plain">
         {leaders.slice(0, 8).map(({ at, leader, term }) => (
           <li key={`${term} ${leader}`}>

@@ -10,7 +10,7 @@ import { Answer } from '../parts/layout.tsx';
 import { Key } from '../parts/text.tsx';
 import { addressOf } from '../route.ts';
 import type { ByteString } from '../text/bytes.ts';
-import { count, counted, size } from '../text/format.ts';
+import { count, size } from '../text/format.ts';
 import { plain } from '../text/visible.ts';
 import { revisionOf, stateText } from './key-address.ts';
 import { KeyHistory } from './key-history.tsx';
@@ -34,9 +34,9 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
     setPart(next);
   };
   return (
-    <section class="detail" aria-label="Chosen key">
+    <section class="detail" aria-label="Selected key">
       <a class="back" href={back}>
-        ← List of keys
+        ← Back to keys
       </a>
       <h2>
         <Key bytes={name} max={2_000} />
@@ -86,8 +86,8 @@ async function readState(name: ByteString, revision: number, signal: AbortSignal
 function Missing({ isNow, isLater }: { readonly isNow: boolean; readonly isLater: boolean }): VNode {
   return (
     <p class="empty">
-      There {isNow ? 'is no such key now' : 'was no such key then'}.{' '}
-      {isLater ? 'It was created later.' : 'Its history may tell what it was.'}
+      This key {isNow ? 'does not exist' : 'did not exist at that time'}.{' '}
+      {isLater ? 'It was created later.' : 'Its history may show earlier values.'}
     </p>
   );
 }
@@ -100,7 +100,7 @@ function Present({ version }: { readonly version: Version }): VNode {
       <dl class="list">
         <dt>Size</dt>
         <dd>{size(value.length)}</dd>
-        <dt>Written at revision</dt>
+        <dt>Modified at revision</dt>
         <dd>
           {count(revision)}
           <Age revision={revision} />
@@ -110,16 +110,10 @@ function Present({ version }: { readonly version: Version }): VNode {
           {count(created)}
           <Age revision={created} />
         </dd>
-        <dt>Written</dt>
-        <dd>{counted(number, 'time')} since it was created</dd>
+        <dt>Version</dt>
+        <dd>{count(number)}</dd>
         <dt>Lease</dt>
-        <dd>
-          {lease === '0' ? (
-            'none: it stays until it is deleted'
-          ) : (
-            <a href={addressOf('leases', { id: lease })}>{idText(lease)}</a>
-          )}
-        </dd>
+        <dd>{lease === '0' ? 'none' : <a href={addressOf('leases', { id: lease })}>{idText(lease)}</a>}</dd>
       </dl>
       <TimeZone />
     </>
@@ -128,13 +122,13 @@ function Present({ version }: { readonly version: Version }): VNode {
 
 function deletion({ key, revision }: Version): Action {
   return {
-    title: 'Delete this key',
-    verb: 'Delete this key',
+    title: 'Delete key',
+    verb: 'Delete key',
     isHarmful: true,
     effect: () => (
       <p>
-        <Key bytes={key} /> is deleted, unless somebody changes it meanwhile. Until the next compaction, its history
-        still has the value.
+        This deletes <Key bytes={key} />, unless another client has modified it. The value remains in its history until
+        the next compaction.
       </p>
     ),
     command: () => `kvctl del '${plain(key)}'`,

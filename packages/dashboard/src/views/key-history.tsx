@@ -35,7 +35,7 @@ function Changes({ history }: { readonly history: History }): VNode {
   const [shown, setShown] = useState(shownFirst);
   return (
     <>
-      {changes.length === 0 && <p class="empty">Nothing is known of this key.</p>}
+      {changes.length === 0 && <p class="empty">This key has no history.</p>}
       <ol class="history">
         {changes.slice(0, shown).map((change, i) => (
           <Entry key={change.revision} change={change} before={changes[i + 1]} isNewest={i === 0} />
@@ -43,13 +43,12 @@ function Changes({ history }: { readonly history: History }): VNode {
       </ol>
       {shown < changes.length && (
         <button type="button" onClick={() => setShown(shown + shownFirst)}>
-          Show more of {counted(changes.length, 'version')}
+          Show more ({counted(changes.length, 'version')} in total)
         </button>
       )}
       <p class="quiet">
-        {isCut && `These are the last ${counted(changes.length, 'version')}. `}
-        {compacted > 0 &&
-          `Versions that were replaced up to revision ${count(compacted)} have been removed by a compaction.`}
+        {isCut && `Showing only the last ${counted(changes.length, 'version')}. `}
+        {compacted > 0 && `History before revision ${count(compacted)} has been compacted.`}
       </p>
       {changes.length > 0 && <TimeZone />}
     </>
@@ -70,7 +69,7 @@ function Entry({ change: { revision, version }, before, isNewest }: EntryProps):
     <li>
       <h3>
         {titleOf(version, old)} at revision {count(revision)}
-        {isNewest && version !== undefined && ', as it is now'}
+        {isNewest && version !== undefined && ' (current)'}
         <Age revision={revision} />
       </h3>
       {version !== undefined && !isSame && (
@@ -82,7 +81,7 @@ function Entry({ change: { revision, version }, before, isNewest }: EntryProps):
           )}
           {old !== undefined && (
             <button type="button" class="small" aria-pressed={isWhole} onClick={() => setWhole(!isWhole)}>
-              Whole value, {size(version.value.length)}
+              Full value ({size(version.value.length)})
             </button>
           )}
         </>
@@ -94,8 +93,8 @@ function Entry({ change: { revision, version }, before, isNewest }: EntryProps):
 function titleOf(version: Version | undefined, old: Version | undefined): string {
   if (version === undefined) return 'Deleted';
   if (version.number === 1) return 'Created';
-  if (version.value === old?.value) return 'Written again, with the same value,';
-  return old === undefined ? 'Written' : 'Changed';
+  if (version.value === old?.value) return 'Rewritten with the same value';
+  return old === undefined ? 'Written' : 'Modified';
 }
 
 const signs = { same: ' ', removed: '−', added: '+' } as const;
@@ -109,7 +108,7 @@ function Difference({ before, after }: { readonly before: ByteString; readonly a
       {lines.map((line, i) =>
         typeof line === 'number' ? (
           <p key={i} class="quiet">
-            {counted(line, 'line')} as before
+            {counted(line, 'unchanged line')}
           </p>
         ) : (
           <Line key={i} line={line} />

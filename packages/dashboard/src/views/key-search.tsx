@@ -37,19 +37,19 @@ export function KeySearch({ chosen, ...place }: SearchProps): VNode {
   return (
     <form class="search" onSubmit={submit}>
       <label>
-        Keys that begin with
+        Key prefix
         <input
           type="search"
           value={text}
           spellcheck={false}
           autocomplete="off"
-          placeholder="all"
+          placeholder="all keys"
           onFocus={({ currentTarget }) => currentTarget.select()}
           onInput={({ currentTarget }) => setText(currentTarget.value)}
         />
       </label>
       <label class="short">
-        Folders end with
+        Separator
         <input
           value={toText(separator) ?? ''}
           spellcheck={false}
@@ -107,7 +107,7 @@ function When({ at, states, onAt }: WhenProps): VNode {
                 {text}
               </option>
             ))}
-            <option value={otherTime}>another time…</option>
+            <option value={otherTime}>custom time…</option>
           </optgroup>
         )}
       </select>

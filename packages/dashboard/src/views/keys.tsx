@@ -114,10 +114,10 @@ function Listing({ prefix, separator, at, chosen }: ListingProps): VNode {
 function Nothing({ prefix, separator, at }: KeyPlace): VNode {
   return (
     <p class="empty">
-      No key begins with this{at !== '' && ' at that time'}.{' '}
+      No keys {at === '' ? 'have this prefix' : 'had this prefix at that time'}.{' '}
       {prefix !== '' && (
         <a href={keysAddress({ prefix, separator, at }, prefix)}>
-          Was there a key <Key bytes={prefix} />?
+          Look up the key <Key bytes={prefix} />
         </a>
       )}
     </p>
@@ -185,7 +185,7 @@ function Allowed({ separator }: { readonly separator: ByteString }): VNode {
   const ranges = useAnswer(() => ownRanges(user), [user]);
   return (
     <section class="listing">
-      <p>{user} may not read all of these keys, but:</p>
+      <p>{user} cannot read all of these keys. Readable ranges:</p>
       <Answer of={ranges}>
         {(list) => (
           <ul class="tree">
@@ -205,16 +205,16 @@ function Allowed({ separator }: { readonly separator: ByteString }): VNode {
 
 function creation(prefix: ByteString): Action {
   return {
-    title: 'Add a key',
-    verb: 'Add a key',
+    title: 'Add key',
+    verb: 'Add key',
     fields: [
       { name: 'key', label: 'Key', value: toText(prefix) ?? '' },
       { name: 'value', label: 'Value', kind: 'lines', isOptional: true },
     ],
-    effect: () => <p>If the key exists already, nothing is changed.</p>,
+    effect: () => <p>An existing key is not overwritten.</p>,
     run: async ({ key = '', value = '' }) => {
       await writeKey(fromText(key), fromText(value), 0);
-      return `${key} was added.`;
+      return `Added ${key}.`;
     },
   };
 }
@@ -226,8 +226,8 @@ function deletion(prefix: ByteString, amount: number): Action {
     isHarmful: true,
     effect: () => (
       <p>
-        All keys that begin with <Key bytes={prefix} /> are deleted, also those that come until then. Until the next
-        compaction, their history still has the values.
+        This deletes all keys with the prefix <Key bytes={prefix} />, including any added since they were counted. Their
+        values remain in the history until the next compaction.
       </p>
     ),
     command: () => `kvctl del --prefix '${plain(prefix)}'`,

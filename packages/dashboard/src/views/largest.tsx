@@ -20,7 +20,7 @@ export function LargestParts(): VNode {
         <Found />
       ) : (
         <button type="button" class="small" onClick={() => setOpen(true)}>
-          What takes the space?
+          Show largest keys
         </button>
       )}
     </div>
@@ -32,17 +32,17 @@ const columns: readonly Column<Part>[] = [
     title: 'Folder or key',
     cell: ({ path, isFolder, isRest }) => (
       <>
-        {isRest && 'others in '}
+        {isRest && 'other keys in '}
         <a href={isFolder ? keysAddress(placeOf({ prefix: path })) : keyAddress(path)}>
           <Key bytes={path} />
         </a>
       </>
     ),
   },
-  { title: 'Takes about', isNumber: true, cell: ({ bytes }) => <b>{size(bytes)}</b> },
+  { title: 'Estimated size', isNumber: true, cell: ({ bytes }) => <b>{size(bytes)}</b> },
   { title: 'Keys', isNumber: true, cell: ({ keys }) => count(keys) },
-  { title: 'Versions of a key', isNumber: true, cell: ({ versions }) => short(versions) },
-  { title: 'Size of a value', isNumber: true, cell: ({ valueBytes }) => size(valueBytes) },
+  { title: 'Versions per key', isNumber: true, cell: ({ versions }) => short(versions) },
+  { title: 'Value size', isNumber: true, cell: ({ valueBytes }) => size(valueBytes) },
 ];
 
 function Found(): VNode {
@@ -56,15 +56,15 @@ function Found(): VNode {
       {({ parts, isAll }) => (
         <>
           <Table
-            label="What takes the space"
+            label="Largest folders and keys"
             rows={parts.slice(0, shownMax)}
             keyOf={({ path }) => path}
             empty="There are no keys."
             columns={columns}
           />
           <p class="quiet">
-            Estimated from some keys of each folder. Old versions of deleted keys are not in it.{' '}
-            {!isAll && 'Only a part of the folders was looked at.'}
+            Estimated from a sample of each folder, excluding the history of deleted keys.{' '}
+            {!isAll && 'Not all folders were examined.'}
           </p>
         </>
       )}

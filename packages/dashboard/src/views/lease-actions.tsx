@@ -10,15 +10,15 @@ const listedMax = 10;
 
 export function revocation({ id, keys }: Lease): Action {
   return {
-    title: `End lease ${idText(id)}`,
-    verb: 'End lease',
+    title: `Revoke lease ${idText(id)}`,
+    verb: 'Revoke lease',
     isHarmful: true,
     effect: () => (
       <>
         <p>
           {keys.length === 0
-            ? 'No key is bound to it.'
-            : `This deletes ${counted(keys.length, 'key')}. The program that keeps the lease loses locks and leadership that depend on it, and may not notice at once.`}
+            ? 'No keys are attached to this lease.'
+            : `This deletes ${counted(keys.length, 'key')}. The client that holds the lease loses any locks and leadership that depend on it, and may not notice immediately.`}
         </p>
         <ul>
           {keys.slice(0, listedMax).map((key) => (
@@ -26,14 +26,14 @@ export function revocation({ id, keys }: Lease): Action {
               <Key bytes={key} />
             </li>
           ))}
-          {keys.length > listedMax && <li>and {counted(keys.length - listedMax, 'key')} more</li>}
+          {keys.length > listedMax && <li>and {counted(keys.length - listedMax, 'more key')}</li>}
         </ul>
       </>
     ),
     command: () => `kvctl lease revoke ${idText(id)}`,
     run: async () => {
       await call('lease/revoke', { ID: id });
-      return `The lease ended, with ${counted(keys.length, 'key')}.`;
+      return `Revoked the lease and deleted ${counted(keys.length, 'key')}.`;
     },
   };
 }

@@ -32,7 +32,8 @@ export function LeasesView({ chosen }: LeasesProps): VNode {
   return (
     <>
       <p class="lead">
-        Keys that are bound to a lease are deleted when it ends. A program renews its lease for as long as it runs.
+        Keys attached to a lease are deleted when it expires or is revoked. Clients keep their leases alive while they
+        run.
       </p>
       <Answer of={found}>
         {({ total, leases }) => (
@@ -47,15 +48,15 @@ export function LeasesView({ chosen }: LeasesProps): VNode {
                   title: 'Lease',
                   cell: ({ id }) => (
                     <>
-                      <code>{idText(id)}</code> {id === chosen && <Tag>chosen</Tag>}
+                      <code>{idText(id)}</code> {id === chosen && <Tag>selected</Tag>}
                     </>
                   ),
                 },
-                { title: 'Ends in', isNumber: true, cell: ({ left }) => span(Math.max(0, left)) },
-                { title: 'Granted for', isNumber: true, cell: ({ granted }) => span(granted) },
+                { title: 'Expires in', isNumber: true, cell: ({ left }) => span(Math.max(0, left)) },
+                { title: 'Granted TTL', isNumber: true, cell: ({ granted }) => span(granted) },
                 { title: 'Keys', cell: (lease) => <Keys lease={lease} /> },
                 {
-                  title: 'Change',
+                  title: 'Actions',
                   cell: (lease) => <ActionButton action={revocation(lease)} onDone={found.reload} isSmall />,
                 },
               ]}
@@ -92,7 +93,7 @@ function Keys({ lease: { keys } }: { readonly lease: Lease }): VNode {
           </a>
         </div>
       ))}
-      {keys.length > shown.length && <span class="quiet">and {counted(keys.length - shown.length, 'key')} more</span>}
+      {keys.length > shown.length && <span class="quiet">and {counted(keys.length - shown.length, 'more key')}</span>}
     </>
   );
 }

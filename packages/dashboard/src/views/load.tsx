@@ -7,59 +7,58 @@ import { short, size, time } from '../text/format.ts';
 
 const perSecond = (value: number): string => `${short(value)}/s`;
 const bytesPerSecond = (value: number): string => `${size(value)}/s`;
-const percent = (value: number): string => `${Math.round(100 * value)} %`;
+const percent = (value: number): string => `${Math.round(100 * value)}%`;
 
 export function LoadView(): VNode {
   const { latest, moments } = useLive();
-  if (latest === undefined || moments.length === 0) return <p class="empty">The first figures come in some seconds.</p>;
+  if (latest === undefined || moments.length === 0) return <p class="empty">Collecting the first samples…</p>;
   return (
     <>
       <p class="lead">
-        Of {ownName(machinesOf(latest))}, since the page was opened, for at most 15 minutes. 99 of 100 requests were
-        answered within the times shown, or faster.
+        Metrics of {ownName(machinesOf(latest))} since this page was opened, up to the last 15 minutes.
       </p>
       <div class="charts">
         <Chart
-          title="Requests"
+          title="Throughput"
           moments={moments}
           format={perSecond}
           lines={[
             { figure: 'reads', label: 'Reads' },
             { figure: 'writes', label: 'Writes' },
-            { figure: 'events', label: 'Events to watches' },
+            { figure: 'events', label: 'Watch events' },
           ]}
         />
         <Chart
-          title="Time to answer"
+          title="Latency"
           moments={moments}
           format={time}
           lines={[
-            { figure: 'readSlowest', label: 'Reads' },
-            { figure: 'writeSlowest', label: 'Writes' },
-            { figure: 'writeMedian', label: 'Half of the writes' },
+            { figure: 'readSlowest', label: 'Read p99' },
+            { figure: 'writeSlowest', label: 'Write p99' },
+            { figure: 'writeMedian', label: 'Write p50' },
           ]}
         />
         <Chart
-          title="Disk: syncs of the log, commits of the store"
+          title="Disk operations"
           moments={moments}
           format={perSecond}
           lines={[
-            { figure: 'syncs', label: 'Syncs' },
-            { figure: 'commits', label: 'Commits' },
+            { figure: 'syncs', label: 'WAL fsync' },
+            { figure: 'commits', label: 'Backend commit' },
           ]}
         />
         <Chart
-          title="Time of the disk and of the event loop"
+          title="Disk and event loop latency (p99)"
           moments={moments}
           format={time}
           lines={[
-            { figure: 'syncSlowest', label: 'Syncs' },
-            { figure: 'commitSlowest', label: 'Commits' },
-            { figure: 'loopSlowest', label: 'Delay of the event loop' },
+            { figure: 'syncSlowest', label: 'WAL fsync' },
+            { figure: 'commitSlowest', label: 'Backend commit' },
+            { figure: 'loopSlowest', label: 'Event loop delay' },
           ]}
         />
         <Chart
-          title="Network, of clients"
+          title="Client traffic"
           moments={moments}
           format={bytesPerSecond}
           isBytes
@@ -69,17 +68,17 @@ export function LoadView(): VNode {
           ]}
         />
         <Chart
-          title="Processor"
+          title="CPU (% of one core)"
           moments={moments}
           format={percent}
-          lines={[{ figure: 'processor', label: 'Of one core' }]}
+          lines={[{ figure: 'processor', label: 'Usage' }]}
         />
         <Chart
           title="Memory"
           moments={moments}
           format={size}
           isBytes
-          lines={[{ figure: 'memoryBytes', label: 'In use' }]}
+          lines={[{ figure: 'memoryBytes', label: 'Resident' }]}
         />
       </div>
     </>

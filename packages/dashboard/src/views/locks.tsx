@@ -28,25 +28,23 @@ export function LocksView(): VNode {
   return (
     <>
       <p class="lead">
-        Whoever came first holds the lock, or leads; the others wait in this order. It ends when the holder gives it
-        back, or when its lease ends because the program is gone.
+        Locks and leadership are granted in request order. They are held until the holder releases them or its lease
+        expires.
       </p>
       <Answer of={found}>
         {({ queues, leases }) => (
           <>
-            {queues.length === 0 && <p class="empty">Nobody holds a lock or campaigns in an election now.</p>}
+            {queues.length === 0 && <p class="empty">There are no held locks or active elections.</p>}
             {queues.map((queue) => (
               <QueueSection key={queue.name} queue={queue} onDone={found.reload} />
             ))}
             {queues.some(isNameless) && (
-              <p class="quiet">
-                Where no name is given, look for the number of the lease in the logs of your programs.
-              </p>
+              <p class="quiet">To identify an unnamed client, search your application logs for its lease ID.</p>
             )}
             {queues.length > 0 && <TimeZone />}
             {leases > leasesMax && (
               <p class="quiet">
-                Only {count(leasesMax)} of {counted(leases, 'lease')} were looked at.
+                Only {count(leasesMax)} of {counted(leases, 'lease')} were inspected.
               </p>
             )}
           </>
@@ -76,7 +74,7 @@ function QueueSection({ queue, onDone }: { readonly queue: Queue; readonly onDon
           <Key bytes={name} />
         </h2>
         <span class="quiet">
-          {isLed ? 'election' : 'lock'}, {contenders.length === 1 ? 'nobody waits' : `${contenders.length - 1} waiting`}
+          {isLed ? 'election' : 'lock'}, {contenders.length === 1 ? 'no waiters' : `${contenders.length - 1} waiting`}
         </span>
       </header>
       <ol class="contenders">
@@ -101,14 +99,14 @@ interface FactsProps {
 
 function ContenderFacts({ contender, place, isLed, onDone }: FactsProps): VNode {
   const { version, lease, others } = contender;
-  const state = isLed ? 'leads' : 'holds it';
+  const state = isLed ? 'leader' : 'holder';
   return (
     <>
-      <Tag kind={place === 0 ? 'good' : 'plain'}>{place === 0 ? state : `waits, number ${place}`}</Tag>
+      <Tag kind={place === 0 ? 'good' : 'plain'}>{place === 0 ? state : `waiting, #${place}`}</Tag>
       <div>
         {version.value !== '' && (
           <div>
-            {isProgram(version.value) && 'Machine '}
+            {isProgram(version.value) && 'Host '}
             <b>
               <Key bytes={version.value} />
             </b>
@@ -117,11 +115,11 @@ function ContenderFacts({ contender, place, isLed, onDone }: FactsProps): VNode 
         <Others keys={others} />
         <div>
           Lease <code>{idText(version.lease)}</code>
-          {lease !== undefined && <span class="quiet">, ends in {span(lease.left)} unless it is renewed</span>}
+          {lease !== undefined && <span class="quiet">, expires in {span(lease.left)} unless renewed</span>}
         </div>
         <div class="quiet">
-          Asked for it at revision {count(version.created)}
-          <Age revision={version.created} />, with the key{' '}
+          Requested at revision {count(version.created)}
+          <Age revision={version.created} />, with key{' '}
           <a href={keyAddress(version.key)}>
             <Key bytes={version.key} />
           </a>
@@ -137,7 +135,7 @@ function Others({ keys }: { readonly keys: Contender['others'] }): VNode | null 
   if (keys.length === 0) return null;
   return (
     <div>
-      The same program keeps{' '}
+      Other keys on this lease:{' '}
       {keys.slice(0, listedMax).map((key, i) => (
         <span key={key}>
           {i > 0 && ', '}
@@ -146,7 +144,7 @@ function Others({ keys }: { readonly keys: Contender['others'] }): VNode | null 
           </a>
         </span>
       ))}
-      {keys.length > listedMax && ` and ${counted(keys.length - listedMax, 'key')} more`}
+      {keys.length > listedMax && ` and ${counted(keys.length - listedMax, 'more key')}`}
     </div>
   );
 }

@@ -23,7 +23,9 @@ export function LoginView(): VNode {
   return (
     <form class="login" onSubmit={(event) => void submit(event)}>
       <h1>Log in</h1>
-      <p class="quiet">This cluster asks for a user. You can do here what that user may.</p>
+      <p class="quiet">
+        This cluster requires authentication. The dashboard has the permissions of the user you log in as.
+      </p>
       <label>
         User
         <input name="name" required autocomplete="username" spellcheck={false} autocapitalize="off" />
@@ -32,7 +34,7 @@ export function LoginView(): VNode {
         Password
         <input name="password" type="password" required autocomplete="current-password" />
       </label>
-      <div role="alert">{error !== undefined && <p class="refusal">Not logged in: {error}.</p>}</div>
+      <div role="alert">{error !== undefined && <p class="refusal">Login failed: {error}.</p>}</div>
       <button type="submit" class="main" disabled={isBusy}>
         Log in
       </button>

@@ -10,8 +10,8 @@ import { count, counted, size } from '../text/format.ts';
 /** Compacts the history, by default up to `revision`, the current revision. */
 export function compaction(revision: number): Action {
   return {
-    title: 'Remove old versions',
-    verb: 'Remove old versions',
+    title: 'Compact history',
+    verb: 'Compact',
     isHarmful: true,
     fields: [
       {
@@ -19,29 +19,29 @@ export function compaction(revision: number): Action {
         label: 'Up to revision',
         kind: 'number',
         value: String(revision),
-        hint: `The newest one is ${count(revision)}. A lower one keeps the versions after it.`,
+        hint: `The current revision is ${count(revision)}. Enter a lower one to keep recent history.`,
       },
     ],
     effect: () => (
       <p>
-        Keys stay as they are now. What they were before that revision is removed on all members: <i>History</i> and{' '}
-        <i>As of</i> no longer show it. If somebody may still need it, download a backup first. Watches that are further
-        behind end.
+        This discards the history before that revision on all members, so <i>History</i> and <i>As of</i> no longer show
+        it. Current values are not affected. Watches that lag behind that revision are canceled. Save a snapshot first
+        if you may need the history.
       </p>
     ),
     command: ({ revision: upTo }) => `kvctl compaction ${upTo} --physical`,
     run: async ({ revision: upTo }) => {
       await call('kv/compaction', { revision: upTo, physical: true }, { seconds: 600 });
-      return `Old versions up to revision ${upTo} were removed.`;
+      return `Compacted up to revision ${upTo}.`;
     },
   };
 }
 
 export const disarm: Action = {
-  title: 'Lift alarms',
-  verb: 'Lift alarms',
+  title: 'Disarm alarms',
+  verb: 'Disarm alarms',
   effect: () => (
-    <p>Writes are accepted again. An alarm for space is raised again by the next write that does not fit.</p>
+    <p>The cluster accepts writes again. NOSPACE is raised again by the next write that exceeds the quota.</p>
   ),
   command: () => 'kvctl alarm disarm',
   run: async () => {
@@ -49,7 +49,7 @@ export const disarm: Action = {
       'maintenance/alarm',
     );
     for (const alarm of alarms) await call('maintenance/alarm', { action: 'DEACTIVATE', ...alarm });
-    return `${counted(alarms.length, 'alarm')} lifted.`;
+    return `${counted(alarms.length, 'alarm')} disarmed.`;
   },
 };
 
@@ -60,14 +60,15 @@ export function defragmentation(name: string): Action {
     verb: `Defragment ${name}`,
     effect: () => (
       <p>
-        The store of {name} is copied without its free pages, and the space is given back to the disk. That takes as
-        much free space on the disk as the store has data. Clients are served meanwhile. The quota does not need this.
+        This rewrites the database of {name} without its free pages, which returns that space to the file system. It
+        needs as much free disk space as the data in use. The member keeps serving clients. Free pages do not count
+        against the quota.
       </p>
     ),
     command: () => 'kvctl defrag',
     run: async () => {
       await call('maintenance/defragment', {}, { seconds: 3_600 });
-      return `${name} was defragmented.`;
+      return `Defragmented ${name}.`;
     },
   };
 }
@@ -78,12 +79,12 @@ interface Snapshot {
 }
 
 export const backup: Action = {
-  title: 'Download a backup',
-  verb: 'Download a backup',
+  title: 'Save snapshot',
+  verb: 'Save snapshot',
   effect: () => (
     <p>
-      All keys with their old versions, users and leases are saved to a file on your machine. Whoever has the file can
-      read them all. <Code text="kvctl snapshot restore" /> makes a new cluster of it.
+      This downloads a backup of all keys, their history, users and leases. Anyone with the file can read all of that
+      data. Use <Code text="kvctl snapshot restore" /> to create a new cluster from it.
     </p>
   ),
   command: () => 'kvctl snapshot save backup.db',
@@ -100,11 +101,11 @@ export const backup: Action = {
       pieces.push(piece);
       bytes += piece.length;
       left = remaining_bytes;
-      progress(`${size(bytes)}, ${size(Number(left ?? 0))} to go`);
+      progress(`${size(bytes)} received, ${size(Number(left ?? 0))} remaining`);
     }
-    if (bytes === 0 || left !== undefined) throw new Error('the backup ended early');
+    if (bytes === 0 || left !== undefined) throw new Error('the snapshot download was interrupted');
     save(new Blob(pieces), `quorate-${new Date().toISOString().slice(0, 16).replaceAll(':', '')}.db`);
-    return `The backup has ${size(bytes)}.`;
+    return `Saved a snapshot of ${size(bytes)}.`;
   },
 };
 
@@ -120,30 +121,38 @@ function save(blob: Blob, name: string): void {
 export function handOver(machines: readonly Machine[]): Action {
   const others = machines.filter(({ role, isConnected }) => role === 'follower' && isConnected);
   return {
-    title: 'Move leadership',
-    verb: 'Move leadership',
+    title: 'Transfer leadership',
+    verb: 'Transfer leadership',
     fields: [
-      { name: 'target', label: 'To', choices: others.map(({ name, member }) => ({ value: member.ID, label: name })) },
+      {
+        name: 'target',
+        label: 'New leader',
+        choices: others.map(({ name, member }) => ({ value: member.ID, label: name })),
+      },
     ],
-    effect: () => <p>The chosen member leads within a second or so. Writes wait until then, and none is lost.</p>,
+    effect: () => <p>The transfer takes about a second at most. Writes wait until it completes, and none are lost.</p>,
     command: ({ target }) => `kvctl move-leader ${others.find(({ member }) => member.ID === target)?.id ?? ''}`,
     run: async ({ target }) => {
       await call('maintenance/transfer-leadership', { targetID: target });
-      return `${others.find(({ member }) => member.ID === target)?.name} leads now.`;
+      return `${others.find(({ member }) => member.ID === target)?.name} is now the leader.`;
     },
   };
 }
 
 export const addMember: Action = {
-  title: 'Add a member',
-  verb: 'Add a member',
+  title: 'Add member',
+  verb: 'Add member',
   fields: [
-    { name: 'url', label: 'Peer URL', hint: 'Where the other members will reach it, such as http://10.0.0.4:2380' },
+    {
+      name: 'url',
+      label: 'Peer URL',
+      hint: 'The URL at which peers will reach the new member, such as http://10.0.0.4:2380',
+    },
     {
       name: 'kind',
-      label: 'As',
+      label: 'Type',
       choices: [
-        { value: 'learner', label: 'learner: copies the data first' },
+        { value: 'learner', label: 'learner (catches up before it votes)' },
         { value: 'voter', label: 'voting member' },
       ],
     },
@@ -151,16 +160,16 @@ export const addMember: Action = {
   effect: ({ kind }) => (
     <p>
       {kind === 'learner'
-        ? 'It gets all data and has no vote, so it cannot hold up writes. Make it a voting member when it is up to date.'
-        : 'It counts at once for what a majority is, also while it does not run yet: start it soon.'}{' '}
-      Start kvd there with <Code text="--initial-cluster-state existing" /> and an empty data directory.
+        ? 'A learner replicates the data but does not vote, so it cannot block writes. Promote it once it has caught up.'
+        : 'A voting member increases the cluster size for quorum immediately, even before it is running, so start it promptly.'}{' '}
+      Start kvd on the new host with <Code text="--initial-cluster-state existing" /> and a new data directory.
     </p>
   ),
   command: ({ url, kind }) => `kvctl member add NAME --peer-urls=${url}${kind === 'learner' ? ' --learner' : ''}`,
   run: async ({ url, kind }) => {
     const request = { peerURLs: [url], isLearner: kind === 'learner' };
     await call<{ header: Header; member: Member }>('cluster/member/add', request);
-    return `A member at ${url} was added. Start it now.`;
+    return `Added a member at ${url}. Start it now.`;
   },
 };
 
@@ -171,15 +180,16 @@ export function removeMember({ name, id, member, isOwn, role }: Machine): Action
     isHarmful: true,
     effect: () => (
       <p>
-        {name} leaves the cluster for good and stops. {role === 'leader' && 'It hands leadership over first. '}
-        {isOwn && 'It also serves this page, which ends with it. '}
-        It can only come back as a new member with an empty data directory.
+        {name} is permanently removed from the cluster and shuts down.{' '}
+        {role === 'leader' && 'It transfers leadership first. '}
+        {isOwn && 'This dashboard is served by that member and will stop working. '}
+        It can only rejoin as a new member, with a new data directory.
       </p>
     ),
     command: () => `kvctl member remove ${id}`,
     run: async () => {
       await call('cluster/member/remove', { ID: member.ID });
-      return `${name} was removed.`;
+      return `Removed ${name}.`;
     },
   };
 }
@@ -188,11 +198,11 @@ export function promote({ name, id, member }: Machine): Action {
   return {
     title: `Promote ${name} to a voting member`,
     verb: 'Promote',
-    effect: () => <p>From then on it counts for what a majority is. This is refused while it lags behind.</p>,
+    effect: () => <p>The member will count toward quorum. Promotion is rejected until it has caught up.</p>,
     command: () => `kvctl member promote ${id}`,
     run: async () => {
       await call('cluster/member/promote', { ID: member.ID });
-      return `${name} votes now.`;
+      return `${name} is now a voting member.`;
     },
   };
 }

@@ -18,30 +18,30 @@ import {
 
 export function MaintenanceView(): VNode {
   const { latest } = useLive();
-  if (latest === undefined) return <p class="empty">Asking this member…</p>;
+  if (latest === undefined) return <p class="empty">Loading…</p>;
   const machines = machinesOf(latest);
   const leader = machines.find(({ role }) => role === 'leader');
   const revision = Number(latest.status.header.revision ?? 0);
   const free = Number(latest.status.dbSize ?? 0) - Number(latest.status.dbSizeInUse ?? 0);
   return (
     <>
-      <Section title="Data">
+      <Section title="Storage">
         <ul class="tasks">
           <li>
             <ActionButton action={backup} />
-            <span>Everything in the store, old versions included, in one file.</span>
+            <span>Downloads all data, including history, as one backup file.</span>
           </li>
           <li>
             <ActionButton action={compaction(revision)} />
-            <span>Makes room. What keys were before is gone then.</span>
+            <span>Frees space by discarding old versions of keys.</span>
           </li>
           <li>
             <ActionButton action={defragmentation(ownName(machines))} />
-            <span>{size(Math.max(0, free))} of its file are free.</span>
+            <span>The database file has {size(Math.max(0, free))} of free pages.</span>
           </li>
           <li>
             <ActionButton action={disarm} />
-            <span>After the reason is gone.</span>
+            <span>Re-enables writes. Fix the cause of the alarm first.</span>
           </li>
         </ul>
       </Section>
@@ -55,7 +55,7 @@ export function MaintenanceView(): VNode {
             { title: 'Role', cell: ({ role }) => role },
             { title: 'Peer URLs', cell: ({ member }) => <code>{member.peerURLs?.join(', ')}</code> },
             {
-              title: 'Change',
+              title: 'Actions',
               cell: (machine) => (
                 <span class="actions">
                   {machine.role === 'learner' && <ActionButton action={promote(machine)} isSmall />}
@@ -69,7 +69,7 @@ export function MaintenanceView(): VNode {
           ]}
         />
         {leader !== undefined && !leader.isOwn && (
-          <p class="quiet">Leadership is moved by the leader: open the page of {leader.name}.</p>
+          <p class="quiet">To transfer leadership, open the dashboard of the leader, {leader.name}.</p>
         )}
       </Section>
     </>

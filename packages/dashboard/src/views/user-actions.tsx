@@ -10,14 +10,14 @@ const nameField = (label: string): Field => ({ name: 'name', label });
 const passwordField: Field = { name: 'password', label: 'Password', kind: 'password' };
 
 export const addUser: Action = {
-  title: 'Add a user',
-  verb: 'Add a user',
+  title: 'Add user',
+  verb: 'Add user',
   fields: [nameField('Name'), passwordField],
-  effect: () => <p>A new user may do nothing until it is given a role.</p>,
+  effect: () => <p>A new user has no permissions until it is granted a role.</p>,
   command: ({ name }) => `kvctl user add ${name}`,
   run: async ({ name, password }) => {
     await call('auth/user/add', { name, password, options: { no_password: false } });
-    return `The user ${name} was added.`;
+    return `Added user ${name}.`;
   },
 };
 
@@ -26,96 +26,98 @@ export function changePassword(user: string): Action {
     title: `Change the password of ${user}`,
     verb: 'Change password',
     fields: [passwordField],
-    effect: () => <p>Programs that log in with the old one are refused from then on.</p>,
+    effect: () => <p>Clients can no longer log in with the old password.</p>,
     command: () => `kvctl user passwd ${user}`,
     run: async ({ password }) => {
       await call('auth/user/changepw', { name: user, password });
-      return `The password of ${user} was changed.`;
+      return `Changed the password of ${user}.`;
     },
   };
 }
 
 export function deleteUser(user: string): Action {
   return {
-    title: `Delete the user ${user}`,
+    title: `Delete user ${user}`,
     verb: 'Delete user',
     isHarmful: true,
-    effect: () => <p>Programs that log in as {user} are refused from then on.</p>,
+    effect: () => <p>Clients can no longer authenticate as {user}.</p>,
     command: () => `kvctl user delete ${user}`,
     run: async () => {
       await call('auth/user/delete', { name: user });
-      return `The user ${user} was deleted.`;
+      return `Deleted user ${user}.`;
     },
   };
 }
 
 export function grantRole(user: string, roles: readonly string[]): Action {
   return {
-    title: `Give ${user} a role`,
-    verb: 'Give role',
+    title: `Grant a role to ${user}`,
+    verb: 'Grant role',
     fields: [{ name: 'role', label: 'Role', choices: roles.map((role) => ({ value: role, label: role })) }],
     effect: ({ role }) => (
       <p>
-        {role === 'root' ? `${user} may do everything then.` : `${user} may do what the role ${role} allows, at once.`}
+        {role === 'root'
+          ? `${user} gets full access to the cluster.`
+          : `${user} immediately gets the permissions of role ${role}.`}
       </p>
     ),
     command: ({ role }) => `kvctl user grant-role ${user} ${role}`,
     run: async ({ role }) => {
       await call('auth/user/grant', { user, role });
-      return `${user} has the role ${role}.`;
+      return `Granted role ${role} to ${user}.`;
     },
   };
 }
 
 export function revokeRole(user: string, role: string): Action {
   return {
-    title: `Take the role ${role} from ${user}`,
-    verb: 'Take role',
+    title: `Revoke role ${role} from ${user}`,
+    verb: 'Revoke role',
     isHarmful: true,
-    effect: () => <p>What only this role allows is refused to {user} at once.</p>,
+    effect: () => <p>{user} immediately loses the permissions that only this role grants.</p>,
     command: () => `kvctl user revoke-role ${user} ${role}`,
     run: async () => {
       await call('auth/user/revoke', { name: user, role });
-      return `${user} has the role ${role} no more.`;
+      return `Revoked role ${role} from ${user}.`;
     },
   };
 }
 
 export const addRole: Action = {
-  title: 'Add a role',
-  verb: 'Add a role',
+  title: 'Add role',
+  verb: 'Add role',
   fields: [nameField('Name')],
-  effect: () => <p>A role allows nothing until it is given keys.</p>,
+  effect: () => <p>A new role has no permissions until you grant some.</p>,
   command: ({ name }) => `kvctl role add ${name}`,
   run: async ({ name }) => {
     await call('auth/role/add', { name });
-    return `The role ${name} was added.`;
+    return `Added role ${name}.`;
   },
 };
 
 export function deleteRole(role: string): Action {
   return {
-    title: `Delete the role ${role}`,
+    title: `Delete role ${role}`,
     verb: 'Delete role',
     isHarmful: true,
-    effect: () => <p>All users that have it lose what it allows.</p>,
+    effect: () => <p>All users with this role lose its permissions.</p>,
     command: () => `kvctl role delete ${role}`,
     run: async () => {
       await call('auth/role/delete', { role });
-      return `The role ${role} was deleted.`;
+      return `Deleted role ${role}.`;
     },
   };
 }
 
 export function grantKeys(role: string): Action {
   return {
-    title: `Allow keys to ${role}`,
-    verb: 'Allow keys',
+    title: `Grant a permission to ${role}`,
+    verb: 'Grant permission',
     fields: [
-      { name: 'prefix', label: 'Keys that begin with', isOptional: true, hint: 'Empty: all keys' },
+      { name: 'prefix', label: 'Key prefix', isOptional: true, hint: 'Leave empty for all keys.' },
       {
         name: 'kind',
-        label: 'To',
+        label: 'Access',
         choices: [
           { value: 'READ', label: 'read' },
           { value: 'WRITE', label: 'write' },
@@ -123,12 +125,12 @@ export function grantKeys(role: string): Action {
         ],
       },
     ],
-    effect: () => <p>This holds at once for all users that have the role.</p>,
+    effect: () => <p>This takes effect immediately for all users with the role.</p>,
     command: ({ prefix, kind = '' }) =>
       `kvctl role grant-permission --prefix=true ${role} ${kind.toLowerCase()} '${prefix}'`,
     run: async ({ prefix = '', kind }) => {
       await call('auth/role/grant', { name: role, perm: { permType: kind, ...prefixRange(fromText(prefix)) } });
-      return `${role} may use these keys.`;
+      return `Granted the permission to ${role}.`;
     },
   };
 }
@@ -137,44 +139,44 @@ export function revokeKeys(role: string, permission: Permission): Action {
   const { key, isPrefix } = rangeOf(permission);
   const what = key === '' ? 'all keys' : plain(key);
   return {
-    title: `Take ${what} back from ${role}`,
-    verb: 'Take back',
+    title: `Revoke access to ${what} from ${role}`,
+    verb: 'Revoke',
     isHarmful: true,
-    effect: () => <p>This holds at once for all users that have the role.</p>,
+    effect: () => <p>This takes effect immediately for all users with the role.</p>,
     command: () => `kvctl role revoke-permission ${isPrefix ? '--prefix=true ' : ''}${role} '${plain(key)}'`,
     run: async () => {
       const { key: start = toBase64(''), range_end = '' } = permission;
       await call('auth/role/revoke', { role, key: start, range_end });
-      return `${role} may not use ${what} any more.`;
+      return `Revoked access to ${what} from ${role}.`;
     },
   };
 }
 
 export const disableAuth: Action = {
-  title: 'Turn authentication off',
-  verb: 'Turn off',
+  title: 'Disable authentication',
+  verb: 'Disable',
   isHarmful: true,
-  effect: () => <p>Everybody who reaches a member may do everything. Users and roles are kept.</p>,
+  effect: () => <p>Any client that can connect gets full access. Users and roles are kept.</p>,
   command: () => 'kvctl auth disable',
   run: async () => {
     await call('auth/disable');
-    return 'Authentication is off.';
+    return 'Authentication is disabled.';
   },
 };
 
 export const enableAuth: Action = {
-  title: 'Turn authentication on',
-  verb: 'Turn on',
+  title: 'Enable authentication',
+  verb: 'Enable',
   isHarmful: true,
   effect: () => (
     <p>
-      From then on every program needs a user and a password, and this page asks you for yours. There must be a user{' '}
-      <b>root</b> with the role <b>root</b>.
+      All clients, including this dashboard, will have to authenticate. A <b>root</b> user with the <b>root</b> role
+      must exist.
     </p>
   ),
   command: () => 'kvctl auth enable',
   run: async () => {
     await call('auth/enable');
-    return 'Authentication is on.';
+    return 'Authentication is enabled.';
   },
 };

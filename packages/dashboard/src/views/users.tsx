@@ -32,14 +32,18 @@ interface Found {
 
 export function UsersView(): VNode {
   const found = useAnswer(find, []);
-  if (isDenied(found.error)) return <p class="empty">Only users with the role root may see users and roles.</p>;
+  if (isDenied(found.error)) return <p class="empty">Viewing users and roles requires the root role.</p>;
   return (
     <Answer of={found}>
       {({ isOn, users, roles }) => (
         <>
           <p class="lead">
-            {isOn ? <Tag kind="good">Authentication is on</Tag> : <Tag kind="warning">Authentication is off</Tag>}{' '}
-            {isOn ? 'Every call needs a user.' : 'Everybody who reaches a member may do everything.'}{' '}
+            {isOn ? (
+              <Tag kind="good">Authentication is enabled</Tag>
+            ) : (
+              <Tag kind="warning">Authentication is disabled</Tag>
+            )}{' '}
+            {isOn ? 'Clients must authenticate.' : 'Any client that can connect has full access.'}{' '}
             <ActionButton action={isOn ? disableAuth : enableAuth} onDone={found.reload} isSmall />
           </p>
           <Users users={users} roles={roles} onDone={found.reload} />
@@ -107,7 +111,7 @@ function Users({ users, roles, onDone }: UsersProps): VNode {
             ),
           },
           {
-            title: 'Change',
+            title: 'Actions',
             cell: ({ name, roles: own }) => (
               <span class="actions">
                 <ActionButton
@@ -142,13 +146,13 @@ function Roles({ roles, onDone }: Omit<UsersProps, 'users'>): VNode {
         columns={[
           { title: 'Role', cell: ({ name }) => <b>{name}</b> },
           {
-            title: 'May',
+            title: 'Permissions',
             cell: ({ name, permissions }) =>
               name === 'root' ? (
-                'everything'
+                'full access'
               ) : (
                 <ul class="plain">
-                  {permissions.length === 0 && <li class="quiet">nothing</li>}
+                  {permissions.length === 0 && <li class="quiet">none</li>}
                   {permissions.map((permission) => (
                     <li key={`${permission.key} ${permission.range_end}`}>
                       <Allowed permission={permission} />{' '}
@@ -159,7 +163,7 @@ function Roles({ roles, onDone }: Omit<UsersProps, 'users'>): VNode {
               ),
           },
           {
-            title: 'Change',
+            title: 'Actions',
             cell: ({ name }) => (
               <span class="actions">
                 {name !== 'root' && <ActionButton action={grantKeys(name)} onDone={onDone} isSmall />}
@@ -180,7 +184,7 @@ function Allowed({ permission }: { readonly permission: Permission }): VNode {
   return (
     <>
       {verb} <Key bytes={key} />
-      {isPrefix && ' and all that begins so'}
+      {isPrefix && ' (prefix)'}
       {!isPrefix && end !== '' && (
         <>
           {' '}

@@ -26,7 +26,7 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
     event.preventDefault();
     const bytes: ByteString | undefined = isText ? fromText(text) : fromHex(text);
     if (bytes === undefined) {
-      setError('this is no row of hex digits in pairs');
+      setError('the value must consist of pairs of hex digits');
       return;
     }
     try {
@@ -39,7 +39,7 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
   return (
     <form class="editor" onSubmit={(event) => void save(event)}>
       <label>
-        {isText ? 'Value' : 'Value in hex: a text field would change it'}
+        {isText ? 'Value' : 'Value (hex, because it cannot be edited safely as text)'}
         <textarea
           rows={12}
           spellcheck={false}
@@ -47,13 +47,15 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
           onInput={({ currentTarget }) => setText(currentTarget.value)}
         />
       </label>
-      <p class="quiet">Saved only if the key is still at revision {count(revision)}. Its lease stays as it is.</p>
+      <p class="quiet">
+        The value is saved only if the key is still at revision {count(revision)}. The key keeps its lease.
+      </p>
       <div role="alert">
         {error !== undefined && (
           <p class="refusal">
             Not saved: {error}.{' '}
             <button type="button" class="small" onClick={onReload}>
-              Load again
+              Reload
             </button>
           </p>
         )}

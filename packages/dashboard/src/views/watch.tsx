@@ -49,11 +49,11 @@ export function WatchView(): VNode {
     <>
       <form class="search" onSubmit={submit}>
         <label>
-          Changes of keys that begin with
+          Key prefix to watch
           <input
             value={text}
             disabled={isOn}
-            placeholder="all"
+            placeholder="all keys"
             spellcheck={false}
             autocomplete="off"
             onInput={({ currentTarget }) => setText(currentTarget.value)}
@@ -64,31 +64,31 @@ export function WatchView(): VNode {
         </button>
         {isOn && (
           <button type="button" aria-pressed={isPaused} onClick={() => setPaused(!isPaused)}>
-            Hold the list
+            Pause
           </button>
         )}
       </form>
       {error !== undefined && (
         <p class="refusal" role="alert">
-          The watch ended: {error}.
+          The watch stopped: {error}.
         </p>
       )}
       <section>
         <p class="summary">
-          {counted(shown.total, 'change')}, {count(shown.rate)} a second
-          {shown.total > listedMax && `; these are the latest ${listedMax}`}
+          {counted(shown.total, 'event')}, {count(shown.rate)}/s
+          {shown.total > listedMax && `; showing the latest ${listedMax}`}
         </p>
         <Table
-          label="Changes, newest first"
+          label="Events, newest first"
           rows={shown.events}
           // Keying by index reuses the rows, which is cheaper than replacing them.
           keyOf={(_, i) => String(i)}
-          empty={isOn ? 'Nothing has changed since.' : 'Shows changes from the moment on in which you begin.'}
+          empty={isOn ? 'No events yet.' : 'Start a watch to see changes as they happen.'}
           columns={[
             { title: 'Revision', isNumber: true, cell: ({ kv }) => count(Number(kv.mod_revision)) },
             {
-              title: 'Change',
-              cell: ({ type, kv }) => (type === 'DELETE' ? 'deleted' : kv.version === '1' ? 'created' : 'changed'),
+              title: 'Event',
+              cell: ({ type, kv }) => (type === 'DELETE' ? 'deleted' : kv.version === '1' ? 'created' : 'modified'),
             },
             {
               title: 'Key',
@@ -139,7 +139,7 @@ function useEvents(prefix: string | undefined, isPaused: boolean): { shown: Show
 async function follow(prefix: string, seen: Seen, signal: AbortSignal): Promise<void> {
   const requests = [{ create_request: prefixRange(fromText(prefix)) }];
   for await (const { canceled, cancel_reason, events = [] } of stream<WatchAnswer>('watch', requests, signal)) {
-    if (canceled) throw new Error(cancel_reason ?? 'the member ended it');
+    if (canceled) throw new Error(cancel_reason ?? 'the member canceled it');
     seen.total += events.length;
     seen.events = [...seen.events, ...events.slice(-listedMax)].slice(-listedMax);
   }
