@@ -44,7 +44,7 @@ test('each runbook link points to an existing heading', () => {
 });
 
 /** The series of a healthy member, with one sample per minute for an hour. */
-const well: Readonly<Record<string, string>> = {
+const healthy: Readonly<Record<string, string>> = {
   up: '1x60',
   etcd_server_has_leader: '1x60',
   'etcd_debugging_server_alarms{alarm_type="NOSPACE"}': '0x60',
@@ -77,7 +77,7 @@ const well: Readonly<Record<string, string>> = {
 };
 
 /** For each alert, the series that differ on one of two members in its failure scenario. */
-const troubles: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+const failures: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   KvdMemberDown: { up: '1x10 0x50', quorate_heap_limit_bytes: '1000x10' },
   KvdNoLeader: { etcd_server_has_leader: '0x60' },
   KvdNoSpace: { 'etcd_debugging_server_alarms{alarm_type="NOSPACE"}': '1x60' },
@@ -111,10 +111,10 @@ function inputOf(instance: string, series: Readonly<Record<string, string>>): ob
 }
 
 /** Builds a promtool test that checks which alerts are firing after 50 minutes. */
-function firing(trouble: Readonly<Record<string, string>>, expected: readonly string[]): object {
+function firing(failure: Readonly<Record<string, string>>, expected: readonly string[]): object {
   return {
     interval: '1m',
-    input_series: [...inputOf('a', { ...well, ...trouble }), ...inputOf('b', well)],
+    input_series: [...inputOf('a', { ...healthy, ...failure }), ...inputOf('b', healthy)],
     promql_expr_test: [
       {
         expr: 'count by (alertname) (ALERTS{alertstate="firing"})',
@@ -129,12 +129,12 @@ test('each failure scenario fires exactly its own alert', needs('promtool'), () 
   const directory = mkdtempSync(join(tmpdir(), 'kvd-alerts-'));
   try {
     const file = join(directory, 'tests.yml');
-    const tests = [firing({}, []), ...Object.entries(troubles).map(([alert, series]) => firing(series, [alert]))];
+    const tests = [firing({}, []), ...Object.entries(failures).map(([alert, series]) => firing(series, [alert]))];
     writeFileSync(file, stringify({ rule_files: [alertsFile], evaluation_interval: '1m', tests }));
     const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file], { encoding: 'utf8' });
     expect({ status, output: stdout + stderr }).toMatchObject({ status: 0 });
   } finally {
     rmSync(directory, { recursive: true });
   }
-  expect(Object.keys(troubles)).toEqual(rules.map(({ alert }) => alert));
+  expect(Object.keys(failures)).toEqual(rules.map(({ alert }) => alert));
 });

@@ -48,7 +48,7 @@ test.skipIf(directory === undefined)(
           await dashboard.go(address);
           const file = `${name}-${viewport.width}-${colorScheme}.png`;
           await dashboard.page.screenshot({ path: join(directory!, file), fullPage: true });
-          if ((await dashboard.overhang()) > 0) tooWide.push(file);
+          if ((await dashboard.horizontalOverflow()) > 0) tooWide.push(file);
         }
         await dashboard.close();
       }

@@ -29,7 +29,7 @@ const views: Readonly<Record<string, string>> = {
 };
 
 /** A generous timeout for polling assertions on busy hosts. */
-const patience = { timeout: 30_000 };
+const pollOptions = { timeout: 30_000 };
 
 let cluster: KvdCluster;
 let data: { close: () => Promise<void> };
@@ -58,13 +58,15 @@ test('renders every view accessibly, using only the gateway and /metrics', needs
   const url = `http://${cluster.endpoints[0]}`;
   const dashboard = await DashboardPage.open(browser, url, { viewport: { width: 390, height: 844 } });
   await visitAll(dashboard, async (title) => {
-    expect(await dashboard.accessibilityFaults(), title).toEqual([]);
-    expect(await dashboard.overhang(), title).toBeLessThanOrEqual(0);
+    expect(await dashboard.accessibilityViolations(), title).toEqual([]);
+    expect(await dashboard.horizontalOverflow(), title).toBeLessThanOrEqual(0);
   });
-  const others = [...dashboard.asked].filter((path) => !/\/(?:v3\/[a-z/-]+|metrics|dashboard(?:\/.*)?)$/.test(path));
+  const others = [...dashboard.requestedUrls].filter(
+    (path) => !/\/(?:v3\/[a-z/-]+|metrics|dashboard(?:\/.*)?)$/.test(path),
+  );
   expect(others).toEqual([]);
-  expect([...dashboard.asked].every((path) => path.startsWith(url))).toBe(true);
-  expect(dashboard.faults).toEqual([]);
+  expect([...dashboard.requestedUrls].every((path) => path.startsWith(url))).toBe(true);
+  expect(dashboard.errors).toEqual([]);
   await dashboard.close();
 });
 
@@ -74,14 +76,14 @@ test('renders keys and values as text and never executes them', needsChromium, a
   const value = page.getByRole('region', { name: 'Value' });
   await dashboard.go('keys?prefix=odd/&separator=');
   await page.getByRole('link', { name: `odd/${markup}` }).click();
-  await expect.poll(() => value.innerText(), patience).toBe(markup);
+  await expect.poll(() => value.innerText(), pollOptions).toBe(markup);
   await page.getByRole('link', { name: 'U+202E' }).click();
-  await expect.poll(() => value.innerText(), patience).toContain('userU+202Egnp.exe\\x07');
+  await expect.poll(() => value.innerText(), pollOptions).toContain('userU+202Egnp.exe\\x07');
   await page.getByRole('link', { name: 'odd/long' }).click();
   await page.getByRole('button', { name: 'Show all' }).click();
-  await expect.poll(async () => (await value.innerText()).length, patience).toBe(longLine.length);
+  await expect.poll(async () => (await value.innerText()).length, pollOptions).toBe(longLine.length);
   expect(await page.title()).toBe('Keys · quorate');
-  expect(dashboard.faults).toEqual([]);
+  expect(dashboard.errors).toEqual([]);
   await dashboard.close();
 });
 
@@ -89,22 +91,22 @@ test('rejects an edit after a concurrent change and lists every version in the h
   const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[1]}`);
   const { page } = dashboard;
   const write = async (value: string): Promise<void> => {
-    const body = JSON.stringify({ key: btoa('shop/config/colour'), value: btoa(value) });
+    const body = JSON.stringify({ key: btoa('shop/config/color'), value: btoa(value) });
     await fetch(`http://${cluster.endpoints[1]}/v3/kv/put`, { method: 'POST', body });
   };
-  await dashboard.go('keys?prefix=shop/config/&key=shop/config/colour');
+  await dashboard.go('keys?prefix=shop/config/&key=shop/config/color');
   await page.getByRole('button', { name: 'Edit' }).click();
   await page.getByRole('textbox', { name: 'Value' }).fill('violet');
   await write('yellow');
   await page.getByRole('button', { name: 'Save' }).click();
   await page.getByText('the key was modified by another client').waitFor();
   await page.getByRole('alert').getByRole('button', { name: 'Reload' }).click();
-  await expect.poll(() => page.getByRole('textbox', { name: 'Value' }).inputValue(), patience).toBe('yellow');
+  await expect.poll(() => page.getByRole('textbox', { name: 'Value' }).inputValue(), pollOptions).toBe('yellow');
   await page.getByRole('textbox', { name: 'Value' }).fill('violet');
   await page.getByRole('button', { name: 'Save' }).click();
   await page.getByRole('region', { name: 'Value' }).getByText('violet').waitFor();
   await page.getByRole('button', { name: 'History' }).click();
-  for (const colour of ['red', 'green', 'blue', 'yellow', 'violet']) await page.getByText(colour).first().waitFor();
+  for (const color of ['red', 'green', 'blue', 'yellow', 'violet']) await page.getByText(color).first().waitFor();
   await dashboard.go('keys?key=shop/config/gone');
   await page.getByRole('button', { name: 'History' }).click();
   await page.getByText('was here').waitFor();
@@ -116,16 +118,16 @@ test('shows keys as of a past time, combined with a typed prefix', needsChromium
   const { page } = dashboard;
   const hourMs = 3_600_000;
   // The value was red five hours ago, and nothing has changed in the last three hours.
-  const notes = [
+  const stamps = [
     [5, 2],
     [3, 4],
   ].map(([ago, revision]) => {
     const time = new Date(Date.now() - ago! * hourMs).toISOString();
     return `quorate_noted_revision{time="${time}"} ${revision}`;
   });
-  await page.route('**/metrics?past-revisions', (route) => route.fulfill({ body: notes.join('\n') }));
+  await page.route('**/metrics?past-revisions', (route) => route.fulfill({ body: stamps.join('\n') }));
   await page.reload();
-  await dashboard.go('keys?prefix=shop/config/&key=shop/config/colour');
+  await dashboard.go('keys?prefix=shop/config/&key=shop/config/color');
   await page
     .getByText(/^ · before .+ \(more than 5 h ago\)$/)
     .first()
@@ -136,7 +138,7 @@ test('shows keys as of a past time, combined with a typed prefix', needsChromium
   await page.keyboard.type('sho');
   await page.getByLabel('As of').selectOption({ label: await optionText(page, '2 h ago') });
   await page.getByRole('listitem').getByRole('link', { name: 'shop/' }).waitFor();
-  expect(await page.getByRole('heading', { name: 'shop/config/colour' }).count()).toBe(0);
+  expect(await page.getByRole('heading', { name: 'shop/config/color' }).count()).toBe(0);
   await dashboard.close();
 });
 
@@ -147,17 +149,17 @@ async function optionText(page: Page, beginning: string): Promise<string> {
 test('names the holder of a lock and restores the Keys view after navigating away', needsChromium, async () => {
   const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
   const { page } = dashboard;
-  await dashboard.go('keys?prefix=shop/config/&key=shop/config/colour');
+  await dashboard.go('keys?prefix=shop/config/&key=shop/config/color');
   await dashboard.visit('Locks and elections');
   await page.getByText(`${hostname()}, process ${pid}`).first().waitFor();
   await dashboard.visit('Keys');
-  await page.getByRole('heading', { name: 'shop/config/colour' }).waitFor();
+  await page.getByRole('heading', { name: 'shop/config/color' }).waitFor();
   // A narrow screen fits only the list.
   await page.setViewportSize({ width: 390, height: 844 });
   await dashboard.visit('Locks and elections');
   await dashboard.visit('Keys');
   await page.getByRole('link', { name: 'limits' }).waitFor();
-  expect(await page.getByRole('heading', { name: 'shop/config/colour' }).count()).toBe(0);
+  expect(await page.getByRole('heading', { name: 'shop/config/color' }).count()).toBe(0);
   await dashboard.go('keys?key=services/billing-1');
   await page.getByRole('region', { name: 'Selected key' }).locator('dd a').click();
   await page.getByRole('row', { name: 'selected' }).getByText('services/billing-1').waitFor();
@@ -176,9 +178,9 @@ test('names a killed member and explains the loss of quorum', needsChromium, asy
   await page.getByText('Writes are failing: the cluster has no leader').waitFor();
   await page.getByText('Unreachable: m2 and m3.').waitFor();
   // Keys can still be read.
-  await dashboard.go('keys?key=shop/config/colour');
+  await dashboard.go('keys?key=shop/config/color');
   await page.getByRole('region', { name: 'Value' }).getByText('violet').waitFor();
-  expect(dashboard.faults).toEqual([]);
+  expect(dashboard.errors).toEqual([]);
   await dashboard.close();
 });
 
@@ -200,7 +202,7 @@ test('shows only what the logged-in user may see, over TLS', needsChromium, asyn
     const { page } = dashboard;
     await dashboard.logIn('alice', 'wrong');
     await page.getByRole('alert').getByText('authentication failed').waitFor();
-    expect(await dashboard.accessibilityFaults()).toEqual([]);
+    expect(await dashboard.accessibilityViolations()).toEqual([]);
     await dashboard.logIn('alice', 'alice');
     await dashboard.visit('Keys');
     await page.getByText('alice cannot read all of these keys').waitFor();
@@ -212,7 +214,7 @@ test('shows only what the logged-in user may see, over TLS', needsChromium, asyn
     await dashboard.logIn('root', 'root');
     await page.getByText('Authentication is enabled').waitFor();
     await page.getByRole('cell', { name: 'alice' }).first().waitFor();
-    expect(dashboard.faults).toEqual([]);
+    expect(dashboard.errors).toEqual([]);
   } finally {
     await secured.close();
     authority.close();

@@ -20,19 +20,19 @@ export async function openBrowser(): Promise<Browser> {
 export class DashboardPage {
   readonly page: Page;
   /** Page errors and content security policy violations. */
-  readonly faults: string[] = [];
+  readonly errors: string[] = [];
   /** The requested URLs, without query strings. */
-  readonly asked: Set<string> = new Set<string>();
+  readonly requestedUrls: Set<string> = new Set<string>();
 
   private constructor(page: Page) {
     this.page = page;
-    page.on('pageerror', (error) => this.faults.push(error.message));
+    page.on('pageerror', (error) => this.errors.push(error.message));
     page.on('console', (message) => {
       // Failed requests are expected: the dashboard reports them to the user.
       if (message.type() === 'error' && !/Failed to load resource/.test(message.text()))
-        this.faults.push(message.text());
+        this.errors.push(message.text());
     });
-    page.on('request', (request) => this.asked.add(request.url().replace(/[?#].*/, '')));
+    page.on('request', (request) => this.requestedUrls.add(request.url().replace(/[?#].*/, '')));
   }
 
   static async open(browser: Browser, url: string, options: BrowserContextOptions = {}): Promise<DashboardPage> {
@@ -60,8 +60,8 @@ export class DashboardPage {
   }
 
   /** Navigates to a route such as `keys?prefix=a/`. */
-  async go(address: string): Promise<void> {
-    await this.page.evaluate(`location.hash = ${JSON.stringify(`#/${address}`)}`);
+  async go(route: string): Promise<void> {
+    await this.page.evaluate(`location.hash = ${JSON.stringify(`#/${route}`)}`);
     await this.settled();
   }
 
@@ -74,7 +74,7 @@ export class DashboardPage {
   }
 
   /** Returns the serious accessibility violations, with the offending elements. */
-  async accessibilityFaults(): Promise<string[]> {
+  async accessibilityViolations(): Promise<string[]> {
     // The content security policy blocks injected script tags but not debugger evaluation.
     await this.page.evaluate(axeSource);
     const results = await this.page.evaluate<{ violations: Violation[] }>('axe.run()');
@@ -84,7 +84,7 @@ export class DashboardPage {
   }
 
   /** Returns the horizontal overflow of the page in pixels. */
-  async overhang(): Promise<number> {
+  async horizontalOverflow(): Promise<number> {
     return this.page.evaluate<number>('document.documentElement.scrollWidth - innerWidth');
   }
 

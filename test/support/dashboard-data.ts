@@ -16,7 +16,7 @@ function untilAborted(signal: AbortSignal, started: () => void): Promise<void> {
 export async function fillForDashboard(endpoints: readonly string[]): Promise<{ close: () => Promise<void> }> {
   const client = new Client({ endpoints: [...endpoints] });
   const { kv } = client;
-  for (const colour of ['red', 'green', 'blue']) await kv.put('shop/config/colour', colour);
+  for (const color of ['red', 'green', 'blue']) await kv.put('shop/config/color', color);
   for (const max of [10, 20, 50]) {
     await kv.put('shop/config/limits', JSON.stringify({ max, min: 1, hosts: ['a.example', 'b.example'] }));
   }

@@ -2,13 +2,13 @@
 import { render, type VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { loggedOut } from './api/session.ts';
+import { useLive, useSession } from './components/hooks.ts';
+import { Tag } from './components/layout.tsx';
+import { Notices } from './components/notices.tsx';
 import { findingsOf } from './live/findings.ts';
-import { machinesOf } from './live/machines.ts';
+import { memberStatuses } from './live/members.ts';
 import { type Live, startPolling } from './live/poll.ts';
-import { useLive, useSession } from './parts/hooks.ts';
-import { Tag } from './parts/layout.tsx';
-import { Notices } from './parts/notices.tsx';
-import { addressOf, lastAddress, type Query, useRoute } from './route.ts';
+import { lastUrl, type Query, urlOf, useRoute } from './route.ts';
 import { clock, counted } from './text/format.ts';
 import { ClusterView } from './views/cluster.tsx';
 import { KeysView } from './views/keys.tsx';
@@ -32,7 +32,7 @@ const views: readonly [View, ...View[]] = [
   { name: 'load', title: 'Load', show: () => <LoadView /> },
   { name: 'keys', title: 'Keys', show: (query) => <KeysView query={query} /> },
   { name: 'watch', title: 'Watch', show: () => <WatchView /> },
-  { name: 'leases', title: 'Leases', show: ({ id }) => <LeasesView chosen={id} /> },
+  { name: 'leases', title: 'Leases', show: ({ id }) => <LeasesView selected={id} /> },
   { name: 'locks', title: 'Locks and elections', show: () => <LocksView /> },
   { name: 'standby', title: 'Standby groups', show: () => <StandbyView /> },
   { name: 'maintenance', title: 'Maintenance', show: () => <MaintenanceView /> },
@@ -43,7 +43,7 @@ function App(): VNode {
   const route = useRoute();
   const view = views.find(({ name }) => name === route.view) ?? views[0];
   const live = useLive();
-  const { isNeeded } = useSession();
+  const { isLoginRequired } = useSession();
   const heading = useRef<HTMLHeadingElement>(null);
   const isFirst = useRef(true);
   useEffect(() => {
@@ -52,9 +52,9 @@ function App(): VNode {
     if (!isFirst.current) heading.current?.focus();
     isFirst.current = false;
   }, [view]);
-  if (isNeeded) {
+  if (isLoginRequired) {
     return (
-      <main class="alone">
+      <main class="centered">
         <LoginView />
       </main>
     );
@@ -64,7 +64,7 @@ function App(): VNode {
       <button type="button" class="skip" onClick={() => heading.current?.focus()}>
         Skip to content
       </button>
-      <Top live={live} view={view} />
+      <Sidebar live={live} view={view} />
       <main>
         <h1 ref={heading} tabIndex={-1}>
           {view.title}
@@ -77,16 +77,16 @@ function App(): VNode {
   );
 }
 
-function Top({ live, view }: { readonly live: Live; readonly view: View }): VNode {
+function Sidebar({ live, view }: { readonly live: Live; readonly view: View }): VNode {
   const [isOpen, setOpen] = useState(false);
   const { token, user } = useSession();
-  const own = live.latest && machinesOf(live.latest).find(({ isOwn }) => isOwn);
+  const own = live.latest && memberStatuses(live.latest).find(({ isOwn }) => isOwn);
   return (
     <header class="top">
-      <div class="stays">
+      <div class="sticky">
         <div class="brand">
           <a href="#/cluster">quorate</a>
-          {own !== undefined && <span class="quiet">{own.name}</span>}
+          {own !== undefined && <span class="muted">{own.name}</span>}
           <Health live={live} />
           <button
             type="button"
@@ -102,7 +102,7 @@ function Top({ live, view }: { readonly live: Live; readonly view: View }): VNod
           {views.map(({ name, title }) => (
             <a
               key={name}
-              href={name === view.name ? addressOf(name) : lastAddress(name)}
+              href={name === view.name ? urlOf(name) : lastUrl(name)}
               aria-current={name === view.name ? 'page' : undefined}
               onClick={() => setOpen(false)}
             >
@@ -129,11 +129,11 @@ function Health({ live: { latest, outage } }: { readonly live: Live }): VNode {
   if (latest === undefined) return <Tag>…</Tag>;
   const findings = findingsOf(latest);
   if (findings.length === 0) return <Tag kind="good">healthy</Tag>;
-  const isRefusing = findings.some(({ level }) => level === 'error');
+  const isFailing = findings.some(({ level }) => level === 'error');
   return (
     <a href="#/cluster">
-      <Tag kind={isRefusing ? 'error' : 'warning'}>
-        {isRefusing ? 'writes failing' : counted(findings.length, 'warning')}
+      <Tag kind={isFailing ? 'error' : 'warning'}>
+        {isFailing ? 'writes failing' : counted(findings.length, 'warning')}
       </Tag>
     </a>
   );
@@ -143,7 +143,7 @@ function Outage({ live: { outage, latest } }: { readonly live: Live }): VNode {
   return (
     <div role="alert">
       {outage !== undefined && (
-        <p class="refusal">
+        <p class="failure">
           No response since {clock(outage.since)}: {outage.reason}.{' '}
           {latest !== undefined && 'The data shown is stale. Try the dashboard of another member.'}
         </p>

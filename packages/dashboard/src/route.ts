@@ -1,6 +1,6 @@
 /** Hash-based routing, as in `#/keys?prefix=app/`. Query values are byte strings, like keys. */
 import { useEffect, useState } from 'preact/hooks';
-import { type ByteString, fromAddress, toAddress } from './text/bytes.ts';
+import { type ByteString, percentDecode, percentEncode } from './text/bytes.ts';
 
 export type Query = Readonly<Record<string, ByteString | undefined>>;
 
@@ -9,9 +9,9 @@ export interface Route {
   readonly query: Query;
 }
 
-export function addressOf(view: string, query: Query = {}): string {
+export function urlOf(view: string, query: Query = {}): string {
   const pairs = Object.entries(query).flatMap(([name, value]) =>
-    value === undefined ? [] : [`${name}=${toAddress(value)}`],
+    value === undefined ? [] : [`${name}=${percentEncode(value)}`],
   );
   return `#/${view}${pairs.length === 0 ? '' : `?${pairs.join('&')}`}`;
 }
@@ -24,29 +24,27 @@ function routeOf(hash: string): Route {
     query: Object.fromEntries(
       pairs.map((pair) => {
         const [name = '', ...value] = pair.split('=');
-        return [name, fromAddress(value.join('='))];
+        return [name, percentDecode(value.join('='))];
       }),
     ),
   };
 }
 
 /** The last URL visited in each view. */
-const addresses = new Map<string, string>();
+const lastUrls = new Map<string, string>();
 
 /**
  * Returns the URL at which the user left a view. On screens too narrow for both the list and the
  * selected key, it leads to the list.
  */
-export function lastAddress(view: string): string {
-  const address = addresses.get(view) ?? addressOf(view);
-  return matchMedia('(max-width: 999px)').matches
-    ? addressOf(view, { ...routeOf(address).query, key: undefined })
-    : address;
+export function lastUrl(view: string): string {
+  const url = lastUrls.get(view) ?? urlOf(view);
+  return matchMedia('(max-width: 999px)').matches ? urlOf(view, { ...routeOf(url).query, key: undefined }) : url;
 }
 
 function readRoute(): Route {
   const route = routeOf(location.hash);
-  addresses.set(route.view, location.hash);
+  lastUrls.set(route.view, location.hash);
   return route;
 }
 

@@ -27,26 +27,23 @@ const permissionDenied = 7;
 const unauthenticated = 16;
 
 /** Calls the unary method at `/v3/<path>`. Rejects with GatewayError. */
-export async function call<Answer>(path: string, request: object = {}, options: CallOptions = {}): Promise<Answer> {
+export async function call<Result>(path: string, request: object = {}, options: CallOptions = {}): Promise<Result> {
   const response = await send(path, JSON.stringify(request), { seconds: 10, ...options });
-  const answer = (await response.json().catch(() => ({}))) as { message?: string; code?: number };
-  if (response.ok) return answer as Answer;
-  throw refused(
-    answer.message ?? `the member responded with HTTP status ${response.status}`,
-    answer.code ?? unavailable,
-  );
+  const body = (await response.json().catch(() => ({}))) as { message?: string; code?: number };
+  if (response.ok) return body as Result;
+  throw callError(body.message ?? `the member responded with HTTP status ${response.status}`, body.code ?? unavailable);
 }
 
 /** Sends `requests` to a streaming method and yields its responses until `signal` is aborted. */
-export async function* stream<Answer>(
+export async function* stream<Result>(
   path: string,
   requests: readonly object[],
   signal: AbortSignal,
-): AsyncGenerator<Answer> {
+): AsyncGenerator<Result> {
   const response = await send(path, requests.map((request) => JSON.stringify(request)).join('\n'), { signal });
   for await (const line of linesOf(response)) {
-    const { result, error } = JSON.parse(line) as { result?: Answer; error?: { message: string; code: number } };
-    if (error !== undefined) throw refused(error.message, error.code);
+    const { result, error } = JSON.parse(line) as { result?: Result; error?: { message: string; code: number } };
+    if (error !== undefined) throw callError(error.message, error.code);
     if (result !== undefined) yield result;
   }
 }
@@ -70,7 +67,7 @@ async function send(path: string, body: string, { signal, seconds }: CallOptions
 }
 
 /** Builds the error of a rejected call. An authentication error also logs the user out. */
-function refused(message: string, code: number): GatewayError {
+function callError(message: string, code: number): GatewayError {
   if (code === unauthenticated || /user name is empty|auth store is old/.test(message)) loggedOut(true);
   return new GatewayError(message.replace(/^etcdserver: /, ''), code);
 }

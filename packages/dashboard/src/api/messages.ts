@@ -19,18 +19,18 @@ export interface KeyValue {
   readonly lease?: string;
 }
 
-export interface RangeAnswer {
+export interface RangeResponse {
   readonly header: Header;
   readonly kvs?: readonly KeyValue[];
   readonly more?: boolean;
   readonly count?: string;
 }
 
-export interface TxnAnswer {
+export interface TxnResponse {
   readonly header: Header;
   readonly succeeded?: boolean;
   readonly responses?: readonly {
-    readonly response_range?: RangeAnswer;
+    readonly response_range?: RangeResponse;
     readonly response_delete_range?: { readonly deleted?: string };
   }[];
 }
@@ -40,7 +40,7 @@ export interface WatchEvent {
   readonly kv: KeyValue;
 }
 
-export interface WatchAnswer {
+export interface WatchResponse {
   readonly header: Header;
   readonly created?: boolean;
   readonly canceled?: boolean;
@@ -57,7 +57,7 @@ export interface Member {
   readonly isLearner?: boolean;
 }
 
-export interface StatusAnswer {
+export interface StatusResponse {
   readonly header: Header;
   readonly version: string;
   readonly dbSize?: string;
@@ -71,7 +71,7 @@ export interface StatusAnswer {
   readonly isLearner?: boolean;
 }
 
-export interface LeaseAnswer {
+export interface LeaseResponse {
   readonly ID: string;
   readonly TTL?: string;
   readonly grantedTTL?: string;

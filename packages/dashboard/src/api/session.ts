@@ -7,34 +7,34 @@ const name = 'quorate-token';
 const userName = 'quorate-user';
 const listeners = new Set<() => void>();
 /** Set when the member rejects the token or requires one. */
-let isNeeded = false;
+let isLoginRequired = false;
 
 export interface Session {
   readonly token: string | undefined;
   readonly user: string | undefined;
   /** True if the user must log in before anything can be shown. */
-  readonly isNeeded: boolean;
+  readonly isLoginRequired: boolean;
 }
 
 export function session(): Session {
   const read = (key: string): string | undefined => sessionStorage.getItem(key) ?? undefined;
-  return { token: read(name), user: read(userName), isNeeded };
+  return { token: read(name), user: read(userName), isLoginRequired };
 }
 
 export function loggedIn(user: string, token: string): void {
   sessionStorage.setItem(name, token);
   sessionStorage.setItem(userName, user);
-  isNeeded = false;
-  tell();
+  isLoginRequired = false;
+  notify();
 }
 
 /** Discards the token. If `needed` is true, the login form is shown. */
 export function loggedOut(needed: boolean): void {
-  if (needed === isNeeded && session().token === undefined) return;
+  if (needed === isLoginRequired && session().token === undefined) return;
   sessionStorage.removeItem(name);
   sessionStorage.removeItem(userName);
-  isNeeded = needed;
-  tell();
+  isLoginRequired = needed;
+  notify();
 }
 
 /** Calls `listener` after each change. Returns a function that unsubscribes it. */
@@ -43,6 +43,6 @@ export function onSession(listener: () => void): () => void {
   return () => listeners.delete(listener);
 }
 
-function tell(): void {
+function notify(): void {
   for (const listener of listeners) listener();
 }

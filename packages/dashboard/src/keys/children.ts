@@ -2,11 +2,11 @@
  * Lists keys as a tree by grouping them at the next separator after a prefix. Each folder is
  * skipped by seeking past it, so a million keys in ten folders take ten requests.
  */
-import type { KeyValue, RangeAnswer } from '../api/messages.ts';
+import type { KeyValue, RangeResponse } from '../api/messages.ts';
 import { type ByteString, fromBase64, prefixEnd, toBase64 } from '../text/bytes.ts';
 
 /** Sends a range request. The dashboard passes the gateway, and tests pass a fake store. */
-export type Ask = (request: Readonly<Record<string, unknown>>) => Promise<RangeAnswer>;
+export type RangeReader = (request: Readonly<Record<string, unknown>>) => Promise<RangeResponse>;
 
 export interface Child {
   /** The full key, or the common prefix of the folder's keys. */
@@ -24,7 +24,7 @@ export interface Children {
   readonly next: ByteString | undefined;
 }
 
-export interface Place {
+export interface ListOptions {
   readonly prefix: ByteString;
   /** An empty separator lists the keys without folders. */
   readonly separator: ByteString;
@@ -34,18 +34,18 @@ export interface Place {
   readonly from?: ByteString | undefined;
 }
 
-const askedMax = 100;
+const pageSize = 100;
 
-export async function childrenOf(place: Place, listedMax: number, ask: Ask): Promise<Children> {
-  const { prefix, separator, revision = 0, from } = place;
+export async function childrenOf(options: ListOptions, listedMax: number, readRange: RangeReader): Promise<Children> {
+  const { prefix, separator, revision = 0, from } = options;
   const list: Child[] = [];
   let next: ByteString | undefined = from ?? (prefix === '' ? '\0' : prefix);
   while (next !== undefined && list.length < listedMax) {
-    const { kvs = [], more = false }: RangeAnswer = await ask({
+    const { kvs = [], more = false }: RangeResponse = await readRange({
       key: toBase64(next),
       range_end: toBase64(prefixEnd(prefix)),
       revision,
-      limit: askedMax,
+      limit: pageSize,
       keys_only: true,
       serializable: true,
     });
@@ -55,7 +55,7 @@ export async function childrenOf(place: Place, listedMax: number, ask: Ask): Pro
     }
     const last = list.at(-1);
     if (!more || last === undefined) return { prefix, list, next: undefined };
-    next = last.isFolder ? behind(last.path, prefix) : `${last.path}\0`;
+    next = last.isFolder ? keyAfter(last.path, prefix) : `${last.path}\0`;
   }
   return { prefix, list, next };
 }
@@ -64,11 +64,15 @@ export async function childrenOf(place: Place, listedMax: number, ask: Ask): Pro
  * Works like {@link childrenOf}, but descends into the root folder when every key starts with the
  * separator.
  */
-export async function firstChildrenOf(place: Place, listedMax: number, ask: Ask): Promise<Children> {
-  const found = await childrenOf(place, listedMax, ask);
-  const { separator } = place;
+export async function firstChildrenOf(
+  options: ListOptions,
+  listedMax: number,
+  readRange: RangeReader,
+): Promise<Children> {
+  const found = await childrenOf(options, listedMax, readRange);
+  const { separator } = options;
   const isRoot = found.list.length === 1 && found.list[0]!.isFolder && found.list[0]!.path === separator;
-  return isRoot ? childrenOf({ ...place, prefix: separator }, listedMax, ask) : found;
+  return isRoot ? childrenOf({ ...options, prefix: separator }, listedMax, readRange) : found;
 }
 
 function childOf(first: KeyValue, prefix: ByteString, separator: ByteString): Child {
@@ -79,7 +83,7 @@ function childOf(first: KeyValue, prefix: ByteString, separator: ByteString): Ch
 }
 
 /** Returns the first possible key after a folder, or undefined if it is outside the prefix. */
-function behind(folder: ByteString, prefix: ByteString): ByteString | undefined {
+function keyAfter(folder: ByteString, prefix: ByteString): ByteString | undefined {
   const end = prefixEnd(folder);
   return end === '\0' || end === prefixEnd(prefix) ? undefined : end;
 }

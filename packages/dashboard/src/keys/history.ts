@@ -3,7 +3,7 @@
  * not been compacted, and deletions, so deleted keys can be inspected too.
  */
 import { stream } from '../api/gateway.ts';
-import { numberOf, type WatchAnswer } from '../api/messages.ts';
+import { numberOf, type WatchResponse } from '../api/messages.ts';
 import { type ByteString, toBase64 } from '../text/bytes.ts';
 import { readKey, type Version, versionOf } from './version.ts';
 
@@ -19,7 +19,7 @@ export interface History {
   /** The compaction revision. Older versions may have existed. */
   readonly compacted: number;
   /** True if older changes were omitted. */
-  readonly isCut: boolean;
+  readonly isTruncated: boolean;
 }
 
 const changesMax = 500;
@@ -27,14 +27,15 @@ const changesMax = 500;
 export async function historyOf(key: ByteString, compacted: number, signal: AbortSignal): Promise<History> {
   const now = await readKey(key, 0, signal);
   // For a frequently written key, read only the most recent versions.
-  const isCut = now !== undefined && now.number > changesMax;
-  const from = isCut ? await revisionOf(now, now.number - changesMax, compacted, signal) : compacted + 1;
-  const first = compacted > 0 && !isCut ? await readKey(key, compacted, signal).catch(() => undefined) : undefined;
+  const isTruncated = now !== undefined && now.number > changesMax;
+  const from = isTruncated ? await revisionOf(now, now.number - changesMax, compacted, signal) : compacted + 1;
+  const first =
+    compacted > 0 && !isTruncated ? await readKey(key, compacted, signal).catch(() => undefined) : undefined;
   const changes: Change[] = first === undefined ? [] : [{ revision: first.revision, version: first }];
   const end = new AbortController();
   const requests = [{ create_request: { key: toBase64(key), start_revision: from } }, { progress_request: {} }];
-  for await (const answer of stream<WatchAnswer>('watch', requests, AbortSignal.any([signal, end.signal]))) {
-    const { created, canceled, cancel_reason, compact_revision, events = [] } = answer;
+  for await (const response of stream<WatchResponse>('watch', requests, AbortSignal.any([signal, end.signal]))) {
+    const { created, canceled, cancel_reason, compact_revision, events = [] } = response;
     // A compaction ran since the revision was chosen.
     if (canceled && compact_revision !== undefined) return historyOf(key, numberOf(compact_revision), signal);
     if (canceled) throw new Error(cancel_reason ?? 'the member canceled the watch');
@@ -45,7 +46,11 @@ export async function historyOf(key: ByteString, compacted: number, signal: Abor
     if (created !== true && events.length === 0) break;
   }
   end.abort();
-  return { changes: changes.toReversed().slice(0, changesMax), compacted, isCut: isCut || changes.length > changesMax };
+  return {
+    changes: changes.toReversed().slice(0, changesMax),
+    compacted,
+    isTruncated: isTruncated || changes.length > changesMax,
+  };
 }
 
 /** Finds the first revision at which the key had at least version `number`, by binary search. */

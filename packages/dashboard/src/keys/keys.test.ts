@@ -1,27 +1,27 @@
 import { expect, test } from 'vitest';
 import { fromBase64, toBase64 } from '../text/bytes.ts';
-import { type Ask, childrenOf, firstChildrenOf } from './children.ts';
-import { isElection, isProgram, queueName } from './leases.ts';
+import { childrenOf, firstChildrenOf, type RangeReader } from './children.ts';
+import { contendedName, isElection, isProcessName } from './leases.ts';
 
 /** Fakes the range requests of a member that stores these keys. */
-function storeOf(keys: readonly string[]): { ask: Ask; asked: () => number } {
+function storeOf(keys: readonly string[]): { readRange: RangeReader; requests: () => number } {
   const sorted = keys.toSorted((a, b) => (a < b ? -1 : 1));
-  let asked = 0;
-  const ask: Ask = async ({ key, range_end, limit }) => {
-    asked++;
+  let requests = 0;
+  const readRange: RangeReader = async ({ key, range_end, limit }) => {
+    requests++;
     const [from, to] = [fromBase64(String(key)), fromBase64(String(range_end))];
     const found = sorted.filter((one) => one >= from && (to === '\0' || one < to));
     const kvs = found.slice(0, Number(limit)).map((one) => ({ key: toBase64(one), mod_revision: '5', version: '3' }));
     return { header: {}, kvs, more: found.length > kvs.length, count: String(found.length) };
   };
-  return { ask, asked: () => asked };
+  return { readRange, requests: () => requests };
 }
 
 const many = Array.from({ length: 5_000 }, (_, i) => `big/${i}`);
 
 test('skips over large folders without reading their keys', async () => {
-  const { ask, asked } = storeOf(['a', ...many, 'big', 'c/x', 'c/y', 'z\xff']);
-  const { list, next } = await childrenOf({ prefix: '', separator: '/' }, 100, ask);
+  const { readRange, requests } = storeOf(['a', ...many, 'big', 'c/x', 'c/y', 'z\xff']);
+  const { list, next } = await childrenOf({ prefix: '', separator: '/' }, 100, readRange);
   expect(list.map(({ path, isFolder }) => [path, isFolder])).toEqual([
     ['a', false],
     ['big', false],
@@ -30,23 +30,23 @@ test('skips over large folders without reading their keys', async () => {
     ['z\xff', false],
   ]);
   expect(next).toBeUndefined();
-  expect(asked()).toBe(2);
+  expect(requests()).toBe(2);
 });
 
 test('descends into the root folder when every key starts with the separator', async () => {
   const paths = async (...keys: string[]): Promise<string[]> =>
-    (await firstChildrenOf({ prefix: '', separator: '/' }, 100, storeOf(keys).ask)).list.map(({ path }) => path);
+    (await firstChildrenOf({ prefix: '', separator: '/' }, 100, storeOf(keys).readRange)).list.map(({ path }) => path);
   expect(await paths('/a', '/b/1', '/b/2')).toEqual(['/a', '/b/']);
   expect(await paths('/a', 'b')).toEqual(['/', 'b']);
   expect(await paths('/')).toEqual(['/']);
 });
 
 test('pages through a long list without duplicates or gaps', async () => {
-  const { ask } = storeOf(many);
+  const { readRange } = storeOf(many);
   const paths: string[] = [];
   let from: string | undefined;
   do {
-    const part = await childrenOf({ prefix: 'big/', separator: '/', from }, 700, ask);
+    const part = await childrenOf({ prefix: 'big/', separator: '/', from }, 700, readRange);
     paths.push(...part.list.map(({ path }) => path));
     from = part.next;
   } while (from !== undefined);
@@ -54,16 +54,16 @@ test('pages through a long list without duplicates or gaps', async () => {
 });
 
 test('ends the list at a folder at the end of the keyspace', async () => {
-  const { ask } = storeOf(Array.from({ length: 300 }, (_, i) => `\xff/${i}`));
-  const { list, next } = await childrenOf({ prefix: '', separator: '\xff/' }, 100, ask);
+  const { readRange } = storeOf(Array.from({ length: 300 }, (_, i) => `\xff/${i}`));
+  const { list, next } = await childrenOf({ prefix: '', separator: '\xff/' }, 100, readRange);
   expect([list.length, next]).toEqual([1, undefined]);
 });
 
 test('recognizes a contender key by its lease ID suffix, including negative IDs', () => {
-  expect(queueName('locks/job/1f', '31')).toBe('locks/job');
-  expect(queueName('locks/job/-1f', '-31')).toBe('locks/job');
-  expect(queueName('locks/job/1e', '31')).toBeUndefined();
-  expect(queueName('/1f', '31')).toBeUndefined();
+  expect(contendedName('locks/job/1f', '31')).toBe('locks/job');
+  expect(contendedName('locks/job/-1f', '-31')).toBe('locks/job');
+  expect(contendedName('locks/job/1e', '31')).toBeUndefined();
+  expect(contendedName('/1f', '31')).toBeUndefined();
 });
 
 test('distinguishes elections from locks by their values', () => {
@@ -77,5 +77,5 @@ test('distinguishes elections from locks by their values', () => {
   });
   expect(isElection(queue('web-1, process 4711', ''))).toBe(false);
   expect(isElection(queue('scheduler on host-b'))).toBe(true);
-  expect(['web-1, process 4711', 'scheduler on host-b'].map(isProgram)).toEqual([true, false]);
+  expect(['web-1, process 4711', 'scheduler on host-b'].map(isProcessName)).toEqual([true, false]);
 });

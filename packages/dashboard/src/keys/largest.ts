@@ -4,9 +4,9 @@
  */
 import { type KeyValue, numberOf } from '../api/messages.ts';
 import { type ByteString, fromBase64, prefixRange, toBase64 } from '../text/bytes.ts';
-import { type Ask, childrenOf, firstChildrenOf } from './children.ts';
+import { childrenOf, firstChildrenOf, type RangeReader } from './children.ts';
 
-export interface Part {
+export interface Usage {
   /** The full key, or the common prefix of the folder's keys. */
   readonly path: ByteString;
   readonly isFolder: boolean;
@@ -23,72 +23,86 @@ export interface Part {
 
 export interface Largest {
   /** Sorted by size, largest first. */
-  readonly parts: readonly Part[];
+  readonly entries: readonly Usage[];
   /** False if some folders or keys were not examined. */
-  readonly isAll: boolean;
+  readonly isComplete: boolean;
 }
 
 /** An entry whose value size has not been sampled yet. */
-interface Unread extends Pick<Part, 'path' | 'isFolder' | 'isRest' | 'keys' | 'versions'> {
+interface Unsampled extends Pick<Usage, 'path' | 'isFolder' | 'isRest' | 'keys' | 'versions'> {
   /** The key whose value is sampled. */
   readonly example: ByteString;
 }
 
 const separator = '/';
-const lookedAtMax = 100;
+const examinedMax = 100;
 const sampled = 100;
 const readMax = 20;
 /** Minimum number of versions for a key to be listed separately from its folder. */
-const aloneMin = 10;
+const hotKeyVersionsMin = 10;
 
 /** Returns the largest entries under `prefix`. `compacted` is the compaction revision. */
-export async function largest(ask: Ask, compacted: number, prefix: ByteString = ''): Promise<Largest> {
-  const { list, next } = await firstChildrenOf({ prefix, separator }, lookedAtMax, ask);
-  const unread: Unread[] = [];
+export async function largest(readRange: RangeReader, compacted: number, prefix: ByteString = ''): Promise<Largest> {
+  const { list, next } = await firstChildrenOf({ prefix, separator }, examinedMax, readRange);
+  const unsampled: Unsampled[] = [];
   for (const { path, isFolder, first } of list) {
-    unread.push(...(isFolder ? await partsOfFolder(path, compacted, ask) : [partOfKey(first, compacted)]));
+    unsampled.push(...(isFolder ? await usageOfFolder(path, compacted, readRange) : [usageOfKey(first, compacted)]));
   }
-  const most = unread.toSorted((a, b) => b.keys * b.versions - a.keys * a.versions).slice(0, readMax);
-  const parts: Part[] = [];
-  for (const part of most) parts.push(await withSize(part, ask));
-  const found = { parts: sorted(parts), isAll: next === undefined && most.length === unread.length };
-  return withInside(found, compacted, ask);
+  const most = unsampled.toSorted((a, b) => b.keys * b.versions - a.keys * a.versions).slice(0, readMax);
+  const entries: Usage[] = [];
+  for (const entry of most) entries.push(await withSize(entry, readRange));
+  const found = { entries: sorted(entries), isComplete: next === undefined && most.length === unsampled.length };
+  return expandDominantFolder(found, compacted, readRange);
 }
 
 /**
  * Replaces a folder that uses at least half of the space with its contents, if it has subfolders.
  */
-async function withInside({ parts, isAll }: Largest, compacted: number, ask: Ask): Promise<Largest> {
-  const [top] = parts;
-  const all = parts.reduce((sum, { bytes }) => sum + bytes, 0);
-  if (!top?.isFolder || top.bytes < all / 2) return { parts, isAll };
-  const { list } = await childrenOf({ prefix: top.path, separator }, lookedAtMax, ask);
-  if (!list.some(({ isFolder }) => isFolder)) return { parts, isAll };
-  const inside = await largest(ask, compacted, top.path);
-  const others = parts.filter(({ path }) => !path.startsWith(top.path));
-  return { parts: sorted([...inside.parts, ...others]), isAll: isAll && inside.isAll };
+async function expandDominantFolder(
+  { entries, isComplete }: Largest,
+  compacted: number,
+  readRange: RangeReader,
+): Promise<Largest> {
+  const [top] = entries;
+  const all = entries.reduce((sum, { bytes }) => sum + bytes, 0);
+  if (!top?.isFolder || top.bytes < all / 2) return { entries, isComplete };
+  const { list } = await childrenOf({ prefix: top.path, separator }, examinedMax, readRange);
+  if (!list.some(({ isFolder }) => isFolder)) return { entries, isComplete };
+  const inside = await largest(readRange, compacted, top.path);
+  const others = entries.filter(({ path }) => !path.startsWith(top.path));
+  return { entries: sorted([...inside.entries, ...others]), isComplete: isComplete && inside.isComplete };
 }
 
-async function partsOfFolder(path: ByteString, compacted: number, ask: Ask): Promise<readonly Unread[]> {
-  const { kvs = [], count } = await ask({ ...prefixRange(path), limit: sampled, keys_only: true, serializable: true });
-  const keys = kvs.map((kv) => partOfKey(kv, compacted)).toSorted((a, b) => b.versions - a.versions);
+async function usageOfFolder(
+  path: ByteString,
+  compacted: number,
+  readRange: RangeReader,
+): Promise<readonly Unsampled[]> {
+  const { kvs = [], count } = await readRange({
+    ...prefixRange(path),
+    limit: sampled,
+    keys_only: true,
+    serializable: true,
+  });
+  const keys = kvs.map((kv) => usageOfKey(kv, compacted)).toSorted((a, b) => b.versions - a.versions);
   const all = versionsOf(keys);
-  const isAlone = ({ versions }: Unread): boolean => keys.length === 1 || (versions >= aloneMin && versions >= all / 4);
-  const others = keys.filter((key) => !isAlone(key));
-  const alone = keys.filter(isAlone);
+  const isHot = ({ versions }: Unsampled): boolean =>
+    keys.length === 1 || (versions >= hotKeyVersionsMin && versions >= all / 4);
+  const others = keys.filter((key) => !isHot(key));
+  const hot = keys.filter(isHot);
   const [first] = others;
-  if (first === undefined) return alone;
+  if (first === undefined) return hot;
   const versions = versionsOf(others) / others.length;
-  const keysLeft = numberOf(count) - alone.length;
-  const rest = { path, isFolder: true, isRest: alone.length > 0, keys: keysLeft, versions, example: first.path };
-  return [...alone, rest];
+  const keysLeft = numberOf(count) - hot.length;
+  const rest = { path, isFolder: true, isRest: hot.length > 0, keys: keysLeft, versions, example: first.path };
+  return [...hot, rest];
 }
 
-function versionsOf(parts: readonly Unread[]): number {
-  return parts.reduce((sum, { versions }) => sum + versions, 0);
+function versionsOf(entries: readonly Unsampled[]): number {
+  return entries.reduce((sum, { versions }) => sum + versions, 0);
 }
 
-function partOfKey(kv: KeyValue, compacted: number): Unread {
+function usageOfKey(kv: KeyValue, compacted: number): Unsampled {
   const path = fromBase64(kv.key);
   return { path, isFolder: false, keys: 1, versions: keptVersions(kv, compacted), example: path };
 }
@@ -100,12 +114,12 @@ function keptVersions({ version, create_revision, mod_revision }: KeyValue, comp
   return 1 + ((written - 1) * Math.max(0, last - compacted)) / (last - created);
 }
 
-async function withSize({ example, ...part }: Unread, ask: Ask): Promise<Part> {
-  const { kvs: [found] = [] } = await ask({ key: toBase64(example), serializable: true });
+async function withSize({ example, ...entry }: Unsampled, readRange: RangeReader): Promise<Usage> {
+  const { kvs: [found] = [] } = await readRange({ key: toBase64(example), serializable: true });
   const valueBytes = fromBase64(found?.value ?? '').length;
-  return { ...part, valueBytes, bytes: part.keys * part.versions * (example.length + valueBytes) };
+  return { ...entry, valueBytes, bytes: entry.keys * entry.versions * (example.length + valueBytes) };
 }
 
-function sorted(parts: readonly Part[]): readonly Part[] {
-  return parts.toSorted((a, b) => b.bytes - a.bytes);
+function sorted(entries: readonly Usage[]): readonly Usage[] {
+  return entries.toSorted((a, b) => b.bytes - a.bytes);
 }

@@ -1,6 +1,6 @@
 /** Reads leases with their keys, and finds the locks and elections among those keys. */
 import { call } from '../api/gateway.ts';
-import { type LeaseAnswer, numberOf, type RangeAnswer } from '../api/messages.ts';
+import { type LeaseResponse, numberOf, type RangeResponse } from '../api/messages.ts';
 import { type ByteString, fromBase64, prefixRange } from '../text/bytes.ts';
 import { type Version, versionOf } from './version.ts';
 
@@ -19,7 +19,7 @@ export async function leaseIds(signal: AbortSignal): Promise<readonly string[]> 
 }
 
 /** Browsers open at most six connections per host. This leaves one for the rest of the page. */
-const atOnce = 5;
+const concurrency = 5;
 
 /** Reads the leases in the order of `ids`, skipping those that have expired. */
 export async function readLeases(ids: readonly string[], signal: AbortSignal): Promise<readonly Lease[]> {
@@ -29,7 +29,7 @@ export async function readLeases(ids: readonly string[], signal: AbortSignal): P
     for (let next = left.shift(); next !== undefined; next = left.shift())
       found[next[0]] = await readLease(next[1], signal);
   };
-  await Promise.all(Array.from({ length: atOnce }, work));
+  await Promise.all(Array.from({ length: concurrency }, work));
   return found.filter((lease) => lease !== undefined);
 }
 
@@ -38,7 +38,7 @@ async function readLease(id: string, signal: AbortSignal): Promise<Lease | undef
     TTL,
     grantedTTL,
     keys = [],
-  } = await call<LeaseAnswer>('lease/timetolive', { ID: id, keys: true }, { signal });
+  } = await call<LeaseResponse>('lease/timetolive', { ID: id, keys: true }, { signal });
   if (numberOf(grantedTTL) === 0) return undefined;
   return { id, left: numberOf(TTL), granted: numberOf(grantedTTL), keys: keys.map(fromBase64) };
 }
@@ -52,7 +52,7 @@ export interface Contender {
 }
 
 /** A lock or an election. Each contender has a key under its name, and the oldest key wins. */
-export interface Queue {
+export interface WaitQueue {
   readonly name: ByteString;
   /** The holder, followed by the waiters in order. */
   readonly contenders: readonly Contender[];
@@ -64,22 +64,22 @@ export interface Queue {
 const lockOwner = /^.+, process \d+$/;
 
 /** Checks whether a value identifies a host and a process. */
-export function isProgram(value: ByteString): boolean {
+export function isProcessName(value: ByteString): boolean {
   return lockOwner.test(value);
 }
 
-export function isElection({ contenders }: Queue): boolean {
-  return contenders.some(({ version: { value } }) => value !== '' && !isProgram(value));
+export function isElection({ contenders }: WaitQueue): boolean {
+  return contenders.some(({ version: { value } }) => value !== '' && !isProcessName(value));
 }
 
 /**
  * Finds locks and elections by their keys. With any etcd client, such a key ends with the ID of its
  * lease.
  */
-export async function queuesOf(leases: readonly Lease[], signal: AbortSignal): Promise<readonly Queue[]> {
-  const names = new Set(leases.flatMap((lease) => lease.keys.flatMap((key) => queueName(key, lease.id) ?? [])));
+export async function waitQueuesOf(leases: readonly Lease[], signal: AbortSignal): Promise<readonly WaitQueue[]> {
+  const names = new Set(leases.flatMap((lease) => lease.keys.flatMap((key) => contendedName(key, lease.id) ?? [])));
   const byId = new Map(leases.map((lease) => [lease.id, lease]));
-  const queues: Queue[] = [];
+  const queues: WaitQueue[] = [];
   for (const name of [...names].toSorted()) {
     const request = {
       ...prefixRange(`${name}/`),
@@ -88,10 +88,10 @@ export async function queuesOf(leases: readonly Lease[], signal: AbortSignal): P
       sort_order: 'ASCEND',
       serializable: true,
     };
-    const { kvs = [] } = await call<RangeAnswer>('kv/range', request, { signal });
+    const { kvs = [] } = await call<RangeResponse>('kv/range', request, { signal });
     const contenders = kvs
       .map(versionOf)
-      .filter(({ key, lease }) => queueName(key, lease) === name)
+      .filter(({ key, lease }) => contendedName(key, lease) === name)
       .map((version) => contenderOf(version, byId.get(version.lease)));
     if (contenders.length > 0) queues.push({ name, contenders });
   }
@@ -99,7 +99,7 @@ export async function queuesOf(leases: readonly Lease[], signal: AbortSignal): P
 }
 
 /** Returns the lock or election that `key` contends for, or undefined for any other key. */
-export function queueName(key: ByteString, lease: string): ByteString | undefined {
+export function contendedName(key: ByteString, lease: string): ByteString | undefined {
   // The lease ID is formatted as a signed int64, as in Go.
   const ending = `/${BigInt.asIntN(64, BigInt(lease)).toString(16)}`;
   return lease !== '0' && key.length > ending.length && key.endsWith(ending) ? key.slice(0, -ending.length) : undefined;
@@ -107,6 +107,6 @@ export function queueName(key: ByteString, lease: string): ByteString | undefine
 
 function contenderOf(version: Version, lease: Lease | undefined): Contender {
   // Keys of other locks and elections do not help to identify the client.
-  const others = (lease?.keys ?? []).filter((key) => queueName(key, version.lease) === undefined);
+  const others = (lease?.keys ?? []).filter((key) => contendedName(key, version.lease) === undefined);
   return { version, lease, others };
 }

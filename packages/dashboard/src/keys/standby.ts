@@ -3,7 +3,7 @@
  * package standby. Records are read leniently, as there.
  */
 import { call } from '../api/gateway.ts';
-import type { RangeAnswer } from '../api/messages.ts';
+import type { RangeResponse } from '../api/messages.ts';
 import { toBase64, toText } from '../text/bytes.ts';
 import { childrenOf } from './children.ts';
 import { type Version, versionOf } from './version.ts';
@@ -32,14 +32,14 @@ type Fields = Readonly<Record<string, unknown>>;
 const root = 'standby/';
 
 export async function standbyGroups(signal: AbortSignal): Promise<readonly StandbyGroup[]> {
-  const ask = (request: object): Promise<RangeAnswer> => call<RangeAnswer>('kv/range', request, { signal });
-  const { list } = await childrenOf({ prefix: root, separator: '/' }, 500, ask);
+  const readRange = (request: object): Promise<RangeResponse> => call<RangeResponse>('kv/range', request, { signal });
+  const { list } = await childrenOf({ prefix: root, separator: '/' }, 500, readRange);
   const folders = list.filter(({ isFolder }) => isFolder);
   return Promise.all(
     folders.map(async ({ path }) => {
       // Behind that is the state that programs save, which may be large.
       const request = { key: toBase64(path), range_end: toBase64(`${path}state/`), serializable: true };
-      const { kvs = [] } = await ask(request);
+      const { kvs = [] } = await readRange(request);
       return groupOf(toText(path.slice(root.length, -1)) ?? path, kvs.map(versionOf), path.length);
     }),
   );

@@ -2,7 +2,7 @@
  * Reads and writes keys. Writes use compare-and-swap, so they never overwrite a concurrent change.
  */
 import { call } from '../api/gateway.ts';
-import { type KeyValue, numberOf, type RangeAnswer, type TxnAnswer } from '../api/messages.ts';
+import { type KeyValue, numberOf, type RangeResponse, type TxnResponse } from '../api/messages.ts';
 import { type ByteString, fromBase64, prefixRange, toBase64 } from '../text/bytes.ts';
 
 /** One version of a key. */
@@ -35,13 +35,13 @@ export function versionOf({ key, value, mod_revision, create_revision, version, 
  */
 export async function readKey(key: ByteString, revision = 0, signal?: AbortSignal): Promise<Version | undefined> {
   const request = { key: toBase64(key), revision, serializable: true };
-  const { kvs: [found] = [] } = await call<RangeAnswer>('kv/range', request, { signal });
+  const { kvs: [found] = [] } = await call<RangeResponse>('kv/range', request, { signal });
   return found === undefined ? undefined : versionOf(found);
 }
 
 export async function countPrefix(prefix: ByteString, revision: number, signal?: AbortSignal): Promise<number> {
   const request = { ...prefixRange(prefix), revision, count_only: true, serializable: true };
-  return numberOf((await call<RangeAnswer>('kv/range', request, { signal, seconds: 60 })).count);
+  return numberOf((await call<RangeResponse>('kv/range', request, { signal, seconds: 60 })).count);
 }
 
 /** Writes a value if the key's mod revision is still `revision`. Pass 0 to create a key. */
@@ -58,7 +58,7 @@ export async function deleteKey(key: ByteString, revision: number): Promise<numb
 /** Returns the revision of the change. */
 async function change(key: ByteString, revision: number, request: object): Promise<number> {
   const compare = [{ key: toBase64(key), target: 'MOD', mod_revision: revision }];
-  const { succeeded, header } = await call<TxnAnswer>('kv/txn', { compare, success: [request] });
+  const { succeeded, header } = await call<TxnResponse>('kv/txn', { compare, success: [request] });
   if (succeeded === true) return numberOf(header.revision);
   throw new Error(
     revision === 0 ? 'the key already exists' : 'the key was modified by another client; reload it to see the change',

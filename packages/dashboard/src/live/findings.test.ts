@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { Metrics, quantile } from '../api/metrics.ts';
 import { findingsOf } from './findings.ts';
-import type { Snapshot } from './poll.ts';
+import type { Snapshot } from './snapshot.ts';
 
 const members = [1, 2, 3].map((id) => ({ ID: String(id), name: `m${id}` }));
 
@@ -25,7 +25,7 @@ function snapshot(lines: readonly string[], status: Partial<Snapshot['status']> 
   };
 }
 
-const away = (id: number): string => `etcd_network_active_peers{Local="1",Remote="${id}"} 0`;
+const down = (id: number): string => `etcd_network_active_peers{Local="1",Remote="${id}"} 0`;
 const titles = (given: Snapshot): string[] => findingsOf(given).map(({ level, title }) => `${level}: ${title}`);
 
 test('reports nothing for a healthy cluster', () => {
@@ -64,7 +64,7 @@ test('reports whether one, some or all members are full', () => {
 });
 
 test('names the unreachable members when quorum is lost', () => {
-  const [finding, ...others] = findingsOf(snapshot([away(2), away(3)], { leader: '0' }));
+  const [finding, ...others] = findingsOf(snapshot([down(2), down(3)], { leader: '0' }));
   expect(others).toEqual([]);
   expect(finding).toMatchObject({ level: 'error', title: 'Writes are failing: the cluster has no leader' });
   expect(finding!.reason).toContain('A quorum is 2 of 3 voting members, but m1 can reach only itself');
@@ -72,7 +72,7 @@ test('names the unreachable members when quorum is lost', () => {
 });
 
 test('warns when one member is unreachable', () => {
-  expect(titles(snapshot([away(3)]))).toEqual(['warning: m3 is unreachable']);
+  expect(titles(snapshot([down(3)]))).toEqual(['warning: m3 is unreachable']);
 });
 
 test('computes quantiles from the observations between two scrapes', () => {

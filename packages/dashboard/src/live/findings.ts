@@ -4,9 +4,9 @@
  */
 import { idText } from '../api/messages.ts';
 import { count, counted, size, span } from '../text/format.ts';
-import { spaceOf } from './figures.ts';
-import { type Machine, machinesOf, ownName, votesOf } from './machines.ts';
-import type { Snapshot } from './poll.ts';
+import { type MemberStatus, memberStatuses, ownName, votesOf } from './members.ts';
+import type { Snapshot } from './snapshot.ts';
+import { spaceOf } from './statistics.ts';
 
 export interface Finding {
   /**
@@ -34,35 +34,38 @@ export interface Step {
 const dayS = 86_400;
 
 export function findingsOf(snapshot: Snapshot): readonly Finding[] {
-  const machines = machinesOf(snapshot);
+  const members = memberStatuses(snapshot);
   return [
-    ...leaderless(snapshot, machines),
-    ...alarms(snapshot, machines),
-    ...nearlyFull(snapshot, machines),
-    ...unreachable(snapshot, machines),
-    ...ofThisMachine(snapshot, ownName(machines)),
+    ...leaderless(snapshot, members),
+    ...alarms(snapshot, members),
+    ...nearlyFull(snapshot, members),
+    ...unreachable(snapshot, members),
+    ...hostWarnings(snapshot, ownName(members)),
   ];
 }
 
 /** Returns the active alarms by type, with the names of the members that raised them. */
-export function alarmsOf({ metrics }: Snapshot, machines: readonly Machine[]): ReadonlyMap<string, readonly string[]> {
+export function alarmsOf(
+  { metrics }: Snapshot,
+  members: readonly MemberStatus[],
+): ReadonlyMap<string, readonly string[]> {
   const found = new Map<string, string[]>();
   for (const { labels, value } of metrics.all('etcd_debugging_server_alarms')) {
     const { alarm_type: type = '', server_id: id = '' } = labels;
     if (value !== 1) continue;
-    const name = machines.find((machine) => machine.id === id)?.name ?? id;
+    const name = members.find((status) => status.id === id)?.name ?? id;
     found.set(type, [...(found.get(type) ?? []), name]);
   }
   return found;
 }
 
-function leaderless({ status }: Snapshot, machines: readonly Machine[]): readonly Finding[] {
+function leaderless({ status }: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
   if (idText(status.leader) !== '0') return [];
-  const { all, needed, reached } = votesOf(machines);
-  const away = machines.filter(({ isConnected, member }) => !isConnected && !member.isLearner).map(({ name }) => name);
+  const { all, needed, reached } = votesOf(members);
+  const down = members.filter(({ isConnected, member }) => !isConnected && !member.isLearner).map(({ name }) => name);
   const title = 'Writes are failing: the cluster has no leader';
   if (reached >= needed) {
-    const reason = `${ownName(machines)} can reach ${reached} of ${all} voting members, which is a quorum.`;
+    const reason = `${ownName(members)} can reach ${reached} of ${all} voting members, which is a quorum.`;
     return [{ level: 'error', title, reason, steps: [{ text: 'An election is in progress. Wait a few seconds.' }] }];
   }
   return [
@@ -70,27 +73,27 @@ function leaderless({ status }: Snapshot, machines: readonly Machine[]): readonl
       level: 'error',
       title,
       reason:
-        `A quorum is ${needed} of ${all} voting members, but ${ownName(machines)} can reach ` +
-        `${reached === 1 ? 'only itself' : `only ${reached}`}. Unreachable: ${listed(away)}. ` +
+        `A quorum is ${needed} of ${all} voting members, but ${ownName(members)} can reach ` +
+        `${reached === 1 ? 'only itself' : `only ${reached}`}. Unreachable: ${listed(down)}. ` +
         'Keys can still be read here, but may be stale.',
       steps: [
-        { text: `Restart the unreachable ${away.length > 1 ? 'members' : 'member'}, or restore network connectivity.` },
+        { text: `Restart the unreachable ${down.length > 1 ? 'members' : 'member'}, or restore network connectivity.` },
       ],
     },
   ];
 }
 
-function alarms(snapshot: Snapshot, machines: readonly Machine[]): readonly Finding[] {
-  const found = alarmsOf(snapshot, machines);
+function alarms(snapshot: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
+  const found = alarmsOf(snapshot, members);
   const [full, corrupt] = [found.get('NOSPACE'), found.get('CORRUPT')];
   const findings: Finding[] = [];
   if (full !== undefined) {
     findings.push({
       level: 'error',
-      title: `Writes are rejected: ${fullText(full, snapshot, machines)}`,
-      reason: `A write exceeded the space quota and raised the NOSPACE alarm. ${spaceText(snapshot, machines)} Reads and deletes still work.`,
+      title: `Writes are rejected: ${fullText(full, snapshot, members)}`,
+      reason: `A write exceeded the space quota and raised the NOSPACE alarm. ${spaceText(snapshot, members)} Reads and deletes still work.`,
       steps: [
-        ...roomSteps(snapshot),
+        ...freeSpaceSteps(snapshot),
         {
           text: 'If the alarm is still active, disarm it. This applies to all members.',
           command: 'kvctl alarm disarm',
@@ -127,30 +130,30 @@ function alarms(snapshot: Snapshot, machines: readonly Machine[]): readonly Find
 const fullShare = 0.95;
 
 /** Names the full members. Only the first to fill up raises the alarm, so usage is checked too. */
-function fullText(alarmed: readonly string[], snapshot: Snapshot, machines: readonly Machine[]): string {
+function fullText(alarmed: readonly string[], snapshot: Snapshot, members: readonly MemberStatus[]): string {
   const { quotaBytes = Number.POSITIVE_INFINITY } = spaceOf(snapshot);
-  const hasNoRoom = ({ usedBytes = 0 }: Machine): boolean => usedBytes >= fullShare * quotaBytes;
-  const others = machines.filter((machine) => hasNoRoom(machine) && !alarmed.includes(machine.name));
+  const isFull = ({ usedBytes = 0 }: MemberStatus): boolean => usedBytes >= fullShare * quotaBytes;
+  const others = members.filter((status) => isFull(status) && !alarmed.includes(status.name));
   const names = [...alarmed, ...others.map(({ name }) => name)].toSorted();
   if (names.length === 1) return `the database on ${names[0]} is full`;
-  return names.length === machines.length
+  return names.length === members.length
     ? 'the database is full on all members'
     : `the database is full on ${listed(names)}`;
 }
 
-function spaceText(snapshot: Snapshot, machines: readonly Machine[]): string {
+function spaceText(snapshot: Snapshot, members: readonly MemberStatus[]): string {
   const { usedBytes, quotaBytes, historyBytes } = spaceOf(snapshot);
   const quota = quotaBytes === undefined ? '' : ` of ${size(quotaBytes)}`;
   const history = historyBytes === undefined ? '' : `, including ${size(historyBytes)} of history`;
-  const others = machines.flatMap(({ isOwn, name, usedBytes: used }) =>
+  const others = members.flatMap(({ isOwn, name, usedBytes: used }) =>
     isOwn || used === undefined ? [] : [`${name} uses ${size(used)}`],
   );
-  return `${[`${ownName(machines)} uses ${size(usedBytes)}${quota}${history}`, ...others].join('; ')}.`;
+  return `${[`${ownName(members)} uses ${size(usedBytes)}${quota}${history}`, ...others].join('; ')}.`;
 }
 
 const largerQuota: Step = { text: 'restart all members with a larger', command: '--quota-backend-bytes' };
 
-function roomSteps(snapshot: Snapshot): readonly Step[] {
+function freeSpaceSteps(snapshot: Snapshot): readonly Step[] {
   const { revision = '0' } = snapshot.status.header;
   const { usedBytes, historyBytes = 0 } = spaceOf(snapshot);
   const deletion = { text: 'Current keys use most of the space. Delete the keys that you no longer need.' };
@@ -170,7 +173,7 @@ function roomSteps(snapshot: Snapshot): readonly Step[] {
   ];
 }
 
-function nearlyFull(snapshot: Snapshot, machines: readonly Machine[]): readonly Finding[] {
+function nearlyFull(snapshot: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
   const { usedBytes, quotaBytes } = spaceOf(snapshot);
   const hasAlarm = snapshot.metrics.all('etcd_debugging_server_alarms').some(({ value }) => value === 1);
   if (quotaBytes === undefined || usedBytes < 0.8 * quotaBytes || hasAlarm) return [];
@@ -178,34 +181,34 @@ function nearlyFull(snapshot: Snapshot, machines: readonly Machine[]): readonly 
   return [
     {
       level: 'warning',
-      title: `The database on ${ownName(machines)} is ${used}% full: writes are rejected at 100%`,
-      reason: spaceText(snapshot, machines),
-      steps: roomSteps(snapshot),
+      title: `The database on ${ownName(members)} is ${used}% full: writes are rejected at 100%`,
+      reason: spaceText(snapshot, members),
+      steps: freeSpaceSteps(snapshot),
       otherwise: largerQuota,
     },
   ];
 }
 
-function unreachable({ status }: Snapshot, machines: readonly Machine[]): readonly Finding[] {
-  const away = machines.filter(({ isConnected }) => !isConnected);
-  if (away.length === 0 || idText(status.leader) === '0') return [];
-  const { needed, reached } = votesOf(machines);
+function unreachable({ status }: Snapshot, members: readonly MemberStatus[]): readonly Finding[] {
+  const down = members.filter(({ isConnected }) => !isConnected);
+  if (down.length === 0 || idText(status.leader) === '0') return [];
+  const { needed, reached } = votesOf(members);
   const spare = reached - needed;
   return [
     {
       level: 'warning',
-      title: `${listed(away.map(({ name }) => name))} ${away.length > 1 ? 'are' : 'is'} unreachable`,
+      title: `${listed(down.map(({ name }) => name))} ${down.length > 1 ? 'are' : 'is'} unreachable`,
       reason:
         spare > 0
           ? `The cluster is available and can tolerate ${counted(spare, 'more failure')}.`
           : 'The cluster is available, but it will lose quorum if one more member fails.',
-      steps: [{ text: `Check ${away.length > 1 ? 'their hosts and logs' : 'its host and its log'}.` }],
+      steps: [{ text: `Check ${down.length > 1 ? 'their hosts and logs' : 'its host and its log'}.` }],
     },
   ];
 }
 
 /** Checks the host of the serving member. Other members report theirs on their own dashboards. */
-function ofThisMachine({ metrics, at }: Snapshot, name: string): readonly Finding[] {
+function hostWarnings({ metrics, at }: Snapshot, name: string): readonly Finding[] {
   const findings: Finding[] = [];
   const warn = (title: string, reason: string, step: string): number =>
     findings.push({ level: 'warning', title, reason, steps: [{ text: step }] });

@@ -3,19 +3,12 @@
  * last 15 minutes of chart data in memory.
  */
 import { call, GatewayError } from '../api/gateway.ts';
-import type { Member, StatusAnswer } from '../api/messages.ts';
+import type { Member, StatusResponse } from '../api/messages.ts';
 import { Metrics } from '../api/metrics.ts';
 import { onSession, session } from '../api/session.ts';
-import { type Note, notesOf } from '../keys/past.ts';
-import { figuresOf, type Moment } from './figures.ts';
-
-/** The result of one poll. */
-export interface Snapshot {
-  readonly at: Date;
-  readonly metrics: Metrics;
-  readonly status: StatusAnswer;
-  readonly members: readonly Member[];
-}
+import { type RevisionStamp, stampsOf } from '../keys/revision-times.ts';
+import type { Snapshot } from './snapshot.ts';
+import { type DataPoint, dataPointOf } from './statistics.ts';
 
 export interface Change {
   readonly at: Date;
@@ -28,22 +21,22 @@ export interface Live {
   readonly latest: Snapshot | undefined;
   /** Set while polls fail, with the time of the first failure and the latest error. */
   readonly outage: { readonly since: Date; readonly reason: string } | undefined;
-  readonly moments: readonly Moment[];
+  readonly points: readonly DataPoint[];
   /** Leader changes observed since the page was opened, newest first. */
   readonly leaders: readonly Change[];
   /** The member's revision timestamps, oldest first. */
-  readonly notes: readonly Note[];
+  readonly stamps: readonly RevisionStamp[];
 }
 
 const everyMs = 2_000;
-const notesEveryMs = 60_000;
-export const keptMs: number = 15 * 60 * 1_000;
+const stampsEveryMs = 60_000;
+export const retentionMs: number = 15 * 60 * 1_000;
 
-let live: Live = { latest: undefined, outage: undefined, moments: [], leaders: [], notes: [] };
+let live: Live = { latest: undefined, outage: undefined, points: [], leaders: [], stamps: [] };
 const listeners = new Set<() => void>();
 let timer: ReturnType<typeof setTimeout> | undefined;
-let isAsking = false;
-let notesAskedMs = Number.NEGATIVE_INFINITY;
+let isPolling = false;
+let stampsReadMs = Number.NEGATIVE_INFINITY;
 
 export function current(): Live {
   return live;
@@ -65,23 +58,23 @@ export function startPolling(): void {
 /** Polls immediately instead of waiting for the timer. */
 export async function refresh(): Promise<void> {
   clearTimeout(timer);
-  if (document.hidden || isAsking || session().isNeeded) return;
-  isAsking = true;
+  if (document.hidden || isPolling || session().isLoginRequired) return;
+  isPolling = true;
   try {
-    update(...(await Promise.all([ask(), readNotes()])));
+    update(...(await Promise.all([poll(), readStamps()])));
   } catch (error) {
     const reason = error instanceof Error ? error.message : String(error);
     live = { ...live, outage: { since: live.outage?.since ?? new Date(), reason } };
   }
-  isAsking = false;
+  isPolling = false;
   timer = setTimeout(() => void refresh(), everyMs);
   for (const listener of listeners) listener();
 }
 
-async function ask(): Promise<Snapshot> {
+async function poll(): Promise<Snapshot> {
   const [metrics, status, { members = [] }] = await Promise.all([
     readMetrics(),
-    call<StatusAnswer>('maintenance/status', {}, { seconds: 5 }),
+    call<StatusResponse>('maintenance/status', {}, { seconds: 5 }),
     // A serializable read also works without a quorum.
     call<{ members?: readonly Member[] }>('cluster/member/list', { linearizable: false }, { seconds: 5 }),
   ]);
@@ -91,11 +84,11 @@ async function ask(): Promise<Snapshot> {
 /**
  * Reads the revision timestamps at most once a minute, because they are large and change slowly.
  */
-async function readNotes(): Promise<readonly Note[]> {
-  if (performance.now() - notesAskedMs < notesEveryMs) return live.notes;
-  const notes = notesOf(await readMetrics('?past-revisions'));
-  notesAskedMs = performance.now();
-  return notes;
+async function readStamps(): Promise<readonly RevisionStamp[]> {
+  if (performance.now() - stampsReadMs < stampsEveryMs) return live.stamps;
+  const stamps = stampsOf(await readMetrics('?past-revisions'));
+  stampsReadMs = performance.now();
+  return stamps;
 }
 
 async function readMetrics(query = ''): Promise<Metrics> {
@@ -107,18 +100,18 @@ async function readMetrics(query = ''): Promise<Metrics> {
   }
 }
 
-function update(latest: Snapshot, notes: readonly Note[]): void {
-  const { latest: before, moments, leaders } = live;
-  const oldest = latest.at.getTime() - keptMs;
+function update(latest: Snapshot, stamps: readonly RevisionStamp[]): void {
+  const { latest: before, points, leaders } = live;
+  const oldest = latest.at.getTime() - retentionMs;
   // Rates are not computed across a gap, during which a restart may have reset the counters.
   const isNext = before !== undefined && latest.at.getTime() - before.at.getTime() < 5 * everyMs;
-  const fresh = isNext ? [figuresOf(latest, before)] : [];
+  const fresh = isNext ? [dataPointOf(latest, before)] : [];
   live = {
     latest,
     outage: undefined,
-    moments: [...moments.filter(({ at }) => at.getTime() > oldest), ...fresh],
+    points: [...points.filter(({ at }) => at.getTime() > oldest), ...fresh],
     leaders: withLeader(leaders, latest),
-    notes,
+    stamps,
   };
 }
 

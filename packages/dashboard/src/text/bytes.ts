@@ -49,10 +49,10 @@ export function prefixRange(prefix: ByteString): { readonly key: string; readonl
 }
 
 /** Percent-encodes bytes for use in a URL. */
-export function toAddress(bytes: ByteString): string {
+export function percentEncode(bytes: ByteString): string {
   return bytes.replace(/[^\w.~/:-]/g, (byte) => `%${byte.charCodeAt(0).toString(16).padStart(2, '0')}`);
 }
 
-export function fromAddress(text: string): ByteString {
+export function percentDecode(text: string): ByteString {
   return text.replace(/%([0-9a-f]{2})/gi, (_, hex: string) => String.fromCharCode(Number.parseInt(hex, 16)));
 }

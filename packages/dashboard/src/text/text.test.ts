@@ -1,6 +1,15 @@
 import { expect, test } from 'vitest';
-import { fromAddress, fromBase64, fromText, prefixEnd, prefixRange, toAddress, toBase64, toText } from './bytes.ts';
-import { difference, withoutFar } from './difference.ts';
+import {
+  fromBase64,
+  fromText,
+  percentDecode,
+  percentEncode,
+  prefixEnd,
+  prefixRange,
+  toBase64,
+  toText,
+} from './bytes.ts';
+import { collapseUnchanged, diff } from './diff.ts';
 import { size, span, time } from './format.ts';
 import { fromHex, hexLines, toHex } from './hex.ts';
 import { indented } from './json.ts';
@@ -10,7 +19,7 @@ const everyByte = String.fromCharCode(...Array(256).keys());
 
 test('round-trips all bytes through base64, URL encoding and hex', () => {
   expect(fromBase64(toBase64(everyByte))).toBe(everyByte);
-  expect(fromAddress(toAddress(everyByte))).toBe(everyByte);
+  expect(percentDecode(percentEncode(everyByte))).toBe(everyByte);
   expect(fromHex(toHex(everyByte))).toBe(everyByte);
   expect(fromHex('0')).toBeUndefined();
   expect(toText(fromText('grün'))).toBe('grün');
@@ -48,17 +57,13 @@ test('indents JSON without changing its content', () => {
 
 test('diffs lines and collapses unchanged regions', () => {
   const before = ['a', 'b', 'c', 'd', 'e', 'f', 'g'].join('\n');
-  const lines = difference(before, before.replace('b', 'B'));
+  const lines = diff(before, before.replace('b', 'B'));
   expect(lines.filter(({ kind }) => kind !== 'same')).toEqual([
     { kind: 'removed', text: 'b' },
     { kind: 'added', text: 'B' },
   ]);
-  expect(withoutFar(lines).at(-1)).toBe(3);
-  expect(difference('a\nb', 'b\nc').map(({ kind, text }) => `${kind} ${text}`)).toEqual([
-    'removed a',
-    'same b',
-    'added c',
-  ]);
+  expect(collapseUnchanged(lines).at(-1)).toBe(3);
+  expect(diff('a\nb', 'b\nc').map(({ kind, text }) => `${kind} ${text}`)).toEqual(['removed a', 'same b', 'added c']);
 });
 
 test('formats sizes, latencies and durations compactly', () => {

@@ -1,40 +1,41 @@
 /** The Cluster view: current problems, members, space usage and leader elections. */
 import type { VNode } from 'preact';
-import { spaceOf } from '../live/figures.ts';
+import { type Action, ActionButton } from '../components/action.tsx';
+import { useLive } from '../components/hooks.ts';
+import { type Column, Section, Stat, Table, Tag } from '../components/layout.tsx';
+import { Code } from '../components/text.tsx';
 import { alarmsOf, type Finding, findingsOf, listed, type Step } from '../live/findings.ts';
-import { type Machine, machinesOf, ownName, votesOf } from '../live/machines.ts';
-import { type Change, current, type Snapshot } from '../live/poll.ts';
-import { type Action, ActionButton } from '../parts/action.tsx';
-import { useLive } from '../parts/hooks.ts';
-import { type Column, Figure, Section, Table, Tag } from '../parts/layout.tsx';
-import { Code } from '../parts/text.tsx';
+import { type MemberStatus, memberStatuses, ownName, votesOf } from '../live/members.ts';
+import { type Change, current } from '../live/poll.ts';
+import type { Snapshot } from '../live/snapshot.ts';
+import { spaceOf } from '../live/statistics.ts';
 import { clock, count, short, size, span, time } from '../text/format.ts';
-import { LargestParts } from './largest.tsx';
+import { LargestKeys } from './largest.tsx';
 import { backup, compaction, disarm } from './maintenance-actions.tsx';
 
 export function ClusterView(): VNode {
-  const { latest, moments, leaders } = useLive();
+  const { latest, points, leaders } = useLive();
   if (latest === undefined) return <p class="empty">Loading…</p>;
-  const machines = machinesOf(latest);
-  const last = moments.at(-1);
+  const members = memberStatuses(latest);
+  const last = points.at(-1);
   const { header } = latest.status;
   return (
     <>
-      <Findings findings={findingsOf(latest)} snapshot={latest} machines={machines} />
-      <dl class="figures">
-        <Figure label="Revision" value={count(Number(header.revision ?? 0))} />
-        <Figure label="Keys" value={count(latest.metrics.value('etcd_debugging_mvcc_keys_total') ?? 0)} />
-        <Figure label="Reads/s" value={last?.reads === undefined ? '–' : short(last.reads)} />
-        <Figure label="Writes/s" value={last?.writes === undefined ? '–' : short(last.writes)} />
-        <Figure label="Watches" value={count(latest.metrics.value('etcd_debugging_mvcc_watcher_total') ?? 0)} />
-        <Figure label="Leases" value={count(latest.metrics.value('quorate_leases') ?? 0)} />
+      <Findings findings={findingsOf(latest)} snapshot={latest} members={members} />
+      <dl class="stats">
+        <Stat label="Revision" value={count(Number(header.revision ?? 0))} />
+        <Stat label="Keys" value={count(latest.metrics.value('etcd_debugging_mvcc_keys_total') ?? 0)} />
+        <Stat label="Reads/s" value={last?.reads === undefined ? '–' : short(last.reads)} />
+        <Stat label="Writes/s" value={last?.writes === undefined ? '–' : short(last.writes)} />
+        <Stat label="Watches" value={count(latest.metrics.value('etcd_debugging_mvcc_watcher_total') ?? 0)} />
+        <Stat label="Leases" value={count(latest.metrics.value('quorate_leases') ?? 0)} />
       </dl>
       <Section title="Members">
-        <Table label="Members" columns={columns} rows={machines} keyOf={({ id }) => id} />
+        <Table label="Members" columns={columns} rows={members} keyOf={({ id }) => id} />
       </Section>
       <div class="columns">
-        <SpaceSection snapshot={latest} machines={machines} />
-        <LeadersSection leaders={leaders} machines={machines} snapshot={latest} />
+        <SpaceSection snapshot={latest} members={members} />
+        <LeadersSection leaders={leaders} members={members} snapshot={latest} />
       </div>
     </>
   );
@@ -43,7 +44,7 @@ export function ClusterView(): VNode {
 interface FindingsProps {
   readonly findings: readonly Finding[];
   readonly snapshot: Snapshot;
-  readonly machines: readonly Machine[];
+  readonly members: readonly MemberStatus[];
 }
 
 /** The actions that findings refer to by name. `revision` is the current revision. */
@@ -53,9 +54,9 @@ const actions: Readonly<Record<NonNullable<Step['action']>, (revision: number) =
   disarm: () => disarm,
 };
 
-function Findings({ findings, snapshot, machines }: FindingsProps): VNode {
-  const { all, reached } = votesOf(machines);
-  const leader = machines.find(({ role }) => role === 'leader');
+function Findings({ findings, snapshot, members }: FindingsProps): VNode {
+  const { all, reached } = votesOf(members);
+  const leader = members.find(({ role }) => role === 'leader');
   const revision = Number(snapshot.status.header.revision ?? 0);
   return (
     <div class="findings" aria-live="polite">
@@ -79,7 +80,7 @@ function Findings({ findings, snapshot, machines }: FindingsProps): VNode {
             {steps.map(({ text, command, action, isSpaceShown }) => (
               <li key={text}>
                 {text}
-                {isSpaceShown && <LargestParts />}
+                {isSpaceShown && <LargestKeys />}
                 {command !== undefined && (
                   <div class="step">
                     {action !== undefined && <ActionButton action={actions[action](revision)} isSmall />}
@@ -100,14 +101,14 @@ function Findings({ findings, snapshot, machines }: FindingsProps): VNode {
   );
 }
 
-const columns: readonly Column<Machine>[] = [
-  { title: 'Name', cell: (machine) => <MemberName machine={machine} /> },
+const columns: readonly Column<MemberStatus>[] = [
+  { title: 'Name', cell: (status) => <MemberName status={status} /> },
   { title: 'Role', cell: ({ role }) => (role === 'leader' ? <b>leader</b> : role) },
   {
     title: 'State',
     cell: ({ isConnected }) => (isConnected ? <Tag kind="good">connected</Tag> : <Tag kind="error">unreachable</Tag>),
   },
-  { title: 'Lag (entries)', isNumber: true, cell: ({ behind }) => (behind === undefined ? '–' : count(behind)) },
+  { title: 'Lag (entries)', isNumber: true, cell: ({ lag }) => (lag === undefined ? '–' : count(lag)) },
   {
     title: 'DB size in use',
     isNumber: true,
@@ -118,13 +119,13 @@ const columns: readonly Column<Machine>[] = [
   { title: 'ID', cell: ({ id }) => <code>{id}</code> },
 ];
 
-function MemberName({ machine }: { readonly machine: Machine }): VNode {
-  const { name, isOwn, member } = machine;
+function MemberName({ status }: { readonly status: MemberStatus }): VNode {
+  const { name, isOwn, member } = status;
   const [url] = member.clientURLs ?? [];
   if (isOwn) {
     return (
       <>
-        <b>{name}</b> <span class="quiet">this member</span>
+        <b>{name}</b> <span class="muted">this member</span>
       </>
     );
   }
@@ -146,18 +147,18 @@ function isOnClientPort(): boolean {
 
 interface SpaceProps {
   readonly snapshot: Snapshot;
-  readonly machines: readonly Machine[];
+  readonly members: readonly MemberStatus[];
 }
 
-function SpaceSection({ snapshot, machines }: SpaceProps): VNode {
+function SpaceSection({ snapshot, members }: SpaceProps): VNode {
   const space = spaceOf(snapshot);
   const { usedBytes, historyBytes = 0, fileBytes, quotaBytes } = space;
   const whole = quotaBytes ?? fileBytes;
   const live = Math.max(0, usedBytes - historyBytes);
   const share = (bytes: number): number => Math.min(100, (100 * bytes) / Math.max(1, whole));
-  const alarms = alarmsOf(snapshot, machines);
+  const alarms = alarmsOf(snapshot, members);
   return (
-    <Section title={`Storage on ${ownName(machines)}`}>
+    <Section title={`Storage on ${ownName(members)}`}>
       <svg class="bar" viewBox="0 0 100 4" preserveAspectRatio="none" aria-hidden="true">
         <rect class="live" width={share(live)} height="4" />
         <rect class="history" x={share(live)} width={share(historyBytes)} height="4" />
@@ -186,7 +187,7 @@ function SpaceSection({ snapshot, machines }: SpaceProps): VNode {
             : [...alarms].map(([type, names]) => `${type} (cluster-wide), raised by ${listed(names)}`).join('. ')}
         </dd>
       </dl>
-      <LargestParts />
+      <LargestKeys />
     </Section>
   );
 }
@@ -195,9 +196,9 @@ interface LeadersProps extends SpaceProps {
   readonly leaders: readonly Change[];
 }
 
-function LeadersSection({ leaders, machines, snapshot }: LeadersProps): VNode {
+function LeadersSection({ leaders, members, snapshot }: LeadersProps): VNode {
   const nameOf = (id: string | undefined): string =>
-    machines.find(({ member }) => member.ID === id)?.name ?? (id === undefined ? 'no leader' : 'a former member');
+    members.find(({ member }) => member.ID === id)?.name ?? (id === undefined ? 'no leader' : 'a former member');
   const changes = snapshot.metrics.value('etcd_server_leader_changes_seen_total') ?? 0;
   const startedS = snapshot.metrics.value('process_start_time_seconds');
   const runs = startedS === undefined ? '' : ` (${span(snapshot.at.getTime() / 1_000 - startedS)} ago)`;
@@ -213,7 +214,7 @@ function LeadersSection({ leaders, machines, snapshot }: LeadersProps): VNode {
       <ol class="plain">
         {leaders.slice(0, 8).map(({ at, leader, term }) => (
           <li key={`${term} ${leader}`}>
-            <time>{clock(at)}</time> {nameOf(leader)} <span class="quiet">term {term}</span>
+            <time>{clock(at)}</time> {nameOf(leader)} <span class="muted">term {term}</span>
           </li>
         ))}
       </ol>

@@ -2,18 +2,18 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { idText } from '../api/messages.ts';
+import { type Action, ActionButton } from '../components/action.tsx';
+import { useRequest } from '../components/hooks.ts';
+import { Loaded } from '../components/layout.tsx';
+import { RevisionTime, TimeZone } from '../components/revision-time.tsx';
+import { Key } from '../components/text.tsx';
 import { deleteKey, readKey, type Version } from '../keys/version.ts';
-import { type Action, ActionButton } from '../parts/action.tsx';
-import { Age, TimeZone } from '../parts/age.tsx';
-import { useAnswer } from '../parts/hooks.ts';
-import { Answer } from '../parts/layout.tsx';
-import { Key } from '../parts/text.tsx';
-import { addressOf } from '../route.ts';
+import { urlOf } from '../route.ts';
 import type { ByteString } from '../text/bytes.ts';
 import { count, size } from '../text/format.ts';
 import { plain } from '../text/visible.ts';
-import { revisionOf, stateText } from './key-address.ts';
 import { KeyHistory } from './key-history.tsx';
+import { revisionOf, stateText } from './key-url.ts';
 import { Value } from './value.tsx';
 import { ValueEditor } from './value-editor.tsx';
 
@@ -27,7 +27,7 @@ interface DetailProps {
 
 export function KeyDetail({ name, at, back }: DetailProps): VNode {
   const isNow = at === '';
-  const now = useAnswer((signal) => readState(name, revisionOf(at), signal), []);
+  const now = useRequest((signal) => readState(name, revisionOf(at), signal), []);
   const [part, setPart] = useState<'value' | 'history' | 'edit'>('value');
   const show = (next: typeof part): void => {
     now.reload();
@@ -41,7 +41,7 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
       <h2>
         <Key bytes={name} max={2_000} />
       </h2>
-      <Answer of={now}>
+      <Loaded of={now}>
         {({ found, isLater }) => (
           <>
             <div class="tabs">
@@ -66,7 +66,7 @@ export function KeyDetail({ name, at, back }: DetailProps): VNode {
               (found === undefined ? <Missing isNow={isNow} isLater={isLater} /> : <Present version={found} />)}
           </>
         )}
-      </Answer>
+      </Loaded>
     </section>
   );
 }
@@ -103,17 +103,17 @@ function Present({ version }: { readonly version: Version }): VNode {
         <dt>Modified at revision</dt>
         <dd>
           {count(revision)}
-          <Age revision={revision} />
+          <RevisionTime revision={revision} />
         </dd>
         <dt>Created at revision</dt>
         <dd>
           {count(created)}
-          <Age revision={created} />
+          <RevisionTime revision={created} />
         </dd>
         <dt>Version</dt>
         <dd>{count(number)}</dd>
         <dt>Lease</dt>
-        <dd>{lease === '0' ? 'none' : <a href={addressOf('leases', { id: lease })}>{idText(lease)}</a>}</dd>
+        <dd>{lease === '0' ? 'none' : <a href={urlOf('leases', { id: lease })}>{idText(lease)}</a>}</dd>
       </dl>
       <TimeZone />
     </>
@@ -124,7 +124,7 @@ function deletion({ key, revision }: Version): Action {
   return {
     title: 'Delete key',
     verb: 'Delete key',
-    isHarmful: true,
+    isDestructive: true,
     effect: () => (
       <p>
         This deletes <Key bytes={key} />, unless another client has modified it. The value remains in its history until

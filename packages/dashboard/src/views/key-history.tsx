@@ -1,14 +1,14 @@
 /** The history of a key, newest first, with a diff for each version. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
+import { useLive, useRequest } from '../components/hooks.ts';
+import { Loaded } from '../components/layout.tsx';
+import { RevisionTime, TimeZone } from '../components/revision-time.tsx';
+import { Pieces } from '../components/text.tsx';
 import { type Change, type History, historyOf } from '../keys/history.ts';
 import type { Version } from '../keys/version.ts';
-import { Age, TimeZone } from '../parts/age.tsx';
-import { useAnswer, useLive } from '../parts/hooks.ts';
-import { Answer } from '../parts/layout.tsx';
-import { Pieces } from '../parts/text.tsx';
 import { type ByteString, toText } from '../text/bytes.ts';
-import { type DifferenceLine, difference, withoutFar } from '../text/difference.ts';
+import { collapseUnchanged, type DiffLine, diff } from '../text/diff.ts';
 import { count, counted, size } from '../text/format.ts';
 import { hexLines } from '../text/hex.ts';
 import { indented } from '../text/json.ts';
@@ -24,14 +24,14 @@ interface HistoryProps {
 export function KeyHistory({ name, newest }: HistoryProps): VNode {
   const { latest } = useLive();
   const compacted = latest?.metrics.value('etcd_debugging_mvcc_compact_revision') ?? 0;
-  const history = useAnswer((signal) => historyOf(name, Math.max(0, compacted), signal), [name, newest]);
-  return <Answer of={history}>{(found) => <Changes history={found} />}</Answer>;
+  const history = useRequest((signal) => historyOf(name, Math.max(0, compacted), signal), [name, newest]);
+  return <Loaded of={history}>{(found) => <Changes history={found} />}</Loaded>;
 }
 
 const shownFirst = 20;
 
 function Changes({ history }: { readonly history: History }): VNode {
-  const { changes, compacted, isCut } = history;
+  const { changes, compacted, isTruncated } = history;
   const [shown, setShown] = useState(shownFirst);
   return (
     <>
@@ -46,8 +46,8 @@ function Changes({ history }: { readonly history: History }): VNode {
           Show more ({counted(changes.length, 'version')} in total)
         </button>
       )}
-      <p class="quiet">
-        {isCut && `Showing only the last ${counted(changes.length, 'version')}. `}
+      <p class="muted">
+        {isTruncated && `Showing only the last ${counted(changes.length, 'version')}. `}
         {compacted > 0 && `History before revision ${count(compacted)} has been compacted.`}
       </p>
       {changes.length > 0 && <TimeZone />}
@@ -70,14 +70,14 @@ function Entry({ change: { revision, version }, before, isNewest }: EntryProps):
       <h3>
         {titleOf(version, old)} at revision {count(revision)}
         {isNewest && version !== undefined && ' (current)'}
-        <Age revision={revision} />
+        <RevisionTime revision={revision} />
       </h3>
       {version !== undefined && !isSame && (
         <>
           {old === undefined || isWhole ? (
             <Value bytes={version.value} />
           ) : (
-            <Difference before={old.value} after={version.value} />
+            <Diff before={old.value} after={version.value} />
           )}
           {old !== undefined && (
             <button type="button" class="small" aria-pressed={isWhole} onClick={() => setWhole(!isWhole)}>
@@ -101,13 +101,13 @@ const signs = { same: ' ', removed: '−', added: '+' } as const;
 const words = { same: '', removed: 'removed: ', added: 'added: ' } as const;
 const lineMax = 2_000;
 
-function Difference({ before, after }: { readonly before: ByteString; readonly after: ByteString }): VNode {
-  const lines = withoutFar(difference(linesOf(before), linesOf(after)));
+function Diff({ before, after }: { readonly before: ByteString; readonly after: ByteString }): VNode {
+  const lines = collapseUnchanged(diff(linesOf(before), linesOf(after)));
   return (
-    <div class="difference">
+    <div class="diff">
       {lines.map((line, i) =>
         typeof line === 'number' ? (
-          <p key={i} class="quiet">
+          <p key={i} class="muted">
             {counted(line, 'unchanged line')}
           </p>
         ) : (
@@ -118,14 +118,14 @@ function Difference({ before, after }: { readonly before: ByteString; readonly a
   );
 }
 
-function Line({ line: { kind, text } }: { readonly line: DifferenceLine }): VNode {
+function Line({ line: { kind, text } }: { readonly line: DiffLine }): VNode {
   return (
     <p class={kind}>
       <span aria-hidden="true">{signs[kind]}</span>
       <bdi>
-        <span class="unseen">{words[kind]}</span>
+        <span class="visually-hidden">{words[kind]}</span>
         <Pieces pieces={piecesOf(text.slice(0, lineMax), true)} />
-        {text.length > lineMax && <span class="quiet">… {counted(text.length, 'character')}</span>}
+        {text.length > lineMax && <span class="muted">… {counted(text.length, 'character')}</span>}
       </bdi>
     </p>
   );

@@ -1,19 +1,19 @@
 /** The filter form of the key list: prefix, separator and point in time. */
 import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
-import { choicesOf, type Note, readable, stateAt } from '../keys/past.ts';
-import { useLive } from '../parts/hooks.ts';
+import { useLive } from '../components/hooks.ts';
+import { choicesOf, type RevisionStamp, readable, stateAt } from '../keys/revision-times.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
 import { fieldTime, timeZone } from '../text/format.ts';
 import { plain } from '../text/visible.ts';
-import { type KeyPlace, keysAddress, stateAddress, stateText } from './key-address.ts';
+import { encodeState, type KeyFilter, keysUrl, stateText } from './key-url.ts';
 
-interface SearchProps extends KeyPlace {
-  readonly chosen: ByteString | undefined;
+interface SearchProps extends KeyFilter {
+  readonly selected: ByteString | undefined;
 }
 
-export function KeySearch({ chosen, ...place }: SearchProps): VNode {
-  const { prefix, separator, at } = place;
+export function KeySearch({ selected, ...filter }: SearchProps): VNode {
+  const { prefix, separator, at } = filter;
   const shown = toText(prefix) ?? plain(prefix);
   const [text, setText] = useState(shown);
   const states = useStates();
@@ -22,17 +22,17 @@ export function KeySearch({ chosen, ...place }: SearchProps): VNode {
   useEffect(() => setText(shown), [shown]);
   useEffect(() => setTime(undefined), [at]);
   /** Applies a change along with the typed prefix. A new prefix closes the selected key. */
-  const go = (change: Partial<KeyPlace>): void => {
+  const go = (change: Partial<KeyFilter>): void => {
     const isSame = text === shown;
-    location.hash = keysAddress(
-      { ...place, ...(!isSame && { prefix: fromText(text) }), ...change },
-      isSame ? chosen : undefined,
+    location.hash = keysUrl(
+      { ...filter, ...(!isSame && { prefix: fromText(text) }), ...change },
+      isSame ? selected : undefined,
     );
   };
   const submit = (event: Event): void => {
     event.preventDefault();
     const state = time === undefined ? undefined : (stateAt(new Date(time), states) ?? states[0]);
-    go(state === undefined ? {} : { at: stateAddress(state) });
+    go(state === undefined ? {} : { at: encodeState(state) });
   };
   return (
     <form class="search" onSubmit={submit}>
@@ -57,7 +57,7 @@ export function KeySearch({ chosen, ...place }: SearchProps): VNode {
           onChange={({ currentTarget }) => go({ separator: fromText(currentTarget.value) })}
         />
       </label>
-      <When
+      <AsOfMenu
         at={time === undefined ? at : otherTime}
         states={states}
         onAt={(then) => (then === otherTime ? setTime(firstTime(states)) : go({ at: then }))}
@@ -69,30 +69,30 @@ export function KeySearch({ chosen, ...place }: SearchProps): VNode {
 }
 
 /** Returns the revision timestamps that have not been compacted. */
-function useStates(): readonly Note[] {
-  const { latest, notes } = useLive();
-  return readable(notes, latest?.metrics.value('etcd_debugging_mvcc_compact_revision') ?? 0);
+function useStates(): readonly RevisionStamp[] {
+  const { latest, stamps } = useLive();
+  return readable(stamps, latest?.metrics.value('etcd_debugging_mvcc_compact_revision') ?? 0);
 }
 
 const otherTime = 'other';
 
 /** Returns the initial value of the time input: 24 hours ago, or the earliest available time. */
-function firstTime([earliest]: readonly Note[]): string {
+function firstTime([earliest]: readonly RevisionStamp[]): string {
   return fieldTime(new Date(Math.max(Date.now() - 86_400_000, earliest?.at.getTime() ?? 0)));
 }
 
-interface WhenProps {
+interface AsOfProps {
   readonly at: string;
-  readonly states: readonly Note[];
+  readonly states: readonly RevisionStamp[];
   readonly onAt: (at: string) => void;
 }
 
-function When({ at, states, onAt }: WhenProps): VNode {
+function AsOfMenu({ at, states, onAt }: AsOfProps): VNode {
   const choices = choicesOf(states, new Date());
   // Options are identified by index, because their times advance while the menu is open.
   const choose = (value: string): void => {
     const choice = choices[Number(value)];
-    onAt(value === '' || choice === undefined ? value : stateAddress(choice.state));
+    onAt(value === '' || choice === undefined ? value : encodeState(choice.state));
   };
   return (
     <label>
@@ -117,7 +117,7 @@ function When({ at, states, onAt }: WhenProps): VNode {
 
 interface TimeFieldProps {
   readonly time: string;
-  readonly states: readonly Note[];
+  readonly states: readonly RevisionStamp[];
   readonly onTime: (time: string) => void;
 }
 

@@ -2,48 +2,51 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { call, isDenied } from '../api/gateway.ts';
-import type { RangeAnswer } from '../api/messages.ts';
-import { type Ask, type Child, type Children, childrenOf, firstChildrenOf } from '../keys/children.ts';
+import type { RangeResponse } from '../api/messages.ts';
+import { type Action, ActionButton } from '../components/action.tsx';
+import { useRequest, useSession } from '../components/hooks.ts';
+import { Loaded } from '../components/layout.tsx';
+import { Key } from '../components/text.tsx';
+import { type Child, type Children, childrenOf, firstChildrenOf, type RangeReader } from '../keys/children.ts';
 import { countPrefix, deletePrefix, writeKey } from '../keys/version.ts';
-import { type Action, ActionButton } from '../parts/action.tsx';
-import { useAnswer, useSession } from '../parts/hooks.ts';
-import { Answer } from '../parts/layout.tsx';
-import { Key } from '../parts/text.tsx';
 import type { Query } from '../route.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
 import { counted } from '../text/format.ts';
 import { plain } from '../text/visible.ts';
-import { type KeyPlace, keysAddress, placeOf, revisionOf } from './key-address.ts';
 import { KeyDetail } from './key-detail.tsx';
 import { KeySearch } from './key-search.tsx';
+import { filterOf, type KeyFilter, keysUrl, revisionOf } from './key-url.ts';
 import { ownRanges } from './permissions.ts';
 
 const listedMax = 200;
 
 export function KeysView({ query }: { readonly query: Query }): VNode {
   const { key } = query;
-  const place = placeOf(query);
-  const { prefix, separator, at } = place;
+  const filter = filterOf(query);
+  const { prefix, separator, at } = filter;
   return (
     <>
-      <KeySearch {...place} chosen={key} />
-      <div class={`keys ${key === undefined ? '' : 'chosen'}`}>
-        <Listing key={`${prefix}\0${separator}\0${at}`} {...place} chosen={key} />
-        {key !== undefined && <KeyDetail key={`${key}\0${at}`} name={key} at={at} back={keysAddress(place)} />}
+      <KeySearch {...filter} selected={key} />
+      <div class={`keys ${key === undefined ? '' : 'selected'}`}>
+        <Listing key={`${prefix}\0${separator}\0${at}`} {...filter} selected={key} />
+        {key !== undefined && <KeyDetail key={`${key}\0${at}`} name={key} at={at} back={keysUrl(filter)} />}
       </div>
     </>
   );
 }
 
-interface ListingProps extends KeyPlace {
-  readonly chosen: ByteString | undefined;
+interface ListingProps extends KeyFilter {
+  readonly selected: ByteString | undefined;
 }
 
-function Listing({ prefix, separator, at, chosen }: ListingProps): VNode {
+function Listing({ prefix, separator, at, selected }: ListingProps): VNode {
   const [more, setMore] = useState<Children>();
   const revision = revisionOf(at);
-  const first = useAnswer((signal) => firstChildrenOf({ prefix, separator, revision }, listedMax, asker(signal)), []);
-  const total = useAnswer((signal) => countPrefix(prefix, revision, signal), []);
+  const first = useRequest(
+    (signal) => firstChildrenOf({ prefix, separator, revision }, listedMax, rangeReader(signal)),
+    [],
+  );
+  const total = useRequest((signal) => countPrefix(prefix, revision, signal), []);
   const reload = (): void => {
     setMore(undefined);
     first.reload();
@@ -62,25 +65,25 @@ function Listing({ prefix, separator, at, chosen }: ListingProps): VNode {
           {at === '' && <ActionButton action={creation(prefix)} onDone={reload} isSmall />}
         </span>
       </p>
-      <Answer of={first}>
+      <Loaded of={first}>
         {(children) => {
           const list = [...children.list, ...(more?.list ?? [])];
           const next = more === undefined ? children.next : more.next;
           const base = baseOf(prefix, separator);
           const extend = async (): Promise<void> => {
-            const place = { prefix: children.prefix, separator, revision, from: next };
-            const part = await childrenOf(place, listedMax, asker());
+            const filter = { prefix: children.prefix, separator, revision, from: next };
+            const part = await childrenOf(filter, listedMax, rangeReader());
             setMore((old) => ({ ...part, list: [...(old?.list ?? []), ...part.list] }));
           };
           return (
             <>
-              {list.length === 0 && <Nothing {...{ prefix, separator, at }} />}
+              {list.length === 0 && <NoKeys {...{ prefix, separator, at }} />}
               <ul class="tree">
                 {list.map((child) => (
                   <Entry
                     key={child.path}
                     {...{ child, base, prefix, separator, at }}
-                    isChosen={child.path === chosen}
+                    isSelected={child.path === selected}
                   />
                 ))}
               </ul>
@@ -92,14 +95,14 @@ function Listing({ prefix, separator, at, chosen }: ListingProps): VNode {
             </>
           );
         }}
-      </Answer>
+      </Loaded>
       {at === '' && prefix !== '' && (total.value ?? 0) > 0 && (
-        <p class="apart">
+        <p class="spaced">
           <ActionButton
             action={deletion(prefix, total.value ?? 0)}
             onDone={() => {
               // The selected key may have been deleted.
-              location.hash = keysAddress({ prefix, separator, at });
+              location.hash = keysUrl({ prefix, separator, at });
               reload();
             }}
             isSmall
@@ -111,12 +114,12 @@ function Listing({ prefix, separator, at, chosen }: ListingProps): VNode {
 }
 
 /** The empty state. It links to the prefix as a key, because a deleted key still has a history. */
-function Nothing({ prefix, separator, at }: KeyPlace): VNode {
+function NoKeys({ prefix, separator, at }: KeyFilter): VNode {
   return (
     <p class="empty">
       No keys {at === '' ? 'have this prefix' : 'had this prefix at that time'}.{' '}
       {prefix !== '' && (
-        <a href={keysAddress({ prefix, separator, at }, prefix)}>
+        <a href={keysUrl({ prefix, separator, at }, prefix)}>
           Look up the key <Key bytes={prefix} />
         </a>
       )}
@@ -124,8 +127,8 @@ function Nothing({ prefix, separator, at }: KeyPlace): VNode {
   );
 }
 
-function asker(signal?: AbortSignal): Ask {
-  return (request) => call<RangeAnswer>('kv/range', request, { signal });
+function rangeReader(signal?: AbortSignal): RangeReader {
+  return (request) => call<RangeResponse>('kv/range', request, { signal });
 }
 
 /**
@@ -136,7 +139,7 @@ function baseOf(prefix: ByteString, separator: ByteString): number {
   return at === -1 ? 0 : at + separator.length;
 }
 
-function Path({ prefix, separator, at }: KeyPlace): VNode {
+function Path({ prefix, separator, at }: KeyFilter): VNode {
   const ends: number[] = [];
   for (let at = prefix.indexOf(separator); separator !== '' && at !== -1; ) {
     ends.push(at + separator.length);
@@ -145,9 +148,9 @@ function Path({ prefix, separator, at }: KeyPlace): VNode {
   const rest = prefix.slice(ends.at(-1) ?? 0);
   return (
     <nav class="path" aria-label="Path">
-      <a href={keysAddress({ prefix: '', separator, at })}>all keys</a>
+      <a href={keysUrl({ prefix: '', separator, at })}>all keys</a>
       {ends.map((end, i) => (
-        <a key={end} href={keysAddress({ prefix: prefix.slice(0, end), separator, at })}>
+        <a key={end} href={keysUrl({ prefix: prefix.slice(0, end), separator, at })}>
           <Key bytes={prefix.slice(ends[i - 1] ?? 0, end)} />
         </a>
       ))}
@@ -160,19 +163,17 @@ function Path({ prefix, separator, at }: KeyPlace): VNode {
   );
 }
 
-interface EntryProps extends KeyPlace {
+interface EntryProps extends KeyFilter {
   readonly child: Child;
   readonly base: number;
-  readonly isChosen: boolean;
+  readonly isSelected: boolean;
 }
 
-function Entry({ child: { path, isFolder }, base, prefix, separator, at, isChosen }: EntryProps): VNode {
-  const address = isFolder
-    ? keysAddress({ prefix: path, separator, at })
-    : keysAddress({ prefix, separator, at }, path);
+function Entry({ child: { path, isFolder }, base, prefix, separator, at, isSelected }: EntryProps): VNode {
+  const url = isFolder ? keysUrl({ prefix: path, separator, at }) : keysUrl({ prefix, separator, at }, path);
   return (
     <li class={isFolder ? 'folder' : ''}>
-      <a href={address} aria-current={isChosen ? 'true' : undefined}>
+      <a href={url} aria-current={isSelected ? 'true' : undefined}>
         <Key bytes={path.slice(base) || path} />
       </a>
     </li>
@@ -182,23 +183,23 @@ function Entry({ child: { path, isFolder }, base, prefix, separator, at, isChose
 /** Lists the readable ranges for a user who cannot read the requested prefix. */
 function Allowed({ separator }: { readonly separator: ByteString }): VNode {
   const { user = '' } = useSession();
-  const ranges = useAnswer(() => ownRanges(user), [user]);
+  const ranges = useRequest(() => ownRanges(user), [user]);
   return (
     <section class="listing">
       <p>{user} cannot read all of these keys. Readable ranges:</p>
-      <Answer of={ranges}>
+      <Loaded of={ranges}>
         {(list) => (
           <ul class="tree">
             {list.map(({ key, isPrefix }) => (
               <li key={key} class={isPrefix ? 'folder' : ''}>
-                <a href={keysAddress({ prefix: key, separator, at: '' }, isPrefix ? undefined : key)}>
+                <a href={keysUrl({ prefix: key, separator, at: '' }, isPrefix ? undefined : key)}>
                   <Key bytes={key} />
                 </a>
               </li>
             ))}
           </ul>
         )}
-      </Answer>
+      </Loaded>
     </section>
   );
 }
@@ -223,7 +224,7 @@ function deletion(prefix: ByteString, amount: number): Action {
   return {
     title: `Delete ${counted(amount, 'key')}`,
     verb: `Delete ${counted(amount, 'key')}`,
-    isHarmful: true,
+    isDestructive: true,
     effect: () => (
       <p>
         This deletes all keys with the prefix <Key bytes={prefix} />, including any added since they were counted. Their

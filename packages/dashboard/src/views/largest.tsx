@@ -2,20 +2,20 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { call } from '../api/gateway.ts';
-import type { RangeAnswer } from '../api/messages.ts';
-import { largest, type Part } from '../keys/largest.ts';
-import { useAnswer, useLive } from '../parts/hooks.ts';
-import { Answer, type Column, Table } from '../parts/layout.tsx';
-import { Key } from '../parts/text.tsx';
+import type { RangeResponse } from '../api/messages.ts';
+import { useLive, useRequest } from '../components/hooks.ts';
+import { type Column, Loaded, Table } from '../components/layout.tsx';
+import { Key } from '../components/text.tsx';
+import { largest, type Usage } from '../keys/largest.ts';
 import { count, short, size } from '../text/format.ts';
-import { keyAddress, keysAddress, placeOf } from './key-address.ts';
+import { filterOf, keysUrl, keyUrl } from './key-url.ts';
 
 const shownMax = 8;
 
-export function LargestParts(): VNode {
+export function LargestKeys(): VNode {
   const [isOpen, setOpen] = useState(false);
   return (
-    <div class="apart">
+    <div class="spaced">
       {isOpen ? (
         <Found />
       ) : (
@@ -27,13 +27,13 @@ export function LargestParts(): VNode {
   );
 }
 
-const columns: readonly Column<Part>[] = [
+const columns: readonly Column<Usage>[] = [
   {
     title: 'Folder or key',
     cell: ({ path, isFolder, isRest }) => (
       <>
         {isRest && 'other keys in '}
-        <a href={isFolder ? keysAddress(placeOf({ prefix: path })) : keyAddress(path)}>
+        <a href={isFolder ? keysUrl(filterOf({ prefix: path })) : keyUrl(path)}>
           <Key bytes={path} />
         </a>
       </>
@@ -47,27 +47,27 @@ const columns: readonly Column<Part>[] = [
 
 function Found(): VNode {
   const compacted = useLive().latest?.metrics.value('etcd_debugging_mvcc_compact_revision') ?? 0;
-  const found = useAnswer(
-    (signal) => largest((request) => call<RangeAnswer>('kv/range', request, { signal }), compacted),
+  const found = useRequest(
+    (signal) => largest((request) => call<RangeResponse>('kv/range', request, { signal }), compacted),
     [],
   );
   return (
-    <Answer of={found}>
-      {({ parts, isAll }) => (
+    <Loaded of={found}>
+      {({ entries, isComplete }) => (
         <>
           <Table
             label="Largest folders and keys"
-            rows={parts.slice(0, shownMax)}
+            rows={entries.slice(0, shownMax)}
             keyOf={({ path }) => path}
             empty="There are no keys."
             columns={columns}
           />
-          <p class="quiet">
+          <p class="muted">
             Estimated from a sample of each folder, excluding the history of deleted keys.{' '}
-            {!isAll && 'Not all folders were examined.'}
+            {!isComplete && 'Not all folders were examined.'}
           </p>
         </>
       )}
-    </Answer>
+    </Loaded>
   );
 }

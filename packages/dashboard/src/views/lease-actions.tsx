@@ -1,9 +1,9 @@
 /** The action that revokes a lease. */
 import { call } from '../api/gateway.ts';
 import { idText } from '../api/messages.ts';
+import type { Action } from '../components/action.tsx';
+import { Key } from '../components/text.tsx';
 import type { Lease } from '../keys/leases.ts';
-import type { Action } from '../parts/action.tsx';
-import { Key } from '../parts/text.tsx';
 import { counted } from '../text/format.ts';
 
 const listedMax = 10;
@@ -12,7 +12,7 @@ export function revocation({ id, keys }: Lease): Action {
   return {
     title: `Revoke lease ${idText(id)}`,
     verb: 'Revoke lease',
-    isHarmful: true,
+    isDestructive: true,
     effect: () => (
       <>
         <p>

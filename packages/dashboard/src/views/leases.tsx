@@ -2,40 +2,40 @@
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import { idText } from '../api/messages.ts';
+import { ActionButton } from '../components/action.tsx';
+import { usePolling, useRequest } from '../components/hooks.ts';
+import { Loaded, Table, Tag } from '../components/layout.tsx';
+import { Key } from '../components/text.tsx';
 import { type Lease, leaseIds, readLeases } from '../keys/leases.ts';
-import { ActionButton } from '../parts/action.tsx';
-import { useAnswer, useRepeated } from '../parts/hooks.ts';
-import { Answer, Table, Tag } from '../parts/layout.tsx';
-import { Key } from '../parts/text.tsx';
 import { count, counted, span } from '../text/format.ts';
-import { keyAddress } from './key-address.ts';
+import { keyUrl } from './key-url.ts';
 import { revocation } from './lease-actions.tsx';
 
 const pageSize = 50;
 
 interface LeasesProps {
   /** The lease ID from the URL. That lease is listed first. */
-  readonly chosen: string | undefined;
+  readonly selected: string | undefined;
 }
 
-export function LeasesView({ chosen }: LeasesProps): VNode {
+export function LeasesView({ selected }: LeasesProps): VNode {
   const [from, setFrom] = useState(0);
-  const found = useAnswer(
+  const found = useRequest(
     async (signal) => {
       const all = await leaseIds(signal);
-      const ids = all.toSorted((a, b) => Number(b === chosen) - Number(a === chosen));
+      const ids = all.toSorted((a, b) => Number(b === selected) - Number(a === selected));
       return { total: ids.length, leases: await readLeases(ids.slice(from, from + pageSize), signal) };
     },
-    [from, chosen],
+    [from, selected],
   );
-  useRepeated(5_000, found);
+  usePolling(5_000, found);
   return (
     <>
       <p class="lead">
         Keys attached to a lease are deleted when it expires or is revoked. Clients keep their leases alive while they
         run.
       </p>
-      <Answer of={found}>
+      <Loaded of={found}>
         {({ total, leases }) => (
           <section>
             <Table
@@ -48,7 +48,7 @@ export function LeasesView({ chosen }: LeasesProps): VNode {
                   title: 'Lease',
                   cell: ({ id }) => (
                     <>
-                      <code>{idText(id)}</code> {id === chosen && <Tag>selected</Tag>}
+                      <code>{idText(id)}</code> {id === selected && <Tag>selected</Tag>}
                     </>
                   ),
                 },
@@ -76,7 +76,7 @@ export function LeasesView({ chosen }: LeasesProps): VNode {
             )}
           </section>
         )}
-      </Answer>
+      </Loaded>
     </>
   );
 }
@@ -85,15 +85,15 @@ function Keys({ lease: { keys } }: { readonly lease: Lease }): VNode {
   const shown = keys.slice(0, 3);
   return (
     <>
-      {keys.length === 0 && <span class="quiet">none</span>}
+      {keys.length === 0 && <span class="muted">none</span>}
       {shown.map((key) => (
         <div key={key}>
-          <a href={keyAddress(key)}>
+          <a href={keyUrl(key)}>
             <Key bytes={key} />
           </a>
         </div>
       ))}
-      {keys.length > shown.length && <span class="quiet">and {counted(keys.length - shown.length, 'more key')}</span>}
+      {keys.length > shown.length && <span class="muted">and {counted(keys.length - shown.length, 'more key')}</span>}
     </>
   );
 }

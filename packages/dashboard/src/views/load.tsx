@@ -1,8 +1,8 @@
 /** The Load view: charts of this member's throughput, latency and resource use. */
 import type { VNode } from 'preact';
-import { machinesOf, ownName } from '../live/machines.ts';
-import { Chart } from '../parts/chart.tsx';
-import { useLive } from '../parts/hooks.ts';
+import { Chart } from '../components/chart.tsx';
+import { useLive } from '../components/hooks.ts';
+import { memberStatuses, ownName } from '../live/members.ts';
 import { short, size, time } from '../text/format.ts';
 
 const perSecond = (value: number): string => `${short(value)}/s`;
@@ -10,75 +10,75 @@ const bytesPerSecond = (value: number): string => `${size(value)}/s`;
 const percent = (value: number): string => `${Math.round(100 * value)}%`;
 
 export function LoadView(): VNode {
-  const { latest, moments } = useLive();
-  if (latest === undefined || moments.length === 0) return <p class="empty">Collecting the first samples…</p>;
+  const { latest, points } = useLive();
+  if (latest === undefined || points.length === 0) return <p class="empty">Collecting the first samples…</p>;
   return (
     <>
       <p class="lead">
-        Metrics of {ownName(machinesOf(latest))} since this page was opened, up to the last 15 minutes.
+        Metrics of {ownName(memberStatuses(latest))} since this page was opened, up to the last 15 minutes.
       </p>
       <div class="charts">
         <Chart
           title="Throughput"
-          moments={moments}
+          points={points}
           format={perSecond}
           lines={[
-            { figure: 'reads', label: 'Reads' },
-            { figure: 'writes', label: 'Writes' },
-            { figure: 'events', label: 'Watch events' },
+            { series: 'reads', label: 'Reads' },
+            { series: 'writes', label: 'Writes' },
+            { series: 'events', label: 'Watch events' },
           ]}
         />
         <Chart
           title="Latency"
-          moments={moments}
+          points={points}
           format={time}
           lines={[
-            { figure: 'readSlowest', label: 'Read p99' },
-            { figure: 'writeSlowest', label: 'Write p99' },
-            { figure: 'writeMedian', label: 'Write p50' },
+            { series: 'readP99', label: 'Read p99' },
+            { series: 'writeP99', label: 'Write p99' },
+            { series: 'writeP50', label: 'Write p50' },
           ]}
         />
         <Chart
           title="Disk operations"
-          moments={moments}
+          points={points}
           format={perSecond}
           lines={[
-            { figure: 'syncs', label: 'WAL fsync' },
-            { figure: 'commits', label: 'Backend commit' },
+            { series: 'syncs', label: 'WAL fsync' },
+            { series: 'commits', label: 'Backend commit' },
           ]}
         />
         <Chart
           title="Disk and event loop latency (p99)"
-          moments={moments}
+          points={points}
           format={time}
           lines={[
-            { figure: 'syncSlowest', label: 'WAL fsync' },
-            { figure: 'commitSlowest', label: 'Backend commit' },
-            { figure: 'loopSlowest', label: 'Event loop delay' },
+            { series: 'syncP99', label: 'WAL fsync' },
+            { series: 'commitP99', label: 'Backend commit' },
+            { series: 'loopP99', label: 'Event loop delay' },
           ]}
         />
         <Chart
           title="Client traffic"
-          moments={moments}
+          points={points}
           format={bytesPerSecond}
           isBytes
           lines={[
-            { figure: 'receivedBytes', label: 'Received' },
-            { figure: 'sentBytes', label: 'Sent' },
+            { series: 'receivedBytes', label: 'Received' },
+            { series: 'sentBytes', label: 'Sent' },
           ]}
         />
         <Chart
           title="CPU (% of one core)"
-          moments={moments}
+          points={points}
           format={percent}
-          lines={[{ figure: 'processor', label: 'Usage' }]}
+          lines={[{ series: 'cpu', label: 'Usage' }]}
         />
         <Chart
           title="Memory"
-          moments={moments}
+          points={points}
           format={size}
           isBytes
-          lines={[{ figure: 'memoryBytes', label: 'Resident' }]}
+          lines={[{ series: 'memoryBytes', label: 'Resident' }]}
         />
       </div>
     </>

@@ -1,14 +1,22 @@
 /** The view of locks and elections, with their holders, leaders and waiters. */
 import type { VNode } from 'preact';
 import { idText } from '../api/messages.ts';
-import { type Contender, isElection, isProgram, leaseIds, type Queue, queuesOf, readLeases } from '../keys/leases.ts';
-import { ActionButton } from '../parts/action.tsx';
-import { Age, TimeZone } from '../parts/age.tsx';
-import { useAnswer, useRepeated } from '../parts/hooks.ts';
-import { Answer, Tag } from '../parts/layout.tsx';
-import { Key } from '../parts/text.tsx';
+import { ActionButton } from '../components/action.tsx';
+import { usePolling, useRequest } from '../components/hooks.ts';
+import { Loaded, Tag } from '../components/layout.tsx';
+import { RevisionTime, TimeZone } from '../components/revision-time.tsx';
+import { Key } from '../components/text.tsx';
+import {
+  type Contender,
+  isElection,
+  isProcessName,
+  leaseIds,
+  readLeases,
+  type WaitQueue,
+  waitQueuesOf,
+} from '../keys/leases.ts';
 import { count, counted, span } from '../text/format.ts';
-import { keyAddress } from './key-address.ts';
+import { keyUrl } from './key-url.ts';
 import { revocation } from './lease-actions.tsx';
 
 /** Maximum number of leases to inspect. A cluster may have a million. */
@@ -18,69 +26,70 @@ const everyMs = 5_000;
 const listedMax = 5;
 
 interface Found {
-  readonly queues: readonly Queue[];
+  readonly queues: readonly WaitQueue[];
   readonly leases: number;
 }
 
 export function LocksView(): VNode {
-  const found = useAnswer(find, []);
-  useRepeated(everyMs, found);
+  const found = useRequest(find, []);
+  usePolling(everyMs, found);
   return (
     <>
       <p class="lead">
         Locks and leadership are granted in request order. They are held until the holder releases them or its lease
         expires.
       </p>
-      <Answer of={found}>
+      <Loaded of={found}>
         {({ queues, leases }) => (
           <>
             {queues.length === 0 && <p class="empty">There are no held locks or active elections.</p>}
             {queues.map((queue) => (
               <QueueSection key={queue.name} queue={queue} onDone={found.reload} />
             ))}
-            {queues.some(isNameless) && (
-              <p class="quiet">To identify an unnamed client, search your application logs for its lease ID.</p>
+            {queues.some(hasUnnamedContender) && (
+              <p class="muted">To identify an unnamed client, search your application logs for its lease ID.</p>
             )}
             {queues.length > 0 && <TimeZone />}
             {leases > leasesMax && (
-              <p class="quiet">
+              <p class="muted">
                 Only {count(leasesMax)} of {counted(leases, 'lease')} were inspected.
               </p>
             )}
           </>
         )}
-      </Answer>
+      </Loaded>
     </>
   );
 }
 
 async function find(signal: AbortSignal): Promise<Found> {
   const ids = await leaseIds(signal);
-  return { queues: await queuesOf(await readLeases(ids.slice(0, leasesMax), signal), signal), leases: ids.length };
+  return { queues: await waitQueuesOf(await readLeases(ids.slice(0, leasesMax), signal), signal), leases: ids.length };
 }
 
 /** Checks for contenders from other etcd clients, which store no name in a lock. */
-function isNameless({ contenders }: Queue): boolean {
+function hasUnnamedContender({ contenders }: WaitQueue): boolean {
   return contenders.some(({ version }) => version.value === '');
 }
 
-function QueueSection({ queue, onDone }: { readonly queue: Queue; readonly onDone: () => void }): VNode {
+function QueueSection({ queue, onDone }: { readonly queue: WaitQueue; readonly onDone: () => void }): VNode {
   const { name, contenders } = queue;
-  const isLed = isElection(queue);
+  const isElectionQueue = isElection(queue);
   return (
     <section class="queue">
       <header>
         <h2>
           <Key bytes={name} />
         </h2>
-        <span class="quiet">
-          {isLed ? 'election' : 'lock'}, {contenders.length === 1 ? 'no waiters' : `${contenders.length - 1} waiting`}
+        <span class="muted">
+          {isElectionQueue ? 'election' : 'lock'},{' '}
+          {contenders.length === 1 ? 'no waiters' : `${contenders.length - 1} waiting`}
         </span>
       </header>
       <ol class="contenders">
         {contenders.map((contender, i) => (
           <li key={contender.version.key}>
-            <ContenderFacts contender={contender} place={i} isLed={isLed} onDone={onDone} />
+            <ContenderDetails contender={contender} position={i} isElectionQueue={isElectionQueue} onDone={onDone} />
           </li>
         ))}
       </ol>
@@ -88,39 +97,39 @@ function QueueSection({ queue, onDone }: { readonly queue: Queue; readonly onDon
   );
 }
 
-interface FactsProps {
+interface ContenderProps {
   readonly contender: Contender;
   /** Position in the wait queue; 0 for the holder. */
-  readonly place: number;
+  readonly position: number;
   /** True for an election, false for a lock. */
-  readonly isLed: boolean;
+  readonly isElectionQueue: boolean;
   readonly onDone: () => void;
 }
 
-function ContenderFacts({ contender, place, isLed, onDone }: FactsProps): VNode {
+function ContenderDetails({ contender, position, isElectionQueue, onDone }: ContenderProps): VNode {
   const { version, lease, others } = contender;
-  const state = isLed ? 'leader' : 'holder';
+  const state = isElectionQueue ? 'leader' : 'holder';
   return (
     <>
-      <Tag kind={place === 0 ? 'good' : 'plain'}>{place === 0 ? state : `waiting, #${place}`}</Tag>
+      <Tag kind={position === 0 ? 'good' : 'plain'}>{position === 0 ? state : `waiting, #${position}`}</Tag>
       <div>
         {version.value !== '' && (
           <div>
-            {isProgram(version.value) && 'Host '}
+            {isProcessName(version.value) && 'Host '}
             <b>
               <Key bytes={version.value} />
             </b>
           </div>
         )}
-        <Others keys={others} />
+        <OtherKeys keys={others} />
         <div>
           Lease <code>{idText(version.lease)}</code>
-          {lease !== undefined && <span class="quiet">, expires in {span(lease.left)} unless renewed</span>}
+          {lease !== undefined && <span class="muted">, expires in {span(lease.left)} unless renewed</span>}
         </div>
-        <div class="quiet">
+        <div class="muted">
           Requested at revision {count(version.created)}
-          <Age revision={version.created} />, with key{' '}
-          <a href={keyAddress(version.key)}>
+          <RevisionTime revision={version.created} />, with key{' '}
+          <a href={keyUrl(version.key)}>
             <Key bytes={version.key} />
           </a>
         </div>
@@ -131,7 +140,7 @@ function ContenderFacts({ contender, place, isLed, onDone }: FactsProps): VNode 
 }
 
 /** Lists the other keys on a contender's lease, which help to identify the client. */
-function Others({ keys }: { readonly keys: Contender['others'] }): VNode | null {
+function OtherKeys({ keys }: { readonly keys: Contender['others'] }): VNode | null {
   if (keys.length === 0) return null;
   return (
     <div>
@@ -139,7 +148,7 @@ function Others({ keys }: { readonly keys: Contender['others'] }): VNode | null 
       {keys.slice(0, listedMax).map((key, i) => (
         <span key={key}>
           {i > 0 && ', '}
-          <a href={keyAddress(key)}>
+          <a href={keyUrl(key)}>
             <Key bytes={key} />
           </a>
         </span>

@@ -23,7 +23,7 @@ export function LoginView(): VNode {
   return (
     <form class="login" onSubmit={(event) => void submit(event)}>
       <h1>Log in</h1>
-      <p class="quiet">
+      <p class="muted">
         This cluster requires authentication. The dashboard has the permissions of the user you log in as.
       </p>
       <label>
@@ -34,7 +34,7 @@ export function LoginView(): VNode {
         Password
         <input name="password" type="password" required autocomplete="current-password" />
       </label>
-      <div role="alert">{error !== undefined && <p class="refusal">Login failed: {error}.</p>}</div>
+      <div role="alert">{error !== undefined && <p class="failure">Login failed: {error}.</p>}</div>
       <button type="submit" class="main" disabled={isBusy}>
         Log in
       </button>

@@ -1,9 +1,9 @@
 /** Cluster maintenance actions: compaction, alarms, defragmentation, snapshots and membership. */
 import { call, stream } from '../api/gateway.ts';
 import type { Header, Member } from '../api/messages.ts';
-import type { Machine } from '../live/machines.ts';
-import type { Action } from '../parts/action.tsx';
-import { Code } from '../parts/text.tsx';
+import type { Action } from '../components/action.tsx';
+import { Code } from '../components/text.tsx';
+import type { MemberStatus } from '../live/members.ts';
 import { fromBase64, toArray } from '../text/bytes.ts';
 import { count, counted, size } from '../text/format.ts';
 
@@ -12,7 +12,7 @@ export function compaction(revision: number): Action {
   return {
     title: 'Compact history',
     verb: 'Compact',
-    isHarmful: true,
+    isDestructive: true,
     fields: [
       {
         name: 'revision',
@@ -118,8 +118,8 @@ function save(blob: Blob, name: string): void {
   setTimeout(() => URL.revokeObjectURL(link.href), 60_000);
 }
 
-export function handOver(machines: readonly Machine[]): Action {
-  const others = machines.filter(({ role, isConnected }) => role === 'follower' && isConnected);
+export function transferLeadership(members: readonly MemberStatus[]): Action {
+  const others = members.filter(({ role, isConnected }) => role === 'follower' && isConnected);
   return {
     title: 'Transfer leadership',
     verb: 'Transfer leadership',
@@ -173,11 +173,11 @@ export const addMember: Action = {
   },
 };
 
-export function removeMember({ name, id, member, isOwn, role }: Machine): Action {
+export function removeMember({ name, id, member, isOwn, role }: MemberStatus): Action {
   return {
     title: `Remove ${name}`,
     verb: 'Remove',
-    isHarmful: true,
+    isDestructive: true,
     effect: () => (
       <p>
         {name} is permanently removed from the cluster and shuts down.{' '}
@@ -194,7 +194,7 @@ export function removeMember({ name, id, member, isOwn, role }: Machine): Action
   };
 }
 
-export function promote({ name, id, member }: Machine): Action {
+export function promote({ name, id, member }: MemberStatus): Action {
   return {
     title: `Promote ${name} to a voting member`,
     verb: 'Promote',

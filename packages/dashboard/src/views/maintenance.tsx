@@ -1,9 +1,9 @@
 /** The Maintenance view: storage and membership operations. */
 import type { VNode } from 'preact';
-import { machinesOf, ownName } from '../live/machines.ts';
-import { ActionButton } from '../parts/action.tsx';
-import { useLive } from '../parts/hooks.ts';
-import { Section, Table } from '../parts/layout.tsx';
+import { ActionButton } from '../components/action.tsx';
+import { useLive } from '../components/hooks.ts';
+import { Section, Table } from '../components/layout.tsx';
+import { memberStatuses, ownName } from '../live/members.ts';
 import { size } from '../text/format.ts';
 import {
   addMember,
@@ -11,16 +11,16 @@ import {
   compaction,
   defragmentation,
   disarm,
-  handOver,
   promote,
   removeMember,
+  transferLeadership,
 } from './maintenance-actions.tsx';
 
 export function MaintenanceView(): VNode {
   const { latest } = useLive();
   if (latest === undefined) return <p class="empty">Loading…</p>;
-  const machines = machinesOf(latest);
-  const leader = machines.find(({ role }) => role === 'leader');
+  const members = memberStatuses(latest);
+  const leader = members.find(({ role }) => role === 'leader');
   const revision = Number(latest.status.header.revision ?? 0);
   const free = Number(latest.status.dbSize ?? 0) - Number(latest.status.dbSizeInUse ?? 0);
   return (
@@ -36,7 +36,7 @@ export function MaintenanceView(): VNode {
             <span>Frees space by discarding old versions of keys.</span>
           </li>
           <li>
-            <ActionButton action={defragmentation(ownName(machines))} />
+            <ActionButton action={defragmentation(ownName(members))} />
             <span>The database file has {size(Math.max(0, free))} of free pages.</span>
           </li>
           <li>
@@ -48,7 +48,7 @@ export function MaintenanceView(): VNode {
       <Section title="Members" actions={<ActionButton action={addMember} />}>
         <Table
           label="Members"
-          rows={machines}
+          rows={members}
           keyOf={({ id }) => id}
           columns={[
             { title: 'Name', cell: ({ name }) => <b>{name}</b> },
@@ -56,20 +56,20 @@ export function MaintenanceView(): VNode {
             { title: 'Peer URLs', cell: ({ member }) => <code>{member.peerURLs?.join(', ')}</code> },
             {
               title: 'Actions',
-              cell: (machine) => (
+              cell: (status) => (
                 <span class="actions">
-                  {machine.role === 'learner' && <ActionButton action={promote(machine)} isSmall />}
-                  {machine.role === 'leader' && machines.length > 1 && machine.isOwn && (
-                    <ActionButton action={handOver(machines)} isSmall />
+                  {status.role === 'learner' && <ActionButton action={promote(status)} isSmall />}
+                  {status.role === 'leader' && members.length > 1 && status.isOwn && (
+                    <ActionButton action={transferLeadership(members)} isSmall />
                   )}
-                  <ActionButton action={removeMember(machine)} isSmall />
+                  <ActionButton action={removeMember(status)} isSmall />
                 </span>
               ),
             },
           ]}
         />
         {leader !== undefined && !leader.isOwn && (
-          <p class="quiet">To transfer leadership, open the dashboard of the leader, {leader.name}.</p>
+          <p class="muted">To transfer leadership, open the dashboard of the leader, {leader.name}.</p>
         )}
       </Section>
     </>

@@ -19,14 +19,14 @@ export interface KeyRange {
 export function rangeOf({ key, range_end }: Permission): KeyRange {
   const [start, end] = [fromBase64(key), fromBase64(range_end)];
   // A permission for all keys is stored as the range that starts at the zero byte.
-  const isAll = end === '\0' && (start === '' || start === '\0');
-  return { key: isAll ? '' : start, isPrefix: isAll || (end !== '' && end === prefixEnd(start)), end };
+  const isAllKeys = end === '\0' && (start === '' || start === '\0');
+  return { key: isAllKeys ? '' : start, isPrefix: isAllKeys || (end !== '' && end === prefixEnd(start)), end };
 }
 
 export async function ownRanges(user: string): Promise<readonly KeyRange[]> {
   const { roles = [] } = await call<{ roles?: readonly string[] }>('auth/user/get', { name: user });
-  const answers = await Promise.all(
+  const responses = await Promise.all(
     roles.map((role) => call<{ perm?: readonly Permission[] }>('auth/role/get', { role })),
   );
-  return answers.flatMap(({ perm = [] }) => perm.filter(({ permType }) => permType !== 'WRITE').map(rangeOf));
+  return responses.flatMap(({ perm = [] }) => perm.filter(({ permType }) => permType !== 'WRITE').map(rangeOf));
 }

@@ -1,9 +1,9 @@
 /** Standby groups: which machine runs the program, and which would take over. */
 import type { VNode } from 'preact';
+import { usePolling, useRequest } from '../components/hooks.ts';
+import { Loaded, Section, Table, Tag } from '../components/layout.tsx';
+import { Code, Pieces } from '../components/text.tsx';
 import { type StandbyGroup, type StandbyMember, standbyGroups } from '../keys/standby.ts';
-import { useAnswer, useRepeated } from '../parts/hooks.ts';
-import { Answer, Section, Table, Tag } from '../parts/layout.tsx';
-import { Code, Pieces } from '../parts/text.tsx';
 import { clock, counted } from '../text/format.ts';
 import { piecesOf } from '../text/visible.ts';
 
@@ -17,14 +17,14 @@ const kinds = {
 } as const;
 
 export function StandbyView(): VNode {
-  const groups = useAnswer(standbyGroups, []);
-  useRepeated(3_000, groups);
+  const groups = useRequest(standbyGroups, []);
+  usePolling(3_000, groups);
   return (
     <>
       <p class="lead">
         A standby group keeps a program running on one of several machines, and on another one when that fails.
       </p>
-      <Answer of={groups}>
+      <Loaded of={groups}>
         {(list) =>
           list.length === 0 ? (
             <p class="empty">
@@ -34,7 +34,7 @@ export function StandbyView(): VNode {
             list.map((group) => <GroupSection key={group.name} group={group} />)
           )
         }
-      </Answer>
+      </Loaded>
     </>
   );
 }

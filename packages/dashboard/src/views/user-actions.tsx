@@ -1,6 +1,6 @@
 /** Actions that change users, roles and permissions. */
 import { call } from '../api/gateway.ts';
-import type { Action, Field } from '../parts/action.tsx';
+import type { Action, Field } from '../components/action.tsx';
 import { fromText, prefixRange, toBase64 } from '../text/bytes.ts';
 import { plain } from '../text/visible.ts';
 import type { Permission } from './permissions.ts';
@@ -39,7 +39,7 @@ export function deleteUser(user: string): Action {
   return {
     title: `Delete user ${user}`,
     verb: 'Delete user',
-    isHarmful: true,
+    isDestructive: true,
     effect: () => <p>Clients can no longer authenticate as {user}.</p>,
     command: () => `kvctl user delete ${user}`,
     run: async () => {
@@ -73,7 +73,7 @@ export function revokeRole(user: string, role: string): Action {
   return {
     title: `Revoke role ${role} from ${user}`,
     verb: 'Revoke role',
-    isHarmful: true,
+    isDestructive: true,
     effect: () => <p>{user} immediately loses the permissions that only this role grants.</p>,
     command: () => `kvctl user revoke-role ${user} ${role}`,
     run: async () => {
@@ -99,7 +99,7 @@ export function deleteRole(role: string): Action {
   return {
     title: `Delete role ${role}`,
     verb: 'Delete role',
-    isHarmful: true,
+    isDestructive: true,
     effect: () => <p>All users with this role lose its permissions.</p>,
     command: () => `kvctl role delete ${role}`,
     run: async () => {
@@ -141,7 +141,7 @@ export function revokeKeys(role: string, permission: Permission): Action {
   return {
     title: `Revoke access to ${what} from ${role}`,
     verb: 'Revoke',
-    isHarmful: true,
+    isDestructive: true,
     effect: () => <p>This takes effect immediately for all users with the role.</p>,
     command: () => `kvctl role revoke-permission ${isPrefix ? '--prefix=true ' : ''}${role} '${plain(key)}'`,
     run: async () => {
@@ -155,7 +155,7 @@ export function revokeKeys(role: string, permission: Permission): Action {
 export const disableAuth: Action = {
   title: 'Disable authentication',
   verb: 'Disable',
-  isHarmful: true,
+  isDestructive: true,
   effect: () => <p>Any client that can connect gets full access. Users and roles are kept.</p>,
   command: () => 'kvctl auth disable',
   run: async () => {
@@ -167,7 +167,7 @@ export const disableAuth: Action = {
 export const enableAuth: Action = {
   title: 'Enable authentication',
   verb: 'Enable',
-  isHarmful: true,
+  isDestructive: true,
   effect: () => (
     <p>
       All clients, including this dashboard, will have to authenticate. A <b>root</b> user with the <b>root</b> role

@@ -1,10 +1,10 @@
 /** The view of users, roles and their permissions. */
 import type { VNode } from 'preact';
 import { call, isDenied } from '../api/gateway.ts';
-import { ActionButton } from '../parts/action.tsx';
-import { useAnswer } from '../parts/hooks.ts';
-import { Answer, Section, Table, Tag } from '../parts/layout.tsx';
-import { Key } from '../parts/text.tsx';
+import { ActionButton } from '../components/action.tsx';
+import { useRequest } from '../components/hooks.ts';
+import { Loaded, Section, Table, Tag } from '../components/layout.tsx';
+import { Key } from '../components/text.tsx';
 import { type Permission, rangeOf } from './permissions.ts';
 import {
   addRole,
@@ -31,10 +31,10 @@ interface Found {
 }
 
 export function UsersView(): VNode {
-  const found = useAnswer(find, []);
+  const found = useRequest(find, []);
   if (isDenied(found.error)) return <p class="empty">Viewing users and roles requires the root role.</p>;
   return (
-    <Answer of={found}>
+    <Loaded of={found}>
       {({ isOn, users, roles }) => (
         <>
           <p class="lead">
@@ -50,7 +50,7 @@ export function UsersView(): VNode {
           <Roles roles={roles} onDone={found.reload} />
         </>
       )}
-    </Answer>
+    </Loaded>
   );
 }
 
@@ -64,14 +64,14 @@ async function find(signal: AbortSignal): Promise<Found> {
     isOn: enabled,
     users: await Promise.all(
       users.map(async (name) => {
-        const answer = await call<{ roles?: readonly string[] }>('auth/user/get', { name }, { signal });
-        return { name, roles: answer.roles ?? [] };
+        const response = await call<{ roles?: readonly string[] }>('auth/user/get', { name }, { signal });
+        return { name, roles: response.roles ?? [] };
       }),
     ),
     roles: await Promise.all(
       roles.map(async (role) => {
-        const answer = await call<{ perm?: readonly Permission[] }>('auth/role/get', { role }, { signal });
-        return { name: role, permissions: answer.perm ?? [] };
+        const response = await call<{ perm?: readonly Permission[] }>('auth/role/get', { role }, { signal });
+        return { name: role, permissions: response.perm ?? [] };
       }),
     ),
   };
@@ -97,7 +97,7 @@ function Users({ users, roles, onDone }: UsersProps): VNode {
             title: 'Roles',
             cell: ({ name, roles: own }) => (
               <span class="actions">
-                {own.length === 0 && <span class="quiet">none</span>}
+                {own.length === 0 && <span class="muted">none</span>}
                 {own.map((role) => (
                   <ActionButton
                     key={role}
@@ -152,7 +152,7 @@ function Roles({ roles, onDone }: Omit<UsersProps, 'users'>): VNode {
                 'full access'
               ) : (
                 <ul class="plain">
-                  {permissions.length === 0 && <li class="quiet">none</li>}
+                  {permissions.length === 0 && <li class="muted">none</li>}
                   {permissions.map((permission) => (
                     <li key={`${permission.key} ${permission.range_end}`}>
                       <Allowed permission={permission} />{' '}

@@ -4,8 +4,8 @@
  */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
+import { announce } from '../components/notices.tsx';
 import { type Version, writeKey } from '../keys/version.ts';
-import { announce } from '../parts/notices.tsx';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
 import { count } from '../text/format.ts';
 import { fromHex, toHex } from '../text/hex.ts';
@@ -47,12 +47,12 @@ export function ValueEditor({ version, onDone, onReload }: EditorProps): VNode {
           onInput={({ currentTarget }) => setText(currentTarget.value)}
         />
       </label>
-      <p class="quiet">
+      <p class="muted">
         The value is saved only if the key is still at revision {count(revision)}. The key keeps its lease.
       </p>
       <div role="alert">
         {error !== undefined && (
-          <p class="refusal">
+          <p class="failure">
             Not saved: {error}.{' '}
             <button type="button" class="small" onClick={onReload}>
               Reload

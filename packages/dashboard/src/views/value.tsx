@@ -1,7 +1,7 @@
 /** Shows a value as text, indented JSON or a hex dump, defaulting to the best format for it. */
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { LongText } from '../parts/text.tsx';
+import { LongText } from '../components/text.tsx';
 import { type ByteString, toText } from '../text/bytes.ts';
 import { hexLines } from '../text/hex.ts';
 import { indented } from '../text/json.ts';
@@ -15,16 +15,17 @@ export function Value({ bytes }: { readonly bytes: ByteString }): VNode {
     const text = toText(bytes);
     return { text, json: text === undefined ? undefined : indented(text) };
   }, [bytes]);
-  const [chosen, setChosen] = useState<Form>();
+  const [selected, setSelected] = useState<Form>();
   const forms = (['text', 'json', 'hex'] as const).filter((form) => form === 'hex' || texts[form] !== undefined);
-  const form = chosen !== undefined && forms.includes(chosen) ? chosen : texts.json !== undefined ? 'json' : forms[0]!;
+  const form =
+    selected !== undefined && forms.includes(selected) ? selected : texts.json !== undefined ? 'json' : forms[0]!;
   if (bytes === '') return <p class="empty">The value is empty.</p>;
   return (
     <>
       <fieldset class="forms">
-        <legend class="unseen">Show as</legend>
+        <legend class="visually-hidden">Show as</legend>
         {forms.map((one) => (
-          <button key={one} type="button" class="small" aria-pressed={one === form} onClick={() => setChosen(one)}>
+          <button key={one} type="button" class="small" aria-pressed={one === form} onClick={() => setSelected(one)}>
             {titles[one]}
           </button>
         ))}

@@ -5,16 +5,16 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { stream } from '../api/gateway.ts';
-import type { WatchAnswer, WatchEvent } from '../api/messages.ts';
-import { useEvery } from '../parts/hooks.ts';
-import { Table } from '../parts/layout.tsx';
-import { Key } from '../parts/text.tsx';
+import type { WatchEvent, WatchResponse } from '../api/messages.ts';
+import { useInterval } from '../components/hooks.ts';
+import { Table } from '../components/layout.tsx';
+import { Key } from '../components/text.tsx';
 import { fromBase64, fromText, prefixRange } from '../text/bytes.ts';
 import { count, counted } from '../text/format.ts';
-import { keyAddress } from './key-address.ts';
+import { keyUrl } from './key-url.ts';
 
 const listedMax = 100;
-const drawnEveryMs = 250;
+const renderEveryMs = 250;
 /** The window over which the event rate is averaged. */
 const rateOverMs = 2_000;
 
@@ -69,7 +69,7 @@ export function WatchView(): VNode {
         )}
       </form>
       {error !== undefined && (
-        <p class="refusal" role="alert">
+        <p class="failure" role="alert">
           The watch stopped: {error}.
         </p>
       )}
@@ -93,7 +93,7 @@ export function WatchView(): VNode {
             {
               title: 'Key',
               cell: ({ kv }) => (
-                <a href={keyAddress(fromBase64(kv.key))}>
+                <a href={keyUrl(fromBase64(kv.key))}>
                   <Key bytes={fromBase64(kv.key)} />
                 </a>
               ),
@@ -122,7 +122,7 @@ function useEvents(prefix: string | undefined, isPaused: boolean): { shown: Show
     });
     return () => controller.abort();
   }, [prefix]);
-  useEvery(drawnEveryMs, () => {
+  useInterval(renderEveryMs, () => {
     const { events, total, totals } = seen.current;
     const atMs = performance.now();
     totals.push({ atMs, total });
@@ -138,7 +138,7 @@ function useEvents(prefix: string | undefined, isPaused: boolean): { shown: Show
 
 async function follow(prefix: string, seen: Seen, signal: AbortSignal): Promise<void> {
   const requests = [{ create_request: prefixRange(fromText(prefix)) }];
-  for await (const { canceled, cancel_reason, events = [] } of stream<WatchAnswer>('watch', requests, signal)) {
+  for await (const { canceled, cancel_reason, events = [] } of stream<WatchResponse>('watch', requests, signal)) {
     if (canceled) throw new Error(cancel_reason ?? 'the member canceled it');
     seen.total += events.length;
     seen.events = [...seen.events, ...events.slice(-listedMax)].slice(-listedMax);

@@ -1,36 +1,36 @@
 /** Computes chart data and space usage from a member's metrics. */
 import { type Labels, type Metrics, quantile } from '../api/metrics.ts';
-import type { Snapshot } from './poll.ts';
+import type { Snapshot } from './snapshot.ts';
 
 /** One point in the charts. A field is undefined if nothing was observed. */
-export interface Moment {
+export interface DataPoint {
   readonly at: Date;
   readonly reads: number | undefined;
   readonly writes: number | undefined;
   readonly events: number | undefined;
-  readonly writeMedian: number | undefined;
-  readonly writeSlowest: number | undefined;
-  readonly readMedian: number | undefined;
-  readonly readSlowest: number | undefined;
+  readonly writeP50: number | undefined;
+  readonly writeP99: number | undefined;
+  readonly readP50: number | undefined;
+  readonly readP99: number | undefined;
   readonly syncs: number | undefined;
-  readonly syncSlowest: number | undefined;
+  readonly syncP99: number | undefined;
   readonly commits: number | undefined;
-  readonly commitSlowest: number | undefined;
-  readonly loopSlowest: number | undefined;
-  readonly processor: number | undefined;
+  readonly commitP99: number | undefined;
+  readonly loopP99: number | undefined;
+  readonly cpu: number | undefined;
   readonly memoryBytes: number | undefined;
   readonly receivedBytes: number | undefined;
   readonly sentBytes: number | undefined;
 }
 
-export type Figure = Exclude<keyof Moment, 'at'>;
+export type Series = Exclude<keyof DataPoint, 'at'>;
 
 const calls = 'grpc_server_started_total';
 const handled = 'etcd_server_request_duration_seconds';
 const sync = 'etcd_disk_wal_fsync_duration_seconds';
 const commit = 'etcd_disk_backend_commit_duration_seconds';
 
-export function figuresOf({ at, metrics: now }: Snapshot, { at: then, metrics: before }: Snapshot): Moment {
+export function dataPointOf({ at, metrics: now }: Snapshot, { at: then, metrics: before }: Snapshot): DataPoint {
   const seconds = Math.max(0.001, (at.getTime() - then.getTime()) / 1_000);
   const rate = (name: string, labels?: Labels): number | undefined => {
     const [last, first] = [now.value(name, labels), before.value(name, labels)];
@@ -38,23 +38,23 @@ export function figuresOf({ at, metrics: now }: Snapshot, { at: then, metrics: b
   };
   const callsOf = (labels: Labels): number => rate(calls, labels) ?? 0;
   const reads = callsOf({ grpc_method: 'Range' }) + callsOf({ grpc_method: 'RangeStream' });
-  const slow = (share: number, name: string, labels?: Labels): number | undefined =>
+  const latency = (share: number, name: string, labels?: Labels): number | undefined =>
     quantile(share, now, before, name, labels);
   return {
     at,
     reads,
     writes: Math.max(0, callsOf({ grpc_service: 'etcdserverpb.KV' }) - reads),
     events: rate('etcd_debugging_mvcc_events_total'),
-    writeMedian: slow(0.5, handled, { type: 'Put' }) ?? slow(0.5, handled, { type: 'Txn' }),
-    writeSlowest: slow(0.99, handled, { type: 'Put' }) ?? slow(0.99, handled, { type: 'Txn' }),
-    readMedian: slow(0.5, handled, { type: 'Range' }),
-    readSlowest: slow(0.99, handled, { type: 'Range' }),
+    writeP50: latency(0.5, handled, { type: 'Put' }) ?? latency(0.5, handled, { type: 'Txn' }),
+    writeP99: latency(0.99, handled, { type: 'Put' }) ?? latency(0.99, handled, { type: 'Txn' }),
+    readP50: latency(0.5, handled, { type: 'Range' }),
+    readP99: latency(0.99, handled, { type: 'Range' }),
     syncs: rate(`${sync}_count`),
-    syncSlowest: slow(0.99, sync),
+    syncP99: latency(0.99, sync),
     commits: rate(`${commit}_count`),
-    commitSlowest: slow(0.99, commit),
-    loopSlowest: slow(0.99, 'quorate_event_loop_delay_seconds'),
-    processor: rate('process_cpu_seconds_total'),
+    commitP99: latency(0.99, commit),
+    loopP99: latency(0.99, 'quorate_event_loop_delay_seconds'),
+    cpu: rate('process_cpu_seconds_total'),
     memoryBytes: now.value('process_resident_memory_bytes'),
     receivedBytes: rate('etcd_network_client_grpc_received_bytes_total'),
     sentBytes: rate('etcd_network_client_grpc_sent_bytes_total'),

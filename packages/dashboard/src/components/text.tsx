@@ -10,11 +10,11 @@ import { type Piece, piecesOf, piecesOfBytes } from '../text/visible.ts';
 
 /** Renders a key or a name on one line. */
 export function Key({ bytes, max = 400 }: { readonly bytes: ByteString; readonly max?: number }): VNode {
-  const isCut = bytes.length > max;
+  const isTruncated = bytes.length > max;
   return (
     <bdi class="key">
-      <Pieces pieces={piecesOfBytes(isCut ? bytes.slice(0, max) : bytes, true)} />
-      {isCut && <span class="quiet"> … {counted(bytes.length, 'byte')}</span>}
+      <Pieces pieces={piecesOfBytes(isTruncated ? bytes.slice(0, max) : bytes, true)} />
+      {isTruncated && <span class="muted"> … {counted(bytes.length, 'byte')}</span>}
     </bdi>
   );
 }
@@ -31,17 +31,17 @@ const shownMax = 8_192;
 /** Renders multi-line text in a scrollable box. */
 export function LongText({ text, label }: { readonly text: string; readonly label: string }): VNode {
   const [isWhole, setWhole] = useState(false);
-  const isCut = text.length > shownMax && !isWhole;
+  const isTruncated = text.length > shownMax && !isWhole;
   return (
     <>
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must be able to scroll it */}
       <section class="value" tabIndex={0} aria-label={label}>
         <pre>
-          <Pieces pieces={piecesOf(isCut ? text.slice(0, shownMax) : text, false)} />
-          {isCut && '…'}
+          <Pieces pieces={piecesOf(isTruncated ? text.slice(0, shownMax) : text, false)} />
+          {isTruncated && '…'}
         </pre>
       </section>
-      {isCut && (
+      {isTruncated && (
         <p class="cut">
           Showing the first {count(shownMax)} of {counted(text.length, 'character')}.{' '}
           <button type="button" onClick={() => setWhole(true)}>

@@ -31,7 +31,7 @@ export interface Action {
   /** Returns the equivalent command. */
   readonly command?: (values: Values) => string;
   /** True if the action loses data or disrupts clients. */
-  readonly isHarmful?: boolean;
+  readonly isDestructive?: boolean;
   /** Performs the action and resolves with a success message. */
   readonly run: (values: Values, progress: (text: string) => void) => Promise<string>;
 }
@@ -63,7 +63,7 @@ interface DialogProps {
 }
 
 function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
-  const { title, verb, effect, fields = [], command, isHarmful = false, run } = action;
+  const { title, verb, effect, fields = [], command, isDestructive = false, run } = action;
   const [values, setValues] = useState<Values>(() =>
     Object.fromEntries(fields.map((field) => [field.name, startOf(field)])),
   );
@@ -101,13 +101,13 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
         ))}
         <div class="effect">{effect(values)}</div>
         {command !== undefined && <Command text={command(values)} />}
-        <div role="alert">{error !== undefined && <p class="refusal">Failed: {error}</p>}</div>
+        <div role="alert">{error !== undefined && <p class="failure">Failed: {error}</p>}</div>
         <div class="buttons">
           <span role="status">{progress}</span>
           <button type="button" onClick={() => dialog.current?.close()}>
             {isBusy ? 'Close' : 'Cancel'}
           </button>
-          <button type="submit" class={isHarmful ? 'harmful' : 'main'} disabled={isBusy}>
+          <button type="submit" class={isDestructive ? 'danger' : 'main'} disabled={isBusy}>
             {verb}
           </button>
         </div>
@@ -119,7 +119,7 @@ function ActionDialog({ action, onClose, onDone }: DialogProps): VNode {
 function Command({ text }: { readonly text: string }): VNode {
   return (
     <p class="command">
-      <span class="quiet">Equivalent command:</span> <Code text={text} />
+      <span class="muted">Equivalent command:</span> <Code text={text} />
     </p>
   );
 }

@@ -1,27 +1,27 @@
 /** Builds and parses the URLs of the Keys view. Default values are omitted. */
 
-import type { Note } from '../keys/past.ts';
-import { addressOf, type Query } from '../route.ts';
+import type { RevisionStamp } from '../keys/revision-times.ts';
+import { type Query, urlOf } from '../route.ts';
 import type { ByteString } from '../text/bytes.ts';
 import { count, moment } from '../text/format.ts';
 
 /** The part of the keyspace that the key list shows. */
-export interface KeyPlace {
+export interface KeyFilter {
   readonly prefix: ByteString;
   /** An empty separator lists the keys without folders. */
   readonly separator: ByteString;
-  /** A past state as encoded by {@link stateAddress}; empty for the current state. */
+  /** A past state as encoded by {@link encodeState}; empty for the current state. */
   readonly at: string;
 }
 
-const usualSeparator = '/';
+const defaultSeparator = '/';
 
-export function placeOf({ prefix = '', separator = usualSeparator, at = '' }: Query): KeyPlace {
+export function filterOf({ prefix = '', separator = defaultSeparator, at = '' }: Query): KeyFilter {
   return { prefix, separator, at: /^\d{1,15}(?:~\d{1,15})?$/.test(at) ? at : '' };
 }
 
 /** Encodes a revision and the time for which it was selected: `14~1797910678000`. */
-export function stateAddress({ revision, at }: Note): string {
+export function encodeState({ revision, at }: RevisionStamp): string {
   return `${revision}~${at.getTime()}`;
 }
 
@@ -37,16 +37,16 @@ export function stateText(at: string): string {
 }
 
 /** Returns the URL of a key list, optionally with `key` selected. */
-export function keysAddress({ prefix, separator, at }: KeyPlace, key?: ByteString): string {
-  return addressOf('keys', {
+export function keysUrl({ prefix, separator, at }: KeyFilter, key?: ByteString): string {
+  return urlOf('keys', {
     prefix: prefix || undefined,
-    separator: separator === usualSeparator ? undefined : separator,
+    separator: separator === defaultSeparator ? undefined : separator,
     at: at || undefined,
     key,
   });
 }
 
 /** Returns the URL that shows the current value of a key. */
-export function keyAddress(key: ByteString): string {
-  return keysAddress(placeOf({}), key);
+export function keyUrl(key: ByteString): string {
+  return keysUrl(filterOf({}), key);
 }

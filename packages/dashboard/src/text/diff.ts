@@ -1,6 +1,6 @@
 /** Computes line-based diffs. */
 
-export interface DifferenceLine {
+export interface DiffLine {
   readonly kind: 'same' | 'removed' | 'added';
   readonly text: string;
 }
@@ -8,13 +8,13 @@ export interface DifferenceLine {
 /** Above this many line pairs, the whole changed region is reported as replaced. */
 const pairsMax = 4_000_000;
 
-export function difference(before: string, after: string): readonly DifferenceLine[] {
+export function diff(before: string, after: string): readonly DiffLine[] {
   const [old, fresh] = [before.split('\n'), after.split('\n')];
   let start = 0;
   while (start < old.length && start < fresh.length && old[start] === fresh[start]) start++;
   let end = 0;
   while (end < old.length - start && end < fresh.length - start && old.at(-1 - end) === fresh.at(-1 - end)) end++;
-  const same = (lines: readonly string[]): DifferenceLine[] => lines.map((text) => ({ kind: 'same', text }));
+  const same = (lines: readonly string[]): DiffLine[] => lines.map((text) => ({ kind: 'same', text }));
   return [
     ...same(old.slice(0, start)),
     ...changed(old.slice(start, old.length - end), fresh.slice(start, fresh.length - end)),
@@ -23,9 +23,9 @@ export function difference(before: string, after: string): readonly DifferenceLi
 }
 
 /** Diffs two regions by their longest common subsequence. */
-function changed(old: readonly string[], fresh: readonly string[]): readonly DifferenceLine[] {
-  const removed = (text: string): DifferenceLine => ({ kind: 'removed', text });
-  const added = (text: string): DifferenceLine => ({ kind: 'added', text });
+function changed(old: readonly string[], fresh: readonly string[]): readonly DiffLine[] {
+  const removed = (text: string): DiffLine => ({ kind: 'removed', text });
+  const added = (text: string): DiffLine => ({ kind: 'added', text });
   if (old.length * fresh.length > pairsMax) return [...old.map(removed), ...fresh.map(added)];
   const width = fresh.length + 1;
   const common = new Uint32Array((old.length + 1) * width);
@@ -37,7 +37,7 @@ function changed(old: readonly string[], fresh: readonly string[]): readonly Dif
           : Math.max(common[(i + 1) * width + j]!, common[i * width + j + 1]!);
     }
   }
-  const lines: DifferenceLine[] = [];
+  const lines: DiffLine[] = [];
   let [i, j] = [0, 0];
   while (i < old.length || j < fresh.length) {
     if (i < old.length && j < fresh.length && old[i] === fresh[j]) {
@@ -56,9 +56,9 @@ const foldedMin = 3;
 /**
  * Keeps the changes and `around` lines of context. A number stands for a run of collapsed lines.
  */
-export function withoutFar(lines: readonly DifferenceLine[], around = 2): readonly (DifferenceLine | number)[] {
-  const shown: (DifferenceLine | number)[] = [];
-  let far: DifferenceLine[] = [];
+export function collapseUnchanged(lines: readonly DiffLine[], around = 2): readonly (DiffLine | number)[] {
+  const shown: (DiffLine | number)[] = [];
+  let far: DiffLine[] = [];
   const endFar = (): void => {
     if (far.length >= foldedMin) shown.push(far.length);
     else shown.push(...far);

@@ -24,7 +24,7 @@ function useSource<T>(listen: (listener: () => void) => () => void, read: () => 
 }
 
 /** The state of an asynchronous request. */
-export interface Asked<T> {
+export interface RequestState<T> {
   readonly value: T | undefined;
   readonly error: Error | undefined;
   readonly isBusy: boolean;
@@ -35,16 +35,20 @@ export interface Asked<T> {
  * Sends a request on mount and whenever one of `inputs` changes. A reload keeps the previous result
  * until the next one arrives, whereas a change of inputs clears it.
  */
-export function useAnswer<T>(ask: (signal: AbortSignal) => Promise<T>, inputs: readonly unknown[]): Asked<T> {
+export function useRequest<T>(send: (signal: AbortSignal) => Promise<T>, inputs: readonly unknown[]): RequestState<T> {
   const [round, setRound] = useState(0);
-  const [state, setState] = useState<Omit<Asked<T>, 'reload'>>({ value: undefined, error: undefined, isBusy: true });
-  const asked = useRef<readonly unknown[]>([]);
+  const [state, setState] = useState<Omit<RequestState<T>, 'reload'>>({
+    value: undefined,
+    error: undefined,
+    isBusy: true,
+  });
+  const lastInputs = useRef<readonly unknown[]>([]);
   useEffect(() => {
     const controller = new AbortController();
-    const isSame = inputs.every((input, i) => input === asked.current[i]);
-    asked.current = inputs;
+    const isSame = inputs.every((input, i) => input === lastInputs.current[i]);
+    lastInputs.current = inputs;
     setState((old) => ({ value: isSame ? old.value : undefined, error: undefined, isBusy: true }));
-    ask(controller.signal).then(
+    send(controller.signal).then(
       (value) => {
         if (!controller.signal.aborted) setState({ value, error: undefined, isBusy: false });
       },
@@ -60,7 +64,7 @@ export function useAnswer<T>(ask: (signal: AbortSignal) => Promise<T>, inputs: r
 }
 
 /** Calls `tick` periodically while the component is mounted and the page is visible. */
-export function useEvery(everyMs: number, tick: () => void): void {
+export function useInterval(everyMs: number, tick: () => void): void {
   const latest = useRef(tick);
   latest.current = tick;
   useEffect(() => {
@@ -72,8 +76,8 @@ export function useEvery(everyMs: number, tick: () => void): void {
 }
 
 /** Reloads a request periodically, skipping a turn while the previous one is still in flight. */
-export function useRepeated<T>(everyMs: number, { isBusy, reload }: Asked<T>): void {
-  useEvery(everyMs, () => {
+export function usePolling<T>(everyMs: number, { isBusy, reload }: RequestState<T>): void {
+  useInterval(everyMs, () => {
     if (!isBusy) reload();
   });
 }

@@ -1,17 +1,17 @@
 /** A line chart of up to 15 minutes, with the latest values in its legend. */
 import type { VNode } from 'preact';
-import type { Figure, Moment } from '../live/figures.ts';
-import { keptMs } from '../live/poll.ts';
+import { retentionMs } from '../live/poll.ts';
+import type { DataPoint, Series } from '../live/statistics.ts';
 
 interface Line {
-  readonly figure: Figure;
+  readonly series: Series;
   readonly label: string;
 }
 
 interface ChartProps {
   readonly title: string;
   readonly lines: readonly Line[];
-  readonly moments: readonly Moment[];
+  readonly points: readonly DataPoint[];
   readonly format: (value: number) => string;
   /** Scales the axis in powers of 1,024. */
   readonly isBytes?: boolean;
@@ -23,21 +23,21 @@ const spans: readonly number[] = [1, 2, 5, 10];
 /** A line is interrupted where its points are further apart than this. */
 const gapMs = 10_000;
 
-export function Chart({ title, lines, moments, format, isBytes = false }: ChartProps): VNode {
-  const endMs = moments.at(-1)?.at.getTime() ?? 0;
-  const startMs = moments[0]?.at.getTime() ?? 0;
-  const minutes = spans.find((span) => 60_000 * span >= endMs - startMs) ?? keptMs / 60_000;
-  const highest = Math.max(...moments.flatMap((moment) => lines.map(({ figure }) => moment[figure] ?? 0)));
+export function Chart({ title, lines, points, format, isBytes = false }: ChartProps): VNode {
+  const endMs = points.at(-1)?.at.getTime() ?? 0;
+  const startMs = points[0]?.at.getTime() ?? 0;
+  const minutes = spans.find((span) => 60_000 * span >= endMs - startMs) ?? retentionMs / 60_000;
+  const highest = Math.max(...points.flatMap((point) => lines.map(({ series }) => point[series] ?? 0)));
   const unit = isBytes ? 1_024 ** Math.floor(Math.log2(Math.max(1, highest)) / 10) : 1;
   const top = unit * niceAbove(highest / unit);
   return (
     <figure class="chart">
       <figcaption>{title}</figcaption>
       <ul class="legend">
-        {lines.map(({ figure, label }, i) => {
-          const last = moments.at(-1)?.[figure];
+        {lines.map(({ series, label }, i) => {
+          const last = points.at(-1)?.[series];
           return (
-            <li key={figure}>
+            <li key={series}>
               <svg class={`line-${i}`} viewBox="0 0 16 4" aria-hidden="true">
                 <path d="M0 2H16" />
               </svg>
@@ -50,11 +50,11 @@ export function Chart({ title, lines, moments, format, isBytes = false }: ChartP
         <span class="highest">{format(top)}</span>
         <svg viewBox={`0 0 ${width} ${height}`} preserveAspectRatio="none" aria-hidden="true">
           <path class="grid" d={`M0 0.5H${width}M0 ${height / 2}H${width}M0 ${height - 0.5}H${width}`} />
-          {lines.map(({ figure }, i) => (
+          {lines.map(({ series }, i) => (
             <path
-              key={figure}
+              key={series}
               class={`line-${i}`}
-              d={pathOf(moments, figure, { endMs, spanMs: 60_000 * minutes, top })}
+              d={pathOf(points, series, { endMs, spanMs: 60_000 * minutes, top })}
             />
           ))}
         </svg>
@@ -73,13 +73,13 @@ interface Scale {
   readonly top: number;
 }
 
-function pathOf(moments: readonly Moment[], figure: Figure, { endMs, spanMs, top }: Scale): string {
+function pathOf(points: readonly DataPoint[], series: Series, { endMs, spanMs, top }: Scale): string {
   let lastMs = 0;
-  return moments
-    .map((moment) => {
-      const value = moment[figure];
+  return points
+    .map((point) => {
+      const value = point[series];
       if (value === undefined) return '';
-      const atMs = moment.at.getTime();
+      const atMs = point.at.getTime();
       const verb = atMs - lastMs > gapMs ? 'M' : 'L';
       lastMs = atMs;
       const x = width * (1 - (endMs - atMs) / spanMs);

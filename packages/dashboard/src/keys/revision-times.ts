@@ -6,13 +6,13 @@ import type { Metrics } from '../api/metrics.ts';
 import { moment, period, roughly } from '../text/format.ts';
 
 /** The latest revision at a point in time. */
-export interface Note {
+export interface RevisionStamp {
   readonly at: Date;
   readonly revision: number;
 }
 
 /** Parses the response of `/metrics?past-revisions`, oldest first. */
-export function notesOf(metrics: Metrics): readonly Note[] {
+export function stampsOf(metrics: Metrics): readonly RevisionStamp[] {
   return metrics
     .all('quorate_noted_revision')
     .map(({ labels, value }) => ({ at: new Date(labels['time'] ?? 0), revision: value }));
@@ -22,9 +22,9 @@ export function notesOf(metrics: Metrics): readonly Note[] {
 const closeMs = 90_000;
 
 /** Describes when a revision was written, as the interval between the surrounding timestamps. */
-export function timeOf(revision: number, notes: readonly Note[], now: Date): string | undefined {
-  const before = notes.findLast((note) => note.revision < revision);
-  const after = notes.find((note) => note.revision >= revision);
+export function timeOf(revision: number, stamps: readonly RevisionStamp[], now: Date): string | undefined {
+  const before = stamps.findLast((stamp) => stamp.revision < revision);
+  const after = stamps.find((stamp) => stamp.revision >= revision);
   if (after === undefined) return before && `after ${moment(before.at, now)}`;
   if (before === undefined) return `before ${moment(after.at, now)} (more than ${ago(after.at, now)})`;
   const middle = new Date((before.at.getTime() + after.at.getTime()) / 2);
@@ -38,15 +38,15 @@ function ago(then: Date, now: Date): string {
 }
 
 /** Returns the latest revision at `time`, or at the last recorded time before it. */
-export function stateAt(time: Date, notes: readonly Note[]): Note | undefined {
-  const before = notes.findLast(({ at }) => at <= time);
-  const after = notes.find(({ at }) => at > time);
+export function stateAt(time: Date, stamps: readonly RevisionStamp[]): RevisionStamp | undefined {
+  const before = stamps.findLast(({ at }) => at <= time);
+  const after = stamps.find(({ at }) => at > time);
   return before !== undefined && before.revision === after?.revision ? { ...before, at: time } : before;
 }
 
 /** Returns the timestamps whose revisions have not been compacted. */
-export function readable(notes: readonly Note[], compacted: number): readonly Note[] {
-  return notes.filter(({ revision }) => revision > 0 && revision >= compacted);
+export function readable(stamps: readonly RevisionStamp[], compacted: number): readonly RevisionStamp[] {
+  return stamps.filter(({ revision }) => revision > 0 && revision >= compacted);
 }
 
 const minuteS = 60;
@@ -58,12 +58,12 @@ const ages = [10 * minuteS, ...[1, 2, 4, 8, 12].map((h) => h * hourS), ...[1, 2,
 export interface Choice {
   /** The menu label, such as `1 h ago (04:53)`. */
   readonly text: string;
-  readonly state: Note;
+  readonly state: RevisionStamp;
 }
 
-export function choicesOf(notes: readonly Note[], now: Date): readonly Choice[] {
+export function choicesOf(stamps: readonly RevisionStamp[], now: Date): readonly Choice[] {
   return ages.flatMap((age) => {
-    const state = stateAt(new Date(now.getTime() - 1_000 * age), notes);
+    const state = stateAt(new Date(now.getTime() - 1_000 * age), stamps);
     return state === undefined ? [] : [{ text: `${roughly(age)} ago (${moment(state.at, now)})`, state }];
   });
 }

@@ -1,8 +1,8 @@
 /** The status of each cluster member, as seen by the member that serves the dashboard. */
 import { idText, type Member } from '../api/messages.ts';
-import type { Snapshot } from './poll.ts';
+import type { Snapshot } from './snapshot.ts';
 
-export interface Machine {
+export interface MemberStatus {
   /** The member ID in hex, as kvctl prints it. */
   readonly id: string;
   readonly member: Member;
@@ -12,7 +12,7 @@ export interface Machine {
   readonly role: 'leader' | 'follower' | 'learner' | 'unknown';
   readonly isConnected: boolean;
   /** Raft entries that the member had not yet applied when it was last probed. */
-  readonly behind: number | undefined;
+  readonly lag: number | undefined;
   /** Bytes in use in its database. */
   readonly usedBytes: number | undefined;
   readonly version: string | undefined;
@@ -24,22 +24,22 @@ export interface Machine {
 
 const roundTrip = 'etcd_network_peer_round_trip_time_seconds';
 
-export function machinesOf(snapshot: Snapshot): readonly Machine[] {
+export function memberStatuses(snapshot: Snapshot): readonly MemberStatus[] {
   return snapshot.members
-    .map((member) => machineOf(member, snapshot))
+    .map((member) => memberStatus(member, snapshot))
     .toSorted((a, b) => a.name.localeCompare(b.name, 'en', { numeric: true }));
 }
 
 /** Returns the display name of the member that serves the dashboard. */
-export function ownName(machines: readonly Machine[]): string {
-  return machines.find(({ isOwn }) => isOwn)?.name ?? 'this member';
+export function ownName(members: readonly MemberStatus[]): string {
+  return members.find(({ isOwn }) => isOwn)?.name ?? 'this member';
 }
 
 /**
  * Returns the quorum size, the number of voters, and the reachable voters including this member.
  */
-export function votesOf(machines: readonly Machine[]): { needed: number; all: number; reached: number } {
-  const voters = machines.filter(({ member }) => member.isLearner !== true);
+export function votesOf(members: readonly MemberStatus[]): { needed: number; all: number; reached: number } {
+  const voters = members.filter(({ member }) => member.isLearner !== true);
   return {
     all: voters.length,
     needed: Math.floor(voters.length / 2) + 1,
@@ -47,13 +47,13 @@ export function votesOf(machines: readonly Machine[]): { needed: number; all: nu
   };
 }
 
-function machineOf(member: Member, { status, metrics }: Snapshot): Machine {
+function memberStatus(member: Member, { status, metrics }: Snapshot): MemberStatus {
   const id = idText(member.ID);
   const isOwn = member.ID === status.header.member_id;
   const to = { To: id };
   const isConnected = isOwn || metrics.value('etcd_network_active_peers', { Remote: id }) === 1;
-  const heard = (name: string): number | undefined => (isConnected ? metrics.value(name, to) : undefined);
-  const trips = heard(`${roundTrip}_count`) ?? 0;
+  const peerMetric = (name: string): number | undefined => (isConnected ? metrics.value(name, to) : undefined);
+  const trips = peerMetric(`${roundTrip}_count`) ?? 0;
   return {
     id,
     member,
@@ -61,19 +61,19 @@ function machineOf(member: Member, { status, metrics }: Snapshot): Machine {
     isOwn,
     role: member.isLearner ? 'learner' : roleOf(member, status.leader, isConnected),
     isConnected,
-    behind: isOwn
+    lag: isOwn
       ? Number(status.raftIndex ?? 0) - Number(status.raftAppliedIndex ?? 0)
-      : heard('quorate_peer_behind_entries'),
-    usedBytes: isOwn ? Number(status.dbSizeInUse ?? 0) : heard('quorate_peer_store_in_use_bytes'),
+      : peerMetric('quorate_peer_behind_entries'),
+    usedBytes: isOwn ? Number(status.dbSizeInUse ?? 0) : peerMetric('quorate_peer_store_in_use_bytes'),
     version: isOwn
       ? metrics.all('quorate_version')[0]?.labels['version']
       : metrics.all('quorate_peer_version', to).find(({ value }) => value === 1)?.labels['version'],
-    roundTrip: trips === 0 ? undefined : heard(`${roundTrip}_sum`)! / trips,
-    clockAhead: heard('quorate_peer_clock_ahead_seconds'),
+    roundTrip: trips === 0 ? undefined : peerMetric(`${roundTrip}_sum`)! / trips,
+    clockAhead: peerMetric('quorate_peer_clock_ahead_seconds'),
   };
 }
 
-function roleOf({ ID }: Member, leader: string | undefined, isConnected: boolean): Machine['role'] {
+function roleOf({ ID }: Member, leader: string | undefined, isConnected: boolean): MemberStatus['role'] {
   if (ID === leader) return 'leader';
   return isConnected ? 'follower' : 'unknown';
 }

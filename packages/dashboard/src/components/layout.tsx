@@ -2,7 +2,7 @@
  * Layout components: sections, statistics, tags, and tables that become lists on narrow screens.
  */
 import type { ComponentChildren, VNode } from 'preact';
-import type { Asked } from './hooks.ts';
+import type { RequestState } from './hooks.ts';
 
 interface SectionProps {
   readonly title: string;
@@ -68,13 +68,13 @@ export function Table<Row>({ label, columns, rows, keyOf, empty }: TableProps<Ro
   );
 }
 
-interface FigureProps {
+interface StatProps {
   readonly label: string;
   readonly value: ComponentChildren;
 }
 
-/** One labeled statistic. Group them in a `<dl class="figures">`. */
-export function Figure({ label, value }: FigureProps): VNode {
+/** One labeled statistic. Group them in a `<dl class="stats">`. */
+export function Stat({ label, value }: StatProps): VNode {
   return (
     <div>
       <dt>{label}</dt>
@@ -101,17 +101,17 @@ export function Tag({ kind = 'plain', children }: TagProps): VNode {
 }
 
 /** Renders the result of a request, or its loading or error state. */
-export function Answer<T>({
+export function Loaded<T>({
   of,
   children,
 }: {
-  readonly of: Asked<T>;
+  readonly of: RequestState<T>;
   readonly children: (value: T) => ComponentChildren;
 }): ComponentChildren {
   const { value, error, reload } = of;
   if (error !== undefined) {
     return (
-      <p class="refusal" role="alert">
+      <p class="failure" role="alert">
         The request failed: {error.message}.{' '}
         <button type="button" onClick={reload}>
           Try again

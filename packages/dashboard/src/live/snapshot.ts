@@ -1,0 +1,10 @@
+/** The result of one poll of the member that serves the dashboard. */
+import type { Member, StatusResponse } from '../api/messages.ts';
+import type { Metrics } from '../api/metrics.ts';
+
+export interface Snapshot {
+  readonly at: Date;
+  readonly metrics: Metrics;
+  readonly status: StatusResponse;
+  readonly members: readonly Member[];
+}
