@@ -79,7 +79,9 @@ async function bundle(directory) {
   });
   const isPage = existsSync(join(source, 'index.html'));
   const first = join(output, isPage ? dashboardModule : (exported[0]?.replace(/\.ts$/, '.js') ?? 'index.js'));
-  if (isNewer(first, [fileURLToPath(import.meta.url), ...files.map((file) => join(source, file))])) return;
+  // The dashboard's bundle also contains code from other packages.
+  const inputs = [...files.map((file) => join(source, file)), ...(isPage ? allSources() : [])];
+  if (isNewer(first, [fileURLToPath(import.meta.url), ...inputs])) return;
   if (isPage) {
     await bundleDashboard(directory);
     return;
@@ -98,13 +100,8 @@ async function bundle(directory) {
 /** A program is made of all packages. */
 async function updateProgram(name) {
   const directory = join(packages, name, 'dist');
-  const sources = packageNames.flatMap((each) => {
-    const source = join(packages, each, 'src');
-    const files = readdirSync(source, { recursive: true });
-    return files.filter((file) => file.endsWith('.ts')).map((file) => join(source, file));
-  });
   const dashboard = join(packages, 'dashboard', 'dist', dashboardModule);
-  const inputs = [...programInputs, dashboard, ...sources];
+  const inputs = [...programInputs, dashboard, ...allSources()];
   if (!isNewer(join(directory, 'program.cjs'), inputs)) {
     const input = { program: join(packages, name, 'src', 'main.ts') };
     // Profiles need to know where each line comes from.
@@ -117,6 +114,14 @@ async function updateProgram(name) {
 /** Names of modules have them on Windows, too. */
 function withSlashes(path) {
   return path.replaceAll(sep, '/');
+}
+
+function allSources() {
+  return packageNames.flatMap((name) => {
+    const source = join(packages, name, 'src');
+    const files = readdirSync(source, { recursive: true });
+    return files.filter((file) => file.endsWith('.ts')).map((file) => join(source, file));
+  });
 }
 
 function isNewer(output, inputs) {

@@ -19,6 +19,9 @@ export async function bundleDashboard(directory) {
   const { output } = await build({
     input: join(source, 'main.tsx'),
     platform: 'browser',
+    resolve: { conditionNames: ['kvsource', 'browser', 'import', 'default'] },
+    // Drops the unused modules behind a package's index, some of which need Node.js.
+    treeshake: { moduleSideEffects: false },
     output: { format: 'es', minify: true, comments: false, entryFileNames: 'main.js' },
     write: false,
     logLevel: 'warn',

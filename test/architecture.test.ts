@@ -94,7 +94,7 @@ function importsOf(source: Source): Import[] {
 
 /** A package, or the part of one that has a module of its own. */
 const ownPackage = new RegExp(
-  `^(?:@quorate/)?((?:${packageNames.join('|')})(?:/(?:client|internal|rpc|tls|gateway|node|runner|serving|trailer))?)$`,
+  `^(?:@quorate/)?((?:${packageNames.join('|')})(?:/(?:browser|client|internal|rpc|tls|gateway|node|runner|serving|trailer))?)$`,
 );
 const packageOf = (own: string): string => own.split('/')[0]!;
 
@@ -191,7 +191,7 @@ describe('packages', () => {
 });
 
 describe('import cycles', () => {
-  const exempt = ['client', 'dashboard', 'kvd', 'mvcc', 'proto', 'quorate', 'raft', 'rpc'];
+  const exempt = ['client', 'kvd', 'mvcc', 'proto', 'quorate', 'raft', 'rpc'];
 
   test.each(packageNames.filter((name) => !exempt.includes(name)))('%s has none between files or folders', (name) => {
     expect(cyclesOf(importGraph(join(root, 'packages', name, 'src')))).toEqual([]);

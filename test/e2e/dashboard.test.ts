@@ -5,11 +5,13 @@
 import { hostname } from 'node:os';
 import { pid } from 'node:process';
 import { needs } from '@quorate/base/testing';
-import type { Browser, Page } from 'playwright-core';
+import { Queue } from '@quorate/recipes/queue';
+import type { Browser, Locator, Page } from 'playwright-core';
+import { Client } from 'quorate/client';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { TestAuthority } from '../support/certificates.ts';
 import { chromiumProgram, DashboardPage, openBrowser } from '../support/dashboard-browser.ts';
-import { fillForDashboard, longLine, markup } from '../support/dashboard-data.ts';
+import { addDeadJobs, fillForDashboard, longLine, markup } from '../support/dashboard-data.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
 import { enableUsers } from '../support/users.ts';
@@ -23,6 +25,7 @@ const views: Readonly<Record<string, string>> = {
   Watch: 'Key prefix to watch',
   Leases: 'services/billing-1',
   'Locks and elections': 'scheduler on host-b',
+  'Queues and schedules': '0 3 * * *',
   'Standby groups': 'rack-1',
   Maintenance: 'Save snapshot',
   'Users and roles': 'Authentication is',
@@ -34,14 +37,17 @@ const pollOptions = { timeout: 30_000 };
 let cluster: KvdCluster;
 let data: { close: () => Promise<void> };
 let browser: Browser;
+let client: Client;
 
 beforeAll(async () => {
   if (chromiumProgram === undefined) return;
   [cluster, browser] = await Promise.all([KvdCluster.start(3), openBrowser()]);
   data = await fillForDashboard(cluster.endpoints);
+  client = new Client({ endpoints: [...cluster.endpoints] });
 });
 
 afterAll(async () => {
+  client?.close();
   await data?.close();
   await Promise.all([browser?.close(), cluster?.close()]);
 });
@@ -163,6 +169,151 @@ test('names the holder of a lock and restores the Keys view after navigating awa
   await dashboard.go('keys?key=services/billing-1');
   await page.getByRole('region', { name: 'Selected key' }).locator('dd a').click();
   await page.getByRole('row', { name: 'selected' }).getByText('services/billing-1').waitFor();
+  await dashboard.close();
+});
+
+function cells(page: Page, name: string): Promise<string[]> {
+  return page.getByRole('row', { name }).getByRole('cell').allInnerTexts();
+}
+
+async function confirm(job: Locator, verb: string): Promise<void> {
+  await job.getByRole('button', { name: `${verb}…` }).click();
+  await job.getByRole('dialog').getByRole('button', { name: verb }).click();
+}
+
+test('shows queues and schedules using bounded reads, and renders job data as text', needsChromium, async () => {
+  const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`, {
+    viewport: { width: 390, height: 844 },
+  });
+  const { page } = dashboard;
+  const ranges: { range_end?: string; limit?: number; count_only?: boolean }[] = [];
+  page.on('request', (request) => {
+    if (request.url().endsWith('/kv/range')) ranges.push(request.postDataJSON());
+    if (request.url().endsWith('/kv/txn'))
+      for (const op of request.postDataJSON().success) ranges.push(op.request_range);
+  });
+  const nextMs = (await client.json.get<{ nextMs: number }>('queue/schedule:nightly-report/last-run'))!.nextMs;
+  const nextTime = await page.evaluate<string>(
+    `new Date(${nextMs}).toLocaleTimeString(undefined, { timeStyle: 'medium' })`,
+  );
+  await dashboard.visit('Queues and schedules');
+  expect(await cells(page, 'emails')).toEqual([
+    'emails',
+    '! paused',
+    '121',
+    '1',
+    '0',
+    '2',
+    '0',
+    expect.stringMatching(/^\d+ (s|min)/),
+  ]);
+  expect(await cells(page, 'thumbnails')).toEqual(['thumbnails', 'idle', '0', '0', '0', '0', '1', '–']);
+  expect((await cells(page, 'nightly-report')).at(-1)).toContain(nextTime);
+
+  await page.getByRole('link', { name: 'emails' }).click();
+  await page.getByRole('article', { name: 'digest-77' }).getByText('Ready since').waitFor();
+  await page.getByRole('article', { name: 'welcome-1041' }).getByText('Caused by: 550 mailbox unavailable').waitFor();
+
+  await dashboard.go('queues?queue=webhooks');
+  const job = page.getByRole('article', { name: markup });
+  await job.getByText('Data', { exact: true }).click();
+  expect(await job.getByRole('region', { name: 'Job data' }).innerText()).toBe(JSON.stringify(markup));
+  expect(await job.getByRole('paragraph').innerText()).toBe(markup);
+  expect(await page.getByRole('article', { name: 'Job invalid' }).getByRole('button').allInnerTexts()).toEqual([
+    'Remove…',
+  ]);
+  expect(await page.title()).toBe('Queues and schedules · quorate');
+  expect(await dashboard.accessibilityViolations()).toEqual([]);
+  expect(await dashboard.horizontalOverflow()).toBeLessThanOrEqual(0);
+
+  expect(ranges.length).toBeGreaterThan(0);
+  expect(ranges.filter(({ range_end, limit, count_only }) => range_end && !limit && !count_only)).toEqual([]);
+  expect(dashboard.errors).toEqual([]);
+  await dashboard.close();
+});
+
+test('pages through, retries and removes the dead jobs of a queue in a namespace', needsChromium, async () => {
+  const queue = new Queue(client.namespace('tenant/7/'), 'größen');
+  const jobs = Object.fromEntries(Array.from({ length: 13 }, (_, i) => [`job-${10 + i}`, { text: `grün ${i}` }]));
+  await addDeadJobs(queue, jobs, new Error('out of stock'));
+  const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
+  const { page } = dashboard;
+  const job = (id: string): Locator => page.getByRole('article', { name: id }).filter({ hasText: 'out of stock' });
+  await dashboard.visit('Queues and schedules');
+  await page.getByLabel('Namespace prefix').fill('tenant/7/');
+  await page.getByRole('button', { name: 'Show' }).click();
+  await page.getByRole('link', { name: 'größen' }).click();
+  await page.getByRole('button', { name: 'Next' }).click();
+  await confirm(job('job-20'), 'Remove');
+  await job('job-20').waitFor({ state: 'detached' });
+  await confirm(job('job-21'), 'Retry');
+  await job('job-21').waitFor({ state: 'detached' });
+  expect(await queue.get('job-20')).toBeUndefined();
+  expect(await queue.get('job-21')).toMatchObject({ state: 'ready', attempts: 0, error: undefined });
+
+  // A retry must not overwrite a live job that has the same ID.
+  await client.kv.put('tenant/7/queue/größen/job/job-22', 'live');
+  await confirm(job('job-22'), 'Retry');
+  await page.getByRole('dialog').getByText('another job with this ID is in the queue').waitFor();
+  await client.kv.delete('tenant/7/queue/größen/job/job-22');
+
+  const processed: unknown[] = [];
+  const worker = queue.work(({ data }) => processed.push(data));
+  await expect.poll(() => queue.counts(), pollOptions).toEqual({ ready: 0, delayed: 0, active: 0, dead: 11 });
+  expect(processed).toEqual([{ text: 'grün 11' }]);
+  await worker.close();
+  expect(dashboard.errors).toEqual([]);
+  await dashboard.close();
+});
+
+test('pages through more queues than fit on one page', needsChromium, async () => {
+  const names = Array.from({ length: 55 }, (_, i) => `q${10 + i}`);
+  await Promise.all(names.map((name) => new Queue(client.namespace('many/'), name).pause()));
+  const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
+  const links = dashboard.page.getByRole('table', { name: 'Queues' }).getByRole('link');
+  await dashboard.go('queues?namespace=many/');
+  await expect.poll(() => links.allInnerTexts(), pollOptions).toEqual(names.slice(0, 50));
+  await dashboard.page.getByRole('button', { name: 'Next' }).click();
+  await expect.poll(() => links.allInnerTexts(), pollOptions).toEqual(names.slice(50));
+  await dashboard.close();
+});
+
+test('shows every standby condition', needsChromium, async () => {
+  const member = (name: string, record: object = {}): object => ({
+    [`members/${name}`]: record,
+    [`can-write/${name}`]: {},
+  });
+  const records = {
+    settings: { actives: 2, drained: ['h3', 'h4'] },
+    ...member('h1'),
+    'active/0': { name: 'h1' },
+    ...member('h2'),
+    ...member('h3'),
+    'active/1': { name: 'h3' },
+    ...member('h4'),
+    ...member('h5', { failing: 'exited with code 1' }),
+    ...member('h6', { realm: 'west' }),
+    'members/h7': {},
+    'known/h8': { ended: true },
+    'known/h9': {},
+  };
+  for (const [key, record] of Object.entries(records)) await client.json.put(`standby/web/${key}`, record);
+  const dashboard = await DashboardPage.open(browser, `http://${cluster.endpoints[0]}`);
+  await dashboard.visit('Standby groups');
+  const tags = dashboard.page.getByRole('table', { name: 'Hosts of web' }).locator('.tag');
+  await expect
+    .poll(() => tags.allInnerTexts(), pollOptions)
+    .toEqual([
+      '✓ active',
+      'standby',
+      '! draining',
+      '! drained',
+      '✕ failing',
+      'other realm',
+      '✕ cannot write',
+      'stopped',
+      '✕ unavailable',
+    ]);
   await dashboard.close();
 });
 

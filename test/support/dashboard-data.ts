@@ -1,7 +1,10 @@
 /**
  * Sample data for the dashboard: keys, locks, an election, standby groups, queues and schedules.
  */
+import { Queue } from '@quorate/recipes/queue';
+import { schedule } from '@quorate/recipes/scheduler';
 import { Client, Election, Mutex, Session, StandbyGroup } from 'quorate/client';
+import { vi } from 'vitest';
 
 export const markup = '<img src=x onerror="document.title=1"><script>document.title = 2</script>';
 const reversed = 'user\u202egnp.exe';
@@ -41,11 +44,60 @@ export async function fillForDashboard(endpoints: readonly string[]): Promise<{ 
       group.run(({ signal }) => untilAborted(signal, isActive), end).catch(() => {});
     }
   });
+  const queues = await fillQueues(client);
   return {
     close: async () => {
       end.abort();
+      await Promise.all(queues.map((queue) => queue.close({ timeoutMs: 1_000 }).catch(() => {})));
       await Promise.all(sessions.map((session) => session.close().catch(() => {})));
       client.close();
     },
   };
+}
+
+/** Adds jobs that fail their only attempt with `error`, and waits until they are dead. */
+export async function addDeadJobs(queue: Queue, jobs: Readonly<Record<string, unknown>>, error: Error): Promise<void> {
+  for (const [id, data] of Object.entries(jobs)) await queue.add(data, { id, attempts: 1 });
+  let remaining = Object.keys(jobs).length;
+  let onAllDead = (): void => {};
+  const allDead = new Promise<void>((resolve) => {
+    onAllDead = resolve;
+  });
+  const worker = queue.work(() => Promise.reject(error), { onFailed: () => --remaining === 0 && onAllDead() });
+  await allDead;
+  await worker.close();
+}
+
+/** Returns the workers and schedules that keep running. */
+async function fillQueues(client: Client): Promise<{ close: (limits: { timeoutMs: number }) => Promise<void> }[]> {
+  const emails = new Queue(client, 'emails');
+  const bounced = {
+    'welcome-1041': { to: 'a@example.com', template: 'welcome' },
+    'invoice-2210': { to: 'b@example.com', invoice: 2210 },
+  };
+  await addDeadJobs(
+    emails,
+    bounced,
+    new Error('could not send the message', { cause: new Error('550 mailbox unavailable') }),
+  );
+  await emails.pause();
+  await emails.add({ to: 'c@example.com', template: 'digest' }, { id: 'digest-77', priority: -1 });
+  await emails.addAll(Array.from({ length: 120 }, (_, i) => ({ to: `user-${i}@example.com`, template: 'welcome' })));
+  await emails.add({ to: 'd@example.com', template: 'reminder' }, { delayMs: 86_400_000 });
+  await addDeadJobs(
+    new Queue(client, 'webhooks'),
+    { [markup]: markup, [reversed]: { longLine: longLine.slice(0, 20_000) } },
+    new Error(markup),
+  );
+  await client.kv.put('queue/webhooks/dead/invalid', markup);
+  // Some tests kill members, which the workers would report as process warnings.
+  const quiet = { onProblem: (): void => {} };
+  const running = [
+    new Queue(client, 'thumbnails').work(() => {}, quiet),
+    schedule(client, 'nightly-report', { cron: '0 3 * * *', timeZone: 'Europe/Berlin', ...quiet }, () => {}),
+    schedule(client, 'cleanup', { cron: '*/15 * * * *', ...quiet }, () => {}),
+  ];
+  for (const prefix of ['queue/thumbnails/worker/', 'queue/schedule:nightly-report/last-run'])
+    await vi.waitUntil(async () => (await client.kv.get(prefix, { prefix: true })).count > 0, 30_000);
+  return running;
 }

@@ -17,6 +17,7 @@ import { LoadView } from './views/load.tsx';
 import { LocksView } from './views/locks.tsx';
 import { LoginView } from './views/login.tsx';
 import { MaintenanceView } from './views/maintenance.tsx';
+import { QueuesView } from './views/queues.tsx';
 import { StandbyView } from './views/standby.tsx';
 import { UsersView } from './views/users.tsx';
 import { WatchView } from './views/watch.tsx';
@@ -34,6 +35,7 @@ const views: readonly [View, ...View[]] = [
   { name: 'watch', title: 'Watch', show: () => <WatchView /> },
   { name: 'leases', title: 'Leases', show: ({ id }) => <LeasesView selected={id} /> },
   { name: 'locks', title: 'Locks and elections', show: () => <LocksView /> },
+  { name: 'queues', title: 'Queues and schedules', show: (query) => <QueuesView query={query} /> },
   { name: 'standby', title: 'Standby groups', show: () => <StandbyView /> },
   { name: 'maintenance', title: 'Maintenance', show: () => <MaintenanceView /> },
   { name: 'users', title: 'Users and roles', show: () => <UsersView /> },

@@ -13,7 +13,7 @@ import { checkArgumentCount, checkOnly, type OptionTable, putMany, within } from
 import { DuplicateJobError } from './queue/errors.ts';
 import type { JobHandler, WorkOptions } from './queue/job.ts';
 import { JobAdmin, type JobInfo } from './queue/job-admin.ts';
-import { type JobState, QueueKeys } from './queue/keys.ts';
+import { activeCount, type JobState, QueueKeys } from './queue/keys.ts';
 import { checkFunction, checkJobOptions, checkState, jobNames, limitNames, toJobId } from './queue/options.ts';
 import { type NewJob, Producer } from './queue/producer.ts';
 import { countKeys } from './queue/scans.ts';
@@ -312,8 +312,7 @@ export class Queue<Data = any> {
   async counts(limits: Limits = {}, ...extra: unknown[]): Promise<JobCounts> {
     checkCall('counts(options)', limits, extra);
     const { job, ready, delayed, active, dead } = await countKeys(this.#db, this.#keys, limits);
-    // Jobs claimed in a full store have no active key.
-    return { ready, delayed, active: Math.max(active, job - ready - delayed), dead };
+    return { ready, delayed, active: activeCount({ job, ready, delayed, active }), dead };
   }
 
   #build(data: Data, options: AddOptions): NewJob {

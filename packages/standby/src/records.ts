@@ -64,7 +64,7 @@ export interface OrderRecord {
   readonly to: string;
 }
 
-export function readMember(value: Buffer): MemberRecord {
+export function readMember(value: Buffer | string): MemberRecord {
   const fields = fieldsOf(value);
   return {
     address: text(fields['address']) ?? '',
@@ -79,7 +79,7 @@ export function readMember(value: Buffer): MemberRecord {
   };
 }
 
-export function readKnown(value: Buffer): KnownRecord {
+export function readKnown(value: Buffer | string): KnownRecord {
   const fields = fieldsOf(value);
   return {
     ...readMember(value),
@@ -90,7 +90,7 @@ export function readKnown(value: Buffer): KnownRecord {
   };
 }
 
-export function readActive(value: Buffer): ActiveRecord {
+export function readActive(value: Buffer | string): ActiveRecord {
   const fields = fieldsOf(value);
   return {
     name: text(fields['name']) ?? '',
@@ -101,7 +101,7 @@ export function readActive(value: Buffer): ActiveRecord {
   };
 }
 
-export function readLast(value: Buffer): LastRecord {
+export function readLast(value: Buffer | string): LastRecord {
   const fields = fieldsOf(value);
   return {
     name: text(fields['name']) ?? '',
@@ -113,7 +113,7 @@ export function readLast(value: Buffer): LastRecord {
 }
 
 /** A request without a token matches no holder. */
-export function readOrder(value: Buffer): OrderRecord {
+export function readOrder(value: Buffer | string): OrderRecord {
   const fields = fieldsOf(value);
   return { token: number(fields['token']) ?? 0, to: text(fields['to']) ?? '' };
 }

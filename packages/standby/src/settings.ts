@@ -152,7 +152,7 @@ export function parseStandbySettings(words: Readonly<Record<string, string>>): P
 }
 
 /** Parses the stored settings, if any. Throws a TypeError that names an invalid setting. */
-export function readSettings(stored: Buffer | undefined): GroupSettings {
+export function readSettings(stored: Buffer | string | undefined): GroupSettings {
   const fields = fieldsOf(stored);
   const settings: Record<string, unknown> = { ...defaultSettings };
   for (const [name, rule] of Object.entries(rules)) {
@@ -204,7 +204,7 @@ export function isRealm(value: unknown): boolean {
 }
 
 /** Parses a JSON object. Returns no fields for any other input. */
-export function fieldsOf(value: Buffer | undefined): Readonly<Record<string, unknown>> {
+export function fieldsOf(value: Buffer | string | undefined): Readonly<Record<string, unknown>> {
   try {
     const fields: unknown = JSON.parse(value?.toString() ?? '{}');
     return typeof fields === 'object' && fields !== null ? (fields as Record<string, unknown>) : {};

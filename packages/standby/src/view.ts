@@ -20,6 +20,12 @@ import {
 import { SeenLease } from './seen-lease.ts';
 import { defaultSettings, type GroupSettings, readSettings } from './settings.ts';
 
+/** A key of the group. Browsers pass its name and value as decoded text. */
+export interface StoredKey extends Pick<KeyValue, 'lease' | 'createRevision' | 'modRevision'> {
+  readonly key: Buffer | string;
+  readonly value: Buffer | string;
+}
+
 /** A member whose lease is alive. */
 export interface PresentMember extends MemberRecord {
   readonly name: string;
@@ -123,7 +129,7 @@ export class GroupView {
     this.#readSettings(undefined, 0, nowMs);
   }
 
-  put(kv: KeyValue, nowMs: number): void {
+  put(kv: StoredKey, nowMs: number): void {
     this.begin(nowMs);
     const key = kv.key.toString();
     const { kind, name } = this.#partsOf(key);
@@ -153,7 +159,7 @@ export class GroupView {
     else if (kind === 'orders') this.#change(slot, { order: undefined });
   }
 
-  #putMember(name: string, { value, lease, createRevision, modRevision }: KeyValue, nowMs: number): void {
+  #putMember(name: string, { value, lease, createRevision, modRevision }: StoredKey, nowMs: number): void {
     const record = readMember(value);
     const before = this.members.get(name);
     const isAnother = before?.createRevision !== createRevision;
@@ -162,7 +168,7 @@ export class GroupView {
     this.members.set(name, { ...record, name, lease, createRevision, modRevision, sinceMs });
   }
 
-  #hold(slot: number, { value, lease, createRevision, modRevision }: KeyValue): void {
+  #hold(slot: number, { value, lease, createRevision, modRevision }: StoredKey): void {
     const before = this.#slotOf(slot).holder;
     const seen = new SeenLease(before?.lease === lease ? before.seen.ttlMs : this.#delayMs);
     const holder = { ...readActive(value), lease, token: createRevision, seen };
@@ -175,13 +181,13 @@ export class GroupView {
   }
 
   /** The last holder may record its release after the role's key has already expired. */
-  #follow(slot: number, { value, modRevision }: KeyValue, nowMs: number): void {
+  #follow(slot: number, { value, modRevision }: StoredKey, nowMs: number): void {
     const last = readLast(value);
     const isNewRelease = isReleased(last) && !isReleased(this.#slotOf(slot).last);
     this.#change(slot, { last, lastRevision: modRevision, ...(isNewRelease ? { freeSinceMs: nowMs } : {}) });
   }
 
-  #readSettings(stored: Buffer | undefined, revision: number, nowMs: number): void {
+  #readSettings(stored: Buffer | string | undefined, revision: number, nowMs: number): void {
     this.settingsRevision = revision;
     this.settingsSinceMs = nowMs;
     try {

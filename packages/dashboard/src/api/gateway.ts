@@ -2,6 +2,7 @@
  * Calls the JSON gateway of the member that served the page. The dashboard uses only the gateway
  * and /metrics, so it has exactly the permissions of its user.
  */
+import type { RangeResponse } from './messages.ts';
 import { loggedOut, session } from './session.ts';
 
 /** A failed call, with the member's error message. */
@@ -32,6 +33,11 @@ export async function call<Result>(path: string, request: object = {}, options: 
   const body = (await response.json().catch(() => ({}))) as { message?: string; code?: number };
   if (response.ok) return body as Result;
   throw callError(body.message ?? `the member responded with HTTP status ${response.status}`, body.code ?? unavailable);
+}
+
+/** Returns a function that sends range requests until `signal` is aborted. */
+export function rangeReader(signal?: AbortSignal): (request: object) => Promise<RangeResponse> {
+  return (request) => call<RangeResponse>('kv/range', request, { signal });
 }
 
 /** Sends `requests` to a streaming method and yields its responses until `signal` is aborted. */

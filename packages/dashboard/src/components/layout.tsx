@@ -5,7 +5,7 @@ import type { ComponentChildren, VNode } from 'preact';
 import type { RequestState } from './hooks.ts';
 
 interface SectionProps {
-  readonly title: string;
+  readonly title: ComponentChildren;
   /** Controls shown next to the title. */
   readonly actions?: ComponentChildren;
   readonly children: ComponentChildren;
@@ -85,8 +85,10 @@ export function Stat({ label, value }: StatProps): VNode {
 
 const signs = { good: '✓', warning: '!', error: '✕', plain: '' } as const;
 
+export type TagKind = keyof typeof signs;
+
 interface TagProps {
-  readonly kind?: keyof typeof signs;
+  readonly kind?: TagKind;
   readonly children: ComponentChildren;
 }
 

@@ -19,6 +19,16 @@ export function Key({ bytes, max = 400 }: { readonly bytes: ByteString; readonly
   );
 }
 
+/** Renders decoded text on one line, truncated to `max` characters. */
+export function Text({ text, max = 400 }: { readonly text: string; readonly max?: number }): VNode {
+  return (
+    <bdi>
+      <Pieces pieces={piecesOf(text.slice(0, max), true)} />
+      {text.length > max && <span class="muted"> … {counted(text.length, 'character')}</span>}
+    </bdi>
+  );
+}
+
 /** Renders a command. It wraps only between words, so that it is safe to copy. */
 export function Code({ text }: { readonly text: string }): VNode {
   return (

@@ -1,100 +1,53 @@
-/**
- * Standby groups as their members wrote them to the store, below `standby/GROUP/`; the rules are in
- * package standby. Records are read leniently, as there.
- */
-import { call } from '../api/gateway.ts';
-import type { RangeResponse } from '../api/messages.ts';
-import { toBase64, toText } from '../text/bytes.ts';
-import { childrenOf } from './children.ts';
-import { type Version, versionOf } from './version.ts';
+/** Reads standby groups and derives their status with the same code as `kvctl standby status`. */
+import {
+  GroupKeys,
+  type GroupState,
+  GroupView,
+  groupIn,
+  groupsPrefix,
+  type NeighborRole,
+  neighborsIn,
+  statusOf,
+} from '@quorate/standby/browser';
+import { rangeReader } from '../api/gateway.ts';
+import { session } from '../api/session.ts';
+import { fromText, toBase64, toLossyText, toText } from '../text/bytes.ts';
+import { childrenOf, type RangeReader } from './children.ts';
+import { versionOf } from './version.ts';
 
-export interface StandbyMember {
-  readonly name: string;
-  readonly state: 'active' | 'standby' | 'drained' | 'failing' | 'stopped' | 'not reachable';
-  readonly address: string;
-  /** Why its program rests. */
-  readonly reason: string | undefined;
-  readonly since: Date | undefined;
-  readonly priority: number;
-}
+const groupsMax = 500;
 
-export interface StandbyGroup {
-  readonly name: string;
-  /** How many are to be active. */
-  readonly actives: number;
-  readonly members: readonly StandbyMember[];
-  /** Roles change hands by order only. */
-  readonly isInMaintenance: boolean;
-}
-
-type Fields = Readonly<Record<string, unknown>>;
-
-const root = 'standby/';
-
-export async function standbyGroups(signal: AbortSignal): Promise<readonly StandbyGroup[]> {
-  const readRange = (request: object): Promise<RangeResponse> => call<RangeResponse>('kv/range', request, { signal });
-  const { list } = await childrenOf({ prefix: root, separator: '/' }, 500, readRange);
-  const folders = list.filter(({ isFolder }) => isFolder);
-  return Promise.all(
-    folders.map(async ({ path }) => {
-      // Behind that is the state that programs save, which may be large.
-      const request = { key: toBase64(path), range_end: toBase64(`${path}state/`), serializable: true };
-      const { kvs = [] } = await readRange(request);
-      return groupOf(toText(path.slice(root.length, -1)) ?? path, kvs.map(versionOf), path.length);
-    }),
+export async function standbyGroups(signal: AbortSignal): Promise<readonly GroupState[]> {
+  const readRange = rangeReader(signal);
+  const { list } = await childrenOf({ prefix: groupsPrefix, separator: '/' }, groupsMax, readRange);
+  const names = list.flatMap(({ path }) => groupIn(toText(path) ?? '') ?? []);
+  const views = new Map(
+    await Promise.all(names.map(async (name) => [name, await readGroup(name, readRange)] as const)),
   );
+  const logins = { isAuthEnabled: session().token !== undefined, rejections: new Map<string, string>() };
+  return [...views].map(([name, view]) => {
+    const neighbors = view.settings === undefined ? [] : neighborsIn(view.settings);
+    view.neighbors = new Map(neighbors.map((group) => [group, rolesOf(views.get(group))]));
+    const status = statusOf(name, { view, wallMs: Date.now(), logins });
+    return { status, settingsProblem: view.settingsProblem?.message };
+  });
 }
 
-function groupOf(name: string, versions: readonly Version[], prefixLength: number): StandbyGroup {
-  const kinds = new Map<string, Map<string, Version>>();
-  for (const version of versions) {
-    const [kind = '', ...rest] = version.key.slice(prefixLength).split('/');
-    const ofKind = kinds.get(kind) ?? new Map<string, Version>();
-    kinds.set(kind, ofKind.set(toText(rest.join('/')) ?? '', version));
+async function readGroup(name: string, readRange: RangeReader): Promise<GroupView> {
+  const keys = new GroupKeys(name);
+  const range = { key: toBase64(fromText(keys.prefix)), range_end: toBase64(fromText(keys.end)) };
+  const { kvs = [] } = await readRange({ ...range, serializable: true });
+  const view = new GroupView(keys);
+  // The view's clock only times failovers, which a single read does not observe.
+  view.begin(0);
+  for (const { key, value, lease, created, revision } of kvs.map(versionOf)) {
+    const revisions = { createRevision: created, modRevision: revision };
+    view.put({ key: toLossyText(key), value: toLossyText(value), lease: BigInt(lease), ...revisions }, 0);
   }
-  const of = (kind: string): ReadonlyMap<string, Version> => kinds.get(kind) ?? new Map<string, Version>();
-  const settings = fieldsOf(of('settings').get(''));
-  const drained = Array.isArray(settings['drained']) ? settings['drained'] : [];
-  // A role is bound to the lease of the member that has it.
-  const active = new Set([...of('active').values()].map(({ lease }) => lease));
-  const names = new Set([...of('members').keys(), ...of('known').keys()]);
-  const memberOf = (member: string): StandbyMember => {
-    const present = of('members').get(member);
-    const fields = fieldsOf(present ?? of('known').get(member));
-    const failing = textOf(fields['failing']);
-    const stateOf = (): StandbyMember['state'] => {
-      if (present === undefined) return fields['ended'] === true ? 'stopped' : 'not reachable';
-      if (active.has(present.lease)) return 'active';
-      if (drained.includes(member)) return 'drained';
-      return failing === undefined ? 'standby' : 'failing';
-    };
-    const since = new Date(textOf(fields[present === undefined ? 'seenAt' : 'since']) ?? '');
-    return {
-      name: member,
-      state: stateOf(),
-      address: textOf(fields['address']) ?? '',
-      reason: failing,
-      since: Number.isNaN(since.getTime()) ? undefined : since,
-      priority: Number(fields['priority'] ?? 0),
-    };
-  };
-  return {
-    name,
-    actives: Number(settings['actives'] ?? 1),
-    isInMaintenance: settings['maintenance'] === true,
-    members: [...names].toSorted().map(memberOf),
-  };
+  return view;
 }
 
-function fieldsOf(version: Version | undefined): Fields {
-  try {
-    const value: unknown = JSON.parse(toText(version?.value ?? '') ?? '');
-    return typeof value === 'object' && value !== null ? (value as Fields) : {};
-  } catch {
-    return {};
-  }
-}
-
-function textOf(value: unknown): string | undefined {
-  return typeof value === 'string' ? value : undefined;
+function rolesOf(view: GroupView | undefined): readonly NeighborRole[] {
+  const holders = view?.held.flatMap((slot) => view.slot(slot).holder ?? []) ?? [];
+  return holders.map(({ name, phase }) => ({ machine: name, phase }));
 }

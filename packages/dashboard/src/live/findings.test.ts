@@ -2,6 +2,7 @@ import { expect, test } from 'vitest';
 import { Metrics, quantile } from '../api/metrics.ts';
 import { findingsOf } from './findings.ts';
 import type { Snapshot } from './snapshot.ts';
+import { dataPointOf } from './statistics.ts';
 
 const members = [1, 2, 3].map((id) => ({ ID: String(id), name: `m${id}` }));
 
@@ -91,4 +92,12 @@ test('advises rebuilding the store of a corrupt member', () => {
     '--rebuild-store=yes',
     'kvctl alarm disarm',
   ]);
+});
+
+test('counts read-only transactions as reads', () => {
+  const later = snapshot([
+    'grpc_server_started_total{grpc_service="etcdserverpb.KV",grpc_method="Txn"} 10',
+    'etcd_server_request_duration_seconds_count{success="true",type="ReadonlyTxn"} 7',
+  ]);
+  expect(dataPointOf({ ...later, at: new Date(1_000) }, snapshot([]))).toMatchObject({ reads: 7, writes: 3 });
 });

@@ -37,7 +37,8 @@ export function dataPointOf({ at, metrics: now }: Snapshot, { at: then, metrics:
     return last === undefined ? undefined : Math.max(0, last - (first ?? 0)) / seconds;
   };
   const callsOf = (labels: Labels): number => rate(calls, labels) ?? 0;
-  const reads = callsOf({ grpc_method: 'Range' }) + callsOf({ grpc_method: 'RangeStream' });
+  const readOnlyTxns = rate(`${handled}_count`, { type: 'ReadonlyTxn' }) ?? 0;
+  const reads = callsOf({ grpc_method: 'Range' }) + callsOf({ grpc_method: 'RangeStream' }) + readOnlyTxns;
   const latency = (share: number, name: string, labels?: Labels): number | undefined =>
     quantile(share, now, before, name, labels);
   return {

@@ -36,6 +36,13 @@ export function toText(bytes: ByteString): string | undefined {
   }
 }
 
+const lenient = new TextDecoder('utf-8', { ignoreBOM: true });
+
+/** Decodes UTF-8 and replaces invalid bytes with U+FFFD, as `Buffer.toString` does. */
+export function toLossyText(bytes: ByteString): string {
+  return lenient.decode(toArray(bytes));
+}
+
 /** Returns the range end for all keys with `prefix`. A zero byte means the end of the keyspace. */
 export function prefixEnd(prefix: ByteString): ByteString {
   const kept = prefix.replace(/\xff+$/, '');

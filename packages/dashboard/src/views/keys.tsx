@@ -1,13 +1,12 @@
 /** The Keys view: a tree of keys next to the details of the selected key. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { call, isDenied } from '../api/gateway.ts';
-import type { RangeResponse } from '../api/messages.ts';
+import { isDenied, rangeReader } from '../api/gateway.ts';
 import { type Action, ActionButton } from '../components/action.tsx';
 import { useRequest, useSession } from '../components/hooks.ts';
 import { Loaded } from '../components/layout.tsx';
 import { Key } from '../components/text.tsx';
-import { type Child, type Children, childrenOf, firstChildrenOf, type RangeReader } from '../keys/children.ts';
+import { type Child, type Children, childrenOf, firstChildrenOf } from '../keys/children.ts';
 import { countPrefix, deletePrefix, writeKey } from '../keys/version.ts';
 import type { Query } from '../route.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
@@ -125,10 +124,6 @@ function NoKeys({ prefix, separator, at }: KeyFilter): VNode {
       )}
     </p>
   );
-}
-
-function rangeReader(signal?: AbortSignal): RangeReader {
-  return (request) => call<RangeResponse>('kv/range', request, { signal });
 }
 
 /**

@@ -1,8 +1,7 @@
 /** Shows which folders and keys use the most space. The estimate is computed only on request. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
-import { call } from '../api/gateway.ts';
-import type { RangeResponse } from '../api/messages.ts';
+import { rangeReader } from '../api/gateway.ts';
 import { useLive, useRequest } from '../components/hooks.ts';
 import { type Column, Loaded, Table } from '../components/layout.tsx';
 import { Key } from '../components/text.tsx';
@@ -47,10 +46,7 @@ const columns: readonly Column<Usage>[] = [
 
 function Found(): VNode {
   const compacted = useLive().latest?.metrics.value('etcd_debugging_mvcc_compact_revision') ?? 0;
-  const found = useRequest(
-    (signal) => largest((request) => call<RangeResponse>('kv/range', request, { signal }), compacted),
-    [],
-  );
+  const found = useRequest((signal) => largest(rangeReader(signal), compacted), []);
   return (
     <Loaded of={found}>
       {({ entries, isComplete }) => (

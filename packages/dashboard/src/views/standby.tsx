@@ -1,37 +1,48 @@
-/** Standby groups: which machine runs the program, and which would take over. */
+/** The view of standby groups: which hosts are active, and the condition of the others. */
+import {
+  overviewOf,
+  type StandbyCondition,
+  type StandbyGroupSummary,
+  type StandbyMemberStatus,
+} from '@quorate/standby/browser';
 import type { VNode } from 'preact';
 import { usePolling, useRequest } from '../components/hooks.ts';
-import { Loaded, Section, Table, Tag } from '../components/layout.tsx';
-import { Code, Pieces } from '../components/text.tsx';
-import { type StandbyGroup, type StandbyMember, standbyGroups } from '../keys/standby.ts';
+import { type Column, Loaded, Section, Table, Tag, type TagKind } from '../components/layout.tsx';
+import { Code, Text } from '../components/text.tsx';
+import { standbyGroups } from '../keys/standby.ts';
 import { clock, counted } from '../text/format.ts';
-import { piecesOf } from '../text/visible.ts';
 
-const kinds = {
+const conditionKinds: Readonly<Record<StandbyCondition, TagKind>> = {
   active: 'good',
   standby: 'plain',
+  draining: 'warning',
   drained: 'warning',
   failing: 'error',
+  'other realm': 'plain',
+  'cannot write': 'error',
   stopped: 'plain',
-  'not reachable': 'error',
-} as const;
+  unavailable: 'error',
+};
 
 export function StandbyView(): VNode {
-  const groups = useRequest(standbyGroups, []);
-  usePolling(3_000, groups);
+  const request = useRequest(standbyGroups, []);
+  usePolling(3_000, request);
   return (
     <>
       <p class="lead">
-        A standby group keeps a program running on one of several machines, and on another one when that fails.
+        A standby group runs a program on one of several hosts and fails over when that host goes down.
       </p>
-      <Loaded of={groups}>
-        {(list) =>
-          list.length === 0 ? (
+      <Loaded of={request}>
+        {(states) =>
+          states.length === 0 ? (
             <p class="empty">
-              There are no groups. <Code text="kvctl standby run GROUP -- COMMAND" /> on two machines begins one.
+              There are no standby groups. To create one, run <Code text="kvctl standby run GROUP -- COMMAND" /> on two
+              hosts.
             </p>
           ) : (
-            list.map((group) => <GroupSection key={group.name} group={group} />)
+            overviewOf(states).groups.map((summary, i) => (
+              <GroupSection key={summary.group} summary={summary} members={states[i]!.status.members} />
+            ))
           )
         }
       </Loaded>
@@ -39,57 +50,55 @@ export function StandbyView(): VNode {
   );
 }
 
-function GroupSection({ group }: { readonly group: StandbyGroup }): VNode {
-  const { name, members, actives, isInMaintenance } = group;
-  const active = members.filter(({ state }) => state === 'active').length;
+const columns: readonly Column<StandbyMemberStatus>[] = [
+  {
+    title: 'Host',
+    cell: ({ name }) => (
+      <b>
+        <Text text={name} />
+      </b>
+    ),
+  },
+  {
+    title: 'Condition',
+    cell: ({ condition, reason }) => (
+      <>
+        <Tag kind={conditionKinds[condition]}>{condition}</Tag> {reason !== undefined && <Text text={reason} />}
+      </>
+    ),
+  },
+  { title: 'Address', cell: ({ address }) => (address === '' ? '–' : <Text text={address} />) },
+  { title: 'Priority', isNumber: true, cell: ({ priority }) => priority },
+  { title: 'Since', cell: ({ since }) => (since === undefined ? '–' : clock(since)) },
+];
+
+interface GroupProps {
+  readonly summary: StandbyGroupSummary;
+  readonly members: readonly StandbyMemberStatus[];
+}
+
+function GroupSection({ summary: { group, active, maintenance, problems }, members }: GroupProps): VNode {
+  const held = active.filter((host) => host !== undefined).length;
+  // The problems of individual hosts appear in their rows.
+  const groupProblems = problems.filter(({ machine }) => machine === undefined);
   return (
     <Section
-      title={name}
+      title={<Text text={group} />}
       actions={
         <>
-          {isInMaintenance && <Tag kind="warning">maintenance: nothing is taken over</Tag>}
-          <Tag kind={active >= actives ? 'good' : 'error'}>
-            {active} of {counted(actives, 'machine')} active
+          {maintenance && <Tag kind="warning">maintenance: no failover</Tag>}
+          <Tag kind={held === active.length ? 'good' : 'error'}>
+            {held} of {counted(active.length, 'role')} active
           </Tag>
         </>
       }
     >
-      <Table
-        label={`Machines of ${name}`}
-        rows={members}
-        keyOf={(member) => member.name}
-        empty="No machine is known."
-        columns={[
-          {
-            title: 'Machine',
-            cell: (member) => (
-              <b>
-                <Text text={member.name} />
-              </b>
-            ),
-          },
-          { title: 'State', cell: (member) => <State member={member} /> },
-          { title: 'Address', cell: ({ address }) => (address === '' ? '–' : <Text text={address} />) },
-          { title: 'Priority', isNumber: true, cell: ({ priority }) => priority },
-          { title: 'Since, or last seen', cell: ({ since }) => (since === undefined ? '–' : clock(since)) },
-        ]}
-      />
+      {groupProblems.map(({ text }) => (
+        <p key={text} class="finding warning">
+          Warning: <Text text={text} />
+        </p>
+      ))}
+      <Table label={`Hosts of ${group}`} rows={members} keyOf={({ name }) => name} columns={columns} />
     </Section>
-  );
-}
-
-function State({ member: { state, reason } }: { readonly member: StandbyMember }): VNode {
-  return (
-    <>
-      <Tag kind={kinds[state]}>{state}</Tag> {reason !== undefined && <Text text={reason} />}
-    </>
-  );
-}
-
-function Text({ text }: { readonly text: string }): VNode {
-  return (
-    <bdi>
-      <Pieces pieces={piecesOf(text, true)} />
-    </bdi>
   );
 }

@@ -124,6 +124,11 @@ export class QueueKeys {
   }
 }
 
+/** Derives the number of active jobs from key counts. Claims in a full store have no active key. */
+export function activeCount(keys: Readonly<Record<'job' | 'ready' | 'delayed' | 'active', number>>): number {
+  return Math.max(keys.active, keys.job - keys.ready - keys.delayed);
+}
+
 function sortableTime(micros: number): string {
   return String(Math.min(Math.round(micros), timeMicrosMax)).padStart(timeDigits, '0');
 }

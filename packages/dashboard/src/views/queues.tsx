@@ -1,0 +1,176 @@
+/**
+ * The view of job queues and schedules: an overview of a namespace, or the details of one queue.
+ */
+import type { ComponentChildren, VNode } from 'preact';
+import { usePolling, useRequest } from '../components/hooks.ts';
+import { type Column, Loaded, Section, Table, Tag } from '../components/layout.tsx';
+import { Pager, usePager } from '../components/pager.tsx';
+import { Text } from '../components/text.tsx';
+import { QueueLocation, type QueueSummary, readQueues } from '../keys/queues.ts';
+import { type Query, urlOf } from '../route.ts';
+import { type ByteString, fromText, toLossyText } from '../text/bytes.ts';
+import { clock, count, span, timeZone } from '../text/format.ts';
+import { QueueDetail, QueueState, waitingTime } from './queue-detail.tsx';
+
+/** A run that has not started this long after its scheduled time is flagged as overdue. */
+const overdueMs = 10_000;
+
+export function QueuesView({ query: { namespace = '', queue = '' } }: { readonly query: Query }): VNode {
+  return (
+    <div key={queuesUrl(namespace, queue)}>
+      {queue === '' ? (
+        <Overview namespace={namespace} />
+      ) : (
+        <QueueDetail queue={new QueueLocation(namespace, toLossyText(queue))} back={queuesUrl(namespace)} />
+      )}
+    </div>
+  );
+}
+
+function queuesUrl(namespace: ByteString, queue: ByteString = ''): string {
+  return urlOf('queues', { namespace: namespace || undefined, queue: queue || undefined });
+}
+
+function Overview({ namespace }: { readonly namespace: ByteString }): VNode {
+  const pager = usePager();
+  const request = useRequest((signal) => readQueues(namespace, pager.from, signal), [pager.from]);
+  usePolling(5_000, request);
+  const scope =
+    pager.from !== undefined || request.value?.next !== undefined
+      ? ' on this page'
+      : namespace === ''
+        ? ''
+        : ' in this namespace';
+  return (
+    <>
+      <QueueSearch namespace={namespace} />
+      <Loaded of={request}>
+        {({ items, next }) => {
+          const queues = items.filter(({ queue }) => queue.scheduleName === undefined);
+          const schedules = items.filter(({ queue }) => queue.scheduleName !== undefined);
+          const keyOf = ({ queue }: QueueSummary): string => queue.keys.name;
+          return (
+            <>
+              <Section title="Queues">
+                <Table
+                  label="Queues"
+                  rows={queues}
+                  keyOf={keyOf}
+                  columns={queueColumns}
+                  empty={`There are no queues${scope}. A queue appears once it has jobs or workers.`}
+                />
+              </Section>
+              <Section title="Schedules">
+                <Table
+                  label="Schedules"
+                  rows={schedules}
+                  keyOf={keyOf}
+                  columns={scheduleColumns}
+                  empty={`There are no schedules${scope}.`}
+                />
+              </Section>
+              {schedules.length > 0 && <p class="muted">Run times are shown in your time zone: {timeZone()}</p>}
+              <Pager pager={pager} next={next} />
+            </>
+          );
+        }}
+      </Loaded>
+    </>
+  );
+}
+
+/** The name field opens a queue directly, for users who have permission for only that queue. */
+function QueueSearch({ namespace }: { readonly namespace: ByteString }): VNode {
+  const submit = (event: SubmitEvent): void => {
+    event.preventDefault();
+    const fields = new FormData(event.currentTarget as HTMLFormElement);
+    location.hash = queuesUrl(fromText(String(fields.get('namespace'))), fromText(String(fields.get('queue'))));
+  };
+  return (
+    <form class="search" onSubmit={submit}>
+      <label>
+        Namespace prefix
+        <input
+          name="namespace"
+          defaultValue={toLossyText(namespace)}
+          placeholder="none"
+          spellcheck={false}
+          autocomplete="off"
+        />
+      </label>
+      <label>
+        Queue name
+        <input name="queue" placeholder="all queues" spellcheck={false} autocomplete="off" />
+      </label>
+      <button type="submit">Show</button>
+    </form>
+  );
+}
+
+const nameColumn: Column<QueueSummary> = {
+  title: 'Name',
+  cell: ({ queue }) => (
+    <a href={queuesUrl(queue.namespace, fromText(queue.keys.name))}>
+      <Text text={queue.scheduleName ?? queue.keys.name} />
+    </a>
+  ),
+};
+const stateColumn: Column<QueueSummary> = { title: 'State', cell: (summary) => <QueueState summary={summary} /> };
+
+const queueColumns: readonly Column<QueueSummary>[] = [
+  nameColumn,
+  stateColumn,
+  { title: 'Ready', isNumber: true, cell: ({ counts }) => count(counts.ready) },
+  { title: 'Delayed', isNumber: true, cell: ({ counts }) => count(counts.delayed) },
+  { title: 'Active', isNumber: true, cell: ({ counts }) => count(counts.active) },
+  {
+    title: 'Dead',
+    isNumber: true,
+    cell: ({ counts: { dead } }) => (dead > 0 ? <b class="error-text">{count(dead)}</b> : '0'),
+  },
+  { title: 'Workers', isNumber: true, cell: ({ workers }) => count(workers) },
+  { title: 'Longest wait', isNumber: true, cell: ({ oldest }) => (oldest === undefined ? '–' : waitingTime(oldest)) },
+];
+
+const scheduleColumns: readonly Column<QueueSummary>[] = [
+  nameColumn,
+  stateColumn,
+  {
+    title: 'Cron',
+    cell: ({ lastRun: { cron, timeZone: zone = '' } }) =>
+      cron === undefined ? (
+        'unknown'
+      ) : (
+        <>
+          <code>
+            <Text text={cron} />
+          </code>{' '}
+          <span class="muted">
+            <Text text={zone} />
+          </span>
+        </>
+      ),
+  },
+  {
+    title: 'Last run',
+    cell: ({ lastRun: { job, dueMs } }) =>
+      job === undefined || dueMs === undefined ? 'never' : clock(new Date(dueMs)),
+  },
+  { title: 'Next run', cell: nextRun },
+];
+
+function nextRun({ lastRun: { cron, nextMs } }: QueueSummary): ComponentChildren {
+  // Releases before 0.10.0 store neither the expression nor the next run.
+  if (nextMs === undefined) return cron === undefined ? 'unknown' : 'none';
+  const remainingMs = nextMs - Date.now();
+  return (
+    <>
+      {clock(new Date(nextMs))}{' '}
+      {remainingMs < -overdueMs ? (
+        <Tag kind="warning">overdue</Tag>
+      ) : (
+        <span class="countdown">(in {span(remainingMs / 1_000)})</span>
+      )}
+    </>
+  );
+}
