@@ -7,12 +7,11 @@ import { type CallOptions, Client, RpcError, type TlsOptions } from '@quorate/cl
 import { errorText } from '@quorate/client/internal';
 import type { CommandLine } from './command.ts';
 import { askedCredentials } from './credentials.ts';
-import { withDiscovered } from './discovery-srv.ts';
 import { Exit, ExitError } from './exit.ts';
-import { clientOptions, type Globals, readGlobals } from './globals.ts';
-import type { Terminal } from './io.ts';
+import { type Globals, clientOptions, readGlobals } from './globals.ts';
+import type { SrvRecord, Terminal } from './io.ts';
 import { Format } from './print/formats.ts';
-import { fromText } from './text/bytes.ts';
+import { type ByteString, fromText, toText } from './text/bytes.ts';
 
 export interface Session {
   readonly client: Client;
@@ -152,4 +151,32 @@ function debugLogger(terminal: Terminal, fixed: Facts = {}): Logger {
     error: log,
     with: (facts) => debugLogger(terminal, { ...fixed, ...facts }),
   };
+}
+
+/** With the endpoints that were found. Throws ExitError when there are none. */
+async function withDiscovered<T extends Globals>(globals: T, terminal: Terminal): Promise<T> {
+  const domain = toText(globals.discoverySrv);
+  if (domain === '') return globals;
+  const suffix = globals.discoverySrvName === '' ? '' : `-${toText(globals.discoverySrvName)}`;
+  const services = { https: `_etcd-client-ssl${suffix}._tcp.${domain}`, http: `_etcd-client${suffix}._tcp.${domain}` };
+  const failures: string[] = [];
+  const found = await Promise.all(
+    Object.entries(services).map(async ([scheme, service]) => {
+      const records = await terminal.io.resolveSrv(service).catch((error: Error): readonly SrvRecord[] => {
+        failures.push(error.message);
+        return [];
+      });
+      return records.map(({ name, port }) => fromText(`${scheme}://${name.replace(/\.$/, '')}:${port}`));
+    }),
+  );
+  if (failures.length === found.length) {
+    throw new ExitError(Exit.error, fromText(`dns lookup errors: ${failures.join(' and ')}`));
+  }
+  return { ...globals, endpoints: found.flat().filter((endpoint) => isWanted(endpoint, globals, terminal)) };
+}
+
+function isWanted(endpoint: ByteString, { insecureDiscovery }: Globals, terminal: Terminal): boolean {
+  if (insecureDiscovery || endpoint.startsWith('https:')) return true;
+  terminal.err(`ignoring discovered insecure endpoint "${endpoint}"\n`);
+  return false;
 }

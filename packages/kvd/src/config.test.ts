@@ -1,10 +1,10 @@
 import { fileURLToPath } from 'node:url';
 import { tlsDefaults } from '@quorate/rpc/tls';
 import { describe, expect, test } from 'vitest';
-import { checkFounding } from './check-initial-cluster.ts';
 import { type DaemonConfig, daemonConfigOf, logConfigOf } from './config.ts';
+import { ConfigError } from './config-error.ts';
 import { type ParsedFlags, parseCommand } from './flags/parse.ts';
-import { ConfigError } from './initial-cluster.ts';
+import { checkFounding } from './initial-cluster.ts';
 
 function parsed(args: readonly string[]): ParsedFlags {
   const command = parseCommand(args, {});

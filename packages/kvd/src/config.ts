@@ -11,6 +11,7 @@ import { flagName } from '@quorate/base';
 import type { HostUrl, ServingConfig } from '@quorate/runtime/serving';
 import { type AutoCompaction, type MemberConfig, memberDefaults, type PeerSecretOptions } from '@quorate/server';
 import type { AuditFileOptions } from './audit-file.ts';
+import { ConfigError } from './config-error.ts';
 import type { Discovery } from './discovery-srv.ts';
 import type { JwtSettings } from './flags/auth-flags.ts';
 import type { FeatureGates } from './flags/feature-gates.ts';
@@ -20,7 +21,7 @@ import { rotationOf } from './flags/log-rotation-flags.ts';
 import type { ParsedFlags } from './flags/parse.ts';
 import { fields, specOf } from './flags/settings.ts';
 import { formingOf, formingProblemsOf, withMachine } from './forming-flags.ts';
-import { ConfigError, parseInitialCluster } from './initial-cluster.ts';
+import { parseInitialCluster } from './initial-cluster.ts';
 import type { Rotation } from './log-file.ts';
 import { clientTlsOf, type PortTls, peerTlsOf } from './tls-config.ts';
 

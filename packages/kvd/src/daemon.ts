@@ -17,6 +17,7 @@ import {
   nodeClock,
   nodeRuntime,
   PromMeter,
+  peerFinder,
   tellServiceManager,
   writeDamageMarker,
 } from '@quorate/runtime';
@@ -34,12 +35,11 @@ import {
   walDirectory,
 } from '@quorate/server';
 import { AuditFile } from './audit-file.ts';
-import { checkFounding, type ResolveHost } from './check-initial-cluster.ts';
 import type { DaemonConfig } from './config.ts';
-import { discoverMembers, type ResolveSrv } from './discovery-srv.ts';
+import { ConfigError } from './config-error.ts';
+import { discoverMembers, discoverUrls, type ResolveSrv } from './discovery-srv.ts';
 import { labelledGates } from './flags/feature-gates.ts';
-import { findPeersOf } from './forming-flags.ts';
-import { ConfigError } from './initial-cluster.ts';
+import { checkFounding, type ResolveHost } from './initial-cluster.ts';
 import { clientPortTls, peerPortTls } from './port-tls.ts';
 import { tokenSignerOf } from './token-signer.ts';
 
@@ -277,4 +277,14 @@ export class Daemon {
     });
     if (!this.#isStopping) this.#problems.report('start', undefined);
   }
+}
+
+/** Returns the lookup for peer URLs, or undefined if automatic bootstrap is off. */
+function findPeersOf(config: DaemonConfig, resolveSrv: ResolveSrv): Runtime['findPeers'] {
+  const { member, join, discovery, listenPeerUrls } = config;
+  if (member.forming === undefined) return undefined;
+  if (discovery !== undefined) return () => discoverUrls(discovery, resolveSrv);
+  if (join.length > 0) return peerFinder(join, listenPeerUrls[0]?.scheme ?? 'http');
+  const urls = member.initialCluster.flatMap(({ peerUrls }) => peerUrls);
+  return () => Promise.resolve(urls);
 }

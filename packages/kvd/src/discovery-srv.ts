@@ -4,9 +4,9 @@
  * a lookup that fails ends the start; only a name without records is none.
  */
 import type { InitialMember } from '@quorate/server';
-import type { ResolveHost } from './check-initial-cluster.ts';
+import { ConfigError } from './config-error.ts';
 import { parseUrl } from './flags/urls.ts';
-import { ConfigError } from './initial-cluster.ts';
+import type { ResolveHost } from './initial-cluster.ts';
 
 interface SrvRecord {
   /** A host name. */

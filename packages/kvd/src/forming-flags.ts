@@ -3,14 +3,13 @@
  * `--rejoin-after-data-loss`; how they do: `server/src/forming`. All members are started with the
  * same ones, so what differs between them follows from the machine.
  */
-import { peerFinder, reachableUrls } from '@quorate/runtime';
-import type { FormingSettings, Runtime } from '@quorate/server';
-import type { DaemonConfig } from './config.ts';
-import { discoverUrls, type ResolveSrv } from './discovery-srv.ts';
+import { reachableUrls } from '@quorate/runtime';
+import type { FormingSettings } from '@quorate/server';
+import { ConfigError } from './config-error.ts';
 import type { FlagValues } from './flags/flag-table.ts';
 import type { ParsedFlags } from './flags/parse.ts';
 import { parseUrls } from './flags/urls.ts';
-import { ConfigError, parseInitialCluster } from './initial-cluster.ts';
+import { parseInitialCluster } from './initial-cluster.ts';
 
 /** The flags, with the name and addresses of this machine where they were not given. */
 export function withMachine(flags: ParsedFlags, machine: string): ParsedFlags {
@@ -75,16 +74,6 @@ export function* formingProblemsOf({ values }: ParsedFlags): Generator<ConfigErr
     const problem = '--rejoin-after-data-loss with --discovery-srv needs --bootstrap-expect, the number of members';
     yield new ConfigError(problem, 'rejoinAfterDataLoss');
   }
-}
-
-/** Where other members may be found; undefined: the member does not look for them. */
-export function findPeersOf(config: DaemonConfig, resolveSrv: ResolveSrv): Runtime['findPeers'] {
-  const { member, join, discovery, listenPeerUrls } = config;
-  if (member.forming === undefined) return undefined;
-  if (discovery !== undefined) return () => discoverUrls(discovery, resolveSrv);
-  if (join.length > 0) return peerFinder(join, listenPeerUrls[0]?.scheme ?? 'http');
-  const urls = member.initialCluster.flatMap(({ peerUrls }) => peerUrls);
-  return () => Promise.resolve(urls);
 }
 
 function formsByItself({ bootstrapExpect, join, rejoinAfterDataLoss }: FlagValues): boolean {

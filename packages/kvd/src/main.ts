@@ -13,10 +13,10 @@ import { TlsError } from '@quorate/rpc/tls';
 import { armCrashPoints, CrashPointError, die, killSelf, nodeClock } from '@quorate/runtime';
 import { etcdVersion, StartError } from '@quorate/server';
 import { daemonConfigOf, logConfigOf } from './config.ts';
+import { ConfigError } from './config-error.ts';
 import { Daemon, type DaemonOptions } from './daemon.ts';
 import { FlagError, type ParsedFlags, parseCommand } from './flags/parse.ts';
 import { helpText, usageLine, versionText } from './flags/usage.ts';
-import { ConfigError } from './initial-cluster.ts';
 import { openLog } from './log.ts';
 import { StopSignals } from './stop-signals.ts';
 

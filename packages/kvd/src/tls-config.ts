@@ -2,8 +2,8 @@
 
 import { type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { isSecure } from '@quorate/runtime/serving';
+import { ConfigError } from './config-error.ts';
 import type { FlagValues } from './flags/flag-table.ts';
-import { ConfigError } from './initial-cluster.ts';
 
 /** TLS on one kind of port. */
 export interface PortTls extends TlsSettings {

@@ -3,8 +3,8 @@ import { readFile } from 'node:fs/promises';
 import type { Clock } from '@quorate/base';
 import { jwtSigner } from '@quorate/runtime';
 import type { TokenSigner } from '@quorate/server';
+import { ConfigError } from './config-error.ts';
 import type { JwtSettings } from './flags/auth-flags.ts';
-import { ConfigError } from './initial-cluster.ts';
 
 /** Undefined where tokens are simple. Rejects with ConfigError when the keys cannot be used. */
 export async function tokenSignerOf(settings: JwtSettings | undefined, clock: Clock): Promise<TokenSigner | undefined> {

@@ -1,7 +1,7 @@
 /** The `standby active`, `switch`, `drain`, `resume`, `set` and `forget` commands. */
 import type { FlagValues } from '@quorate/base';
 import type { CallOptions } from '@quorate/client';
-import { parseStandbySettings, StandbyAdmin, type StandbyStatus } from '@quorate/standby';
+import { parseStandbySettings, StandbyAdmin, StandbyFleet, type StandbyStatus } from '@quorate/standby';
 import { type Command, command, type Invocation } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
 import { type FlagTable, stringFlag } from '../flags.ts';
@@ -9,7 +9,6 @@ import type { Reports } from '../print/reports.ts';
 import { type Session, withSession } from '../session.ts';
 import { withStandbyErrors } from '../standby-session.ts';
 import { fromText, toText } from '../text/bytes.ts';
-import { drainHost, resumeHost } from './standby-fleet.ts';
 
 /** Declaration of a command that operates on one group. */
 interface GroupCommand<Flags extends FlagTable, Kind extends keyof Reports> {
@@ -195,4 +194,17 @@ function assignment(text: string): [name: string, value: string] {
   const end = text.indexOf('=');
   if (end <= 0) throw new ExitError(Exit.badArgs, fromText(`${text}: expected name=value, such as failoverDelay=5`));
   return [text.slice(0, end), text.slice(end + 1)];
+}
+
+async function drainHost(machine: string, { client, format, longCall }: Session): Promise<void> {
+  const show = format.show('standbyMove');
+  const moves = await new StandbyFleet(client).drain(machine, { ...longCall, onMove: show });
+  const left = moves.filter(({ outcome }) => outcome === 'stays').map(({ group }) => group);
+  if (left.length === 0) return;
+  throw new ExitError(Exit.error, fromText(`${machine} is still active in ${left.join(', ')}`));
+}
+
+async function resumeHost(machine: string, { client, format, call }: Session): Promise<void> {
+  const show = format.show('standbyMove');
+  for (const move of await new StandbyFleet(client).resume(machine, call)) show(move);
 }

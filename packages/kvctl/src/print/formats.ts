@@ -1,12 +1,11 @@
 /** The formats of `--write-out` by name, and the refusal when one cannot show something. */
-import type { Codec, ResponseHeader } from '@quorate/proto';
+import { type Codec, ResponseHeader } from '@quorate/proto';
 import { Exit, ExitError } from '../exit.ts';
-import type { ByteString } from '../text/bytes.ts';
+import { type ByteString, fromBytes } from '../text/bytes.ts';
 import { box } from './box.ts';
 import type { Rows } from './columns.ts';
 import { fieldsAnswer, fieldsPrinter, hasFields } from './fields.ts';
 import { jsonAnswer, jsonPrinter } from './json.ts';
-import { protobufAnswer } from './protobuf.ts';
 import type { Output, Printer, Reports } from './reports.ts';
 import { KeyText, lines, simplePrinter } from './simple.ts';
 import { tablePrinter } from './table.ts';
@@ -92,4 +91,16 @@ function asSent<T>(message: T): T {
   const { header } = message as { readonly header?: ResponseHeader };
   const isSent = header === undefined || Object.values(header).some(Boolean);
   return isSent ? message : { ...message, header: undefined };
+}
+
+/**
+ * What etcd's client gives etcdctl about leases are no messages but types around a header, and the
+ * header is all that is written of them.
+ */
+const leaseAnswer = /^etcdserverpb\.Lease(?!Revoke)/;
+
+function protobufAnswer<T>(codec: Codec<T>, message: T): ByteString {
+  if (!leaseAnswer.test(codec.name)) return fromBytes(codec.encode(message));
+  const { header } = message as { readonly header?: ResponseHeader };
+  return fromBytes(ResponseHeader.encode(header ?? ResponseHeader.create()));
 }
