@@ -260,7 +260,7 @@ function flagTables(): string {
     const help = spec.help.replaceAll('<', '&lt;');
     rows[spec.group].push(`| \`--${flagName(field)}\` | ${value} | ${help} |`);
   }
-  const head = '| flag | default | what |\n|---|---|---|\n';
+  const head = '| Flag | Default | Description |\n|---|---|---|\n';
   const tables = Object.entries(rows).map(([group, lines]) => `\n### ${group}\n\n${head}${lines.join('\n')}\n`);
   return `${tables.join('')}\n`;
 }

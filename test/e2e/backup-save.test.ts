@@ -76,5 +76,5 @@ test('a backup into a pipe whose reader leaves is an error that is told', async 
   const kvctl = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'pipe'] });
   kvctl.stdout.once('data', () => kvctl.stdout.destroy());
   const [stderr, [code]] = await Promise.all([text(kvctl.stderr), once(kvctl, 'exit')]);
-  expect([code, stderr]).toEqual([141, 'Error: the output is not complete (write EPIPE)\n']);
+  expect([code, stderr]).toEqual([141, 'Error: the output is incomplete (write EPIPE)\n']);
 });

@@ -75,7 +75,7 @@ log-rotation-config-json: '{"maxsize": 1, "maxage": 14, "maxbackups": 0, "localt
   await expect.poll(rotated, { timeout: 20_000 }).toEqual([expect.stringMatching(/\.log\.gz$/)]);
 });
 
-test('k3s: starts, serves HTTP on its own port, and names the settings that have no effect', async () => {
+test('k3s: starts, serves HTTP on its own port, and logs the ignored settings', async () => {
   const [http] = (await freePorts(1)) as [number];
   const client = await start(`
 experimental-initial-corrupt-check: true

@@ -79,7 +79,7 @@ describe('while members are killed one after the other', () => {
     sessions.push(session);
     await session.says(/before\n/);
     for (const member of others) await member.kill('SIGKILL');
-    await session.warns(/no endpoint sees a leader/, 60_000);
+    await session.warns(/no endpoint has a leader/, 60_000);
     for (const member of others) member.start();
     await cluster.healthy();
     await client.kv.put('m/1', 'after');

@@ -27,27 +27,27 @@ export const globalFlags = {
   endpoints: listFlag({
     argument: 'list',
     value: ['127.0.0.1:2379'],
-    help: 'comma-separated endpoints of the cluster',
+    help: 'comma-separated cluster endpoints',
   }),
   writeOut: stringFlag({ short: 'w', argument: 'format', value: 'simple', help: `output format (${formatNames})` }),
-  hex: booleanFlag({ help: 'print bytes as hex' }),
+  hex: booleanFlag({ help: 'print keys and values in hex' }),
   dialTimeout: durationFlag({ value: 2_000, help: 'timeout for a connection attempt' }),
-  commandTimeout: durationFlag({ value: 5_000, help: 'timeout for the whole command' }),
+  commandTimeout: durationFlag({ value: 5_000, help: 'request timeout for short-running commands' }),
   keepaliveTime: durationFlag({
     value: 2_000,
-    help: 'idle time after which a connection is probed; at least 10s',
+    help: 'interval between keepalive pings; values below 10s, including the default, are raised to 10s',
   }),
-  keepaliveTimeout: durationFlag({ value: 6_000, help: 'timeout for the response to a probe' }),
+  keepaliveTimeout: durationFlag({ value: 6_000, help: 'time to wait for a keepalive ping acknowledgment' }),
   maxRequestBytes: numberFlag({ argument: 'bytes', help: 'maximum size of a request (0: 2 MiB)' }),
   maxRecvBytes: numberFlag({ argument: 'bytes', help: 'maximum size of a response (0: 2 GiB)' }),
   insecureTransport: booleanFlag({
     value: true,
     help: 'disable TLS unless a certificate or an https endpoint is given',
   }),
-  insecureSkipTlsVerify: booleanFlag({ help: 'accept any server certificate; only for tests' }),
-  cert: stringFlag({ argument: 'file', help: 'client certificate for TLS' }),
-  key: stringFlag({ argument: 'file', help: 'key of the client certificate' }),
-  cacert: stringFlag({ argument: 'file', help: "CA certificates to verify the server with, instead of the system's" }),
+  insecureSkipTlsVerify: booleanFlag({ help: 'accept any server certificate; insecure, for testing only' }),
+  cert: stringFlag({ argument: 'file', help: 'TLS client certificate' }),
+  key: stringFlag({ argument: 'file', help: 'private key for --cert' }),
+  cacert: stringFlag({ argument: 'file', help: 'CA certificates for verifying the server, instead of the system CAs' }),
   user: stringFlag({
     argument: 'name[:password]',
     help: 'user name for authentication; prompts for the password if none is given',
@@ -60,7 +60,7 @@ export const globalFlags = {
   }),
   authJwtToken: stringFlag({
     argument: 'token',
-    help: 'token for authentication, made elsewhere; --user and --password are not used then',
+    help: 'authenticate with this externally issued JWT instead of --user and --password',
     format: (token) => (token === '' ? '' : '<hidden>'),
   }),
   discoverySrv: stringFlag({
@@ -68,10 +68,10 @@ export const globalFlags = {
     argument: 'domain',
     help: 'DNS domain whose SRV records list the endpoints',
   }),
-  discoverySrvName: stringFlag({ argument: 'name', help: 'service name suffix of the SRV records' }),
+  discoverySrvName: stringFlag({ argument: 'name', help: 'service name suffix for the --discovery-srv lookup' }),
   insecureDiscovery: booleanFlag({
     value: true,
-    help: 'accept endpoints from SRV records that have no TLS or no certificate for the domain',
+    help: 'accept discovered endpoints without TLS or without a certificate for the domain',
   }),
   debug: booleanFlag({ help: 'print debug messages to stderr' }),
 };
@@ -111,7 +111,7 @@ export function readGlobals({ path, given }: CommandLine, terminal: Terminal): G
     );
     terminal.err(lines.sort().join(''));
     const { used } = ofEtcdctl;
-    if (used.length > 0) terminal.err(`debug: used variables of etcdctl: ${used.join(' ')}\n`);
+    if (used.length > 0) terminal.err(`debug: using etcdctl environment variables: ${used.join(' ')}\n`);
   }
   return {
     ...valuesOf(globalFlags, all),

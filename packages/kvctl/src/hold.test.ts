@@ -197,7 +197,7 @@ describe('lock', () => {
         return { at: 'exit', code: 0 };
       },
     });
-    expect(await outcome).toMatchObject({ code: 0, stderr: 'Warning: the lock was lost while the command runs\n' });
+    expect(await outcome).toMatchObject({ code: 0, stderr: 'Warning: the lock was lost while the command was running\n' });
   });
 });
 

@@ -93,7 +93,7 @@ export class Terminal {
   async outBytes(bytes: Uint8Array): Promise<void> {
     await new Promise<void>((resolve) => {
       this.io.stdout.write(bytes, (error) => {
-        if (error) this.err(`Error: the output is not complete (${fromText(error.message)})\n`);
+        if (error) this.err(`Error: the output is incomplete (${fromText(error.message)})\n`);
         resolve();
       });
     });

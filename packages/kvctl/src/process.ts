@@ -95,7 +95,7 @@ function fetchText(url: string, tls: TlsOptions | undefined): Promise<string> {
         reject(error);
       }
     });
-    request.on('timeout', () => request.destroy(new Error(`no answer within ${fetchTimeoutMs} ms`)));
+    request.on('timeout', () => request.destroy(new Error(`no response within ${fetchTimeoutMs} ms`)));
     request.on('error', reject);
   });
 }

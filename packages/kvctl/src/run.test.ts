@@ -204,7 +204,7 @@ describe('the environment', () => {
     expect(asked[0]!.endpoint).toBe('z:1');
     const searched = { KVCTL_ENDPOINTS: 'x:1', ETCDCTL_DISCOVERY_SRV: 'example' };
     expect((await world().run('get k', { env: searched })).asked[0]!.endpoint).toBe('x:1');
-    expect(stderr).toContain('debug: used variables of etcdctl: ETCDCTL_HEX\n');
+    expect(stderr).toContain('debug: using etcdctl environment variables: ETCDCTL_HEX\n');
     expect(await world().run('get k', { env: { ETCDCTL_DIAL_TIMEOUT: 'soon' } })).toMatchObject({ code: 128 });
   });
 });

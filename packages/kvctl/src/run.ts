@@ -15,10 +15,10 @@ import { type ByteString, fromText } from './text/bytes.ts';
 const program: Command = group({
   name: 'kvctl',
   usage: '[flags] <command>',
-  summary: 'Command line for quorate and etcd',
+  summary: 'Command-line client for quorate and etcd',
   more:
-    'kvctl <command> --help explains a command.\n' +
-    'A flag can also be given as a variable: KVCTL_ENDPOINTS, or ETCDCTL_ENDPOINTS, for --endpoints, and so on.\n',
+    "Run 'kvctl <command> --help' for details on a command.\n" +
+    'Global flags can also be set through environment variables, such as KVCTL_ENDPOINTS or ETCDCTL_ENDPOINTS.\n',
   flags: globalFlags,
   commands,
   sections: commandSections,

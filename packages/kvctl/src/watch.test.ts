@@ -158,7 +158,7 @@ test.each([
   });
   expect(starts).toEqual(expected);
   expect([code, stdout]).toEqual([5, expected[0] === 0 ? '' : 'PUT\na\nold\na\nv\xff\n']);
-  expect(stderr).toBe(`Warning: no endpoint sees a leader; the watch goes on when one does\n${ended}`);
+  expect(stderr).toBe(`Warning: no endpoint has a leader; the watch will resume when one is elected\n${ended}`);
 });
 
 describe('what is watched', () => {

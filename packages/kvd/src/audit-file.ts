@@ -79,7 +79,7 @@ export class AuditFile {
     const { logger, path, problems } = this.#options;
     problems.report('audit', undefined);
     if (this.#lost.batches === 0) return;
-    logger.error('lines of the audit log were lost', { path, ...this.#lost });
+    logger.error('audit log lines were lost', { path, ...this.#lost });
     this.#lost = { batches: 0, lines: 0 };
   }
 }

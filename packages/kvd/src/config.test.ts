@@ -67,7 +67,7 @@ describe('settings', () => {
   });
 
   test('the dashboard needs a port', () => {
-    expect(() => config('--dashboard=metrics')).toThrow('--dashboard=metrics needs --listen-metrics-urls');
+    expect(() => config('--dashboard=metrics')).toThrow('--dashboard=metrics requires --listen-metrics-urls');
     expect(config('--dashboard=off').dashboardAt).toBeUndefined();
     expect(config('--enable-grpc-gateway=false').dashboardAt).toBeUndefined();
   });
@@ -258,7 +258,7 @@ describe('settings', () => {
 
   test.each([
     ['--name=m1,', '--name must not contain a comma or an equals sign (set to "m1,")'],
-    ['--initial-advertise-peer-urls=', '--initial-advertise-peer-urls must name a URL'],
+    ['--initial-advertise-peer-urls=', '--initial-advertise-peer-urls must contain at least one URL'],
   ])('%s cannot be the initial cluster', (flag, message) => {
     expect(refusal(flag)).toBe(message);
   });
@@ -298,7 +298,7 @@ describe('settings', () => {
       ['--listen-client-urls=http://foo:1', '--advertise-client-urls=http://foo:1'],
       'expected IP in URL for binding (http://foo:1)',
     ],
-    [['--peer-secret-required'], '--peer-secret-required has no meaning without --peer-secret-file'],
+    [['--peer-secret-required'], '--peer-secret-required requires --peer-secret-file'],
     [['--listen-peer-urls=http://foo:1'], 'expected IP in URL for binding (http://foo:1)'],
     [
       ['--advertise-client-urls=http://:2379'],

@@ -237,11 +237,11 @@ function* problemsOf(flags: ParsedFlags): Generator<ConfigError> {
   }
   for (const flag of ['listenPeerUrls', 'initialAdvertisePeerUrls'] as const) {
     for (const { text, path } of values[flag]) {
-      if (path !== undefined) yield new ConfigError(`members are not reached by Unix sockets, use http: ${text}`, flag);
+      if (path !== undefined) yield new ConfigError(`peer URLs cannot be Unix sockets, use http: ${text}`, flag);
     }
   }
   if (values.initialCluster === '' && values.initialAdvertisePeerUrls.length === 0) {
-    yield new ConfigError('--initial-advertise-peer-urls must name a URL', 'initialAdvertisePeerUrls');
+    yield new ConfigError('--initial-advertise-peer-urls must contain at least one URL', 'initialAdvertisePeerUrls');
   }
   if (values.initialCluster === '' && /[,=]/.test(values.name)) {
     const problem = `--name must not contain a comma or an equals sign (set to ${JSON.stringify(values.name)})`;
@@ -256,10 +256,10 @@ function* problemsOf(flags: ParsedFlags): Generator<ConfigError> {
     yield new ConfigError(problem, 'listenClientUrls');
   }
   if (values.dashboard === 'metrics' && values.listenMetricsUrls.length === 0) {
-    yield new ConfigError('--dashboard=metrics needs --listen-metrics-urls', 'dashboard');
+    yield new ConfigError('--dashboard=metrics requires --listen-metrics-urls', 'dashboard');
   }
   if (given.has('peerSecretRequired') && values.peerSecretFile === '') {
-    yield new ConfigError('--peer-secret-required has no meaning without --peer-secret-file', 'peerSecretRequired');
+    yield new ConfigError('--peer-secret-required requires --peer-secret-file', 'peerSecretRequired');
   }
   if (values.walSegmentBytes < walSegmentBytesMin) {
     const problem = `--wal-segment-bytes must be >=${walSegmentBytesMin} (set to ${values.walSegmentBytes})`;

@@ -45,24 +45,24 @@ test('a cluster with a list of members takes the flag for lost data beside it', 
 });
 
 test.each([
-  [['--bootstrap-expect=3'], '--bootstrap-expect needs --join, to find the other members'],
+  [['--bootstrap-expect=3'], '--bootstrap-expect requires --join to discover the other members'],
   [
     ['--rejoin-after-data-loss'],
-    '--rejoin-after-data-loss needs --join or --initial-cluster, to find the other members',
+    '--rejoin-after-data-loss requires --join or --initial-cluster to discover the other members',
   ],
-  [['--join=a', '--initial-cluster=a=http://a:1'], '--join and --initial-cluster both say where the other members are'],
-  [['--join=a', '--discovery-srv=a'], '--join and --discovery-srv both say where the other members are'],
+  [['--join=a', '--initial-cluster=a=http://a:1'], '--join and --initial-cluster cannot be used together'],
+  [['--join=a', '--discovery-srv=a'], '--join and --discovery-srv cannot be used together'],
   [
     ['--bootstrap-expect=3', '--initial-cluster=a=http://a:1'],
-    '--initial-cluster lists the members that --bootstrap-expect would wait for',
+    '--initial-cluster and --bootstrap-expect cannot be used together',
   ],
   [
     ['--bootstrap-expect=3', '--join=a', '--initial-cluster-state=existing'],
-    '--bootstrap-expect is for a new cluster, --initial-cluster-state=existing for one that runs',
+    '--bootstrap-expect creates a new cluster and cannot be used with --initial-cluster-state=existing',
   ],
   [
     ['--discovery-srv=a', '--rejoin-after-data-loss'],
-    '--rejoin-after-data-loss with --discovery-srv needs --bootstrap-expect',
+    '--rejoin-after-data-loss with --discovery-srv requires --bootstrap-expect',
   ],
   [['--join=http://a/b'], '"http://a/b" is no address: write host, host:port or http://host:port'],
 ])('%j is refused', (args, message) => {

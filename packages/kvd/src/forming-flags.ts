@@ -52,26 +52,26 @@ export function* formingProblemsOf({ values }: ParsedFlags): Generator<ConfigErr
   const hasOthers = join.length > 0 || discoverySrv !== '' || initialCluster !== '';
   if (join.length > 0 && (initialCluster !== '' || discoverySrv !== '')) {
     const other = initialCluster === '' ? '--discovery-srv' : '--initial-cluster';
-    yield new ConfigError(`--join and ${other} both say where the other members are: choose one`, 'join');
+    yield new ConfigError(`--join and ${other} cannot be used together`, 'join');
   }
   if (bootstrapExpect > 0 && initialCluster !== '') {
-    const problem = '--initial-cluster lists the members that --bootstrap-expect would wait for: choose one';
+    const problem = '--initial-cluster and --bootstrap-expect cannot be used together';
     yield new ConfigError(problem, 'bootstrapExpect');
   }
   if (bootstrapExpect > 0 && initialClusterState === 'existing') {
     const problem =
-      '--bootstrap-expect is for a new cluster, --initial-cluster-state=existing for one that runs: choose one';
+      '--bootstrap-expect creates a new cluster and cannot be used with --initial-cluster-state=existing';
     yield new ConfigError(problem, 'bootstrapExpect');
   }
   if (bootstrapExpect > 1 && !hasOthers) {
-    yield new ConfigError('--bootstrap-expect needs --join, to find the other members', 'bootstrapExpect');
+    yield new ConfigError('--bootstrap-expect requires --join to discover the other members', 'bootstrapExpect');
   }
   if (rejoinAfterDataLoss && !hasOthers) {
-    const problem = '--rejoin-after-data-loss needs --join or --initial-cluster, to find the other members';
+    const problem = '--rejoin-after-data-loss requires --join or --initial-cluster to discover the other members';
     yield new ConfigError(problem, 'rejoinAfterDataLoss');
   }
   if (discoverySrv !== '' && rejoinAfterDataLoss && bootstrapExpect === 0 && initialClusterState === 'new') {
-    const problem = '--rejoin-after-data-loss with --discovery-srv needs --bootstrap-expect, the number of members';
+    const problem = '--rejoin-after-data-loss with --discovery-srv requires --bootstrap-expect, set to the number of members';
     yield new ConfigError(problem, 'rejoinAfterDataLoss');
   }
 }

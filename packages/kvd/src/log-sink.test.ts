@@ -67,7 +67,7 @@ describe('a named pipe', () => {
   afterEach(() => rmSync(directory, { recursive: true }));
 
   test('a named pipe that nobody reads is refused', () => {
-    expect(() => new FileSink({ output: pipe, onResumed: () => {} })).toThrow(`${pipe} is a pipe that nobody reads`);
+    expect(() => new FileSink({ output: pipe, onResumed: () => {} })).toThrow(`${pipe} is a socket, or a pipe without a reader`);
   });
 
   test('a named pipe whose reader hangs costs lines, not the writer', () => {

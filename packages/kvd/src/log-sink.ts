@@ -94,6 +94,6 @@ function openOutput(output: string): number {
     return openSync(output, O_WRONLY | O_APPEND | O_CREAT | O_NONBLOCK, 0o600);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'ENXIO') throw error;
-    throw new Error(`${output} is a pipe that nobody reads, or a socket`, { cause: error });
+    throw new Error(`${output} is a socket, or a pipe without a reader`, { cause: error });
   }
 }

@@ -68,7 +68,7 @@ async function runMember(flags: ParsedFlags, environment: NodeJS.ProcessEnv): Pr
     logger.error(message, { error: error.message, dataDir: daemon?.dataDir });
     process.exit(1);
   };
-  const onExpelled = (error: Error): void => void giveUp('the member cannot go on', error);
+  const onExpelled = (error: Error): void => void giveUp('member cannot continue', error);
   try {
     daemon = makeDaemon(flags, environment, { logger, onExpelled, onFatal });
     stopOnSignals(daemon, logger);

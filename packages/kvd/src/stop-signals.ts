@@ -34,7 +34,7 @@ export class StopSignals {
       logger.info('received signal; shutting down', { signal });
       stop();
     } else if (signal !== first.signal || clock.nowMs() - first.atMs >= echoMs) {
-      logger.warn('received another signal; ending at once', { signal });
+      logger.warn('received another signal; exiting immediately', { signal });
       kill();
     }
   }

@@ -7,13 +7,13 @@ import { type Session, withSession } from '../session.ts';
 
 export const alarmCommand: Command = group({
   name: 'alarm',
-  summary: 'Alarm related commands',
+  summary: 'Lists and clears alarms',
   commands: [
-    subcommand('disarm', 'Disarms all alarms', async ({ client, call }) =>
+    subcommand('disarm', 'Clears every active alarm', async ({ client, call }) =>
       // As etcdctl: what was lifted, gathered over several calls and so without a header.
       AlarmResponse.create({ alarms: await client.maintenance.alarmDisarmAll(call) }),
     ),
-    subcommand('list', 'Lists all alarms', ({ client, call }) => client.maintenance.alarmList(call)),
+    subcommand('list', 'Prints the active alarms', ({ client, call }) => client.maintenance.alarmList(call)),
   ],
 });
 

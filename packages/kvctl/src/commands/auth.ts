@@ -7,17 +7,17 @@ import { type Session, withSession } from '../session.ts';
 
 export const authCommand: Command = group({
   name: 'auth',
-  summary: 'Enable or disable authentication',
+  summary: 'Manages authentication',
   commands: [
-    subcommand('disable', 'Disables authentication', async ({ client, call, terminal }) => {
+    subcommand('disable', 'Turns authentication off', async ({ client, call, terminal }) => {
       await client.auth.disable(call);
       terminal.out('Authentication Disabled\n');
     }),
-    subcommand('enable', 'Enables authentication', async ({ client, call, terminal }) => {
+    subcommand('enable', 'Turns authentication on', async ({ client, call, terminal }) => {
       await enable(client, call);
       terminal.out('Authentication Enabled\n');
     }),
-    subcommand('status', 'Returns authentication status', async ({ client, call, format }) => {
+    subcommand('status', 'Shows whether authentication is enabled', async ({ client, call, format }) => {
       const show = format.answer(
         AuthStatusResponse,
         ({ enabled, authRevision }) => `Authentication Status: ${enabled}\nAuthRevision: ${authRevision}\n`,

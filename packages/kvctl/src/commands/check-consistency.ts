@@ -28,27 +28,30 @@ export const consistencyCommand: Command = command({
   name: 'consistency',
   isLong: true,
   isOwn: true,
-  summary: 'Check that the cluster keeps its promises while you break what you like',
+  summary: 'Checks linearizability, watches, locks and leases while you inject faults',
   flags: {
-    duration: durationFlag({ value: 60_000, help: 'how long to send calls' }),
-    rate: numberFlag({ argument: 'calls', value: 500, help: 'calls per second' }),
-    cluster: booleanFlag({ help: 'use the endpoints from the member list' }),
+    duration: durationFlag({ value: 60_000, help: 'how long to run the workload' }),
+    rate: numberFlag({ argument: 'calls', value: 500, help: 'requests per second' }),
+    cluster: booleanFlag({ help: 'use the endpoints of all cluster members' }),
     prefix: stringFlag({
       argument: 'prefix',
       value: '/kvctl-check-consistency/',
-      help: 'prefix of the keys written by the check',
+      help: 'key prefix that the check writes under',
     }),
-    history: stringFlag({ argument: 'file', help: 'write all calls to this file, as JSON lines' }),
+    history: stringFlag({ argument: 'file', help: 'write the operation history to this file, as JSON lines' }),
   },
-  more: `Reads, writes, watches, locks and uses leases through every endpoint. Meanwhile kill members, cut connections or fill
-disks. Then it judges whether all calls took effect in one order that fits their times, whether watches were complete
-and in order, and whether locks and leases held. Prints PASS, or FAIL and the calls that show why. The exit code is 0, 1
-for FAIL, and 2 when no call was answered. Ctrl-C ends the load early; what was seen until then is judged.
+  more: `Runs reads, writes, watches, locks and leases against every endpoint. While it runs, you can kill
+members, cut connections or fill disks. It then checks that the history is linearizable, that
+watches delivered every event in order, and that locks and leases kept their guarantees.
+
+Prints PASS, or FAIL with the operations that show the violation. Exits with 0 for PASS, 1 for FAIL,
+and 2 if no request received a response. Ctrl-C stops the workload early and checks the history so
+far.
 `,
   run: ({ flags, line, terminal }) =>
     withSession({ terminal, line }, async (session) => {
       const { duration, rate, prefix } = flags;
-      if (duration <= 0 || rate <= 0) throw new ExitError(Exit.badArgs, '--duration and --rate must be above 0');
+      if (duration <= 0 || rate <= 0) throw new ExitError(Exit.badArgs, '--duration and --rate must be greater than 0');
       const show = session.format.show('consistency');
       const file = flags.history === '' ? undefined : await openFile(toText(flags.history));
       const startMs = terminal.io.clock.nowMs();
@@ -63,7 +66,7 @@ for FAIL, and 2 when no call was answered. Ctrl-C ends the load early; what was 
         terminal.err(`Warning: the keys under ${prefix} could not be deleted: ${fromText(errorText(error))}\n`),
       );
       if (file !== undefined) await pipeline(Readable.from(historyLines(run.calls)), file.createWriteStream());
-      if (run.calls.okCount === 0) throw new ExitError(Exit.badConnection, 'no call was answered');
+      if (run.calls.okCount === 0) throw new ExitError(Exit.badConnection, 'no request received a response');
       const report = reportOf(run, { findings: judgeRun(run), startMs });
       show(report);
       if (!report.passed) throw new ExitError(Exit.error, '');

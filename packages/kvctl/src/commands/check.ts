@@ -56,11 +56,12 @@ const perfLimits = { share: 0.9, slowest: 0.5, stddev: 0.1 } as const;
 const perfCommand: Command = command({
   name: 'perf',
   isLong: true,
-  summary: 'Check the performance of the cluster',
+  summary: 'Tests write throughput and latency against fixed thresholds',
   flags: checkFlags('/etcdctl-check-perf/'),
-  more: `Writes for ${perfSeconds} seconds: 150 times a second on 50 connections with --load s, 1000 on 200 with m, 8000 on 500 with l,
-15000 on 1000 with xl. Passes when 90 % of them succeeded, none took longer than 500 ms, and the standard deviation
-of their times is at most 100 ms.
+  more: `Writes for ${perfSeconds} seconds: 150 writes/s on 50 connections with --load s, 1000 on 200 with m,
+8000 on 500 with l, and 15000 on 1000 with xl. Passes if throughput exceeds 90% of that rate, no
+write fails or takes longer than 500 ms, and the standard deviation of the latency is at most 100
+ms.
 `,
   run: ({ flags, line, terminal }) => {
     const { perSecond, connections } = perfLoads[sizeOf(flags)];
@@ -78,10 +79,10 @@ of their times is at most 100 ms.
 const datascaleCommand: Command = command({
   name: 'datascale',
   isLong: true,
-  summary: 'Check the memory usage of holding data for different workloads on a given server endpoint',
+  summary: 'Measures how much memory a member needs for a given amount of data',
   flags: checkFlags('/etcdctl-check-datascale/'),
-  more: `Writes 10000 keys of 1 kB with --load s, 100000 with m, 1000000 with l, 3000000 with xl, and shows by how much the memory of
-the member at the first endpoint has grown.
+  more: `Writes 10000 keys of 1 kB with --load s, 100000 with m, 1000000 with l, or 3000000 with xl, and
+prints the increase in resident memory of the member at the first endpoint.
 `,
   run: ({ flags, line, terminal }) => {
     const { writes, connections } = scaleLoads[sizeOf(flags)];
@@ -106,7 +107,7 @@ the member at the first endpoint has grown.
 
 export const checkCommand: Command = group({
   name: 'check',
-  summary: 'Commands for checking properties of the cluster',
+  summary: 'Tests the performance and consistency of a cluster',
   commands: [perfCommand, datascaleCommand, consistencyCommand],
 });
 
@@ -115,11 +116,11 @@ function checkFlags(prefix: string) {
     load: stringFlag({
       argument: 'size',
       value: 's',
-      help: 'workload: s (small), m (medium), l (large) or xl (xLarge)',
+      help: 'workload size: s (small), m (medium), l (large) or xl (xLarge)',
     }),
-    prefix: stringFlag({ argument: 'prefix', value: prefix, help: 'prefix of the keys written by the check' }),
-    autoCompact: booleanFlag({ help: 'compact the storage after the check' }),
-    autoDefrag: booleanFlag({ help: 'defragment the storage after the check' }),
+    prefix: stringFlag({ argument: 'prefix', value: prefix, help: 'key prefix that the check writes under' }),
+    autoCompact: booleanFlag({ help: 'compact the history after the check' }),
+    autoDefrag: booleanFlag({ help: 'defragment the endpoints after the check' }),
   };
 }
 

@@ -9,8 +9,8 @@ import { clampToNumber, parseInt64 } from '../text/numbers.ts';
 export const compactionCommand: Command = command({
   name: 'compaction',
   usage: '<revision>',
-  summary: 'Compacts the event history up to a revision',
-  flags: { physical: booleanFlag({ help: 'wait until the old revisions are physically removed' }) },
+  summary: 'Discards the history before a revision',
+  flags: { physical: booleanFlag({ help: 'wait until the old revisions are deleted from disk' }) },
   run: async ({ args, flags, line, terminal }) => {
     if (args.length !== 1) throw new ExitError(Exit.badArgs, 'compaction command needs 1 argument');
     const revision = parseRevision(args[0]!);

@@ -32,12 +32,12 @@ const shells: readonly Shell[] = [
 
 export const completionCommand: Command = group({
   name: 'completion',
-  summary: 'Generates completion scripts',
+  summary: 'Prints a shell completion script',
   commands: shells.map(({ name, examples, script }) =>
     command({
       name,
-      summary: `Generates the completion script for ${name}`,
-      more: `Example, for the current shell and for new ones:\n${examples.map((line) => `  ${line}\n`).join('')}`,
+      summary: `Prints the completion script for ${name}`,
+      more: `To enable completion in the current shell, or in all new shells:\n${examples.map((line) => `  ${line}\n`).join('')}`,
       run: ({ line, terminal }) => {
         const root = line.path[0]!;
         terminal.out(script(root.name, placesOf(root, '', [])));

@@ -16,15 +16,15 @@ import { endpointsOf } from './endpoint.ts';
 export const defragCommand: Command = command({
   name: 'defrag',
   isLong: true,
-  summary: 'Defragments the storage of the members with given endpoints',
-  more: `Members keep serving clients meanwhile. The command has no time limit unless --command-timeout is given. With --data-dir, it
-contacts no endpoint.
+  summary: 'Returns unused storage space to the file system',
+  more: `Defragments the endpoints one at a time. Members keep serving clients while they defragment. There
+is no timeout unless --command-timeout is set. With --data-dir, no endpoint is contacted.
 `,
   flags: {
-    cluster: booleanFlag({ help: 'use the endpoints from the member list' }),
+    cluster: booleanFlag({ help: 'use the endpoints of all cluster members' }),
     dataDir: stringFlag({
       argument: 'directory',
-      help: 'data directory of a stopped member, to defragment its files directly',
+      help: 'defragment this data directory of a stopped member',
     }),
   },
   run: ({ flags, line, terminal }) => {

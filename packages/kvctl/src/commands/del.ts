@@ -21,13 +21,13 @@ export const delFlags = {
   prefix: booleanFlag({ help: 'delete all keys with the prefix <key>' }),
   fromKey: booleanFlag({ help: 'delete all keys greater than or equal to <key> in byte order' }),
   prevKv: booleanFlag({ help: 'print the deleted key-value pairs' }),
-  range: booleanFlag({ help: 'delete [key, range_end) without delay' }),
+  range: booleanFlag({ help: 'skip the 2-second confirmation delay when deleting [key, range_end)' }),
 };
 
 export const delCommand: Command = command({
   name: 'del',
   usage: '<key> [range_end]',
-  summary: 'Removes the specified key or range of keys [key, range_end)',
+  summary: 'Deletes a key, or the keys in [key, range_end)',
   flags: delFlags,
   more: 'Examples:\n  kvctl del hello\n  kvctl del --prefix services/ --prev-kv\n  kvctl del a c --range\n',
   run: async ({ args, flags, line, terminal }) => {

@@ -11,23 +11,23 @@ import { fromText, toText } from '../text/bytes.ts';
 
 export const downgradeCommand: Command = group({
   name: 'downgrade',
-  summary: 'Downgrade related commands',
+  summary: 'Lowers the cluster version by one minor version',
   commands: [
     actionCommand({
       name: 'validate',
-      summary: 'Validates that the cluster can be downgraded, before starting it',
+      summary: 'Checks whether the cluster can be downgraded to a version',
       needsTarget: true,
       ask: (maintenance, target, call) => maintenance.downgradeValidate(target, call),
     }),
     actionCommand({
       name: 'enable',
-      summary: 'Starts a downgrade of the cluster',
+      summary: 'Begins a downgrade to a version',
       needsTarget: true,
       ask: (maintenance, target, call) => maintenance.downgradeEnable(target, call),
     }),
     actionCommand({
       name: 'cancel',
-      summary: 'Cancels the ongoing downgrade of the cluster',
+      summary: 'Aborts the downgrade in progress',
       needsTarget: false,
       ask: (maintenance, _target, call) => maintenance.downgradeCancel(call),
     }),

@@ -14,10 +14,10 @@ const ttl = 60;
 export const electCommand: Command = command({
   name: 'elect',
   usage: '<election-name> [proposal]',
-  summary: 'Observes and participates in leader election',
-  flags: { listen: booleanFlag({ short: 'l', help: 'only observe the election' }) },
-  more: `With a proposal: prints key and proposal once elected, and resigns at SIGINT or SIGTERM. With --listen: prints key and
-proposal of the leader, and again whenever they change.
+  summary: 'Campaigns in a leader election, or follows its leader',
+  flags: { listen: booleanFlag({ short: 'l', help: 'print the leader instead of campaigning' }) },
+  more: `With a proposal, prints the key and the proposal once elected, and resigns on SIGINT or SIGTERM.
+With --listen, prints the key and proposal of the leader whenever they change.
 `,
   run: async ({ args, flags, line, terminal }) => {
     const [name, proposal] = args;

@@ -13,8 +13,8 @@ import { type ByteString, fromText } from '../text/bytes.ts';
 
 const healthCommand: Command = command({
   name: 'health',
-  summary: 'Checks the health of the endpoints given with --endpoints',
-  more: 'An endpoint is healthy when it answers a linearizable read and no member has raised an alarm.\n',
+  summary: 'Reports whether each endpoint is healthy',
+  more: 'An endpoint is healthy if it serves a linearizable read and no alarm is active.\n',
   run: ({ line, terminal }) =>
     withSession({ terminal, line, logsIn: false }, async (session) => {
       const report = new Report(session, session.format.show('endpointHealth'));
@@ -27,7 +27,7 @@ const healthCommand: Command = command({
 
 const statusCommand: Command = command({
   name: 'status',
-  summary: 'Prints the status of the endpoints given with --endpoints',
+  summary: 'Shows the version, size and Raft state of each endpoint',
   more: `With -w simple the columns are: endpoint, ID, version, storage version, db size, in use, percentage not in use,
 quota, is leader, is learner, raft term, raft index, raft applied index, errors, downgrade target version,
 downgrade enabled.
@@ -45,8 +45,8 @@ downgrade enabled.
 
 const hashKvCommand: Command = command({
   name: 'hashkv',
-  summary: 'Prints the hash of all keys and revisions of each endpoint',
-  flags: { rev: numberFlag({ argument: 'revision', help: 'maximum revision to hash (0: all)' }) },
+  summary: 'Shows a hash of the key-value history of each endpoint',
+  flags: { rev: numberFlag({ argument: 'revision', help: 'hash the history up to this revision (0: latest)' }) },
   run: ({ flags, line, terminal }) =>
     withSession({ terminal, line }, async (session) => {
       const report = new Report(session, session.format.show('endpointHashKv'));
@@ -60,8 +60,8 @@ const hashKvCommand: Command = command({
 
 export const endpointCommand: Command = group({
   name: 'endpoint',
-  summary: 'Endpoint related commands',
-  flags: { cluster: booleanFlag({ help: 'use the endpoints from the member list' }) },
+  summary: 'Inspects individual endpoints',
+  flags: { cluster: booleanFlag({ help: 'use the endpoints of all cluster members' }) },
   commands: [healthCommand, statusCommand, hashKvCommand],
 });
 

@@ -17,10 +17,10 @@ import { quote } from '../text/quote.ts';
 const revision = { argument: 'revision' };
 
 export const getFlags = {
-  consistency: stringFlag({ argument: 'l|s', value: 'l', help: 'linearizable (l) or serializable (s)' }),
-  order: stringFlag({ argument: 'order', help: 'order of results: ASCEND or DESCEND (default: ASCEND)' }),
-  sortBy: stringFlag({ argument: 'target', help: 'sort target: CREATE, KEY, MODIFY, VALUE or VERSION' }),
-  limit: numberFlag({ argument: 'number', help: 'maximum number of results (0: all)' }),
+  consistency: stringFlag({ argument: 'l|s', value: 'l', help: 'read consistency: l for linearizable, s for serializable' }),
+  order: stringFlag({ argument: 'order', help: 'sort direction: ASCEND or DESCEND (default: ASCEND)' }),
+  sortBy: stringFlag({ argument: 'target', help: 'field to sort by: CREATE, KEY, MODIFY, VALUE or VERSION' }),
+  limit: numberFlag({ argument: 'number', help: 'return at most this many keys (0: no limit)' }),
   prefix: booleanFlag({ help: 'get all keys with the prefix <key>' }),
   fromKey: booleanFlag({ help: 'get all keys greater than or equal to <key> in byte order' }),
   rev: numberFlag({ ...revision, help: 'revision to read at (0: latest)' }),
@@ -31,13 +31,13 @@ export const getFlags = {
   maxCreateRev: numberFlag({ ...revision, help: 'only keys created at or before this revision' }),
   minModRev: numberFlag({ ...revision, help: 'only keys modified at or after this revision' }),
   maxModRev: numberFlag({ ...revision, help: 'only keys modified at or before this revision' }),
-  stream: booleanFlag({ help: 'have the answer sent in parts, for large ranges; in the order of keys' }),
+  stream: booleanFlag({ help: 'stream the response in chunks, for large ranges; results are in key order' }),
 };
 
 export const getCommand: Command = command({
   name: 'get',
   usage: '<key> [range_end]',
-  summary: 'Gets the key or a range of keys',
+  summary: 'Reads a key, or the keys in [key, range_end)',
   flags: getFlags,
   more: 'Examples:\n  kvctl get hello\n  kvctl get --prefix services/ --keys-only\n  kvctl get hello --rev 7 -w json\n',
   run: async ({ args, flags, line, terminal }) => {

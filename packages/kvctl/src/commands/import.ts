@@ -9,25 +9,25 @@ import { chosenFormat } from '../session.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
 
 const importFlags = {
-  dataDir: stringFlag({ argument: 'directory', help: 'data directory of etcd, to import a single member' }),
+  dataDir: stringFlag({ argument: 'directory', help: 'etcd data directory, to import a single member' }),
   walDir: stringFlag({
     argument: 'directory',
-    help: "directory of etcd's write-ahead log, if outside its data directory",
+    help: 'etcd WAL directory, if it is outside the data directory',
   }),
   to: stringFlag({ argument: 'directory', help: 'new data directory; must not exist or be empty' }),
   toWalDir: stringFlag({
     argument: 'directory',
-    help: 'directory for the new write-ahead log, if outside the new data directory',
+    help: 'new WAL directory, if it is outside the new data directory',
   }),
   name: stringFlag({ argument: 'name', help: 'name of this member; defaults to its name in etcd' }),
   initialCluster: stringFlag({
     argument: 'list',
-    help: 'initial members of the new cluster; defaults to those of etcd',
+    help: 'initial members of the new cluster; defaults to the etcd members',
   }),
   initialClusterToken: stringFlag({
     argument: 'token',
     value: 'etcd-cluster',
-    help: 'token that makes the ids of the new cluster unique',
+    help: 'token from which the new cluster and member IDs are derived',
   }),
   initialAdvertisePeerUrls: stringFlag({
     argument: 'urls',
@@ -39,16 +39,17 @@ export const importCommand: Command = command({
   name: 'import',
   isOwn: true,
   isLong: true,
-  usage: '<directory of etcd>... --to <new directory>',
+  usage: '<etcd data directory>... --to <new directory>',
   summary: 'Converts the data directories of a stopped etcd cluster',
   flags: importFlags,
-  more: `Keeps revisions, leases, users and roles, and does not modify the directories of etcd.
+  more: `Preserves revisions, leases, users and roles, and does not modify the etcd directories.
 
-Give the data directories of all members, or of a majority. All new members are made from the one that has every acknowledged write,
-each in a directory of its name below --to.
+Pass the data directories of all members, or of a quorum. Every new member is created from the one
+that has all acknowledged writes, in a subdirectory of --to named after the member.
 
-With --data-dir instead, --to becomes the directory of one member. Import all members of a cluster from the same directory then, each
-with its own --name: members imported from logs with different ends refuse each other.
+With --data-dir, --to becomes the data directory of a single member. In that case, import every
+member from the same etcd directory, each with its own --name. Members imported from logs that end
+at different entries reject each other.
 
 Example:
   kvctl import m1.etcd m2.etcd m3.etcd --to new
@@ -65,7 +66,7 @@ async function importAll({ args, flags, line, terminal }: ImportInvocation): Pro
   if ([dataDir, walDir, toWalDir, name, initialAdvertisePeerUrls].some((value) => value !== '')) {
     throw new ExitError(
       Exit.badArgs,
-      'import of all members takes no flags of a single one: only --to, --initial-cluster and --initial-cluster-token',
+      'importing all members accepts only --to, --initial-cluster and --initial-cluster-token',
     );
   }
   if (flags.to === '') throw new ExitError(Exit.error, 'required flag(s) "to" not set');
@@ -100,7 +101,7 @@ async function importOne({ flags, line, terminal }: ImportInvocation): Promise<v
     logger: silentLogger,
   });
   const { last, old } = imported;
-  terminal.out(`${described(imported, flags.to)}The log of etcd ends with term ${last.term}, index ${last.index}\n`);
+  terminal.out(`${described(imported, flags.to)}The etcd log ends at term ${last.term}, index ${last.index}\n`);
   // Who names the member makes several from one directory.
   if (old.members.length > 1 && flags.name === '') terminal.err(warning(old.members.map(({ name }) => name).sort()));
 }
@@ -112,8 +113,8 @@ function described({ memberId, clusterId, revision }: Imported, directory: ByteS
 /** A single member may lack what the others acknowledged without it. */
 function warning(names: readonly string[]): ByteString {
   return fromText(
-    `Warning: etcd had the members ${names.join(', ')}. If their logs end elsewhere, the new members refuse each other. To be sure, ` +
-      'import all at once: kvctl import <directory of etcd>... --to <new directory>\n',
+    `Warning: the etcd cluster had the members ${names.join(', ')}. If their logs end at different entries, the new members will reject each other. To avoid this, ` +
+      'import them together: kvctl import <etcd data directory>... --to <new directory>\n',
   );
 }
 

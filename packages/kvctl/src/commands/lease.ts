@@ -19,7 +19,7 @@ import { clampToNumber, parseInt64 } from '../text/numbers.ts';
 const grantCommand: Command = command({
   name: 'grant',
   usage: '<ttl>',
-  summary: 'Creates leases',
+  summary: 'Creates a lease with a TTL in seconds',
   run: async ({ args, line, terminal }) => {
     if (args.length !== 1) throw new ExitError(Exit.badArgs, 'lease grant command needs TTL argument');
     const ttl = parseTtl(args[0]!);
@@ -37,7 +37,7 @@ const grantCommand: Command = command({
 const revokeCommand: Command = command({
   name: 'revoke',
   usage: '<leaseID>',
-  summary: 'Revokes leases',
+  summary: 'Revokes a lease and deletes its keys',
   run: async ({ args, line, terminal }) => {
     if (args.length !== 1) throw new ExitError(Exit.badArgs, 'lease revoke command needs 1 argument');
     const id = parseLeaseId(args[0]!);
@@ -52,8 +52,8 @@ const revokeCommand: Command = command({
 const timeToLiveCommand: Command = command({
   name: 'timetolive',
   usage: '<leaseID>',
-  summary: 'Get lease information',
-  flags: { keys: booleanFlag({ help: 'show the keys attached to the lease' }) },
+  summary: 'Shows the granted and remaining TTL of a lease',
+  flags: { keys: booleanFlag({ help: 'also list the keys attached to the lease' }) },
   run: async ({ args, flags, line, terminal }) => {
     if (args.length !== 1) throw new ExitError(Exit.badArgs, 'lease timetolive command needs lease ID as argument');
     const id = parseLeaseId(args[0]!);
@@ -67,7 +67,7 @@ const timeToLiveCommand: Command = command({
 
 const listCommand: Command = command({
   name: 'list',
-  summary: 'List all active leases',
+  summary: 'Prints the IDs of all leases',
   run: ({ line, terminal }) =>
     withSession({ terminal, line }, async (session) => {
       const show = session.format.answer(
@@ -82,7 +82,7 @@ const listCommand: Command = command({
 const keepAliveCommand: Command = command({
   name: 'keep-alive',
   usage: '<leaseID>',
-  summary: 'Keeps leases alive (renew)',
+  summary: 'Renews a lease until interrupted',
   flags: { once: booleanFlag({ help: 'renew the lease once and exit' }) },
   run: async ({ args, flags, line, terminal }) => {
     if (args.length !== 1) throw new ExitError(Exit.badArgs, 'lease keep-alive command needs lease ID as argument');
@@ -100,7 +100,7 @@ const keepAliveCommand: Command = command({
 
 export const leaseCommand: Command = group({
   name: 'lease',
-  summary: 'Lease related commands',
+  summary: 'Manages leases',
   commands: [grantCommand, revokeCommand, timeToLiveCommand, listCommand, keepAliveCommand],
 });
 

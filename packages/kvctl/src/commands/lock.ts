@@ -16,17 +16,18 @@ import { type ByteString, fromBytes, toBytes, toText } from '../text/bytes.ts';
 export const lockCommand: Command = command({
   name: 'lock',
   usage: '<lockname> [exec-command arg1 arg2 ...]',
-  summary: 'Acquires a named lock',
+  summary: 'Holds a distributed lock, optionally while running a command',
   flags: {
     ttl: numberFlag({
       argument: 'seconds',
       value: 10,
-      help: 'time after which the lock is released if this program dies',
+      help: 'lease TTL, after which the lock is released if kvctl crashes',
     }),
   },
-  more: `Prints the key of the lock once it is held, and holds it until SIGINT or SIGTERM. With a command, holds the lock while the
-command runs, forwards SIGTERM to it and exits with its code; ETCD_LOCK_KEY and ETCD_LOCK_REV contain the key and a
-revision at which the lock was held. Flags of the command go after '--'.
+  more: `Prints the lock key once the lock is acquired, and holds the lock until SIGINT or SIGTERM. With a
+command, holds the lock while the command runs, forwards SIGTERM to it, and exits with its exit
+code. The command receives the key in ETCD_LOCK_KEY, and a revision at which the lock was held in
+ETCD_LOCK_REV. Put the command after '--' if it has flags.
 
 Examples:
   kvctl lock jobs/backup
@@ -87,7 +88,7 @@ interface Running {
  * still run.
  */
 async function finish({ terminal }: Session, { child, words, holding, unlock }: Running): Promise<void> {
-  const warn = (): void => terminal.err('Warning: the lock was lost while the command runs\n');
+  const warn = (): void => terminal.err('Warning: the lock was lost while the command was running\n');
   holding.lease.done.addEventListener('abort', warn, { once: true });
   const failure = childFailure(words[0]!, await child.ended);
   holding.lease.done.removeEventListener('abort', warn);

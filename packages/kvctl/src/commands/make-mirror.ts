@@ -20,16 +20,16 @@ const mirrorFlags = {
   maxTxnOps: numberFlag({
     argument: 'number',
     value: 128,
-    help: 'maximum number of operations per transaction at the destination',
+    help: 'limit on operations per transaction at the destination',
   }),
   destPrefix: stringFlag({
     argument: 'prefix',
-    help: 'prefix at the destination, instead of --prefix',
+    help: 'replace --prefix with this prefix at the destination',
   }),
   noDestPrefix: booleanFlag({ help: 'remove --prefix from the keys at the destination' }),
-  destCert: stringFlag({ argument: 'file', help: 'client certificate for TLS with the destination' }),
-  destKey: stringFlag({ argument: 'file', help: 'key of the client certificate' }),
-  destCacert: stringFlag({ argument: 'file', help: 'CA certificates to verify the destination with' }),
+  destCert: stringFlag({ argument: 'file', help: 'TLS client certificate for the destination' }),
+  destKey: stringFlag({ argument: 'file', help: 'private key for --dest-cert' }),
+  destCacert: stringFlag({ argument: 'file', help: 'CA certificates for verifying the destination' }),
   destUser: stringFlag({
     argument: 'name[:password]',
     help: 'user name for the destination; prompts for the password if none is given',
@@ -44,11 +44,12 @@ const mirrorFlags = {
 export const makeMirrorCommand: Command = command({
   name: 'make-mirror',
   usage: '<destination>',
-  summary: 'Makes a mirror at the destination cluster',
+  summary: 'Continuously replicates keys to another cluster',
   flags: mirrorFlags,
-  more: `Copies all keys and then their changes, each revision in one transaction if it has at most --max-txn-ops changes. Leases are not
-copied. Prints the number of changes written every 30 seconds. Exits with an error if a write is refused or its outcome is unknown, or
-if the history it needs was compacted; start it again then.
+  more: `Copies all keys and then follows their changes. A revision with at most --max-txn-ops changes is
+written in one transaction. Leases are not copied. Prints the number of changes written every 30
+seconds. Exits with an error, and must be restarted, if a write is rejected or has an unknown
+outcome, or if the history it needs was compacted.
 
 Example:
   kvctl make-mirror --prefix services/ --dest-prefix backup/services/ 127.0.0.1:12379
@@ -108,7 +109,7 @@ async function mirror(
   } finally {
     reports.stop();
   }
-  throw new ExitError(Exit.error, 'the watch of the source ended');
+  throw new ExitError(Exit.error, 'the watch on the source cluster was closed');
 }
 
 /** The changes of each revision. */

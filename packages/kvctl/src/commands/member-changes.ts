@@ -18,10 +18,10 @@ import { quote } from '../text/quote.ts';
 export const addCommand: Command = command({
   name: 'add',
   usage: '<memberName> [options]',
-  summary: 'Adds a member into the cluster',
+  summary: 'Registers a new member and prints its startup settings',
   flags: {
-    peerUrls: stringFlag({ argument: 'urls', help: 'comma separated peer URLs for the new member.' }),
-    learner: booleanFlag({ help: 'indicates if the new member is raft learner' }),
+    peerUrls: stringFlag({ argument: 'urls', help: 'URLs at which other members will reach it, comma-separated' }),
+    learner: booleanFlag({ help: 'add it as a non-voting learner' }),
   },
   run: async ({ args, flags, line, terminal }) => {
     const [name] = args;
@@ -43,7 +43,7 @@ export const addCommand: Command = command({
 export const removeCommand: Command = command({
   name: 'remove',
   usage: '<memberID>',
-  summary: 'Removes a member from the cluster',
+  summary: 'Permanently removes a member',
   run: async ({ args, line, terminal }) => {
     const id = memberIdOf(args);
     await withSession({ terminal, line }, async ({ client, format, call }) => {
@@ -56,8 +56,8 @@ export const removeCommand: Command = command({
 export const updateCommand: Command = command({
   name: 'update',
   usage: '<memberID> [options]',
-  summary: 'Updates a member in the cluster',
-  flags: { peerUrls: stringFlag({ argument: 'urls', help: 'comma separated peer URLs for the updated member.' }) },
+  summary: 'Changes the peer URLs of a member',
+  flags: { peerUrls: stringFlag({ argument: 'urls', help: 'new peer URLs, comma-separated' }) },
   run: async ({ args, flags, line, terminal }) => {
     const id = memberIdOf(args);
     const urls = peerUrlsOf(flags);
@@ -71,8 +71,8 @@ export const updateCommand: Command = command({
 export const promoteCommand: Command = command({
   name: 'promote',
   usage: '<memberID>',
-  summary: 'Promotes a non-voting member in the cluster',
-  more: 'A learner can be promoted when it has at least nine tenths of the leader’s log.\n',
+  summary: 'Turns a learner into a voting member',
+  more: 'A learner can be promoted once it has replicated at least 90% of the log of the leader.\n',
   run: async ({ args, line, terminal }) => {
     const id = memberIdOf(args);
     await withSession({ terminal, line }, async ({ client, format, call }) => {

@@ -10,12 +10,12 @@ import { addCommand, promoteCommand, removeCommand, updateCommand } from './memb
 
 const listCommand: Command = command({
   name: 'list',
-  summary: 'Lists all members in the cluster',
+  summary: 'Prints the members and their URLs',
   flags: {
     consistency: stringFlag({
       argument: 'l|s',
       value: 'l',
-      help: 'linearizable (l) or serializable (s)',
+      help: 'read consistency: l for linearizable, s for serializable',
     }),
   },
   more: 'With -w simple the columns are: ID, status, name, peer addresses, client addresses, is learner.\n',
@@ -32,6 +32,6 @@ const listCommand: Command = command({
 
 export const memberCommand: Command = group({
   name: 'member',
-  summary: 'Membership related commands',
+  summary: 'Manages cluster membership',
   commands: [addCommand, listCommand, promoteCommand, removeCommand, updateCommand],
 });

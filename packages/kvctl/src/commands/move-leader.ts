@@ -13,7 +13,7 @@ import { parseUint64 } from '../text/numbers.ts';
 export const moveLeaderCommand: Command = command({
   name: 'move-leader',
   usage: '<transferee-member-id>',
-  summary: 'Transfers leadership to another etcd cluster member.',
+  summary: 'Makes another voting member the leader',
   run: async ({ args, line, terminal }) => {
     const [text, ...more] = args;
     if (text === undefined || more.length > 0) {

@@ -14,16 +14,16 @@ import { type ByteString, toBytes } from '../text/bytes.ts';
 import { parseInt64 } from '../text/numbers.ts';
 
 export const putFlags = {
-  lease: stringFlag({ argument: 'id', value: '0', help: 'lease to attach to the key, in hex' }),
+  lease: stringFlag({ argument: 'id', value: '0', help: 'attach the key to this lease (hex ID)' }),
   prevKv: booleanFlag({ help: 'print the previous key-value pair' }),
-  ignoreValue: booleanFlag({ help: 'update the key using its current value' }),
-  ignoreLease: booleanFlag({ help: 'update the key using its current lease' }),
+  ignoreValue: booleanFlag({ help: 'keep the existing value of the key' }),
+  ignoreLease: booleanFlag({ help: 'keep the existing lease of the key' }),
 };
 
 export const putCommand: Command = command({
   name: 'put',
   usage: '<key> <value>',
-  summary: 'Puts the given key into the store',
+  summary: 'Sets the value of a key',
   flags: putFlags,
   more: `Without a value, reads it from standard input. Arguments that begin with '-' are flags unless they follow '--'.
 

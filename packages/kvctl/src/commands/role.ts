@@ -13,7 +13,7 @@ import { changeAccounts, nameLines, onlyName } from './accounts.ts';
 const addCommand: Command = command({
   name: 'add',
   usage: '<role name>',
-  summary: 'Adds a new role',
+  summary: 'Creates a role without permissions',
   run: async ({ args, ...run }) => {
     const name = onlyName(args, 'role', 'add');
     await changeAccounts(run, `Role ${name} created`, (auth, call) => auth.roleAdd(toText(name), call));
@@ -23,7 +23,7 @@ const addCommand: Command = command({
 const deleteCommand: Command = command({
   name: 'delete',
   usage: '<role name>',
-  summary: 'Deletes a role',
+  summary: 'Removes a role',
   run: async ({ args, ...run }) => {
     const name = onlyName(args, 'role', 'delete');
     await changeAccounts(run, `Role ${name} deleted`, (auth, call) => auth.roleDelete(toText(name), call));
@@ -33,7 +33,7 @@ const deleteCommand: Command = command({
 const getCommand: Command = command({
   name: 'get',
   usage: '<role name>',
-  summary: 'Gets detailed information of a role',
+  summary: 'Shows the permissions of a role',
   run: async ({ args, line, terminal }) => {
     const name = onlyName(args, 'role', 'get');
     await withSession({ terminal, line }, async ({ client, format, call }) => {
@@ -45,7 +45,7 @@ const getCommand: Command = command({
 
 const listCommand: Command = command({
   name: 'list',
-  summary: 'Lists all roles',
+  summary: 'Prints the names of all roles',
   run: async ({ args, line, terminal }) => {
     if (args.length > 0) throw new ExitError(Exit.badArgs, 'role list command requires no arguments');
     await withSession({ terminal, line }, async ({ client, format, call }) => {
@@ -56,14 +56,14 @@ const listCommand: Command = command({
 });
 
 const rangeFlags = {
-  prefix: booleanFlag({ help: 'all keys with the prefix <key>; all keys if it is empty' }),
-  fromKey: booleanFlag({ help: 'all keys greater than or equal to <key>' }),
+  prefix: booleanFlag({ help: 'apply to all keys with the prefix <key>, or to every key if it is empty' }),
+  fromKey: booleanFlag({ help: 'apply to all keys greater than or equal to <key>' }),
 };
 
 const grantPermissionCommand: Command = command({
   name: 'grant-permission',
   usage: '<role name> <permission type> <key> [endkey]',
-  summary: 'Grants a key to a role',
+  summary: 'Gives a role access to a key or range',
   more: `The permission type is read, write or readwrite.
 
 Example:
@@ -87,8 +87,8 @@ Example:
 const revokePermissionCommand: Command = command({
   name: 'revoke-permission',
   usage: '<role name> <key> [endkey]',
-  summary: 'Revokes a key from a role',
-  more: 'Takes back exactly what was granted: the same key with the same end or flag.\n',
+  summary: 'Removes a permission from a role',
+  more: 'The key and range must exactly match those of the granted permission.\n',
   flags: rangeFlags,
   run: async ({ args, flags, ...run }) => {
     const [name, key, end] = args;
@@ -104,7 +104,7 @@ const revokePermissionCommand: Command = command({
 
 export const roleCommand: Command = group({
   name: 'role',
-  summary: 'Role related commands',
+  summary: 'Manages roles and their permissions',
   commands: [addCommand, deleteCommand, getCommand, grantPermissionCommand, listCommand, revokePermissionCommand],
 });
 

@@ -12,10 +12,10 @@ import { oneFile } from './one-file.ts';
 
 /** Those of a member of a new cluster, which other restores have, too. */
 export const newMemberFlags = {
-  dataDir: stringFlag({ argument: 'directory', help: 'the new data directory' }),
+  dataDir: stringFlag({ argument: 'directory', help: 'data directory to create' }),
   walDir: stringFlag({
     argument: 'directory',
-    help: 'directory for the write-ahead log, if outside the data directory',
+    help: 'WAL directory, if it is outside the data directory',
   }),
   name: stringFlag({ argument: 'name', value: 'default', help: 'name of this member' }),
   initialCluster: stringFlag({
@@ -26,37 +26,39 @@ export const newMemberFlags = {
   initialClusterToken: stringFlag({
     argument: 'token',
     value: 'etcd-cluster',
-    help: 'token that makes the ids of the new cluster unique',
+    help: 'token from which the new cluster and member IDs are derived',
   }),
   initialAdvertisePeerUrls: stringFlag({
     argument: 'urls',
     value: 'http://localhost:2380',
     help: 'peer URLs of this member',
   }),
-  bumpRevision: numberFlag({ argument: 'count', help: 'amount by which to increase the latest revision' }),
+  bumpRevision: numberFlag({ argument: 'count', help: 'add this number to the restored revision' }),
   markCompacted: booleanFlag({
-    help: 'mark the increased revision as compacted; required with --bump-revision',
+    help: 'mark the bumped revision as compacted; required with --bump-revision',
   }),
 };
 
 const restoreFlags = {
   ...newMemberFlags,
   skipHashCheck: booleanFlag({
-    help: 'accept a file with a missing or wrong SHA-256',
+    help: 'accept a file whose SHA-256 checksum is missing or incorrect',
   }),
-  initialMemoryMapSize: numberFlag({ argument: 'bytes', help: 'has no effect; for scripts written for etcdutl' }),
+  initialMemoryMapSize: numberFlag({ argument: 'bytes', help: 'ignored; accepted for compatibility with etcdutl' }),
 };
 
 export const restoreCommand: Command = command({
   name: 'restore',
   isLong: true,
   usage: '<filename> --data-dir <directory>',
-  summary: "Restores a backup file into the data directory of a new cluster's member",
+  summary: 'Creates the data directory of a new cluster member from a snapshot file',
   flags: restoreFlags,
-  more: `Each member of the new cluster restores the same file, with its own --name, --initial-advertise-peer-urls and --data-dir,
-and the same --initial-cluster and --initial-cluster-token. The directory must be absent or empty.
-Also reads backups of etcd 3.4 and later, and with --skip-hash-check the file snap/db of an etcd member. To include entries that are
-only in the log of that member, use \`kvctl import\`.
+  more: `Restore the same file for every member of the new cluster. Each member needs its own --name,
+--initial-advertise-peer-urls and --data-dir, and the same --initial-cluster and
+--initial-cluster-token. The data directory must be empty or not exist.
+
+Also reads snapshots from etcd 3.4 and later and, with --skip-hash-check, the snap/db file of an
+etcd member. To include entries that are only in that member's WAL, use \`kvctl import\`.
 `,
   run: (invocation) => restore(invocation),
 });

@@ -20,9 +20,9 @@ export const saveCommand: Command = command({
   name: 'save',
   isLong: true,
   usage: '<filename>',
-  summary: 'Stores a backup of one member in a file',
-  more: `Has no time limit unless --command-timeout is given. Does not overwrite existing files. With - as the filename, the backup goes to
-the standard output, for a pipe; it is whole if the exit code is 0.
+  summary: 'Downloads a snapshot from one member',
+  more: `There is no timeout unless --command-timeout is set. Never overwrites an existing file. With - as
+the filename, writes to standard output; the snapshot is complete only if the exit code is 0.
 `,
   run: async ({ args, line, terminal }) => {
     const path = oneFile(args, 'snapshot save expects one argument');
@@ -61,7 +61,7 @@ export async function writeSnapshotTo(
   const onBytes = (sizeBytes: number): void => terminal.progress?.tell(formatSize(sizeBytes));
   if (!outputNames.includes(path)) return saveSnapshot(path, fetch, onBytes);
   if (terminal.io.stdout.isTTY === true) {
-    throw new ExitError(Exit.badArgs, 'a backup is not written to a terminal: redirect the output, or name a file');
+    throw new ExitError(Exit.badArgs, 'cannot write a backup to a terminal: redirect the output, or specify a file');
   }
   await receiveSnapshot(fetch(), (bytes) => terminal.outBytes(bytes), onBytes);
   return undefined;
@@ -70,5 +70,5 @@ export async function writeSnapshotTo(
 function tell(terminal: Terminal, wanted: string, { path, version }: SavedSnapshot): void {
   terminal.out(`Snapshot saved at ${fromText(path)}\n`);
   if (version !== '') terminal.out(`Server version ${fromText(version)}\n`);
-  if (path !== wanted) terminal.err(`Warning: the file system refused to rename it to ${fromText(wanted)}\n`);
+  if (path !== wanted) terminal.err(`Warning: the file could not be renamed to ${fromText(wanted)}\n`);
 }

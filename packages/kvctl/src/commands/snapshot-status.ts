@@ -10,9 +10,9 @@ export const statusCommand: Command = command({
   name: 'status',
   isLong: true,
   usage: '<filename>',
-  summary: 'Verifies a backup file and prints its status',
-  more: `Reads backups of kvd and etcd, and the file snap/db of an etcd member. With -w simple the columns are: hash, revision, total keys,
-total size, version.
+  summary: 'Verifies a snapshot file and prints a summary',
+  more: `Reads kvd and etcd snapshots, and the snap/db file of an etcd member. With -w simple, the columns
+are: hash, revision, total keys, total size, version.
 `,
   run: async ({ args, line, terminal }) => {
     const path = oneFile(args, 'snapshot status requires exactly one argument');

@@ -6,6 +6,6 @@ import { statusCommand } from './snapshot-status.ts';
 
 export const snapshotCommand: Command = group({
   name: 'snapshot',
-  summary: 'Manages backups of the store',
+  summary: 'Saves, inspects and restores snapshots',
   commands: [saveCommand, statusCommand, restoreCommand],
 });

@@ -19,10 +19,10 @@ import { putCommand, putFlags, putRequest } from './put.ts';
 
 export const txnCommand: Command = command({
   name: 'txn',
-  summary: 'Processes all the requests in one transaction',
-  flags: { interactive: booleanFlag({ short: 'i', help: 'prompt for each part' }) },
-  more: `Reads three blocks from standard input, each ended by an empty line: comparisons, requests to run if all of
-them succeed, requests to run otherwise.
+  summary: 'Runs a transaction read from standard input',
+  flags: { interactive: booleanFlag({ short: 'i', help: 'prompt for each block' }) },
+  more: `Reads three blocks from standard input, each terminated by an empty line: the comparisons, the
+requests to run if all comparisons succeed, and the requests to run otherwise.
 
 Comparisons: value, version (ver), create (c), mod (m) or lease, then =, !=, < or >.
 Requests: get, put and del with their flags.

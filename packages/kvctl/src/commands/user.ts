@@ -18,11 +18,11 @@ const interactive = booleanFlag({
 const addCommand: Command = command({
   name: 'add',
   usage: '<user name or user:password>',
-  summary: 'Adds a new user',
+  summary: 'Creates a user',
   flags: {
     interactive,
-    newUserPassword: stringFlag({ argument: 'password', help: 'password of the new user, instead of a prompt' }),
-    noPassword: booleanFlag({ help: 'create a user without a password, identified by its client certificate' }),
+    newUserPassword: stringFlag({ argument: 'password', help: 'use this password instead of prompting' }),
+    noPassword: booleanFlag({ help: 'create a user that has no password and authenticates with a client certificate' }),
   },
   run: async ({ args, flags, ...run }) => {
     const { user, password } = await newUser(onlyName(args, 'user', 'add'), flags, run.terminal);
@@ -34,7 +34,7 @@ const addCommand: Command = command({
 const deleteCommand: Command = command({
   name: 'delete',
   usage: '<user name>',
-  summary: 'Deletes a user',
+  summary: 'Removes a user',
   run: async ({ args, ...run }) => {
     const name = onlyName(args, 'user', 'delete');
     await changeAccounts(run, `User ${name} deleted`, (auth, call) => auth.userDelete(toText(name), call));
@@ -44,8 +44,8 @@ const deleteCommand: Command = command({
 const getCommand: Command = command({
   name: 'get',
   usage: '<user name>',
-  summary: 'Gets detailed information of a user',
-  flags: { detail: booleanFlag({ help: 'show the permissions of the roles' }) },
+  summary: 'Shows the roles of a user',
+  flags: { detail: booleanFlag({ help: 'also show the permissions of each role' }) },
   run: async ({ args, flags, line, terminal }) => {
     const name = onlyName(args, 'user', 'get');
     await withSession({ terminal, line }, async ({ client, format, call }) => {
@@ -70,7 +70,7 @@ const getCommand: Command = command({
 
 const listCommand: Command = command({
   name: 'list',
-  summary: 'Lists all users',
+  summary: 'Prints the names of all users',
   run: async ({ args, line, terminal }) => {
     if (args.length > 0) throw new ExitError(Exit.badArgs, 'user list command requires no arguments');
     await withSession({ terminal, line }, async ({ client, format, call }) => {
@@ -83,7 +83,7 @@ const listCommand: Command = command({
 const passwdCommand: Command = command({
   name: 'passwd',
   usage: '<user name>',
-  summary: 'Changes password of user',
+  summary: 'Sets a new password for a user',
   flags: { interactive },
   run: async ({ args, flags, ...run }) => {
     const name = onlyName(args, 'user', 'passwd');
@@ -97,7 +97,7 @@ const passwdCommand: Command = command({
 const grantRoleCommand: Command = command({
   name: 'grant-role',
   usage: '<user name> <role name>',
-  summary: 'Grants a role to a user',
+  summary: 'Assigns a role to a user',
   run: async ({ args, ...run }) => {
     const [user, role] = userAndRole(args, 'user grant command requires user name and role name as its argument');
     await changeAccounts(run, `Role ${role} is granted to user ${user}`, (auth, call) =>
@@ -109,7 +109,7 @@ const grantRoleCommand: Command = command({
 const revokeRoleCommand: Command = command({
   name: 'revoke-role',
   usage: '<user name> <role name>',
-  summary: 'Revokes a role from a user',
+  summary: 'Unassigns a role from a user',
   run: async ({ args, ...run }) => {
     const [user, role] = userAndRole(args, 'user revoke-role requires user name and role name as its argument');
     await changeAccounts(run, `Role ${role} is revoked from user ${user}`, (auth, call) =>
@@ -120,7 +120,7 @@ const revokeRoleCommand: Command = command({
 
 export const userCommand: Command = group({
   name: 'user',
-  summary: 'User related commands',
+  summary: 'Manages users',
   commands: [addCommand, deleteCommand, getCommand, grantRoleCommand, listCommand, passwdCommand, revokeRoleCommand],
 });
 

@@ -14,17 +14,17 @@ export const verifyCommand: Command = command({
   isOwn: true,
   isLong: true,
   usage: '--data-dir <directory>',
-  summary: 'Verifies the files of a stopped member',
+  summary: 'Checks the files of a stopped member for corruption',
   flags: {
-    dataDir: stringFlag({ argument: 'directory', help: 'the data directory' }),
+    dataDir: stringFlag({ argument: 'directory', help: 'data directory to check' }),
     walDir: stringFlag({
       argument: 'directory',
-      help: 'directory of the write-ahead log, if outside the data directory',
+      help: 'WAL directory, if it is outside the data directory',
     }),
   },
-  more: `Reads the log, the store and any partly received snapshot, and changes nothing. Exits with code 1 if it
-finds damage, and prints its file, offset and key. Normal traces of a crash, such as an incomplete write at the end of the log, are not
-damage.
+  more: `Reads the WAL, the store and any partially received snapshot without modifying them. If it finds
+corruption, prints the file, offset and key, and exits with code 1. The expected effects of a crash,
+such as a torn write at the end of the WAL, do not count as corruption.
 `,
   run: async ({ args, flags, line, terminal }) => {
     if (args.length > 0) throw new ExitError(Exit.badArgs, 'verify command accepts no arguments');

@@ -6,6 +6,6 @@ const apiVersion = '3.7';
 
 export const versionCommand: Command = command({
   name: 'version',
-  summary: 'Prints the version of kvctl',
+  summary: 'Shows the kvctl and API versions',
   run: ({ terminal }) => terminal.out(`kvctl version: ${terminal.io.version}\nAPI version: ${apiVersion}\n`),
 });

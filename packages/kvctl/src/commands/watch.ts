@@ -24,7 +24,7 @@ import { type WatchTarget, type WatchVariables, watchTarget, watchVariables, wat
 const watchFlags = {
   interactive: booleanFlag({ short: 'i', help: 'read watches from standard input, one per line' }),
   prefix: booleanFlag({ help: 'watch all keys with the prefix <key>' }),
-  rev: numberFlag({ argument: 'revision', help: 'revision to start watching (0: now)' }),
+  rev: numberFlag({ argument: 'revision', help: 'replay events from this revision (0: only new events)' }),
   prevKv: booleanFlag({ help: 'print the previous key-value pair of each event' }),
   progressNotify: booleanFlag({ help: 'print periodic progress notifications from the server' }),
 };
@@ -33,14 +33,16 @@ type WatchFlags = FlagValues<typeof watchFlags>;
 export const watchCommand: Command = command({
   name: 'watch',
   usage: '[key] [range_end] [-- command args...]',
-  summary: 'Watches events stream on keys or prefixes',
+  summary: 'Streams changes to a key or range',
   flags: watchFlags,
-  more: `Prints events until it is interrupted. If a member fails, continues at another endpoint without missing or repeating
-events. The command after '--' is run for every event, one after the other, with the variables ETCD_WATCH_REVISION,
-ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE; all but the first are quoted. KVCTL_WATCH_KEY and
-KVCTL_WATCH_RANGE_END stand for key and range_end.
+  more: `Prints events until interrupted. If a member fails, the watch resumes on another endpoint without
+missing or repeating events.
 
-With --interactive each line is 'watch' with flags and arguments as here, or 'progress'.
+The command after '--' runs once per event, sequentially, with the environment variables
+ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE. All but the first
+are quoted. KVCTL_WATCH_KEY and KVCTL_WATCH_RANGE_END can replace the key and range_end arguments.
+
+With --interactive, each input line is either 'watch' with these flags and arguments, or 'progress'.
 
 Examples:
   kvctl watch foo
@@ -105,7 +107,7 @@ class Follower {
   async run(): Promise<void> {
     const { terminal } = this.#session;
     for (let isFirst = true; await this.#wantsLeader(); isFirst = false) {
-      if (isFirst) terminal.err('Warning: no endpoint sees a leader; the watch goes on when one does\n');
+      if (isFirst) terminal.err('Warning: no endpoint has a leader; the watch will resume when one is elected\n');
       await terminal.pause(leaderPauseMs);
       if (this.#isCancelled) return;
       this.#watcher = this.#start();

@@ -73,8 +73,8 @@ export class Watchers {
   }
 
   #log(endpoint: string, startRevision: number): WatchLog {
-    const start = startRevision === 0 ? 'now on' : `revision ${startRevision}`;
-    return new WatchLog(`the watch through ${endpoint} from ${start}`, everything, startRevision);
+    const start = startRevision === 0 ? 'the current revision' : `revision ${startRevision}`;
+    return new WatchLog(`the watch on ${endpoint} from ${start}`, everything, startRevision);
   }
 
   async #wander(endpoint: string, shortMs: number): Promise<void> {

@@ -7,9 +7,9 @@ export function consistencyText(report: ConsistencyReport): string {
   const [first] = findings;
   const witness = first === undefined ? [] : [`FAIL: ${first.text}`, ...first.calls.map(callLine)];
   const others =
-    findingCount > 1 ? [`${findingCount - 1} more findings follow from this or stand beside it: -w json`] : [];
+    findingCount > 1 ? [`${findingCount - 1} more findings, possibly caused by this one; use -w json to list them`] : [];
   return [
-    `Judged ${calls} calls (${unanswered} without an answer), ${watchEvents} events of watches, ${locks} locks, ${leases} leases`,
+    `Checked ${calls} calls (${unanswered} without a response), ${watchEvents} watch events, ${locks} locks, ${leases} leases`,
     ...witness,
     ...others,
     ...(passed ? ['PASS'] : []),
@@ -19,9 +19,9 @@ export function consistencyText(report: ConsistencyReport): string {
 
 function callLine({ client, endpoint, invokeMs, returnMs, call, answer }: JudgedCall): string {
   const from = (invokeMs / 1_000).toFixed(4);
-  const to = returnMs === null ? 'no answer' : `${(returnMs / 1_000).toFixed(4)} s`;
+  const to = returnMs === null ? 'no response' : `${(returnMs / 1_000).toFixed(4)} s`;
   const result = answer === null ? '' : ` -> ${resultText(answer)} at revision ${answer.revision}`;
-  return `  ${from} s to ${to}: client ${client} through ${endpoint}: ${callText(call)}${result}`;
+  return `  ${from} s to ${to}: client ${client} via ${endpoint}: ${callText(call)}${result}`;
 }
 
 function callText(call: Call): string {
@@ -31,7 +31,7 @@ function callText(call: Call): string {
     case 'fill':
       return `put ${call.pairs.map(([key, value]) => `${key} = ${value}`).join(', ')}`;
     case 'swap':
-      return `put ${call.key} = ${call.value} if it is of revision ${call.expectModRevision}`;
+      return `put ${call.key} = ${call.value} if its mod revision is ${call.expectModRevision}`;
     case 'delete':
       return `delete ${call.key}`;
     case 'clear':
@@ -49,13 +49,13 @@ function resultText(answer: Answer): string {
     case 'fill':
       return 'done';
     case 'swap':
-      return answer.succeeded ? 'done' : 'not done';
+      return answer.succeeded ? 'done' : 'comparison failed';
     case 'delete':
       return `${answer.deleted} deleted`;
     case 'clear':
       return `${answer.deleted.length} deleted`;
     case 'get':
-      return answer.found === undefined ? 'nothing' : `${answer.found.value} of revision ${answer.found.modRevision}`;
+      return answer.found === undefined ? 'nothing' : `${answer.found.value} (mod revision ${answer.found.modRevision})`;
     case 'list':
       return answer.found.map(([key, value]) => `${key} = ${value}`).join(', ') || 'nothing';
   }

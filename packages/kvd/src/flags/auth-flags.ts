@@ -32,14 +32,14 @@ export const authFlags = {
     'authTokenTtlSeconds',
     orDefault(uint),
     'Security',
-    'Time (in seconds) that a simple token is valid after its last use.',
+    'Seconds after its last use at which a simple token expires.',
   ),
   bcryptCost: {
     ...ofMember(
       'bcryptCost',
       uint,
       'Security',
-      'Cost of hashing new passwords with bcrypt, 4 to 31; each step doubles the time.',
+      'bcrypt cost for hashing new passwords, from 4 to 31. Each increment doubles the time.',
     ),
     // Another one means the default, as it does to etcd.
     parse: (text: string): number => {

@@ -61,9 +61,9 @@ function decode(bytes: Buffer): string {
 
 /** Explains mistakes that are hard to see in a line and that the parser does not name. */
 function causeOf(line: string): string | undefined {
-  if (line.includes('\u00a0')) return 'a no-break space stands where a plain one must';
-  if (/:\s+(?:"[^"]*"|'[^']*')\s*,\s*$/.test(line)) return 'a comma follows the value';
-  return /^\s*[\w-]+:[^\s/]/.test(line) ? 'a space is missing behind the colon' : undefined;
+  if (line.includes('\u00a0')) return 'the line contains a non-breaking space; use a regular space';
+  if (/:\s+(?:"[^"]*"|'[^']*')\s*,\s*$/.test(line)) return 'unexpected comma after the value';
+  return /^\s*[\w-]+:[^\s/]/.test(line) ? 'missing space after the colon' : undefined;
 }
 
 class FileReader {
@@ -84,7 +84,7 @@ class FileReader {
     const { isMap, parseAllDocuments } = this.#yaml;
     const [document] = parseAllDocuments(text, options);
     if (document === undefined) {
-      this.#settings.note('warn', 'the config file holds no settings', { path: this.#path });
+      this.#settings.note('warn', 'the config file is empty', { path: this.#path });
       return;
     }
     if (document.errors.length > 0) {
@@ -93,7 +93,7 @@ class FileReader {
     }
     const { contents } = document;
     if (isMap(contents)) this.#readMap(document, contents);
-    else if (!this.#isNull(contents)) this.#mistake(0, 'must hold settings, as in "name: default"');
+    else if (!this.#isNull(contents)) this.#mistake(0, 'must be a mapping of settings, such as "name: default"');
   }
 
   /** The first of each line: the others follow from it. */
@@ -118,7 +118,7 @@ class FileReader {
       for (const part of isSeq(value) ? value.items : [value]) {
         const node = isAlias(part) ? part.resolve(document) : part;
         if (!isMap(node))
-          this.#mistake((key as Yaml.Scalar).range?.[0] ?? 0, '<< must name a section, as in "<<: *name"');
+          this.#mistake((key as Yaml.Scalar).range?.[0] ?? 0, '<< must refer to a mapping, such as "<<: *name"');
         else if (!taken.has(node)) this.#readMap(document, node, section, taken);
       }
     }
@@ -135,7 +135,7 @@ class FileReader {
     const inner = section === undefined ? lower : `${section}.${lower}`;
     if (Object.hasOwn(sections, inner)) {
       if (isMap(node)) this.#readMap(document, node, inner);
-      else if (!this.#isNull(node)) this.#mistake(offset, `${written} must hold settings`);
+      else if (!this.#isNull(node)) this.#mistake(offset, `${written} must be a mapping of settings`);
       return;
     }
     const label = section === undefined ? written : `${section}.${written}`;
@@ -189,10 +189,10 @@ class FileReader {
 /** Names the key that is meant if only its spelling is that of another format. */
 function unknownSetting(key: string, section: string | undefined): string {
   const problem = `unknown setting ${JSON.stringify(section === undefined ? key : `${section}.${key}`)}`;
-  if (key.startsWith('//')) return `${problem}; comments begin with #`;
+  if (key.startsWith('//')) return `${problem}; comments start with #`;
   const dashed = flagName(key.replaceAll('_', '-'));
   return isKnown(section === undefined ? dashed : nameInSection(section, dashed))
-    ? `${problem}; write ${dashed}`
+    ? `${problem}; use ${dashed}`
     : problem;
 }
 

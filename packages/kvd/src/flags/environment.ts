@@ -52,7 +52,7 @@ export function readEnvironment(environment: Environment, settings: Settings): v
     if (value === undefined || value === '' || (field !== undefined && settings.texts.has(field))) continue;
     if (take(flag, name, value)) ofEtcd.push(`${name}=${value}`);
   }
-  if (ofEtcd.length > 0) settings.note('info', 'used environment variables of etcd', { variables: ofEtcd.join(' ') });
+  if (ofEtcd.length > 0) settings.note('info', 'using etcd environment variables', { variables: ofEtcd.join(' ') });
   noteUnknown(environment, settings);
 }
 

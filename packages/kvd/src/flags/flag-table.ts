@@ -32,121 +32,121 @@ export type LogLevel = (typeof logLevels)[number];
 const logLevel = choice(
   'Logging',
   logLevels,
-  'Minimum level of log messages: debug, info, warn, error, panic or fatal.',
+  'Minimum log level: debug, info, warn, error, panic or fatal.',
   'info',
 );
 
 export const flagTable = {
-  name: { ...text('Member', 'default', 'Human-readable name for this member.'), member: 'name' },
-  dataDir: text('Member', '', 'Path to the data directory; <name>.kvd when empty.'),
+  name: { ...text('Member', 'default', 'Name that identifies this member in member lists and logs.'), member: 'name' },
+  dataDir: text('Member', '', 'Data directory. Defaults to <name>.kvd.'),
   walDir: text(
     'Member',
     '',
-    'Path to a separate directory for the write-ahead log; inside the data directory when empty.',
+    'Separate directory for the write-ahead log. By default, the log is in the data directory.',
   ),
   snapshotCount: ofMember(
     'snapshotCount',
     orDefault(uint),
     'Member',
-    'Number of applied entries after which the raft log is compacted.',
+    'Number of applied entries between Raft log compactions.',
   ),
   snapshotCatchupEntries: ofMember(
     'snapshotCatchUpEntries',
     orDefault(uint),
     'Member',
-    'Number of entries that a compaction of the raft log keeps, so that slow followers can catch up.',
+    'Number of entries retained after a Raft log compaction, so that slow followers can catch up.',
   ),
   keptLogBytes: ofMember(
     'keptLogBytes',
     int64,
     'Member',
-    'Maximum size of the log that is kept for a member that is away; when more is missing, it is sent a snapshot. -1 keeps as much as the store has.',
+    'Maximum size of the Raft log retained for an unavailable member, which receives a snapshot if it lags further. -1 uses the size of the store.',
   ),
   snapshotBytesPerSecond: ofMember(
     'snapshotBytesPerSecond',
     uint,
     'Member',
-    'Maximum rate of sending a snapshot to another member, in bytes per second; 0 adapts the rate to the client load.',
+    'Rate limit for sending a snapshot to another member, in bytes per second. 0 adapts the rate to the client load.',
   ),
-  heartbeatInterval: ofMember('heartbeatMs', uint, 'Member', 'Time (in milliseconds) of a heartbeat interval.'),
-  electionTimeout: ofMember('electionMs', uint, 'Member', 'Time (in milliseconds) for an election to time out.'),
+  heartbeatInterval: ofMember('heartbeatMs', uint, 'Member', 'Milliseconds between heartbeats from the leader.'),
+  electionTimeout: ofMember('electionMs', uint, 'Member', 'Milliseconds without a heartbeat before a follower starts an election.'),
   initialElectionTickAdvance: ofMember(
     'initialElectionTickAdvance',
     bool,
     'Member',
-    'Fast-forward the election timer at boot, so that the first election starts sooner.',
+    'Shorten the first election timeout after startup, so that a leader is elected sooner.',
   ),
-  listenPeerUrls: urls('Member', 'http://localhost:2380', 'List of URLs to listen on for peer traffic.'),
+  listenPeerUrls: urls('Member', 'http://localhost:2380', 'Comma-separated URLs on which to accept connections from other members.'),
   listenClientUrls: urls(
     'Member',
     'http://localhost:2379',
-    'List of URLs to listen on for client traffic, gRPC and HTTP; unix:///path is a Unix socket, unixs:///path one with TLS.',
+    'Comma-separated URLs on which to serve gRPC and HTTP clients. Use unix:///path for a Unix socket, or unixs:///path for one with TLS.',
   ),
   listenClientHttpUrls: urls(
     'Member',
     '',
-    'List of URLs to listen on for HTTP client traffic. When set, --listen-client-urls serves only gRPC.',
+    'Comma-separated URLs on which to serve HTTP clients. If set, --listen-client-urls serves only gRPC.',
   ),
   quotaBackendBytes: ofMember(
     'quotaBackendBytes',
     int64,
     'Member',
-    'Size limit of the store in bytes; above it the NOSPACE alarm is raised and writes are refused. 0 means 2 GiB, a negative number no limit.',
+    'Storage quota in bytes. Exceeding it raises the NOSPACE alarm, which rejects writes. 0 means 2 GiB, and a negative value disables the quota.',
   ),
   backendBatchInterval: ofMember(
     'backendBatchIntervalMs',
     orDefault(duration),
     'Member',
-    'Maximum time before pending changes are committed to the store.',
+    'Maximum delay before pending changes are committed to the store.',
   ),
   backendBatchLimit: ofMember(
     'backendBatchLimit',
     orDefault(uint),
     'Member',
-    'Maximum number of pending changes before they are committed to the store.',
+    'Number of pending changes that triggers a commit to the store.',
   ),
-  maxTxnOps: ofMember('maxTxnOps', uint, 'Member', 'Maximum number of operations in a transaction.'),
-  maxRequestBytes: ofMember('maxRequestBytes', uint, 'Member', 'Maximum size of a client request in bytes.'),
+  maxTxnOps: ofMember('maxTxnOps', uint, 'Member', 'Limit on the number of operations in one transaction.'),
+  maxRequestBytes: ofMember('maxRequestBytes', uint, 'Member', 'Size limit for a client request, in bytes.'),
   maxConcurrentStreams: {
     group: 'Member',
-    help: 'Maximum number of concurrent streams on one client connection.',
+    help: 'Limit on concurrent streams per client connection.',
     default: '4294967295',
     parse: (value: string) => parseUint(value, 0xffff_ffff),
     isNumber: true,
   },
-  grpcKeepaliveMinTime: duration('Member', 5_000, 'Minimum interval that a client must wait between two pings.'),
+  grpcKeepaliveMinTime: duration('Member', 5_000, 'Shortest interval allowed between keepalive pings from a client.'),
   grpcKeepaliveInterval: duration(
     'Member',
     7_200_000,
-    'Interval of server-to-client pings, which check that a connection is alive (0 to disable).',
+    'Interval between keepalive pings to clients. 0 disables them.',
   ),
   grpcKeepaliveTimeout: duration(
     'Member',
     20_000,
-    'Time to wait for the answer to a ping before the connection is closed.',
+    'Time to wait for a keepalive ping acknowledgment before closing the connection.',
   ),
   initialAdvertisePeerUrls: urls(
     'Clustering',
     'http://localhost:2380',
-    "List of this member's peer URLs to advertise to the rest of the cluster.",
+    'Comma-separated URLs at which other members reach this member.',
   ),
   initialCluster: {
     ...text(
       'Clustering',
       '',
-      'Initial members of the cluster as name=url,…; when empty, this member alone: <name>=<initial-advertise-peer-urls>.',
+      'Initial cluster members, as comma-separated name=url pairs. Defaults to a single-member cluster: <name>=<initial-advertise-peer-urls>.',
     ),
     parse: (value: string) => value.trim(),
   },
   discoverySrv: text(
     'Clustering',
     '',
-    'DNS domain whose SRV records list the initial members, instead of --initial-cluster.',
+    'DNS domain whose SRV records list the initial members. Replaces --initial-cluster.',
   ),
   discoverySrvName: text(
     'Clustering',
     '',
-    'Suffix of the service name in these SRV records: _etcd-server-<name>._tcp.',
+    'Service name suffix for the --discovery-srv lookup: _etcd-server-<name>._tcp.',
   ),
   initialClusterState: ofMember(
     'initialClusterState',
@@ -158,55 +158,55 @@ export const flagTable = {
     'initialClusterToken',
     text,
     'Clustering',
-    'Token that makes the IDs of the cluster and its members unique, even among clusters with the same configuration.',
+    'Token from which cluster and member IDs are derived. Use a different one for each cluster that has the same configuration.',
   ),
   bootstrapExpect: uint(
     'Clustering',
     0,
-    'Form a new cluster once this many members have found each other with --join; start all of them with the same flags.',
+    'Bootstrap a new cluster once this many members have discovered each other through --join. Start all of them with the same flags.',
   ),
   join: {
     ...list(
       'Clustering',
-      'Where to find the other members: host names or addresses, with a port other than 2380 behind a colon. One name may have the addresses of all members.',
+      'Comma-separated addresses of the other members, as host or host:port (default port 2380). One host name may resolve to all members.',
     ),
     parse: parseJoin,
   },
   rejoinAfterDataLoss: bool(
     'Clustering',
     false,
-    'When this member has lost its data, let it take its former place in the cluster: as a learner, which becomes a voter once it is up to date.',
+    'Rejoin the cluster automatically if this member has lost its data. It joins as a learner and is promoted once it has caught up.',
   ),
   autoPromote: ofMember(
     'autoPromote',
     bool,
     'Clustering',
-    'Make this member a voter as soon as it is up to date, if it was added as a learner.',
+    'If this member was added as a learner, promote it to a voter once it has caught up.',
   ),
   advertiseClientUrls: urls(
     'Clustering',
     'http://localhost:2379',
-    "List of this member's client URLs to advertise to clients; required with --listen-client-urls.",
+    'Comma-separated URLs at which clients reach this member. Required if --listen-client-urls is set.',
   ),
   strictReconfigCheck: ofMember(
     'strictReconfigCheck',
     bool,
     'Clustering',
-    'Reject membership changes that would cause quorum loss.',
+    'Reject a membership change if the cluster would lose quorum as a result.',
   ),
-  maxLearners: ofMember('maxLearners', uint, 'Clustering', 'Maximum number of learners in the cluster.'),
+  maxLearners: ofMember('maxLearners', uint, 'Clustering', 'Limit on the number of learners in the cluster.'),
   forceNewCluster: ofMember(
     'forceNewCluster',
     bool,
     'Clustering',
-    'Start a new cluster of this member alone, with its data. For disaster recovery, when a majority of members is lost for good.',
+    'Start a new single-member cluster from the data of this member. Use it for disaster recovery after quorum is permanently lost.',
   ),
   rebuildStore: ofMember(
     'rebuildStore',
     (group, value, help) => choice(group, ['no', 'damaged', 'yes'], help, value),
     'Clustering',
-    "Rebuild the store from another member at start: 'damaged' only if it was found damaged, 'yes' always; with 'no', a member " +
-      'whose store is damaged does not start.',
+    "Rebuild the store from another member at startup: 'damaged' only if it is known to be corrupt, 'yes' always. With 'no', a member " +
+      'with a corrupt store refuses to start.',
   ),
   preVote: ofMember(
     'preVote',
@@ -220,37 +220,37 @@ export const flagTable = {
   metrics: choice(
     'Monitoring',
     ['basic', 'extensive'],
-    "Level of detail of exported metrics; 'extensive' adds histograms of call durations.",
+    "Level of detail of the metrics: 'basic', or 'extensive' to add gRPC latency histograms.",
   ),
   listenMetricsUrls: urls(
     'Monitoring',
     '',
-    'List of additional URLs to listen on for /metrics, /health, /livez and /readyz.',
+    'Comma-separated additional URLs on which to serve /metrics, /health, /livez and /readyz.',
   ),
   logLevel: {
     ...logLevel,
     // Go's zap takes INFO as well.
     parse: (given: string) => logLevel.parse(given.toLowerCase()),
   },
-  logFormat: choice('Logging', ['json', 'console'], "Format of log lines: 'json' or 'console'."),
+  logFormat: choice('Logging', ['json', 'console'], "Log format: 'json' or 'console'."),
   auditLogPath: text(
     'Logging',
     '',
-    'File that gets a line for each write that this member answered: who, from where, which keys, with which result; - for standard output.',
+    'Audit log file, or - for standard output. Records the user, client address, keys and result of each write that this member serves.',
   ),
   auditLogMaxsize: uint(
     'Logging',
     100,
-    'Size in megabytes at which a new file of the audit log is begun; 0 for no limit.',
+    'Size in megabytes at which the audit log is rotated. 0 disables rotation.',
   ),
-  auditLogMaxbackup: uint('Logging', 10, 'Number of full files of the audit log that are kept; 0 for all.'),
+  auditLogMaxbackup: uint('Logging', 10, 'Number of rotated audit log files to retain. 0 retains all.'),
   logOutputs: {
     group: 'Logging',
-    help: "Log outputs, separated by commas: 'stdout', 'stderr' or file paths. 'default' is stderr.",
+    help: "Comma-separated log destinations: 'stdout', 'stderr' or file paths. 'default' means stderr.",
     default: 'default',
     parse: parseOutputs,
   },
-  enableLogRotation: bool('Logging', false, 'Rotate the files of --log-outputs by size.'),
+  enableLogRotation: bool('Logging', false, 'Rotate the files in --log-outputs by size.'),
   logRotationConfigJson: text(
     'Logging',
     '',
@@ -276,41 +276,41 @@ export const flagTable = {
   autoCompactionRetention: text(
     'Tuning',
     '0',
-    "History that automatic compaction keeps: hours, a duration such as '5m', or a number of revisions (0 to disable).",
+    "History retained by automatic compaction: a number of hours, a duration such as '5m', or a number of revisions. 0 disables it.",
   ),
   autoCompactionOnNospace: ofMember(
     'compactOnNoSpace',
     bool,
     'Tuning',
-    'When the quota is nearly used up, compact the oldest history, whatever else is to be kept, instead of refusing writes; disarm the NOSPACE alarm once there is room.',
+    'When the store is close to its quota, compact the oldest history regardless of the retention settings instead of rejecting writes, and disarm the NOSPACE alarm once there is free space.',
   ),
   compactionBatchLimit: ofMember(
     'compactionBatchLimit',
     orDefault(uint),
     'Tuning',
-    'Maximum number of revisions deleted in one batch of a compaction.',
+    'Limit on the number of revisions deleted per compaction batch.',
   ),
   compactionSleepInterval: ofMember(
     'compactionSleepMs',
     orDefault(duration),
     'Tuning',
-    'Pause between two batches of a compaction.',
+    'Delay between compaction batches.',
   ),
   watchProgressNotifyInterval: ofMember(
     'watchProgressIntervalMs',
     orDefault(duration),
     'Tuning',
-    'Interval of progress notifications to idle watches that requested them.',
+    'Interval between progress notifications for idle watches that request them.',
   ),
   featureGates: {
     group: 'Tuning',
     help:
-      'Feature gates of etcd, as name=true,…: CompactHashCheck, InitialCorruptCheck and LeaseCheckpoint, which are ' +
-      '--compact-hash-check-enabled, --initial-corrupt-check and --lease-checkpoint; FastLeaseKeepAlive renews ' +
-      'leases before all that was committed is applied, also one that was just revoked; SetMemberLocalAddr connects ' +
-      'to other members from the address in --initial-advertise-peer-urls. LeaseCheckpointPersist, PriorityRequest ' +
-      'and TxnModeWriteWithSharedBuffer are always on, and StopGRPCServiceOnDefrag is not needed: members serve ' +
-      'while they defragment.',
+      'Comma-separated name=bool pairs. CompactHashCheck, InitialCorruptCheck and LeaseCheckpoint match ' +
+      '--compact-hash-check-enabled, --initial-corrupt-check and --lease-checkpoint. FastLeaseKeepAlive renews a lease ' +
+      'without waiting for committed entries to be applied, even if one of them revokes it. SetMemberLocalAddr uses ' +
+      'the address in --initial-advertise-peer-urls as the source address of peer connections. LeaseCheckpointPersist, ' +
+      'PriorityRequest and TxnModeWriteWithSharedBuffer are always enabled. StopGRPCServiceOnDefrag has no effect, ' +
+      'because members keep serving during defragmentation.',
     default: '',
     parse: parseFeatureGates,
   },
@@ -318,31 +318,31 @@ export const flagTable = {
     'initialCorruptCheck',
     bool,
     'Tuning',
-    'Compare the data with the other members before serving clients.',
+    'Check for data corruption at startup, by comparing with the other members before serving clients.',
   ),
   corruptCheckTime: ofMember(
     'corruptCheckMs',
     duration,
     'Tuning',
-    'Interval at which the leader compares the data of all members (0 to disable).',
+    'Interval at which the leader checks for corruption by comparing the data of all members. 0 disables the check.',
   ),
   compactHashCheckEnabled: ofMember(
     'compactHashCheck',
     bool,
     'Tuning',
-    'Hash the data at every compaction, and let the leader compare the hashes of all members.',
+    'Hash the data at every compaction, and have the leader compare the hashes of all members.',
   ),
   compactHashCheckTime: ofMember(
     'compactHashCheckMs',
     duration,
     'Tuning',
-    'Interval at which the leader compares the hashes of compactions.',
+    'Interval at which the leader compares compaction hashes.',
   ),
   scrubInterval: ofMember(
     'scrubIntervalMs',
     duration,
     'Tuning',
-    'Pause between two background scrubs, which read the whole store to find damage (0 to disable).',
+    'Delay between background scrubs, which read the entire store to detect corruption. 0 disables them.',
   ),
   scrubRateBytes: ofMember(
     'scrubBytesPerSecond',
@@ -354,7 +354,7 @@ export const flagTable = {
     'walSegmentBytes',
     uint,
     'Tuning',
-    'Size of a segment file of the write-ahead log in bytes, allocated when it is created.',
+    'Size of each preallocated write-ahead log segment, in bytes.',
   ),
 } as const satisfies Readonly<Record<string, FlagSpec<unknown>>>;
 

@@ -6,19 +6,19 @@ export const gatewayFlags = {
   dashboard: choice(
     'Monitoring',
     ['client', 'metrics', 'off'],
-    'Which ports serve the dashboard at /dashboard: those of --listen-client-urls, or those of --listen-metrics-urls, which then serve the JSON gateway, too; off for none.',
+    "Where to serve /dashboard: 'client' for --listen-client-urls, 'metrics' for --listen-metrics-urls (which then also serve the JSON gateway), or 'off'.",
   ),
   cors: {
     ...list(
       'Security',
-      'Origins of web pages that may access the HTTP API (CORS), separated by commas; others get 403. * allows all, self only the dashboard. The gateway of --dashboard=metrics defaults to self.',
+      'Comma-separated origins allowed to access the HTTP API (CORS). Other origins get 403. * allows all, and self allows only the dashboard. The gateway of --dashboard=metrics defaults to self.',
     ),
     default: '*',
   },
   hostWhitelist: {
     ...list(
       'Security',
-      'Accepted host names in HTTP requests without TLS, separated by commas. * accepts all; auto restricts only loopback connections, to IP addresses, localhost and the hosts of the member URLs. The gateway of --dashboard=metrics defaults to auto.',
+      'Comma-separated host names allowed in HTTP requests without TLS. * allows all. auto restricts only loopback connections, to IP addresses, localhost and the hosts in the member URLs. The gateway of --dashboard=metrics defaults to auto.',
     ),
     default: '*',
   },

@@ -22,11 +22,11 @@ const onlyOff = (why: string): IgnoredFlag => ({ values: ['false'], isBoolean: t
 const onlyEmpty = (why: string): IgnoredFlag => ({ values: [''], why });
 
 const noDiscovery = onlyEmpty('use --discovery-srv or --initial-cluster');
-const noTracing = 'there is no distributed tracing';
+const noTracing = 'distributed tracing is not implemented';
 
 const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   'backend-bbolt-freelist-type': idle,
-  'bootstrap-defrag-threshold-megabytes': { values: ['0'], why: 'run kvctl defrag, the member goes on serving' },
+  'bootstrap-defrag-threshold-megabytes': { values: ['0'], why: 'use kvctl defrag, which works while the member is serving' },
   'client-cert-file': idle,
   'client-key-file': idle,
   debug: onlyOff('use --log-level=debug'),
@@ -57,13 +57,13 @@ const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   'enable-pprof': { isBoolean: true },
   // Set from old habit, by those who use the API v3.
   'enable-v2': { isBoolean: true },
-  'enable-v2v3': onlyEmpty('there is only the API v3'),
+  'enable-v2v3': onlyEmpty('only the v3 API is implemented'),
   'log-package-levels': idle,
-  logger: { values: ['zap'], why: 'log lines look like those of zap' },
+  logger: { values: ['zap'], why: 'logs always use the zap format' },
   'max-snapshots': idle,
   'max-wals': idle,
-  'memory-mlock': onlyOff('memory is not locked'),
-  proxy: { values: ['off'], why: 'there is no proxy' },
+  'memory-mlock': onlyOff('memory locking is not implemented'),
+  proxy: { values: ['off'], why: 'proxy mode is not implemented' },
   'proxy-dial-timeout': idle,
   'proxy-failure-wait': idle,
   'proxy-read-timeout': idle,
@@ -72,7 +72,7 @@ const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   'raft-read-timeout': idle,
   'raft-write-timeout': idle,
   // Clients are served in one way; 0.1.0 had two.
-  'rpc-transport': { values: ['h2', 'grpc-js'], why: 'the choices are h2 and grpc-js, and neither has an effect' },
+  'rpc-transport': { values: ['h2', 'grpc-js'], why: 'valid values are h2 and grpc-js, and neither has an effect' },
   'socket-reuse-address': { isBoolean: true },
   // k3s always sets it. Ports stay exclusive, so a second listener fails visibly.
   'socket-reuse-port': { isBoolean: true },

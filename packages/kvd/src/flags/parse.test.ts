@@ -145,7 +145,7 @@ describe('the command line', () => {
   test('flags of etcd that ask for what kvd does anyway are taken, with one warning for all', () => {
     const args = ['--logger=zap', '--name', 'a', '--memory-mlock', 'false', '--max-wals', '9'];
     expect(refusal(args).message.split('\n')).toEqual([
-      `invalid boolean value "true" for -memory-mlock: not supported: memory is not locked`,
+      `invalid boolean value "true" for -memory-mlock: not supported: memory locking is not implemented`,
       `'false' is not a valid flag`,
     ]);
     args.splice(3, 2, '--enable-v2', '--experimental-memory-mlock=false', '--socket-reuse-address');
@@ -154,7 +154,7 @@ describe('the command line', () => {
     expect(notes).toEqual([
       {
         level: 'warn',
-        message: 'settings that have no effect',
+        message: 'ignoring settings that have no effect',
         facts: {
           settings:
             '--logger=zap --enable-v2=true --experimental-memory-mlock=false --socket-reuse-address=true --max-wals=9',
@@ -171,11 +171,11 @@ describe('the command line', () => {
 
   test('--rpc-transport is accepted from every source and has no effect, with one warning', () => {
     const warning = (settings: string) => [
-      { level: 'warn', message: 'settings that have no effect', facts: { settings } },
+      { level: 'warn', message: 'ignoring settings that have no effect', facts: { settings } },
     ];
     expect(member(['--rpc-transport', 'grpc-js']).notes).toEqual(warning('--rpc-transport=grpc-js'));
     expect(member([], { KVD_RPC_TRANSPORT: 'h2' }).notes).toEqual(warning('KVD_RPC_TRANSPORT=h2'));
-    expect(refusal(['--rpc-transport=h3']).message).toContain('the choices are h2 and grpc-js');
+    expect(refusal(['--rpc-transport=h3']).message).toContain('valid values are h2 and grpc-js');
   });
 
   test.each([
@@ -282,8 +282,8 @@ describe('variables of etcd', () => {
     });
     expect(notes.map(({ message, facts }) => [message, ...Object.values(facts)])).toEqual([
       ['recognized and used environment variable', 'KVD_INITIAL_CLUSTER_TOKEN', 't'],
-      ['used environment variables of etcd', 'ETCD_NAME=n ETCD_INITIAL_CLUSTER_STATE=existing'],
-      ['settings that have no effect', 'ETCD_LOGGER=zap'],
+      ['using etcd environment variables', 'ETCD_NAME=n ETCD_INITIAL_CLUSTER_STATE=existing'],
+      ['ignoring settings that have no effect', 'ETCD_LOGGER=zap'],
     ]);
   });
 
@@ -316,7 +316,7 @@ describe('variables of etcd', () => {
     const environment = { ETCD_CONFIG_FILE: '/nope' };
     expect(refusal([], environment).message).toBe('open /nope: no such file or directory');
     expect(member(['--name=a'], environment).notes.map(({ message }) => message)).toEqual([
-      'ETCD_CONFIG_FILE is ignored beside other settings',
+      'ignoring ETCD_CONFIG_FILE because flags or KVD_ variables are set',
     ]);
   });
 });
@@ -356,7 +356,7 @@ describe('a config file', () => {
     expect(given.has('listenClientUrls')).toBe(true);
   });
 
-  test('a config file may have a byte order mark, nulls, lists, and settings that have no effect', () => {
+  test('a config file may have a byte order mark, nulls, lists, and ignored settings', () => {
     const config = {
       name: 'f',
       'wal-dir': null,
@@ -427,7 +427,7 @@ name: another
 
   test('a config file without any setting means the defaults', () => {
     const { values, notes } = member(['--config-file', file('# nothing\n')]);
-    expect([values.name, notes.at(-1)?.message]).toEqual(['default', 'the config file holds no settings']);
+    expect([values.name, notes.at(-1)?.message]).toEqual(['default', 'the config file is empty']);
   });
 
   test('a config file has all its mistakes named with their lines', () => {
@@ -450,18 +450,18 @@ data-dir: {}
     expect(refusal(['--config-file', file('name: a\n  data-dir: b\nx: }\n')]).message).toMatch(/:1: .*\n.*:3: /s);
     const unseen = file('name:\u00a0a\npeer-transport-security:\n\tcert-file: /c\ndata-dir:b\nmetrics: basic\n');
     expect(refusal(['--config-file', unseen]).message.replaceAll(unseen, '').split('\n')).toEqual([
-      ':1: a no-break space stands where a plain one must',
+      ':1: the line contains a non-breaking space; use a regular space',
       ':3: Tabs are not allowed as indentation',
-      ':4: a space is missing behind the colon',
+      ':4: missing space after the colon',
     ]);
     const ofOthers = file('data_dir: /d\npeer-transport-security:\n  certFile: /c\n// "name": "a"\n');
     expect(refusal(['--config-file', ofOthers]).message.replaceAll(ofOthers, '').split('\n')).toEqual([
-      ':1: unknown setting "data_dir"; write data-dir',
-      ':3: unknown setting "peer-transport-security.certFile"; write cert-file',
-      ':4: unknown setting "// \\"name\\""; comments begin with #',
+      ':1: unknown setting "data_dir"; use data-dir',
+      ':3: unknown setting "peer-transport-security.certFile"; use cert-file',
+      ':4: unknown setting "// \\"name\\""; comments start with #',
     ]);
     expect(refusal(['--config-file', file('name: "a",\nmetrics: basic\n')]).message).toMatch(
-      /:1: a comma follows the value$/,
+      /:1: unexpected comma after the value$/,
     );
     const latin1 = refusal(['--config-file', file(Buffer.from('name: é', 'latin1'))]).message;
     expect(latin1).toContain('must be saved as UTF-8');
@@ -487,7 +487,7 @@ peer-transport-security:
       'unknown setting "client-transport-security.nme"',
     );
     expect(refusal(['--config-file', file('client-transport-security:\n  <<: x\n')]).message).toContain(
-      ':2: << must name a section',
+      ':2: << must refer to a mapping',
     );
   });
 
@@ -504,9 +504,9 @@ peer-transport-security:
 
   test.each([
     ['{', ':1: Flow map must end with a }'],
-    ['[]', ':1: must hold settings, as in "name: default"'],
-    ['name:default', ':1: must hold settings, as in "name: default"'],
-    ['client-transport-security: /cert.pem', ':1: client-transport-security must hold settings'],
+    ['[]', ':1: must be a mapping of settings, such as "name: default"'],
+    ['name:default', ':1: must be a mapping of settings, such as "name: default"'],
+    ['client-transport-security: /cert.pem', ':1: client-transport-security must be a mapping of settings'],
     ['{"nonsense":1}', 'unknown setting "nonsense"'],
     ['{"name":{}}', 'name must be a string, a number, a boolean or a list of strings'],
     ['{"heartbeat-interval":"x"}', 'invalid value "x" for heartbeat-interval: parse error; must be digits only'],

@@ -98,7 +98,7 @@ function chooseSettings(
     // It would replace everything else, which was written for kvd.
     const isSet = args.length > 0 || Object.keys(environment).some((name) => name.startsWith('KVD_'));
     if (!isSet) return fromFile(etcdFile, line);
-    line.note('warn', 'ETCD_CONFIG_FILE is ignored beside other settings', { path: etcdFile });
+    line.note('warn', 'ignoring ETCD_CONFIG_FILE because flags or KVD_ variables are set', { path: etcdFile });
   }
   readEnvironment(environment, line);
   return line;

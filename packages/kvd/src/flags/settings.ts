@@ -110,7 +110,7 @@ export class Settings {
       if (field === undefined) checkIgnoredFlag(name, value);
       else if (specOf(field).parse(value) === value && hasStrayEdge(value)) {
         // Docker keeps the quotes of an environment file, and shells its carriage returns.
-        this.note('warn', 'a quote or blank at an edge of the value is part of it', {
+        this.note('warn', 'setting value starts or ends with a quote or whitespace', {
           setting: flagName(field),
           value: JSON.stringify(value),
         });
@@ -137,6 +137,6 @@ export class Settings {
   get notes(): readonly Note[] {
     if (this.#ignored.length === 0) return this.#notes;
     const facts = { settings: this.#ignored.join(' ') };
-    return [...this.#notes, { level: 'warn', message: 'settings that have no effect', facts }];
+    return [...this.#notes, { level: 'warn', message: 'ignoring settings that have no effect', facts }];
   }
 }

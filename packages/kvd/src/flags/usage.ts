@@ -19,13 +19,13 @@ export const usageLine: string = `Usage:
     Start a member.
 
   kvd --version
-    Show the version of kvd.
+    Print version information and exit.
 
   kvd -h | --help
-    Show the help information about kvd.
+    List all flags and exit.
 
   kvd --config-file
-    Path to a config file, YAML or JSON, with etcd's keys. Other command line flags and environment variables are then ignored.
+    Read all settings from a YAML or JSON file in etcd's format, ignoring other flags and environment variables.
 `;
 
 /** Every flag by group, with its default. */
@@ -37,7 +37,7 @@ export function helpText(): string {
       .map(([field, spec]) => `  --${flagName(field)} '${spec.default}'\n    ${spec.help}\n`);
     return `${group}:\n${lines.join('')}`;
   });
-  const notes = 'Every flag can be set in the environment instead: --data-dir as KVD_DATA_DIR.\n';
+  const notes = 'Every flag can also be set through an environment variable, such as KVD_DATA_DIR for --data-dir.\n';
   return `${usageLine}\n${sections.join('\n')}\n${notes}`;
 }
 
