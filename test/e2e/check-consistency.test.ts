@@ -117,6 +117,6 @@ describe('it finds', () => {
     cleanups.push(() => proxy.close());
     const result = await checkDuring([endpoint, proxy.endpoint], () => written(endpoint, 200));
     expect(result).toMatchObject({ code: 1, stdout: expect.stringMatching(/FAIL: member \w+ went back in time/) });
-    expect(result.stdout).toContain(`through ${proxy.endpoint}`);
+    expect(result.stdout).toContain(`via ${proxy.endpoint}`);
   });
 });

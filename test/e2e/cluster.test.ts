@@ -211,7 +211,7 @@ describe('a member alone', () => {
     await waitFor(
       'word that it waits',
       30_000,
-      async () => intruder.log().includes('waiting for its owner') || undefined,
+      async () => intruder.log().includes('locked by another process; waiting') || undefined,
     );
     const client = new RawClient(member.endpoint);
     await client.put('still', 'here');

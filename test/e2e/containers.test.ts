@@ -158,7 +158,7 @@ test(
         if (isStopped) return;
         isStopped = text.includes('ready to serve');
         if (isStopped) process.kill(pid, 'SIGTERM');
-        else if (text.includes('waiting for its owner')) void owned.release();
+        else if (text.includes('locked by another process; waiting')) void owned.release();
       }),
       lastWords(on('ro'), ['--data-dir', join(volume, 'a', 'b')]),
       lastWords('', ['--heartbeat-interval', 'soon']),

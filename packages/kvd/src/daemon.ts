@@ -121,7 +121,7 @@ export class Daemon {
     const [dataDir] = this.#directories;
     if (!isStoreDamage(error) || dataDir === undefined) return;
     const path = join(dataDir.path, damageNote);
-    this.#options.logger.error('the store is damaged: this member stops serving', {
+    this.#options.logger.error('the store is corrupt; this member stops serving', {
       note: path,
       advice: rebuildAdvice,
     });
@@ -202,14 +202,14 @@ export class Daemon {
     const { logger } = this.#options;
     const directory = await acquireDataDir(resolvePath(given), this.#clock, {
       signal: this.#stopped.signal,
-      onWait: (owner, path) => logger.warn('the directory is in use; waiting for its owner to end', { owner, path }),
+      onWait: (owner, path) => logger.warn('directory is locked by another process; waiting for it to exit', { owner, path }),
     });
     this.#directories.push(directory);
     const { path, isOpenToOthers, unseen } = directory;
-    if (isOpenToOthers) logger.warn('directory is open to other users, recommended mode is 0700', { path });
+    if (isOpenToOthers) logger.warn('directory is accessible to other users; the recommended mode is 0700', { path });
     if (unseen !== undefined) {
       logger.warn(
-        'cannot detect other processes that use the directory on this file system; make sure there are none',
+        'cannot detect other processes using the directory on this file system; make sure there are none',
         { path, unseen },
       );
     }
@@ -234,7 +234,7 @@ export class Daemon {
   }
 
   #countFeatures(): void {
-    const help = 'Whether a feature gate is on: 1 or 0.';
+    const help = 'Whether a feature gate is enabled (1) or disabled (0).';
     for (const { labels, isOn } of labelledGates(this.#config.featureGates)) {
       this.#meter.gauge({ name: 'etcd_server_feature_enabled', help, labels }).set(Number(isOn));
     }
@@ -244,7 +244,7 @@ export class Daemon {
     const { logger } = this.#options;
     const { peerLocalAddress: localAddress, featureGates } = this.#config;
     if (featureGates.SetMemberLocalAddr && localAddress === undefined) {
-      logger.warn('no address to connect from in --initial-advertise-peer-urls: the system chooses one');
+      logger.warn('no usable source address in --initial-advertise-peer-urls; the system will choose one');
     }
     const tls = peerPortTls(this.#config, dataDir, { clock: this.#clock, logger });
     const listenUrls = this.#config.listenPeerUrls.map((url) => url.text);
