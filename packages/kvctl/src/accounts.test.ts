@@ -5,12 +5,12 @@ import { FakeWorld } from './testing/fake-io.ts';
 const { authenticate, authEnable, roleAdd, userAdd, userGrantRole } = services.auth.methods;
 const { range } = services.kv.methods;
 
-/** A member without authentication and without keys. */
+/** A member with authentication disabled and no keys. */
 function member(): FakeWorld {
   return new FakeWorld().answer(authenticate, { token: 'good' }).answer(range, {}).answer(userAdd, {});
 }
 
-describe('wrong arguments are refused in the words of etcdctl, before anybody is asked', () => {
+describe('rejects invalid arguments with the etcdctl message, before sending a request', () => {
   test.each([
     ['user add', 'user add command requires user name as its argument'],
     ['user add a b', 'user add command requires user name as its argument'],
@@ -47,7 +47,7 @@ describe('a new password', () => {
     ['pw\nother\n', { code: 128, stderr: 'Error: given passwords are different\n' }],
     ['\n', { code: 128, stderr: 'Error: empty password\n' }],
     ['', { code: 128, stderr: 'Error: empty password\n' }],
-  ])('a new password is typed twice: %j', async (stdin, expected) => {
+  ])('prompts for a new password twice: %j', async (stdin, expected) => {
     expect(await member().run('user add a', { stdin })).toMatchObject(expected);
   });
 
@@ -62,7 +62,7 @@ describe('a new password', () => {
     expect(stderr).toMatch(warns ? /^Warning: .* first whitespace/ : /^$/);
   });
 
-  test('a new password is kept as it was typed', async () => {
+  test('preserves a new password exactly as typed', async () => {
     const typed = Buffer.from('zwei W\u00f6rter').toString('latin1');
     const { asked } = await member().run('user add a', { stdin: `${typed}\n${typed}\n` });
     expect(AuthUserAddRequest.decode(asked[0]!.request).password).toBe('zwei W\u00f6rter');
@@ -76,7 +76,7 @@ describe('--user', () => {
     ['get k', { KVCTL_USER: 'ann:a:b' }, ''],
     ['get k', { ETCDCTL_USER: 'ann', ETCDCTL_PASSWORD: 'a:b' }, ''],
     ['--user ann get k', {}, 'a:b\n'],
-  ])('%s %j: logs in before anything else', async (line, env, stdin) => {
+  ])('%s %j: authenticates before any other request', async (line, env, stdin) => {
     const { code, asked } = await member().run(line, { env, stdin });
     expect(code).toBe(0);
     expect(asked.map(({ path }) => path)).toEqual([authenticate.path, range.path]);
@@ -92,20 +92,20 @@ describe('--user', () => {
     expect([code, asked]).toMatchObject([0, [{ path: range.path, token: 'made.else.where' }]]);
   });
 
-  test('--user with a wrong password ends the command as a connection that fails does', async () => {
+  test('exits with the connection error code if the password is wrong', async () => {
     const { status, message } = new KvError('authFailed');
     const outcome = await member().refuse(authenticate, status, message).run('--user ann:x get k');
     expect(outcome).toMatchObject({ code: 2, stderr: `Error: ${message}\n` });
   });
 
-  test('--user keeps the password out of what --debug tells', async () => {
+  test('hides the password in --debug output', async () => {
     const { stderr } = await member().run('--debug --user ann:secret get k');
     expect(stderr).toContain('KVCTL_USER=ann:<hidden>\n');
     expect((await member().run('--debug --user ann --password secret get k')).stderr).not.toContain('secret');
   });
 });
 
-test('make-mirror asks each cluster as its own user', async () => {
+test('make-mirror authenticates to each cluster with its own user', async () => {
   const { txn } = services.kv.methods;
   const { status, message } = new KvError('permissionDenied');
   const kvs = [KeyValue.create({ key: Buffer.from('k'), modRevision: 2 })];
@@ -120,7 +120,7 @@ test('make-mirror asks each cluster as its own user', async () => {
   ]);
 });
 
-test('auth enable gives the user root its role if that is all that is missing', async () => {
+test('auth enable grants the root role to the root user if it is missing', async () => {
   const { status, message } = new KvError('rootRoleNotExist');
   const world = member().answer(userGrantRole, {}).refuse(authEnable, status, message);
   world.refuse(roleAdd, status, new KvError('roleAlreadyExist').message);

@@ -3,7 +3,7 @@ import { describe, expect, test } from 'vitest';
 import { readCertificates } from './certificates.ts';
 import { ExitError } from './exit.ts';
 
-/** Signed by itself for tests, and worth nothing elsewhere. */
+/** A self-signed certificate for tests only. */
 const cert = `
 -----BEGIN CERTIFICATE-----
 MIIBczCCARmgAwIBAgIUeT7EpIFhlRPHVSwexeITPozGh4gwCgYIKoZIzj0EAwIw
@@ -48,7 +48,7 @@ function read(paths: { readonly ca?: string; readonly cert?: string; readonly ke
 }
 
 describe('certificate files', () => {
-  test('certificate files are read when they can be used', () => {
+  test('reads a valid certificate and key', () => {
     expect(read({})).toEqual({});
     expect(read({ ca: 'cert' })).toEqual({ ca: cert });
     expect(read({ ca: 'marked', cert: 'marked', key: 'key' })).toEqual({ ca: cert, cert, key });
@@ -61,7 +61,7 @@ describe('certificate files', () => {
     ['cert', 'text', 'text: tls: failed to find any private key'],
     ['cert', 'other', 'cert, other: tls: private key does not match public key'],
     ['cert', 'secret', 'secret: tls: failed to parse private key: it is encrypted with a passphrase'],
-  ])('--cert %s --key %s is refused', (certPath, keyPath, message) => {
+  ])('rejects --cert %s --key %s', (certPath, keyPath, message) => {
     expect(() => read({ cert: certPath, key: keyPath })).toThrow(new ExitError(128, message));
   });
 });

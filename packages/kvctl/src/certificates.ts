@@ -1,20 +1,20 @@
 /**
- * Reads and checks the files of `--cacert`, `--cert` and `--key`. A client certificate that cannot
- * be used is refused here: later it would only be a connection that never comes about.
+ * Reads and validates the `--cacert`, `--cert` and `--key` files. An unusable client certificate is
+ * rejected here, because later it would surface only as a connection failure.
  */
 import { createSecureContext } from 'node:tls';
 import { Exit, ExitError } from './exit.ts';
 import { byteOrderMark, type Io } from './io.ts';
 import { type ByteString, fromText, toText } from './text/bytes.ts';
 
-/** Paths; empty ones stand for no file. */
+/** Certificate file paths. An empty path means no file. */
 export interface CertificateFiles {
   readonly ca: ByteString;
   readonly cert: ByteString;
   readonly key: ByteString;
 }
 
-/** Throws ExitError. */
+/** Reads the PEM files, and checks that the certificate matches its key. Throws ExitError. */
 export function readCertificates(
   files: CertificateFiles,
   readFile: Io['readFile'],
@@ -44,7 +44,7 @@ function readPem(path: ByteString, readFile: Io['readFile']): Buffer {
 
 function checkPair(files: CertificateFiles, { cert, key }: { readonly cert?: Buffer; readonly key?: Buffer }): void {
   try {
-    // An empty list of authorities spares OpenSSL the system's.
+    // An empty CA list keeps OpenSSL from loading the system CAs.
     createSecureContext({ ca: [], cert, key });
   } catch (error) {
     const { path, reason } = mistakeIn(files, { cert: String(cert), key: String(key), error: error as Error });
@@ -52,7 +52,7 @@ function checkPair(files: CertificateFiles, { cert, key }: { readonly cert?: Buf
   }
 }
 
-/** What is wrong with a certificate and key that OpenSSL refuses, and in which file. */
+/** Determines why OpenSSL rejected a certificate and key, and which file is at fault. */
 function mistakeIn(
   files: CertificateFiles,
   { cert, key, error }: { readonly cert: string; readonly key: string; readonly error: NodeJS.ErrnoException },

@@ -18,14 +18,14 @@ function world(): FakeWorld {
 const metrics = (bytes: number): string => `# HELP x\nprocess_resident_memory_bytes ${bytes}\nother 1\n`;
 
 describe('check perf', () => {
-  test('check perf tells a terminal that it is at work, and leaves nothing of that behind', async () => {
+  test('shows a progress line on a terminal and clears it afterward', async () => {
     const { stderr } = await world().run('check perf', { isTerminal: true });
     expect(stderr).toContain('\r\x1b[Kperf: 2 s\r\x1b[Kperf: 3 s');
     expect(stderr.endsWith('\r\x1b[K')).toBe(true);
     expect((await world().run('check perf')).stderr).toBe('');
   });
 
-  test('check perf writes 150 times a second for a minute, deletes what it wrote and passes', async () => {
+  test('sends 150 writes/s for a minute, deletes its keys and passes', async () => {
     const { code, stdout, asked, tookMs } = await world().run('check perf');
     expect([code, stdout]).toEqual([
       0,
@@ -42,7 +42,7 @@ describe('check perf', () => {
     expect(deleteRange.request.decode(asked.at(-1)!.request)).toMatchObject({ key: prefix });
   });
 
-  test('check perf compacts and defragments when asked', async () => {
+  test('compacts and defragments with --auto-compact and --auto-defrag', async () => {
     const line = 'check perf --auto-compact --auto-defrag --endpoints a:1,b:1';
     const { code, stdout } = await world().run(line);
     expect(code).toBe(0);
@@ -51,7 +51,7 @@ describe('check perf', () => {
     );
   });
 
-  test('check perf fails when writes fail, and says how many', async () => {
+  test('fails when writes fail, and prints their count', async () => {
     const failing = world().refuse(put, Status.RESOURCE_EXHAUSTED, 'etcdserver: mvcc: database space exceeded');
     expect(await failing.run('check perf --load s')).toMatchObject({
       code: 1,
@@ -62,13 +62,13 @@ describe('check perf', () => {
     });
   });
 
-  test('check perf says when it could not clean up', async () => {
+  test('reports a failed cleanup', async () => {
     const failing = world().refuse(deleteRange, Status.UNAVAILABLE, 'etcdserver: no leader');
     const { stdout } = await failing.run('check perf');
     expect(stdout).toMatch(/^FAIL: Cleanup failed during key deletion: ERROR\(etcdserver: no leader\)\nPASS: /);
   });
 
-  test('check perf stops at a signal and deletes what it wrote', async () => {
+  test('stops on a signal and deletes its keys', async () => {
     const interrupted = world();
     const running = interrupted.run('check perf --load m');
     setImmediate(() => setImmediate(() => setImmediate(() => interrupted.interrupt('SIGINT'))));
@@ -80,7 +80,7 @@ describe('check perf', () => {
 });
 
 describe('check consistency', () => {
-  test('it says that no member answers', async () => {
+  test('exits with code 2 if no member responds', async () => {
     expect(await new FakeWorld().run('check consistency')).toMatchObject({
       code: 2,
       stdout: '',
@@ -88,7 +88,7 @@ describe('check consistency', () => {
     });
   });
 
-  test('it touches no keys of others, and refuses what it cannot do before it asks anybody', async () => {
+  test('rejects a non-empty prefix, and rejects invalid flags before sending a request', async () => {
     const used = new FakeWorld().answer(range, { header, kvs: [KeyValue.create({ key: Buffer.from('/a') })] });
     const { code, stderr, asked } = await used.run('check consistency --prefix /');
     expect([code, stderr]).toEqual([3, `Error: prefix "/" has keys. Delete with 'kvctl del --prefix /' first\n`]);
@@ -101,7 +101,7 @@ describe('check consistency', () => {
 });
 
 describe('check datascale', () => {
-  test('check datascale tells by how much the memory of the member grew', async () => {
+  test('reports the increase in member memory', async () => {
     const { code, stdout, asked } = await world().run('check datascale', {
       metrics: [metrics(10 * 2 ** 20), metrics(32.5 * 2 ** 20)],
     });
@@ -114,7 +114,7 @@ describe('check datascale', () => {
     expect(asked.at(-1)!.path).toBe(deleteRange.path);
   });
 
-  test('check datascale needs to read the memory', async () => {
+  test('fails if the memory metric is unavailable', async () => {
     const failure = 'FAIL: Could not read process_resident_memory_bytes';
     expect(await world().run('check datascale', { metrics: ['nothing'] })).toMatchObject({
       code: 1,
@@ -131,7 +131,7 @@ describe('check datascale', () => {
 });
 
 test.each(['perf', 'datascale'])(
-  'check %s refuses a load that it does not know, and a prefix with keys',
+  'check %s rejects an unknown load and a non-empty prefix',
   async (name) => {
     expect(await world().run(`check ${name} --load q`)).toMatchObject({
       code: 4,

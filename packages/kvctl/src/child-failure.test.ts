@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { childFailure } from './child-failure.ts';
 
-test('a program that ends well is no failure', () => {
+test('treats exit code 0 as success', () => {
   expect(childFailure('sh', { at: 'exit', code: 0 })).toBeUndefined();
 });
 
@@ -14,6 +14,6 @@ test.each([
   ['/no/such', { at: 'start', reason: 'ENOENT' }, 'fork/exec /no/such: no such file or directory', 1],
   ['/etc/passwd', { at: 'start', reason: 'EACCES' }, 'fork/exec /etc/passwd: permission denied', 1],
   ['./x', { at: 'start', reason: 'E2BIG' }, 'fork/exec ./x: argument list too long', 1],
-] as const)('%s %j is said as etcdctl says it', (program, end, message, code) => {
+] as const)('reports %s %j with the same message as etcdctl', (program, end, message, code) => {
   expect(childFailure(program, end)).toEqual({ message, code });
 });

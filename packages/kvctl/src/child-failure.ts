@@ -1,16 +1,16 @@
 /**
- * Words the ends of programs that `watch` and `lock` run, as Go's os/exec does, which scripts may
- * look for; they are started in `process.ts`.
+ * Describes failures of the child processes that `watch` and `lock` run, with the messages of Go's
+ * os/exec, which scripts may match.
  */
 import type { ChildEnd } from '@quorate/standby/runner';
 import { Exit } from './exit.ts';
 import type { ByteString } from './text/bytes.ts';
 import { quote } from './text/quote.ts';
 
-/** How a program failed. */
+/** The failure of a child process. */
 export interface ChildFailure {
   readonly message: ByteString;
-  /** The exit code that etcdctl passes on: the program's own, or 255 when a signal ended it. */
+  /** Exit code to propagate, as in etcdctl: the child's own, or 255 if a signal killed it. */
   readonly code: number;
 }
 
@@ -37,7 +37,7 @@ const reasons: Readonly<Record<string, string>> = {
   E2BIG: 'argument list too long',
 };
 
-/** The error message for a program's end; undefined when it ended with code 0. */
+/** Returns the failure for a child's exit status, or undefined if it exited with code 0. */
 export function childFailure(program: ByteString, end: ChildEnd): ChildFailure | undefined {
   switch (end.at) {
     case 'exit':

@@ -1,6 +1,6 @@
 /**
- * Reads a command line as etcdctl does: commands may be shortened to a unique prefix, flags may
- * stand anywhere. What is wrong is refused in the words of its libraries, from left to right.
+ * Parses a command line like etcdctl: commands can be abbreviated to a unique prefix, and flags can
+ * appear anywhere. The leftmost error is reported, with the messages of cobra and pflag.
  */
 import { commandLineParts, editDistance, type FlagDialect, flagName } from '@quorate/base';
 import type { Command, CommandLine } from './command.ts';
@@ -9,7 +9,7 @@ import { type Flag, flagValue } from './flags.ts';
 import type { ByteString } from './text/bytes.ts';
 import { quote } from './text/quote.ts';
 
-/** Throws ExitError. */
+/** Parses the arguments against the command tree at `root`. Throws ExitError. */
 export function readCommandLine(root: Command, words: readonly ByteString[]): CommandLine {
   const { path, rest, isHelp } = findCommand(root, words);
   const line = { path, args: [] as ByteString[], argsBeforeDashes: undefined as number | undefined };
@@ -34,7 +34,7 @@ export function readCommandLine(root: Command, words: readonly ByteString[]): Co
 
 interface Found {
   readonly path: readonly Command[];
-  /** The words that are no commands. */
+  /** Arguments that are not command names. */
   readonly rest: readonly ByteString[];
   readonly isHelp: boolean;
 }
@@ -44,7 +44,7 @@ function findCommand(root: Command, words: readonly ByteString[]): Found {
   const names = new Set<number>();
   let isHelp = false;
   const { long, short } = dialectOf(path);
-  // A flag may stand before its command, with a value that is no command.
+  // A flag can precede its command, and its value must not be mistaken for a command name.
   const longBelow = (name: string): Flag | undefined => long(name) ?? flagBelow(path.at(-1)!, name);
   for (const part of commandLineParts(words, { long: longBelow, short })) {
     if (part.kind === 'separator') break;
@@ -76,7 +76,9 @@ function flagBelow({ commands }: Command, name: string): Flag | undefined {
   return undefined;
 }
 
-/** The flags of a path, which may still grow; those of the last command come first. */
+/**
+ * Looks up flags along a command path, innermost command first. The path may grow after this call.
+ */
 function dialectOf(path: readonly Command[]): Required<Pick<FlagDialect<Flag>, 'long' | 'short'>> {
   const find = (matches: (flag: Flag, field: string) => boolean): Flag | undefined => {
     for (const { flags } of path.toReversed()) {

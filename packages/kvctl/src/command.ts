@@ -1,7 +1,4 @@
-/**
- * The structure of a command: a name, flags and a function, in one file of `commands/` each.
- * commands/index.ts lists them.
- */
+/** Types and constructors for kvctl commands, each of which has a name, flags and a handler. */
 import type { FlagValues } from '@quorate/base';
 import type { Flag, FlagTable } from './flags.ts';
 import type { Terminal } from './io.ts';
@@ -11,38 +8,40 @@ import type { ByteString } from './text/bytes.ts';
 export interface Command {
   readonly name: string;
   readonly summary: string;
-  /** Arguments in the usage line, behind the name. */
+  /** Arguments shown after the name in the usage line. */
   readonly usage: string;
-  /** Further text for --help, below the flags. */
+  /** Additional `--help` text, printed after the flags. */
   readonly more: string;
-  /** Those of a group count for its commands, too. */
+  /** Flags of the command. Subcommands inherit the flags of their group. */
   readonly flags: FlagTable;
   readonly commands: readonly Command[];
-  /** The same by heading in the help. */
+  /** Subcommands grouped by help heading. */
   readonly sections: Readonly<Record<string, readonly Command[]>>;
-  /** Not in etcdctl: a shortened word that fits one of etcdctl's commands, too, means that one. */
+  /**
+   * Whether etcdctl lacks this command. An ambiguous abbreviation resolves to etcdctl's command.
+   */
   readonly isOwn: boolean;
-  /** Undefined in groups. */
+  /** Command handler, or undefined for a group. */
   readonly run: ((line: CommandLine, terminal: Terminal) => Promise<void>) | undefined;
 }
 
-/** A command line that was read. */
+/** A parsed command line. */
 export interface CommandLine {
-  /** From the root to the command. */
+  /** Commands from the root to the selected one. */
   readonly path: readonly Command[];
   readonly args: readonly ByteString[];
-  /** How many arguments stand before `--`; undefined without one. */
+  /** Number of arguments before `--`, or undefined if there is no `--`. */
   readonly argsBeforeDashes: number | undefined;
-  /** Values of the flags that were given. */
+  /** Values of the explicitly set flags. */
   readonly given: ReadonlyMap<Flag, unknown>;
-  /** Help was asked for, or the command is a group. */
+  /** Whether to print help, either on request or because the command is a group. */
   readonly isHelp: boolean;
 }
 
-/** One run of one command. */
+/** The input to a command handler. */
 export interface Invocation<Flags> {
   readonly args: readonly ByteString[];
-  /** The command's own; the global ones are read by the session. */
+  /** Values of the command's own flags. The session reads the global flags. */
   readonly flags: Flags;
   readonly line: CommandLine;
   readonly terminal: Terminal;
@@ -50,19 +49,21 @@ export interface Invocation<Flags> {
 
 interface Declaration<Flags extends FlagTable> {
   readonly name: string;
-  /** The arguments: `<key> [range_end]`. */
+  /** Argument synopsis, such as `<key> [range_end]`. */
   readonly usage?: string;
   readonly summary: string;
   readonly more?: string;
   readonly flags?: Flags;
-  /** May print nothing for more than two seconds: a terminal shows that it is at work. */
+  /**
+   * Whether the command can be silent for over two seconds, and so shows progress on a terminal.
+   */
   readonly isLong?: boolean;
   readonly isOwn?: boolean;
-  /** Checks its arguments itself, because what it says about them is etcdctl's wording. */
+  /** Command handler. It validates its own arguments, so that the errors match etcdctl's. */
   readonly run: (invocation: Invocation<FlagValues<Flags>>) => Promise<void> | void;
 }
 
-/** A command that does something. */
+/** Defines an executable command. */
 export function command<Flags extends FlagTable>(declaration: Declaration<Flags>): Command {
   const { name, summary, usage = '', more = '', flags = {} as Flags, isLong = false, isOwn = false, run } = declaration;
   return {
@@ -82,7 +83,7 @@ export function command<Flags extends FlagTable>(declaration: Declaration<Flags>
   };
 }
 
-/** A command that only holds others. */
+/** Defines a group of subcommands. */
 export function group(
   declaration: Pick<Command, 'name' | 'summary' | 'commands'> &
     Partial<Pick<Command, 'usage' | 'more' | 'flags' | 'isOwn' | 'sections'>>,
@@ -91,7 +92,7 @@ export function group(
   return { usage: '<command>', more: '', flags: {}, isOwn: false, run: undefined, sections, ...declaration };
 }
 
-/** The value of every flag of the table: what was given, or its default. */
+/** Returns the value of every flag in the table, using the default for flags that are not set. */
 export function valuesOf<Flags extends FlagTable>(flags: Flags, given: ReadonlyMap<Flag, unknown>): FlagValues<Flags> {
   const values = Object.entries(flags).map(([field, flag]) => [
     field,

@@ -6,17 +6,17 @@ import { needs } from '@quorate/base/testing';
 import { afterAll, describe, expect, test } from 'vitest';
 import { FakeWorld } from './testing/fake-io.ts';
 
-/** How a shell is asked what it offers for the last word. */
+/** For each shell, a script that prints the completions of the last word. */
 const questions: Readonly<Record<string, (words: readonly string[]) => string>> = {
   bash: (words) =>
     `COMP_WORDS=(${quoted(words)}); COMP_CWORD=${words.length - 1}; _kvctl; printf '%s\\n' "\${COMPREPLY[@]}"`,
-  // Zsh's own functions need a terminal: these print what they are given, and the last word is
-  // compared here.
+  // The zsh completion functions need a terminal, so stubs print their arguments and the test
+  // filters them.
   zsh: (words) => `words=(${quoted(words)}); CURRENT=${words.length}; _kvctl`,
   fish: (words) => `complete -C '${words.join(' ')}'`,
 };
 
-/** Shells offer the files there are, too. */
+/** Shells also offer file names. */
 const empty = mkdtempSync(join(tmpdir(), 'completion-'));
 afterAll(() => rmSync(empty, { recursive: true }));
 

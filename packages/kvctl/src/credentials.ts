@@ -1,15 +1,15 @@
-/** `--user` and `--password`; a password that is not given is asked for. */
+/** Resolves `--user` and `--password`, prompting for a missing password. */
 import { Exit, ExitError } from './exit.ts';
 import type { Terminal } from './io.ts';
 import type { ByteString } from './text/bytes.ts';
 
-/** A user; both are empty without one. */
+/** A user name and password. Both are empty if no user is set. */
 export interface Credentials {
   readonly user: ByteString;
   readonly password: ByteString;
 }
 
-/** The password follows the name and a colon, unless it is given by itself. */
+/** Takes the password from `--password`, from `user:password` or from a prompt, in that order. */
 export async function askedCredentials(
   { user, password }: Credentials,
   terminal: Terminal,
@@ -20,13 +20,13 @@ export async function askedCredentials(
   return splitUser(user) ?? { user, password: await terminal.readSecret(prompt) };
 }
 
-/** Undefined when there is no colon. */
+/** Splits `user:password`. Returns undefined if there is no colon. */
 export function splitUser(text: ByteString): Credentials | undefined {
   const colon = text.indexOf(':');
   return colon < 0 ? undefined : { user: text.slice(0, colon), password: text.slice(colon + 1) };
 }
 
-/** A password that is to be set, typed twice. Throws ExitError. */
+/** Prompts twice for a new password. Throws ExitError if it is empty or the two differ. */
 export async function newPassword(name: ByteString, terminal: Terminal): Promise<ByteString> {
   const password = await terminal.readSecret(`Password of ${name}: `);
   if (password === '') throw new ExitError(Exit.badArgs, 'empty password');

@@ -5,7 +5,7 @@ import { FakeWorld } from './testing/fake-io.ts';
 const { defragment, status } = maintenanceService.methods;
 const world = (): FakeWorld => new FakeWorld().answer(status, {});
 
-test('each endpoint is defragmented and named with the time it took', async () => {
+test('defragments each endpoint and prints its duration', async () => {
   const { code, stdout, stderr } = await world().answer(defragment, {}).run('defrag --endpoints a:1,b:1');
   expect([code, stderr]).toEqual([0, '']);
   expect(stdout).toMatch(
@@ -13,7 +13,7 @@ test('each endpoint is defragmented and named with the time it took', async () =
   );
 });
 
-test('a failure is named with its reason, the others are defragmented all the same', async () => {
+test('reports a failure and continues with the other endpoints', async () => {
   const full = world().refuse(defragment, Status.UNKNOWN, 'cannot write backend: no room');
   const { code, stdout, stderr, asked } = await full.run('defrag --endpoints a:1,b:1');
   expect([code, stdout]).toEqual([1, '']);
@@ -21,7 +21,7 @@ test('a failure is named with its reason, the others are defragmented all the sa
   expect(asked.filter(({ path }) => path === defragment.path)).toHaveLength(2);
 });
 
-test('a member that does not answer is named after the command time-out, and the others are defragmented', async () => {
+test('reports an unresponsive member after the command timeout and continues', async () => {
   const half = new FakeWorld().answer(status, {}, 'b:1').answer(defragment, {}, 'b:1');
   const { code, stdout, stderr, tookMs } = await half.run('defrag --endpoints a:1,b:1');
   expect([code, tookMs]).toEqual([1, 5_000]);
@@ -29,7 +29,7 @@ test('a member that does not answer is named after the command time-out, and the
   expect(stdout).toMatch(/^Finished defragmenting etcd member\[b:1\]/);
 });
 
-test('no time limit holds for the work but the one that was given', async () => {
+test('has no defragmentation deadline unless --command-timeout is set', async () => {
   const limitOf = async (line: string): Promise<number | undefined> => {
     const { asked } = await world().answer(defragment, {}).run(line);
     return asked.find(({ path }) => path === defragment.path)!.timeoutMs;

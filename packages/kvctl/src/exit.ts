@@ -1,28 +1,28 @@
 /** The exit codes of kvctl, which are etcdctl's, and the error that carries one. */
 import type { ByteString } from './text/bytes.ts';
 
-/** Exit codes, as etcdctl's. */
+/** Exit codes, which match etcdctl. */
 export const Exit = {
   success: 0,
-  /** The cluster said no, or a flag does not exist. */
+  /** The request failed, or a flag is unknown. */
   error: 1,
   /** No usable endpoint. */
   badConnection: 2,
-  /** Input of txn that is not understood. */
+  /** The input to `txn` is malformed. */
   invalidInput: 3,
-  /** A flag's value that is not supported. */
+  /** A flag has an unsupported value. */
   badFeature: 4,
-  /** The server ended a watch. */
+  /** The server canceled a watch. */
   interrupted: 5,
-  /** Wrong arguments. */
+  /** The arguments are invalid. */
   badArgs: 128,
 } as const;
 
-/** Ends the command: `Error: <message>` on stderr, and the code. */
+/** An error that makes kvctl print `Error: <message>` to stderr and exit with a code. */
 export class ExitError extends Error {
-  /** One of {@link Exit}, or that of a command that was run. */
+  /** An {@link Exit} code, or the exit code of a child process. */
   readonly code: number;
-  /** Further lines for stderr, such as where to find help. */
+  /** Additional lines for stderr, such as a usage hint. */
   readonly hint: string;
 
   constructor(code: number, message: ByteString, hint = '') {

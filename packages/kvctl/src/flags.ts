@@ -1,6 +1,6 @@
 /**
- * Kinds of flags (text, number, duration, list), whose values are read in Go's way and refused in
- * Go's words; flags of all commands: `globals.ts`.
+ * Flag types for kvctl (string, number, duration and list), with Go's parsing rules and error
+ * messages.
  */
 import type { FlagSyntax } from '@quorate/base';
 import { Exit, ExitError } from './exit.ts';
@@ -9,21 +9,21 @@ import { formatDuration, parseDurationMs } from './text/duration.ts';
 import { clampToNumber, parseBool, parseInt64 } from './text/numbers.ts';
 import { quote } from './text/quote.ts';
 
-/** A flag; its name is that of its field in a {@link FlagTable}, with dashes. */
+/** Definition of a flag. Its name is the kebab-case form of its field in a {@link FlagTable}. */
 export interface Flag<T = unknown> extends FlagSyntax {
   readonly help: string;
-  /** One letter. */
+  /** Single-letter shorthand. */
   readonly short?: string;
-  /** Stands for the value in the help. */
+  /** Placeholder for the value in the help. */
   readonly argument?: string;
   readonly default: T;
-  /** The default in the help; undefined when it goes without saying. */
+  /** Default value shown in the help, or undefined to omit it. */
   readonly shownDefault: ByteString | undefined;
-  /** Throws an error with Go's words. */
+  /** Parses a value. Throws an error with Go's message. */
   readonly parse: (text: ByteString) => T;
-  /** As etcdctl prints values with --debug. */
+  /** Formats a value for `--debug`, as etcdctl does. */
   readonly format: (value: never) => ByteString;
-  /** Given several times, the lists are joined. */
+  /** Whether repeated occurrences are concatenated. */
   readonly isList?: boolean;
 }
 
@@ -33,13 +33,13 @@ export type FlagTable = Readonly<Record<string, Flag>>;
 interface FlagOptions<T> {
   readonly help: string;
   readonly short?: string;
-  /** The default. */
+  /** Default value. */
   readonly value?: T;
 }
 
 type ArgumentOptions<T> = FlagOptions<T> & { readonly argument: string };
 
-/** A switch: `--prefix`, `--prefix=false`. */
+/** Defines a boolean flag, written as `--prefix` or `--prefix=false`. */
 export function booleanFlag({ value = false, ...options }: FlagOptions<boolean>): Flag<boolean> {
   const shownDefault = value ? 'true' : undefined;
   return { ...options, default: value, shownDefault, parse: parseBool, format: String, isBoolean: true };
@@ -53,20 +53,20 @@ export function stringFlag({
   return { ...options, default: value, shownDefault: value || undefined, parse: (text) => text, format };
 }
 
-/** A signed 64-bit number, clamped to what JavaScript holds exactly. */
+/** Defines a signed 64-bit integer flag, clamped to the safe integer range. */
 export function numberFlag({ value = 0, ...options }: ArgumentOptions<number>): Flag<number> {
   const parse = (text: ByteString): number => clampToNumber(parseInt64(text));
   return { ...options, default: value, shownDefault: value === 0 ? undefined : String(value), parse, format: String };
 }
 
-/** A duration in Go's notation, held in milliseconds. */
+/** Defines a flag that takes a Go duration and yields milliseconds. */
 export function durationFlag({ value, ...options }: FlagOptions<number> & { value: number }): Flag<number> {
   const shownDefault = formatDuration(value);
   const format = formatDuration;
   return { ...options, argument: 'duration', default: value, shownDefault, parse: parseDurationMs, format };
 }
 
-/** A list with commas. */
+/** Defines a comma-separated list flag. */
 export function listFlag({
   value,
   ...options
@@ -75,7 +75,7 @@ export function listFlag({
   return { ...options, default: value, shownDefault: value.join(','), parse: splitList, format, isList: true };
 }
 
-/** Given several times for several values, which may hold anything. */
+/** Defines a repeatable flag whose values are not split at commas. */
 export function repeatedFlag(options: {
   readonly help: string;
   readonly argument: string;
@@ -84,14 +84,14 @@ export function repeatedFlag(options: {
   return { ...options, default: [], shownDefault: undefined, parse: (text) => [text], format, isList: true };
 }
 
-/** Values of a list flag, in its text form: as in Go, one in quotes may hold commas. */
+/** Splits a comma-separated list. As in Go, a quoted value can contain commas. */
 export function splitList(text: ByteString): ByteString[] {
   if (text === '') return [];
   const values = `${text},`.matchAll(/"((?:[^"]|"")*)",|([^,]*),/g);
   return Array.from(values, ([, quoted, plain = '']) => quoted?.replaceAll('""', '"') ?? plain);
 }
 
-/** Reads a value of the flag called `name`. Throws ExitError. */
+/** Parses a value for the flag `name`. Throws ExitError. */
 export function flagValue({ parse, short }: Flag, name: string, text: ByteString): unknown {
   try {
     return parse(text);

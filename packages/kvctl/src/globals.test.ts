@@ -5,7 +5,7 @@ import { splitList } from './flags.ts';
 import { clientOptions, type Globals, globalFlags } from './globals.ts';
 import { type Io, Terminal } from './io.ts';
 
-test('hosts that DNS names need a certificate for the domain, unless discovery may be insecure', () => {
+test('requires discovered hosts to have a certificate for the domain, unless discovery is insecure', () => {
   const defaults = { ...valuesOf(globalFlags, new Map()), cluster: false, hasCommandTimeout: false };
   const terminal = new Terminal({ clock: new ManualClock() } as Partial<Io> as Io);
   const tls = (given: Partial<Globals>) =>
@@ -14,7 +14,7 @@ test('hosts that DNS names need a certificate for the domain, unless discovery m
   expect(tls({ insecureDiscovery: false })).toEqual({ skipVerify: false, serverName: 'example.com' });
 });
 
-test('a list may have quotes around its values, as lines of an environment file do', () => {
+test('accepts quoted list values, as found in env files', () => {
   expect(splitList('"http://a:1","b,""c",')).toEqual(['http://a:1', 'b,"c', '']);
   expect(splitList('a:1,b"2')).toEqual(['a:1', 'b"2']);
   expect(splitList('')).toEqual([]);

@@ -1,7 +1,6 @@
 /**
- * The flags that every command has, such as `--endpoints`, and their environment variables:
- * `--dial-timeout` is `KVCTL_DIAL_TIMEOUT`. A flag and its variable together are refused rather
- * than ranked, as etcdctl does.
+ * Global flags and their environment variables, such as `KVCTL_DIAL_TIMEOUT` for `--dial-timeout`.
+ * As in etcdctl, setting both a flag and its variable is an error.
  */
 import { type FlagValues, flagName } from '@quorate/base';
 import type { ClientOptions, TlsOptions } from '@quorate/client';
@@ -78,22 +77,22 @@ export const globalFlags = {
 
 /** Values of the global flags. */
 export interface Globals extends FlagValues<typeof globalFlags> {
-  /** `--cluster` of `endpoint`. */
+  /** Value of `endpoint --cluster`. */
   readonly cluster: boolean;
-  /** `--command-timeout` is not the default. */
+  /** Whether `--command-timeout` was set explicitly. */
   readonly hasCommandTimeout: boolean;
 }
 
 const prefix = 'KVCTL_';
-/** Variables of etcdctl count where neither flags nor variables of kvctl say anything. */
+/** etcdctl's variables apply only if neither the flag nor the KVCTL_ variable is set. */
 const prefixOfEtcdctl = 'ETCDCTL_';
 
-/** Variables that are no flags: what `watch` reads its key from. */
+/** Known environment variables that do not correspond to flags. */
 const otherVariables: ReadonlySet<string> = new Set(['KVCTL_WATCH_KEY', 'KVCTL_WATCH_RANGE_END']);
 
 /**
- * The global flags of this run, after the environment has had its say. Flags of the command's
- * parents count as global, its own do not.
+ * Resolves the global flags from the command line and the environment. Flags inherited from parent
+ * commands count as global, and the command's own flags do not.
  */
 export function readGlobals({ path, given }: CommandLine, terminal: Terminal): Globals {
   const inherited: FlagTable = Object.assign({}, ...path.slice(0, -1).map(({ flags }) => flags));
@@ -120,9 +119,9 @@ export function readGlobals({ path, given }: CommandLine, terminal: Terminal): G
   };
 }
 
-/** The options of the client. Throws ExitError when a certificate cannot be read. */
+/** Builds the client options. Throws ExitError if a certificate cannot be read. */
 export function clientOptions(globals: Globals, terminal: Terminal): ClientOptions {
-  // People write lists with spaces, and leave a comma at the end.
+  // Tolerate spaces and a trailing comma in the list.
   const endpoints = globals.endpoints.map((endpoint) => toText(endpoint).trim()).filter((endpoint) => endpoint !== '');
   if (endpoints.length === 0) throw new ExitError(Exit.badConnection, 'etcdclient: no available endpoints');
   const tls = tlsOptions(globals, terminal);
@@ -144,10 +143,11 @@ export function clientOptions(globals: Globals, terminal: Terminal): ClientOptio
 
 function tlsOptions(globals: Globals, terminal: Terminal): TlsOptions | undefined {
   const { cert, key, cacert, insecureTransport, insecureSkipTlsVerify, insecureDiscovery } = globals;
-  // DNS may name any host then, but only one with a certificate for the domain is believed.
+  // With secure discovery, a host from DNS is trusted only if its certificate is valid for the
+  // domain.
   const domain = insecureDiscovery ? '' : toText(globals.discoverySrv);
   const files = { ca: cacert, cert, key };
-  // Skipping verification asks for no TLS by itself: endpoints without a scheme stay plain.
+  // Skipping verification does not enable TLS: endpoints without a scheme stay plaintext.
   const skips = insecureSkipTlsVerify && globals.endpoints.some((endpoint) => /^\s*(?:https|unixs):/.test(endpoint));
   const isPlain = Object.values(files).every((path) => path === '') && insecureTransport && !skips;
   if (isPlain && domain === '') return undefined;
@@ -155,7 +155,7 @@ function tlsOptions(globals: Globals, terminal: Terminal): TlsOptions | undefine
   return { ...pem, skipVerify: insecureSkipTlsVerify, ...(domain === '' ? {} : { serverName: domain }) };
 }
 
-/** Throws ExitError. */
+/** Reads flag values from KVCTL_ environment variables. Throws ExitError. */
 function fromEnvironment(flags: FlagTable, given: ReadonlyMap<Flag, unknown>, terminal: Terminal): Map<Flag, unknown> {
   const fields = new Map(Object.keys(flags).map((field) => [variableOf(field), field]));
   const found = new Map<Flag, unknown>();
@@ -184,7 +184,7 @@ function fromEtcdctl(
     const variable = variableOf(field, prefixOfEtcdctl);
     const text = io.env[variable] ?? '';
     if (text === '' || given.has(flag)) continue;
-    // It would replace the endpoints that kvctl was given.
+    // ETCDCTL_DISCOVERY_SRV must not override endpoints that were set for kvctl.
     if (flag === globalFlags.discoverySrv && given.has(globalFlags.endpoints)) continue;
     values.set(flag, variableValue(flag, { field, variable, text: fromText(text) }));
     used.push(variable);

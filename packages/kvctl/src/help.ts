@@ -1,4 +1,4 @@
-/** Prints --help: usage, flags, commands, and additional text of the command. */
+/** Renders `--help`: the usage line, flags, subcommands and additional text. */
 import { flagName } from '@quorate/base';
 import type { Command } from './command.ts';
 import type { Flag, FlagTable } from './flags.ts';
@@ -8,7 +8,7 @@ interface Row {
   readonly text: string;
 }
 
-/** For the last command of `path`, in lines of `columns`. */
+/** Returns the help for the last command in `path`, wrapped to `columns`. */
 export function helpText(path: readonly Command[], columns: number): string {
   const command = path.at(-1)!;
   const commands = Object.entries(command.sections).map(([title, children]) => {

@@ -32,7 +32,7 @@ const before = KeyValue.create({ key: Buffer.from('name/1'), createRevision: 3, 
 type Renew = (request: LeaseKeepAliveRequest, answering: Answering<{ id: bigint; ttl: number }>) => void;
 const renew: Renew = (_, answering) => answering.send({ id, ttl: 10 });
 
-/** A cluster where the lock is free. */
+/** A cluster in which the lock is free. */
 function world(onRenewal: Renew = renew): FakeWorld {
   return new FakeWorld()
     .answer(leaseGrant, { header, id, ttl: 10 })
@@ -47,7 +47,7 @@ function world(onRenewal: Renew = renew): FakeWorld {
     .stream(leaseKeepAlive, onRenewal as never);
 }
 
-/** A cluster where another client holds it for ever. */
+/** A cluster in which another client holds the lock forever. */
 function taken(onRenewal?: Renew): FakeWorld {
   const owner = { header, kvs: [before], more: false, count: 1 };
   return world(onRenewal)
@@ -71,13 +71,13 @@ function requestsOf<T>(asked: readonly Asked[], path: string, codec: Codec<T>): 
   return asked.filter((one) => one.path === path).map(({ request }) => codec.decode(request));
 }
 
-/** The key of the lease that was asked for. */
+/** The lock key for the granted lease. */
 function ownKey(asked: readonly Asked[]): Buffer {
   const [grant] = requestsOf(asked, leaseGrant.path, leaseGrant.request);
   return Buffer.from(`name/${formatId(grant!.id)}`);
 }
 
-/** Interrupts a run once it has asked for something that ends in `path`. */
+/** Interrupts the command once it has called a method whose path ends in `path`. */
 async function interrupted(target: FakeWorld, line: string, path = 'KV/Range') {
   const running = target.run(line, {
     onAsk: (asked) => {
@@ -88,7 +88,7 @@ async function interrupted(target: FakeWorld, line: string, path = 'KV/Range') {
 }
 
 describe('lock', () => {
-  test('lock is taken, shown, held until a signal, and given back with its lease', async () => {
+  test('acquires and prints the lock, then releases it and revokes its lease on a signal', async () => {
     const { code, stdout, stderr, asked } = await interrupted(world(), 'lock name');
     expect([code, stdout, stderr]).toEqual([0, 'name/abc\nv\n', '']);
     expect(names(asked)).toEqual(['LeaseGrant', 'Txn', 'Range', 'Txn', 'LeaseRevoke']);
@@ -104,12 +104,12 @@ describe('lock', () => {
     ['lock name --ttl=-5', 60],
     ['elect name p', 60],
     ['elect name -l', 60],
-  ])('%s asks for %d seconds', async (line, ttl) => {
+  ])('%s requests a TTL of %d seconds', async (line, ttl) => {
     const { asked } = await interrupted(world(), line);
     expect(leaseGrant.request.decode(asked[0]!.request).ttl).toBe(ttl);
   });
 
-  test('lock is held while a command runs, which knows key and revision', async () => {
+  test('holds the lock while a command runs, and passes it the key and revision', async () => {
     const { code, stdout, asked, spawned } = await world().run('lock name prog a -- -b --ttl 3', {
       child: () => ({ at: 'exit', code: 0 }),
     });
@@ -123,13 +123,13 @@ describe('lock', () => {
     [{ at: 'exit', code: 7 }, 7, 'exit status 7'],
     [{ at: 'signal', signal: 'SIGKILL' }, 255, 'signal: killed'],
     [{ at: 'start', reason: 'ENOENT' }, 1, 'exec: "prog": executable file not found in $PATH'],
-  ] as const)('lock is given back when the command fails with %j', async (end, code, message) => {
+  ] as const)('releases the lock when the command fails with %j', async (end, code, message) => {
     const outcome = await world().run('lock name prog', { child: () => end });
     expect(outcome).toMatchObject({ code, stderr: `Error: ${message}\n` });
     expect(names(outcome.asked).slice(-2)).toEqual(['Txn', 'LeaseRevoke']);
   });
 
-  test.each(['SIGTERM', 'SIGINT'] as const)('lock is held after %s until the command is gone', async (name) => {
+  test.each(['SIGTERM', 'SIGINT'] as const)('holds the lock after %s until the command exits', async (name) => {
     const target = world();
     let release = (): void => {};
     const gone = new Promise<void>((resolve) => {
@@ -149,7 +149,7 @@ describe('lock', () => {
     expect(names(asked).slice(-2)).toEqual(['Txn', 'LeaseRevoke']);
   });
 
-  test('a lock that is waited for in vain is given up at a signal', async () => {
+  test('stops waiting for the lock on a signal', async () => {
     const { code, stderr, stdout, asked } = await interrupted(taken(), 'lock name');
     expect([code, stdout, stderr]).toEqual([1, '', 'Error: context canceled\n']);
     const given = requestsOf(asked, txn.path, TxnRequest).at(-1)!.success;
@@ -157,7 +157,7 @@ describe('lock', () => {
     expect(names(asked).at(-1)).toBe('LeaseRevoke');
   });
 
-  test('lock is lost with its lease', async () => {
+  test('fails when the lease of the lock expires', async () => {
     let renewals = 0;
     const ending: Renew = (_, answering) => {
       renewals += 1;
@@ -171,7 +171,7 @@ describe('lock', () => {
     });
   });
 
-  test('lock that vanished at once was lost', async () => {
+  test('fails if the lock key disappears right after it is acquired', async () => {
     const vanished = world().answer(range, { header });
     expect(await vanished.run('lock name prog')).toMatchObject({
       code: 1,
@@ -180,7 +180,7 @@ describe('lock', () => {
     });
   });
 
-  test('a lock that is lost while the command runs is said, and the command is left to end', async () => {
+  test('warns when the lock is lost, and lets the running command finish', async () => {
     let tell = (): void => {};
     const lost = new Promise<void>((resolve) => {
       tell = resolve;
@@ -202,7 +202,7 @@ describe('lock', () => {
 });
 
 describe('elect', () => {
-  test('elect proposes, leads until a signal, and resigns', async () => {
+  test('campaigns, leads until a signal, and resigns', async () => {
     const { code, stdout, asked } = await interrupted(world(), 'elect name v -w simple');
     expect([code, stdout]).toEqual([0, 'name/abc\nv\n']);
     expect(names(asked)).toEqual(['LeaseGrant', 'Txn', 'Range', 'Txn', 'LeaseRevoke']);
@@ -212,7 +212,7 @@ describe('elect', () => {
     });
   });
 
-  test('elect gives up at a signal, and is over when the lease is lost', async () => {
+  test('stops campaigning on a signal, and fails when the lease is lost', async () => {
     expect(await interrupted(taken(), 'elect name v')).toMatchObject({ code: 1, stderr: 'Error: context canceled\n' });
     const ending: Renew = (_, answering) => answering.send({ id, ttl: 0 });
     expect(await world(ending).run('elect name v')).toMatchObject({
@@ -221,7 +221,7 @@ describe('elect', () => {
     });
   });
 
-  test('elect listens until a signal', async () => {
+  test('observes the election until a signal', async () => {
     const listening = world().stream(watchService.methods.watch, (request: WatchRequest, answering) => {
       if (request.createRequest === undefined) return;
       expect(request.createRequest).toMatchObject({ key: mine.key, startRevision: 8 });
@@ -252,6 +252,6 @@ test.each([
   ['elect a b c', 'elect takes one election name argument and an optional proposal argument'],
   ['elect a', 'no proposal argument but -l not set'],
   ['elect a b -l', 'proposal given but -l is set'],
-])('%s is refused', async (line, message) => {
+])('rejects %s', async (line, message) => {
   expect(await world().run(line)).toMatchObject({ code: 128, stderr: `Error: ${message}\n`, asked: [] });
 });

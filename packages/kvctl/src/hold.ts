@@ -1,6 +1,4 @@
-/**
- * Keeps a lease alive while `lock` or `elect` holds something under it, and revokes it at the end.
- */
+/** Keeps a lease alive for the duration of `lock` or `elect`, and revokes it afterward. */
 import { LeaseLostError, Session as LeaseSession } from '@quorate/client';
 import { KvError } from '@quorate/proto';
 import { Exit, ExitError } from './exit.ts';
@@ -8,23 +6,23 @@ import { aborted, untilInterrupted } from './interrupt.ts';
 import type { Interrupt } from './io.ts';
 import type { Session } from './session.ts';
 
-/** A lease that is held, and the signal that SIGINT and SIGTERM trip. */
+/** A live lease, and a signal that SIGINT or SIGTERM aborts. */
 export interface Holding {
   readonly lease: LeaseSession;
   readonly stop: AbortSignal;
 }
 
 export interface HoldOptions {
-  /** Seconds; 0 and less mean 60, as in etcd's client. */
+  /** Lease TTL in seconds. As in etcd's client, 0 or less means 60. */
   readonly ttl: number;
-  /** The message when the lease is lost while waiting. */
+  /** Error message if the lease is lost while waiting. */
   readonly lost: string;
   readonly onInterrupt?: (name: Interrupt) => void;
 }
 
 const ttlDefault = 60;
 
-/** Runs `body` under a lease, which is revoked in the end whatever happens. */
+/** Runs `body` with a lease, and always revokes the lease afterward. */
 export function hold(
   { client, call, terminal }: Session,
   { ttl, lost, onInterrupt }: HoldOptions,
@@ -37,7 +35,8 @@ export function hold(
     } catch (error) {
       throw isLost(error) ? new ExitError(Exit.error, lost) : error;
     } finally {
-      // A lease that cannot be revoked, because it has ended or nobody answers, ends by itself.
+      // Revocation fails if the lease has expired or the cluster is unreachable. The lease expires
+      // either way.
       await lease.close(call).catch(() => {});
     }
   };
@@ -48,7 +47,7 @@ function isLost(error: unknown): boolean {
   return error instanceof LeaseLostError || (error instanceof KvError && error.code === 'leaseNotFound');
 }
 
-/** Resolves at a signal. Throws ExitError with `message` when the lease is lost before. */
+/** Resolves on SIGINT or SIGTERM. Throws ExitError with `message` if the lease is lost first. */
 export async function untilStopped({ lease, stop }: Holding, message: string): Promise<void> {
   await Promise.race([aborted(stop), aborted(lease.done)]);
   if (!stop.aborted) throw new ExitError(Exit.error, message);

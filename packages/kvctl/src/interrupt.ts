@@ -1,10 +1,10 @@
-/** SIGINT and SIGTERM for commands that have something to put in order before they end. */
+/** SIGINT and SIGTERM handling for commands that must clean up before they exit. */
 import { Exit, ExitError } from './exit.ts';
 import type { Interrupt, Terminal } from './io.ts';
 
 /**
- * Runs `body` with a signal that is aborted at the first SIGINT or SIGTERM; its reason ends the
- * command as etcdctl does.
+ * Runs `body` with a signal that the first SIGINT or SIGTERM aborts. The abort reason is etcdctl's
+ * `context canceled` error.
  */
 export async function untilInterrupted<T>(
   terminal: Terminal,

@@ -1,7 +1,4 @@
-/**
- * The interface to the process, for input, output and the environment: `main.ts` gives the real
- * one, tests their own.
- */
+/** Abstracts the input, output and environment of the process, so that tests can replace them. */
 import { type Clock, sleep } from '@quorate/base';
 import type { TlsOptions } from '@quorate/client';
 import type { OpenChannel } from '@quorate/client/internal';
@@ -9,67 +6,67 @@ import type { ChildEnd } from '@quorate/standby/runner';
 import { ProgressLine } from './progress.ts';
 import { type ByteString, fromBytes, fromText, toBytes } from './text/bytes.ts';
 
-/** A program that was started, with kvctl's own output and no input. */
+/** A child process that shares kvctl's output and has no input. */
 export interface Child {
-  /** Resolves when it is gone, or could not be started. */
+  /** Resolves when the process has exited or failed to start. */
   readonly ended: Promise<ChildEnd>;
-  /** Does nothing when it is gone. */
+  /** Sends a signal. Does nothing if the process has exited. */
   signal(name: Interrupt): void;
 }
 
-/** The signals that ask kvctl to come to an end. */
+/** Signals that ask kvctl to exit. */
 export type Interrupt = 'SIGINT' | 'SIGTERM';
 
 /** Target of an SRV record. */
 export interface SrvRecord {
-  /** A host name. */
+  /** Target host name. */
   readonly name: string;
   readonly port: number;
 }
 
-/** The world of one run. */
+/** The process environment and I/O available to one command. */
 export interface Io {
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly stdin: AsyncIterable<Uint8Array>;
-  /** `done` is called when the bytes were taken. */
+  /** Standard output. `done` is called once the bytes are flushed. */
   readonly stdout: {
     write(bytes: Uint8Array, done?: (error?: Error | null) => void): unknown;
     readonly isTTY?: boolean;
   };
   readonly stderr: { write(bytes: Uint8Array): unknown };
   readonly clock: Clock;
-  /** Throws what node:fs throws. */
+  /** Reads a file. Throws node:fs errors. */
   readonly readFile: (path: string) => Buffer;
   /**
-   * Starts a program with kvctl's environment and `env`; `words` are its name and arguments, at
-   * least one.
+   * Starts a process with kvctl's environment plus `env`. `words` is the program followed by its
+   * arguments.
    */
   readonly spawn: (words: readonly string[], env: Readonly<Record<string, string>>) => Child;
   /**
-   * From now on these signals do not end the process but call `fn`, until the returned function is
-   * called.
+   * Calls `fn` on SIGINT and SIGTERM instead of exiting. Returns a function that removes the
+   * handler.
    */
   readonly onInterrupt: (fn: (signal: Interrupt) => void) => () => void;
-  /** The body of an HTTP answer with status 200; rejects otherwise. */
+  /** Fetches a URL and returns the body. Rejects unless the status is 200. */
   readonly fetchText: (url: string, tls: TlsOptions | undefined) => Promise<string>;
-  /** Records of a name in DNS; rejects as node:dns does. */
+  /** Looks up the SRV records of a name. Rejects with node:dns errors. */
   readonly resolveSrv: (name: string) => Promise<readonly SrvRecord[]>;
   /** Reads a line from the terminal without echo; undefined without a terminal. */
   readonly readHidden?: (() => Promise<ByteString>) | undefined;
   /** Whether stderr is a terminal. */
   readonly isTerminal?: boolean;
-  /** Width for help texts. */
+  /** Width at which help text is wrapped. */
   readonly columns: number;
-  /** Of kvctl itself. */
+  /** Version of kvctl. */
   readonly version: string;
-  /** Instead of the network. */
+  /** Replaces the network transport in tests. */
   readonly transport?: OpenChannel;
 }
 
-/** Output and input in byte strings. */
+/** Reads and writes the standard streams as byte strings. */
 export class Terminal {
   readonly io: Io;
-  /** Only on a terminal. */
+  /** Progress indicator, or undefined if stderr is not a terminal. */
   readonly progress: ProgressLine | undefined;
   #input: AsyncIterator<Uint8Array> | undefined;
   #buffered = '';
@@ -86,9 +83,9 @@ export class Terminal {
   }
 
   /**
-   * Resolves when the reader has taken them: what is long must not wait for it in memory. A reader
-   * that leaves ends the process, quietly where it may have seen enough; these bytes are of use
-   * only together.
+   * Writes to standard output with backpressure, so that large output is not buffered in memory. A
+   * closed pipe normally exits silently, but here it prints an error, because partial output is
+   * useless.
    */
   async outBytes(bytes: Uint8Array): Promise<void> {
     await new Promise<void>((resolve) => {
@@ -105,8 +102,8 @@ export class Terminal {
   }
 
   /**
-   * The next line of stdin with its newline, without a byte-order mark; undefined at the end, also
-   * when the last line has none.
+   * Reads the next line from stdin, including its newline and without a byte order mark. Returns
+   * undefined at the end of input, even if an unterminated line remains.
    */
   async readLine(): Promise<ByteString | undefined> {
     for (;;) {
@@ -120,7 +117,7 @@ export class Terminal {
     }
   }
 
-  /** Everything left on stdin. */
+  /** Reads the rest of stdin. */
   async readAll(): Promise<ByteString> {
     while (await this.#fill());
     const rest = this.#buffered;
@@ -128,7 +125,7 @@ export class Terminal {
     return rest;
   }
 
-  /** A line that is a secret, without its newline. */
+  /** Prompts for a secret without echo, and returns it without the newline. */
   async readSecret(prompt: ByteString): Promise<ByteString> {
     this.out(prompt);
     const secret = await (this.io.readHidden?.() ?? this.#lastLine());
@@ -154,7 +151,7 @@ export class Terminal {
   }
 }
 
-/** Editors on Windows put it before the first line. */
+/** The UTF-8 byte order mark, which Windows editors put at the start of a file. */
 export const byteOrderMark: Buffer = Buffer.from([0xef, 0xbb, 0xbf]);
 
 function withoutMark(text: ByteString): ByteString {

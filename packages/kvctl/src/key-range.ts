@@ -1,12 +1,9 @@
-/**
- * Makes a range of the arguments of `get` and `del`, `--prefix` and `--from-key`; where the range
- * of a prefix ends: `base/src/keys.ts`.
- */
+/** Builds the key range for `get` and `del` from their arguments, `--prefix` and `--from-key`. */
 import type { KeyRange } from '@quorate/client';
 import { Exit, ExitError } from './exit.ts';
 import { type ByteString, toBytes } from './text/bytes.ts';
 
-/** `args` are a key and perhaps the end of a range. Throws ExitError. */
+/** Returns the range options. `args` holds a key and an optional range end. Throws ExitError. */
 export function rangeOptions(
   [, end]: readonly ByteString[],
   { prefix, fromKey }: { readonly prefix: boolean; readonly fromKey: boolean },

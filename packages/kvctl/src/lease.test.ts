@@ -17,10 +17,10 @@ function world(): FakeWorld {
 
 const headerFields = '"ClusterID" : 1\n"MemberID" : 2\n"Revision" : 3\n"RaftTerm" : 4\n';
 const headerJson = '"cluster_id":1,"member_id":2,"revision":3,"raft_term":4';
-/** The header and nothing else, which is what etcdctl writes. */
+/** etcdctl writes only the header. */
 const headerBytes = '\x08\x01\x10\x02\x18\x03\x20\x04';
 
-describe('leases are shown', () => {
+describe('lease output', () => {
   test.each([
     ['lease grant 600', 'lease 0000000000001234 granted with TTL(600s)\n'],
     ['lease grant 600 -w json', `{${headerJson},"ID":4660,"TTL":600,"Error":""}\n`],
@@ -52,7 +52,7 @@ describe('leases are shown', () => {
     expect(await world().run(line)).toMatchObject({ code: 0, stdout, stderr: '' });
   });
 
-  test('one that does not exist has already expired', async () => {
+  test('reports an unknown lease as already expired', async () => {
     const gone = world().answer(leaseTimeToLive, { header, id, ttl: -1 });
     expect(await gone.run('lease timetolive 1234 --keys')).toMatchObject({
       code: 0,
@@ -63,14 +63,14 @@ describe('leases are shown', () => {
     });
   });
 
-  test('a list without leases is shown as such', async () => {
+  test('prints an empty lease list', async () => {
     const none = new FakeWorld().answer(leaseLeases, {});
     expect(await none.run('lease list')).toMatchObject({ stdout: 'found 0 leases\n' });
     expect(await none.run('lease list -w json')).toMatchObject({ stdout: '{"leases":[]}\n' });
   });
 });
 
-test('an id is hexadecimal, a TTL decimal', async () => {
+test('parses IDs as hexadecimal and TTLs as decimal', async () => {
   const { asked } = await world().run('lease timetolive -- -1');
   expect(leaseTimeToLive.request.decode(asked[0]!.request)).toEqual({ id: negative, keys: false });
   const grant = await world().run('lease grant 0012');
@@ -85,7 +85,7 @@ test.each([
   ['lease revoke xyz', 128, 'bad lease ID arg (strconv.ParseInt: parsing "xyz": invalid syntax), expecting ID in Hex'],
   ['lease timetolive', 128, 'lease timetolive command needs lease ID as argument'],
   ['lease grant 1 -w table', 4, 'table not supported as output format'],
-])('%s is refused before anything is asked', async (line, code, message) => {
+])('rejects %s before sending a request', async (line, code, message) => {
   expect(await world().run(line)).toMatchObject({ code, stderr: `Error: ${message}\n`, asked: [] });
 });
 
@@ -94,7 +94,7 @@ test.each([
   ['lease revoke 1', 1, 'failed to revoke lease (etcdserver: requested lease not found)'],
   ['lease timetolive 1', 2, 'etcdserver: requested lease not found'],
   ['lease list', 2, 'etcdserver: requested lease not found'],
-])('a refusal of %s ends with the code of etcdctl', async (line, code, message) => {
+])('exits with the etcdctl code when %s is rejected', async (line, code, message) => {
   const refusing = new FakeWorld();
   for (const method of [leaseGrant, leaseRevoke, leaseTimeToLive, leaseLeases]) {
     refusing.refuse(method, Status.NOT_FOUND, 'etcdserver: requested lease not found');

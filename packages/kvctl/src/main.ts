@@ -1,4 +1,7 @@
-/** The kvctl program: gives the process to `run`. Only this file and process.ts touch it. */
+/**
+ * Entry point of kvctl, which connects `run` to the real process. Only this file and process.ts
+ * access `process`.
+ */
 import { readFileSync } from 'node:fs';
 import { isatty } from 'node:tty';
 import { ownVersion } from '@quorate/base';
@@ -11,25 +14,25 @@ import { type ByteString, fromBytes, fromText } from './text/bytes.ts';
 const lingerMs = 1_000;
 
 export async function main(): Promise<void> {
-  // A pipe that is closed early (`kvctl get … | head`) ends the program quietly, with the code a
-  // shell gives for SIGPIPE.
+  // If the reader closes the pipe early (`kvctl get … | head`), exit silently with the shell's code
+  // for SIGPIPE.
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (error.code === 'EPIPE') process.exit(141);
     process.stderr.write(`Error: cannot write the output: ${error.message}\n`);
     process.exit(1);
   });
-  // Warnings of libraries about Node's future are nothing for the users of a program, nor is what
-  // its transport logs.
+  // Deprecation warnings from libraries and gRPC logs are not useful to kvctl users.
   process.noDeprecation = true;
   process.env['GRPC_VERBOSITY'] ??= 'NONE';
 
   let isInputUsed = false;
-  // Node ends a process in which nothing is left to wait for, also in the middle of a command.
+  // Node.js exits when the event loop is empty, even in the middle of a command. That must count as
+  // a failure.
   process.exitCode = 1;
   process.exitCode = await run(argumentBytes(), {
     ...processIo,
     env: process.env,
-    // Node makes a stream when it is first looked at, and most commands read nothing.
+    // Node.js creates the stream on first access, and most commands read no input.
     get stdin() {
       isInputUsed = true;
       return process.stdin;
@@ -45,14 +48,14 @@ export async function main(): Promise<void> {
     columns: Math.min(process.stdout.columns ?? 100, 120),
     version: ownVersion,
   });
-  // Unread input must not keep the program waiting.
+  // Unread input must not keep the process alive.
   if (isInputUsed) process.stdin.destroy();
   endSoon();
 }
 
 /**
- * Ends a process that has nothing left to do but a connection to secure: grpc-js, which goes
- * through proxies, does not close it. Output may still wait for its reader, such as a pager.
+ * Forces an exit once all output is flushed, which may wait for a pager. grpc-js, which is used for
+ * proxies, does not close a connection during its TLS handshake, and would keep the process alive.
  */
 function endSoon(): void {
   setTimeout(() => {
@@ -62,8 +65,8 @@ function endSoon(): void {
 }
 
 /**
- * The arguments as the bytes they were: Node decodes them as UTF-8 and loses what is not. Linux
- * still has them.
+ * Returns the raw bytes of the arguments. Node.js decodes them as UTF-8 and loses invalid
+ * sequences, which Linux still provides in /proc.
  */
 function argumentBytes(): ByteString[] {
   const decoded = process.argv.slice(2);

@@ -6,7 +6,7 @@ const { status, moveLeader } = maintenanceService.methods;
 const { memberAdd } = clusterService.methods;
 const header = { clusterId: 1n, memberId: 7n, revision: 3, raftTerm: 2 };
 
-test('member add prints what the new member is started with, for etcd and for kvd', async () => {
+test('member add prints the startup settings for etcd and for kvd', async () => {
   const member = Member.create({ id: 2n, peerURLs: ['http://b:2380'] });
   const members = [{ ...member, id: 1n, name: 'a', peerURLs: ['http://a:2380'] }, member];
   const { stdout } = await new FakeWorld()
@@ -22,7 +22,7 @@ test('member add prints what the new member is started with, for etcd and for kv
   expect(lines).toEqual(['ETCD_', 'KVD_'].flatMap((prefix) => settings.map((line) => prefix + line)));
 });
 
-test('endpoint status asks all at once, shows who answers, names who does not, and fails', async () => {
+test('endpoint status queries concurrently, prints the responses, and fails for unresponsive endpoints', async () => {
   const world = new FakeWorld().answer(status, { header, version: '3.6.0' }, 'b:1').answer(status, { header }, 'd:1');
   const { code, stdout, stderr, tookMs } = await world.run('endpoint status --endpoints a:1,b:1,c:1,d:1');
   expect([code, tookMs]).toEqual([1, 5_000]);
@@ -30,14 +30,14 @@ test('endpoint status asks all at once, shows who answers, names who does not, a
   for (const dead of ['a:1', 'c:1']) expect(stderr).toContain(`Failed to get the status of endpoint ${dead}`);
 });
 
-test('move-leader finds the leader beside a member that does not answer', async () => {
+test('move-leader finds the leader when another member is unresponsive', async () => {
   const leader = { header, leader: header.memberId };
   const world = new FakeWorld().answer(status, leader, 'b:1').answer(moveLeader, { header }, 'b:1');
   const { code, stderr, tookMs } = await world.run('move-leader 8 --endpoints a:1,b:1');
   expect([code, stderr, tookMs]).toEqual([0, '', 0]);
 });
 
-test('move-leader without a leader ends with 128 only when every endpoint has answered', async () => {
+test('move-leader without a leader exits with 128 only if every endpoint responded', async () => {
   const follower = { header, leader: header.memberId + 1n };
   const world = new FakeWorld().answer(status, follower, 'a:1').refuse(status, Status.PERMISSION_DENIED, 'no', 'b:1');
   const notGiven = (list: string): string => `Error: no leader endpoint given at [${list}]\n`;
@@ -54,7 +54,7 @@ test('move-leader without a leader ends with 128 only when every endpoint has an
   });
 });
 
-test('snapshot save ends with 5 whatever made it fail', async () => {
+test('snapshot save exits with 5 on any failure', async () => {
   const world = new FakeWorld().refuse(status, Status.PERMISSION_DENIED, 'no');
   expect(await world.run('snapshot save /none/x --endpoints a:1')).toMatchObject({
     code: 5,
@@ -72,13 +72,13 @@ test.each([
   [' a:1 , b:1', ['a:1', 'b:1']],
   ['a:1,', ['a:1']],
   [':2379', [':2379']],
-])('endpoints may be written %j', async (endpoints, asked) => {
+])('accepts endpoints written as %j', async (endpoints, asked) => {
   const world = new FakeWorld().answer(status, { header });
   const outcome = await world.run(['endpoint', 'status', '--endpoints', endpoints]);
   expect([outcome.code, outcome.asked.map(({ endpoint }) => endpoint)]).toEqual([0, asked]);
 });
 
-test('lease keep-alive ends when nobody answers, and says who does not', async () => {
+test('lease keep-alive fails and names the endpoint if no member responds', async () => {
   const world = new FakeWorld().stream(leaseService.methods.leaseKeepAlive, (_request, stream) =>
     stream.fail(Status.UNAVAILABLE, 'connect ECONNREFUSED'),
   );
@@ -87,7 +87,7 @@ test('lease keep-alive ends when nobody answers, and says who does not', async (
   expect(stderr).toContain('context deadline exceeded');
 });
 
-test('a transaction may come from a file with a byte-order mark', async () => {
+test('txn accepts input with a byte order mark', async () => {
   const stdin = '\xef\xbb\xbfversion("k") = "0"\n\nput k v\n\n\n';
   const world = new FakeWorld().answer(kvService.methods.txn, { succeeded: true });
   expect(await world.run('txn', { stdin })).toMatchObject({ code: 0, stderr: '' });

@@ -1,12 +1,17 @@
-/** Writes the changes of `make-mirror` into the other cluster, in transactions of limited size. */
+/**
+ * Writes the changes of `make-mirror` to the destination cluster, in transactions of bounded size.
+ */
 import type { RequestOp, TxnRequest } from '@quorate/proto';
 
-/** Where it writes: the keys of a client. */
+/** The KV API of the destination cluster. */
 interface Destination {
   txn(request: Partial<TxnRequest>): Promise<unknown>;
 }
 
-/** Well below the 1.5 MiB that members accept by default; a change that is larger goes alone. */
+/**
+ * Transaction size limit, well below the default request limit of 1.5 MiB. A larger change is sent
+ * alone.
+ */
 const txnBytesMax = 512 * 1024;
 
 export class MirrorWriter {
@@ -19,15 +24,14 @@ export class MirrorWriter {
     this.#opsMax = opsMax;
   }
 
-  /** Changes written so far. */
+  /** Number of changes written so far. */
   get written(): number {
     return this.#written;
   }
 
   /**
-   * Writes these changes in their order, of different keys each; in one transaction if they are few
-   * enough. Rejects as soon as the outcome of one is unknown: doing it again later could put an old
-   * value over a new one.
+   * Writes changes to distinct keys in order, in one transaction if they fit. Rejects as soon as an
+   * outcome is unknown, because a retry could overwrite a newer value with an older one.
    */
   async write(ops: readonly RequestOp[]): Promise<void> {
     for (let from = 0; from < ops.length; ) {
@@ -38,7 +42,7 @@ export class MirrorWriter {
     }
   }
 
-  /** Behind the last change that goes into the transaction that begins here. */
+  /** Returns the exclusive end index of the transaction that starts at `from`. */
   #end(ops: readonly RequestOp[], from: number): number {
     let bytes = 0;
     let to = from;

@@ -27,12 +27,12 @@ const del = (key: string, revision: number): Event =>
   Event.create({ type: EventEventType.DELETE, kv: kv(key, '', revision) });
 
 interface Mirrored extends Outcome {
-  /** The writes, one entry per transaction: `key=value`, `-key`. */
+  /** Lists the writes as `key=value` or `-key`, with one entry per transaction. */
   readonly written: string[][];
   readonly watched: WatchCreateRequest[];
 }
 
-/** Two keys that were there, and then these changes, after which history is compacted away. */
+/** A source with two existing keys and the given changes, after which the history is compacted. */
 async function mirrored(line: string, events: readonly Event[] = []): Promise<Mirrored> {
   const watched: WatchCreateRequest[] = [];
   const world = new FakeWorld()
@@ -59,7 +59,7 @@ async function mirrored(line: string, events: readonly Event[] = []): Promise<Mi
 }
 
 describe('make-mirror', () => {
-  test('make-mirror copies keys, then their changes, each revision at once, until history is lost', async () => {
+  test('copies the keys, then each revision atomically, until the history is compacted', async () => {
     const changes = [put('m/c', '3', 10), del('m/a', 10), put('m/c', '4', 11)];
     const { code, stderr, written, asked, watched } = await mirrored(`--prefix m/ ${target}`, changes);
     expect([code, stderr]).toEqual([1, 'Error: etcdserver: mvcc: required revision has been compacted\n']);
@@ -82,19 +82,19 @@ describe('make-mirror', () => {
     expect(written).toEqual([first]);
   });
 
-  test('make-mirror with --rev only changes from there on', async () => {
+  test('copies only the changes from --rev on', async () => {
     const { written, watched } = await mirrored(`--rev 7 ${target}`, [put('x', '1', 7)]);
     expect(written).toEqual([['x=1']]);
     expect(watched[0]!.startRevision).toBe(7);
     expect((await mirrored(`--rev 1 ${target}`)).written).toEqual([['m/a=1', 'm/b=2']]);
   });
 
-  test('make-mirror splits what is too much for one transaction', async () => {
+  test('splits a revision that is too large for one transaction', async () => {
     const { written } = await mirrored(`--max-txn-ops 1 ${target}`, [put('x', '1', 10), put('y', '2', 10)]);
     expect(written).toEqual([['m/a=1'], ['m/b=2'], ['x=1'], ['y=2']]);
   });
 
-  test('make-mirror stops at a write that is refused', async () => {
+  test('stops when a write is rejected', async () => {
     const refusing = new FakeWorld()
       .answer(range, { header, kvs: [kv('a', '1', 3)], count: 1 }, source)
       .refuse(txn, Status.RESOURCE_EXHAUSTED, 'etcdserver: mvcc: database space exceeded', target);
@@ -113,12 +113,12 @@ describe('make-mirror', () => {
     ],
     ['--dest-cert c a:1', 'KeyFile and CertFile must both be present[key: , cert: c]'],
     ['--dest-cacert /none a:1', 'open /none: no such file or directory'],
-  ])('%j is refused', async (line, message) => {
+  ])('rejects %j', async (line, message) => {
     expect(await mirrored(line)).toMatchObject({ code: 128, stderr: `Error: ${message}\n`, written: [] });
   });
 });
 
-describe('transactions of a mirror', () => {
+describe('mirror transactions', () => {
   async function sizes(opsMax: number, values: readonly number[]): Promise<number[]> {
     const counts: number[] = [];
     const writer = new MirrorWriter(
@@ -135,12 +135,12 @@ describe('transactions of a mirror', () => {
     return counts;
   }
 
-  test('transactions of a mirror have at most so many changes', async () => {
+  test('limits the number of changes per transaction', async () => {
     expect(await sizes(128, new Array(300).fill(1))).toEqual([128, 128, 44]);
     expect(await sizes(128, [])).toEqual([]);
   });
 
-  test('transactions of a mirror have at most so many bytes, but for one that is larger by itself', async () => {
+  test('limits the bytes per transaction, and sends an oversized change alone', async () => {
     const half = 256 * 1_024 - 10;
     expect(await sizes(128, [half, half, half, 1_000_000, 1, half])).toEqual([2, 1, 1, 2]);
   });

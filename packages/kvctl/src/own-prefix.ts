@@ -1,13 +1,16 @@
-/** The keys that `check` writes: their prefix must be empty before, and is emptied afterwards. */
+/**
+ * Manages the key prefix of a `check` command, which must be empty beforehand and is deleted
+ * afterward.
+ */
 import { Exit, ExitError } from './exit.ts';
 import type { Session } from './session.ts';
 import { type ByteString, toBytes } from './text/bytes.ts';
 import { quote } from './text/quote.ts';
 
-/** For each write of a check, and for what is done before and after its load. */
+/** Timeout for each write of a check, and for its setup and cleanup requests. */
 export const patienceMs = 30_000;
 
-/** Returns the revision at which there is nothing under it. Throws ExitError when it has keys. */
+/** Returns a revision at which the prefix is empty. Throws ExitError if it has keys. */
 export async function mustBeEmpty({ client, call }: Session, prefix: ByteString): Promise<number> {
   const { kvs, header } = await client.kv.get(toBytes(prefix), { prefix: true, limit: 1 }, call);
   if (kvs.length === 0) return header.revision;
@@ -15,7 +18,7 @@ export async function mustBeEmpty({ client, call }: Session, prefix: ByteString)
   throw new ExitError(Exit.invalidInput, `prefix ${quote(prefix)} has keys. ${advice}`);
 }
 
-/** Returns the revision of the deletion. */
+/** Deletes all keys with the prefix, and returns the revision of the deletion. */
 export async function deleteAll({ client }: Session, prefix: ByteString): Promise<number> {
   const { header } = await client.kv.delete(toBytes(prefix), { prefix: true }, { timeoutMs: patienceMs });
   return header.revision;

@@ -7,16 +7,16 @@ import { processIo } from './process.ts';
 const { spawn, onInterrupt, fetchText } = processIo;
 
 describe('programs', () => {
-  test('programs end with their code, in an environment of ours and their own', async () => {
+  test('reports the exit code of a child, and passes it the merged environment', async () => {
     const script = 'test "$GIVEN" = yes && test -n "$PATH" && exit 3';
     expect(await spawn(['sh', '-c', script], { GIVEN: 'yes' }).ended).toEqual({ at: 'exit', code: 3 });
   });
 
-  test('programs have no input', async () => {
+  test('starts a child without standard input', async () => {
     expect(await spawn(['sh', '-c', '! read -r line'], {}).ended).toEqual({ at: 'exit', code: 0 });
   });
 
-  test('programs get signals', async () => {
+  test('delivers signals to a child', async () => {
     const child = spawn([process.execPath, '-e', 'setInterval(() => {}, 1000)'], {});
     child.signal('SIGTERM');
     expect(await child.ended).toEqual({ at: 'signal', signal: 'SIGTERM' });
@@ -26,18 +26,18 @@ describe('programs', () => {
   test.each([
     ['no-such-program-anywhere', 'ENOENT'],
     ['/etc/passwd', 'EACCES'],
-  ])('%s cannot be started: %s', async (program, reason) => {
+  ])('reports a failure to start %s: %s', async (program, reason) => {
     expect(await spawn([program], {}).ended).toEqual({ at: 'start', reason });
   });
 
-  test('a variable that is too long for the system is told as such', async () => {
+  test('reports an environment variable that exceeds the system limit', async () => {
     const child = spawn(['sh'], { VALUE: 'x'.repeat(200_000) });
     expect(await child.ended).toEqual({ at: 'start', reason: 'E2BIG' });
     child.signal('SIGTERM');
   });
 });
 
-test('signals are told until nobody wants to know', () => {
+test('calls the signal handler until it is removed', () => {
   const told: string[] = [];
   const others = process.listenerCount('SIGTERM');
   const forget = onInterrupt((name) => told.push(name));
@@ -59,7 +59,7 @@ describe('HTTP', () => {
     }
   }
 
-  test('HTTP gives the body', async () => {
+  test('returns the body of an HTTP response', async () => {
     const text = await serving(
       (request, response) => {
         response.write(`${request.url}\n`);
@@ -70,7 +70,7 @@ describe('HTTP', () => {
     expect(text).toBe('/metrics\nü');
   });
 
-  test('HTTP fails for any other status, and when nobody listens', async () => {
+  test('rejects on a non-200 status or a refused connection', async () => {
     const refuse: RequestListener = (_, response) => response.writeHead(503).end('no');
     await expect(serving(refuse, (url) => fetchText(url, undefined))).rejects.toThrow('status 503');
     await expect(fetchText('http://127.0.0.1:1/metrics', undefined)).rejects.toThrow('ECONNREFUSED');

@@ -1,4 +1,4 @@
-/** Starts programs, receives signals and fetches over plain HTTP, for all commands. */
+/** Spawns child processes, handles signals and makes HTTP requests on behalf of commands. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { openSync } from 'node:fs';
 import { get as httpGet } from 'node:http';
@@ -14,7 +14,7 @@ import { type ByteString, fromText } from './text/bytes.ts';
 
 const fetchTimeoutMs = 10_000;
 
-/** The real ones. */
+/** Implementations backed by the real process and network. */
 export const processIo: Pick<Io, 'spawn' | 'onInterrupt' | 'fetchText' | 'resolveSrv'> = {
   spawn: start,
   onInterrupt,
@@ -23,9 +23,8 @@ export const processIo: Pick<Io, 'spawn' | 'onInterrupt' | 'fetchText' | 'resolv
 };
 
 /**
- * Reads a line from the terminal without showing it. Resolves to nothing at the end of input. Opens
- * the terminal itself, but for Windows: standard input may have been read to its end, for the value
- * of a put.
+ * Reads a line from the terminal without echo, or an empty string at the end of input. Except on
+ * Windows, it opens the terminal directly, because `put` may have consumed standard input.
  */
 export function readHidden(): Promise<ByteString> {
   const nowhere = new Writable({ write: (_chunk, _encoding, done) => done() });
@@ -52,7 +51,8 @@ function start([program, ...args]: readonly string[], env: Readonly<Record<strin
   try {
     child = spawn(program!, args, { stdio: ['ignore', 'inherit', 'inherit'], env: { ...process.env, ...env } });
   } catch (error) {
-    // Some reasons Node throws, such as arguments and variables that are too long.
+    // Node.js throws some errors synchronously, such as for oversized arguments or environment
+    // variables.
     const { code, message } = error as NodeJS.ErrnoException;
     return { ended: Promise.resolve({ at: 'start', reason: code ?? message }), signal: () => {} };
   }

@@ -1,13 +1,13 @@
 /**
- * A line on the terminal that shows how long a command has been at work, and disappears before the
- * next output.
+ * A terminal status line that shows the elapsed time of a command, and is cleared before other
+ * output.
  */
 import type { Clock, Timer } from '@quorate/base';
 
-/** Commands that are quicker than this say nothing. */
+/** Commands that finish within this time show no progress. */
 const patienceMs = 2_000;
 const everyMs = 1_000;
-/** To the beginning of the line, and remove what is there. */
+/** Moves the cursor to the start of the line and erases the line. */
 const clearLine = '\r\x1b[K';
 
 export class ProgressLine {
@@ -16,18 +16,18 @@ export class ProgressLine {
   #isShown = false;
   #detail = '';
 
-  /** `write` reaches a terminal, never a file. */
+  /** `write` must target a terminal, not a file. */
   constructor(clock: Clock, write: (text: string) => void) {
     this.#clock = clock;
     this.#write = write;
   }
 
-  /** The progress so far, such as `12 MB`. */
+  /** Sets the progress detail, such as `12 MB`. */
   tell(detail: string): void {
     this.#detail = detail;
   }
 
-  /** Removes the line, so that something else can be written there. */
+  /** Erases the line to make way for other output. */
   clear(): void {
     if (this.#isShown) this.#write(clearLine);
     this.#isShown = false;

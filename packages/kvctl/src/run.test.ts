@@ -42,7 +42,7 @@ async function rangeSent(line: string | readonly string[]): Promise<RangeRequest
 }
 
 describe('the command line', () => {
-  test('flags may stand anywhere and in any of their forms', async () => {
+  test('accepts flags in any position and any syntax', async () => {
     for (const line of [
       '--hex get k -w json',
       'get -wjson --hex=true k',
@@ -58,7 +58,7 @@ describe('the command line', () => {
     }
   });
 
-  test('the last of two values counts, lists grow', async () => {
+  test('uses the last value of a repeated flag, and concatenates lists', async () => {
     expect(await rangeSent('get k --limit 3 --limit 4 --prefix --prefix=false')).toMatchObject({
       limit: 4,
       rangeEnd: Buffer.alloc(0),
@@ -67,14 +67,14 @@ describe('the command line', () => {
     expect([...new Set(asked.map(({ endpoint }) => endpoint))]).toEqual(['a:1', 'b:1', 'c:1']);
   });
 
-  test('flags may stand before their command', async () => {
+  test('accepts flags before their command', async () => {
     expect(await rangeSent('--limit 3 --prefix get k')).toMatchObject({ limit: 3, rangeEnd: Buffer.from('l') });
   });
 
-  test('commands may be shortened while it is clear which is meant', async () => {
+  test('accepts unambiguous command abbreviations', async () => {
     expect(await world().run('g k')).toMatchObject({ code: 0 });
     expect(await world().run('endp hea')).toMatchObject({ code: 0 });
-    // In etcdctl these are clear: it has no `verify` and no `standby`.
+    // These are unambiguous in etcdctl, which has no `verify` or `standby`.
     expect(await world().run('v')).toMatchObject({ code: 0, stdout: expect.stringContaining('API version') });
     expect(await world().run('s sav a b')).toMatchObject({ stderr: 'Error: snapshot save expects one argument\n' });
     expect(await world().run('verif')).toMatchObject({ stderr: expect.not.stringContaining('unknown command') });
@@ -85,7 +85,7 @@ describe('the command line', () => {
     });
   });
 
-  test('what follows two dashes is no flag', async () => {
+  test('treats arguments after -- as positional', async () => {
     expect(await putSent('put -- -k --v')).toMatchObject({ key: Buffer.from('-k'), value: Buffer.from('--v') });
     expect(await putSent('put k -- -v')).toMatchObject({ key: Buffer.from('k'), value: Buffer.from('-v') });
     expect(await putSent(['put', 'k', '--', '--'])).toMatchObject({ value: Buffer.from('--') });
@@ -99,7 +99,7 @@ describe('the command line', () => {
     ['get k --rev', 'flag needs an argument: --rev', 'kvctl get'],
     ['alarm list --prefix', 'unknown flag: --prefix', 'kvctl alarm list'],
     ['--nope', 'unknown flag: --nope', 'kvctl'],
-  ])('%s is refused with where to find help', async (line, message, path) => {
+  ])('rejects %s with a usage hint', async (line, message, path) => {
     expect(await world().run(line)).toEqual({
       code: 1,
       stdout: '',
@@ -110,7 +110,7 @@ describe('the command line', () => {
     });
   });
 
-  test('a typing error gets advice', async () => {
+  test('suggests commands for a typo', async () => {
     const { code, stderr } = await world().run('pit k v');
     expect(code).toBe(1);
     expect(stderr).toContain('Error: unknown command "pit" for "kvctl"\n\nDid you mean this?\n\tget\n\tput\n');
@@ -128,7 +128,7 @@ describe('help', () => {
     },
   );
 
-  test('help names the flags of the command, the global ones, and examples', async () => {
+  test('shows the command flags, global flags and examples', async () => {
     const { stdout } = await world().run('get --help');
     expect(stdout).toContain('Usage: kvctl get [flags] <key> [range_end]');
     expect(stdout).toMatch(/--rev <revision> +revision to read at \(0: latest\)/);
@@ -136,14 +136,14 @@ describe('help', () => {
     expect(stdout).toContain('kvctl get --prefix services/ --keys-only');
   });
 
-  test('help lists every command, under headings', async () => {
+  test('lists every command under a heading', async () => {
     const { stdout } = await world().run('--help');
     for (const { name } of commands) expect(stdout).toMatch(new RegExp(`^  ${name} +\\S`, 'm'));
     expect(stdout).toMatch(/^Keys:\n {2}get [\s\S]*^Cluster:\n {2}endpoint /m);
     expect((await world().run('member --help')).stdout).toMatch(/^Commands:\n {2}add /m);
   });
 
-  test('no line is wider than the terminal', async () => {
+  test('wraps help to the terminal width', async () => {
     for (const line of ['--help', 'get --help', 'put --help', 'txn --help', 'endpoint status --help']) {
       const { stdout } = await world().run(line);
       expect(stdout.split('\n').filter((text) => text.length > 120)).toEqual([]);
@@ -151,12 +151,12 @@ describe('help', () => {
   });
 });
 
-test('version tells both versions and needs no cluster', async () => {
+test('version prints both versions without a cluster', async () => {
   expect(await world().run('version')).toMatchObject({ stdout: 'kvctl version: 1.2.3\nAPI version: 3.7\n', asked: [] });
 });
 
 describe('the environment', () => {
-  test('the environment sets global flags', async () => {
+  test('sets global flags', async () => {
     const env = { KVCTL_ENDPOINTS: 'x:1', KVCTL_WRITE_OUT: 'json', KVCTL_HEX: 'T', KVCTL_COMMAND_TIMEOUT: '1m' };
     const { asked, stdout, stderr } = await world().run('get k', { env });
     expect(asked[0]!.endpoint).toBe('x:1');
@@ -164,7 +164,7 @@ describe('the environment', () => {
     expect(stderr).toBe('');
   });
 
-  test('the environment does not set flags of a command, but those of its group', async () => {
+  test('sets the flags of a command group, but not those of a command', async () => {
     const { stderr } = await world().run('get k', { env: { KVCTL_PREFIX: 'true' } });
     expect(stderr).toBe('Warning: unrecognized environment variable KVCTL_PREFIX=true\n');
     const members = world().answer(clusterService.methods.memberList, { members: [] });
@@ -172,7 +172,7 @@ describe('the environment', () => {
     expect(asked.map(({ path }) => path)).toEqual(['/etcdserverpb.Cluster/MemberList']);
   });
 
-  test('the environment must not contradict a flag', async () => {
+  test('rejects a variable whose flag is also set', async () => {
     expect(await world().run('get k --hex', { env: { KVCTL_HEX: 'true' } })).toMatchObject({
       code: 1,
       asked: [],
@@ -183,7 +183,7 @@ describe('the environment', () => {
     });
   });
 
-  test('the environment must make sense', async () => {
+  test('rejects an invalid value', async () => {
     expect(await world().run('get k', { env: { KVCTL_DIAL_TIMEOUT: 'soon' } })).toMatchObject({
       code: 128,
       stderr:
@@ -191,12 +191,12 @@ describe('the environment', () => {
     });
   });
 
-  test('the environment is not asked about variables of others', async () => {
+  test('ignores variables of other programs', async () => {
     const { stderr } = await world().run('get k', { env: { ETCDCTL_API: '3', PATH: '/bin', KVCTL_KEY: '' } });
     expect(stderr).toBe('');
   });
 
-  test('the environment has variables of etcdctl where kvctl is told nothing', async () => {
+  test('falls back to ETCDCTL_ variables', async () => {
     const env = { ETCDCTL_ENDPOINTS: 'y:1', ETCDCTL_HEX: 'true', ETCDCTL_WRITE_OUT: 'json', KVCTL_WRITE_OUT: 'simple' };
     const one = await world().run('get k', { env });
     expect([one.asked[0]!.endpoint, one.stderr]).toEqual(['y:1', '']);
@@ -210,22 +210,22 @@ describe('the environment', () => {
 });
 
 describe('put', () => {
-  test('put takes its value from standard input, byte for byte', async () => {
+  test('put reads its value from standard input, byte for byte', async () => {
     expect(await putSent('put k', '\xff\x00\n')).toMatchObject({ value: Buffer.from('\xff\x00\n', 'latin1') });
   });
 
-  test('put reads a lease in hex', async () => {
+  test('put parses the lease ID as hex', async () => {
     expect(await putSent('put k v --lease 7b')).toMatchObject({ lease: 123n });
     expect(await putSent('put k v --lease=-1')).toMatchObject({ lease: 2n ** 64n - 1n });
   });
 
-  test('put is not made when its answer cannot be shown', async () => {
+  test('put sends no request if the output format is unsupported', async () => {
     expect(await world().run('put k v -w table')).toMatchObject({ code: 4, asked: [] });
   });
 });
 
 describe('get', () => {
-  test('a streamed answer is printed as if it had come in one', async () => {
+  test('prints a streamed range like a single response', async () => {
     const kvOf = (key: string) => KeyValue.create({ key: Buffer.from(key), value: Buffer.from(key.toUpperCase()) });
     const streamed = world().parts(kv.rangeStream, [
       { rangeResponse: RangeResponse.create({ kvs: [kvOf('a'), kvOf('b')] }) },
@@ -270,13 +270,13 @@ describe('del', () => {
     'Warning: Keys between "a" and "c\\n" will be deleted. Please interrupt the command within next 2 seconds to ' +
     'cancel. You can provide `--range` flag to avoid the delay.\n';
 
-  test('del of a range warns and waits two seconds first', async () => {
+  test('del warns and waits two seconds before deleting a range', async () => {
     const { stderr, asked } = await world().run(['del', 'a', 'c\n']);
     expect(stderr).toBe(warning);
     expect(asked[0]!.atMs).toBe(2_000);
   });
 
-  test('del does not wait with --range, nor for a key or a prefix', async () => {
+  test('del does not wait with --range, or for a single key or a prefix', async () => {
     for (const line of ['del a c --range', 'del a', 'del a --prefix', 'del a --from-key']) {
       expect(await world().run(line)).toMatchObject({ code: 0, stderr: '', tookMs: 0 });
     }
@@ -284,7 +284,7 @@ describe('del', () => {
 });
 
 describe('txn', () => {
-  test('txn sends what was written', async () => {
+  test('txn sends the parsed comparisons and requests', async () => {
     const stdin = 'mod("k") > "0"\n\nput --lease 1 k "v w"\n\ndel k --prefix\nget k x\n\n';
     const { asked, stdout } = await world().run('txn', { stdin });
     const { compare, success, failure } = TxnRequest.decode(asked[0]!.request);
@@ -295,7 +295,7 @@ describe('txn', () => {
     expect(failure[1]!.requestRange).toMatchObject({ rangeEnd: Buffer.from('x') });
   });
 
-  test('txn keeps bytes that are not UTF-8, and white space beyond ASCII', async () => {
+  test('txn preserves invalid UTF-8 and non-ASCII whitespace bytes', async () => {
     const { asked } = await world().run('txn', { stdin: `\nput k\xff ${fromText('à')}\n\n\n` });
     expect(TxnRequest.decode(asked[0]!.request).success[0]!.requestPut).toMatchObject({
       key: Buffer.from('k\xff', 'latin1'),
@@ -303,7 +303,7 @@ describe('txn', () => {
     });
   });
 
-  test('txn asks for help in no line', async () => {
+  test('txn rejects --help in a request line', async () => {
     expect(await world().run('txn', { stdin: '\nget --help\n\n\n' })).toMatchObject({
       code: 3,
       stderr: 'Error: invalid txn request: get --help\n',
@@ -313,20 +313,20 @@ describe('txn', () => {
 });
 
 describe('endpoints', () => {
-  test('endpoints that refuse are named, with the reason, before the error', async () => {
+  test('prints the refused endpoint and the reason before the error', async () => {
     const { code, stdout, stderr, tookMs } = await new FakeWorld().run('get k --endpoints a:1 --command-timeout 10s');
     expect([code, stdout, tookMs]).toEqual([1, '', 10_000]);
     expect(stderr).toBe('Warning: endpoint a:1: connect ECONNREFUSED a:1\nError: context deadline exceeded\n');
   });
 
-  test('endpoints that make no sense are refused at once', async () => {
+  test('rejects a malformed endpoint immediately', async () => {
     expect(await world().run('get k --endpoints nowhere')).toMatchObject({
       code: 2,
       stderr: 'Error: invalid endpoint "nowhere": expected host:port\n',
     });
   });
 
-  test('endpoints are found in DNS', async () => {
+  test('discovers endpoints through DNS SRV records', async () => {
     const srv = {
       '_etcd-client-ssl._tcp.example': [['a.example.', 1]],
       '_etcd-client-blue._tcp.example': [['b.example', 2]],
@@ -347,14 +347,14 @@ describe('endpoints', () => {
     });
   });
 
-  test('endpoints must be given', async () => {
+  test('rejects an empty endpoint list', async () => {
     expect(await world().run(['get', 'k', '--endpoints', ''])).toMatchObject({
       code: 2,
       stderr: 'Error: etcdclient: no available endpoints\n',
     });
   });
 
-  test('status shows those that answer and names those that do not', async () => {
+  test('status prints responsive endpoints and reports the others', async () => {
     const half = new FakeWorld().answer(status, { header, version: '3.6.0', leader: 2n }, 'b:1');
     const { code, stdout, stderr } = await half.run('endpoint status --endpoints a:1,b:1 --command-timeout 1s');
     expect(code).toBe(1);
@@ -364,14 +364,14 @@ describe('endpoints', () => {
     );
   });
 
-  test('health asks for a read and for alarms', async () => {
+  test('health performs a read and lists alarms', async () => {
     const { asked, stdout } = await world().run('endpoint health');
     expect(asked.map(({ path }) => path)).toEqual(['/etcdserverpb.KV/Range', '/etcdserverpb.Maintenance/Alarm']);
     expect(RangeRequest.decode(asked[0]!.request)).toMatchObject({ key: Buffer.from('health'), serializable: false });
     expect(stdout).toBe('127.0.0.1:2379 is healthy: successfully committed proposal: took = 0s\n');
   });
 
-  test('a refused permission is health, an alarm is not, nor a missing alarm list', async () => {
+  test('treats a permission error as healthy, and an alarm or a failed alarm list as unhealthy', async () => {
     const denied = world().refuse(kv.range, Status.PERMISSION_DENIED, 'etcdserver: permission denied');
     expect(await denied.run('endpoint health')).toMatchObject({ code: 0 });
     const alarms = [
@@ -387,7 +387,7 @@ describe('endpoints', () => {
     expect((await silent.run('endpoint health')).stderr).toContain('Unable to fetch the alarm list\n');
   });
 
-  test('endpoints with --cluster are those of the member list', async () => {
+  test('--cluster takes the endpoints from the member list', async () => {
     const members = [
       Member.create({ id: 1n, name: 'a', clientURLs: ['http://a:1', 'http://a:2'] }),
       Member.create({ id: 2n }),
@@ -397,7 +397,7 @@ describe('endpoints', () => {
     expect(stdout.match(/^http:\S+/gm)).toEqual(['http://a:1,', 'http://a:2,']);
   });
 
-  test('--cluster says so when there is no member list', async () => {
+  test('--cluster fails if the member list is unavailable', async () => {
     expect(await new FakeWorld().run('endpoint status --cluster --command-timeout 1s')).toMatchObject({
       code: 1,
       stderr: 'Error: failed to fetch endpoints from etcd cluster member list: context deadline exceeded\n',
@@ -416,7 +416,7 @@ describe('TLS files', () => {
 });
 
 describe('--debug', () => {
-  test('--debug shows the flags as variables, and what the client does', async () => {
+  test('--debug prints the flags as environment variables, and the client log', async () => {
     const { stderr } = await new FakeWorld().run('get k --debug --endpoints a:1,b:1 --command-timeout 1s');
     expect(stderr).toContain('KVCTL_COMMAND_TIMEOUT=1s\nKVCTL_DEBUG=true\nKVCTL_DIAL_TIMEOUT=2s\n');
     expect(stderr).toContain('\nKVCTL_ENDPOINTS=[a:1,b:1]\n');
@@ -424,7 +424,7 @@ describe('--debug', () => {
   });
 });
 
-test('an error no text is known for is printed as Go prints it', async () => {
+test('prints an unknown error in the Go gRPC format', async () => {
   const odd = world().refuse(kv.put, Status.INTERNAL, 'boom é');
   expect(await odd.run('put k v')).toMatchObject({
     code: 1,

@@ -1,4 +1,6 @@
-/** Runs kvctl without a process: arguments and streams in, exit code out. */
+/**
+ * Runs kvctl independently of the process: takes arguments and streams, and returns an exit code.
+ */
 import { flagName } from '@quorate/base';
 import { errorText } from '@quorate/client/internal';
 import { type Command, group } from './command.ts';
@@ -24,12 +26,11 @@ const program: Command = group({
   sections: commandSections,
 });
 
-/** Of all commands, without dashes; some have several of them. */
+/** Names of the flags of all commands, without leading dashes. May contain duplicates. */
 export const flagNames: readonly string[] = namesOf(program);
 
 /**
- * Runs the command line (without the program's name, one character per byte) and returns the exit
- * code.
+ * Runs a command line and returns the exit code. `args` are byte strings, without the program name.
  */
 export async function run(args: readonly ByteString[], io: Io): Promise<number> {
   const terminal = new Terminal(io);
@@ -49,7 +50,7 @@ function namesOf({ flags, commands: children }: Command): string[] {
 
 function report(terminal: Terminal, error: unknown): number {
   if (error instanceof ExitError) {
-    // An empty message means that everything was said on the way.
+    // An empty message means that the command has already printed its errors.
     terminal.err(error.message === '' ? '' : `Error: ${error.message}\n${error.hint}`);
     return error.code;
   }

@@ -1,5 +1,5 @@
 /**
- * Connects a command to the cluster, with the global flags and the output format, and prints its
+ * Connects a command to the cluster using the global flags, selects the output format, and reports
  * errors.
  */
 import type { Facts, Logger } from '@quorate/base';
@@ -18,18 +18,15 @@ export interface Session {
   readonly format: Format;
   /** Options for every call of the command. */
   readonly call: CallOptions;
-  /**
-   * For calls that take as long as they take, once a member is reached, unless --command-timeout
-   * was given.
-   */
+  /** Options for long-running calls, which have no deadline unless `--command-timeout` is set. */
   readonly longCall: CallOptions;
   readonly globals: Globals;
   readonly terminal: Terminal;
-  /** Undefined: without TLS, unless an endpoint asks for it. */
+  /** TLS options. If undefined, TLS is used only when an endpoint's scheme requires it. */
   readonly tls: TlsOptions | undefined;
   /**
-   * Another client, closed with the session; with flags of its own in place of the global ones.
-   * Throws ExitError.
+   * Opens another client that is closed with the session. `instead` overrides global flags. Throws
+   * ExitError.
    */
   readonly open: (instead?: Partial<Globals>) => Client;
 }
@@ -42,9 +39,9 @@ interface SessionOptions {
 }
 
 /**
- * Runs `body` with a client, and closes it and those that `body` opened. A command that `waits`
- * continues while no member answers, and says so. Throws ExitError when the user is not let in,
- * unless `body` is to find out by itself: `logsIn` is false.
+ * Runs `body` with a client, then closes every client that it opened. With `waits`, the command
+ * warns and keeps retrying while no member responds. Authenticates first and throws ExitError on
+ * failure, unless `logsIn` is false.
  */
 export async function withSession(
   { terminal, line, waits = false, logsIn = true }: SessionOptions,
@@ -75,7 +72,7 @@ export async function withSession(
   }
 }
 
-/** Throws ExitError with etcdctl's code when the user is not let in. */
+/** Authenticates, and throws ExitError with etcdctl's exit code on failure. */
 async function logIn(
   client: Client,
   { terminal, limits }: { readonly terminal: Terminal; readonly limits: Pick<CallOptions, 'timeoutMs'> },
@@ -88,15 +85,13 @@ async function logIn(
   }
 }
 
-/** The format of a command that asks no member. Throws ExitError. */
+/** Returns the output format for a command that does not contact the cluster. Throws ExitError. */
 export function chosenFormat({ terminal, line }: { terminal: Terminal; line: CommandLine }): Format {
   const globals = readGlobals(line, terminal);
   return new Format(globals.writeOut, terminal, { hex: globals.hex });
 }
 
-/**
- * Prints why no member answered: "context deadline exceeded" alone would leave the user guessing.
- */
+/** Prints the underlying connection error, which "context deadline exceeded" alone would hide. */
 export function explain(terminal: Terminal, error: unknown): void {
   const cause = error instanceof RpcError ? error.cause : undefined;
   if (!(cause instanceof RpcError)) return;
@@ -104,8 +99,8 @@ export function explain(terminal: Terminal, error: unknown): void {
 }
 
 /**
- * The answer, or the exit code that etcdctl has for this command's failures and, for some, what it
- * says of them.
+ * Awaits a response, and converts a failure to the exit code and message that etcdctl uses for the
+ * command.
  */
 export async function orFail<T>(
   { terminal }: Pick<Session, 'terminal'>,
@@ -130,7 +125,7 @@ function connect(options: ConstructorParameters<typeof Client>[0]): Client {
   }
 }
 
-/** Warnings only; the client's one is that no endpoint answers. */
+/** Creates a logger that prints only warnings. The client warns when no endpoint responds. */
 function outageLogger(terminal: Terminal): Logger {
   const silent = (): void => {};
   const warn = (message: string, { endpoint, error }: Facts = {}): void =>
@@ -153,7 +148,10 @@ function debugLogger(terminal: Terminal, fixed: Facts = {}): Logger {
   };
 }
 
-/** With the endpoints that were found. Throws ExitError when there are none. */
+/**
+ * Replaces the endpoints with those from DNS SRV records if `--discovery-srv` is set. Throws
+ * ExitError if both lookups fail.
+ */
 async function withDiscovered<T extends Globals>(globals: T, terminal: Terminal): Promise<T> {
   const domain = toText(globals.discoverySrv);
   if (domain === '') return globals;

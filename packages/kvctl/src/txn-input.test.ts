@@ -35,11 +35,11 @@ describe('comparisons', () => {
       'mod("k") = "0x1"',
       'invalid txn compare request: mod("k") = "0x1" (strconv.ParseInt: parsing "0x1": invalid syntax)',
     ],
-  ])('%s is refused', (line, message) => {
+  ])('rejects %s', (line, message) => {
     expect(() => parseCompare(line)).toThrow(new ExitError(3, message));
   });
 
-  test('any key and value can be written', () => {
+  test('parses any quoted key and value', () => {
     const bytes = fc.uint8Array({ maxLength: 20 }).map((array) => Buffer.from(array));
     fc.assert(
       fc.property(bytes, bytes, (key, value) => {
@@ -50,7 +50,7 @@ describe('comparisons', () => {
   });
 });
 
-describe('words of a request', () => {
+describe('request line tokenization', () => {
   test.each([
     ['put k v', ['put', 'k', 'v']],
     ['  put\t k  v ', ['put', 'k', 'v']],
@@ -64,7 +64,7 @@ describe('words of a request', () => {
     expect(splitWords(line)).toEqual(words);
   });
 
-  test('a broken escape is refused', () => {
+  test('rejects an invalid escape sequence', () => {
     expect(() => splitWords('put k "\\q"')).toThrow(new ExitError(3, 'invalid syntax'));
   });
 });

@@ -1,7 +1,7 @@
 /**
- * Parses the comparisons of `kvctl txn`: one per line, `value("key") = "text"`. Read as etcdctl
- * reads them, which is Go's Sscanf: quotes around key and operand, white space around the operator,
- * anything after the operand ignored.
+ * Parses the comparisons of `kvctl txn`, such as `value("key") = "text"`. Like etcdctl's Sscanf, it
+ * requires quotes around the key and operand and whitespace around the operator, and ignores
+ * trailing text.
  */
 import { type CompareOperator, compare } from '@quorate/client';
 import type { Compare } from '@quorate/proto';
@@ -10,7 +10,7 @@ import { type ByteString, toBytes, whiteSpace } from './text/bytes.ts';
 import { clampToNumber, parseInt64 } from './text/numbers.ts';
 import { quote, unquote } from './text/quote.ts';
 
-/** Throws ExitError. */
+/** Parses one comparison line. Throws ExitError. */
 export function parseCompare(line: ByteString): Compare {
   const paren = line.indexOf('(');
   if (paren < 0) throw malformed(line, '');
@@ -43,7 +43,7 @@ function scan(text: ByteString): Scanned {
   };
 }
 
-/** A string in double quotes or backquotes at the start, after white space. */
+/** Scans a double-quoted or backquoted string after leading whitespace. */
 function scanQuoted(text: ByteString, space = maybeSpaces): { value: ByteString; rest: ByteString } | undefined {
   const before = space.exec(text)?.[0];
   if (before === undefined) return undefined;
@@ -99,12 +99,11 @@ function malformed(line: ByteString, detail: ByteString): ExitError {
 }
 
 /**
- * Words of a request line: double quoted (with escapes), single quoted (as they are) or plain.
- * Throws ExitError.
+ * Splits a request line into plain words, double-quoted words with escapes, and literal
+ * single-quoted words. Throws ExitError.
  */
 export function splitWords(line: ByteString): ByteString[] {
-  // White space is that of ASCII: JavaScript's \s would cut UTF-8 sequences apart at their byte
-  // 0xa0.
+  // Match only ASCII whitespace, because \s would split UTF-8 sequences that contain the byte 0xa0.
   const words = line.match(/"(?:[^"\\]|\\.)*"|'[^']*'|[^'"\t\n\f\r ][^\t\n\f\r ]*[^'"\t\n\f\r ]?/g) ?? [];
   return words.map((word) => {
     if (word.startsWith("'")) return word.slice(1, -1);

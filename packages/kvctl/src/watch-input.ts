@@ -1,6 +1,6 @@
 /**
- * Parses the arguments of `watch`, the variables that can stand in for them, and after `--` a
- * command to run for every event. The same for a line typed in interactive mode.
+ * Parses the arguments of `watch` on the command line or an interactive line: the range, the
+ * environment variables that can replace it, and the command after `--`.
  */
 import type { KeyRange } from '@quorate/client';
 import type { CommandLine } from './command.ts';
@@ -8,7 +8,7 @@ import { Exit, ExitError } from './exit.ts';
 import { type ByteString, fromText, toBytes } from './text/bytes.ts';
 import { quote } from './text/quote.ts';
 
-/** Key and end of the range from the environment; empty when not set. */
+/** Key and range end from the environment. Each is empty if unset. */
 export interface WatchVariables {
   readonly key: ByteString;
   readonly rangeEnd: ByteString;
@@ -17,7 +17,7 @@ export interface WatchVariables {
 /** Arguments before and after `--`. */
 export interface WatchWords {
   readonly range: readonly ByteString[];
-  /** Empty: no command. */
+  /** Command to run for each event, or empty for none. */
   readonly command: readonly ByteString[];
 }
 
@@ -28,7 +28,8 @@ export interface WatchTarget {
 }
 
 /**
- * `KVCTL_WATCH_KEY` and `KVCTL_WATCH_RANGE_END`, or what etcdctl calls so. Throws ExitError.
+ * Reads `KVCTL_WATCH_KEY` and `KVCTL_WATCH_RANGE_END`, or their ETCDCTL_ equivalents. Throws
+ * ExitError.
  */
 export function watchVariables(env: Readonly<Record<string, string | undefined>>): WatchVariables {
   const isOwn = env['KVCTL_WATCH_KEY'] !== undefined || env['KVCTL_WATCH_RANGE_END'] !== undefined;
@@ -41,7 +42,10 @@ export function watchVariables(env: Readonly<Record<string, string | undefined>>
   return { key, rangeEnd };
 }
 
-/** Splits arguments at `--` and lets the variables take the place of the key. Throws ExitError. */
+/**
+ * Splits the arguments at `--`, taking the range from the environment if it is set there. Throws
+ * ExitError.
+ */
 export function watchWords(
   { args, argsBeforeDashes }: Pick<CommandLine, 'args' | 'argsBeforeDashes'>,
   variables: WatchVariables,
@@ -57,7 +61,8 @@ export function watchWords(
 }
 
 /**
- * With more than two arguments etcdctl watches the first of them, and so do we. Throws ExitError.
+ * Returns the range to watch. Like etcdctl, it uses only the first argument if there are more than
+ * two. Throws ExitError.
  */
 export function watchTarget(words: readonly ByteString[], { prefix }: { readonly prefix: boolean }): WatchTarget {
   const [key, end] = words;

@@ -24,7 +24,7 @@ const del = Event.create({
   kv: KeyValue.create({ key: Buffer.from('a"'), modRevision: 9 }),
 });
 
-/** Watches get these two events, and then the member cancels them. */
+/** Each watch receives these two events, and is then canceled by the server. */
 const twoEvents: Script = ({ createRequest }, answering) => {
   if (createRequest === undefined) return;
   answering.send({ header, watchId: 0n, created: true });
@@ -36,7 +36,7 @@ function run(line: string, script: Script = twoEvents, surroundings?: Surroundin
   return new FakeWorld().stream(watch, script).run(line, surroundings);
 }
 
-/** The requests of one watch that is cancelled at once. */
+/** Returns the requests of a watch that is canceled immediately. */
 async function requested(line: string, surroundings?: Surroundings): Promise<readonly WatchRequest[]> {
   const requests: WatchRequest[] = [];
   await run(
@@ -55,7 +55,7 @@ async function requested(line: string, surroundings?: Surroundings): Promise<rea
 const canceled = 'watch was canceled (etcdserver: mvcc: required revision has been compacted)\n';
 const ended = `${canceled}Error: watch is canceled by the server\n`;
 
-describe('events are shown', () => {
+describe('event output', () => {
   test.each([
     ['simple', 'PUT\na\nold\na\nv\xff\nDELETE\na"\n\n'],
     [
@@ -73,19 +73,19 @@ describe('events are shown', () => {
         '"Type" : DELETE\n"Key" : "a\\""\n"CreateRevision" : 0\n"ModRevision" : 9\n"Version" : 0\n"Value" : ""\n"Lease" : 0\n',
     ],
     ['simple --hex', 'PUT\n\\x61\n\\x6f\\x6c\\x64\n\\x61\n\\x76\\xff\nDELETE\n\\x61\\x22\n\n'],
-  ])('events are shown with -w %s', async (format, shown) => {
+  ])('prints events with -w %s', async (format, shown) => {
     const { code, stdout, stderr } = await run(`watch a --prev-kv -w ${format}`);
     expect([code, stderr]).toEqual([5, ended]);
     expect(stdout.slice(0, shown.length)).toBe(shown);
   });
 
-  test('events are shown as a message', async () => {
+  test('prints events as protobuf', async () => {
     const { stdout } = await run('watch a -w protobuf');
     const expected = watch.response.encode(watch.response.create({ header, events: [put, del] }));
     expect(stdout.slice(0, expected.length)).toBe(expected.toString('latin1'));
   });
 
-  test('progress is told, and shown as what it is: a response without events', async () => {
+  test('prints a progress notification as a response without events', async () => {
     const progress: Script = (request, answering) => {
       if (request.createRequest === undefined) return;
       expect(request.createRequest.progressNotify).toBe(true);
@@ -99,14 +99,14 @@ describe('events are shown', () => {
     );
   });
 
-  test('the end of a watch by compaction tells who ended it and where history begins', async () => {
+  test('prints the header and compact revision when a watch is compacted', async () => {
     const { stdout } = await run('watch a -w json');
     expect(stdout.split('\n')[1]).toBe(
       '{"Header":{"cluster_id":1,"member_id":2,"raft_term":4},"Events":[],"CompactRevision":5,"Canceled":true,"Created":false,"CancelReason":""}',
     );
   });
 
-  test('a watch that cannot begin says why and ends with 5', async () => {
+  test('prints the reason and exits with 5 if the watch cannot be created', async () => {
     const refuse: Script = (_, answering) =>
       answering.send({
         header,
@@ -122,7 +122,7 @@ describe('events are shown', () => {
   });
 });
 
-test('a watch goes on at the next revision when a member is lost', async () => {
+test('resumes at the next revision after losing a member', async () => {
   const starts: number[] = [];
   const { stdout, code } = await run('watch a --rev 3 --endpoints x:1,y:1', ({ createRequest }, answering) => {
     if (createRequest === undefined) return;
@@ -142,9 +142,9 @@ test('a watch goes on at the next revision when a member is lost', async () => {
 
 test.each([
   ['watch a --rev 3', [3, 9, 9]],
-  // From now on was once, and is behind revision 9: the times without a leader belong to it.
+  // The watch started after revision 9, so it must resume there to cover the time without a leader.
   ['watch a', [0, 10, 10]],
-])('%s goes on where it was when no member saw a leader for a while', async (line, expected) => {
+])('%s resumes at the same revision after a period without a leader', async (line, expected) => {
   const starts: number[] = [];
   const { stdout, stderr, code } = await run(line, ({ createRequest }, answering) => {
     if (createRequest === undefined) return;
@@ -161,7 +161,7 @@ test.each([
   expect(stderr).toBe(`Warning: no endpoint has a leader; the watch will resume when one is elected\n${ended}`);
 });
 
-describe('what is watched', () => {
+describe('watch range', () => {
   test.each([
     ['watch a', { key: 'a', rangeEnd: '' }],
     ['watch a b', { key: 'a', rangeEnd: 'b' }],
@@ -176,7 +176,7 @@ describe('what is watched', () => {
     expect({ ...rest, key: String(key), rangeEnd: String(rangeEnd) }).toMatchObject(expected);
   });
 
-  test('the key may come from the environment', async () => {
+  test('reads the key from the environment', async () => {
     const env = { KVCTL_WATCH_KEY: 'k', KVCTL_WATCH_RANGE_END: 'l' };
     for (const line of ['watch', 'watch -- sh c']) {
       const [first] = await requested(line, { env });
@@ -196,13 +196,13 @@ describe('what is watched', () => {
     ['watch', { KVCTL_WATCH_RANGE_END: 'l' }, 128, 'KVCTL_WATCH_KEY is empty but got KVCTL_WATCH_RANGE_END="l"'],
     ['watch a -w table', {}, 4, 'table not supported as output format'],
     ['watch -i -w table', {}, 4, 'table not supported as output format'],
-  ])('%s %j is refused', async (line, env, code, message) => {
+  ])('rejects %s %j', async (line, env, code, message) => {
     expect(await run(line, twoEvents, { env })).toMatchObject({ code, stderr: `Error: ${message}\n`, stdout: '' });
   });
 });
 
-describe('a command per event', () => {
-  test('a command per event knows the event, values in quotes', async () => {
+describe('the event command', () => {
+  test('receives the event in environment variables, with quoted values', async () => {
     const { spawned, code } = await run('watch a -- prog x -y --rev');
     expect(code).toBe(5);
     expect(spawned.map(({ words }) => words)).toEqual(new Array(2).fill(['prog', 'x', '-y', '--rev']));
@@ -217,7 +217,7 @@ describe('a command per event', () => {
     ]);
   });
 
-  test('a command per event runs one after the other', async () => {
+  test('runs sequentially', async () => {
     let running = 0;
     const { spawned } = await run('watch a -- prog', twoEvents, {
       child: async () => {
@@ -231,7 +231,7 @@ describe('a command per event', () => {
     expect(spawned).toHaveLength(2);
   });
 
-  test('a command per event ends everything when it fails', async () => {
+  test('stops the watch when it fails', async () => {
     const { code, stderr, spawned } = await run('watch a -- prog "x', twoEvents, {
       child: () => ({ at: 'exit', code: 3 }),
     });
@@ -239,12 +239,12 @@ describe('a command per event', () => {
   });
 });
 
-describe('lines of --interactive', () => {
+describe('interactive mode', () => {
   const interactive = (...lines: string[]): Promise<Outcome> =>
     run('watch -i', twoEvents, { stdin: lines.map((line) => `${line}\n`).join('') });
   const eof = 'Error: error reading watch request line: EOF\n';
 
-  test('lines of --interactive watch beside each other until the input ends', async () => {
+  test('runs watches concurrently until the input ends', async () => {
     const keys: string[] = [];
     const world = new FakeWorld().stream(watch, ({ createRequest, progressRequest }, answering) => {
       if (createRequest !== undefined) {
@@ -277,16 +277,16 @@ describe('lines of --interactive', () => {
     ['watch a --nope', 'Error: unknown flag: --nope\n', 128],
     ['watch a -w json', "Error: unknown shorthand flag: 'w' in -w\n", 128],
     ['watch a --help', 'Error: pflag: help requested\n', 128],
-  ])('%j is refused', async (line, message, code) => {
+  ])('rejects %j', async (line, message, code) => {
     expect(await interactive(line)).toMatchObject({ code, stderr: code === 3 ? message + eof : message });
   });
 
-  test('lines of --interactive take the key from the environment', async () => {
+  test('reads the key from the environment', async () => {
     const requests = await requested('watch -i', { env: { KVCTL_WATCH_KEY: 'k' }, stdin: 'watch --rev 2\n' });
     expect(requests[0]!.createRequest).toMatchObject({ key: Buffer.from('k'), startRevision: 2 });
   });
 
-  test('a command that fails ends everything', async () => {
+  test('stops all watches when a command fails', async () => {
     const outcome = new FakeWorld().stream(watch, twoEvents).run('watch -i', {
       stdin: 'watch a -- prog\n',
       endless: true,

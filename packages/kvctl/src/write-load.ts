@@ -1,43 +1,43 @@
 /**
- * The load of `check perf` and `check datascale`: so many connections with one write each under
- * way, at a steady rate or as fast as they go. Knows nothing of keys and clients.
+ * Load generator for the `check` commands. Keeps at most one write in flight per connection, at a
+ * fixed rate or as fast as possible.
  */
 import { type Clock, Notifier } from '@quorate/base';
 
-/** When a load is over, and how fast it goes until then. */
+/** Either a rate and a duration, or a total number of writes. */
 export type LoadPlan = { readonly perSecond: number; readonly durationMs: number } | { readonly writes: number };
 
 export interface WriteLoad {
   readonly clock: Clock;
   readonly connections: number;
   readonly plan: LoadPlan;
-  /** One write on the connection of this index. */
+  /** Performs one write on the connection with this index. */
   readonly write: (connection: number) => Promise<unknown>;
-  /** No new writes once it is aborted. */
+  /** Stops new writes when aborted. */
   readonly signal: AbortSignal;
   /** Called after every write with the number of writes so far. */
   readonly onWrite?: (done: number) => void;
 }
 
-/** How the writes went. Times in seconds, of those that succeeded. */
+/** Results of a load. Latencies are in seconds, and cover only successful writes. */
 export interface LoadReport {
   readonly writesPerSecond: number;
   readonly slowest: number;
-  /** Standard deviation. */
+  /** Standard deviation of the latency. */
   readonly stddev: number;
   /** Number of failures by error. */
   readonly errors: ReadonlyMap<string, number>;
 }
 
 /**
- * Writes that fell due while no connection was free are sent later if they are not older than this,
- * and else never.
+ * Maximum backlog to catch up on. Writes that are delayed longer for lack of a free connection are
+ * skipped.
  */
 const catchUpMaxMs = 20;
 
 /**
- * Runs to the end of the plan and of the writes under way. Failures of writes are counted by
- * `nameOf` their errors.
+ * Runs the plan and waits for in-flight writes. Failures are counted by the name that `nameOf`
+ * gives them.
  */
 export async function runLoad(load: WriteLoad, nameOf: (error: unknown) => string): Promise<LoadReport> {
   const { clock, plan, signal } = load;
@@ -74,14 +74,14 @@ class Run {
     this.#free = Array.from({ length: load.connections }, (_, i) => i);
   }
 
-  /** Begins a write as soon as a connection is free. */
+  /** Starts a write as soon as a connection is free. */
   async write(): Promise<void> {
     while (this.#free.length === 0) await this.#freed.wait();
-    // Its failures are counted inside.
+    // #writeOn counts its own failures and never rejects.
     void this.#writeOn(this.#free.pop()!);
   }
 
-  /** Resolves when no write is under way. */
+  /** Resolves when no write is in flight. */
   async idle(): Promise<void> {
     while (this.#free.length < this.#load.connections) await this.#freed.wait();
   }

@@ -4,8 +4,8 @@ if (major < 20 || (major === 20 && minor < 19)) {
   console.error(`kvd needs Node.js 20.19 or newer, this is ${process.version}`);
   process.exit(1);
 }
-// CommonJS (see package.json beside this file), because the size of libuv's thread pool must be set before anything uses it, and
-// Node's loader of ES modules already does. The pool is shared by syncs of the log, commits of the store and name look-ups.
+// This file is CommonJS because the libuv thread pool must be sized before its first use, and the
+// ES module loader already uses it. WAL syncs, store commits and DNS lookups share the pool.
 process.env.UV_THREADPOOL_SIZE ??= '8';
 
 // Node.js 22.8 and newer. Other users can write to the default location, so it is not used.

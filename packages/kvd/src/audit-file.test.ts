@@ -42,7 +42,7 @@ const open = (limits: { sizeMax: number; filesMax: number }, logger: Logger = si
   new AuditFile({ path: join(directory, 'audit.log'), clock, logger, meter, problems, ...limits });
 const textOf = (name: string): string => readFileSync(join(directory, name), 'utf8');
 
-test('lines are in the file a tenth of a second later, and after those of an earlier run', () => {
+test('appends lines to an existing file within 100 ms', () => {
   const first = open({ sizeMax: 0, filesMax: 0 });
   first.write('one\n');
   first.flush();
@@ -54,7 +54,7 @@ test('lines are in the file a tenth of a second later, and after those of an ear
   expect(textOf('audit.log')).toBe('one\ntwo\nthree\n');
 });
 
-test('a full file keeps its time in its name, and the oldest ones go, but nothing else', () => {
+test('rotates to timestamped files and deletes only the oldest rotated ones', () => {
   const other = open({ sizeMax: 0, filesMax: 0 });
   other.write('12345');
   other.flush();
@@ -69,7 +69,7 @@ test('a full file keeps its time in its name, and the oldest ones go, but nothin
   expect(names[0]).toMatch(/^audit-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}\.log$/);
 });
 
-test('a pipe stays where its reader is, however much went through it', () => {
+test('never rotates a named pipe', () => {
   const path = join(directory, 'audit.log');
   execFileSync('mkfifo', [path]);
   const reader = openSync(path, constants.O_RDONLY | constants.O_NONBLOCK);
@@ -134,7 +134,7 @@ test('keeps writing to a renamed file that cannot be replaced, and counts lines 
   expect([lostLines, problems.current.length]).toEqual([1, 1]);
 });
 
-test('a full file that cannot be renamed goes on, with a warning a minute', () => {
+test('keeps writing when rotation fails, and warns once per minute', () => {
   let warnings = 0;
   const file = open({ sizeMax: 1, filesMax: 0 }, { ...silentLogger, warn: () => void warnings++ });
   const time = new Date(clock.wallMs()).toISOString().replaceAll(':', '-').replace('Z', '');

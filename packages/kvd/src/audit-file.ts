@@ -3,11 +3,11 @@ import type { Clock, Counter, Logger, Meter, Problems, Timer } from '@quorate/ba
 import { LogFile } from './log-file.ts';
 
 export interface AuditFileOptions {
-  /** `-`: standard output. */
+  /** File path, or `-` for standard output. */
   readonly path: string;
-  /** A file that has as many bytes is full; 0: never. */
+  /** Size in bytes at which the file is rotated. 0 disables rotation. */
   readonly sizeMax: number;
-  /** Full files that stay; 0: all. */
+  /** Number of rotated files to retain. 0 retains all. */
   readonly filesMax: number;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -15,7 +15,7 @@ export interface AuditFileOptions {
   readonly problems: Problems;
 }
 
-/** Longest time that a line is buffered, and so the most that a crash loses. */
+/** Maximum time a line is buffered, which bounds what a crash can lose. */
 const batchMs = 100;
 const batchLength = 256 * 1024;
 
@@ -23,12 +23,12 @@ export class AuditFile {
   readonly #options: AuditFileOptions;
   readonly #file: LogFile;
   readonly #lostTotal: Counter;
-  /** Failed writes since the last successful one, and the lines in them. */
+  /** Batches and lines lost since the last successful write. */
   #lost = { batches: 0, lines: 0 };
   #lines = '';
   #timer: Timer | undefined;
 
-  /** Throws the error of node:fs when the file cannot be opened. */
+  /** Throws the node:fs error if the file cannot be opened. */
   constructor(options: AuditFileOptions) {
     const { path, sizeMax, filesMax, clock, logger, meter } = options;
     this.#options = options;

@@ -27,7 +27,7 @@ function refusal(...args: string[]): string {
 }
 
 describe('settings', () => {
-  test('settings without flags are those of a single member on localhost', () => {
+  test('defaults to a single member on localhost', () => {
     expect(config()).toMatchObject({
       dataDir: 'default.kvd',
       walDir: undefined,
@@ -48,7 +48,7 @@ describe('settings', () => {
     });
   });
 
-  test('feature gates are settings, alone or together with the flag for the same', () => {
+  test('applies feature gates, alone or combined with their equivalent flags', () => {
     const { member, featureGates } = config('--feature-gates=FastLeaseKeepAlive=true,LeaseCheckpoint=false');
     expect(member).toMatchObject({ fastLeaseKeepAlive: true, leaseCheckpoint: false, compactHashCheck: false });
     expect(featureGates).toMatchObject({ FastLeaseKeepAlive: true, LeaseCheckpoint: false, CompactHashCheck: false });
@@ -60,24 +60,24 @@ describe('settings', () => {
     ['http://localhost:1,http://0.0.0.0:1,http://10.0.0.7:1,http://10.0.0.8:1', '10.0.0.7'],
     ['http://[::1]:1,http://[fd00::7]:1', 'fd00::7'],
     ['http://127.0.0.1:1,http://m1:1', undefined],
-  ])('with SetMemberLocalAddr, a member at %s connects to others from %s', (urls, address) => {
+  ])('with SetMemberLocalAddr, a member at %s uses the source address %s', (urls, address) => {
     const place = ['--initial-advertise-peer-urls', urls];
     expect(config(...place, '--feature-gates=SetMemberLocalAddr=true').peerLocalAddress).toBe(address);
     expect(config(...place).peerLocalAddress).toBeUndefined();
   });
 
-  test('the dashboard needs a port', () => {
+  test('rejects --dashboard=metrics without a metrics port', () => {
     expect(() => config('--dashboard=metrics')).toThrow('--dashboard=metrics requires --listen-metrics-urls');
     expect(config('--dashboard=off').dashboardAt).toBeUndefined();
     expect(config('--enable-grpc-gateway=false').dashboardAt).toBeUndefined();
   });
 
-  test('tells an explicit * from the default of --cors and --host-whitelist', () => {
+  test('distinguishes an explicit * from the default of --cors and --host-whitelist', () => {
     expect(config().httpAccess).toEqual({ origins: [], hosts: [] });
     expect(config('--cors=*', '--host-whitelist=*').httpAccess).toEqual({ origins: ['*'], hosts: ['*'] });
   });
 
-  test('every flag of the member arrives at its field', () => {
+  test('maps every member flag to its config field', () => {
     const { member, ...rest } = config(
       ...['--name', 'm', '--data-dir', '/d', '--wal-dir', '/w', '--initial-cluster-token', 't'],
       ...['--initial-cluster', 'm=http://1.1.1.1:1,n=http://1.1.1.2:1,m=http://1.1.1.1:2'],
@@ -202,7 +202,7 @@ describe('settings', () => {
     });
   });
 
-  test('https needs a certificate, given or made', () => {
+  test('requires a configured or generated certificate for https', () => {
     const urls = ['--listen-client-urls=https://127.0.0.1:1', '--advertise-client-urls=https://127.0.0.1:1'];
     expect(() => config(...urls)).toThrow(
       'TLS key/cert (--cert-file, --key-file) must be provided for client url https://127.0.0.1:1 with HTTPS scheme',
@@ -215,7 +215,7 @@ describe('settings', () => {
     });
   });
 
-  test('a secure client port wants a suite that HTTP/2 can count on', () => {
+  test('requires an HTTP/2 cipher suite on a TLS client port', () => {
     const urls = ['--listen-client-urls=https://127.0.0.1:1', '--advertise-client-urls=https://127.0.0.1:1'];
     const files = ['--cert-file=c', '--key-file=k'];
     const [without, within] = ['TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384', 'TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256'];
@@ -238,17 +238,17 @@ describe('settings', () => {
       ['--tls-min-version=TLS1.3', '--cipher-suites=TLS_RSA_WITH_AES_128_GCM_SHA256'],
       'cipher suites cannot be configured when only TLS1.3 is enabled',
     ],
-  ])('%s is refused', (flags, text) => {
+  ])('rejects %s', (flags, text) => {
     expect(() => config(...flags)).toThrow(text);
   });
 
-  test('a name alone founds a cluster of that name', () => {
+  test('bootstraps a single-member cluster from --name alone', () => {
     const { dataDir, member } = config('--name', 'abc');
     expect(dataDir).toBe('abc.kvd');
     expect(member.initialCluster).toEqual([{ name: 'abc', peerUrls: ['http://localhost:2380'] }]);
   });
 
-  test('the initial cluster may stand on several lines and end with a comma', () => {
+  test('accepts a multi-line initial cluster with a trailing comma', () => {
     const { member } = config('--initial-cluster', 'a=http://127.0.0.1:1,\n  b=http://127.0.0.1:2,');
     expect(member.initialCluster).toEqual([
       { name: 'a', peerUrls: ['http://127.0.0.1:1'] },
@@ -259,21 +259,21 @@ describe('settings', () => {
   test.each([
     ['--name=m1,', '--name must not contain a comma or an equals sign (set to "m1,")'],
     ['--initial-advertise-peer-urls=', '--initial-advertise-peer-urls must contain at least one URL'],
-  ])('%s cannot be the initial cluster', (flag, message) => {
+  ])('rejects %s when deriving the initial cluster', (flag, message) => {
     expect(refusal(flag)).toBe(message);
   });
 
-  test('0 means the default where it does for etcd', () => {
+  test('treats 0 as the default for the same flags as etcd', () => {
     const { member } = config('--snapshot-count=0', '--snapshot-catchup-entries=0', '--backend-batch-limit=0');
     expect(member).toMatchObject({ snapshotCount: 10_000, snapshotCatchUpEntries: 5_000, backendBatchLimit: 10_000 });
   });
 
-  test('either keepalive time set to 0 switches pings to clients off', () => {
+  test('disables client pings if the keepalive interval or timeout is 0', () => {
     expect(config('--grpc-keepalive-interval=0s').keepalive.intervalMs).toBe(0);
     expect(config('--grpc-keepalive-timeout=0s').keepalive.intervalMs).toBe(0);
   });
 
-  test('the log can be sent to several places', () => {
+  test('accepts several log outputs', () => {
     expect(logConfigOf(parsed(['--log-outputs', 'default,stdout,/l', '--log-level', 'debug']))).toEqual({
       level: 'debug',
       format: 'json',
@@ -281,7 +281,7 @@ describe('settings', () => {
     });
   });
 
-  // The words of etcd 3.5.30, seen on its command line.
+  // Messages recorded from etcd 3.5.30.
   test.each([
     [['--heartbeat-interval=0'], '--heartbeat-interval must be >0 (set to 0ms)'],
     [['--election-timeout=0'], '--election-timeout must be >0 (set to 0ms)'],
@@ -308,11 +308,11 @@ describe('settings', () => {
     [['--auto-compaction-retention=abc'], 'error parsing CompactionRetention: time: invalid duration "abc"'],
     [['--auto-compaction-retention=1.5'], 'error parsing CompactionRetention: time: missing unit in duration "1.5"'],
     [['--initial-cluster=a'], 'error setting up initial cluster: URL scheme must be http, https, unix, or unixs: '],
-  ])('%s are refused as etcd refuses them', (args, message) => {
+  ])('rejects %s with the same message as etcd', (args, message) => {
     expect(refusal(...args)).toBe(message);
   });
 
-  test('all that is wrong is named at once, settings of a file with their lines', () => {
+  test('reports all errors together, with line numbers for config file settings', () => {
     const flags = parsed(['--heartbeat-interval=0', '--tls-min-version=TLS1.3', '--tls-max-version=TLS1.2']);
     const places = new Map([['heartbeatInterval', 'etcd.conf.yml:3'] as const]);
     expect(() => daemonConfigOf({ ...flags, places })).toThrow(
@@ -321,23 +321,23 @@ describe('settings', () => {
     );
   });
 
-  test('the config file of deploy/ is one', () => {
+  test('accepts the example config file in deploy/', () => {
     const path = fileURLToPath(new URL('../../../deploy/etcd.conf.yml', import.meta.url));
     const { member, peerTls, listenClientUrls } = config('--config-file', path);
     expect([member.initialCluster.length, peerTls.clientCertAuth]).toEqual([3, true]);
     expect(listenClientUrls[1]).toMatchObject({ scheme: 'unix', path: '/run/kvd/kvd.sock' });
   });
 
-  test('the edges of the election time-out are accepted', () => {
+  test('accepts the minimum and maximum election timeout', () => {
     expect(config('--election-timeout=500').member.electionMs).toBe(500);
     expect(config('--election-timeout=50000').member.electionMs).toBe(50_000);
   });
 
-  test.each(['0.0.0.0', '127.0.0.1', 'localhost', '[::]', '[::1]', '[fe80::1]'])('%s can be listened on', (host) => {
+  test.each(['0.0.0.0', '127.0.0.1', 'localhost', '[::]', '[::1]', '[fe80::1]'])('accepts the listen address %s', (host) => {
     expect(() => config(`--listen-peer-urls=http://${host}:1`)).not.toThrow();
   });
 
-  test('negative times are refused', () => {
+  test('rejects negative durations', () => {
     expect(refusal('--warning-apply-duration=-1s')).toContain('must not be negative');
   });
 
@@ -359,17 +359,17 @@ describe('settings', () => {
       ['--auto-compaction-mode=revision', '--auto-compaction-retention=5m'],
       '--auto-compaction-retention must be a number of revisions (set to 5m)',
     ],
-  ])('%s are refused', (args, message) => {
+  ])('rejects %s', (args, message) => {
     expect(refusal(...args)).toBe(message);
   });
 
-  test('a segment of the log too small for its own header is refused', () => {
+  test('rejects a WAL segment size below the minimum', () => {
     expect(refusal('--wal-segment-bytes=65535')).toBe('--wal-segment-bytes must be >=65536 (set to 65535)');
     expect(config('--wal-segment-bytes=65536').member.walSegmentBytes).toBe(65_536);
   });
 });
 
-describe('the founding cluster', () => {
+describe('initial cluster validation', () => {
   const hosts: Readonly<Record<string, string>> = { one: '10.0.0.1', uno: '10.0.0.1', two: '10.0.0.2' };
   const resolve = async (host: string): Promise<string[]> => {
     const address = hosts[host];
@@ -381,16 +381,16 @@ describe('the founding cluster', () => {
     return checkFounding(config('--name=a', ...args), resolve);
   }
 
-  test('the founding cluster is fine when the member is in it with its advertised URLs', async () => {
+  test('accepts a cluster that lists this member with its advertised URLs', async () => {
     await founding();
     await founding('--initial-advertise-peer-urls=http://one:1', '--initial-cluster=a=http://one:1,b=http://two:1');
   });
 
-  test('the founding cluster may name the same address in another way', async () => {
+  test('accepts different URLs that resolve to the same address', async () => {
     await founding('--initial-advertise-peer-urls=http://one:1', '--initial-cluster=a=http://uno:1');
   });
 
-  // The words of etcd 3.5.30, seen on its command line.
+  // Messages recorded from etcd 3.5.30.
   test.each([
     [['--initial-cluster=b=http://one:1'], `couldn't find local name "a" in the initial cluster configuration`],
     [
@@ -406,11 +406,11 @@ describe('the founding cluster', () => {
       ['--initial-advertise-peer-urls=http://one:1', '--initial-cluster=a=http://one:1,b=http://one:1'],
       'initial cluster a=http://one:1,b=http://one:1 has duplicate url',
     ],
-  ])('%s is refused as etcd refuses it', async (args, message) => {
+  ])('rejects %s with the same message as etcd', async (args, message) => {
     await expect(founding(...args)).rejects.toThrow(message);
   });
 
-  test('the founding cluster that exists already knows the advertised URLs, so that they are not compared', async () => {
+  test('skips the advertised URL check when joining an existing cluster', async () => {
     const joining = ['--initial-cluster-state=existing', '--initial-advertise-peer-urls=http://one:1'];
     await founding(...joining, '--initial-cluster=a=http://two:1');
     await expect(founding(...joining, '--initial-cluster=b=http://two:1')).rejects.toThrow('find local name "a"');

@@ -1,8 +1,6 @@
 /**
- * Checks the values of flags against each other, and makes the configuration of the daemon and its
- * member of them; flags and defaults are in `flags/flag-table.ts`. What only matters to a member
- * without data, the founding cluster, is checked in check-initial-cluster.ts when it turns out to
- * be one.
+ * Cross-validates the flag values and builds the daemon and member configuration. The initial
+ * cluster is validated later, and only if the member has no data.
  */
 
 import { isIP } from 'node:net';
@@ -28,29 +26,29 @@ import { clientTlsOf, type PortTls, peerTlsOf } from './tls-config.ts';
 /** All settings of the daemon. */
 export interface DaemonConfig extends ServingConfig {
   readonly dataDir: string;
-  /** Undefined: inside the data directory. */
+  /** Separate WAL directory. If undefined, the WAL is in the data directory. */
   readonly walDir: string | undefined;
   readonly advertisePeerUrls: readonly string[];
   readonly listenPeerUrls: readonly HostUrl[];
-  /** Where other members are connected to from; undefined: the system chooses. */
+  /** Source address for peer connections. If undefined, the system chooses one. */
   readonly peerLocalAddress: string | undefined;
-  /** For the metric. */
+  /** Effective feature gates, exported as a metric. */
   readonly featureGates: FeatureGates;
   readonly clientTls: PortTls;
   readonly peerTls: PortTls;
-  /** Undefined: members prove nothing to each other beyond their certificates. */
+  /** Shared secret for peer authentication. If undefined, peers rely on certificates only. */
   readonly peerSecret: PeerSecretOptions | undefined;
   readonly selfSignedYears: number;
-  /** Where the founding members are found; undefined: in the member's settings. */
+  /** SRV lookup for the initial members. If undefined, they come from the member config. */
   readonly discovery: Discovery | undefined;
-  /** Where to look for other members. */
+  /** Addresses at which to discover the other members. */
   readonly join: readonly string[];
-  /** How tokens of users are signed; undefined: they are simple. */
+  /** JWT signing settings. If undefined, simple tokens are used. */
   readonly jwt: JwtSettings | undefined;
   readonly audit: Pick<AuditFileOptions, 'path' | 'sizeMax' | 'filesMax'> | undefined;
 }
 
-/** How the log looks; needed before the rest can be judged. */
+/** Logging settings, which are needed before the remaining flags can be validated. */
 export interface LogConfig {
   readonly level: LogLevel;
   readonly format: 'json' | 'console';
@@ -59,19 +57,19 @@ export interface LogConfig {
 }
 
 const hourMs = 3_600_000;
-/** Longest election time-out, as in etcd. */
+/** Maximum election timeout, as in etcd. */
 const electionMsMax = 50_000;
-/** Shortest interval of progress notifications, as in etcd. */
+/** Minimum interval between progress notifications, as in etcd. */
 const watchProgressMsMin = 100;
-/** A segment must have room for its own header, a few groups and its seal. */
+/** A segment must fit its header, a few record groups and its seal. */
 const walSegmentBytesMin = 64 * 1024;
 
-/** Throws FlagError. */
+/** Extracts the logging settings. Throws FlagError. */
 export function logConfigOf({ values }: ParsedFlags): LogConfig {
   return { level: values.logLevel, format: values.logFormat, outputs: values.logOutputs, rotation: rotationOf(values) };
 }
 
-/** Throws ConfigError, which names all that is wrong. */
+/** Builds the daemon configuration. Throws a ConfigError that lists every problem. */
 export function daemonConfigOf(given: ParsedFlags, machine: string = hostname()): DaemonConfig {
   const flags = withMachine(given, machine);
   const { values } = flags;
@@ -129,7 +127,7 @@ export function daemonConfigOf(given: ParsedFlags, machine: string = hostname())
       values.dashboard === 'off' || (values.dashboard === 'client' && !values.enableGrpcGateway)
         ? undefined
         : values.dashboard,
-    // The dashboard's own gateway is open to all only with an explicit `*`.
+    // The dashboard gateway allows all origins and hosts only with an explicit `*`.
     httpAccess: {
       origins: flags.given.has('cors') ? values.cors : [],
       hosts: flags.given.has('hostWhitelist') ? values.hostWhitelist : [],
@@ -146,7 +144,7 @@ export function daemonConfigOf(given: ParsedFlags, machine: string = hostname())
   };
 }
 
-/** One line; a setting of a config file is named with its place there. */
+/** Joins the problems into one line, prefixing config file settings with their location. */
 function messageOf(problems: readonly ConfigError[], { places }: ParsedFlags): string {
   const messages = problems.map(({ message, flag }) => {
     const place = flag === undefined ? undefined : places.get(flag);
@@ -155,7 +153,9 @@ function messageOf(problems: readonly ConfigError[], { places }: ParsedFlags): s
   return [...new Set(messages)].join('; ');
 }
 
-/** The settings that a flag gives as they are, and those made of several flags. */
+/**
+ * Builds the member config from directly mapped flags and from settings that combine several flags.
+ */
 function memberConfigOf(values: FlagValues): MemberConfig {
   const ofFlags = fields.flatMap((field) => {
     const { member } = specOf(field);
@@ -179,14 +179,14 @@ function memberConfigOf(values: FlagValues): MemberConfig {
   };
 }
 
-/** The first address, not a name, at which other machines reach this one. */
+/** Returns the first host that is an IP address other than a loopback or wildcard address. */
 function ownAddressIn(urls: readonly HostUrl[]): string | undefined {
   return urls.map(({ host }) => host).find((host) => isIP(host) !== 0 && !/^(?:127\.|0\.0\.0\.0$|::1?$)/.test(host));
 }
 
 /**
- * As etcd reads the two flags, but a time is refused where revisions are counted: etcd takes its
- * nanoseconds for revisions.
+ * Parses the two auto-compaction flags as etcd does, but rejects a duration in revision mode, where
+ * etcd would treat its nanoseconds as a revision count.
  */
 function autoCompactionOf(values: FlagValues): AutoCompaction | undefined {
   const { autoCompactionMode: mode, autoCompactionRetention: text } = values;
@@ -219,7 +219,7 @@ function retentionMs(text: string): number {
   return ms;
 }
 
-/** Yields conflicts between flags, which no flag can detect by itself. */
+/** Yields the errors that parsing each flag on its own cannot detect. */
 function* problemsOf(flags: ParsedFlags): Generator<ConfigError> {
   const { values, given } = flags;
   for (const flag of ['listenPeerUrls', 'listenClientUrls', 'listenClientHttpUrls', 'listenMetricsUrls'] as const) {
@@ -270,7 +270,7 @@ function* problemsOf(flags: ParsedFlags): Generator<ConfigError> {
   yield* durationProblemsOf(values);
 }
 
-/** Whether a host can be listened on without asking a name server. */
+/** Returns whether the host can be bound without a DNS lookup. */
 function isAddress(host: string): boolean {
   return host === 'localhost' || /^\d{1,3}(?:\.\d{1,3}){3}$/.test(host) || /^[0-9a-fA-F:]*:[0-9a-fA-F:.]*$/.test(host);
 }

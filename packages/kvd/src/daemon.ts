@@ -1,13 +1,13 @@
 /**
- * Starts and stops a member with its directories, ports, metrics and health, in order. Starting
- * goes
+ * Starts and stops a member together with its directories, ports, metrics and health checks.
+ * Startup runs in this order, so that configuration errors surface before anything is written:
  *
- *   own the directories → bind the ports → check the founding cluster (no data yet) → start the member
- *     → serve metrics ports → wait until the cluster knows the member → serve client ports
+ * 1. Lock the directories and bind the ports.
+ * 2. Validate the initial cluster, if the member has no data.
+ * 3. Start the member and serve the metrics ports.
+ * 4. Wait until the member is published to the cluster, then serve the client ports.
  *
- * so that what is wrong with the command line is found before anything is written. Stopping goes
- * backwards: take no new calls and let running ones end, then hand leadership over and close the
- * member, then let the directories go.
+ * Shutdown reverses it: drain calls, transfer leadership, close the member, unlock the directories.
  */
 import { join, resolve as resolvePath } from 'node:path';
 import { type Clock, type CrashPoints, type Logger, Problems } from '@quorate/base';
@@ -43,7 +43,7 @@ import { checkFounding, type ResolveHost } from './initial-cluster.ts';
 import { clientPortTls, peerPortTls } from './port-tls.ts';
 import { tokenSignerOf } from './token-signer.ts';
 
-/** How often a member says that it still waits for the others. */
+/** Interval between log messages while the member waits for its cluster. */
 const waitingRepeatMs = 30_000;
 
 export interface DaemonOptions {
@@ -51,9 +51,9 @@ export interface DaemonOptions {
   readonly crash: CrashPoints;
   readonly resolveHost: ResolveHost;
   readonly resolveSrv: ResolveSrv;
-  /** The cluster does not know this member any more: stop it and end the process. */
+  /** Called when the member has been removed from the cluster. Must stop it and exit. */
   readonly onExpelled: (error: StartError) => void;
-  /** Must end the process. */
+  /** Called on a fatal error. Must exit the process. */
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -69,11 +69,11 @@ export class Daemon {
   readonly #meter = new PromMeter({ processMetrics: true });
   readonly #problems: Problems;
   readonly #directories: DataDir[] = [];
-  /** Aborted when the daemon is to stop. */
+  /** Aborted when shutdown begins. */
   readonly #stopped = new AbortController();
   #server: MemberServer | undefined;
   #audit: AuditFile | undefined;
-  /** The start up to a running member. */
+  /** The part of startup that ends with a running member. */
   #booting: Promise<Booted> | undefined;
 
   constructor(config: DaemonConfig, options: DaemonOptions) {
@@ -82,20 +82,20 @@ export class Daemon {
     this.#problems = new Problems({ clock: this.#clock, logger: options.logger });
   }
 
-  /** Whether lmdb may have left a line on standard error without an end. */
+  /** Whether lmdb may have left an unterminated line on standard error. */
   get isStderrTorn(): boolean {
     return this.#server?.isStderrTorn === true;
   }
 
-  /** Absolute. */
+  /** Absolute path of the data directory. */
   get dataDir(): string {
     return resolvePath(this.#config.dataDir);
   }
 
   /**
-   * Resolves when clients are served, or when it was stopped before. Rejects with ConfigError,
-   * StartError, ListenError or StorageError when it cannot be started with these settings; the
-   * process is to end then. Call it once.
+   * Starts the daemon, and resolves once it serves clients or has been stopped. Rejects with
+   * ConfigError, StartError, ListenError or StorageError if it cannot start, after which the
+   * process must exit. Call it only once.
    */
   async start(): Promise<void> {
     this.#booting = this.#boot();
@@ -113,9 +113,9 @@ export class Daemon {
   }
 
   /**
-   * Before the process ends because of `error`: if the store is damaged, leaves a note of it, so
-   * that no start takes the store again. Synchronous, as nothing else of this process is to be
-   * trusted with it.
+   * Writes the corruption marker if the fatal `error` indicates a corrupt store, so that later
+   * startups refuse to open it. Runs synchronously because the process state can no longer be
+   * trusted.
    */
   noteDamage(error: unknown): void {
     const [dataDir] = this.#directories;
@@ -128,15 +128,12 @@ export class Daemon {
     writeDamageMarker(dataDir.pinned, damageNote, `${new Date(this.#clock.wallMs()).toISOString()} ${error.message}\n`);
   }
 
-  /**
-   * Ends running calls, hands leadership over, closes the store. Afterwards another process may
-   * have the directories.
-   */
+  /** Drains calls, transfers leadership, closes the store and unlocks the directories. */
   async stop(): Promise<void> {
     const { logger } = this.#options;
     this.#stopped.abort();
     void tellServiceManager('STOPPING=1', process.env, logger);
-    // A failed start is reported by start().
+    // start() reports startup failures.
     const booted = await this.#booting?.catch(() => undefined);
     await this.#server?.stop(booted?.member);
     this.#audit?.flush();
@@ -179,7 +176,7 @@ export class Daemon {
     }
   }
 
-  /** DNS is asked for the initial cluster only when it is needed. */
+  /** Returns the member config, querying DNS for the initial cluster only if it is needed. */
   async #memberConfig(isNew: boolean): Promise<MemberConfig> {
     const { discovery, member, advertisePeerUrls } = this.#config;
     if (discovery === undefined || member.forming !== undefined || (!isNew && member.rebuildStore === 'no'))
@@ -196,7 +193,8 @@ export class Daemon {
   }
 
   /**
-   * Waits for an owner to end: a rolling update starts the new member before it stops the old one.
+   * Locks a directory, waiting for its current owner to exit. A rolling update may start the new
+   * process before it stops the old one.
    */
   async #own(given: string): Promise<DataDir> {
     const { logger } = this.#options;
@@ -268,7 +266,7 @@ export class Daemon {
     return nodeRuntime({ ...telemetry, dataDir, walDir, peers, crash, onExpelled, onFatal });
   }
 
-  /** Says what it waits for while the cluster does not know the member. */
+  /** Waits until the member is published to the cluster, and logs what it is waiting for. */
   async #published(member: Member): Promise<void> {
     await member.published((missing) => {
       const what = missing === 'leader' ? 'for a leader' : 'until this member has caught up with the others';

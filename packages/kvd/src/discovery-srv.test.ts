@@ -33,7 +33,7 @@ const members = [
   ['m3.example', 2380],
 ] as const;
 
-test('founding members are those of the SRV records; this one is found by its address', async () => {
+test('reads the initial members from SRV records and identifies this member by address', async () => {
   expect(await discovered({ '_etcd-server._tcp.example': members }, 'http://one:2380')).toEqual([
     { name: 'm', peerUrls: ['http://m1.example:2380'] },
     { name: 'http://m2.example:2380', peerUrls: ['http://m2.example:2380'] },
@@ -41,7 +41,7 @@ test('founding members are those of the SRV records; this one is found by its ad
   ]);
 });
 
-test('SRV records of members with TLS are looked up too, under the name of the service', async () => {
+test('also looks up TLS records, using the service name suffix', async () => {
   const zone = { '_etcd-server-ssl-blue._tcp.example': members.slice(0, 1), '_etcd-server._tcp.example': members };
   expect(await discovered(zone, 'https://one:2380', 'blue')).toEqual([
     { name: 'm', peerUrls: ['https://m1.example:2380'] },
@@ -55,6 +55,6 @@ test.each([
     'error querying DNS SRV records for _etcd-server-ssl._tcp.example: querySrv ESERVFAIL',
   ],
   [{ '_etcd-server._tcp.example': members.slice(1) }, 'cannot find local etcd member "m" in SRV records'],
-] as [Zone, string][])('%j is refused', async (zone, message) => {
+] as [Zone, string][])('rejects %j', async (zone, message) => {
   await expect(discovered(zone, 'http://one:2380')).rejects.toThrow(`error setting up initial cluster: ${message}`);
 });

@@ -1,7 +1,7 @@
 /**
- * `--discovery-srv`: the founding members are those that DNS names in SRV records; the addresses of
- * `--join` are looked up in `runtime/src/peer-lookup.ts`. Every founder must find the same ones, so
- * a lookup that fails ends the start; only a name without records is none.
+ * Implements `--discovery-srv`, which reads the initial members from DNS SRV records. All members
+ * must see the same list, so a failed lookup aborts startup. A name without records counts as an
+ * empty result.
  */
 import type { InitialMember } from '@quorate/server';
 import { ConfigError } from './config-error.ts';
@@ -9,17 +9,17 @@ import { parseUrl } from './flags/urls.ts';
 import type { ResolveHost } from './initial-cluster.ts';
 
 interface SrvRecord {
-  /** A host name. */
+  /** Target host name. */
   readonly name: string;
   readonly port: number;
 }
 
-/** Records of a name; rejects as node:dns does. */
+/** Looks up the SRV records of a name. Rejects with node:dns errors. */
 export type ResolveSrv = (name: string) => Promise<readonly SrvRecord[]>;
 
 export interface Discovery {
   readonly domain: string;
-  /** Behind the name of the service; empty for none. */
+  /** Suffix of the service name, or empty for none. */
   readonly serviceName: string;
 }
 
@@ -29,8 +29,8 @@ interface Own {
 }
 
 /**
- * This member is the one whose address it advertises; names of the others mean nothing. Throws
- * ConfigError.
+ * Returns the initial members. This member is identified by its advertised address, and the others
+ * get placeholder names. Throws ConfigError.
  */
 export async function discoverMembers(
   { domain, serviceName }: Discovery,
@@ -51,7 +51,7 @@ export async function discoverMembers(
   return [{ name: own.name, peerUrls: ownUrls }, ...others];
 }
 
-/** The peer URLs that the records name. Throws ConfigError when there are none. */
+/** Returns the peer URLs in the SRV records. Throws ConfigError if there are none. */
 export async function discoverUrls({ domain, serviceName }: Discovery, resolveSrv: ResolveSrv): Promise<string[]> {
   const suffix = serviceName === '' ? '' : `-${serviceName}`;
   const services = { https: `_etcd-server-ssl${suffix}._tcp.${domain}`, http: `_etcd-server${suffix}._tcp.${domain}` };
@@ -77,7 +77,10 @@ async function recordsOf(service: string, resolveSrv: ResolveSrv): Promise<reado
   }
 }
 
-/** With scheme and port; none for a host that is unknown, which cannot be this one. */
+/**
+ * Resolves a URL to one URL per address. An unknown host yields none, so it never matches this
+ * member.
+ */
 async function addressesOf(text: string, resolveHost: ResolveHost): Promise<readonly string[]> {
   const { scheme, host, port } = parseUrl(text);
   const addresses = await resolveHost(host).catch(() => []);

@@ -8,7 +8,7 @@ function config(...args: string[]): DaemonConfig {
   return daemonConfigOf(command, 'box1');
 }
 
-test('one command for all members: name and addresses follow from the machine', () => {
+test('derives the name and advertised URLs from the host, so all members can share one command', () => {
   const everywhere = ['--listen-peer-urls=http://0.0.0.0:2380', '--listen-client-urls=http://0.0.0.0:2379'];
   expect(config('--bootstrap-expect=3', '--join=kvd', ...everywhere)).toMatchObject({
     dataDir: 'box1.kvd',
@@ -23,7 +23,7 @@ test('one command for all members: name and addresses follow from the machine', 
   });
 });
 
-test('names and URLs that are given are kept when a cluster forms by itself', () => {
+test('keeps an explicit name and explicit URLs during automatic bootstrap', () => {
   const flags = ['--name=m1', '--initial-advertise-peer-urls=http://m1:1', '--advertise-client-urls=http://m1:2'];
   expect(config('--join=m1:1,m2:1', '--auto-promote', ...flags)).toMatchObject({
     dataDir: 'm1.kvd',
@@ -32,7 +32,7 @@ test('names and URLs that are given are kept when a cluster forms by itself', ()
   });
 });
 
-test('a cluster with a list of members takes the flag for lost data beside it', () => {
+test('accepts --rejoin-after-data-loss with a static initial cluster', () => {
   const list = ['--name=a', '--initial-advertise-peer-urls=http://a:1', '--initial-cluster=a=http://a:1,b=http://b:1'];
   expect(config(...list).member.forming).toBeUndefined();
   expect(config(...list, '--rejoin-after-data-loss').member.forming).toEqual({
@@ -65,6 +65,6 @@ test.each([
     '--rejoin-after-data-loss with --discovery-srv requires --bootstrap-expect',
   ],
   [['--join=http://a/b'], '"http://a/b" is no address: write host, host:port or http://host:port'],
-])('%j is refused', (args, message) => {
+])('rejects %j', (args, message) => {
   expect(() => config(...args)).toThrow(message);
 });

@@ -1,7 +1,7 @@
 /**
- * The flags with which members find their cluster by themselves: `--bootstrap-expect`, `--join`,
- * `--rejoin-after-data-loss`; how they do: `server/src/forming`. All members are started with the
- * same ones, so what differs between them follows from the machine.
+ * Handles the automatic bootstrap flags `--bootstrap-expect`, `--join` and
+ * `--rejoin-after-data-loss`. All members start with identical flags, so the name and advertised
+ * URLs are derived from the host.
  */
 import { reachableUrls } from '@quorate/runtime';
 import type { FormingSettings } from '@quorate/server';
@@ -11,7 +11,7 @@ import type { ParsedFlags } from './flags/parse.ts';
 import { parseUrls } from './flags/urls.ts';
 import { parseInitialCluster } from './initial-cluster.ts';
 
-/** The flags, with the name and addresses of this machine where they were not given. */
+/** Fills in the member name and advertised URLs from this host, unless they were set explicitly. */
 export function withMachine(flags: ParsedFlags, machine: string): ParsedFlags {
   const { values, given } = flags;
   if (!formsByItself(values)) return flags;
@@ -37,7 +37,7 @@ export function withMachine(flags: ParsedFlags, machine: string): ParsedFlags {
   };
 }
 
-/** Undefined: the member starts as `--initial-cluster` says. */
+/** Returns the automatic bootstrap settings, or undefined if only `--initial-cluster` applies. */
 export function formingOf(values: FlagValues): FormingSettings | undefined {
   if (!formsByItself(values)) return undefined;
   const { bootstrapExpect, initialCluster, initialClusterState, rejoinAfterDataLoss: rejoins } = values;
@@ -46,7 +46,7 @@ export function formingOf(values: FlagValues): FormingSettings | undefined {
   return listed > 0 ? { expected: listed, rejoins, isStatic: true } : { expected: bootstrapExpect, rejoins };
 }
 
-/** Yields contradictions between these flags and others. */
+/** Yields conflicts between the bootstrap flags and other flags. */
 export function* formingProblemsOf({ values }: ParsedFlags): Generator<ConfigError> {
   const { bootstrapExpect, join, rejoinAfterDataLoss, initialCluster, discoverySrv, initialClusterState } = values;
   const hasOthers = join.length > 0 || discoverySrv !== '' || initialCluster !== '';

@@ -4,12 +4,11 @@ import { ConfigError } from './config-error.ts';
 import { FlagValueError, listParts } from './flags/go-values.ts';
 import { compareText, parseUrl, parseUrls } from './flags/urls.ts';
 
-/** Addresses of a host name; rejects when there are none. */
+/** Resolves a host name to its addresses. Rejects if it has none. */
 export type ResolveHost = (host: string) => Promise<readonly string[]>;
 
 /**
- * Reads `a=http://…,b=http://…`; a name given more than once has more than one URL. Throws
- * ConfigError.
+ * Parses `a=http://…,b=http://…`. A repeated name gives a member several URLs. Throws ConfigError.
  */
 export function parseInitialCluster(text: string): readonly InitialMember[] {
   const urlsOf = new Map<string, string[]>();
@@ -32,7 +31,11 @@ export function parseInitialCluster(text: string): readonly InitialMember[] {
   }
 }
 
-/** Checks the conditions for starting a member without data. Throws ConfigError. */
+/**
+ * Validates `--initial-cluster` as etcd does before starting a member without data. The list must
+ * contain this member and no duplicate URLs and, for a new cluster, must match the advertised peer
+ * URLs. Throws ConfigError.
+ */
 export async function checkFounding(
   config: { readonly member: MemberConfig; readonly advertisePeerUrls: readonly string[] },
   resolve: ResolveHost,
@@ -42,7 +45,7 @@ export async function checkFounding(
   if (own === undefined) {
     throw new ConfigError(`couldn't find local name "${name}" in the initial cluster configuration`);
   }
-  // A member that joins has announced its URLs to the cluster before.
+  // A joining member's URLs are already registered with the cluster.
   if (initialClusterState === 'new') await checkAdvertised(name, config.advertisePeerUrls, own.peerUrls, resolve);
   const all = initialCluster.flatMap((member) => member.peerUrls);
   if (new Set(all).size !== all.length) {
@@ -77,8 +80,8 @@ async function checkAdvertised(
 }
 
 /**
- * The URLs with their hosts resolved, in a form to compare and to print; a host without an address
- * stands for itself.
+ * Returns the URLs with resolved hosts, as a sorted string for comparison and error messages. Hosts
+ * that do not resolve are left unchanged.
  */
 async function resolveAll(urls: readonly string[], resolve: ResolveHost): Promise<string> {
   const resolved = await Promise.all(

@@ -35,11 +35,11 @@ export interface Rotation {
 export interface LogFileOptions extends FileSinkOptions {
   readonly rotation: Rotation | undefined;
   readonly clock: Pick<Clock, 'nowMs' | 'wallMs'>;
-  /** May write to this very file. */
+  /** Logs a warning. It may write to this same file. */
   readonly warn: Logger['warn'];
 }
 
-/** Pause after a failed rotation. */
+/** Delay before retrying a failed rotation. */
 const retryMs = 60_000;
 const timePattern = /^-(\d{4}-\d\d-\d\dT\d\d)-(\d\d)-(\d\d\.\d{3})$/;
 
@@ -52,10 +52,10 @@ export class LogFile implements LogSink {
   #sink: FileSink;
   #hasReopenFailed = false;
   #rotateNotBeforeMs = 0;
-  /** The running compression; the next one waits for it. */
+  /** The compression in progress, which the next one waits for. */
   #compressing: Promise<void> = Promise.resolve();
 
-  /** Throws the error of node:fs when the file cannot be opened. */
+  /** Throws the node:fs error if the file cannot be opened. */
   constructor(options: LogFileOptions) {
     this.#options = options;
     this.#sink = new FileSink(options);
@@ -105,7 +105,7 @@ export class LogFile implements LogSink {
     }
   }
 
-  /** Undefined when the descriptor is unusable, like a stale NFS handle. */
+  /** Returns undefined if the descriptor is unusable, such as a stale NFS handle. */
   #stat(): BigIntStats | undefined {
     try {
       return fstatSync(this.#sink.fd, { bigint: true });
@@ -124,7 +124,7 @@ export class LogFile implements LogSink {
     const { clock, output, rotation, warn } = this.#options;
     if (rotation === undefined || rotation.sizeBytesMax === 0 || clock.nowMs() < this.#rotateNotBeforeMs) return;
     const file = this.#stat();
-    // Pipes and devices stay where their reader is.
+    // Pipes and devices are never rotated, because their reader would not follow.
     if (file === undefined || !file.isFile() || file.size < rotation.sizeBytesMax) return;
     const now = new Date(clock.wallMs());
     const offsetMs = rotation.isLocalTime ? now.getTimezoneOffset() * 60_000 : 0;
@@ -160,7 +160,7 @@ export class LogFile implements LogSink {
     }
   }
 
-  /** Newest first. Paths lack the `.gz` that the file may have. */
+  /** Lists the rotated files, newest first. Paths omit any `.gz` suffix. */
   #rotatedFiles({ isLocalTime }: Rotation): { readonly path: string; readonly timeMs: number }[] {
     const { output } = this.#options;
     const extension = extname(output);

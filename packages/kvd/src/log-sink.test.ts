@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { FileSink } from './log-sink.ts';
 
-/** A sink on a disk that has room for so many bytes. */
+/** A sink on a disk with a limited number of free bytes. */
 function onDisk(roomBytes: number) {
   const disk = { roomBytes, text: '' };
   const resumed: number[] = [];
@@ -20,7 +20,7 @@ function onDisk(roomBytes: number) {
   return { disk, sink, resumed };
 }
 
-test('a full disk costs the lines that do not fit, and their number is told when there is room again', () => {
+test('drops lines on a full disk and reports their count once writes succeed', () => {
   const { disk, sink, resumed } = onDisk(6);
   for (const line of ['one\n', 'two\n', 'three\n']) sink.write(line);
   expect(disk.text).toBe('one\ntw');
@@ -31,7 +31,7 @@ test('a full disk costs the lines that do not fit, and their number is told when
   expect(resumed).toEqual([2]);
 });
 
-test('a pipe that is full for a moment loses nothing', () => {
+test('loses no lines when a pipe is briefly full', () => {
   let tries = 0;
   const write = (_fd: number, bytes: Buffer): number => {
     if (++tries < 3) throw Object.assign(new Error('try again'), { code: 'EAGAIN' });
@@ -41,7 +41,7 @@ test('a pipe that is full for a moment loses nothing', () => {
   expect(tries).toBe(3);
 });
 
-test('a log line stands on its own where another program may have left one unfinished', () => {
+test('starts a new line if another writer may have left one unterminated', () => {
   const written: string[] = [];
   let mayBeTorn = false;
   const write = (_fd: number, bytes: Buffer): number => {
@@ -66,11 +66,11 @@ describe('a named pipe', () => {
   });
   afterEach(() => rmSync(directory, { recursive: true }));
 
-  test('a named pipe that nobody reads is refused', () => {
+  test('rejects a pipe without a reader', () => {
     expect(() => new FileSink({ output: pipe, onResumed: () => {} })).toThrow(`${pipe} is a socket, or a pipe without a reader`);
   });
 
-  test('a named pipe whose reader hangs costs lines, not the writer', () => {
+  test('drops lines instead of blocking when the reader hangs', () => {
     const reader = openSync(pipe, constants.O_RDWR);
     try {
       const resumed: number[] = [];

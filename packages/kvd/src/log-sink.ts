@@ -1,30 +1,32 @@
 /**
- * Writes the log to a file, stdout or stderr, synchronously, and drops lines that cannot be
- * written. A full disk under the log, or a reader that went away, is no reason to stop serving
- * data. Their number is logged once lines can be written again.
+ * Writes log lines synchronously to a file, stdout or stderr. Lines that cannot be written are
+ * dropped, because a full log disk or a missing reader must not stop the member from serving. The
+ * number of dropped lines is logged once writes succeed again.
  */
 import { closeSync, constants, mkdirSync, openSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
 
-/** Somewhere to write lines to. */
+/** A destination for log lines. */
 export interface LogSink {
   write(line: string): void;
 }
 
-/** How long a line waits for a pipe whose reader is slow, and how often it tries. */
+/** Maximum time that a write waits for a slow pipe reader. */
 const pipePatienceMs = 1_000;
 const pipeRetryMs = 10;
 
 export interface FileSinkOptions {
-  /** `stdout`, `stderr`, or the path of a file, which is appended to and made with mode 0600. */
+  /**
+   * `stdout`, `stderr`, or a file path. A file is opened for appending, and created with mode 0600.
+   */
   readonly output: string;
-  /** Lines are written again after `dropped` of them were not. */
+  /** Called with the number of dropped lines when writes succeed again. */
   readonly onResumed?: (dropped: number) => void;
   /** Reports a failed write with the bytes that were not written. */
   readonly onDropped?: (unwritten: Buffer, error: Error) => void;
-  /** Whether another writer may have left a line there without an end. Default: never. */
+  /** Whether another writer may have left an unterminated line in the output. Defaults to false. */
   readonly mayBeTorn?: () => boolean;
-  /** The call of node:fs; an argument for tests. */
+  /** Replaces fs.writeSync in tests. */
   readonly write?: (fd: number, bytes: Buffer) => number;
 }
 
@@ -35,10 +37,10 @@ export class FileSink implements LogSink {
   readonly #write: (fd: number, bytes: Buffer) => number;
   readonly #mayBeTorn: () => boolean;
   #dropped = 0;
-  /** The last thing written is the beginning of a dropped line. */
+  /** Whether the output ends with the partial text of a dropped line. */
   #isTorn = false;
 
-  /** Throws the error of node:fs when the file cannot be opened. */
+  /** Throws the node:fs error if the file cannot be opened. */
   constructor({ output, onResumed, onDropped, write = writeSync, mayBeTorn = () => false }: FileSinkOptions) {
     this.fd = openOutput(output);
     this.#onResumed = onResumed;
@@ -61,13 +63,13 @@ export class FileSink implements LogSink {
     if (dropped > 0) this.#onResumed?.(dropped);
   }
 
-  /** Nothing is written any more; standard output stays open for others. */
+  /** Closes the file. Standard output and standard error stay open. */
   close(): void {
     if (this.fd > 2) closeSync(this.fd);
   }
 
   #writeWhole(bytes: Buffer): { readonly written: number; readonly error: Error } | undefined {
-    // After one line has timed out, the next is not waited for: waiting blocks the event loop.
+    // Waiting blocks the event loop, so do not wait again while lines are being dropped.
     let retries = this.#dropped > 0 ? 0 : pipePatienceMs / pipeRetryMs;
     for (let done = 0; done < bytes.length; ) {
       try {
@@ -89,8 +91,8 @@ function openOutput(output: string): number {
   mkdirSync(dirname(output), { recursive: true });
   const { O_WRONLY, O_APPEND, O_CREAT, O_NONBLOCK = 0 } = constants;
   try {
-    // A pipe whose reader hangs must not hold up the member, and one without a reader not its
-    // start.
+    // O_NONBLOCK keeps a hung pipe reader from stalling the member, and a missing reader from
+    // stalling startup.
     return openSync(output, O_WRONLY | O_APPEND | O_CREAT | O_NONBLOCK, 0o600);
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'ENXIO') throw error;

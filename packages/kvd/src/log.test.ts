@@ -16,7 +16,7 @@ function capture(format: LogConfig['format'], level: LogConfig['level'] = 'debug
   return { lines, logger };
 }
 
-test('a JSON line has level, time and message first, then the facts', () => {
+test('writes JSON lines with the level, time, message and fields', () => {
   const { lines, logger } = capture('json');
   logger.warn('slow fsync', { durationMs: 812, file: 'a' });
   const [line = ''] = lines;
@@ -26,13 +26,13 @@ test('a JSON line has level, time and message first, then the facts', () => {
   expect(line.endsWith('\n')).toBe(true);
 });
 
-test('the log prints ids in hex, also those of the context', () => {
+test('prints IDs in hex, including those in the logger context', () => {
   const { lines, logger } = capture('json');
   logger.with({ member: 0x8e9e05c52164694dn }).info('elected', { leader: 255n, none: undefined });
   expect(JSON.parse(lines[0] ?? '')).toMatchObject({ member: '8e9e05c52164694d', leader: 'ff', msg: 'elected' });
 });
 
-test('the console form is columns', () => {
+test('writes columns in the console format', () => {
   const { lines, logger } = capture('console');
   logger.error('it broke', { code: 7 });
   logger.info('fine');
@@ -56,7 +56,7 @@ test.each([
   expect(lines.map((line) => (JSON.parse(line) as { level: string }).level)).toEqual(written);
 });
 
-test('log files are appended to, and only their owner can read them', () => {
+test('appends to log files and makes them readable only by the owner', () => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-log-'));
   directories.push(directory);
   const file = join(directory, 'sub', 'kvd.log');
@@ -71,7 +71,7 @@ test('log files are appended to, and only their owner can read them', () => {
   expect(statSync(file).mode & 0o777).toBe(0o600);
 });
 
-test.each(['json', 'console'] as const)('text with control characters cannot command a terminal, in %s', (format) => {
+test.each(['json', 'console'] as const)('escapes terminal control characters in the %s format', (format) => {
   const { lines, logger } = capture(format);
   const name = 'x\u009b31m\u007f\u001b[2Jé';
   logger.warn('login failed', { name });

@@ -1,7 +1,6 @@
 /**
- * The format of the log: one JSON object per line with the keys that etcd writes, or the same in
- * columns for people. Written synchronously, so that the last words of a dying process are not
- * lost.
+ * Formats log lines as JSON objects with etcd's keys, or as human-readable columns. Writes are
+ * synchronous, so that the last lines before a crash are not lost.
  */
 import { type Facts, formatId, type Logger } from '@quorate/base';
 import { nodeClock } from '@quorate/runtime';
@@ -12,9 +11,9 @@ import { isStandardStream, LogFile, type LogFileOptions } from './log-file.ts';
 import type { LogSink } from './log-sink.ts';
 
 /**
- * A logger that writes as configured; files are appended to, mode 0600. `isStderrTorn`: whether
- * something else may have left a line on standard error without an end. Throws FlagError when an
- * output cannot be opened.
+ * Creates the configured logger. Files are opened for appending, with mode 0600. `isStderrTorn`
+ * reports whether another writer may have left an unterminated line on standard error. Throws
+ * FlagError if an output cannot be opened.
  */
 export function openLog(config: LogConfig, isStderrTorn?: () => boolean): Logger {
   const sinks = config.outputs.map((output) => {
@@ -42,7 +41,7 @@ export function openLog(config: LogConfig, isStderrTorn?: () => boolean): Logger
   return logger;
 }
 
-/** A logger on one sink. */
+/** Creates a logger that writes to one sink. */
 export function logTo(sink: LogSink, { level, format }: Pick<LogConfig, 'level' | 'format'>): Logger {
   const destination: LogSink = format === 'json' ? sink : { write: (line) => sink.write(columns(line)) };
   return new JsonLogger(destination, logLevels.indexOf(level));
@@ -50,9 +49,9 @@ export function logTo(sink: LogSink, { level, format }: Pick<LogConfig, 'level' 
 
 class JsonLogger implements Logger {
   readonly #sink: LogSink;
-  /** Place in {@link logLevels}. */
+  /** Index of the minimum level in {@link logLevels}. */
   readonly #levelMin: number;
-  /** Facts that every line has, as JSON. */
+  /** Pre-serialized JSON fields that are added to every line. */
   readonly #context: string;
 
   constructor(sink: LogSink, levelMin: number, context = '') {
@@ -84,7 +83,10 @@ class JsonLogger implements Logger {
   }
 }
 
-/** `,"leader":"ff","term":7`. Ids are the only bigints, and are printed in hex as etcd does. */
+/**
+ * Serializes fields as `,"leader":"ff","term":7`. Every bigint is an ID, and is printed in hex as
+ * in etcd.
+ */
 function fieldsOf(facts: Facts): string {
   let text = '';
   for (const [name, value] of Object.entries(facts)) {
@@ -95,7 +97,8 @@ function fieldsOf(facts: Facts): string {
 }
 
 /**
- * Without control characters: JSON.stringify leaves those that some terminals obey, DEL to U+009F.
+ * Serializes a value as JSON, and also escapes U+007F to U+009F. JSON.stringify leaves these
+ * control characters as they are, and some terminals interpret them.
  */
 function toJson(value: unknown): string {
   const escaped = (character: string): string => `\\u00${character.charCodeAt(0).toString(16)}`;
@@ -110,7 +113,10 @@ function openSink(options: LogFileOptions): LogFile {
   }
 }
 
-/** `2026-01-02T03:04:05.678Z  warn  slow fsync  {"durationMs":812}` */
+/**
+ * Converts a JSON line to the console format: `2026-01-02T03:04:05.678Z warn slow fsync
+ * {"durationMs":812}`.
+ */
 function columns(line: string): string {
   const { level, ts, msg, ...facts } = JSON.parse(line) as Record<string, unknown>;
   const rest = Object.keys(facts).length === 0 ? '' : `\t${toJson(facts)}`;

@@ -1,11 +1,12 @@
 /**
- * The kvd program: its exit codes, and the end of the process after a fatal error.
+ * Entry point of kvd, which maps outcomes to exit codes:
  *
- *   0    asked for and done: --help, --version, a clean stop
- *   1    told something that cannot be: settings, ports, directories; a member that its cluster does not know any more
- *   2    flags written wrongly
- *   3    files on disk contradict themselves; nothing was changed
- *   137  killed by itself: a failed write or sync, a broken invariant, a second signal (or by somebody else's SIGKILL)
+ * - 0: `--help`, `--version` or a clean shutdown.
+ * - 1: invalid settings, unusable ports or directories, or removal from the cluster.
+ * - 2: invalid flag syntax.
+ * - 3: corrupt files, which are left unmodified.
+ * - 137: SIGKILL, from another process or from kvd itself after a failed write or sync, a broken
+ *   invariant or a second signal.
  */
 import { FatalError, type Logger, ownVersion, StorageError } from '@quorate/base';
 import { HostNames, ListenError } from '@quorate/rpc';
@@ -23,13 +24,13 @@ import { StopSignals } from './stop-signals.ts';
 export { leaveHeapRoom } from '@quorate/runtime';
 
 /**
- * Runs what the command line asks for; the process ends by itself or by signal. Resolves with
- * whether a member serves.
+ * Runs the command line, and resolves with whether a member is serving. In that case, the process
+ * runs until a signal or a fatal error.
  */
 export async function main(args: readonly string[], environment: NodeJS.ProcessEnv): Promise<boolean> {
-  // Files of the daemon are for its own user only.
+  // Only the daemon's user may access the files it creates.
   process.umask(0o077);
-  // Node opens a debugger on this signal unless it has a handler.
+  // Without a handler, Node.js starts the inspector on this signal.
   process.on('SIGUSR1', () => {});
   try {
     const command = parseCommand(args, environment);
@@ -42,7 +43,7 @@ export async function main(args: readonly string[], environment: NodeJS.ProcessE
     return false;
   } catch (error) {
     if (!(error instanceof FlagError)) throw error;
-    // The reason comes last: it is the line that supervisors show.
+    // Print the reason last, because process supervisors show the last line.
     console.error(error.isUsage ? `${usageLine}\n${error.message}` : error.message);
     process.exit(error.isUsage ? 2 : 1);
   }
@@ -62,7 +63,7 @@ async function runMember(flags: ParsedFlags, environment: NodeJS.ProcessEnv): Pr
     logger.warn('--log-rotation-config-json has no effect without --enable-log-rotation');
   }
   logger.info('starting kvd', { version: ownVersion, etcd: etcdVersion, node: process.version, pid: process.pid });
-  // The cause is the last line of the log, where people look first.
+  // Log the cause after shutdown, so that it is the last line of the log.
   const giveUp = async (message: string, error: Error): Promise<never> => {
     await daemon?.stop();
     logger.error(message, { error: error.message, dataDir: daemon?.dataDir });
@@ -89,7 +90,9 @@ function makeDaemon(
   return new Daemon(config, { ...options, crash, resolveHost, resolveSrv: (name) => new HostNames().srvRecords(name) });
 }
 
-/** Something the operator can put right without looking at the data. */
+/**
+ * Returns whether the error is a setup problem that the operator can fix without touching the data.
+ */
 function isStartProblem(error: unknown): error is Error {
   if (error instanceof StorageError) return error.subject === 'data-dir';
   if (error instanceof FatalError) return false;

@@ -9,7 +9,10 @@ import { isSecure } from '@quorate/runtime/serving';
 import type { DaemonConfig } from './config.ts';
 import type { PortTls } from './tls-config.ts';
 
-/** For client and metrics ports. Warns about settings that have no effect. Throws TlsError. */
+/**
+ * Returns the TLS settings for client and metrics ports, and warns about those that have no effect.
+ * Throws TlsError.
+ */
 export function clientPortTls(
   config: DaemonConfig,
   dataDir: string,
@@ -36,7 +39,9 @@ export function clientPortTls(
   });
 }
 
-/** For peer ports; undefined when they do not use TLS. Throws TlsError. */
+/**
+ * Returns the TLS settings for peer ports, or undefined if they do not use TLS. Throws TlsError.
+ */
 export function peerPortTls(
   { peerTls: tls, listenPeerUrls, selfSignedYears: years }: DaemonConfig,
   dataDir: string,

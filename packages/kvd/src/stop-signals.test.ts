@@ -4,7 +4,7 @@ import { StopSignals } from './stop-signals.ts';
 
 test.each([
   [
-    'an echo',
+    'an immediate duplicate',
     [
       [0, 'SIGTERM'],
       [999, 'SIGTERM'],
@@ -12,7 +12,7 @@ test.each([
     ['stop'],
   ],
   [
-    'a later one',
+    'a later repeat',
     [
       [0, 'SIGTERM'],
       [5, 'SIGTERM'],
@@ -21,14 +21,14 @@ test.each([
     ['stop', 'kill'],
   ],
   [
-    'another one',
+    'a different signal',
     [
       [0, 'SIGTERM'],
       [1, 'SIGINT'],
     ],
     ['stop', 'kill'],
   ],
-] as const)('after the first signal comes %s', (_name, signals, outcome) => {
+] as const)('handles %s after the first signal', (_name, signals, outcome) => {
   const done: string[] = [];
   let nowMs = 0;
   const received = new StopSignals({

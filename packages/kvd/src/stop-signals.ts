@@ -1,9 +1,8 @@
 /**
- * Handles SIGTERM and SIGINT; what is done at a stop, in order: `daemon.ts`. The first one stops
- * the member in good order, a later one ends the process on the spot, for a person who does not
- * want to wait. The same signal again within a second is the first one's echo: GNU `timeout`
- * signals a process and then its group, and a terminal's Ctrl-C reaches a process that its parent
- * signals as well.
+ * Handles SIGTERM and SIGINT. The first signal starts a graceful shutdown, and a second one exits
+ * immediately. A repeat of the same signal within one second is ignored as a duplicate: GNU
+ * `timeout` signals both a process and its group, and Ctrl-C can arrive from both the terminal and
+ * the parent process.
  */
 import type { Clock, Logger } from '@quorate/base';
 
@@ -12,9 +11,9 @@ const echoMs = 1_000;
 export interface StopSignalsOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly logger: Logger;
-  /** Begins to stop in good order. */
+  /** Starts a graceful shutdown. */
   readonly stop: () => void;
-  /** Ends the process at once. */
+  /** Exits the process immediately. */
   readonly kill: () => void;
 }
 

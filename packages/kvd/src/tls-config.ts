@@ -1,20 +1,20 @@
-/** Checks the flags of TLS for each kind of port, and refuses them in etcd's words. */
+/** Validates the TLS flags for client and peer ports, with etcd's error messages. */
 
 import { type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { isSecure } from '@quorate/runtime/serving';
 import { ConfigError } from './config-error.ts';
 import type { FlagValues } from './flags/flag-table.ts';
 
-/** TLS on one kind of port. */
+/** TLS settings for either the client ports or the peer ports. */
 export interface PortTls extends TlsSettings {
-  /** Make a certificate when none is given. */
+  /** Whether to generate a self-signed certificate because none is configured. */
   readonly isAuto: boolean;
 }
 
-/** One of these is what HTTP/2 wants everyone to have (RFC 9113, 9.2.2). */
+/** HTTP/2 requires support for one of these cipher suites (RFC 9113, section 9.2.2). */
 const suitesOfHttp2 = ['TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256', 'TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256'];
 
-/** For clients and probes. Throws ConfigError. */
+/** Returns the TLS settings for client and metrics ports. Throws ConfigError. */
 export function clientTlsOf(values: FlagValues): PortTls {
   const { certFile, keyFile } = values;
   const isAuto = values.autoTls && certFile === '' && keyFile === '';
@@ -37,13 +37,14 @@ export function clientTlsOf(values: FlagValues): PortTls {
     clientCertAuth: values.clientCertAuth,
     crlFile: values.clientCrlFile,
     allowedHostnames: values.clientCertAllowedHostname,
-    // Clients come from anywhere; etcd looks at where a certificate is from between members only.
+    // Like etcd, match certificates against the remote address only for peers, because clients can
+    // connect from anywhere.
     skipClientSanVerify: true,
     isAuto,
   };
 }
 
-/** For other members. Throws ConfigError. */
+/** Returns the TLS settings for peer ports. Throws ConfigError. */
 export function peerTlsOf(values: FlagValues): PortTls {
   const { peerCertFile: certFile, peerKeyFile: keyFile } = values;
   const isAuto = values.peerAutoTls && certFile === '' && keyFile === '';
@@ -71,7 +72,7 @@ export function peerTlsOf(values: FlagValues): PortTls {
   };
 }
 
-/** Refuses suites with which there would be no HTTP/2, as Go's library does. */
+/** Rejects a cipher suite list that cannot support HTTP/2, as Go's HTTP/2 library does. */
 function mustSuitHttp2({ cipherSuites, tlsMinVersion }: FlagValues): void {
   if (cipherSuites.length === 0 || tlsMinVersion === 'TLS1.3') return;
   if (cipherSuites.some((suite) => suitesOfHttp2.includes(suite))) return;
@@ -82,7 +83,10 @@ function mustSuitHttp2({ cipherSuites, tlsMinVersion }: FlagValues): void {
   );
 }
 
-/** Both ends' common part, refused as etcd refuses it. */
+/**
+ * Validates the versions and cipher suites that client and peer ports share, with etcd's error
+ * messages.
+ */
 function tlsVersionsOf(values: FlagValues): Pick<TlsSettings, 'minVersion' | 'maxVersion' | 'cipherSuites'> {
   const { tlsMinVersion, tlsMaxVersion, cipherSuites } = values;
   if (tlsMinVersion === 'TLS1.3' && tlsMaxVersion === 'TLS1.2') {

@@ -1,4 +1,4 @@
-/** Makes the signer of JSON Web Tokens that `--auth-token` describes. */
+/** Creates the JWT signer configured by `--auth-token`. */
 import { readFile } from 'node:fs/promises';
 import type { Clock } from '@quorate/base';
 import { jwtSigner } from '@quorate/runtime';
@@ -6,7 +6,10 @@ import type { TokenSigner } from '@quorate/server';
 import { ConfigError } from './config-error.ts';
 import type { JwtSettings } from './flags/auth-flags.ts';
 
-/** Undefined where tokens are simple. Rejects with ConfigError when the keys cannot be used. */
+/**
+ * Returns the signer, or undefined for simple tokens. Rejects with ConfigError if the keys are
+ * unusable.
+ */
 export async function tokenSignerOf(settings: JwtSettings | undefined, clock: Clock): Promise<TokenSigner | undefined> {
   if (settings === undefined) return undefined;
   const { method, privateKeyFile, publicKeyFile, ttlMs } = settings;

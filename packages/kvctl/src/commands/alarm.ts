@@ -1,4 +1,4 @@
-/** `alarm list` and `alarm disarm`; what they send: `client/src/maintenance.ts`. */
+/** The `alarm list` and `alarm disarm` commands. */
 import { type AlarmMember, AlarmResponse, AlarmType } from '@quorate/proto';
 import { type Command, command, group } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
@@ -10,7 +10,7 @@ export const alarmCommand: Command = group({
   summary: 'Lists and clears alarms',
   commands: [
     subcommand('disarm', 'Clears every active alarm', async ({ client, call }) =>
-      // As etcdctl: what was lifted, gathered over several calls and so without a header.
+      // As in etcdctl, the response combines several calls, so it has no header.
       AlarmResponse.create({ alarms: await client.maintenance.alarmDisarmAll(call) }),
     ),
     subcommand('list', 'Prints the active alarms', ({ client, call }) => client.maintenance.alarmList(call)),
@@ -31,7 +31,10 @@ function subcommand(name: string, summary: string, ask: (session: Session) => Pr
   });
 }
 
-/** As Go's protobuf text: fields at their default are left out, each followed by a space. */
+/**
+ * Formats an alarm as Go protobuf text, which omits default values and ends each field with a
+ * space.
+ */
 function alarmLine({ memberID, alarm }: AlarmMember): string {
   const member = memberID === 0n ? '' : `memberID:${memberID} `;
   return `${member}${alarm === 0 ? '' : `alarm:${enumName(AlarmType, alarm)} `}\n`;

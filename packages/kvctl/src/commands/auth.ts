@@ -1,4 +1,4 @@
-/** `auth enable`, `auth disable` and `auth status`. */
+/** The `auth enable`, `auth disable` and `auth status` commands. */
 import type { CallOptions, Client } from '@quorate/client';
 import { AuthStatusResponse, KvError, type KvErrorCode } from '@quorate/proto';
 import { type Command, command, group } from '../command.ts';
@@ -38,7 +38,7 @@ function subcommand(name: string, summary: string, run: (session: Session) => Pr
   });
 }
 
-/** Gives the user root its role if that is all that is missing. */
+/** Enables authentication, first granting the root role to the root user if it is missing. */
 async function enable({ auth }: Client, call: CallOptions): Promise<void> {
   try {
     await auth.enable(call);

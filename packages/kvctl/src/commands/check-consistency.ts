@@ -1,6 +1,6 @@
 /**
- * `check consistency`: a mixed load on any cluster, whatever happens to it meanwhile, and a verdict
- * on all that its clients saw.
+ * `check consistency`: runs a mixed workload against a cluster that may be failing, and checks the
+ * history that the clients observed.
  */
 import { open } from 'node:fs/promises';
 import { Readable } from 'node:stream';
@@ -20,7 +20,7 @@ import { fromText, toText } from '../text/bytes.ts';
 import { endpointsOf } from './endpoint.ts';
 
 const findingsMax = 20;
-/** Users of locks and leases rest so long at one call a second, and less at higher rates. */
+/** Delay between lock and lease operations at 1 request/s. It is divided by the actual rate. */
 const restMs = 100_000;
 const restMinMs = 100;
 
@@ -73,7 +73,10 @@ far.
     }),
 });
 
-/** Before the load, so that a wrong path is told at once. Throws ExitError. */
+/**
+ * Opens the history file before the workload starts, so that a bad path fails early. Throws
+ * ExitError.
+ */
 async function openFile(path: string): ReturnType<typeof open> {
   try {
     return await open(path, 'w');
@@ -128,7 +131,7 @@ function judgedCall({ call, caller, invokeMs, returnMs, outcome }: Operation, st
   };
 }
 
-/** Milliseconds with three decimals. */
+/** Rounds milliseconds to three decimals. */
 function rounded(ms: number): number {
   return Math.round(ms * 1_000) / 1_000;
 }

@@ -1,6 +1,6 @@
 /**
- * `check perf` and `check datascale`: a load of writes under a prefix of its own, a verdict, and no
- * trace left. Loads, limits and words are etcdctl's.
+ * `check perf` and `check datascale`: run a write workload under a dedicated prefix, report the
+ * result and delete the keys. Workloads, thresholds and output match etcdctl.
  */
 import type { FlagValues } from '@quorate/base';
 import type { Client, TlsOptions } from '@quorate/client';
@@ -48,8 +48,8 @@ const scaleLoads = {
 
 const perfSeconds = 60;
 /**
- * Conditions for passing `check perf`: the share of the intended writes, and the slowest write and
- * standard deviation in seconds.
+ * Thresholds for `check perf`: the fraction of the target throughput, and the maximum and standard
+ * deviation of the latency in seconds.
  */
 const perfLimits = { share: 0.9, slowest: 0.5, stddev: 0.1 } as const;
 
@@ -133,12 +133,12 @@ function sizeOf({ load }: CheckFlags): Size {
 interface CheckLoad {
   readonly connections: number;
   readonly plan: LoadPlan;
-  /** Sizes in bytes, the prefix not counted. */
+  /** Key size in bytes, excluding the prefix. */
   readonly key: number;
   readonly value: number;
 }
 
-/** Stops early at SIGINT and SIGTERM, so that what was written can be deleted. */
+/** Runs the workload. Stops early on SIGINT or SIGTERM, so that the keys can still be deleted. */
 function writeAll(
   session: Session,
   flags: CheckFlags,
@@ -155,7 +155,7 @@ function writeAll(
   );
 }
 
-/** A number by chance, then zeros, as etcdctl fills its keys. */
+/** Returns a key of random bytes padded with zeros, as etcdctl does. */
 function randomKey(prefix: Buffer, size: number): Buffer {
   const key = Buffer.alloc(prefix.length + size);
   prefix.copy(key);
@@ -165,7 +165,7 @@ function randomKey(prefix: Buffer, size: number): Buffer {
 }
 
 /**
- * A cluster that cannot be cleaned up has still been checked: that is said, and the check goes on.
+ * Deletes the keys of the check. A failed deletion is reported, but does not invalidate the result.
  */
 async function cleanUp(session: Session, flags: CheckFlags): Promise<void> {
   const { client, terminal } = session;
@@ -218,7 +218,7 @@ function verdict(terminal: Terminal, ok: boolean, { pass, fail }: { pass: string
   return ok;
 }
 
-/** True when there were errors. */
+/** Prints the write errors, and returns whether there were any. */
 function showErrors(terminal: Terminal, { errors }: LoadReport): boolean {
   if (errors.size === 0) return false;
   terminal.out('FAIL: too many errors\n');
@@ -226,7 +226,7 @@ function showErrors(terminal: Terminal, { errors }: LoadReport): boolean {
   return true;
 }
 
-/** Resident memory of the member at the first endpoint. Throws ExitError. */
+/** Returns the resident memory of the member at the first endpoint. Throws ExitError. */
 async function residentBytes({ client, terminal, tls }: Session, when: 'before' | 'after'): Promise<number> {
   const endpoint = client.endpoints[0]!;
   const url = `${metricsUrl(endpoint, tls)}/metrics`;

@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import type { Command } from '../command.ts';
 import { commands } from './index.ts';
 
-test('every command of this folder can be called', async () => {
+test('registers every command defined in this folder', async () => {
   const callable = new Set(commands);
   for (const one of callable) for (const inner of one.commands) callable.add(inner);
   const forgotten: string[] = [];

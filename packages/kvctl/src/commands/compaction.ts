@@ -1,4 +1,4 @@
-/** `compaction`: removes history. */
+/** `compaction`: discards the history before a revision. */
 import { type Command, command } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
 import { booleanFlag } from '../flags.ts';

@@ -1,13 +1,10 @@
-/**
- * `completion SHELL`: a script with which the shell completes commands and flags, made from the
- * commands themselves.
- */
+/** `completion SHELL`: generates a shell completion script from the command tree. */
 import { flagName } from '@quorate/base';
 import { type Command, command, group } from '../command.ts';
 
 interface Shell {
   readonly name: string;
-  /** How to use the script, for this shell and for all that come. */
+  /** Commands that enable completion in the current shell and in new shells. */
   readonly examples: readonly string[];
   readonly script: (program: string, places: readonly Place[]) => string;
 }
@@ -46,11 +43,11 @@ export const completionCommand: Command = group({
   ),
 });
 
-/** One place in the tree of commands. */
+/** A node of the command tree, with its completions. */
 interface Place {
-  /** Names of the commands down to here; empty at the root. */
+  /** Space-separated command names up to this node. Empty at the root. */
   readonly path: string;
-  /** Commands and flags that can follow. */
+  /** Subcommands and flags that can follow. */
   readonly words: readonly string[];
 }
 
@@ -108,12 +105,12 @@ complete -c ${name} -a '(__${name}_words)'
 `;
 }
 
-/** Every command but the root, in quotes. */
+/** Returns the quoted path of every command except the root. */
 function steps(places: readonly Place[]): string[] {
   return places.filter(({ path }) => path !== '').map(({ path }) => `"${path}"`);
 }
 
-/** This command and those below it. `above` are the flags of its parents. */
+/** Returns the nodes of a command and its descendants. `above` holds the inherited flags. */
 function placesOf(command: Command, path: string, above: readonly string[]): Place[] {
   const flags = [...Object.keys(command.flags).map((field) => `--${flagName(field)}`), ...above];
   const names = command.commands.map(({ name }) => name);

@@ -1,6 +1,5 @@
 /**
- * `defrag`: gives free space of stores back to the disk, of members that serve or of one that does
- * not run.
+ * `defrag`: returns unused store space to the file system, for running members or a stopped one.
  */
 import { silentLogger } from '@quorate/base';
 import { errorText } from '@quorate/client/internal';
@@ -44,7 +43,10 @@ async function defragmentFiles(terminal: Terminal, dataDir: ByteString): Promise
   );
 }
 
-/** One after the other; those that fail are named, and the others are defragmented all the same. */
+/**
+ * Defragments the members one at a time. A failure is reported, and the remaining members are still
+ * processed.
+ */
 async function defragmentMembers(session: Session, isCluster: boolean): Promise<void> {
   const { terminal, client } = session;
   const { clock } = terminal.io;
@@ -54,8 +56,7 @@ async function defragmentMembers(session: Session, isCluster: boolean): Promise<
     const took = (): ByteString => `took ${formatDuration(clock.nowMs() - startedMs)}`;
     const member = `etcd member[${fromText(endpoint)}]`;
     try {
-      // Defragmentation has no deadline, so the member's status is requested first: it fails if
-      // there is no member.
+      // Defragmentation has no deadline, so check first that the member is reachable.
       await client.maintenance.status(endpoint, session.call);
       await client.maintenance.defragment(endpoint, session.longCall);
       terminal.out(`Finished defragmenting ${member}. ${took()}\n`);

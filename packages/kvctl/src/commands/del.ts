@@ -1,7 +1,4 @@
-/**
- * `del`: its flags, and the request made of them. Lines of a transaction make their requests by its
- * function, too.
- */
+/** `del`: defines the flags and builds the delete request, which `txn` also uses. */
 
 import type { FlagValues } from '@quorate/base';
 import type { DeleteOptions } from '@quorate/client';
@@ -14,7 +11,7 @@ import { withSession } from '../session.ts';
 import { type ByteString, toBytes } from '../text/bytes.ts';
 import { quote } from '../text/quote.ts';
 
-/** Time to think before a range is deleted. */
+/** Delay that lets the user cancel a range deletion. */
 const pauseMs = 2_000;
 
 export const delFlags = {
@@ -46,7 +43,7 @@ export const delCommand: Command = command({
   },
 });
 
-/** Throws ExitError. */
+/** Builds a delete request from the arguments and flags. Throws ExitError. */
 export function delRequest(
   args: readonly ByteString[],
   flags: FlagValues<typeof delFlags>,

@@ -1,7 +1,4 @@
-/**
- * `downgrade`: takes the version of the cluster one minor version down, asks whether that may be,
- * and takes it back.
- */
+/** `downgrade`: validates, starts or cancels a downgrade of the cluster by one minor version. */
 import type { CallOptions, Maintenance } from '@quorate/client';
 import { DowngradeResponse } from '@quorate/proto';
 import { type Command, command, group } from '../command.ts';

@@ -1,4 +1,4 @@
-/** `elect`: takes part in an election until it is interrupted, or watches one. */
+/** `elect`: campaigns in an election until interrupted, or observes one. */
 import { Election } from '@quorate/client';
 import { RangeResponse } from '@quorate/proto';
 import { type Command, command } from '../command.ts';
@@ -8,7 +8,7 @@ import { hold, untilStopped } from '../hold.ts';
 import { type Session, withSession } from '../session.ts';
 import { type ByteString, toBytes } from '../text/bytes.ts';
 
-/** The TTL of etcdctl's elections, in seconds; there is no flag. */
+/** Session TTL in seconds. As in etcdctl, it is not configurable. */
 const ttl = 60;
 
 export const electCommand: Command = command({
@@ -45,7 +45,7 @@ async function campaign(session: Session, name: ByteString, proposal: ByteString
   });
 }
 
-/** Needs no lease to look on; the election is given one because it is made of a session. */
+/** Prints each new leader. Observing needs no lease, but an Election requires a session. */
 async function observe(session: Session, name: ByteString): Promise<void> {
   const { format } = session;
   const show = format.answer(RangeResponse, (response) => format.text.get(response));

@@ -1,6 +1,4 @@
-/**
- * `endpoint health`, `endpoint status` and `endpoint hashkv`: each asks every endpoint by itself.
- */
+/** `endpoint health`, `status` and `hashkv`, which query each endpoint individually. */
 import { errorText } from '@quorate/client/internal';
 import { AlarmType, KvError } from '@quorate/proto';
 import { type Command, command, group } from '../command.ts';
@@ -65,7 +63,7 @@ export const endpointCommand: Command = group({
   commands: [healthCommand, statusCommand, hashKvCommand],
 });
 
-/** Endpoints that fail are named on stderr and left out. Returns the last failure. */
+/** Queries every endpoint, reporting failures on stderr. Returns the last error. */
 async function askEach<T>(
   session: Session,
   { report, what }: { readonly report: Report<T>; readonly what: string },
@@ -86,13 +84,12 @@ async function askEach<T>(
   return lastError;
 }
 
-/** How long the answers wait for one another, to be shown in the order of the endpoints. */
+/** How long responses are buffered so that they can be printed in endpoint order. */
 const orderMs = 1_000;
 
 /**
- * Asks all endpoints at once. In the simple format, whose lines stand for themselves, an answer is
- * shown as soon as it has come, but for a moment in which they are put in order; other formats show
- * all in one piece.
+ * Queries all endpoints concurrently. The simple format prints each response as it arrives, after a
+ * short initial delay for ordering. Other formats print all responses together.
  */
 class Report<T> {
   readonly #session: Session;
@@ -103,7 +100,7 @@ class Report<T> {
     this.#show = show;
   }
 
-  /** Returns the answers in the order of the endpoints, without those that are undefined. */
+  /** Returns the results in endpoint order, omitting undefined ones. */
   async ask(endpoints: readonly string[], ask: (endpoint: string) => Promise<T | undefined>): Promise<T[]> {
     const { format, terminal } = this.#session;
     const shown = new Set<T>();
@@ -133,8 +130,8 @@ class Report<T> {
 }
 
 /**
- * Those given, or with `--cluster` those of the member list. Throws ExitError when that cannot be
- * had.
+ * Returns the configured endpoints or, with `--cluster`, the client URLs of all members. Throws
+ * ExitError if the member list is unavailable.
  */
 export async function endpointsOf({ client, call }: Session, isCluster: boolean): Promise<readonly string[]> {
   if (!isCluster) return client.endpoints;
@@ -148,8 +145,8 @@ export async function endpointsOf({ client, call }: Session, isCluster: boolean)
 }
 
 /**
- * A linearizable read proves that the member has a leader with a quorum; refused permission proves
- * it as well.
+ * Checks an endpoint with a linearizable read, which proves that it has a leader with a quorum. A
+ * permission error proves the same.
  */
 async function checkHealth({ client, call, terminal }: Session, endpoint: string): Promise<EndpointHealth> {
   const { clock } = terminal.io;

@@ -1,7 +1,4 @@
-/**
- * `get`: its flags, and the request made of them; the output is in `print`. Lines of a transaction
- * make their requests by its function, too.
- */
+/** `get`: defines the flags and builds the range request, which `txn` also uses. */
 
 import type { FlagValues } from '@quorate/base';
 import type { GetOptions, SortOrder, SortTarget } from '@quorate/client';
@@ -56,7 +53,9 @@ export const getCommand: Command = command({
   },
 });
 
-/** Each part has further keys, and the last one all else. */
+/**
+ * Merges a streamed range into one response. Only the last chunk has the fields other than keys.
+ */
 async function whole(parts: AsyncIterable<RangeResponse>): Promise<RangeResponse> {
   const kvs: KeyValue[] = [];
   let last = RangeResponse.create();
@@ -67,7 +66,7 @@ async function whole(parts: AsyncIterable<RangeResponse>): Promise<RangeResponse
   return { ...last, kvs };
 }
 
-/** Throws ExitError. */
+/** Builds a range request from the arguments and flags. Throws ExitError. */
 export function getRequest(
   args: readonly ByteString[],
   flags: FlagValues<typeof getFlags>,

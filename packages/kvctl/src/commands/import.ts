@@ -1,4 +1,4 @@
-/** `import`: the data directories of etcd become those of kvd. */
+/** `import`: converts etcd data directories to kvd data directories. */
 
 import type { ImportedCluster } from '@quorate/backup';
 import { type FlagValues, formatId, silentLogger } from '@quorate/base';
@@ -102,7 +102,7 @@ async function importOne({ flags, line, terminal }: ImportInvocation): Promise<v
   });
   const { last, old } = imported;
   terminal.out(`${described(imported, flags.to)}The etcd log ends at term ${last.term}, index ${last.index}\n`);
-  // Who names the member makes several from one directory.
+  // An explicit --name suggests that all members are being imported from this one directory.
   if (old.members.length > 1 && flags.name === '') terminal.err(warning(old.members.map(({ name }) => name).sort()));
 }
 
@@ -110,7 +110,7 @@ function described({ memberId, clusterId, revision }: Imported, directory: ByteS
   return `Imported member ${formatId(memberId)} of cluster ${formatId(clusterId)} to ${directory}, at revision ${revision}\n`;
 }
 
-/** A single member may lack what the others acknowledged without it. */
+/** Warns that a single member may lack writes that the others acknowledged. */
 function warning(names: readonly string[]): ByteString {
   return fromText(
     `Warning: the etcd cluster had the members ${names.join(', ')}. If their logs end at different entries, the new members will reject each other. To avoid this, ` +

@@ -1,4 +1,4 @@
-/** All commands, as the help lists them. A new one is a file beside this one, and a word here. */
+/** Registers all top-level commands, in the order of the help. */
 import type { Command } from '../command.ts';
 import { alarmCommand } from './alarm.ts';
 import { authCommand } from './auth.ts';
@@ -28,7 +28,7 @@ import { verifyCommand } from './verify.ts';
 import { versionCommand } from './version.ts';
 import { watchCommand } from './watch.ts';
 
-/** Under the headings that etcdctl has, and some of our own. */
+/** Top-level commands by help heading. */
 export const commandSections = {
   Keys: [getCommand, putCommand, delCommand, txnCommand, watchCommand, leaseCommand, compactionCommand],
   'Locks and elections': [lockCommand, electCommand, standbyCommand],

@@ -1,4 +1,4 @@
-/** `lease grant`, `revoke`, `timetolive`, `list` and `keep-alive`. */
+/** The `lease grant`, `revoke`, `timetolive`, `list` and `keep-alive` commands. */
 
 import { LeaseLostError } from '@quorate/client';
 import { deadlineError } from '@quorate/client/internal';
@@ -104,13 +104,13 @@ export const leaseCommand: Command = group({
   commands: [grantCommand, revokeCommand, timeToLiveCommand, listCommand, keepAliveCommand],
 });
 
-/** Until the lease has ended, which is no failure of this command. */
+/** Renews the lease until it expires or is revoked, which does not count as a failure. */
 async function keepAlive(session: Session, id: bigint): Promise<void> {
   const { client, format, terminal, call } = session;
   const show = format.answer(LeaseKeepAliveResponse, renewalLine);
   const unanswered = new AbortController();
   const late = (): void => unanswered.abort(deadlineError({ endpoint: '', sent: false }));
-  // Before the first answer nothing is known of the lease, not even when it ends.
+  // The TTL is unknown until the first response, so the command timeout bounds that wait.
   const timer = terminal.io.clock.after(call.timeoutMs ?? 0, late);
   try {
     for await (const response of client.lease.keepAlive(id, { signal: unanswered.signal })) {
@@ -125,7 +125,7 @@ async function keepAlive(session: Session, id: bigint): Promise<void> {
   if (format.name === 'simple') terminal.out(`lease ${leaseHex(id)} expired or revoked.\n`);
 }
 
-/** Sixteen hex digits, with a sign for the ids that are negative to Go. */
+/** Formats a lease ID like Go's `%016x` for a signed 64-bit integer. */
 function leaseHex(id: bigint): string {
   const signed = BigInt.asIntN(64, id);
   return signed < 0n ? `-${(-signed).toString(16).padStart(15, '0')}` : signed.toString(16).padStart(16, '0');

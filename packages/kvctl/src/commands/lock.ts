@@ -1,7 +1,4 @@
-/**
- * `lock`: holds a lock until it is interrupted, or while a command runs; how it waits for its turn:
- * `client/src/lock-queue.ts`.
- */
+/** `lock`: holds a distributed lock until interrupted, or while a command runs. */
 import { Mutex } from '@quorate/client';
 import { RangeResponse } from '@quorate/proto';
 import { childFailure } from '../child-failure.ts';
@@ -44,7 +41,7 @@ Examples:
 
 interface Lock {
   readonly name: ByteString;
-  /** The command to run; empty for none. */
+  /** Command to run, or empty for none. */
   readonly words: readonly ByteString[];
   readonly ttl: number;
 }
@@ -56,13 +53,13 @@ async function lock(session: Session, { name, words, ttl }: Lock): Promise<void>
   const options = {
     ttl,
     lost: 'mutex: session is expired',
-    // The terminal sends SIGINT to the command as well; SIGTERM comes to us alone.
+    // The terminal already delivers SIGINT to the child, so only SIGTERM is forwarded.
     onInterrupt: (signal: 'SIGINT' | 'SIGTERM') => (signal === 'SIGTERM' ? child?.signal(signal) : undefined),
   };
   await hold(session, options, async (holding) => {
     const mutex = new Mutex(holding.lease, toBytes(name));
     await mutex.lock({ signal: holding.stop });
-    // Printed without the value, which names this process: scripts know etcdctl's output.
+    // The value identifies this process, and is omitted to match etcdctl's output.
     const held = await client.kv.get(mutex.key, { keysOnly: true }, call);
     if (held.kvs.length === 0) throw new ExitError(Exit.error, 'lock lost on init');
     if (words.length === 0) {
@@ -84,8 +81,8 @@ interface Running {
 }
 
 /**
- * The lock stays until the command is gone: not even a signal releases it while the command may
- * still run.
+ * Waits for the command to exit, then unlocks. A signal never releases the lock while the command
+ * may still be running.
  */
 async function finish({ terminal }: Session, { child, words, holding, unlock }: Running): Promise<void> {
   const warn = (): void => terminal.err('Warning: the lock was lost while the command was running\n');
@@ -96,8 +93,8 @@ async function finish({ terminal }: Session, { child, words, holding, unlock }: 
     await unlock();
     return;
   }
-  // The command's result matters more than a failed unlock: the lock is released with the lease in
-  // any case.
+  // Report the command's failure rather than a failed unlock. Revoking the lease releases the lock
+  // anyway.
   await unlock().catch(() => {});
   throw new ExitError(failure.code, failure.message);
 }

@@ -1,4 +1,4 @@
-/** `make-mirror`: copies keys to another cluster, and then every change as it happens. */
+/** `make-mirror`: copies keys to another cluster, then replicates every change. */
 import type { FlagValues, Timer } from '@quorate/base';
 import { Mirror, op, type WatchUpdate } from '@quorate/client';
 import { EventEventType, type RequestOp } from '@quorate/proto';
@@ -11,7 +11,7 @@ import { MirrorWriter } from '../mirror-writer.ts';
 import { type Session, withSession } from '../session.ts';
 import { type ByteString, toBytes } from '../text/bytes.ts';
 
-/** How often the number of keys written is printed. */
+/** Interval between progress reports. */
 const reportMs = 30_000;
 
 const mirrorFlags = {
@@ -69,13 +69,13 @@ Example:
 });
 
 interface Destination {
-  /** Endpoints, with commas. */
+  /** Comma-separated endpoints of the destination cluster. */
   readonly destination: ByteString;
-  /** In place of the prefix of the source. */
+  /** Prefix that replaces the source prefix. */
   readonly prefix: ByteString;
 }
 
-/** Never resolves: ends with an error. */
+/** Mirrors until an error occurs. Never resolves. */
 async function mirror(
   session: Session,
   flags: FlagValues<typeof mirrorFlags>,
@@ -112,7 +112,7 @@ async function mirror(
   throw new ExitError(Exit.error, 'the watch on the source cluster was closed');
 }
 
-/** The changes of each revision. */
+/** Converts watch events to write operations, grouped by revision. */
 function changesOf(update: WatchUpdate, there: (key: Buffer) => Buffer): RequestOp[][] {
   const byRevision = new Map<number, RequestOp[]>();
   for (const { type, kv } of update.kind === 'events' ? update.events : []) {
@@ -126,7 +126,7 @@ function changesOf(update: WatchUpdate, there: (key: Buffer) => Buffer): Request
   return [...byRevision.values()];
 }
 
-/** Prints how many changes were written, from time to time. */
+/** Periodically prints the number of changes written. */
 class Reports {
   readonly #terminal: Terminal;
   readonly #writer: MirrorWriter;

@@ -1,4 +1,4 @@
-/** `member add`, `member remove`, `member update` and `member promote`. */
+/** The `member add`, `remove`, `update` and `promote` commands. */
 import { formatId } from '@quorate/base';
 import {
   MemberAddResponse,
@@ -82,7 +82,7 @@ export const promoteCommand: Command = command({
   },
 });
 
-/** The ids as Go's `%16x` prints them. */
+/** Formats the result line, with IDs padded like Go's `%16x`. */
 function memberLine(id: bigint, what: string, header: ResponseHeader | undefined): string {
   const cluster = formatId(header?.clusterId ?? 0n).padStart(16);
   return `Member ${formatId(id).padStart(16)} ${what} cluster ${cluster}\n`;
@@ -98,14 +98,14 @@ function memberIdOf(args: readonly ByteString[]): bigint {
   }
 }
 
-/** Checked as etcd's client library checks them before it asks. */
+/** Parses `--peer-urls` with the same validation as etcd's client library. */
 function peerUrlsOf({ peerUrls }: { readonly peerUrls: ByteString }): string[] {
   if (peerUrls === '') throw new ExitError(Exit.badArgs, 'member peer urls not provided');
   return peerUrls.split(',').map((url) => checkedUrl(toText(url).trim()));
 }
 
 function checkedUrl(url: string): string {
-  // Go's parser takes what stands before a colon for a scheme, if it can be one.
+  // Go's URL parser treats the text before a colon as a scheme, and fails if it is not a valid one.
   if (/^[^/]*:/.test(url) && !/^[a-z][a-z0-9+.-]*:/i.test(url)) {
     const text = fromText(url);
     throw new ExitError(Exit.error, `parse ${quote(text)}: first path segment in URL cannot contain colon`);
@@ -128,8 +128,8 @@ function tooMany(args: readonly ByteString[]): ByteString {
 }
 
 /**
- * Settings for starting the new member: the variables as etcdctl prints them, and then the same
- * under kvd's names.
+ * Formats the startup settings of the new member as ETCD_ variables, like etcdctl, and then as KVD_
+ * variables.
  */
 function settingsOf({ member, members }: MemberAddResponse, name: ByteString, peerUrls: ByteString): ByteString {
   const cluster = members.flatMap((one) =>

@@ -1,4 +1,4 @@
-/** `member`: who is in the cluster, and changes of that (member-changes.ts). */
+/** The `member` command group and `member list`. */
 import { MemberListResponse } from '@quorate/proto';
 import { type Command, command, group } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';

@@ -1,5 +1,5 @@
 /**
- * `move-leader`: asks the leader, found among the endpoints, to hand leadership to another voter.
+ * `move-leader`: finds the leader among the endpoints, and transfers leadership to another voter.
  */
 import { formatId } from '@quorate/base';
 import { errorText } from '@quorate/client/internal';
@@ -40,8 +40,8 @@ function targetOf(text: string): bigint {
 }
 
 /**
- * Endpoints that do not answer are passed over: the leader is one that does. They are named when it
- * is not found, which is then no mistake in the arguments.
+ * Finds the leader, skipping endpoints that do not respond. If no leader is found, those endpoints
+ * are reported, and the failure does not count as an argument error.
  */
 async function findLeader({ client, call, terminal }: Session): Promise<{ id: bigint; endpoint: string }> {
   const { endpoints } = client;

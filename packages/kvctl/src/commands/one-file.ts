@@ -1,8 +1,8 @@
-/** Arguments of commands that take a single file. */
+/** Argument parsing for commands that take a single path. */
 import { Exit, ExitError } from '../exit.ts';
 import { type ByteString, toText } from '../text/bytes.ts';
 
-/** The only argument of a command, a path. Throws ExitError with the `complaint`. */
+/** Returns the only argument as a path. Otherwise throws ExitError with the given message. */
 export function oneFile(args: readonly ByteString[], complaint: string): string {
   const [path, ...more] = args;
   if (path === undefined || more.length > 0) throw new ExitError(Exit.badArgs, complaint);

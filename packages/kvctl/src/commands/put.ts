@@ -1,7 +1,4 @@
-/**
- * `put`: its flags, and the request made of them. Lines of a transaction make their requests by its
- * function, too.
- */
+/** `put`: defines the flags and builds the put request, which `txn` also uses. */
 
 import type { FlagValues } from '@quorate/base';
 import type { PutOptions } from '@quorate/client';
@@ -42,7 +39,8 @@ Examples:
 });
 
 /**
- * `readValue` gives the value when the arguments do not; an empty one is none. Throws ExitError.
+ * Builds a put request. Without a value argument, it calls `readValue`, and treats an empty result
+ * as a missing value. Throws ExitError.
  */
 export async function putRequest(
   args: readonly ByteString[],

@@ -1,4 +1,4 @@
-/** `role`: roles, and the keys that they may read and write. */
+/** `role`: manages roles and their key permissions. */
 import { prefixEnd } from '@quorate/base';
 import type { Access, KeyRange } from '@quorate/client';
 import { AuthRoleGetResponse, AuthRoleListResponse, PermissionType } from '@quorate/proto';
@@ -116,11 +116,11 @@ function accessOf(word: ByteString): Access {
 
 interface Target {
   readonly key: ByteString;
-  /** Empty for one key, a zero byte for no end. */
+  /** Range end: empty for a single key, or a zero byte for an open-ended range. */
   readonly end: ByteString;
 }
 
-/** Throws ExitError. */
+/** Returns the key range that a permission covers. Throws ExitError. */
 function targetOf(
   key: ByteString,
   end: ByteString | undefined,

@@ -1,4 +1,4 @@
-/** `snapshot restore`: a data directory made of a backup, of kvd or of etcd. */
+/** `snapshot restore`: creates a data directory from a kvd or etcd snapshot. */
 
 import type { RestoreDataDirOptions } from '@quorate/backup';
 import { type FlagValues, formatId, silentLogger } from '@quorate/base';
@@ -10,7 +10,7 @@ import { chosenFormat } from '../session.ts';
 import { toText } from '../text/bytes.ts';
 import { oneFile } from './one-file.ts';
 
-/** Those of a member of a new cluster, which other restores have, too. */
+/** Flags that describe a member of a new cluster, shared by all restore commands. */
 export const newMemberFlags = {
   dataDir: stringFlag({ argument: 'directory', help: 'data directory to create' }),
   walDir: stringFlag({
@@ -70,7 +70,8 @@ async function restore({ args, flags, line, terminal }: Invocation<FlagValues<ty
 }
 
 /**
- * Makes the data directory that the flags describe, and says so. Throws ExitError for wrong flags.
+ * Creates the data directory that the flags describe, and prints the result. Throws ExitError for
+ * invalid flags.
  */
 export async function restoreMember(
   terminal: Terminal,

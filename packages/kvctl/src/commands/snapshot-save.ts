@@ -1,6 +1,6 @@
 /**
- * `snapshot save`: a backup of one member, to the standard output or in a file, which
- * `client/src/snapshot-file.ts` writes. The tools of etcd take it, too.
+ * `snapshot save`: downloads an etcd-compatible snapshot from one member to a file or standard
+ * output.
  */
 import { receiveSnapshot, type SavedSnapshot, saveSnapshot } from '@quorate/client/internal';
 import type { SnapshotResponse } from '@quorate/proto';
@@ -13,7 +13,7 @@ import { fromText } from '../text/bytes.ts';
 import { formatSize } from '../text/size.ts';
 import { oneFile } from './one-file.ts';
 
-/** Names of the standard output: as a file, it would be replaced by one. */
+/** Paths that mean standard output. Treating `/dev/stdout` as a file would replace it. */
 const outputNames: readonly string[] = ['-', '/dev/stdout'];
 
 export const saveCommand: Command = command({
@@ -26,7 +26,7 @@ the filename, writes to standard output; the snapshot is complete only if the ex
 `,
   run: async ({ args, line, terminal }) => {
     const path = oneFile(args, 'snapshot save expects one argument');
-    // Every failure has the same exit code, also that of a login.
+    // All failures use the same exit code, including failed authentication.
     await withSession({ terminal, line, logsIn: false }, (session) =>
       orFail(session, save(session, path), { code: Exit.interrupted }),
     );
@@ -39,8 +39,7 @@ async function save({ client, call, longCall, terminal }: Session, path: string)
     const list = fromText(client.endpoints.join(' '));
     throw new ExitError(Exit.interrupted, `snapshot must be requested to one selected node, not multiple [${list}]`);
   }
-  // The stream has no deadline, so the member's status is requested first: it fails if there is no
-  // member.
+  // The stream has no deadline, so check first that the member is reachable.
   await client.maintenance.status(endpoint, call);
   await untilInterrupted(terminal, async (signal) => {
     const fetch = (): AsyncIterable<SnapshotResponse> => client.maintenance.snapshot({ ...longCall, endpoint, signal });
@@ -50,8 +49,9 @@ async function save({ client, call, longCall, terminal }: Session, path: string)
 }
 
 /**
- * Writes a backup to a file or, for `-`, to the standard output, where nothing else goes; then it
- * returns undefined. Throws ExitError when that is a terminal.
+ * Writes a snapshot to a file, or to standard output for `-`. In the latter case it returns
+ * undefined, and the caller must print nothing else there. Throws ExitError rather than writing to
+ * a terminal.
  */
 export async function writeSnapshotTo(
   terminal: Terminal,

@@ -1,6 +1,6 @@
 /**
- * `snapshot status`: what is in a backup. What works on files alone is loaded when it is used: it
- * brings the store with it.
+ * `snapshot status`: summarizes a snapshot file. The backup package is loaded lazily because it
+ * pulls in the storage engine.
  */
 import { type Command, command } from '../command.ts';
 import { chosenFormat } from '../session.ts';

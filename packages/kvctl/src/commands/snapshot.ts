@@ -1,4 +1,4 @@
-/** `snapshot`: backups of a member, each command in a file of its own. */
+/** The `snapshot` command group. */
 import { type Command, group } from '../command.ts';
 import { restoreCommand } from './snapshot-restore.ts';
 import { saveCommand } from './snapshot-save.ts';

@@ -1,7 +1,7 @@
 /**
- * `txn`: a transaction from standard input. Three blocks, each ended by an empty line: comparisons,
- * requests if all are true, requests if one is not. A request line is the command one would type:
- * `put key "value"`, `get --prefix a`, `del a`.
+ * `txn`: reads a transaction from standard input as three blocks, each terminated by an empty line:
+ * comparisons, success requests and failure requests. Requests use command syntax, such as `put key
+ * "value"` or `get --prefix a`.
  */
 import { op } from '@quorate/client';
 import { type Compare, type RequestOp, TxnResponse } from '@quorate/proto';
@@ -54,7 +54,7 @@ Example:
   },
 });
 
-/** Lines up to an empty one. */
+/** Parses lines up to the next empty line. */
 async function readBlock<T>(terminal: Terminal, parse: (line: ByteString) => T | Promise<T>): Promise<T[]> {
   const items: T[] = [];
   for (;;) {
@@ -66,12 +66,10 @@ async function readBlock<T>(terminal: Terminal, parse: (line: ByteString) => T |
   }
 }
 
-/** The commands that a request line may be. */
+/** Commands allowed in a request line. */
 const requests = group({ name: 'txn', summary: '', commands: [getCommand, putCommand, delCommand] });
 
-/**
- * One request line. What is wrong with its arguments is said in the words of the command itself.
- */
+/** Parses one request line. Argument errors are the same as for the standalone command. */
 async function parseRequest(line: ByteString): Promise<RequestOp> {
   const { path, args, given } = readRequest(line);
   switch (path.at(-1)) {
@@ -97,7 +95,7 @@ function readRequest(line: ByteString): CommandLine {
     const request = readCommandLine(requests, words);
     if (!request.isHelp) return request;
   } catch {
-    // Which flag or command it is stands in the line, which the error shows.
+    // The error below quotes the entire line, including the unknown flag or command.
   }
   throw new ExitError(Exit.invalidInput, `invalid txn request: ${line}`);
 }

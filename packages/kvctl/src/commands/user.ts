@@ -1,4 +1,4 @@
-/** `user`: who may log in, with which password and roles. */
+/** `user`: manages users, their passwords and their roles. */
 import { AuthRoleGetResponse, AuthUserGetResponse, AuthUserListResponse } from '@quorate/proto';
 import { type Command, command, group } from '../command.ts';
 import { newPassword, splitUser } from '../credentials.ts';
@@ -126,7 +126,7 @@ export const userCommand: Command = group({
 
 interface NewUser {
   readonly user: ByteString;
-  /** Undefined: without one. */
+  /** Undefined for a user without a password. */
   readonly password: ByteString | undefined;
 }
 
@@ -149,7 +149,7 @@ async function readPassword(
 ): Promise<ByteString> {
   if (isInteractive) return newPassword(name, terminal);
   const input = (await terminal.readLine()) ?? (await terminal.readAll());
-  // Scripts written for etcdctl rely on its reading only the first word.
+  // etcdctl reads only the first word, and scripts rely on that.
   const [password = '', ...rest] = trimSpace(input).split(new RegExp(whiteSpace));
   if (rest.length > 0) {
     terminal.err(

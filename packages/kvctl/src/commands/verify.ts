@@ -1,7 +1,4 @@
-/**
- * `verify`: whether the files of a member that does not run are whole. kvctl's own; etcd has no
- * such command.
- */
+/** `verify`: checks the files of a stopped member for corruption. etcdctl has no equivalent. */
 import { silentLogger } from '@quorate/base';
 import { type Command, command } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';

@@ -1,7 +1,7 @@
-/** `version`: of kvctl and of the API. */
+/** `version`: prints the kvctl and API versions. */
 import { type Command, command } from '../command.ts';
 
-/** The version of etcd's API whose behaviour kvctl follows. */
+/** The etcd API version that kvctl implements. */
 const apiVersion = '3.7';
 
 export const versionCommand: Command = command({

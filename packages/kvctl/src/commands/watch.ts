@@ -1,6 +1,6 @@
 /**
- * `watch`: its flags, events as they happen, and a command run for each of them. With --interactive
- * several watches, typed on standard input.
+ * `watch`: prints events as they happen, and optionally runs a command for each. With
+ * `--interactive`, it reads multiple watches from standard input.
  */
 import type { FlagValues } from '@quorate/base';
 import { CompactedError, type Watcher, type WatchUpdate } from '@quorate/client';
@@ -20,7 +20,7 @@ import { quote } from '../text/quote.ts';
 import { splitWords } from '../txn-input.ts';
 import { type WatchTarget, type WatchVariables, watchTarget, watchVariables, watchWords } from '../watch-input.ts';
 
-/** On the command line and on every line of interactive mode. */
+/** Flags accepted on the command line and on each line in interactive mode. */
 const watchFlags = {
   interactive: booleanFlag({ short: 'i', help: 'read watches from standard input, one per line' }),
   prefix: booleanFlag({ help: 'watch all keys with the prefix <key>' }),
@@ -64,22 +64,22 @@ Examples:
   },
 });
 
-/** How long a watch waits for a leader before it asks again. */
+/** Delay before retrying a watch when there is no leader. */
 const leaderPauseMs = 500;
 
-/** One watch and what is done with its events. */
+/** The range and options of one watch, and the command to run for its events. */
 interface Watched {
   readonly target: WatchTarget;
   readonly flags: WatchFlags;
-  /** Run for every event; empty for none. */
+  /** Command to run for each event, or empty for none. */
   readonly command: readonly ByteString[];
 }
 
-/** Follows one watch until a member ends it for good. */
+/** Runs one watch until the server cancels it permanently. */
 class Follower {
   readonly #session: Session;
   readonly #watched: Watched;
-  /** The next revision to watch; 0 for "from now on" before a member has answered. */
+  /** Next revision to watch, or 0 for the current revision until the first response arrives. */
   #nextRevision: number;
   #watcher: Watcher;
   #isCancelled = false;
@@ -101,8 +101,8 @@ class Follower {
   }
 
   /**
-   * Resolves when a member has ended the watch, or it was cancelled. Throws ExitError when a
-   * command fails.
+   * Resolves when the watch is canceled by either side. Throws ExitError if the event command
+   * fails.
    */
   async run(): Promise<void> {
     const { terminal } = this.#session;
@@ -122,14 +122,14 @@ class Follower {
       prevKv: flags.prevKv,
       progressNotify: flags.progressNotify,
       createdNotify: true,
-      // A member that is cut off from the others would never send an event.
+      // A partitioned member would otherwise keep the watch open without sending events.
       requireLeader: true,
     });
   }
 
   /**
-   * Shows what the watch gives to its end and says why it ended; true, and nothing said, when only
-   * a leader was missing.
+   * Prints events until the watch closes, then prints the reason. If the reason is a missing
+   * leader, returns true instead, so that the caller retries.
    */
   async #wantsLeader(): Promise<boolean> {
     const { format, terminal } = this.#session;
@@ -168,7 +168,7 @@ function showEvents(format: Format): (response: WatchResponse) => void {
   return format.answer(WatchResponse, ({ events }) => events.map((event) => format.text.event(event)).join(''));
 }
 
-/** One run of the command per event, in their order. */
+/** Runs the command once per event, in order. */
 async function runForEach(
   terminal: Terminal,
   command: readonly ByteString[],
@@ -189,7 +189,7 @@ async function runForEach(
   }
 }
 
-/** Lines of --interactive: each watch goes on beside the others until the input ends. */
+/** Interactive mode, in which watches run concurrently until the input ends. */
 class Interactive {
   readonly #session: Session;
   readonly #variables: WatchVariables;
@@ -206,7 +206,7 @@ class Interactive {
   }
 
   /**
-   * Never resolves: ends with the input, a line that is wrong, or a command that fails. Throws
+   * Reads lines until the input ends, a line is invalid or a command fails. Always throws
    * ExitError.
    */
   async run(): Promise<void> {
@@ -251,7 +251,7 @@ class Interactive {
   }
 }
 
-/** Accepts a line of --interactive: only `watch` is a command there. */
+/** Command tree for interactive lines, which allows only `watch`. */
 const watches = group({ name: 'kvctl', summary: '', commands: [watchCommand] });
 
 function readWatch(words: readonly ByteString[]): CommandLine {
@@ -259,7 +259,7 @@ function readWatch(words: readonly ByteString[]): CommandLine {
   try {
     line = readCommandLine(watches, words);
   } catch (error) {
-    // The hint on how to get help is of no use here.
+    // Drop the usage hint, which does not apply in interactive mode.
     throw error instanceof ExitError ? new ExitError(Exit.badArgs, error.message) : error;
   }
   if (line.isHelp) throw new ExitError(Exit.badArgs, 'pflag: help requested');

@@ -1,6 +1,6 @@
 /**
- * Clients that read and write a few keys in all ways there are, each through one endpoint at a
- * time, and note every call. Values never repeat, so that every effect can be found again.
+ * Clients that run every kind of read and write on a few keys, through one endpoint at a time, and
+ * record each call. Values are unique, so that every effect can be traced to its write.
  */
 
 import type { Answer, Call, Caller, Held, History, Outcome } from '@quorate/checker';
@@ -9,21 +9,21 @@ import type { ResponseHeader } from '@quorate/proto';
 import { keyIn, nameOf, type Scene } from './scene.ts';
 
 /**
- * Keys are used in groups, and after so many calls the next group begins: the history of a key
- * stays so short that any judge can search it.
+ * The workload switches to a new group of keys periodically, which keeps the history of each key
+ * short enough for a linearizability checker to search.
  */
 const keysPerGroup = 8;
 const callsPerGroup = 2_000;
-/** A client moves to the next endpoint when a call failed, and once in so many calls. */
+/** Average number of calls before a client switches endpoints. It also switches after a failure. */
 const callsPerEndpoint = 50;
 
 export class Callers {
   readonly #scene: Scene;
   readonly #history: History;
   readonly #clients: readonly Client[];
-  /** For each client, the place of its endpoint. */
+  /** Current endpoint index of each client. */
   readonly #places: number[];
-  /** What was read last, for swaps that have a chance. */
+  /** Last observed state of each key, so that compare-and-swap calls can succeed. */
   #seen = new Map<string, Held | undefined>();
   #group = 0;
 
@@ -34,13 +34,13 @@ export class Callers {
     this.#places = this.#clients.map((_, client) => client);
   }
 
-  /** A call by chance. Rejects when there was no answer. */
+  /** Makes a random call. Rejects if there is no response. */
   async callAny(client: number): Promise<void> {
     if (this.#scene.random.below(callsPerEndpoint) === 0) this.#places[client]! += 1;
     await this.#call(client, this.#draw(`${client}.${this.#history.operations.length}`));
   }
 
-  /** A write after all others, through the first endpoint that answers. */
+  /** Makes a final write through the first endpoint that responds. */
   async callLast(): Promise<void> {
     for (const _ of this.#scene.endpoints) {
       const isDone = await this.#call(0, { kind: 'put', key: 'last', value: 'last' }).then(

@@ -1,29 +1,29 @@
-/** Clients that take one lock in turns, and clients whose keys live as long as their leases. */
+/** Clients that contend for one lock, and clients that attach keys to leases. */
 import { sleep } from '@quorate/base';
 import type { Caller, Hold, LeaseLife, Span } from '@quorate/checker';
 import { type Client, Mutex, op, Session } from '@quorate/client';
 import { keyIn, type Scene } from './scene.ts';
 
-/** Seconds. The shortest that etcd grants with its defaults is two. */
+/** Lease TTL in seconds. Two is the minimum that etcd grants by default. */
 const leaseTtl = 2;
 const lockTtl = 5;
 const lockMaxMs = 10_000;
-/** Reads of a key whose lease should have ended go on for so long. */
+/** Maximum time to poll a key whose lease should have expired. */
 const watchedMaxMs = 20_000;
 
-/** One of several; `client` is its number in the history. */
+/** A lock or lease client. `client` identifies it in the history. */
 interface Owner {
   readonly client: number;
   readonly stop: AbortSignal;
 }
 
-/** Takes the lock again and again, through one endpoint after the other, until it is stopped. */
+/** Acquires the lock repeatedly, rotating through the endpoints, until stopped. */
 export async function useLock(scene: Scene, { client, stop }: Owner, holds: Hold[]): Promise<void> {
   const { endpoints, clock, restMs } = scene;
   const clients = endpoints.map((endpoint) => scene.open(endpoint));
   for (let turn = client; !stop.aborted; turn += 1) {
     const by = { client, endpoint: endpoints[turn % endpoints.length]! };
-    // What fails is tried again elsewhere; a lock that is left behind ends with its lease.
+    // After a failure, continue on the next endpoint. An abandoned lock expires with its lease.
     await holdOnce(scene, { by, space: clients[turn % endpoints.length]!, holds }).catch(() => {});
     await sleep(clock, restMs);
   }
@@ -48,7 +48,7 @@ async function holdOnce(
   }
 }
 
-/** Binds one key after the other to a lease, until it is stopped. */
+/** Repeatedly grants a lease and attaches a key to it, until stopped. */
 export async function useLeases(scene: Scene, { client, stop }: Owner, lives: LeaseLife[]): Promise<void> {
   const { endpoints, clock, restMs } = scene;
   const clients = endpoints.map((endpoint) => scene.open(endpoint));
@@ -67,7 +67,9 @@ interface Living {
   readonly lives: LeaseLife[];
 }
 
-/** The life of a lease: renewed once, then ended by its owner or left alone. */
+/**
+ * Records the life of one lease, which is renewed once and then either revoked or left to expire.
+ */
 async function liveOnce(scene: Scene, { by, space, stop, turn, lives }: Living): Promise<void> {
   const { clock, call, random } = scene;
   const timed = async <T>(work: () => Promise<T>): Promise<[Span, T]> => {

@@ -1,4 +1,4 @@
-/** A run of `check consistency`: all its clients at work for a time, and what they saw. */
+/** Runs the clients of `check consistency`, and collects their observations. */
 import { History, type Hold, type LeaseLife, type Run } from '@quorate/checker';
 import type { KeyValue } from '@quorate/proto';
 import { runLoad } from '../write-load.ts';
@@ -10,20 +10,20 @@ import { Watchers } from './watchers.ts';
 export interface Load {
   readonly perSecond: number;
   readonly durationMs: number;
-  /** No new calls once it is aborted. */
+  /** Stops new calls when aborted. */
   readonly signal: AbortSignal;
   readonly onCall: (done: number) => void;
 }
 
-/** Clients that call; beside them are those of locks and leases. */
+/** Number of key-value clients, in addition to the lock and lease clients. */
 const callerCount = 10;
 const lockerCount = 3;
 const leaserCount = 2;
-/** Short watches through each endpoint: few enough to compare each with every write. */
+/** Number of short watches per endpoint, kept low so that each can be compared with every write. */
 const shortWatches = 20;
 const shortMinMs = 2_000;
 
-/** `firstRevision`: the first after the prefix was empty. */
+/** Runs the workload. `firstRevision` is the first revision after the prefix was found empty. */
 export async function observe(scene: Scene, firstRevision: number, load: Load): Promise<Run> {
   const { clock } = scene;
   const calls = new History();
@@ -54,7 +54,7 @@ export async function observe(scene: Scene, firstRevision: number, load: Load): 
   return { calls, firstRevision, watches: watchers.logs, holds, leases, end: { lastRevision, kvs, late } };
 }
 
-/** What is there in the end; undefined when nobody answers. */
+/** Reads the final keys, or returns undefined if no member responds. */
 async function stored(scene: Scene): Promise<KeyValue[] | undefined> {
   const client = scene.open();
   try {

@@ -1,4 +1,4 @@
-/** What all parts of `check consistency` share: the endpoints and clients, the keys, the clock. */
+/** State shared by all parts of `check consistency`: endpoints, clients, keys and the clock. */
 import type { Clock, Random } from '@quorate/base';
 import type { CallOptions, Client } from '@quorate/client';
 import { type ByteString, toBytes } from '../text/bytes.ts';
@@ -6,26 +6,26 @@ import { type ByteString, toBytes } from '../text/bytes.ts';
 export interface Scene {
   readonly clock: Clock;
   readonly random: Random;
-  /** Those that are asked, each by itself. */
+  /** Endpoints under test, each of which is addressed individually. */
   readonly endpoints: readonly string[];
-  /** A new client of all endpoints, or of one. */
+  /** Creates a client for one endpoint, or for all of them. */
   readonly open: (endpoint?: string) => Client;
-  /** Limits of each call. */
+  /** Options, such as the timeout, for each call. */
   readonly call: CallOptions;
-  /** Of all keys of the check. */
+  /** Prefix of all keys that the check writes. */
   readonly prefix: ByteString;
-  /** Between two steps of those who use locks and leases. */
+  /** Delay between the steps of lock and lease clients. */
   readonly restMs: number;
 }
 
-/** Keys of calls, of locks and of leases. */
+/** Key namespace of the key-value, lock or lease workload. */
 export type Room = 'key/' | 'lock' | 'lease/';
 
 export function keyIn({ prefix }: Scene, room: Room, name: string): Buffer {
   return toBytes(`${prefix}${room}${name}`);
 }
 
-/** The name under which the judge knows a key of calls. */
+/** Returns the name of a key in the history, which omits the prefix. */
 export function nameOf({ prefix }: Scene, key: Buffer): string {
   return key.toString('latin1').slice(prefix.length + 'key/'.length);
 }

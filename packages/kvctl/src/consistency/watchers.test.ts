@@ -1,4 +1,4 @@
-/** Which watches of `check consistency` must have come to the end. */
+/** Tests which watches of `check consistency` must reach the final revision. */
 import { SeededRandom } from '@quorate/base';
 import type { Client } from '@quorate/client';
 import { systemClock } from '@quorate/client/internal';
@@ -6,7 +6,9 @@ import { expect, test } from 'vitest';
 import type { Scene } from './scene.ts';
 import { Watchers } from './watchers.ts';
 
-/** Its watches get nothing. It answers reads as `answers` say, then always. */
+/**
+ * A member whose watches get no events. Reads succeed or fail as listed, and succeed after that.
+ */
 function silentClient(answers: boolean[]): Client {
   const get = async (): Promise<unknown> => {
     if (answers.shift() === false) throw new Error('no answer');
@@ -30,13 +32,13 @@ function sceneWith(answers: boolean[]): Scene {
   };
 }
 
-test('the watch of a member that was away in the end need not have come there', async () => {
+test('exempts the watch on a member that is unreachable at the end', async () => {
   const watchers = new Watchers(sceneWith([false]), { firstRevision: 2, shortMs: 60_000 });
   const long = watchers.logs[0]!;
   expect(await watchers.finish(9)).toContain(long);
 });
 
-test('nor need those that began while the others were waited for', async () => {
+test('exempts watches that started during the final wait', async () => {
   const watchers = new Watchers(sceneWith([true, true, false]), { firstRevision: 2, shortMs: 1 });
   const before = watchers.logs.length;
   const late = await watchers.finish(9);

@@ -1,15 +1,15 @@
 /**
- * Watches of all keys of calls: through each endpoint one from the beginning to the end, and one
- * after the other from now on, or from a revision of the past.
+ * Watches the key-value workload. Each endpoint has one watch for the entire run, and a series of
+ * short watches that start at the current revision or a past one.
  */
 import { sleep } from '@quorate/base';
 import { type Seen, WatchLog } from '@quorate/checker';
 import { type Client, CompactedError, EventType, StoreReplacedError, type WatchEvent } from '@quorate/client';
 import { keyIn, nameOf, type Scene } from './scene.ts';
 
-/** After a watch that was refused. */
+/** Delay before retrying a failed watch. */
 const pauseMs = 500;
-/** How long a watch may take to deliver the last write while its endpoint answers. */
+/** Maximum time for a watch to deliver the last write while its endpoint is responsive. */
 const catchUpMs = 60_000;
 
 const everything = { key: '', end: '\xff', noPut: false, noDelete: false, prevKv: true };
@@ -18,13 +18,13 @@ export class Watchers {
   readonly #scene: Scene;
   readonly #firstRevision: number;
   readonly #clients: ReadonlyMap<string, Client>;
-  /** To the end, by endpoint. */
+  /** Watches that last the entire run, by endpoint. */
   readonly #long = new Map<string, WatchLog>();
   readonly #short: WatchLog[] = [];
   readonly #end = new AbortController();
   readonly #running: Promise<void>[] = [];
 
-  /** `shortMs`: how long each of the others lasts. */
+  /** `shortMs` is the duration of each short watch. */
   constructor(scene: Scene, { firstRevision, shortMs }: { readonly firstRevision: number; readonly shortMs: number }) {
     this.#scene = scene;
     this.#firstRevision = firstRevision;
@@ -41,8 +41,8 @@ export class Watchers {
   }
 
   /**
-   * Waits until the long watches have come to `lastRevision`. Returns the logs that need not have:
-   * of the others, and of endpoints that do not answer.
+   * Waits until the long watches reach `lastRevision`. Returns the logs that are exempt from
+   * reaching it: short watches, and watches on unresponsive endpoints.
    */
   async finish(lastRevision: number): Promise<Set<WatchLog>> {
     const { clock, call } = this.#scene;
@@ -56,7 +56,7 @@ export class Watchers {
           () => false,
         );
       while (log.next <= lastRevision && clock.nowMs() < untilMs) {
-        // One that comes back a moment later has had no time to deliver: it is not asked again.
+        // Do not retry: a member that has just recovered has had no time to deliver its events.
         if (!(await answers())) {
           late.add(log);
           return;
@@ -67,7 +67,7 @@ export class Watchers {
     await Promise.all([...this.#long].map(settle));
     this.#end.abort();
     await Promise.all(this.#running);
-    // Some of these began just now.
+    // Some of the short watches have only just started.
     for (const log of this.#short) late.add(log);
     return late;
   }
@@ -92,7 +92,7 @@ export class Watchers {
     }
   }
 
-  /** Fills the log until the signal is aborted. */
+  /** Records watch responses in the log until the signal is aborted. */
   async #follow(
     endpoint: string,
     { log, signal }: { readonly log: WatchLog; readonly signal: AbortSignal },

@@ -2,7 +2,7 @@ import { expect, test } from 'vitest';
 import { fromText } from '../text/bytes.ts';
 import { box, displayWidth } from './box.ts';
 
-test('headers are centred capitals, cells stand to the right', () => {
+test('centers uppercase headers and right-aligns cells', () => {
   const rows = [
     ['1', 'yes'],
     ['22222222', 'no'],
@@ -20,15 +20,15 @@ test('headers are centred capitals, cells stand to the right', () => {
   );
 });
 
-test('an odd space goes to the right of a header', () => {
+test('puts the odd padding space to the right of a header', () => {
   expect(box({ header: ['abc'], rows: [['123456']] }).split('\n')[1]).toBe('|  ABC   |');
 });
 
-test('without rows only the header is drawn', () => {
+test('draws only the header if there are no rows', () => {
   expect(box({ header: ['id'], rows: [] })).toBe('+----+\n| ID |\n+----+\n+----+\n');
 });
 
-test('a long cell is broken between words, and keeps its column at thirty', () => {
+test('wraps a long cell between words at 30 columns', () => {
   const cell = 'memberID:13195394291058371180 alarm:NOSPACE ';
   expect(
     box({ header: ['errors'], rows: [[cell]] })
@@ -42,7 +42,7 @@ test('a long cell is broken between words, and keeps its column at thirty', () =
   ]);
 });
 
-test('lines come out even rather than filled', () => {
+test('balances line lengths instead of filling greedily', () => {
   const words = [20, 9, 18, 30, 1].map((length) => 'x'.repeat(length)).join(' ');
   const lines = box({ header: ['x'], rows: [[words]] })
     .split('\n')
@@ -58,12 +58,12 @@ test('lines come out even rather than filled', () => {
   ).toEqual([[20], [9, 18], [30], [1]]);
 });
 
-test('a word longer than the limit widens its column and is not cut', () => {
+test('widens the column for a word longer than the limit', () => {
   const url = `http://${'x'.repeat(40)}`;
   expect(box({ header: ['url'], rows: [[url]] })).toContain(`| ${url} |`);
 });
 
-test('widths are those of a terminal', () => {
+test('measures text in terminal columns', () => {
   expect(displayWidth(fromText('日本'))).toBe(4);
   expect(displayWidth(fromText('e\u0301'))).toBe(1);
   expect(displayWidth(fromText('é😀'))).toBe(3);

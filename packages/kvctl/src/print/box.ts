@@ -1,6 +1,6 @@
 /**
- * Tables as etcdctl draws them: an ASCII box, headers centred and in capitals, cells to the right.
- * Cells wider than 30 columns are broken between words so that lines come out as even as possible.
+ * Draws tables like etcdctl, with an ASCII frame, centered uppercase headers and right-aligned
+ * cells. Cells wider than 30 columns wrap between words into lines of similar length.
  */
 import { eastAsianWidth } from 'get-east-asian-width';
 import { type ByteString, toText } from '../text/bytes.ts';
@@ -8,7 +8,7 @@ import type { Rows } from './columns.ts';
 
 const wrapColumns = 30;
 
-/** The whole table, ending with a newline. */
+/** Renders the table, with a trailing newline. */
 export function box({ header, rows }: Rows): ByteString {
   const titles = header.map((title) => wrap(title.replaceAll('_', ' ').toUpperCase()));
   const body = rows.map((row) => row.map(wrap));
@@ -20,8 +20,8 @@ export function box({ header, rows }: Rows): ByteString {
 }
 
 /**
- * Columns a terminal needs for this text: wide East Asian characters take two, combining marks
- * none.
+ * Returns the width of the text in terminal columns. Wide East Asian characters count as two, and
+ * combining marks as zero.
  */
 export function displayWidth(text: ByteString): number {
   let width = 0;
@@ -41,8 +41,8 @@ const centre: Align = (text, width) => {
 };
 
 /**
- * A cell broken into lines, and the columns it asks for: a broken cell asks for the limit even if
- * its lines are shorter.
+ * The lines and width of a cell. A wrapped cell is as wide as the limit, even if its lines are
+ * shorter.
  */
 interface Cell {
   readonly lines: readonly ByteString[];
@@ -65,10 +65,9 @@ function wrap(text: ByteString): Cell {
 }
 
 /**
- * Breaks words into lines of at most `limit` columns (a longer word raises the limit) with the
- * least sum of squared space at the ends of all lines but the last. Works from the last word back:
- * the best way to break the words from `i` on is a first line up to some `j` and the best way from
- * there.
+ * Wraps words into lines of at most `limit` columns, or of the longest word if that is wider. Uses
+ * dynamic programming from the last word backward to minimize the sum of squared trailing space on
+ * all lines but the last.
  */
 function evenLines(words: readonly ByteString[], limit: number): ByteString[] {
   const widths = words.map(displayWidth);

@@ -1,6 +1,6 @@
 /**
- * The columns of `member list`, `endpoint status`, `endpoint health` and other lists, for the
- * simple and the table format. Columns and their order are etcdctl 3.6's.
+ * Defines the columns of `member list`, `endpoint status` and other lists in the simple and table
+ * formats. The columns and their order match etcdctl 3.6.
  */
 import type { BackupPart } from '@quorate/backup';
 import { formatId } from '@quorate/base';
@@ -10,7 +10,7 @@ import { formatDuration } from '../text/duration.ts';
 import { formatSize } from '../text/size.ts';
 import type { EndpointHash, EndpointHealth, EndpointStatus, SnapshotStatus } from './reports.ts';
 
-/** A header and its rows, cells as byte strings. */
+/** A table header and its rows, with byte strings as cells. */
 export interface Rows {
   readonly header: readonly string[];
   readonly rows: readonly (readonly ByteString[])[];

@@ -1,4 +1,4 @@
-/** Prints the verdict of `check consistency`. */
+/** Formats the result of `check consistency`. */
 import type { Answer, Call } from '@quorate/checker';
 import type { ConsistencyReport, JudgedCall } from './reports.ts';
 

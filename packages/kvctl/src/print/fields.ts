@@ -1,6 +1,5 @@
 /**
- * The format `fields`: every field on a line of its own, `"Name" : value`, strings and bytes in
- * Go's quotes.
+ * The `fields` format: one `"Name" : value` line per field, with strings and bytes quoted as in Go.
  */
 import { formatId } from '@quorate/base';
 import { type Codec, type FieldInfo, ResponseHeader } from '@quorate/proto';
@@ -11,13 +10,13 @@ import { enumName } from './enum-name.ts';
 import type { EndpointStatus, Output, Printer } from './reports.ts';
 
 interface Options {
-  /** Ids in hex. */
+  /** Whether to print IDs in hex. */
   readonly hex: boolean;
-  /** Stands before the names of the fields. */
+  /** Prefix for field names. */
   readonly prefix?: string;
 }
 
-/** Lists and results of kvctl itself. */
+/** Creates the printer for reports, which are results other than a single API response. */
 export function fieldsPrinter(output: Output, options: Options): Printer {
   const blocks = (texts: readonly ByteString[]): void => output.out(texts.map((text) => `${text}\n`).join(''));
   return {
@@ -53,7 +52,7 @@ export function fieldsPrinter(output: Output, options: Options): Printer {
   };
 }
 
-/** Answers that etcdctl does not have in this format. */
+/** Responses that etcdctl does not support in this format. */
 const refused =
   /\.(?:AuthStatus|AuthUser(?:Get|List)|Member(?:Add|Remove|Update|Promote)|MoveLeader|Downgrade)Response$/;
 
@@ -61,18 +60,21 @@ export function hasFields({ name }: Pick<Codec<never>, 'name'>): boolean {
   return !refused.test(name);
 }
 
-/** What etcdctl prints of these messages, in this order; of others, all fields as declared. */
+/**
+ * Fields that etcdctl prints for these messages, in order. Other messages print all fields in
+ * declaration order.
+ */
 const shownFields: Readonly<Record<string, readonly string[]>> = {
   'etcdserverpb.LeaseGrantResponse': ['header', 'ID', 'TTL'],
   'etcdserverpb.WatchResponse': ['header', 'events'],
   'mvccpb.Event': ['type', 'prev_kv', 'kv'],
 };
-/** An empty line follows each of them. */
+/** Messages that are followed by an empty line. */
 const listItems: ReadonlySet<string> = new Set(['etcdserverpb.AlarmMember', 'etcdserverpb.Member']);
-/** Lists of names, on one line. */
+/** Name lists that are printed on one line. */
 const nameLists: ReadonlySet<string> = new Set(['roles', 'users']);
 
-/** A response, or a message inside of one. */
+/** Formats a response or a nested message. */
 export function fieldsAnswer<T>({ name, fields }: Codec<T>, message: T, options: Options): ByteString {
   const values = message as Readonly<Record<string, unknown>>;
   const isUnknown = fields.every(({ oneof, property }) => oneof !== undefined && values[property] === undefined);
@@ -105,7 +107,7 @@ function valueText(name: string, field: FieldInfo, value: unknown, options: Opti
       return quoted(name, value as string);
     case 'enum': {
       const text = enumName(field.enumeration!(), value as number);
-      // etcdctl has two spaces there, and a name of its own for the kind of an alarm.
+      // etcdctl prints two spaces before a permission type, and renames the alarm field.
       if (name === 'PermType') return line(name, ` ${text}`);
       return line(name === 'Alarm' ? 'AlarmType' : name, text);
     }
@@ -114,13 +116,15 @@ function valueText(name: string, field: FieldInfo, value: unknown, options: Opti
   }
 }
 
-/** Ids of leases are signed numbers to Go, and those of keys have all their digits in hex. */
+/** Formats an ID. Lease IDs are signed in decimal, and the lease of a key is zero-padded in hex. */
 function idText({ name, kind }: FieldInfo, id: bigint, { hex }: Options): string {
   if (hex) return name === 'lease' ? formatId(id).padStart(16, '0') : formatId(id);
   return String(kind === 'int64' ? BigInt.asIntN(64, id) : id);
 }
 
-/** Responses that have no store revision (members) print none. */
+/**
+ * Formats the header. The revision is omitted for responses that have none, such as member lists.
+ */
 function headerText(header: ResponseHeader | undefined, { hex }: Options): ByteString {
   const { clusterId, memberId, revision, raftTerm } = header ?? ResponseHeader.create();
   const id = (id: bigint): string => (hex ? formatId(id) : String(id));
@@ -151,7 +155,7 @@ function statusText({ endpoint, status }: EndpointStatus, options: Options): Byt
   );
 }
 
-/** `create_revision` is `CreateRevision` in Go. */
+/** Converts a proto field name to its Go name, such as `create_revision` to `CreateRevision`. */
 function goName(name: string): string {
   return name.replace(/(?:^|_)(.)/g, (_, letter: string) => letter.toUpperCase());
 }
@@ -160,7 +164,7 @@ function line(name: string, value: ByteString | number | bigint | boolean): Byte
   return `"${name}" : ${value}\n`;
 }
 
-/** A field with text from a server, in Go's quotes. */
+/** Formats a string field with Go quoting. */
 function quoted(name: string, text: string): ByteString {
   return line(name, quote(fromText(text)));
 }

@@ -51,13 +51,13 @@ function printed(name: string, print: (format: Format) => void, hex = false): st
 describe('status', () => {
   const list = [{ endpoint: 'a:1', status }];
 
-  test("simple has 3.6's columns", () => {
+  test('simple prints the etcdctl 3.6 columns', () => {
     expect(printed('simple', (format) => format.show('endpointStatus')(list))).toBe(
       'a:1, b, 3.6.1, 3.6.0, 76 MB, 62 MB, 20%, 2.1 GB, true, false, 2, 8, 7, one, two, 3.5.0, true\n',
     );
   });
 
-  test("table has 3.6's columns", () => {
+  test('table prints the etcdctl 3.6 columns', () => {
     const lines = printed('table', (format) => format.show('endpointStatus')(list)).split('\n');
     expect(lines[1]).toBe(
       '| ENDPOINT | ID | VERSION | STORAGE VERSION | DB SIZE | IN USE | PERCENTAGE NOT IN USE | QUOTA  | IS LEADER | ' +
@@ -66,7 +66,7 @@ describe('status', () => {
     expect(lines[3]).toContain('|                   20% | 2.1 GB |      true |      false |         2 |          8 |');
   });
 
-  test("fields has 3.7's lines; hex is for ids only", () => {
+  test('fields prints the etcdctl 3.7 lines, and applies --hex only to IDs', () => {
     expect(printed('fields', (format) => format.show('endpointStatus')(list), true)).toBe(
       [
         '"ClusterID" : a',
@@ -92,7 +92,7 @@ describe('status', () => {
     );
   });
 
-  test('an empty database is not divided by', () => {
+  test('does not divide by zero for an empty database', () => {
     const empty = [{ endpoint: 'a:1', status: StatusResponse.create() }];
     expect(printed('simple', (format) => format.show('endpointStatus')(empty))).toContain(', 0 B, 0 B, 0%, 0 B, true,');
   });
@@ -116,7 +116,7 @@ describe('hashkv', () => {
       '+----------+------------+---------------+\n| ENDPOINT |    HASH    | HASH REVISION |\n+----------+------------+---------------+\n' +
         '|      a:1 | 4000000000 |             5 |\n+----------+------------+---------------+\n',
     ],
-  ])('hashkv is shown in %s', (name, text) => {
+  ])('prints hashkv in the %s format', (name, text) => {
     expect(printed(name, (format) => format.show('endpointHashKv')(list))).toBe(text);
   });
 });
@@ -127,14 +127,14 @@ describe('health', () => {
     { endpoint: 'b:1', healthy: false, tookMs: 0.25, error: fromText('<é>') },
   ];
 
-  test('simple says bad news on standard error', () => {
+  test('simple prints unhealthy endpoints to standard error', () => {
     expect(printed('simple', (format) => format.show('endpointHealth')(list))).toBe(
       'a:1 is healthy: successfully committed proposal: took = 1.5ms\n' +
         fromText('stderr: b:1 is unhealthy: failed to commit proposal: <é>\n'),
     );
   });
 
-  test('json leaves out an error that is none', () => {
+  test('json omits an empty error', () => {
     expect(printed('json', (format) => format.show('endpointHealth')(list))).toBe(
       fromText(
         '[{"endpoint":"a:1","health":true,"took":"1.5ms"},' +
@@ -150,13 +150,13 @@ const showTxn = (format: Format): ((response: TxnResponse) => void) =>
   format.answer(TxnResponse, (response) => format.text.txn(response));
 
 describe('keys and values', () => {
-  test('keys and values are printed as the bytes they are', () => {
+  test('prints keys and values as raw bytes', () => {
     const response = PutResponse.create({ header, prevKv: kv });
     expect(printed('simple', (format) => showPut(format)(response))).toBe('OK\nk\xff\nv\n');
     expect(printed('simple', (format) => showPut(format)(response), true)).toBe('OK\n\\x6b\\xff\n\\x76\n');
   });
 
-  test('keys and values have their lease in fields signed, and in hex with all its digits', () => {
+  test('fields prints the lease ID signed, or zero-padded in hex', () => {
     const response = PutResponse.create({ header, prevKv: kv });
     expect(printed('fields', (format) => showPut(format)(response))).toContain('"PrevKey" : "k\\xff"\n');
     expect(printed('fields', (format) => showPut(format)(response))).toContain('"PrevLease" : -1\n');
@@ -165,7 +165,7 @@ describe('keys and values', () => {
     );
   });
 
-  test('protobuf is the message, with no newline', () => {
+  test('protobuf prints the encoded message without a newline', () => {
     const response = PutResponse.create({ header, prevKv: kv });
     expect(printed('protobuf', (format) => showPut(format)(response))).toBe(
       PutResponse.encode(response).toString('latin1'),
@@ -173,7 +173,7 @@ describe('keys and values', () => {
   });
 });
 
-test('alarms leave out what is at its default, and name what they can', async () => {
+test('omits default alarm fields, and prints enum names where known', async () => {
   const alarms = [
     { memberID: 7n, alarm: 1 },
     { memberID: 0n, alarm: 2 },
@@ -199,7 +199,7 @@ test.each<[string, string, readonly string[]]>([
       ...['AuthStatus', 'AuthUserGet', 'AuthUserList'],
     ],
   ],
-])('%s shows every answer of the API but those that etcdctl refuses', (name, expected, refused) => {
+])('%s prints every API response that etcdctl supports', (name, expected, refused) => {
   const codecs = [services.kv, services.lease, services.cluster, services.maintenance, services.auth, services.watch]
     .flatMap((service): AnyMethod[] => Object.values(service.methods))
     .map(({ response }) => response)
@@ -213,25 +213,25 @@ test.each<[string, string, readonly string[]]>([
   }
 });
 
-test('an answer of an unknown kind inside a transaction is named, not dropped', () => {
+test('reports an unknown response type inside a transaction', () => {
   const response = TxnResponse.create({ header, responses: [ResponseOp.create()] });
   expect(printed('simple', (format) => showTxn(format)(response))).toBe('FAILURE\n\nunexpected response\n');
   expect(printed('fields', (format) => showTxn(format)(response))).toContain('"Unknown" : "response"\n');
 });
 
-describe('what a format cannot show', () => {
-  test('table refuses answers without columns', () => {
+describe('unsupported output formats', () => {
+  test('table rejects responses without columns', () => {
     const refusal = new ExitError(4, 'table not supported as output format');
     expect(() => printed('table', showPut)).toThrow(refusal);
     expect(() => printed('table', (format) => format.show('verify'))).toThrow(refusal);
   });
 
-  test.each(['endpointStatus', 'endpointHealth'] as const)('protobuf refuses %s', (kind) => {
+  test.each(['endpointStatus', 'endpointHealth'] as const)('protobuf rejects %s', (kind) => {
     const refusal = new ExitError(4, 'protobuf not supported as output format');
     expect(() => printed('protobuf', (format) => format.show(kind))).toThrow(refusal);
   });
 
-  test.each(['', 'yaml', 'constructor', 'toString'])('there is no format %j', (name) => {
+  test.each(['', 'yaml', 'constructor', 'toString'])('rejects the unknown format %j', (name) => {
     expect(() => printed(name, () => {})).toThrow(new ExitError(4, 'unsupported output format'));
   });
 });

@@ -1,4 +1,4 @@
-/** The formats of `--write-out` by name, and the refusal when one cannot show something. */
+/** Selects the `--write-out` format, and rejects output that the format does not support. */
 import { type Codec, ResponseHeader } from '@quorate/proto';
 import { Exit, ExitError } from '../exit.ts';
 import { type ByteString, fromBytes } from '../text/bytes.ts';
@@ -15,9 +15,9 @@ interface Options {
 }
 
 interface FormatParts {
-  /** Prints any answer of a member by the declaration of its message. */
+  /** Formats any API response from its message descriptor. */
   readonly answer?: <T>(codec: Codec<T>, message: T, options: Options) => ByteString;
-  /** Whether it has this answer; all, where it is left out. */
+  /** Returns whether the format supports a response type. If omitted, it supports all of them. */
   readonly has?: (codec: Pick<Codec<never>, 'name'>) => boolean;
   readonly reports?: (output: Output, options: Options) => Printer;
 }
@@ -30,13 +30,13 @@ const formats: Readonly<Record<string, FormatParts>> = {
   table: { reports: tablePrinter },
 };
 
-/** For help texts. */
+/** Comma-separated format names for the help. */
 export const formatNames: string = Object.keys(formats).join(', ');
 
-/** A chosen format. */
+/** The selected output format. */
 export class Format {
   readonly name: string;
-  /** Keys and values in the simple format. */
+  /** Formatter for keys and values in the simple format. */
   readonly text: KeyText;
   readonly #parts: FormatParts;
   readonly #output: Output;
@@ -54,8 +54,8 @@ export class Format {
   }
 
   /**
-   * How to show answers of this type; `simple` is their text for people. Asked before the request
-   * is made: a command that cannot answer must not write either.
+   * Returns a printer for a response type. `simple` renders the human-readable form. Call this
+   * before sending the request, so that an unsupported format fails before anything is written.
    */
   answer<T, More extends unknown[]>(
     codec: Codec<T>,
@@ -68,13 +68,13 @@ export class Format {
     return (...all) => this.#output.out(simple(...all));
   }
 
-  /** The same for a list that has columns. */
+  /** Returns a printer for a response that is shown as rows and columns. */
   list<T>(codec: Codec<T>, rowsOf: (answer: T) => Rows): (answer: T) => void {
     if (this.name === 'table') return (message) => this.#output.out(box(rowsOf(message)));
     return this.answer(codec, (message) => lines(rowsOf(message)));
   }
 
-  /** How to show a result of kvctl itself. */
+  /** Returns the printer for a kind of report. */
   show<Kind extends keyof Reports>(kind: Kind): Reports[Kind] {
     const report: Reports[Kind] | undefined = this.#parts.reports?.(this.#output, this.#options)[kind];
     if (report === undefined) throw this.#refusal();
@@ -86,7 +86,7 @@ export class Format {
   }
 }
 
-/** Some answers have no header, in place of which the client gives an empty one. */
+/** Removes the empty header that the client substitutes when a response has none. */
 function asSent<T>(message: T): T {
   const { header } = message as { readonly header?: ResponseHeader };
   const isSent = header === undefined || Object.values(header).some(Boolean);
@@ -94,8 +94,8 @@ function asSent<T>(message: T): T {
 }
 
 /**
- * What etcd's client gives etcdctl about leases are no messages but types around a header, and the
- * header is all that is written of them.
+ * etcd's client wraps lease responses in its own types, so etcdctl writes only their header in the
+ * protobuf format.
  */
 const leaseAnswer = /^etcdserverpb\.Lease(?!Revoke)/;
 

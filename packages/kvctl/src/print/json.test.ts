@@ -17,7 +17,7 @@ import { jsonAnswer, messageJson, stringJson } from './json.ts';
 const header = ResponseHeader.create({ clusterId: 2n ** 64n - 1n, memberId: 2n ** 53n + 1n, revision: 5, raftTerm: 2 });
 
 describe('messageJson', () => {
-  test('ids are exact, defaults are left out, bytes are base64', () => {
+  test('prints exact IDs and base64 bytes, and omits default values', () => {
     const kv = KeyValue.create({ key: Buffer.from([0xff]), modRevision: 4, lease: 7n });
     expect(messageJson(RangeResponse, RangeResponse.create({ header, kvs: [kv], count: 1 }))).toBe(
       '{"header":{"cluster_id":18446744073709551615,"member_id":9007199254740993,"revision":5,"raft_term":2},' +
@@ -25,16 +25,16 @@ describe('messageJson', () => {
     );
   });
 
-  test('leases are signed as on the wire', () => {
+  test('prints lease IDs as signed integers', () => {
     expect(messageJson(KeyValue, KeyValue.create({ lease: 2n ** 64n - 1n }))).toBe('{"lease":-1}');
   });
 
-  test('an empty message is an empty object, a present one too', () => {
+  test('prints an empty message as an empty object, even when nested', () => {
     expect(messageJson(RangeResponse, RangeResponse.create())).toBe('{}');
     expect(messageJson(RangeResponse, RangeResponse.create({ header: ResponseHeader.create() }))).toBe('{"header":{}}');
   });
 
-  test('a oneof is an object under its capitalised name', () => {
+  test('nests a oneof in an object under its capitalized name', () => {
     const set = ResponseOp.create({ responseRange: RangeResponse.create() });
     const response = TxnResponse.create({ succeeded: true, responses: [set, ResponseOp.create()] });
     expect(messageJson(TxnResponse, response)).toBe(
@@ -42,12 +42,12 @@ describe('messageJson', () => {
     );
   });
 
-  test('enums are numbers', () => {
+  test('prints enums as numbers', () => {
     const response = AlarmResponse.create({ alarms: [{ memberID: 9n, alarm: 1 }] });
     expect(messageJson(AlarmResponse, response)).toBe('{"alarms":[{"memberID":9,"alarm":1}]}');
   });
 
-  test('names are those of the .proto files', () => {
+  test('uses the field names from the .proto files', () => {
     const status = StatusResponse.create({
       dbSize: 1,
       raftIndex: 2,
@@ -62,11 +62,11 @@ describe('messageJson', () => {
 });
 
 describe('stringJson', () => {
-  test('stringJson is safe inside HTML, as Go makes it', () => {
+  test('stringJson escapes HTML characters like Go', () => {
     expect(stringJson('<a href="x">&\u2028')).toBe('"\\u003ca href=\\"x\\"\\u003e\\u0026\\u2028"');
   });
 
-  test('stringJson is JSON in UTF-8 for any text', () => {
+  test('stringJson produces valid UTF-8 JSON for any text', () => {
     fc.assert(
       fc.property(fc.string({ unit: 'grapheme' }), (text) => {
         expect(JSON.parse(toText(stringJson(text)))).toBe(text);
@@ -75,7 +75,7 @@ describe('stringJson', () => {
   });
 });
 
-test('a list of members in hex has its ids first', () => {
+test('prints IDs first in a hex member list', () => {
   const member = Member.create({ id: 255n, name: 'a', peerURLs: ['p'], isLearner: true });
   const list = MemberListResponse.create({ header, members: [member] });
   expect(jsonAnswer(MemberListResponse, list, { hex: true })).toBe(

@@ -1,8 +1,8 @@
 /**
- * The format `json`: etcd's generated structs as Go's encoding/json prints them. Field names and
- * order as in the .proto files, default values left out, bytes in base64, 64-bit numbers as plain
- * digits (ids go beyond what JavaScript's JSON can hold), enums as numbers, a oneof as an object of
- * its own under its capitalised name.
+ * The `json` format, which matches Go's encoding/json output for etcd's generated structs. Field
+ * names and order follow the .proto files, and default values are omitted. Bytes are base64, enums
+ * are numbers, and a oneof is a nested object under its capitalized name. 64-bit integers are
+ * printed exactly, which JSON.stringify cannot do.
  */
 import { formatId } from '@quorate/base';
 import {
@@ -24,7 +24,7 @@ import { type ByteString, fromText, toBytes, toText } from '../text/bytes.ts';
 import { formatDuration } from '../text/duration.ts';
 import type { EndpointHealth, Output, Printer } from './reports.ts';
 
-/** Lists and results of kvctl itself. */
+/** Creates the printer for reports, which are results other than a single API response. */
 export function jsonPrinter(output: Output): Printer {
   const line = (json: ByteString): void => output.out(`${json}\n`);
   const plain = (value: unknown): void => line(fromText(JSON.stringify(value)));
@@ -50,7 +50,9 @@ export function jsonPrinter(output: Output): Printer {
   };
 }
 
-/** A response as etcdctl prints it: mostly the message, otherwise a type of etcd's client. */
+/**
+ * Formats a response like etcdctl, which prints the etcd client's wrapper type for some messages.
+ */
 export function jsonAnswer<T>(codec: Codec<T>, message: T, { hex }: { readonly hex: boolean }): ByteString {
   const special =
     specialAnswers.get(codec) ?? (hex && codec === (MemberListResponse as unknown) ? hexMemberList : undefined);
@@ -82,7 +84,7 @@ const specialAnswers: ReadonlyMap<unknown, (message: never) => ByteString> = new
   ],
 ]);
 
-/** One message as Go prints it, in UTF-8 bytes. */
+/** Formats a message as Go would, in UTF-8 bytes. */
 export function messageJson<T>(codec: Codec<T>, message: T): ByteString {
   const values = message as Readonly<Record<string, unknown>>;
   const members: ByteString[] = [];
@@ -99,7 +101,7 @@ export function messageJson<T>(codec: Codec<T>, message: T): ByteString {
   return `{${members.join(',')}}`;
 }
 
-/** Text as Go's encoding/json quotes it: safe to embed in HTML. */
+/** Quotes a string like Go's encoding/json, which makes it safe to embed in HTML. */
 export function stringJson(text: string): ByteString {
   const json = JSON.stringify(text).replace(/[<>&\u2028\u2029]/g, (char) => `\\u${hex4(char)}`);
   return fromText(json);
@@ -112,7 +114,7 @@ function oneofJson<T>(codec: Codec<T>, oneof: string, values: Readonly<Record<st
   return json === undefined ? '{}' : `{"${set.name}":${json}}`;
 }
 
-/** Undefined for what Go leaves out. */
+/** Formats a field, or returns undefined if Go would omit it. */
 function fieldJson(field: FieldInfo, value: unknown): ByteString | undefined {
   if (field.repeated) {
     const list = value as readonly unknown[];
@@ -138,7 +140,7 @@ function valueJson(field: FieldInfo, value: unknown): ByteString {
   }
 }
 
-/** Not the message but a struct of etcd's client, printed under the names it has in Go. */
+/** Formats a watch response as the etcd client's struct, with its Go field names. */
 function watchJson({ header, events, compactRevision, canceled, created, cancelReason }: WatchResponse): ByteString {
   const parts = [
     `"Header":${messageJson(ResponseHeader, header ?? ResponseHeader.create())}`,
@@ -151,7 +153,7 @@ function watchJson({ header, events, compactRevision, canceled, created, cancelR
   return `{${parts.join(',')}}`;
 }
 
-/** Prints lease responses as etcd's client does: the header's fields stand among its own. */
+/** Formats a lease response as the etcd client's struct, which inlines the header fields. */
 function leaseJson(
   header: ResponseHeader | undefined,
   own: Readonly<Record<string, ByteString | number | bigint>>,
@@ -165,12 +167,12 @@ function keysJson(keys: readonly Buffer[]): ByteString {
   return keys.length === 0 ? 'null' : array(keys.map((key) => `"${key.toString('base64')}"`));
 }
 
-/** A lease's id, which is a signed number to Go. */
+/** Converts a lease ID to the signed value that Go prints. */
 function signed(id: bigint): bigint {
   return BigInt.asIntN(64, id);
 }
 
-/** `member list --hex`: etcdctl's own shape, ids as hex strings and before everything else. */
+/** Formats `member list --hex` like etcdctl, with IDs first and as hex strings. */
 function hexMemberList({ header, members }: MemberListResponse): ByteString {
   const first = header === undefined ? [] : [`"header":${hexIdsFirst(ResponseHeader, header)}`];
   return `{${[...first, `"members":${array(members.map((member) => hexIdsFirst(Member, member)))}`].join(',')}}`;

@@ -1,4 +1,4 @@
-/** Prints the permissions of a role in the simple format: read first, then write. */
+/** Formats the read and write permissions of a role in the simple format. */
 import { prefixEnd } from '@quorate/base';
 import { type AuthRoleGetResponse, type Permission, PermissionType } from '@quorate/proto';
 import { type ByteString, fromBytes } from '../text/bytes.ts';

@@ -1,6 +1,6 @@
 /**
- * The results of kvctl itself that commands can print, whatever the format: lists over several
- * endpoints, and what is no answer of a member. A format implements those it supports.
+ * Types of the reports that commands print: results combined from several endpoints, and results
+ * that are not API responses. Each format implements the reports it supports.
  */
 import type { BackupPart, LoggedChange } from '@quorate/backup';
 import type { Answer, Call } from '@quorate/checker';
@@ -8,7 +8,7 @@ import type { HashKVResponse, StatusResponse } from '@quorate/proto';
 import type { StandbyMove, StandbyOverview, StandbySettings, StandbySlot, StandbyStatus } from '@quorate/standby';
 import type { ByteString } from '../text/bytes.ts';
 
-/** The answer of one endpoint to `endpoint status`. */
+/** The response of one endpoint to `endpoint status`. */
 export interface EndpointStatus {
   readonly endpoint: string;
   readonly status: StatusResponse;
@@ -18,26 +18,26 @@ export interface EndpointStatus {
 export interface EndpointHealth {
   readonly endpoint: string;
   readonly healthy: boolean;
-  /** Milliseconds until the answer. */
+  /** Response time in milliseconds. */
   readonly tookMs: number;
-  /** Why it is not healthy; empty when it is. */
+  /** Reason that the endpoint is unhealthy, or empty if it is healthy. */
   readonly error: ByteString;
 }
 
-/** The answer of one endpoint to `endpoint hashkv`. */
+/** The response of one endpoint to `endpoint hashkv`. */
 export interface EndpointHash {
   readonly endpoint: string;
   readonly hash: HashKVResponse;
 }
 
-/** The contents of a backup file. */
+/** Summary of a snapshot file. */
 export interface SnapshotStatus {
   readonly hash: number;
   readonly revision: number;
   readonly totalKey: number;
-  /** Bytes. */
+  /** Size in bytes. */
   readonly totalSize: number;
-  /** Of the stored schema. */
+  /** Storage schema version. */
   readonly version: string;
 }
 
@@ -47,49 +47,49 @@ export interface FilesReport {
   readonly problems: readonly {
     readonly file: string;
     readonly offset: number | undefined;
-    /** Empty when it is about no row. */
+    /** Affected key, or empty if the problem does not concern a row. */
     readonly key: string;
     readonly reason: string;
   }[];
 }
 
-/** What `check consistency` did and found. */
+/** The result of `check consistency`. */
 export interface ConsistencyReport {
   readonly passed: boolean;
   readonly calls: number;
-  /** Calls that may have happened or not. */
+  /** Number of calls whose outcome is unknown. */
   readonly unanswered: number;
   readonly watchEvents: number;
   readonly locks: number;
   readonly leases: number;
-  /** The first says most with the fewest calls. */
+  /** Violations found. The first is the most informative and involves the fewest calls. */
   readonly findings: readonly { readonly text: string; readonly calls: readonly JudgedCall[] }[];
-  /** Also of those that are not listed. */
+  /** Total number of findings, including those that are not listed. */
   readonly findingCount: number;
 }
 
-/** A call that shows a finding. */
+/** A call that is evidence for a finding. */
 export interface JudgedCall {
   readonly client: number;
   readonly endpoint: string;
-  /** Since the beginning of the check. */
+  /** Invocation time, relative to the start of the check. */
   readonly invokeMs: number;
-  /** Null: no answer came. */
+  /** Response time, relative to the start of the check, or null if there was no response. */
   readonly returnMs: number | null;
   readonly call: Call;
   readonly answer: Answer | null;
-  /** Who answered, as kvctl prints ids; empty when no answer came or it did not say. */
+  /** Hex ID of the member that responded, or empty if unknown. */
   readonly member: string;
 }
 
-/** An order to a standby group that was carried out. */
+/** The result of an administrative command on a standby group. */
 interface StandbyOrder {
   readonly group: string;
   readonly member: string;
   readonly became: 'active' | 'drained' | 'resumed' | 'forgotten';
 }
 
-/** One function per thing to show. */
+/** One print function per kind of report. */
 export interface Reports {
   readonly endpointHealth: (list: readonly EndpointHealth[]) => void;
   readonly endpointStatus: (list: readonly EndpointStatus[]) => void;
@@ -102,16 +102,16 @@ export interface Reports {
   readonly standbyStatus: (status: StandbyStatus, options: { readonly nowMs: number }) => void;
   readonly standbyOverview: (overview: StandbyOverview, options: { readonly nowMs: number }) => void;
   readonly standbyMove: (move: StandbyMove) => void;
-  /** The roles that are held. */
+  /** Prints the occupied active slots. */
   readonly standbyActive: (held: readonly StandbySlot[]) => void;
   readonly standbyOrder: (order: StandbyOrder) => void;
   readonly standbySettings: (settings: StandbySettings) => void;
 }
 
-/** A format: the reports it has. */
+/** The reports that one format supports. */
 export type Printer = Partial<Reports>;
 
-/** Where reports go. */
+/** Destination of printed reports. */
 export interface Output {
   out(text: ByteString): void;
   err(text: ByteString): void;

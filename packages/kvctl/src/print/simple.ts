@@ -1,7 +1,4 @@
-/**
- * The format `simple`, for people: keys and values as they are, one per line; lists have their
- * columns in `columns.ts`.
- */
+/** The human-readable `simple` format, which prints raw keys and values one per line. */
 import type { LoggedChange } from '@quorate/backup';
 import type {
   DeleteRangeResponse,
@@ -22,7 +19,7 @@ import type { FilesReport, Output, Printer } from './reports.ts';
 import { addressOf, columns, settingRows, standbyRows, standbySummary } from './standby.ts';
 import { moveText, overviewTables } from './standby-overview.ts';
 
-/** Lists and results of kvctl itself. */
+/** Creates the printer for reports, which are results other than a single API response. */
 export function simplePrinter(output: Output): Printer {
   return {
     endpointHealth: (list) => {
@@ -68,7 +65,7 @@ function problemLine({ file, offset, key, reason }: FilesReport['problems'][numb
   return `PROBLEM ${file}${place}${key === '' ? '' : `, ${key}`}: ${reason}\n`;
 }
 
-/** Answers that hold keys and values. */
+/** Formats responses that contain keys and values. */
 export class KeyText {
   readonly #show: (bytes: Buffer) => ByteString;
 
@@ -112,7 +109,7 @@ export class KeyText {
   }
 }
 
-/** Columns with commas between. */
+/** Formats rows as comma-separated lines. */
 export function lines({ rows }: Rows): ByteString {
   return rows.map((row) => `${row.join(', ')}\n`).join('');
 }

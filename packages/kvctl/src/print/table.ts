@@ -1,6 +1,4 @@
-/**
- * The format `table`, for lists that have columns (`columns.ts`); the frame is drawn in `box.ts`.
- */
+/** The `table` format, for reports that have columns. */
 import { box } from './box.ts';
 import { backupRows, hashRows, healthRows, snapshotRows, statusRows } from './columns.ts';
 import type { Output, Printer } from './reports.ts';

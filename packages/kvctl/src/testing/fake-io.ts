@@ -1,6 +1,6 @@
 /**
- * A world for tests of whole command lines: streams in memory, members that answer from a list, a
- * clock that jumps.
+ * A fake environment for testing entire command lines, with in-memory streams, canned member
+ * responses and a virtual clock.
  */
 import { Readable } from 'node:stream';
 import type { Clock } from '@quorate/base';
@@ -12,22 +12,22 @@ import type { Interrupt, Io } from '../io.ts';
 import { run } from '../run.ts';
 import { FakeStreams, type StreamScript } from './fake-stream.ts';
 
-/** How members answer: by endpoint and method name, `*` for every endpoint. */
+/** A canned response or error, registered by endpoint and method. `*` matches every endpoint. */
 export type Answer = { readonly bytes: Buffer } | { readonly status: StatusCode; readonly details: string };
 
-/** A request that a member got. */
+/** A request that a fake member received. */
 export interface Asked {
   readonly endpoint: string;
   readonly path: string;
   readonly request: Buffer;
   readonly atMs: number;
-  /** Milliseconds it may take. */
+  /** Timeout of the request. */
   readonly timeoutMs: number | undefined;
-  /** On whose behalf it was made. */
+  /** Auth token sent with the request. */
   readonly token: string | undefined;
 }
 
-/** A program that was run. */
+/** A child process that the command started. */
 interface Spawned {
   readonly words: readonly string[];
   readonly env: Readonly<Record<string, string>>;
@@ -37,30 +37,30 @@ interface Spawned {
 /** The environment of one run. */
 export interface Surroundings {
   readonly stdin?: string;
-  /** The input never ends. */
+  /** Whether stdin stays open after its content. */
   readonly endless?: boolean;
-  /** Stderr is a terminal. */
+  /** Whether stderr is a terminal. */
   readonly isTerminal?: boolean;
   readonly env?: Record<string, string>;
-  /** How programs end; with code 0 unless told otherwise. */
+  /** Decides how each child process exits. Defaults to exit code 0. */
   readonly child?: (spawned: Spawned) => ChildEnd | Promise<ChildEnd>;
-  /** Called for every unary request, before it is answered. */
+  /** Called for every unary request, before the response is sent. */
   readonly onAsk?: (asked: Asked) => void;
-  /** Host and port in SRV records, by name. */
+  /** SRV record targets by name. */
   readonly srv?: Readonly<Record<string, readonly (readonly [host: string, port: number])[]>>;
-  /** Successive answers of `/metrics`. */
+  /** Successive response bodies of `/metrics`. */
   readonly metrics?: readonly string[];
 }
 
 export interface Outcome {
   readonly code: number;
-  /** Byte strings. */
+  /** Standard output, as a byte string. */
   readonly stdout: string;
   readonly stderr: string;
   readonly asked: readonly Asked[];
-  /** Programs it ran. */
+  /** Child processes that the command started. */
   readonly spawned: readonly Spawned[];
-  /** Virtual time at the end. */
+  /** Elapsed virtual time. */
   readonly tookMs: number;
 }
 
@@ -70,7 +70,7 @@ export class FakeWorld {
   readonly #parts: Map<string, readonly Buffer[]> = new Map();
   readonly #interrupts = new Set<(name: Interrupt) => void>();
 
-  /** All members answer this method so. */
+  /** Sets the response to a unary method, for one endpoint or all of them. */
   answer<Request, Response>(
     method: MethodInfo<Request, Response, false, false>,
     response: Partial<Response>,
@@ -80,7 +80,7 @@ export class FakeWorld {
     return this;
   }
 
-  /** All members answer this method with these messages. */
+  /** Sets the responses to a server-streaming method. */
   parts<Request, Response>(
     method: MethodInfo<Request, Response, false, true>,
     responses: readonly Partial<Response>[],
@@ -90,7 +90,7 @@ export class FakeWorld {
     return this;
   }
 
-  /** All members serve streams of this method so. */
+  /** Sets the script that serves a bidirectional streaming method. */
   stream<Request, Response>(
     method: MethodInfo<Request, Response, true, true>,
     script: StreamScript<Request, Response>,
@@ -104,12 +104,12 @@ export class FakeWorld {
     return this;
   }
 
-  /** As if the process got this signal. */
+  /** Simulates the delivery of a signal. */
   interrupt(name: Interrupt): void {
     for (const fn of [...this.#interrupts]) fn(name);
   }
 
-  /** Runs a command line; words separated by spaces, or a list of byte strings. */
+  /** Runs a command line, given as space-separated words or as a list of byte strings. */
   async run(
     line: string | readonly string[],
     {
@@ -207,7 +207,7 @@ interface Waiting {
   readonly fn: () => void;
 }
 
-/** Time passes only when all wait, and then jumps to the next timer. */
+/** A virtual clock that jumps to the next timer whenever the program is idle. */
 class JumpingClock implements Clock {
   #nowMs = 0;
   #isArmed = false;

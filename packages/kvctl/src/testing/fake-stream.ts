@@ -1,15 +1,12 @@
-/**
- * Streams in both directions for the members of a fake world: a script sees each request and
- * answers as it likes.
- */
+/** Fake bidirectional streams, in which a script receives each request and sends the responses. */
 import { RpcError } from '@quorate/client';
 import type { Attempt, BidiStream } from '@quorate/client/internal';
 import type { MethodInfo, StatusCode } from '@quorate/proto';
 
-/** A member's side of a stream. */
+/** The server side of a stream. */
 export interface Answering<Response> {
   readonly endpoint: string;
-  /** Counts the streams of this method from 1. */
+  /** Sequence number of the stream for this method, starting at 1. */
   readonly stream: number;
   send(response: Partial<Response>): void;
   fail(status: StatusCode, details: string): void;
@@ -18,7 +15,7 @@ export interface Answering<Response> {
 /** Handles each request of a stream as a member would. */
 export type StreamScript<Request, Response> = (request: Request, answering: Answering<Response>) => void;
 
-/** One method's streams. */
+/** The fake streams of one method. */
 export class FakeStreams<Request, Response> {
   readonly #method: MethodInfo<Request, Response, true, true>;
   readonly #script: StreamScript<Request, Response>;

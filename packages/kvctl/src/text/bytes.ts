@@ -1,13 +1,12 @@
 /**
- * Text inside kvctl is held as byte strings: one character per byte, as the shell gave them and as
- * the terminal will get them. Keys and values need not be UTF-8, and this way they pass through
- * arguments, transactions and messages unharmed.
+ * kvctl represents text as byte strings, with one character per byte. Keys and values need not be
+ * valid UTF-8, and this lets them pass unchanged through arguments, transactions and messages.
  */
 
-/** One character per byte, 0 to 255. */
+/** A string in which each character is one byte, from 0 to 255. */
 export type ByteString = string;
 
-/** UTF-8 text (from a server, from JavaScript) as bytes. */
+/** Encodes JavaScript text as a UTF-8 byte string. */
 export function fromText(text: string): ByteString {
   return Buffer.from(text).toString('latin1');
 }
@@ -20,25 +19,27 @@ export function toBytes(text: ByteString): Buffer {
   return Buffer.from(text, 'latin1');
 }
 
-/** As JavaScript text; bytes that are not UTF-8 become U+FFFD. */
+/** Decodes a byte string as UTF-8. Invalid bytes become U+FFFD. */
 export function toText(text: ByteString): string {
   return toBytes(text).toString();
 }
 
 /**
- * A regular expression for one white space of Unicode but a newline, as Go has them. Examples
- * copied from a web page have some that look like spaces.
+ * Pattern for one UTF-8 encoded whitespace character other than a newline, as Go defines
+ * whitespace. Examples copied from web pages often contain non-ASCII spaces.
  */
 export const whiteSpace: string = String.raw`(?:[\t\v\f\r ]|\xc2[\x85\xa0]|\xe1\x9a\x80|\xe2\x80[\x80-\x8a\xa8\xa9\xaf]|\xe2\x81\x9f|\xe3\x80\x80)`;
 
 const atEnds = new RegExp(`^(?:\\n|${whiteSpace})+|(?:\\n|${whiteSpace})+$`, 'g');
 
-/** Without white space at both ends; String.trim would also take bytes out of other characters. */
+/**
+ * Trims whitespace from both ends. String.trim would also strip bytes from multibyte characters.
+ */
 export function trimSpace(text: ByteString): ByteString {
   return text.replace(atEnds, '');
 }
 
-/** `\x66\x6f\x6f`, the form of --hex. */
+/** Formats bytes for `--hex`, as in `\x66\x6f\x6f`. */
 export function hexEscape(bytes: Uint8Array): ByteString {
   let text = '';
   for (const byte of bytes) text += `\\x${byte.toString(16).padStart(2, '0')}`;

@@ -4,7 +4,7 @@ import { fromText } from './bytes.ts';
 import { formatDuration, parseDurationMs } from './duration.ts';
 
 describe('durations', () => {
-  test('bytes of the command line are read, and quoted when they are refused', () => {
+  test('parses a duration from raw bytes, and quotes them in errors', () => {
     expect(parseDurationMs(fromText('2µs'))).toBe(0.002);
     expect(() => parseDurationMs(fromText('2µ'))).toThrow(fromText('time: unknown unit "µ" in duration "2µ"'));
   });
@@ -20,11 +20,11 @@ describe('durations', () => {
     [90_500, '1m30.5s'],
     [3_600_000, '1h0m0s'],
     [-1_500, '-1.5s'],
-  ])('%d ms is printed as Go does', (ms, text) => {
+  ])('formats %d ms like Go', (ms, text) => {
     expect(formatDuration(ms)).toBe(text);
   });
 
-  test('what is printed is read back to the nanosecond', () => {
+  test('round-trips durations to the nanosecond', () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 10 ** 13 }), (nanos) => {
         expect(Math.round(parseDurationMs(formatDuration(nanos / 1e6)) * 1e6)).toBe(nanos);

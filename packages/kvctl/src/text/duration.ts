@@ -3,12 +3,12 @@ import { parseGoDuration } from '@quorate/base';
 import { type ByteString, fromText, toText } from './bytes.ts';
 import { quote } from './quote.ts';
 
-/** Milliseconds. Throws DurationError with Go's message. */
+/** Parses a Go duration into milliseconds. Throws DurationError with Go's message. */
 export function parseDurationMs(text: ByteString): number {
   return parseGoDuration(toText(text), (part) => quote(fromText(part)));
 }
 
-/** As Go prints it: `2.275125ms`, `1m30s`, `0s`; rounded to nanoseconds. */
+/** Formats a duration like Go, rounded to nanoseconds: `2.275125ms`, `1m30s`, `0s`. */
 export function formatDuration(ms: number): ByteString {
   const nanos = Math.round(Math.abs(ms) * 1e6);
   const sign = ms < 0 && nanos > 0 ? '-' : '';
@@ -23,7 +23,7 @@ export function formatDuration(ms: number): ByteString {
   return `${sign}${hours === 0 ? '' : `${hours}h`}${minutes % 60}m${seconds}`;
 }
 
-/** `nanos / unit` without trailing zeros, exact. */
+/** Formats `nanos / unit` exactly, without trailing zeros. */
 function fraction(nanos: number, unit: number): string {
   const digits = String(unit).length - 1;
   const rest = String(nanos % unit)

@@ -20,7 +20,7 @@ describe('parseInt64', () => {
     ['ff', 16, 255n],
     ['-1', 16, -1n],
     ['7fffffffffffffff', 16, 2n ** 63n - 1n],
-  ] as const)('%s in base %d', (text, base, value) => {
+  ] as const)('parses %s in base %d', (text, base, value) => {
     expect(parseInt64(text, base)).toBe(value);
   });
 
@@ -39,7 +39,7 @@ describe('parseInt64', () => {
     ['0x10', 10],
     ['1_000', 10],
     ['0xff', 16],
-  ] as const)('parseInt64 refuses %j in base %d', (text, base) => {
+  ] as const)('parseInt64 rejects %j in base %d', (text, base) => {
     expect(() => parseInt64(text, base)).toThrow(`strconv.ParseInt: parsing ${JSON.stringify(text)}: invalid syntax`);
   });
 
@@ -47,7 +47,7 @@ describe('parseInt64', () => {
     expect(() => parseInt64(text)).toThrow(`strconv.ParseInt: parsing "${text}": value out of range`);
   });
 
-  test('parseInt64 reads back what is printed', () => {
+  test('parseInt64 round-trips formatted integers', () => {
     const numbers = fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n });
     fc.assert(
       fc.property(numbers, (value) => {
@@ -58,7 +58,7 @@ describe('parseInt64', () => {
   });
 });
 
-test('ids are unsigned numbers of 64 bits without sign or prefix', () => {
+test('parses IDs as unsigned 64-bit integers without a sign or prefix', () => {
   expect(parseUint64('ffffffffffffffff', 16)).toBe(2n ** 64n - 1n);
   expect(parseUint64('8E9e05c52164694d', 16)).toBe(0x8e9e_05c5_2164_694dn);
   expect(parseUint64('10', 10)).toBe(10n);
@@ -68,13 +68,13 @@ test('ids are unsigned numbers of 64 bits without sign or prefix', () => {
   expect(() => parseUint64('10000000000000000', 16)).toThrow('value out of range');
 });
 
-test('booleans are those of Go', () => {
+test('parses booleans like Go', () => {
   expect(['1', 't', 'T', 'TRUE', 'true', 'True'].map(parseBool)).toEqual(new Array(6).fill(true));
   expect(['0', 'f', 'F', 'FALSE', 'false', 'False'].map(parseBool)).toEqual(new Array(6).fill(false));
   expect(() => parseBool('yes')).toThrow('strconv.ParseBool: parsing "yes": invalid syntax');
 });
 
-test('numbers beyond what JavaScript holds are clamped, which keeps their order', () => {
+test('clamps integers to the safe range, preserving their order', () => {
   expect(clampToNumber(2n ** 63n - 1n)).toBe(Number.MAX_SAFE_INTEGER);
   expect(clampToNumber(-(2n ** 63n))).toBe(-Number.MAX_SAFE_INTEGER);
   expect(clampToNumber(42n)).toBe(42);

@@ -1,12 +1,9 @@
-/**
- * Numbers and booleans on the command line, read as Go reads them, with Go's words when they cannot
- * be.
- */
+/** Parses numbers and booleans on the command line, with Go's syntax and error messages. */
 import { parseGoDigits } from '@quorate/base';
 import type { ByteString } from './bytes.ts';
 import { quote } from './quote.ts';
 
-/** Text that is not the number it should be; the message is Go's. */
+/** A parse error with the message of Go's strconv package. */
 class NumberError extends Error {
   constructor(parser: string, text: ByteString, problem: string) {
     super(`strconv.${parser}: parsing ${quote(text)}: ${problem}`);
@@ -15,8 +12,8 @@ class NumberError extends Error {
 }
 
 /**
- * A signed 64-bit integer in this base; base 0 means by prefix (0x, 0o, 0b, a leading 0), with
- * underscores allowed.
+ * Parses a signed 64-bit integer. Base 0 infers the base from the prefix (0x, 0o, 0b or a leading
+ * 0), and allows underscores.
  */
 export function parseInt64(text: ByteString, base: 0 | 10 | 16 = 0): bigint {
   const sign = /^[+-]/.exec(text)?.[0] ?? '';
@@ -27,7 +24,7 @@ export function parseInt64(text: ByteString, base: 0 | 10 | 16 = 0): bigint {
   return value;
 }
 
-/** An unsigned 64-bit integer in this base, without a sign or prefix. */
+/** Parses an unsigned 64-bit integer without a sign or prefix. */
 export function parseUint64(text: ByteString, base: 10 | 16): bigint {
   const value = parseGoDigits(text, base);
   if (value === undefined) throw new NumberError('ParseUint', text, 'invalid syntax');
@@ -41,10 +38,7 @@ export function parseBool(text: ByteString): boolean {
   throw new NumberError('ParseBool', text, 'invalid syntax');
 }
 
-/**
- * As a JavaScript number, at most 2^53-1 away from zero: enough for any revision or limit that can
- * exist.
- */
+/** Converts to a number clamped to ±(2^53-1), which covers every possible revision and limit. */
 export function clampToNumber(value: bigint): number {
   const limit = BigInt(Number.MAX_SAFE_INTEGER);
   return Number(value > limit ? limit : value < -limit ? -limit : value);

@@ -17,7 +17,7 @@ describe('quote', () => {
     [fromText('\u200b\u00ad\u0085'), '"\\u200b\\u00ad\\u0085"'],
     [fromText('\u{e0001}'), '"\\U000e0001"'],
     [fromText('\ufffd'), `"${fromText('\ufffd')}"`],
-    // Cut short, too long for what it says, a surrogate, beyond the last code point: not UTF-8, so
+    // Truncated, overlong, surrogate and out-of-range sequences are invalid UTF-8, and are escaped
     // byte by byte.
     ['\xc3', '"\\xc3"'],
     ['\xc0\x80', '"\\xc0\\x80"'],
@@ -29,7 +29,7 @@ describe('quote', () => {
     expect(quote(text)).toBe(quoted);
   });
 
-  test('quote comes back as it was', () => {
+  test('unquote reverses quote', () => {
     fc.assert(
       fc.property(byteString, (text) => {
         expect(unquote(quote(text))).toBe(text);
@@ -37,7 +37,7 @@ describe('quote', () => {
     );
   });
 
-  test('quote leaves text of letters alone', () => {
+  test('quote does not escape letters', () => {
     const letters = fc.string({ unit: fc.constantFrom(...'aZ9 äß日ключ'), maxLength: 20 });
     fc.assert(
       fc.property(letters, (text) => {
@@ -53,7 +53,7 @@ describe('unquote', () => {
     ['"\\xff\\377"', '\xff\xff'],
     ['"\\u00e9"', '\xc3\xa9'],
     ['"it\'s"', "it's"],
-  ])('unquote reads %s', (quoted, text) => {
+  ])('unquote parses %s', (quoted, text) => {
     expect(unquote(quoted)).toBe(text);
   });
 
@@ -71,7 +71,7 @@ describe('unquote', () => {
     '"\\U00110000"',
     '"a\nb"',
     '"\\',
-  ])('unquote refuses %j', (text) => {
+  ])('unquote rejects %j', (text) => {
     expect(unquote(text)).toBeUndefined();
   });
 });

@@ -1,7 +1,6 @@
 /**
- * Go's quoted strings, both ways: `%q` as the fields format and etcd's messages print it, and the
- * double quoted strings of transaction input. Works on bytes: what is not valid UTF-8 is escaped
- * byte by byte and comes back as it was.
+ * Quotes and unquotes Go strings, as used in the fields format, etcd's messages and transaction
+ * input. Invalid UTF-8 is escaped byte by byte, so that any byte string round-trips.
  */
 import type { ByteString } from './bytes.ts';
 
@@ -19,7 +18,7 @@ const letterByCode: ReadonlyMap<number, string> = new Map([
 
 const codeByLetter: ReadonlyMap<string, number> = new Map([...letterByCode].map(([code, letter]) => [letter, code]));
 
-/** As Go's strconv.Quote: printable characters as they are, everything else escaped. */
+/** Quotes like Go's strconv.Quote, escaping every non-printable character. */
 export function quote(text: ByteString): ByteString {
   let quoted = '"';
   for (let i = 0; i < text.length; ) {
@@ -30,9 +29,7 @@ export function quote(text: ByteString): ByteString {
   return `${quoted}"`;
 }
 
-/**
- * The contents of a double quoted string, quotes included in `text`; undefined when it is not one.
- */
+/** Returns the contents of a double-quoted string, or undefined if `text` is not a valid one. */
 export function unquote(text: ByteString): ByteString | undefined {
   if (text.length < 2 || !text.startsWith('"') || !text.endsWith('"')) return undefined;
   const inner = text.slice(1, -1);
@@ -68,10 +65,7 @@ function hex(kind: string, code: number, digits: number): string {
 /** Smallest code point that needs a sequence of this many bytes. */
 const smallest = [0, 0, 0x80, 0x800, 0x1_0000] as const;
 
-/**
- * The UTF-8 sequence at `i`; `code` is undefined for a byte that begins none, which then counts as
- * one.
- */
+/** Decodes the UTF-8 sequence at `i`. For an invalid byte, `code` is undefined and `size` is 1. */
 function decodeRune(text: ByteString, i: number): { code: number | undefined; size: number } {
   const lead = text.charCodeAt(i);
   if (lead < 0x80) return { code: lead, size: 1 };

@@ -17,6 +17,6 @@ test.each([
   [2_147_483_648, '2.1 GB'],
   [8_589_934_592, '8.6 GB'],
   [1e15, '1.0 PB'],
-])('%d bytes are %s', (bytes, text) => {
+])('formats %d bytes as %s', (bytes, text) => {
   expect(formatSize(bytes)).toBe(text);
 });

@@ -1,8 +1,8 @@
-/** Sizes for people, as etcdctl rounds them: decimal units, one digit after the point below ten. */
+/** Formats sizes like etcdctl, in decimal units and with one decimal place for values below 10. */
 
 const units = ['B', 'kB', 'MB', 'GB', 'TB', 'PB', 'EB'] as const;
 
-/** `20 kB`, `2.1 GB`, `7 B`. */
+/** Formats a byte count, such as `7 B`, `20 kB` or `2.1 GB`. */
 export function formatSize(bytes: number): string {
   if (bytes < 10) return `${bytes} B`;
   const power = Math.min(Math.floor(Math.log10(bytes) / 3 + 1e-12), units.length - 1);
@@ -10,7 +10,7 @@ export function formatSize(bytes: number): string {
   return `${value < 10 ? value.toFixed(1) : halfToEven(value)} ${units[power]}`;
 }
 
-/** Go's rounding of `%.0f`: 20.5 becomes 20, 21.5 becomes 22. */
+/** Rounds half to even like Go's `%.0f`: 20.5 becomes 20, and 21.5 becomes 22. */
 function halfToEven(value: number): number {
   const floor = Math.floor(value);
   if (value - floor !== 0.5) return Math.round(value);

@@ -1,14 +1,14 @@
-/** The flags of users and tokens: `--auth-token`, `--auth-token-ttl`, `--bcrypt-cost`. */
+/** Authentication flags: `--auth-token`, `--auth-token-ttl` and `--bcrypt-cost`. */
 import { type FlagSpec, ofMember, orDefault, uint } from './flag-kinds.ts';
 import { FlagValueError, parseDurationMs, parseUint } from './go-values.ts';
 
 /** The settings in `--auth-token=jwt,…`. */
 export interface JwtSettings {
-  /** `sign-method` */
+  /** Value of the `sign-method` option. */
   readonly method: string;
-  /** `priv-key` */
+  /** Value of the `priv-key` option. */
   readonly privateKeyFile: string | undefined;
-  /** `pub-key` */
+  /** Value of the `pub-key` option. */
   readonly publicKeyFile: string | undefined;
   readonly ttlMs: number;
 }
@@ -41,7 +41,7 @@ export const authFlags = {
       'Security',
       'bcrypt cost for hashing new passwords, from 4 to 31. Each increment doubles the time.',
     ),
-    // Another one means the default, as it does to etcd.
+    // As in etcd, an out-of-range cost falls back to the default.
     parse: (text: string): number => {
       const cost = parseUint(text);
       return cost >= bcryptCosts.min && cost <= bcryptCosts.max ? cost : bcryptCosts.default;
@@ -49,7 +49,7 @@ export const authFlags = {
   },
 };
 
-/** Undefined for simple tokens. */
+/** Parses `--auth-token`. Returns undefined for simple tokens. */
 function parseToken(text: string): JwtSettings | undefined {
   const [kind, ...pairs] = text.split(',');
   if (text === 'simple') return undefined;

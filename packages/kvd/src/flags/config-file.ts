@@ -1,6 +1,7 @@
 /**
- * Settings from a config file: etcd's YAML, of which JSON is a part. Keys are names of flags, in
- * any case as etcd takes them; some may be in etcd's sections. Only the first document counts.
+ * Reads settings from a config file in etcd's YAML format, which includes JSON. Keys are
+ * case-insensitive flag names, some of which can be nested in sections. Only the first YAML
+ * document is used.
  */
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -8,7 +9,7 @@ import { flagName } from '@quorate/base';
 import type * as Yaml from 'yaml';
 import { fieldOf, isBooleanFlag, isKnown, type Settings, specOf } from './settings.ts';
 
-/** Keys of the sections that are not the flag's name behind a prefix. */
+/** Flag prefix of each section, and the keys whose flag name does not follow from that prefix. */
 const sections: Readonly<
   Record<string, { readonly prefix: string; readonly names: Readonly<Record<string, string>> }>
 > = {
@@ -35,7 +36,9 @@ const sections: Readonly<
   'discovery-config.auth': { prefix: 'discovery-', names: { username: 'discovery-user' } },
 };
 
-/** Adds what the file at `path` says to `settings`; what is wrong is named with its line. */
+/**
+ * Adds the settings in the file at `path` to `settings`, recording errors with their line numbers.
+ */
 export function readConfigFile(path: string, settings: Settings): void {
   const { mistakes } = settings;
   let text: string;
@@ -50,16 +53,16 @@ export function readConfigFile(path: string, settings: Settings): void {
   new FileReader(path, settings).read(text);
 }
 
-/** Editors on Windows mark the encoding with the first bytes. */
+/** Decodes the file according to its byte order mark, which Windows editors add. */
 function decode(bytes: Buffer): string {
   const mark = bytes.toString('latin1', 0, 2);
   const encoding = mark === '\xff\xfe' ? 'utf-16le' : mark === '\xfe\xff' ? 'utf-16be' : 'utf-8';
   const text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
-  // A lone carriage return ends a line in YAML, too, which the library does not know.
+  // YAML treats a lone carriage return as a line break, but the library does not.
   return text.replaceAll(/\r\n?/g, '\n');
 }
 
-/** Explains mistakes that are hard to see in a line and that the parser does not name. */
+/** Explains syntax errors that are hard to spot and that the parser describes poorly. */
 function causeOf(line: string): string | undefined {
   if (line.includes('\u00a0')) return 'the line contains a non-breaking space; use a regular space';
   if (/:\s+(?:"[^"]*"|'[^']*')\s*,\s*$/.test(line)) return 'unexpected comma after the value';
@@ -67,7 +70,7 @@ function causeOf(line: string): string | undefined {
 }
 
 class FileReader {
-  /** Loaded when there is a file to read: it takes as long as the rest of a start. */
+  /** The YAML library is loaded lazily, because loading it takes as long as the rest of startup. */
   readonly #yaml: typeof Yaml = createRequire(import.meta.url)('yaml');
   readonly #path: string;
   readonly #settings: Settings;
@@ -79,7 +82,7 @@ class FileReader {
   }
 
   read(text: string): void {
-    // YAML 1.1 is what etcd reads: `yes` is a boolean. Of two values for a key the last one counts.
+    // etcd reads YAML 1.1, where `yes` is a boolean. For a duplicate key, the last value wins.
     const options = { lineCounter: this.#lines, version: '1.1', uniqueKeys: false, prettyErrors: false } as const;
     const { isMap, parseAllDocuments } = this.#yaml;
     const [document] = parseAllDocuments(text, options);
@@ -96,7 +99,7 @@ class FileReader {
     else if (!this.#isNull(contents)) this.#mistake(0, 'must be a mapping of settings, such as "name: default"');
   }
 
-  /** The first of each line: the others follow from it. */
+  /** Reports only the first error on each line, because the others follow from it. */
   #readErrors({ errors }: Yaml.Document, lines: readonly string[]): void {
     const named = new Set<number>();
     for (const { pos, message } of errors) {
@@ -107,8 +110,8 @@ class FileReader {
   }
 
   /**
-   * `section` is the name of the one whose settings the map holds. What a map takes over by `<<`
-   * counts less than what it says itself, so it is read first. `taken` are the maps read so far.
+   * Reads a mapping that belongs to `section`. Mappings merged with `<<` are read first, so that
+   * explicit keys override them. `taken` holds the mappings already visited.
    */
   #readMap(document: Yaml.Document, map: Yaml.YAMLMap, section?: string, taken: Set<unknown> = new Set()): void {
     const { isAlias, isMap, isScalar, isSeq } = this.#yaml;
@@ -125,7 +128,7 @@ class FileReader {
     for (const pair of map.items) if (!isMerge(pair)) this.#readPair(document, pair, section);
   }
 
-  /** `section` is the name of the one that the pair stands in. */
+  /** Reads one key-value pair of `section`, or of the top level. */
   #readPair(document: Yaml.Document, { key, value }: Yaml.Pair, section?: string): void {
     const { isAlias, isMap, isScalar } = this.#yaml;
     const offset = isScalar(key) ? (key.range?.[0] ?? 0) : 0;
@@ -141,7 +144,7 @@ class FileReader {
     const label = section === undefined ? written : `${section}.${written}`;
     const name = section === undefined ? lower : nameInSection(section, lower);
     if (!isKnown(name)) this.#mistake(offset, unknownSetting(written, section));
-    // As good as not there, to etcd too.
+    // As in etcd, a null value leaves the setting unset.
     else if (!this.#isNull(node)) this.#take(name, { node, label, offset });
   }
 
@@ -169,7 +172,10 @@ class FileReader {
     return node === null || node === undefined || (this.#yaml.isScalar(node) && node.value === null);
   }
 
-  /** As the flag would be given; text stays as written, even where YAML sees a number in it. */
+  /**
+   * Converts a YAML value to flag syntax. String settings keep their source text, even if YAML
+   * parses it as a number.
+   */
   #textOf(name: string, node: unknown): string | undefined {
     const { isScalar, isSeq } = this.#yaml;
     if (isSeq(node)) {
@@ -186,7 +192,9 @@ class FileReader {
   }
 }
 
-/** Names the key that is meant if only its spelling is that of another format. */
+/**
+ * Builds the error for an unknown key, with a suggestion if only the naming convention is wrong.
+ */
 function unknownSetting(key: string, section: string | undefined): string {
   const problem = `unknown setting ${JSON.stringify(section === undefined ? key : `${section}.${key}`)}`;
   if (key.startsWith('//')) return `${problem}; comments start with #`;
@@ -198,7 +206,7 @@ function unknownSetting(key: string, section: string | undefined): string {
 
 function nameInSection(section: string, key: string): string {
   const { prefix, names } = sections[section]!;
-  // The whole name of the flag, as much-copied guides have it.
+  // Popular guides repeat the section prefix in the key.
   if (prefix !== '' && key.startsWith(prefix)) return key;
   return Object.hasOwn(names, key) ? names[key]! : `${prefix}${key}`;
 }

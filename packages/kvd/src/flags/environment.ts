@@ -1,7 +1,6 @@
 /**
- * Settings from the environment: `KVD_DATA_DIR` is `--data-dir`, and where nothing else says
- * anything, `ETCD_DATA_DIR` is too. So a container that ran etcd, and the lines that `member add`
- * prints, mean here what they mean there.
+ * Reads settings from environment variables. `KVD_DATA_DIR` sets `--data-dir`, with `ETCD_DATA_DIR`
+ * as a fallback, so that existing etcd containers and the output of `member add` work unchanged.
  */
 
 import { flagName } from '@quorate/base';
@@ -11,24 +10,21 @@ import { fieldOf, fields, type Settings } from './settings.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** Variables that are no flags. */
+/** Known environment variables that do not correspond to flags. */
 const otherVariables: ReadonlySet<string> = new Set([
   'KVD_CONFIG_FILE',
   'KVD_CRASH_AT',
   'ETCD_CONFIG_FILE',
   'ETCD_UNSUPPORTED_ARCH',
 ]);
-/**
- * Variables that Kubernetes sets in every container for services called etcd, kvd, or
- * etcd-something.
- */
+/** Matches the variables that Kubernetes injects for services named etcd, kvd or etcd-*. */
 const ofKubernetes =
   /^(?:KVD|ETCD)_(?:\w+_)?(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT(?:_\d+_[A-Z]+(?:_(?:PROTO|PORT|ADDR))?)?)$/;
 
 const experimental = ignoredFlagNames.map((name) => `experimental-${name}`);
 const names = [...fields.map(flagName), ...Object.keys(oldNames), ...ignoredFlagNames, ...experimental];
 
-/** Adds to `settings`, which hold what the command line says. */
+/** Adds the environment to `settings`, which already holds the command-line flags. */
 export function readEnvironment(environment: Environment, settings: Settings): void {
   const onLine = new Set(settings.texts.keys());
   const ofEtcd: string[] = [];

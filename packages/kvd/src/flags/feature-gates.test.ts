@@ -7,7 +7,7 @@ function onesOn(text: string): string[] {
 
 const always = ['LeaseCheckpointPersist', 'PriorityRequest', 'TxnModeWriteWithSharedBuffer'];
 
-test('feature gates are switched by name, or by stage where they are not named', () => {
+test('sets feature gates by name, or by stage if they are not named', () => {
   expect(onesOn('')).toEqual(['LeaseCheckpoint', ...always]);
   expect(onesOn('LeaseCheckpoint=false,FastLeaseKeepAlive=true')).toEqual(['FastLeaseKeepAlive', ...always]);
   const allAlpha = [
@@ -24,13 +24,13 @@ test('feature gates are switched by name, or by stage where they are not named',
   expect(onesOn('AllBeta=true')).toEqual(['FastLeaseKeepAlive', 'LeaseCheckpoint', ...always]);
 });
 
-test('what kvd always does stays on, whatever is asked for', () => {
+test('keeps always-on features enabled regardless of the flag', () => {
   const none = always.map((name) => `${name}=false`).join();
   expect(onesOn(`${none},AllAlpha=false,AllBeta=false`)).toEqual(['LeaseCheckpoint', ...always]);
   expect(onesOn('StopGRPCServiceOnDefrag=true')).toEqual(['LeaseCheckpoint', ...always]);
 });
 
-test('an unknown feature gate, or a wrong value of one, is refused in the words of etcd', () => {
+test('rejects an unknown gate or an invalid value with the same message as etcd', () => {
   expect(() => parseFeatureGates('Fly=true')).toThrow('unrecognized feature gate: Fly');
   expect(() => parseFeatureGates('CompactHashCheck')).toThrow('missing bool value for CompactHashCheck');
   expect(() => parseFeatureGates('CompactHashCheck=maybe')).toThrow('invalid value of CompactHashCheck=maybe');

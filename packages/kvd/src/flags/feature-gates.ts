@@ -1,11 +1,11 @@
-/** `--feature-gates` of etcd 3.7, and what each gate does here. */
+/** Parses etcd 3.7's `--feature-gates`, and defines the default of each gate in kvd. */
 import { FlagValueError, parseBool } from './go-values.ts';
 
 interface Gate {
-  /** etcd's word for how far it has come; AllAlpha and AllBeta switch those of a stage. */
+  /** Maturity stage in etcd. AllAlpha and AllBeta apply to all gates of a stage. */
   readonly stage: 'ALPHA' | 'BETA';
   readonly isOn: boolean;
-  /** Whatever is asked for: kvd does it always, or has no use for it. */
+  /** Whether the flag is ignored, because the feature is always on or does not apply to kvd. */
   readonly isFixed?: boolean;
 }
 
@@ -14,24 +14,24 @@ const gates = {
   FastLeaseKeepAlive: { stage: 'BETA', isOn: false },
   InitialCorruptCheck: { stage: 'ALPHA', isOn: false },
   LeaseCheckpoint: { stage: 'ALPHA', isOn: true },
-  // Checkpoints are in the log, and thus on disk.
+  // Checkpoints are Raft log entries, so they are always persisted.
   LeaseCheckpointPersist: { stage: 'ALPHA', isOn: true, isFixed: true },
   PriorityRequest: { stage: 'ALPHA', isOn: true, isFixed: true },
   SetMemberLocalAddr: { stage: 'ALPHA', isOn: false },
-  // A member serves its clients while it defragments.
+  // Members keep serving clients during defragmentation.
   StopGRPCServiceOnDefrag: { stage: 'ALPHA', isOn: false, isFixed: true },
-  // The checks of a transaction read what is there, without a copy.
+  // Transaction checks read the store directly, without a copy.
   TxnModeWriteWithSharedBuffer: { stage: 'BETA', isOn: true, isFixed: true },
 } as const satisfies Readonly<Record<string, Gate>>;
 
 const stages: Readonly<Record<string, Gate['stage']>> = { AllAlpha: 'ALPHA', AllBeta: 'BETA' };
 
-/** Whether each gate is on. */
+/** Enabled state of each feature gate. */
 export type FeatureGates = Readonly<Record<keyof typeof gates, boolean>>;
 
 /**
- * As etcd's component-base names and refuses them. A gate that is named has its value, the others
- * follow those of their stage; without them, a gate stays as it is here. Throws FlagValueError.
+ * Parses the flag with etcd's syntax and error messages. An explicit value takes precedence over
+ * AllAlpha and AllBeta, and other gates keep their kvd default. Throws FlagValueError.
  */
 export function parseFeatureGates(text: string): FeatureGates {
   const given = new Map<string, boolean>();
@@ -51,7 +51,7 @@ export function parseFeatureGates(text: string): FeatureGates {
   return Object.fromEntries(Object.entries(gates).map((row) => [row[0], isOn(row)])) as unknown as FeatureGates;
 }
 
-/** The gates with their stages, for the metric. */
+/** Returns the state of each gate with its metric labels. */
 export function labelledGates(values: FeatureGates): readonly {
   readonly labels: { readonly name: string; readonly stage: string };
   readonly isOn: boolean;

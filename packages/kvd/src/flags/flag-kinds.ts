@@ -1,4 +1,4 @@
-/** Kinds of flags (text, number, duration, URLs), from which the table of flags is made. */
+/** Constructors for the flag types in the flag table: text, number, duration, URLs and others. */
 import type { FlagSyntax } from '@quorate/base';
 import type { HostUrl } from '@quorate/runtime/serving';
 import { type MemberConfig, memberDefaults } from '@quorate/server';
@@ -13,19 +13,19 @@ import {
 } from './go-values.ts';
 import { parseUrls } from './urls.ts';
 
-/** One flag. */
+/** Definition of one kvd flag. */
 export interface FlagSpec<T> extends FlagSyntax {
   readonly group: 'Member' | 'Clustering' | 'Security' | 'Monitoring' | 'Logging' | 'Tuning';
-  /** A sentence or two. */
+  /** Description shown by `--help`. */
   readonly help: string;
-  /** As it would be written on the command line. */
+  /** Default value, in command-line syntax. */
   readonly default: string;
   readonly parse: (text: string) => T;
-  /** A config file may give a number, however it is written there. */
+  /** Whether a config file may use any YAML number notation for the value. */
   readonly isNumber?: boolean;
-  /** A config file may give a number of nanoseconds. */
+  /** Whether a config file may give the value as a number of nanoseconds. */
   readonly isDuration?: boolean;
-  /** The setting of the member that has the flag's value. */
+  /** Member config field that receives the value. */
   readonly member?: keyof MemberConfig;
 }
 
@@ -33,7 +33,7 @@ type Group = FlagSpec<unknown>['group'];
 type Kind<T> = (group: Group, value: T, help: string) => FlagSpec<T>;
 type MemberDefaults = typeof memberDefaults;
 
-/** A flag that is a setting of the member, and has its default. */
+/** Defines a flag that maps to a member config field and shares its default. */
 export function ofMember<Field extends keyof MemberDefaults>(
   member: Field,
   kind: Kind<MemberDefaults[Field]>,
@@ -43,7 +43,7 @@ export function ofMember<Field extends keyof MemberDefaults>(
   return { ...kind(group, memberDefaults[member], help), member };
 }
 
-/** 0 means the default, as it does to etcd. */
+/** Makes a value of 0 select the default, as in etcd. */
 export function orDefault(kind: Kind<number>): Kind<number> {
   return (group, value, help) => {
     const spec = kind(group, value, help);
@@ -75,7 +75,7 @@ export function urls(group: Group, value: string, help: string): FlagSpec<readon
   return { group, help, default: value, parse: parseUrls };
 }
 
-/** The first choice is the default unless another is named. */
+/** Defines a flag with a fixed set of values. The default is `value`, or else the first choice. */
 export function choice<const T extends string>(
   group: Group,
   choices: readonly T[],
@@ -94,12 +94,12 @@ export function choice<const T extends string>(
   };
 }
 
-/** Separated by commas; none by default. */
+/** Defines a comma-separated list flag that is empty by default. */
 export function list(group: Group, help: string): FlagSpec<readonly string[]> {
   return { group, help, default: '', parse: listParts };
 }
 
-/** `a, b or c`. */
+/** Formats the choices as `a, b or c`. */
 function alternatives(choices: readonly string[]): string {
   return choices.join(', ').replace(/, ([^,]*)$/, ' or $1');
 }

@@ -1,8 +1,7 @@
 /**
- * Defines every flag of kvd: its type, default and help; where a flag sets the member, its default
- * is in `server/src/config.ts`. Names, meanings and defaults are etcd 3.7's where etcd has the
- * flag; a flag that is listed works. The name on the command line is the field's name with dashes
- * (`--data-dir`), the environment variable is in capitals behind `KVD_` (`KVD_DATA_DIR`).
+ * Defines the type, default and help of every kvd flag. Flags shared with etcd 3.7 have the same
+ * name, meaning and default, and every flag listed here is implemented. The field `dataDir`
+ * corresponds to the flag `--data-dir` and the environment variable `KVD_DATA_DIR`.
  */
 import type { FlagValues as ValuesOf } from '@quorate/base';
 import { peerFinder } from '@quorate/runtime';
@@ -25,7 +24,7 @@ import { gatewayFlags } from './gateway-flags.ts';
 import { FlagValueError, listParts, parseUint } from './go-values.ts';
 import { securityFlags } from './security-flags.ts';
 
-/** From the most to the least that is written. */
+/** Log levels, from most to least verbose. */
 export const logLevels = ['debug', 'info', 'warn', 'error', 'panic', 'fatal'] as const;
 export type LogLevel = (typeof logLevels)[number];
 
@@ -69,7 +68,7 @@ export const flagTable = {
     'Rate limit for sending a snapshot to another member, in bytes per second. 0 adapts the rate to the client load.',
   ),
   heartbeatInterval: ofMember('heartbeatMs', uint, 'Member', 'Milliseconds between heartbeats from the leader.'),
-  electionTimeout: ofMember('electionMs', uint, 'Member', 'Milliseconds without a heartbeat before a follower starts an election.'),
+  electionTimeout: ofMember('electionMs', uint, 'Member', 'Parsed values of all flags. Durations are in milliseconds.'),
   initialElectionTickAdvance: ofMember(
     'initialElectionTickAdvance',
     bool,
@@ -229,7 +228,7 @@ export const flagTable = {
   ),
   logLevel: {
     ...logLevel,
-    // Go's zap takes INFO as well.
+    // etcd's logger also accepts uppercase levels.
     parse: (given: string) => logLevel.parse(given.toLowerCase()),
   },
   logFormat: choice('Logging', ['json', 'console'], "Log format: 'json' or 'console'."),
@@ -361,7 +360,7 @@ export const flagTable = {
 /** Every flag's value; times in milliseconds. */
 export type FlagValues = ValuesOf<typeof flagTable>;
 
-/** Names of etcd 3.5 that still work, with a warning. */
+/** Deprecated etcd 3.5 flag names, which still work and log a warning. */
 export const oldNames: Readonly<Record<string, keyof FlagValues>> = {
   'experimental-max-learners': 'maxLearners',
   'experimental-snapshot-catchup-entries': 'snapshotCatchupEntries',
@@ -377,7 +376,7 @@ export const oldNames: Readonly<Record<string, keyof FlagValues>> = {
   'experimental-peer-skip-client-san-verification': 'peerSkipClientSanVerification',
 };
 
-/** `KVD_DATA_DIR` of `data-dir`. */
+/** Returns the environment variable for a flag, such as `KVD_DATA_DIR` for `data-dir`. */
 export function environmentName(flag: string): string {
   return `KVD_${flag.toUpperCase().replaceAll('-', '_')}`;
 }

@@ -1,4 +1,4 @@
-/** The flags of the JSON gateway, the dashboard, and plain HTTP on the client ports. */
+/** Flags for the JSON gateway, the dashboard and HTTP access control. */
 import { bool, choice, list } from './flag-kinds.ts';
 
 export const gatewayFlags = {

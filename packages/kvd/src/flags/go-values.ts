@@ -1,10 +1,10 @@
 /**
- * Parses values of flags as Go's flag package does, and refuses them in its words, followed by what
- * is expected. Each parser throws FlagValueError with the reason alone; who calls knows the flag.
+ * Parses flag values like Go's flag package, with its error messages followed by the expected
+ * format. A FlagValueError contains only the reason, and the caller adds the flag name.
  */
 import { DurationError, parseGoDigits, parseGoDuration } from '@quorate/base';
 
-/** Why a value was refused: `parse error`, `value out of range`, … */
+/** An invalid flag value. The message is the reason, such as `value out of range`. */
 export class FlagValueError extends Error {
   constructor(reason: string) {
     super(reason);
@@ -13,8 +13,8 @@ export class FlagValueError extends Error {
 }
 
 /**
- * The parts of a list separated by commas. Blanks around them, as from a list on several lines of a
- * config file, and a comma at the end mean nothing.
+ * Splits a comma-separated list, ignoring a trailing comma and whitespace around the items, which
+ * multi-line config file values produce.
  */
 export function listParts(text: string): readonly string[] {
   return text
@@ -26,14 +26,14 @@ export function listParts(text: string): readonly string[] {
 const trueTexts: ReadonlySet<string> = new Set(['1', 't', 'T', 'true', 'TRUE', 'True']);
 const falseTexts: ReadonlySet<string> = new Set(['0', 'f', 'F', 'false', 'FALSE', 'False']);
 
-/** strconv.ParseBool. */
+/** Parses a boolean like Go's strconv.ParseBool. */
 export function parseBool(text: string): boolean {
   if (trueTexts.has(text)) return true;
   if (falseTexts.has(text)) return false;
   throw new FlagValueError('parse error; must be true or false');
 }
 
-/** An unsigned number up to `max`, in any form that {@link parseGoDigits} reads. */
+/** Parses an unsigned integer up to `max`, in any form that {@link parseGoDigits} accepts. */
 export function parseUint(text: string, max: number = Number.MAX_SAFE_INTEGER): number {
   const value = parseGoDigits(text);
   if (value === undefined) throw new FlagValueError('parse error; must be digits only');
@@ -41,14 +41,14 @@ export function parseUint(text: string, max: number = Number.MAX_SAFE_INTEGER): 
   return Number(value);
 }
 
-/** A signed number. */
+/** Parses a signed integer. */
 export function parseInt64(text: string): number {
   const sign = text.startsWith('-') ? -1 : 1;
   const value = parseUint(text.replace(/^[+-]/, ''));
   return value === 0 ? 0 : sign * value;
 }
 
-/** time.ParseDuration: `1h15m30.5s`; the result is in milliseconds. */
+/** Parses a Go duration such as `1h15m30.5s`, and returns milliseconds. */
 export function parseDurationMs(text: string): number {
   try {
     return parseGoDuration(text);
@@ -64,7 +64,9 @@ const longUnits = [
   ['s', 1_000],
 ] as const;
 
-/** A whole number of the largest unit in which `ms`, whole milliseconds, are one: `90s`, `2h`. */
+/**
+ * Formats whole milliseconds in the largest unit that divides them evenly, such as `90s` or `2h`.
+ */
 export function durationText(ms: number): string {
   if (ms === 0) return '0s';
   const [unit, unitMs] = longUnits.find(([, size]) => ms % size === 0) ?? ['ms', 1];

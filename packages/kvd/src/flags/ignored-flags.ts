@@ -1,21 +1,20 @@
 /**
- * Flags that kvd accepts and ignores: those of etcd 3.4 to 3.6 that it does not implement, and one
- * of its own first release. Unit files, manifests and images carry them along, mostly with values
- * that ask for what kvd does anyway. A value that asks for something else is refused with the
- * reason.
+ * Flags that kvd accepts and ignores: unimplemented flags of etcd 3.4 to 3.6, and one from kvd's
+ * first release. Existing unit files, manifests and images set them, usually to values that match
+ * kvd's behavior. Any other value is rejected with a reason.
  */
 import { FlagValueError, parseBool } from './go-values.ts';
 
 interface IgnoredFlag {
-  /** The values that can be ignored; every value when there is no list. */
+  /** Values that are safe to ignore. If omitted, every value is. */
   readonly values?: readonly string[];
-  /** May stand alone, meaning true. */
+  /** Whether the flag can be given without a value, meaning true. */
   readonly isBoolean?: boolean;
-  /** Said when another value is refused. */
+  /** Reason shown when another value is rejected. */
   readonly why?: string;
 }
 
-/** Nothing here depends on it. */
+/** A flag whose value never affects kvd. */
 const idle: IgnoredFlag = {};
 
 const onlyOff = (why: string): IgnoredFlag => ({ values: ['false'], isBoolean: true, why });
@@ -53,9 +52,9 @@ const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   'downgrade-check-time': idle,
   'enable-distributed-tracing': onlyOff(noTracing),
   'enable-lease-checkpoint-persist': { isBoolean: true },
-  // A feature of Go; etcd's sample of a config file turns it on.
+  // pprof is specific to Go, but etcd's sample config file enables it.
   'enable-pprof': { isBoolean: true },
-  // Set from old habit, by those who use the API v3.
+  // Many deployments still set this although they use only the v3 API.
   'enable-v2': { isBoolean: true },
   'enable-v2v3': onlyEmpty('only the v3 API is implemented'),
   'log-package-levels': idle,
@@ -71,20 +70,20 @@ const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   'proxy-write-timeout': idle,
   'raft-read-timeout': idle,
   'raft-write-timeout': idle,
-  // Clients are served in one way; 0.1.0 had two.
+  // Version 0.1.0 had two server transports, and now there is one.
   'rpc-transport': { values: ['h2', 'grpc-js'], why: 'valid values are h2 and grpc-js, and neither has an effect' },
   'socket-reuse-address': { isBoolean: true },
   // k3s always sets it. Ports stay exclusive, so a second listener fails visibly.
   'socket-reuse-port': { isBoolean: true },
   'stop-grpc-service-on-defrag': { isBoolean: true },
   'txn-mode-write-with-shared-buffer': { isBoolean: true },
-  // Every write is synced, whatever is asked for.
+  // Writes are always synced, regardless of this flag.
   'unsafe-no-fsync': { isBoolean: true },
   'v2-deprecation': idle,
   'warning-unary-request-duration': idle,
 };
 
-/** Their names, without those that begin with `experimental-`, which most of them have too. */
+/** Names of the ignored flags, without their `experimental-` aliases. */
 export const ignoredFlagNames: readonly string[] = Object.keys(ignoredFlags);
 
 export function isIgnoredFlag(name: string): boolean {

@@ -5,7 +5,10 @@ import { FlagError } from './settings.ts';
 
 const defaults = { maxsize: 100, maxage: 0, maxbackups: 0, localtime: false, compress: false };
 
-/** Undefined when rotation is off; as in etcd, the JSON is then not parsed. Throws FlagError. */
+/**
+ * Returns the rotation settings, or undefined if rotation is off. As in etcd, the JSON is parsed
+ * only if rotation is on. Throws FlagError.
+ */
 export function rotationOf({ enableLogRotation, logRotationConfigJson }: FlagValues): Rotation | undefined {
   if (!enableLogRotation) return undefined;
   const { maxsize, maxage, maxbackups, localtime, compress } = parseSettings(logRotationConfigJson || '{}');

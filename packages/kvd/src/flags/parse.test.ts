@@ -23,7 +23,7 @@ function refusal(args: readonly string[], environment: Record<string, string> = 
 }
 
 describe('the command line', () => {
-  test('the command line without flags means the defaults of etcd 3.6', () => {
+  test('uses the etcd 3.6 defaults when no flags are given', () => {
     const { values, given, notes } = member([]);
     expect(values).toMatchObject({
       name: 'default',
@@ -56,27 +56,27 @@ describe('the command line', () => {
     },
   );
 
-  test('a value may hold an equals sign, and may be empty', () => {
+  test('accepts a value that is empty or contains an equals sign', () => {
     expect(member(['--initial-cluster=a=http://a:1']).values.initialCluster).toBe('a=http://a:1');
     expect(member(['--initial-cluster=']).values.initialCluster).toBe('');
     expect(member(['--listen-metrics-urls', '']).values.listenMetricsUrls).toEqual([]);
   });
 
-  test('a boolean flag alone means true and takes no value after a space', () => {
+  test('treats a bare boolean flag as true and does not consume the next argument', () => {
     expect(member(['--pre-vote']).values.preVote).toBe(true);
     expect(member(['--pre-vote=false']).values.preVote).toBe(false);
     expect(refusal(['--pre-vote', 'false']).message).toBe("'false' is not a valid flag");
   });
 
-  test.each([['--help'], ['-h'], ['-help']])('%s asks for help', (flag) => {
+  test.each([['--help'], ['-h'], ['-help']])('%s selects the help command', (flag) => {
     expect(parseCommand([flag, '--nope'], {})).toEqual({ run: 'help' });
   });
 
-  test('--version asks for the version', () => {
+  test('--version selects the version command', () => {
     expect(parseCommand(['--version'], {})).toEqual({ run: 'version' });
   });
 
-  // The words and exit codes of etcd 3.5.30, seen on its command line.
+  // Messages and exit codes recorded from etcd 3.5.30.
   test.each([
     [['--nope'], 'flag provided but not defined: -nope', true],
     [['-nope=1'], 'flag provided but not defined: -nope', true],
@@ -112,11 +112,11 @@ describe('the command line', () => {
     ],
     [['extra'], "'extra' is not a valid flag", false],
     [['--', 'extra'], "'extra' is not a valid flag", false],
-  ])('%s is refused in the words of etcd, with what is expected', (args, message, isUsage) => {
+  ])('rejects %s with the etcd message and the expected format', (args, message, isUsage) => {
     expect(refusal(args)).toMatchObject({ message, isUsage });
   });
 
-  test('blanks and a comma at the end mean nothing in a list', () => {
+  test('ignores whitespace and a trailing comma in a list', () => {
     const urls = 'http://127.0.0.1:1, http://127.0.0.1:2,';
     const { values } = member([
       `--listen-metrics-urls=${urls}`,
@@ -131,7 +131,7 @@ describe('the command line', () => {
     expect(refusal(['--listen-client-urls=,']).message).toContain('URL scheme must be http');
   });
 
-  test('quotes and blanks around a name or path are part of it, with a warning', () => {
+  test('keeps quotes and whitespace around a name or path, and warns', () => {
     const { values, notes } = member(['--name', 'm1\r', '--initial-cluster= m1=http://127.0.0.1:1 '], {
       KVD_DATA_DIR: '"/d"',
     });
@@ -142,7 +142,7 @@ describe('the command line', () => {
     ]);
   });
 
-  test('flags of etcd that ask for what kvd does anyway are taken, with one warning for all', () => {
+  test('accepts harmless etcd flags with a single warning', () => {
     const args = ['--logger=zap', '--name', 'a', '--memory-mlock', 'false', '--max-wals', '9'];
     expect(refusal(args).message.split('\n')).toEqual([
       `invalid boolean value "true" for -memory-mlock: not supported: memory locking is not implemented`,
@@ -189,15 +189,15 @@ describe('the command line', () => {
       '--auto-compaction-retension=1h',
       'not defined: -auto-compaction-retension; did you mean -auto-compaction-retention?',
     ],
-  ])('%s, which asks for what kvd cannot do, is refused by name', (arg, message) => {
+  ])('rejects the unsupported %s and names the flag', (arg, message) => {
     expect(refusal([arg]).message).toContain(message);
   });
 
-  test('a log level may be in capitals', () => {
+  test('accepts an uppercase log level', () => {
     expect(member(['--log-level=WARN']).values.logLevel).toBe('warn');
   });
 
-  test('flags with the names of etcd 3.5 work with a note', () => {
+  test('accepts etcd 3.5 flag names with a deprecation warning', () => {
     const { values, notes } = member(['--experimental-compaction-batch-limit', '7']);
     expect(values.compactionBatchLimit).toBe(7);
     expect(notes).toEqual([
@@ -210,7 +210,7 @@ describe('the command line', () => {
   });
 });
 
-test('mistakes of flags, variables and the file are named at once', () => {
+test('reports errors in flags, environment variables and the config file together', () => {
   const args = ['--nope', 'x', '--snapshot-count=x', 'extra', '--name'];
   const ofArgs = [
     'flag provided but not defined: -nope',
@@ -230,14 +230,14 @@ test('mistakes of flags, variables and the file are named at once', () => {
 });
 
 describe('the environment', () => {
-  test('the environment sets what the command line does not', () => {
+  test('sets flags that are not on the command line', () => {
     const { values, given, notes } = member(['--name', 'a'], { KVD_DATA_DIR: '/d', KVD_PRE_VOTE: 'false', OTHER: '1' });
     expect(values).toMatchObject({ name: 'a', dataDir: '/d', preVote: false });
     expect([...given].sort()).toEqual(['dataDir', 'name', 'preVote']);
     expect(notes.map(({ facts }) => facts['name'])).toEqual(['KVD_DATA_DIR', 'KVD_PRE_VOTE']);
   });
 
-  test('set together with its flag is a conflict', () => {
+  test('rejects a variable whose flag is also set', () => {
     expect(refusal(['--name', 'a'], { KVD_NAME: 'b' })).toMatchObject({
       message:
         'conflicting environment variable "KVD_NAME" is shadowed by corresponding command-line flag ' +
@@ -246,17 +246,17 @@ describe('the environment', () => {
     });
   });
 
-  test('set to nothing is not set', () => {
+  test('ignores an empty variable', () => {
     expect(member(['--name', 'a'], { KVD_NAME: '' }).values.name).toBe('a');
   });
 
-  test('the environment with a value that makes no sense is refused as etcd refuses it', () => {
+  test('rejects an invalid value with the same message as etcd', () => {
     expect(refusal([], { KVD_HEARTBEAT_INTERVAL: 'abc' }).message).toBe(
       'invalid value "abc" for KVD_HEARTBEAT_INTERVAL: parse error; must be digits only',
     );
   });
 
-  test('the environment with an unknown name is noted, kvd’s own variables are not', () => {
+  test('warns about unknown variables, but not about known ones that are not flags', () => {
     const { notes } = member([], { KVD_NONSENSE: '1', KVD_CRASH_AT: 'walBeforeAppend' });
     expect(notes).toEqual([
       { level: 'warn', message: 'unrecognized environment variable', facts: { name: 'KVD_NONSENSE' } },
@@ -264,8 +264,8 @@ describe('the environment', () => {
   });
 });
 
-describe('variables of etcd', () => {
-  test('set what neither flags nor variables of kvd do, and one line names those that did', () => {
+describe('ETCD_ environment variables', () => {
+  test('uses them as a fallback and logs them in one line', () => {
     const { values, notes } = member(['--data-dir', '/d'], {
       ETCD_DATA_DIR: '/etcd',
       ETCD_NAME: 'n',
@@ -287,7 +287,7 @@ describe('variables of etcd', () => {
     ]);
   });
 
-  test('variables of etcd with mistakes are all named at once', () => {
+  test('reports all invalid values together', () => {
     const environment = { ETCD_INITIAL_CLUSTER_STATE: 'old', ETCD_SNAPSHOT_COUNT: 'x', ETCD_MEMORY_MLOCK: 'true' };
     const lines = refusal([], environment).message.split('\n');
     expect(lines.map((line) => /^invalid value ".*" for (\w+): /.exec(line)?.[1])).toEqual([
@@ -297,7 +297,7 @@ describe('variables of etcd', () => {
     ]);
   });
 
-  test('variables of etcd that Kubernetes sets for a service called etcd are no settings, others are noted', () => {
+  test('ignores Kubernetes service variables and warns about other unknown ones', () => {
     const { notes } = member([], {
       ETCD_PORT: 'tcp://10.0.0.1:2379',
       ETCD_SERVICE_HOST: '10.0.0.1',
@@ -312,7 +312,7 @@ describe('variables of etcd', () => {
     expect(notes.map(({ facts }) => facts['name'])).toEqual(['ETCD_NAMES']);
   });
 
-  test('variables of etcd name a config file only when nothing else is set', () => {
+  test('uses ETCD_CONFIG_FILE only if nothing else is set', () => {
     const environment = { ETCD_CONFIG_FILE: '/nope' };
     expect(refusal([], environment).message).toBe('open /nope: no such file or directory');
     expect(member(['--name=a'], environment).notes.map(({ message }) => message)).toEqual([
@@ -335,7 +335,7 @@ describe('a config file', () => {
     return path;
   }
 
-  test('a config file gives strings, numbers and booleans; durations also as nanoseconds', () => {
+  test('reads strings, numbers, booleans and durations in nanoseconds', () => {
     const path = file({
       name: 'f',
       'heartbeat-interval': 50,
@@ -356,7 +356,7 @@ describe('a config file', () => {
     expect(given.has('listenClientUrls')).toBe(true);
   });
 
-  test('a config file may have a byte order mark, nulls, lists, and ignored settings', () => {
+  test('accepts a byte order mark, nulls, lists and ignored settings', () => {
     const config = {
       name: 'f',
       'wal-dir': null,
@@ -403,7 +403,7 @@ name: another
     ['CRLF and a byte order mark', `\uFEFF${yaml.replaceAll('\n', '\r\n')}`],
     ['CR', yaml.replaceAll('\n', '\r')],
     ['UTF-16', Buffer.from(`\uFEFF${yaml}`, 'utf16le')],
-  ])('a config file may be the YAML of etcd, saved with %s', (_, content) => {
+  ])('reads an etcd YAML file saved with %s', (_, content) => {
     expect(member(['--config-file', file(content)]).values).toMatchObject({
       name: '0123',
       dataDir: '',
@@ -425,12 +425,12 @@ name: another
     });
   });
 
-  test('a config file without any setting means the defaults', () => {
+  test('uses the defaults if the file is empty', () => {
     const { values, notes } = member(['--config-file', file('# nothing\n')]);
     expect([values.name, notes.at(-1)?.message]).toEqual(['default', 'the config file is empty']);
   });
 
-  test('a config file has all its mistakes named with their lines', () => {
+  test('reports every error with its line number', () => {
     const path = file(`nme: a
 heartbeat-interval: 5.5
 debug: true
@@ -467,13 +467,13 @@ data-dir: {}
     expect(latin1).toContain('must be saved as UTF-8');
   });
 
-  test('a config file may repeat the prefix of a section in its keys', () => {
+  test('accepts keys that repeat the section prefix', () => {
     const config = 'peer-transport-security:\n  peer-client-cert-auth: true\n  peer-trusted-ca-file: /ca\n';
     const { values } = member(['--config-file', file(config)]);
     expect([values.peerClientCertAuth, values.peerTrustedCaFile]).toEqual([true, '/ca']);
   });
 
-  test('a config file may take over settings of another section, which count less than its own', () => {
+  test('supports YAML merge keys, which explicit keys override', () => {
     const config = `client-transport-security: &tls
   cert-file: /own
   key-file: /key
@@ -491,14 +491,14 @@ peer-transport-security:
     );
   });
 
-  test('a config file replaces flags and environment altogether, and says so', () => {
+  test('overrides all flags and environment variables, and warns about it', () => {
     const path = file({ name: 'f' });
     const { values, notes } = member(['--config-file', path, '--data-dir', '/d'], { KVD_QUOTA_BACKEND_BYTES: '7' });
     expect(values).toMatchObject({ name: 'f', dataDir: '', quotaBackendBytes: 0 });
     expect(notes.map(({ message }) => message)).toContain('other command line flags are ignored with a config file');
   });
 
-  test('a config file may be named in the environment', () => {
+  test('reads the config file path from the environment', () => {
     expect(member([], { KVD_CONFIG_FILE: file({ name: 'f' }) }).values.name).toBe('f');
   });
 
@@ -510,11 +510,11 @@ peer-transport-security:
     ['{"nonsense":1}', 'unknown setting "nonsense"'],
     ['{"name":{}}', 'name must be a string, a number, a boolean or a list of strings'],
     ['{"heartbeat-interval":"x"}', 'invalid value "x" for heartbeat-interval: parse error; must be digits only'],
-  ])('%s is refused', (content, message) => {
+  ])('rejects %s', (content, message) => {
     expect(refusal(['--config-file', file(content)]).message).toContain(message);
   });
 
-  test('a config file that is not there is refused as etcd refuses it', () => {
+  test('rejects a missing file with the same message as etcd', () => {
     expect(refusal(['--config-file', '/nope']).message).toBe('open /nope: no such file or directory');
   });
 });
@@ -523,7 +523,7 @@ test('every flag of kvd accepts its default', () => {
   for (const spec of Object.values(flagTable)) expect(() => spec.parse(spec.default)).not.toThrow();
 });
 
-test('names of flags and of their variables follow from the name of the setting', () => {
+test('derives flag and environment variable names from the field name', () => {
   expect(flagName('initialAdvertisePeerUrls')).toBe('initial-advertise-peer-urls');
   expect(environmentName('initial-advertise-peer-urls')).toBe('KVD_INITIAL_ADVERTISE_PEER_URLS');
 });

@@ -1,9 +1,11 @@
 /**
- * Joins command line, environment and config file to the values of flags, by etcd's rules.
+ * Combines the command line, the environment and the config file into flag values, following etcd's
+ * rules:
  *
- *   - Go's syntax: one or two dashes, `--flag=value` or `--flag value`; a boolean flag alone means true;
- *   - a flag and its environment variable together are a mistake, not a matter of precedence;
- *   - a config file replaces flags and environment altogether.
+ * - Flags use Go syntax: one or two dashes, and `--flag=value` or `--flag value`. A bare boolean
+ *   flag means true.
+ * - Setting both a flag and its environment variable is an error.
+ * - A config file replaces all flags and environment variables.
  */
 import { commandLineParts, editDistance, type FlagSyntax, flagName } from '@quorate/base';
 import { readConfigFile } from './config-file.ts';
@@ -17,9 +19,9 @@ export interface ParsedFlags {
   readonly values: FlagValues;
   /** Flags set on the command line, in the environment or in the config file. */
   readonly given: ReadonlySet<keyof FlagValues>;
-  /** File and line of those that stand in a config file. */
+  /** File and line of each setting that came from a config file. */
   readonly places: ReadonlyMap<keyof FlagValues, string>;
-  /** Warnings and hints to log once there is a log. */
+  /** Messages to log once the logger exists. */
   readonly notes: readonly Note[];
 }
 
@@ -31,7 +33,7 @@ export type Command =
 
 const configFileFlag = 'config-file';
 
-/** Throws FlagError, which names all mistakes. */
+/** Parses the arguments and the environment. Throws a FlagError that lists every error. */
 export function parseCommand(args: readonly string[], environment: Environment): Command {
   const { run, settings, configFile } = parseLine(args);
   if (run === 'help') return { run };
@@ -55,7 +57,7 @@ function parseLine(args: readonly string[]): Line {
   for (const part of commandLineParts(args, { long: syntaxOf, similar: similarFlag })) {
     if (part.kind === 'help') return { run: 'help', settings, configFile };
     if (part.kind === 'mistake') mistakes.add(part.message, { isUsage: true });
-    // Behind a flag that is unknown stands its value.
+    // An argument after an unknown flag is probably its value, so it is not reported again.
     else if (part.kind === 'argument' && !isBehindMistake) mistakes.add(`'${part.text}' is not a valid flag`);
     isBehindMistake = part.kind === 'mistake';
     if (part.kind !== 'flag') continue;
@@ -67,7 +69,7 @@ function parseLine(args: readonly string[]): Line {
   return { run, settings, configFile };
 }
 
-/** One letter in four may be wrong. */
+/** Suggests a known flag whose edit distance is at most 25% of the name's length. */
 function similarFlag(name: string): string | undefined {
   const wrongMax = name.length / 4;
   const isNear = (known: string): boolean =>
@@ -85,7 +87,7 @@ function refusalOf(name: string, value: string): (reason: string) => string {
   return (reason) => `invalid ${kind} ${JSON.stringify(value)} ${preposition} -${name}: ${reason}`;
 }
 
-/** Those of a config file, or those of the command line with the environment's. */
+/** Returns the config file settings if there is a file, or else the flags plus the environment. */
 function chooseSettings(
   line: Settings,
   environment: Environment,
@@ -95,7 +97,7 @@ function chooseSettings(
   if (file !== '') return fromFile(file, line);
   const etcdFile = environment['ETCD_CONFIG_FILE'] ?? '';
   if (etcdFile !== '') {
-    // It would replace everything else, which was written for kvd.
+    // etcd's config file would override settings that were written specifically for kvd.
     const isSet = args.length > 0 || Object.keys(environment).some((name) => name.startsWith('KVD_'));
     if (!isSet) return fromFile(etcdFile, line);
     line.note('warn', 'ignoring ETCD_CONFIG_FILE because flags or KVD_ variables are set', { path: etcdFile });

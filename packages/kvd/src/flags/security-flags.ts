@@ -1,9 +1,9 @@
-/** The flags of TLS and of the cluster's secret, with etcd's names. */
+/** Flags for TLS, with etcd's names, and for the peer secret. */
 import { isCipherSuite } from '@quorate/rpc/tls';
 import { bool, type FlagSpec, list, ofMember, text, uint } from './flag-kinds.ts';
 import { FlagValueError } from './go-values.ts';
 
-/** Empty: the default of the TLS library. */
+/** A TLS version in etcd's notation. Empty selects the default of the TLS library. */
 export type GoTlsVersion = '' | 'TLS1.2' | 'TLS1.3';
 
 export const securityFlags = {

@@ -1,6 +1,6 @@
 /**
- * Collects the settings of one source (command line, environment, config file) and validates each.
- * Errors of all sources are collected, so that they can be reported at once.
+ * Collects and validates the settings from one source: the command line, the environment or a
+ * config file. Errors from all sources accumulate, so that they can be reported together.
  */
 import { flagName } from '@quorate/base';
 import type { FlagSpec } from './flag-kinds.ts';
@@ -8,12 +8,9 @@ import { type FlagValues, flagTable, oldNames } from './flag-table.ts';
 import { FlagValueError } from './go-values.ts';
 import { checkIgnoredFlag, isBooleanIgnoredFlag, isIgnoredFlag } from './ignored-flags.ts';
 
-/** The settings are wrong; each line of the message names one mistake. */
+/** Invalid settings. Each line of the message describes one error. */
 export class FlagError extends Error {
-  /**
-   * Whether it is about how flags are written, which exits with 2 and shows the usage, or about
-   * what was asked for.
-   */
+  /** Whether this is a command-line syntax error, which prints the usage and exits with code 2. */
   readonly isUsage: boolean;
 
   constructor(message: string, isUsage: boolean) {
@@ -23,7 +20,7 @@ export class FlagError extends Error {
   }
 }
 
-/** Whether a value begins or ends with what nobody means to be in a name or path. */
+/** Returns whether a value starts or ends with a quote or whitespace, which is rarely intended. */
 function hasStrayEdge(value: string): boolean {
   return /^[\s"'“”‘’]|[\s"'“”‘’]$/.test(value);
 }
@@ -37,16 +34,16 @@ export class Mistakes {
     this.#isUsage ||= isUsage;
   }
 
-  /** Throws FlagError when there are any. */
+  /** Throws FlagError if any error was recorded. */
   check(): void {
     if (this.#messages.length > 0) throw new FlagError(this.#messages.join('\n'), this.#isUsage);
   }
 }
 
-/** A line for the log. */
+/** A message to log after the logger is created. */
 export interface Note {
   readonly level: 'info' | 'warn';
-  /** Constant. */
+  /** Constant text, with the variable parts in `facts`. */
   readonly message: string;
   readonly facts: Readonly<Record<string, string>>;
 }
@@ -61,7 +58,7 @@ export function specOf(field: keyof FlagValues): FlagSpec<unknown> {
   return flagTable[field];
 }
 
-/** The flag of that name, which may be an old one; undefined when kvd has none. */
+/** Returns the field for a current or deprecated flag name, or undefined if there is none. */
 export function fieldOf(name: string): keyof FlagValues | undefined {
   return fieldOfName.get(name);
 }
@@ -70,46 +67,49 @@ export function isKnown(name: string): boolean {
   return fieldOfName.has(name) || isIgnoredFlag(name);
 }
 
-/** Whether the flag may stand alone, meaning true. */
+/** Returns whether the flag can be given without a value, meaning true. */
 export function isBooleanFlag(name: string): boolean {
   const field = fieldOfName.get(name);
   return field === undefined ? isBooleanIgnoredFlag(name) : specOf(field).isBoolean === true;
 }
 
-/** One setting, as its source has it. */
+/** One unparsed setting from a flag, an environment variable or a config file. */
 export interface Given {
-  /** Of a flag that is known. */
+  /** Name of a known flag. */
   readonly name: string;
   readonly value: string;
-  /** As the source writes it. */
+  /** The setting in the syntax of its source. */
   readonly written: string;
-  /** Builds the error message for a refused value. */
+  /** Builds the error message for an invalid value. */
   readonly refusal: (reason: string) => string;
   readonly isUsage?: boolean;
-  /** File and line. */
+  /** File and line, if the setting came from a config file. */
   readonly place?: string;
 }
 
 export class Settings {
   readonly texts: Map<keyof FlagValues, string> = new Map();
-  /** Where in a file a setting stands. */
+  /** File and line of each setting that came from a config file. */
   readonly places: Map<keyof FlagValues, string> = new Map();
   readonly mistakes: Mistakes;
   readonly #notes: Note[] = [];
-  /** Settings that are ignored, as they were written. */
+  /** Ignored settings, in the syntax of their source. */
   readonly #ignored: string[] = [];
 
   constructor(mistakes: Mistakes) {
     this.mistakes = mistakes;
   }
 
-  /** Whether the setting has an effect; a value that is refused is a mistake. */
+  /**
+   * Validates and stores a setting, and returns whether it takes effect. An invalid value is
+   * recorded as an error.
+   */
   take({ name, value, written, refusal, isUsage = false, place }: Given): boolean {
     const field = fieldOfName.get(name);
     try {
       if (field === undefined) checkIgnoredFlag(name, value);
       else if (specOf(field).parse(value) === value && hasStrayEdge(value)) {
-        // Docker keeps the quotes of an environment file, and shells its carriage returns.
+        // Docker keeps the quotes in an env file, and shells keep its carriage returns.
         this.note('warn', 'setting value starts or ends with a quote or whitespace', {
           setting: flagName(field),
           value: JSON.stringify(value),

@@ -1,10 +1,10 @@
-/** Lists of URLs to listen on and to advertise, checked as etcd checks them (client/pkg/types). */
+/** Parses listen and advertise URLs, with the same validation as etcd's client/pkg/types. */
 import type { HostUrl } from '@quorate/runtime/serving';
 import { FlagValueError, listParts } from './go-values.ts';
 
 /**
- * A comma-separated list, sorted and without repetitions, as etcd keeps it; empty text is an empty
- * list.
+ * Parses a comma-separated URL list, sorted and deduplicated as in etcd. An empty string gives an
+ * empty list.
  */
 export function parseUrls(text: string): readonly HostUrl[] {
   if (text === '') return [];
@@ -12,7 +12,7 @@ export function parseUrls(text: string): readonly HostUrl[] {
   return unique.length === 0 ? [parseUrl('')] : unique.sort(compareText).map(parseUrl);
 }
 
-/** One URL. Throws FlagValueError in etcd's words. */
+/** Parses one URL. Throws FlagValueError with etcd's message. */
 export function parseUrl(text: string): HostUrl {
   const scheme = /^([a-zA-Z][a-zA-Z0-9+.-]*):/.exec(text)?.[1];
   if (scheme === undefined && /^[^/]*:/.test(text)) {
@@ -38,7 +38,7 @@ export function parseUrl(text: string): HostUrl {
   return { text, scheme, host: bracketed ?? plain ?? '', port: Number(portText) };
 }
 
-/** The order of Go's sort.Strings. */
+/** Compares strings in the order of Go's sort.Strings. */
 export function compareText(a: string, b: string): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }

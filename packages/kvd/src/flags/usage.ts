@@ -12,7 +12,7 @@ const groups: readonly FlagSpec<unknown>['group'][] = [
   'Tuning',
 ];
 
-/** Shown after a mistake on the command line. */
+/** Usage summary, printed after a command-line syntax error. */
 export const usageLine: string = `Usage:
 
   kvd [flags]
@@ -28,7 +28,7 @@ export const usageLine: string = `Usage:
     Read all settings from a YAML or JSON file in etcd's format, ignoring other flags and environment variables.
 `;
 
-/** Every flag by group, with its default. */
+/** Returns the full help, with every flag and its default by group. */
 export function helpText(): string {
   const sections = groups.map((group) => {
     const specs = Object.entries<FlagSpec<unknown>>(flagTable);
@@ -43,7 +43,7 @@ export function helpText(): string {
 
 export interface Versions {
   readonly kvd: string;
-  /** The etcd whose API and behaviour are followed. */
+  /** The etcd version whose API and behavior kvd implements. */
   readonly etcd: string;
 }
 

@@ -1,9 +1,9 @@
-/** A DNS server on loopback that knows a few SRV records, and a resolver that asks no other. */
+/** A loopback DNS server with fixed SRV records, and a resolver that queries only that server. */
 import { createSocket, type Socket } from 'node:dgram';
 import { Resolver } from 'node:dns/promises';
 import { once } from 'node:events';
 
-/** Host and port by name; `broken` has the server answer that it failed. */
+/** SRV targets by name. `broken` makes the server respond with SERVFAIL. */
 export type Zone = Readonly<Record<string, readonly (readonly [host: string, port: number])[] | 'broken'>>;
 
 const srvType = 33;
@@ -30,7 +30,7 @@ export class NameServer {
     return resolver;
   }
 
-  /** An option for Node.js with which a process asks this server alone. */
+  /** A Node.js option that makes a process query only this server. */
   get nodeOption(): string {
     const code = `
       import { Resolver } from 'node:dns/promises';
@@ -51,7 +51,7 @@ export class NameServer {
   }
 }
 
-/** RFC 1035, 4.1, and RFC 2782. */
+/** Builds the response to a query, per RFC 1035 section 4.1 and RFC 2782. */
 function answer(query: Buffer, zone: Zone): Buffer {
   const labels: string[] = [];
   let end = headerBytes;
@@ -72,7 +72,7 @@ function record(host: string, port: number): Buffer {
   const name = host.split('.').map((label) => Buffer.from(`${String.fromCharCode(label.length)}${label}`, 'latin1'));
   const target = Buffer.concat([...name, Buffer.of(0)]);
   const head = Buffer.alloc(18);
-  // The name is that of the question.
+  // Compression pointer to the name in the question section.
   head.writeUInt16BE(0xc000 | headerBytes, 0);
   head.writeUInt16BE(srvType, 2);
   head.writeUInt16BE(1, 4);
