@@ -1,13 +1,13 @@
 import { AuthenticateRequest, AuthUserAddRequest, KeyValue, KvError, ResponseHeader, services } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
-import { FakeWorld } from './testing/fake-io.ts';
+import { FakeCluster } from './testing/fake-io.ts';
 
 const { authenticate, authEnable, roleAdd, userAdd, userGrantRole } = services.auth.methods;
 const { range } = services.kv.methods;
 
 /** A member with authentication disabled and no keys. */
-function member(): FakeWorld {
-  return new FakeWorld().answer(authenticate, { token: 'good' }).answer(range, {}).answer(userAdd, {});
+function member(): FakeCluster {
+  return new FakeCluster().respond(authenticate, { token: 'good' }).respond(range, {}).respond(userAdd, {});
 }
 
 describe('rejects invalid arguments with the etcdctl message, before sending a request', () => {
@@ -37,7 +37,7 @@ describe('rejects invalid arguments with the etcdctl message, before sending a r
     ['auth enable x', 'auth enable command does not accept any arguments'],
   ])('%s', async (line, message) => {
     const outcome = await member().run(line);
-    expect(outcome).toMatchObject({ code: 128, stdout: '', stderr: `Error: ${message}\n`, asked: [] });
+    expect(outcome).toMatchObject({ code: 128, stdout: '', stderr: `Error: ${message}\n`, requests: [] });
   });
 });
 
@@ -57,15 +57,15 @@ describe('a new password', () => {
     [' d\u00e9j\u00e0vu\r\n', 'd\u00e9j\u00e0vu', false],
   ])('reads piped %j as %j, and warns if it dropped anything', async (piped, password, warns) => {
     const stdin = Buffer.from(piped).toString('latin1');
-    const { code, asked, stderr } = await member().run('user add a --interactive=false', { stdin });
-    expect([code, AuthUserAddRequest.decode(asked[0]!.request).password]).toEqual([0, password]);
+    const { code, requests, stderr } = await member().run('user add a --interactive=false', { stdin });
+    expect([code, AuthUserAddRequest.decode(requests[0]!.request).password]).toEqual([0, password]);
     expect(stderr).toMatch(warns ? /^Warning: .* first whitespace/ : /^$/);
   });
 
   test('preserves a new password exactly as typed', async () => {
     const typed = Buffer.from('zwei W\u00f6rter').toString('latin1');
-    const { asked } = await member().run('user add a', { stdin: `${typed}\n${typed}\n` });
-    expect(AuthUserAddRequest.decode(asked[0]!.request).password).toBe('zwei W\u00f6rter');
+    const { requests } = await member().run('user add a', { stdin: `${typed}\n${typed}\n` });
+    expect(AuthUserAddRequest.decode(requests[0]!.request).password).toBe('zwei W\u00f6rter');
   });
 });
 
@@ -77,10 +77,10 @@ describe('--user', () => {
     ['get k', { ETCDCTL_USER: 'ann', ETCDCTL_PASSWORD: 'a:b' }, ''],
     ['--user ann get k', {}, 'a:b\n'],
   ])('%s %j: authenticates before any other request', async (line, env, stdin) => {
-    const { code, asked } = await member().run(line, { env, stdin });
+    const { code, requests } = await member().run(line, { env, stdin });
     expect(code).toBe(0);
-    expect(asked.map(({ path }) => path)).toEqual([authenticate.path, range.path]);
-    expect(AuthenticateRequest.decode(asked[0]!.request)).toEqual({ name: 'ann', password: 'a:b' });
+    expect(requests.map(({ path }) => path)).toEqual([authenticate.path, range.path]);
+    expect(AuthenticateRequest.decode(requests[0]!.request)).toEqual({ name: 'ann', password: 'a:b' });
   });
 
   test.each([
@@ -88,13 +88,13 @@ describe('--user', () => {
     ['--auth-jwt-token made.else.where --user ann get k', {}],
     ['get k', { ETCDCTL_AUTH_JWT_TOKEN: 'made.else.where', KVCTL_USER: 'ann:a' }],
   ])('%s %j: sends the token, and does not log in', async (line, env) => {
-    const { code, asked } = await member().run(line, { env });
-    expect([code, asked]).toMatchObject([0, [{ path: range.path, token: 'made.else.where' }]]);
+    const { code, requests } = await member().run(line, { env });
+    expect([code, requests]).toMatchObject([0, [{ path: range.path, token: 'made.else.where' }]]);
   });
 
   test('exits with the connection error code if the password is wrong', async () => {
     const { status, message } = new KvError('authFailed');
-    const outcome = await member().refuse(authenticate, status, message).run('--user ann:x get k');
+    const outcome = await member().reject(authenticate, status, message).run('--user ann:x get k');
     expect(outcome).toMatchObject({ code: 2, stderr: `Error: ${message}\n` });
   });
 
@@ -109,10 +109,10 @@ test('make-mirror authenticates to each cluster with its own user', async () => 
   const { txn } = services.kv.methods;
   const { status, message } = new KvError('permissionDenied');
   const kvs = [KeyValue.create({ key: Buffer.from('k'), modRevision: 2 })];
-  const world = member().answer(range, { header: ResponseHeader.create({ revision: 2 }), kvs, count: 1 });
+  const cluster = member().respond(range, { header: ResponseHeader.create({ revision: 2 }), kvs, count: 1 });
   const line = '--endpoints from:1 --user ann:a make-mirror --dest-user bob to:1';
-  const { stdout, asked } = await world.refuse(txn, status, message).run(line, { stdin: 'b\n' });
-  const logins = asked.filter(({ path }) => path === authenticate.path);
+  const { stdout, requests } = await cluster.reject(txn, status, message).run(line, { stdin: 'b\n' });
+  const logins = requests.filter(({ path }) => path === authenticate.path);
   expect(stdout).toBe('Destination Password: \n');
   expect(logins.map(({ endpoint, request }) => [endpoint, AuthenticateRequest.decode(request)])).toEqual([
     ['from:1', { name: 'ann', password: 'a' }],
@@ -122,11 +122,11 @@ test('make-mirror authenticates to each cluster with its own user', async () => 
 
 test('auth enable grants the root role to the root user if it is missing', async () => {
   const { status, message } = new KvError('rootRoleNotExist');
-  const world = member().answer(userGrantRole, {}).refuse(authEnable, status, message);
-  world.refuse(roleAdd, status, new KvError('roleAlreadyExist').message);
-  const { code, stdout } = await world.run('auth enable', {
-    onAsk: ({ path }) => {
-      if (path === userGrantRole.path) world.answer(authEnable, {});
+  const cluster = member().respond(userGrantRole, {}).reject(authEnable, status, message);
+  cluster.reject(roleAdd, status, new KvError('roleAlreadyExist').message);
+  const { code, stdout } = await cluster.run('auth enable', {
+    onRequest: ({ path }) => {
+      if (path === userGrantRole.path) cluster.respond(authEnable, {});
     },
   });
   expect([code, stdout]).toEqual([0, 'Authentication Enabled\n']);

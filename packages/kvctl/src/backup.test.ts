@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, describe, expect, test } from 'vitest';
 import { parseTime } from './commands/backup-directory.ts';
-import { FakeWorld } from './testing/fake-io.ts';
+import { FakeCluster } from './testing/fake-io.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'kvctl-backup-'));
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -28,7 +28,7 @@ describe('backup rejects', () => {
     [`restore-keys ${directory} --prefix a`, '--rev or --time is required'],
     [`export ${directory}`, 'backup export takes two arguments, the backup directory and a file'],
   ])('%s', async (line, message) => {
-    const { code, stdout, stderr } = await new FakeWorld().run(`backup ${line}`);
+    const { code, stdout, stderr } = await new FakeCluster().run(`backup ${line}`);
     expect(stderr).toContain(`Error: ${message}`);
     expect([code === 0, stdout]).toEqual([false, '']);
   });

@@ -47,13 +47,13 @@ function checkPair(files: CertificateFiles, { cert, key }: { readonly cert?: Buf
     // An empty CA list keeps OpenSSL from loading the system CAs.
     createSecureContext({ ca: [], cert, key });
   } catch (error) {
-    const { path, reason } = mistakeIn(files, { cert: String(cert), key: String(key), error: error as Error });
+    const { path, reason } = diagnosePair(files, { cert: String(cert), key: String(key), error: error as Error });
     throw new ExitError(Exit.badArgs, `${path}: tls: ${fromText(reason)}`);
   }
 }
 
 /** Determines why OpenSSL rejected a certificate and key, and which file is at fault. */
-function mistakeIn(
+function diagnosePair(
   files: CertificateFiles,
   { cert, key, error }: { readonly cert: string; readonly key: string; readonly error: NodeJS.ErrnoException },
 ): { path: ByteString; reason: string } {

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { needs } from '@quorate/base/testing';
 import { afterAll, describe, expect, test } from 'vitest';
-import { FakeWorld } from './testing/fake-io.ts';
+import { FakeCluster } from './testing/fake-io.ts';
 
 /** For each shell, a script that prints the completions of the last word. */
 const questions: Readonly<Record<string, (words: readonly string[]) => string>> = {
@@ -42,7 +42,7 @@ describe.each(Object.keys(questions))('%s', (shell) => {
     [['make-mirror', '--no'], ['--no-dest-prefix']],
     [['lock', 'get', '--t'], ['--ttl']],
   ])('completes %j', needs(shell), async (words, expected) => {
-    const { stdout: script } = await new FakeWorld().run(`completion ${shell}`);
+    const { stdout: script } = await new FakeCluster().run(`completion ${shell}`);
     const program = `${shell === 'zsh' ? zshFunctions : ''}${script}\n${questions[shell]!(['kvctl', ...words])}`;
     const output = execFileSync(shell, ['-c', program], { encoding: 'utf8', cwd: empty });
     const found = output.split('\n').filter((word) => word !== '' && word.startsWith(words.at(-1)!));

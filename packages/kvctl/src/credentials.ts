@@ -10,7 +10,7 @@ export interface Credentials {
 }
 
 /** Takes the password from `--password`, from `user:password` or from a prompt, in that order. */
-export async function askedCredentials(
+export async function resolveCredentials(
   { user, password }: Credentials,
   terminal: Terminal,
   prompt = 'Password: ',

@@ -96,9 +96,9 @@ const otherVariables: ReadonlySet<string> = new Set(['KVCTL_WATCH_KEY', 'KVCTL_W
  */
 export function readGlobals({ path, given }: CommandLine, terminal: Terminal): Globals {
   const inherited: FlagTable = Object.assign({}, ...path.slice(0, -1).map(({ flags }) => flags));
-  const ofKvctl = fromEnvironment(inherited, given, terminal);
-  const ofEtcdctl = fromEtcdctl(inherited, new Map([...given, ...ofKvctl]), terminal);
-  const all = new Map([...given, ...ofKvctl, ...ofEtcdctl.values]);
+  const kvctlValues = fromEnvironment(inherited, given, terminal);
+  const etcdctlValues = fromEtcdctl(inherited, new Map([...given, ...kvctlValues]), terminal);
+  const all = new Map([...given, ...kvctlValues, ...etcdctlValues.values]);
   for (const name of ['cert', 'key', 'cacert'] as const) {
     if (all.get(globalFlags[name]) !== '') continue;
     throw new ExitError(Exit.badArgs, `empty string is passed to --${name} option`);
@@ -109,7 +109,7 @@ export function readGlobals({ path, given }: CommandLine, terminal: Terminal): G
       ([field, { format }]) => `${variableOf(field)}=${format(values[field] as never)}\n`,
     );
     terminal.err(lines.sort().join(''));
-    const { used } = ofEtcdctl;
+    const { used } = etcdctlValues;
     if (used.length > 0) terminal.err(`debug: using etcdctl environment variables: ${used.join(' ')}\n`);
   }
   return {

@@ -12,8 +12,8 @@ import {
   watchService,
 } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
-import { type Asked, FakeWorld } from './testing/fake-io.ts';
-import type { Answering } from './testing/fake-stream.ts';
+import { FakeCluster, type RecordedRequest } from './testing/fake-io.ts';
+import type { ServerStream } from './testing/fake-stream.ts';
 
 const { range, txn, deleteRange } = kvService.methods;
 const { leaseGrant, leaseRevoke, leaseKeepAlive } = leaseService.methods;
@@ -29,29 +29,29 @@ const mine = KeyValue.create({
 });
 const before = KeyValue.create({ key: Buffer.from('name/1'), createRevision: 3, lease: 1n });
 
-type Renew = (request: LeaseKeepAliveRequest, answering: Answering<{ id: bigint; ttl: number }>) => void;
-const renew: Renew = (_, answering) => answering.send({ id, ttl: 10 });
+type Renew = (request: LeaseKeepAliveRequest, serverStream: ServerStream<{ id: bigint; ttl: number }>) => void;
+const renew: Renew = (_, serverStream) => serverStream.send({ id, ttl: 10 });
 
 /** A cluster in which the lock is free. */
-function world(onRenewal: Renew = renew): FakeWorld {
-  return new FakeWorld()
-    .answer(leaseGrant, { header, id, ttl: 10 })
-    .answer(leaseRevoke, { header })
-    .answer(txn, {
+function cluster(onRenewal: Renew = renew): FakeCluster {
+  return new FakeCluster()
+    .respond(leaseGrant, { header, id, ttl: 10 })
+    .respond(leaseRevoke, { header })
+    .respond(txn, {
       header,
       succeeded: true,
       responses: [ResponseOp.create({ responsePut: { header, prevKv: undefined } })],
     })
-    .answer(range, { header, kvs: [mine], count: 1 })
-    .answer(deleteRange, { header, deleted: 1 })
+    .respond(range, { header, kvs: [mine], count: 1 })
+    .respond(deleteRange, { header, deleted: 1 })
     .stream(leaseKeepAlive, onRenewal as never);
 }
 
 /** A cluster in which another client holds the lock forever. */
-function taken(onRenewal?: Renew): FakeWorld {
+function taken(onRenewal?: Renew): FakeCluster {
   const owner = { header, kvs: [before], more: false, count: 1 };
-  return world(onRenewal)
-    .answer(txn, {
+  return cluster(onRenewal)
+    .respond(txn, {
       header,
       succeeded: true,
       responses: [
@@ -59,29 +59,29 @@ function taken(onRenewal?: Renew): FakeWorld {
         ResponseOp.create({ responseRange: owner }),
       ],
     })
-    .answer(range, owner)
-    .stream(watchService.methods.watch, ({ createRequest }, answering) => {
-      if (createRequest !== undefined) answering.send({ header, watchId: 0n, created: true });
+    .respond(range, owner)
+    .stream(watchService.methods.watch, ({ createRequest }, serverStream) => {
+      if (createRequest !== undefined) serverStream.send({ header, watchId: 0n, created: true });
     });
 }
 
-const names = (asked: readonly Asked[]): string[] => asked.map(({ path }) => path.replace(/^.*\//, ''));
+const names = (requests: readonly RecordedRequest[]): string[] => requests.map(({ path }) => path.replace(/^.*\//, ''));
 
-function requestsOf<T>(asked: readonly Asked[], path: string, codec: Codec<T>): T[] {
-  return asked.filter((one) => one.path === path).map(({ request }) => codec.decode(request));
+function requestsOf<T>(requests: readonly RecordedRequest[], path: string, codec: Codec<T>): T[] {
+  return requests.filter((one) => one.path === path).map(({ request }) => codec.decode(request));
 }
 
 /** The lock key for the granted lease. */
-function ownKey(asked: readonly Asked[]): Buffer {
-  const [grant] = requestsOf(asked, leaseGrant.path, leaseGrant.request);
+function ownKey(requests: readonly RecordedRequest[]): Buffer {
+  const [grant] = requestsOf(requests, leaseGrant.path, leaseGrant.request);
   return Buffer.from(`name/${formatId(grant!.id)}`);
 }
 
 /** Interrupts the command once it has called a method whose path ends in `path`. */
-async function interrupted(target: FakeWorld, line: string, path = 'KV/Range') {
+async function interrupted(target: FakeCluster, line: string, path = 'KV/Range') {
   const running = target.run(line, {
-    onAsk: (asked) => {
-      if (asked.path.endsWith(path)) setImmediate(() => setImmediate(() => target.interrupt('SIGINT')));
+    onRequest: (requests) => {
+      if (requests.path.endsWith(path)) setImmediate(() => setImmediate(() => target.interrupt('SIGINT')));
     },
   });
   return running;
@@ -89,12 +89,12 @@ async function interrupted(target: FakeWorld, line: string, path = 'KV/Range') {
 
 describe('lock', () => {
   test('acquires and prints the lock, then releases it and revokes its lease on a signal', async () => {
-    const { code, stdout, stderr, asked } = await interrupted(world(), 'lock name');
+    const { code, stdout, stderr, requests } = await interrupted(cluster(), 'lock name');
     expect([code, stdout, stderr]).toEqual([0, 'name/abc\nv\n', '']);
-    expect(names(asked)).toEqual(['LeaseGrant', 'Txn', 'Range', 'Txn', 'LeaseRevoke']);
-    const [take, give] = requestsOf(asked, txn.path, TxnRequest);
-    expect(take!.success[0]!.requestPut).toMatchObject({ key: ownKey(asked) });
-    expect(give!.success[0]!.requestDeleteRange).toMatchObject({ key: ownKey(asked) });
+    expect(names(requests)).toEqual(['LeaseGrant', 'Txn', 'Range', 'Txn', 'LeaseRevoke']);
+    const [take, give] = requestsOf(requests, txn.path, TxnRequest);
+    expect(take!.success[0]!.requestPut).toMatchObject({ key: ownKey(requests) });
+    expect(give!.success[0]!.requestDeleteRange).toMatchObject({ key: ownKey(requests) });
   });
 
   test.each([
@@ -105,18 +105,18 @@ describe('lock', () => {
     ['elect name p', 60],
     ['elect name -l', 60],
   ])('%s requests a TTL of %d seconds', async (line, ttl) => {
-    const { asked } = await interrupted(world(), line);
-    expect(leaseGrant.request.decode(asked[0]!.request).ttl).toBe(ttl);
+    const { requests } = await interrupted(cluster(), line);
+    expect(leaseGrant.request.decode(requests[0]!.request).ttl).toBe(ttl);
   });
 
   test('holds the lock while a command runs, and passes it the key and revision', async () => {
-    const { code, stdout, asked, spawned } = await world().run('lock name prog a -- -b --ttl 3', {
+    const { code, stdout, requests, spawned } = await cluster().run('lock name prog a -- -b --ttl 3', {
       child: () => ({ at: 'exit', code: 0 }),
     });
     expect([code, stdout]).toEqual([0, '']);
-    const env = { ETCD_LOCK_KEY: ownKey(asked).toString(), ETCD_LOCK_REV: '7' };
+    const env = { ETCD_LOCK_KEY: ownKey(requests).toString(), ETCD_LOCK_REV: '7' };
     expect(spawned).toMatchObject([{ words: ['prog', 'a', '-b', '--ttl', '3'], env }]);
-    expect(names(asked)).toEqual(['LeaseGrant', 'Txn', 'Range', 'Txn', 'LeaseRevoke']);
+    expect(names(requests)).toEqual(['LeaseGrant', 'Txn', 'Range', 'Txn', 'LeaseRevoke']);
   });
 
   test.each([
@@ -124,18 +124,18 @@ describe('lock', () => {
     [{ at: 'signal', signal: 'SIGKILL' }, 255, 'signal: killed'],
     [{ at: 'start', reason: 'ENOENT' }, 1, 'exec: "prog": executable file not found in $PATH'],
   ] as const)('releases the lock when the command fails with %j', async (end, code, message) => {
-    const outcome = await world().run('lock name prog', { child: () => end });
+    const outcome = await cluster().run('lock name prog', { child: () => end });
     expect(outcome).toMatchObject({ code, stderr: `Error: ${message}\n` });
-    expect(names(outcome.asked).slice(-2)).toEqual(['Txn', 'LeaseRevoke']);
+    expect(names(outcome.requests).slice(-2)).toEqual(['Txn', 'LeaseRevoke']);
   });
 
   test.each(['SIGTERM', 'SIGINT'] as const)('holds the lock after %s until the command exits', async (name) => {
-    const target = world();
+    const target = cluster();
     let release = (): void => {};
     const gone = new Promise<void>((resolve) => {
       release = resolve;
     });
-    const { spawned, asked, code } = await target.run('lock name prog', {
+    const { spawned, requests, code } = await target.run('lock name prog', {
       child: async (spawnedOne) => {
         await Promise.resolve();
         target.interrupt(name);
@@ -146,24 +146,24 @@ describe('lock', () => {
       },
     });
     expect([code, spawned.length]).toEqual([3, 1]);
-    expect(names(asked).slice(-2)).toEqual(['Txn', 'LeaseRevoke']);
+    expect(names(requests).slice(-2)).toEqual(['Txn', 'LeaseRevoke']);
   });
 
   test('stops waiting for the lock on a signal', async () => {
-    const { code, stderr, stdout, asked } = await interrupted(taken(), 'lock name');
+    const { code, stderr, stdout, requests } = await interrupted(taken(), 'lock name');
     expect([code, stdout, stderr]).toEqual([1, '', 'Error: context canceled\n']);
-    const given = requestsOf(asked, txn.path, TxnRequest).at(-1)!.success;
-    expect(given).toMatchObject([{ requestDeleteRange: { key: ownKey(asked) } }]);
-    expect(names(asked).at(-1)).toBe('LeaseRevoke');
+    const given = requestsOf(requests, txn.path, TxnRequest).at(-1)!.success;
+    expect(given).toMatchObject([{ requestDeleteRange: { key: ownKey(requests) } }]);
+    expect(names(requests).at(-1)).toBe('LeaseRevoke');
   });
 
   test('fails when the lease of the lock expires', async () => {
     let renewals = 0;
-    const ending: Renew = (_, answering) => {
+    const ending: Renew = (_, serverStream) => {
       renewals += 1;
-      answering.send({ id, ttl: renewals < 3 ? 10 : 0 });
+      serverStream.send({ id, ttl: renewals < 3 ? 10 : 0 });
     };
-    expect(await world(ending).run('lock name')).toMatchObject({ code: 1, stderr: 'Error: session expired\n' });
+    expect(await cluster(ending).run('lock name')).toMatchObject({ code: 1, stderr: 'Error: session expired\n' });
     renewals = 0;
     expect(await taken(ending).run('lock name')).toMatchObject({
       code: 1,
@@ -172,7 +172,7 @@ describe('lock', () => {
   });
 
   test('fails if the lock key disappears right after it is acquired', async () => {
-    const vanished = world().answer(range, { header });
+    const vanished = cluster().respond(range, { header });
     expect(await vanished.run('lock name prog')).toMatchObject({
       code: 1,
       stderr: 'Error: lock lost on init\n',
@@ -186,55 +186,58 @@ describe('lock', () => {
       tell = resolve;
     });
     let renewals = 0;
-    const ending: Renew = (_, answering) => {
+    const ending: Renew = (_, serverStream) => {
       renewals += 1;
-      answering.send({ id, ttl: renewals < 3 ? 10 : 0 });
+      serverStream.send({ id, ttl: renewals < 3 ? 10 : 0 });
       if (renewals === 3) setImmediate(() => setImmediate(tell));
     };
-    const outcome = world(ending).run('lock name prog', {
+    const outcome = cluster(ending).run('lock name prog', {
       child: async () => {
         await lost;
         return { at: 'exit', code: 0 };
       },
     });
-    expect(await outcome).toMatchObject({ code: 0, stderr: 'Warning: the lock was lost while the command was running\n' });
+    expect(await outcome).toMatchObject({
+      code: 0,
+      stderr: 'Warning: the lock was lost while the command was running\n',
+    });
   });
 });
 
 describe('elect', () => {
   test('campaigns, leads until a signal, and resigns', async () => {
-    const { code, stdout, asked } = await interrupted(world(), 'elect name v -w simple');
+    const { code, stdout, requests } = await interrupted(cluster(), 'elect name v -w simple');
     expect([code, stdout]).toEqual([0, 'name/abc\nv\n']);
-    expect(names(asked)).toEqual(['LeaseGrant', 'Txn', 'Range', 'Txn', 'LeaseRevoke']);
-    expect(requestsOf(asked, txn.path, TxnRequest)[0]!.success[0]!.requestPut).toMatchObject({
-      key: ownKey(asked),
+    expect(names(requests)).toEqual(['LeaseGrant', 'Txn', 'Range', 'Txn', 'LeaseRevoke']);
+    expect(requestsOf(requests, txn.path, TxnRequest)[0]!.success[0]!.requestPut).toMatchObject({
+      key: ownKey(requests),
       value: Buffer.from('v'),
     });
   });
 
   test('stops campaigning on a signal, and fails when the lease is lost', async () => {
     expect(await interrupted(taken(), 'elect name v')).toMatchObject({ code: 1, stderr: 'Error: context canceled\n' });
-    const ending: Renew = (_, answering) => answering.send({ id, ttl: 0 });
-    expect(await world(ending).run('elect name v')).toMatchObject({
+    const ending: Renew = (_, serverStream) => serverStream.send({ id, ttl: 0 });
+    expect(await cluster(ending).run('elect name v')).toMatchObject({
       code: 1,
       stderr: 'Error: elect: session expired\n',
     });
   });
 
   test('observes the election until a signal', async () => {
-    const listening = world().stream(watchService.methods.watch, (request: WatchRequest, answering) => {
+    const listening = cluster().stream(watchService.methods.watch, (request: WatchRequest, serverStream) => {
       if (request.createRequest === undefined) return;
       expect(request.createRequest).toMatchObject({ key: mine.key, startRevision: 8 });
-      answering.send({ header, watchId: 0n, created: true });
+      serverStream.send({ header, watchId: 0n, created: true });
       const next = KeyValue.create({ ...mine, value: Buffer.from('next'), modRevision: 9 });
-      answering.send({
+      serverStream.send({
         header: { ...header, revision: 9 },
         watchId: 0n,
         events: [{ type: 0, kv: next, prevKv: undefined }],
       });
       setImmediate(() => setImmediate(() => listening.interrupt('SIGTERM')));
     });
-    const { code, stdout, asked } = await listening.run('elect -l name -w json');
+    const { code, stdout, requests } = await listening.run('elect -l name -w json');
     expect(code).toBe(0);
     const shown = stdout
       .trimEnd()
@@ -242,7 +245,7 @@ describe('elect', () => {
       .map((line) => JSON.parse(line) as { header: object; kvs: { value: string }[] });
     expect(shown.map(({ kvs }) => Buffer.from(kvs[0]!.value, 'base64').toString())).toEqual(['v', 'next']);
     expect(shown[1]!.header).toMatchObject({ cluster_id: 1, revision: 9 });
-    expect(RangeRequest.decode(asked[1]!.request)).toMatchObject({ key: Buffer.from('name/'), limit: 1 });
+    expect(RangeRequest.decode(requests[1]!.request)).toMatchObject({ key: Buffer.from('name/'), limit: 1 });
   });
 });
 
@@ -253,5 +256,5 @@ test.each([
   ['elect a', 'no proposal argument but -l not set'],
   ['elect a b -l', 'proposal given but -l is set'],
 ])('rejects %s', async (line, message) => {
-  expect(await world().run(line)).toMatchObject({ code: 128, stderr: `Error: ${message}\n`, asked: [] });
+  expect(await cluster().run(line)).toMatchObject({ code: 128, stderr: `Error: ${message}\n`, requests: [] });
 });

@@ -1,18 +1,18 @@
 import { leaseService, Status } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
-import { FakeWorld } from './testing/fake-io.ts';
+import { FakeCluster } from './testing/fake-io.ts';
 
 const { leaseGrant, leaseRevoke, leaseTimeToLive, leaseLeases } = leaseService.methods;
 const header = { clusterId: 1n, memberId: 2n, revision: 3, raftTerm: 4 };
 const id = 0x1234n;
 const negative = 2n ** 64n - 1n;
 
-function world(): FakeWorld {
-  return new FakeWorld()
-    .answer(leaseGrant, { header, id, ttl: 600 })
-    .answer(leaseRevoke, { header })
-    .answer(leaseTimeToLive, { header, id, ttl: 599, grantedTTL: 600, keys: [Buffer.from('a'), Buffer.from('b"c')] })
-    .answer(leaseLeases, { header, leases: [{ id }, { id: negative }] });
+function cluster(): FakeCluster {
+  return new FakeCluster()
+    .respond(leaseGrant, { header, id, ttl: 600 })
+    .respond(leaseRevoke, { header })
+    .respond(leaseTimeToLive, { header, id, ttl: 599, grantedTTL: 600, keys: [Buffer.from('a'), Buffer.from('b"c')] })
+    .respond(leaseLeases, { header, leases: [{ id }, { id: negative }] });
 }
 
 const headerFields = '"ClusterID" : 1\n"MemberID" : 2\n"Revision" : 3\n"RaftTerm" : 4\n';
@@ -49,11 +49,11 @@ describe('lease output', () => {
     ['lease list -w fields', `${headerFields}"ID" : 4660\n"ID" : -1\n`],
     ['lease list -w protobuf', headerBytes],
   ])('%s', async (line, stdout) => {
-    expect(await world().run(line)).toMatchObject({ code: 0, stdout, stderr: '' });
+    expect(await cluster().run(line)).toMatchObject({ code: 0, stdout, stderr: '' });
   });
 
   test('reports an unknown lease as already expired', async () => {
-    const gone = world().answer(leaseTimeToLive, { header, id, ttl: -1 });
+    const gone = cluster().respond(leaseTimeToLive, { header, id, ttl: -1 });
     expect(await gone.run('lease timetolive 1234 --keys')).toMatchObject({
       code: 0,
       stdout: 'lease 0000000000001234 already expired\n',
@@ -64,17 +64,17 @@ describe('lease output', () => {
   });
 
   test('prints an empty lease list', async () => {
-    const none = new FakeWorld().answer(leaseLeases, {});
+    const none = new FakeCluster().respond(leaseLeases, {});
     expect(await none.run('lease list')).toMatchObject({ stdout: 'found 0 leases\n' });
     expect(await none.run('lease list -w json')).toMatchObject({ stdout: '{"leases":[]}\n' });
   });
 });
 
 test('parses IDs as hexadecimal and TTLs as decimal', async () => {
-  const { asked } = await world().run('lease timetolive -- -1');
-  expect(leaseTimeToLive.request.decode(asked[0]!.request)).toEqual({ id: negative, keys: false });
-  const grant = await world().run('lease grant 0012');
-  expect(leaseGrant.request.decode(grant.asked[0]!.request)).toEqual({ id: 0n, ttl: 12 });
+  const { requests } = await cluster().run('lease timetolive -- -1');
+  expect(leaseTimeToLive.request.decode(requests[0]!.request)).toEqual({ id: negative, keys: false });
+  const grant = await cluster().run('lease grant 0012');
+  expect(leaseGrant.request.decode(grant.requests[0]!.request)).toEqual({ id: 0n, ttl: 12 });
 });
 
 test.each([
@@ -86,7 +86,7 @@ test.each([
   ['lease timetolive', 128, 'lease timetolive command needs lease ID as argument'],
   ['lease grant 1 -w table', 4, 'table not supported as output format'],
 ])('rejects %s before sending a request', async (line, code, message) => {
-  expect(await world().run(line)).toMatchObject({ code, stderr: `Error: ${message}\n`, asked: [] });
+  expect(await cluster().run(line)).toMatchObject({ code, stderr: `Error: ${message}\n`, requests: [] });
 });
 
 test.each([
@@ -95,9 +95,9 @@ test.each([
   ['lease timetolive 1', 2, 'etcdserver: requested lease not found'],
   ['lease list', 2, 'etcdserver: requested lease not found'],
 ])('exits with the etcdctl code when %s is rejected', async (line, code, message) => {
-  const refusing = new FakeWorld();
+  const rejecting = new FakeCluster();
   for (const method of [leaseGrant, leaseRevoke, leaseTimeToLive, leaseLeases]) {
-    refusing.refuse(method, Status.NOT_FOUND, 'etcdserver: requested lease not found');
+    rejecting.reject(method, Status.NOT_FOUND, 'etcdserver: requested lease not found');
   }
-  expect(await refusing.run(line)).toMatchObject({ code, stdout: '', stderr: `Error: ${message}\n` });
+  expect(await rejecting.run(line)).toMatchObject({ code, stdout: '', stderr: `Error: ${message}\n` });
 });

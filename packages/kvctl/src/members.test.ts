@@ -1,6 +1,6 @@
 import { clusterService, kvService, leaseService, Member, maintenanceService, Status } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import { FakeWorld } from './testing/fake-io.ts';
+import { FakeCluster } from './testing/fake-io.ts';
 
 const { status, moveLeader } = maintenanceService.methods;
 const { memberAdd } = clusterService.methods;
@@ -9,8 +9,8 @@ const header = { clusterId: 1n, memberId: 7n, revision: 3, raftTerm: 2 };
 test('member add prints the startup settings for etcd and for kvd', async () => {
   const member = Member.create({ id: 2n, peerURLs: ['http://b:2380'] });
   const members = [{ ...member, id: 1n, name: 'a', peerURLs: ['http://a:2380'] }, member];
-  const { stdout } = await new FakeWorld()
-    .answer(memberAdd, { header, member, members })
+  const { stdout } = await new FakeCluster()
+    .respond(memberAdd, { header, member, members })
     .run('member add b --peer-urls http://b:2380');
   const settings = [
     'NAME="b"',
@@ -23,8 +23,10 @@ test('member add prints the startup settings for etcd and for kvd', async () => 
 });
 
 test('endpoint status queries concurrently, prints the responses, and fails for unresponsive endpoints', async () => {
-  const world = new FakeWorld().answer(status, { header, version: '3.6.0' }, 'b:1').answer(status, { header }, 'd:1');
-  const { code, stdout, stderr, tookMs } = await world.run('endpoint status --endpoints a:1,b:1,c:1,d:1');
+  const cluster = new FakeCluster()
+    .respond(status, { header, version: '3.6.0' }, 'b:1')
+    .respond(status, { header }, 'd:1');
+  const { code, stdout, stderr, tookMs } = await cluster.run('endpoint status --endpoints a:1,b:1,c:1,d:1');
   expect([code, tookMs]).toEqual([1, 5_000]);
   expect(stdout.match(/^.:1/gm)).toEqual(['b:1', 'd:1']);
   for (const dead of ['a:1', 'c:1']) expect(stderr).toContain(`Failed to get the status of endpoint ${dead}`);
@@ -32,37 +34,39 @@ test('endpoint status queries concurrently, prints the responses, and fails for 
 
 test('move-leader finds the leader when another member is unresponsive', async () => {
   const leader = { header, leader: header.memberId };
-  const world = new FakeWorld().answer(status, leader, 'b:1').answer(moveLeader, { header }, 'b:1');
-  const { code, stderr, tookMs } = await world.run('move-leader 8 --endpoints a:1,b:1');
+  const cluster = new FakeCluster().respond(status, leader, 'b:1').respond(moveLeader, { header }, 'b:1');
+  const { code, stderr, tookMs } = await cluster.run('move-leader 8 --endpoints a:1,b:1');
   expect([code, stderr, tookMs]).toEqual([0, '', 0]);
 });
 
 test('move-leader without a leader exits with 128 only if every endpoint responded', async () => {
-  const follower = { header, leader: header.memberId + 1n };
-  const world = new FakeWorld().answer(status, follower, 'a:1').refuse(status, Status.PERMISSION_DENIED, 'no', 'b:1');
+  const runner = { header, leader: header.memberId + 1n };
+  const cluster = new FakeCluster()
+    .respond(status, runner, 'a:1')
+    .reject(status, Status.PERMISSION_DENIED, 'no', 'b:1');
   const notGiven = (list: string): string => `Error: no leader endpoint given at [${list}]\n`;
-  expect(await world.run('move-leader 8 --endpoints a:1')).toMatchObject({ code: 128, stderr: notGiven('a:1') });
+  expect(await cluster.run('move-leader 8 --endpoints a:1')).toMatchObject({ code: 128, stderr: notGiven('a:1') });
   const refused = 'rpc error: code = PermissionDenied desc = no';
   const failed = `Failed to get the status of endpoint b:1 (${refused})\n`;
-  expect(await world.run('move-leader 8 --endpoints a:1,b:1')).toMatchObject({
+  expect(await cluster.run('move-leader 8 --endpoints a:1,b:1')).toMatchObject({
     code: 1,
     stderr: failed + notGiven('a:1 b:1'),
   });
-  expect(await world.run('move-leader 8 --endpoints b:1')).toMatchObject({
+  expect(await cluster.run('move-leader 8 --endpoints b:1')).toMatchObject({
     code: 1,
     stderr: `${failed}Error: ${refused}\n`,
   });
 });
 
 test('snapshot save exits with 5 on any failure', async () => {
-  const world = new FakeWorld().refuse(status, Status.PERMISSION_DENIED, 'no');
-  expect(await world.run('snapshot save /none/x --endpoints a:1')).toMatchObject({
+  const cluster = new FakeCluster().reject(status, Status.PERMISSION_DENIED, 'no');
+  expect(await cluster.run('snapshot save /none/x --endpoints a:1')).toMatchObject({
     code: 5,
     stderr: 'Error: rpc error: code = PermissionDenied desc = no\n',
   });
-  expect(await new FakeWorld().run('snapshot save /none/x --user a:b --endpoints a:1')).toMatchObject({ code: 5 });
-  world.answer(status, { header });
-  expect(await world.run('snapshot save /none/x --endpoints a:1')).toMatchObject({
+  expect(await new FakeCluster().run('snapshot save /none/x --user a:b --endpoints a:1')).toMatchObject({ code: 5 });
+  cluster.respond(status, { header });
+  expect(await cluster.run('snapshot save /none/x --endpoints a:1')).toMatchObject({
     code: 5,
     stderr: expect.stringContaining('could not open /none/x.part'),
   });
@@ -72,23 +76,23 @@ test.each([
   [' a:1 , b:1', ['a:1', 'b:1']],
   ['a:1,', ['a:1']],
   [':2379', [':2379']],
-])('accepts endpoints written as %j', async (endpoints, asked) => {
-  const world = new FakeWorld().answer(status, { header });
-  const outcome = await world.run(['endpoint', 'status', '--endpoints', endpoints]);
-  expect([outcome.code, outcome.asked.map(({ endpoint }) => endpoint)]).toEqual([0, asked]);
+])('accepts endpoints written as %j', async (endpoints, requests) => {
+  const cluster = new FakeCluster().respond(status, { header });
+  const outcome = await cluster.run(['endpoint', 'status', '--endpoints', endpoints]);
+  expect([outcome.code, outcome.requests.map(({ endpoint }) => endpoint)]).toEqual([0, requests]);
 });
 
 test('lease keep-alive fails and names the endpoint if no member responds', async () => {
-  const world = new FakeWorld().stream(leaseService.methods.leaseKeepAlive, (_request, stream) =>
+  const cluster = new FakeCluster().stream(leaseService.methods.leaseKeepAlive, (_request, stream) =>
     stream.fail(Status.UNAVAILABLE, 'connect ECONNREFUSED'),
   );
-  const { code, stderr, tookMs } = await world.run('lease keep-alive 1f --endpoints a:1');
+  const { code, stderr, tookMs } = await cluster.run('lease keep-alive 1f --endpoints a:1');
   expect([code, tookMs]).toEqual([2, 5_000]);
   expect(stderr).toContain('context deadline exceeded');
 });
 
 test('txn accepts input with a byte order mark', async () => {
   const stdin = '\xef\xbb\xbfversion("k") = "0"\n\nput k v\n\n\n';
-  const world = new FakeWorld().answer(kvService.methods.txn, { succeeded: true });
-  expect(await world.run('txn', { stdin })).toMatchObject({ code: 0, stderr: '' });
+  const cluster = new FakeCluster().respond(kvService.methods.txn, { succeeded: true });
+  expect(await cluster.run('txn', { stdin })).toMatchObject({ code: 0, stderr: '' });
 });

@@ -13,7 +13,7 @@ import {
 } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
 import { MirrorWriter } from './mirror-writer.ts';
-import { FakeWorld, type Outcome } from './testing/fake-io.ts';
+import { FakeCluster, type Outcome } from './testing/fake-io.ts';
 
 const { range, txn } = kvService.methods;
 const header = { clusterId: 1n, memberId: 2n, revision: 9, raftTerm: 4 };
@@ -35,19 +35,20 @@ interface Mirrored extends Outcome {
 /** A source with two existing keys and the given changes, after which the history is compacted. */
 async function mirrored(line: string, events: readonly Event[] = []): Promise<Mirrored> {
   const watched: WatchCreateRequest[] = [];
-  const world = new FakeWorld()
-    .answer(range, { header, kvs: [kv('m/a', '1', 3), kv('m/b', '2', 4)], count: 2 }, source)
-    .answer(txn, { header, succeeded: true }, target)
-    .stream(watchService.methods.watch, ({ createRequest }, answering) => {
+  const cluster = new FakeCluster()
+    .respond(range, { header, kvs: [kv('m/a', '1', 3), kv('m/b', '2', 4)], count: 2 }, source)
+    .respond(txn, { header, succeeded: true }, target)
+    .stream(watchService.methods.watch, ({ createRequest }, serverStream) => {
       if (createRequest === undefined) return;
-      expect(answering.endpoint).toBe(source);
+      expect(serverStream.endpoint).toBe(source);
       watched.push(createRequest);
-      answering.send({ header, watchId: 0n, created: true });
-      if (events.length > 0) answering.send({ header: { ...header, revision: 30 }, watchId: 0n, events: [...events] });
-      answering.send({ header, watchId: 0n, canceled: true, compactRevision: 40 });
+      serverStream.send({ header, watchId: 0n, created: true });
+      if (events.length > 0)
+        serverStream.send({ header: { ...header, revision: 30 }, watchId: 0n, events: [...events] });
+      serverStream.send({ header, watchId: 0n, canceled: true, compactRevision: 40 });
     });
-  const outcome = await world.run(`--endpoints ${source} make-mirror ${line}`);
-  const written = outcome.asked
+  const outcome = await cluster.run(`--endpoints ${source} make-mirror ${line}`);
+  const written = outcome.requests
     .filter(({ path }) => path === txn.path)
     .map(({ endpoint, request }) => {
       expect(endpoint).toBe(target);
@@ -61,10 +62,10 @@ async function mirrored(line: string, events: readonly Event[] = []): Promise<Mi
 describe('make-mirror', () => {
   test('copies the keys, then each revision atomically, until the history is compacted', async () => {
     const changes = [put('m/c', '3', 10), del('m/a', 10), put('m/c', '4', 11)];
-    const { code, stderr, written, asked, watched } = await mirrored(`--prefix m/ ${target}`, changes);
+    const { code, stderr, written, requests, watched } = await mirrored(`--prefix m/ ${target}`, changes);
     expect([code, stderr]).toEqual([1, 'Error: etcdserver: mvcc: required revision has been compacted\n']);
     expect(written).toEqual([['m/a=1', 'm/b=2'], ['m/c=3', '-m/a'], ['m/c=4']]);
-    expect(RangeRequest.decode(asked[0]!.request)).toMatchObject({
+    expect(RangeRequest.decode(requests[0]!.request)).toMatchObject({
       key: Buffer.from('m/'),
       rangeEnd: Buffer.from('m0'),
     });
@@ -95,10 +96,10 @@ describe('make-mirror', () => {
   });
 
   test('stops when a write is rejected', async () => {
-    const refusing = new FakeWorld()
-      .answer(range, { header, kvs: [kv('a', '1', 3)], count: 1 }, source)
-      .refuse(txn, Status.RESOURCE_EXHAUSTED, 'etcdserver: mvcc: database space exceeded', target);
-    expect(await refusing.run(`--endpoints ${source} make-mirror ${target}`)).toMatchObject({
+    const rejecting = new FakeCluster()
+      .respond(range, { header, kvs: [kv('a', '1', 3)], count: 1 }, source)
+      .reject(txn, Status.RESOURCE_EXHAUSTED, 'etcdserver: mvcc: database space exceeded', target);
+    expect(await rejecting.run(`--endpoints ${source} make-mirror ${target}`)).toMatchObject({
       code: 1,
       stderr: 'Error: etcdserver: mvcc: database space exceeded\n',
     });

@@ -71,8 +71,8 @@ describe('HTTP', () => {
   });
 
   test('rejects on a non-200 status or a refused connection', async () => {
-    const refuse: RequestListener = (_, response) => response.writeHead(503).end('no');
-    await expect(serving(refuse, (url) => fetchText(url, undefined))).rejects.toThrow('status 503');
+    const reject: RequestListener = (_, response) => response.writeHead(503).end('no');
+    await expect(serving(reject, (url) => fetchText(url, undefined))).rejects.toThrow('status 503');
     await expect(fetchText('http://127.0.0.1:1/metrics', undefined)).rejects.toThrow('ECONNREFUSED');
   });
 });

@@ -5,8 +5,8 @@
 import type { Clock, Timer } from '@quorate/base';
 
 /** Commands that finish within this time show no progress. */
-const patienceMs = 2_000;
-const everyMs = 1_000;
+const initialDelayMs = 2_000;
+const refreshMs = 1_000;
 /** Moves the cursor to the start of the line and erases the line. */
 const clearLine = '\r\x1b[K';
 
@@ -23,7 +23,7 @@ export class ProgressLine {
   }
 
   /** Sets the progress detail, such as `12 MB`. */
-  tell(detail: string): void {
+  update(detail: string): void {
     this.#detail = detail;
   }
 
@@ -39,9 +39,9 @@ export class ProgressLine {
       const seconds = Math.round((this.#clock.nowMs() - startedMs) / 1_000);
       this.#write(`${clearLine}${name}: ${seconds} s${this.#detail === '' ? '' : `, ${this.#detail}`}`);
       this.#isShown = true;
-      timer = this.#clock.after(everyMs, show);
+      timer = this.#clock.after(refreshMs, show);
     };
-    let timer: Timer = this.#clock.after(patienceMs, show);
+    let timer: Timer = this.#clock.after(initialDelayMs, show);
     try {
       return await work();
     } finally {

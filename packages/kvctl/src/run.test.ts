@@ -13,32 +13,32 @@ import {
 } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
 import { commands } from './commands/index.ts';
-import { FakeWorld } from './testing/fake-io.ts';
+import { FakeCluster } from './testing/fake-io.ts';
 import { fromText } from './text/bytes.ts';
 
 const kv = kvService.methods;
 const { status, alarm } = maintenanceService.methods;
 const header = ResponseHeader.create({ clusterId: 1n, memberId: 2n, revision: 3, raftTerm: 4 });
 
-function world(): FakeWorld {
-  return new FakeWorld()
-    .answer(kv.range, { header })
-    .answer(kv.put, { header })
-    .answer(kv.deleteRange, { header, deleted: 1 })
-    .answer(kv.txn, { header, succeeded: true })
-    .answer(alarm, { header });
+function cluster(): FakeCluster {
+  return new FakeCluster()
+    .respond(kv.range, { header })
+    .respond(kv.put, { header })
+    .respond(kv.deleteRange, { header, deleted: 1 })
+    .respond(kv.txn, { header, succeeded: true })
+    .respond(alarm, { header });
 }
 
 async function putSent(line: string | readonly string[], stdin = ''): Promise<PutRequest> {
-  const { asked, stderr } = await world().run(line, { stdin });
+  const { requests, stderr } = await cluster().run(line, { stdin });
   expect(stderr).toBe('');
-  return PutRequest.decode(asked[0]!.request);
+  return PutRequest.decode(requests[0]!.request);
 }
 
 async function rangeSent(line: string | readonly string[]): Promise<RangeRequest> {
-  const { asked, stderr } = await world().run(line);
+  const { requests, stderr } = await cluster().run(line);
   expect(stderr).toBe('');
-  return RangeRequest.decode(asked[0]!.request);
+  return RangeRequest.decode(requests[0]!.request);
 }
 
 describe('the command line', () => {
@@ -49,7 +49,7 @@ describe('the command line', () => {
       'get k -w=json --hex',
       '-w json --hex=1 -- get k',
     ]) {
-      const { code, stdout } = await world().run(line);
+      const { code, stdout } = await cluster().run(line);
       expect([line, code, stdout]).toEqual([
         line,
         line.includes('-- get') ? 1 : 0,
@@ -63,8 +63,8 @@ describe('the command line', () => {
       limit: 4,
       rangeEnd: Buffer.alloc(0),
     });
-    const { asked } = await world().run('endpoint health --endpoints a:1,b:1 --endpoints c:1');
-    expect([...new Set(asked.map(({ endpoint }) => endpoint))]).toEqual(['a:1', 'b:1', 'c:1']);
+    const { requests } = await cluster().run('endpoint health --endpoints a:1,b:1 --endpoints c:1');
+    expect([...new Set(requests.map(({ endpoint }) => endpoint))]).toEqual(['a:1', 'b:1', 'c:1']);
   });
 
   test('accepts flags before their command', async () => {
@@ -72,13 +72,13 @@ describe('the command line', () => {
   });
 
   test('accepts unambiguous command abbreviations', async () => {
-    expect(await world().run('g k')).toMatchObject({ code: 0 });
-    expect(await world().run('endp hea')).toMatchObject({ code: 0 });
+    expect(await cluster().run('g k')).toMatchObject({ code: 0 });
+    expect(await cluster().run('endp hea')).toMatchObject({ code: 0 });
     // These are unambiguous in etcdctl, which has no `verify` or `standby`.
-    expect(await world().run('v')).toMatchObject({ code: 0, stdout: expect.stringContaining('API version') });
-    expect(await world().run('s sav a b')).toMatchObject({ stderr: 'Error: snapshot save expects one argument\n' });
-    expect(await world().run('verif')).toMatchObject({ stderr: expect.not.stringContaining('unknown command') });
-    expect(await world().run('endpoint h')).toMatchObject({
+    expect(await cluster().run('v')).toMatchObject({ code: 0, stdout: expect.stringContaining('API version') });
+    expect(await cluster().run('s sav a b')).toMatchObject({ stderr: 'Error: snapshot save expects one argument\n' });
+    expect(await cluster().run('verif')).toMatchObject({ stderr: expect.not.stringContaining('unknown command') });
+    expect(await cluster().run('endpoint h')).toMatchObject({
       code: 1,
       stderr:
         'Error: unknown command "h" for "kvctl endpoint"\n\nDid you mean this?\n\thealth\n\thashkv\n\nRun \'kvctl endpoint --help\' for usage.\n',
@@ -100,18 +100,18 @@ describe('the command line', () => {
     ['alarm list --prefix', 'unknown flag: --prefix', 'kvctl alarm list'],
     ['--nope', 'unknown flag: --nope', 'kvctl'],
   ])('rejects %s with a usage hint', async (line, message, path) => {
-    expect(await world().run(line)).toEqual({
+    expect(await cluster().run(line)).toEqual({
       code: 1,
       stdout: '',
       stderr: `Error: ${message}\nRun '${path} --help' for usage.\n`,
-      asked: [],
+      requests: [],
       spawned: [],
       tookMs: 0,
     });
   });
 
   test('suggests commands for a typo', async () => {
-    const { code, stderr } = await world().run('pit k v');
+    const { code, stderr } = await cluster().run('pit k v');
     expect(code).toBe(1);
     expect(stderr).toContain('Error: unknown command "pit" for "kvctl"\n\nDid you mean this?\n\tget\n\tput\n');
   });
@@ -121,7 +121,7 @@ describe('help', () => {
   test.each(['', '--help', '-h', 'help', 'get --help', 'help get', 'get -h --nope', 'alarm', 'help alarm list'])(
     '%j',
     async (line) => {
-      const { code, stdout, stderr } = await world().run(line);
+      const { code, stdout, stderr } = await cluster().run(line);
       expect([code, stderr]).toEqual([0, '']);
       expect(stdout).toMatch(/^Usage: kvctl/);
       expect(stdout).not.toMatch(/--no-|\[options\]/);
@@ -129,7 +129,7 @@ describe('help', () => {
   );
 
   test('shows the command flags, global flags and examples', async () => {
-    const { stdout } = await world().run('get --help');
+    const { stdout } = await cluster().run('get --help');
     expect(stdout).toContain('Usage: kvctl get [flags] <key> [range_end]');
     expect(stdout).toMatch(/--rev <revision> +revision to read at \(0: latest\)/);
     expect(stdout).toMatch(/-w, --write-out <format>/);
@@ -137,45 +137,48 @@ describe('help', () => {
   });
 
   test('lists every command under a heading', async () => {
-    const { stdout } = await world().run('--help');
+    const { stdout } = await cluster().run('--help');
     for (const { name } of commands) expect(stdout).toMatch(new RegExp(`^  ${name} +\\S`, 'm'));
     expect(stdout).toMatch(/^Keys:\n {2}get [\s\S]*^Cluster:\n {2}endpoint /m);
-    expect((await world().run('member --help')).stdout).toMatch(/^Commands:\n {2}add /m);
+    expect((await cluster().run('member --help')).stdout).toMatch(/^Commands:\n {2}add /m);
   });
 
   test('wraps help to the terminal width', async () => {
     for (const line of ['--help', 'get --help', 'put --help', 'txn --help', 'endpoint status --help']) {
-      const { stdout } = await world().run(line);
+      const { stdout } = await cluster().run(line);
       expect(stdout.split('\n').filter((text) => text.length > 120)).toEqual([]);
     }
   });
 });
 
 test('version prints both versions without a cluster', async () => {
-  expect(await world().run('version')).toMatchObject({ stdout: 'kvctl version: 1.2.3\nAPI version: 3.7\n', asked: [] });
+  expect(await cluster().run('version')).toMatchObject({
+    stdout: 'kvctl version: 1.2.3\nAPI version: 3.7\n',
+    requests: [],
+  });
 });
 
 describe('the environment', () => {
   test('sets global flags', async () => {
     const env = { KVCTL_ENDPOINTS: 'x:1', KVCTL_WRITE_OUT: 'json', KVCTL_HEX: 'T', KVCTL_COMMAND_TIMEOUT: '1m' };
-    const { asked, stdout, stderr } = await world().run('get k', { env });
-    expect(asked[0]!.endpoint).toBe('x:1');
+    const { requests, stdout, stderr } = await cluster().run('get k', { env });
+    expect(requests[0]!.endpoint).toBe('x:1');
     expect(stdout).toMatch(/^\{"header"/);
     expect(stderr).toBe('');
   });
 
   test('sets the flags of a command group, but not those of a command', async () => {
-    const { stderr } = await world().run('get k', { env: { KVCTL_PREFIX: 'true' } });
+    const { stderr } = await cluster().run('get k', { env: { KVCTL_PREFIX: 'true' } });
     expect(stderr).toBe('Warning: unrecognized environment variable KVCTL_PREFIX=true\n');
-    const members = world().answer(clusterService.methods.memberList, { members: [] });
-    const { asked } = await members.run('endpoint health', { env: { KVCTL_CLUSTER: 'true' } });
-    expect(asked.map(({ path }) => path)).toEqual(['/etcdserverpb.Cluster/MemberList']);
+    const members = cluster().respond(clusterService.methods.memberList, { members: [] });
+    const { requests } = await members.run('endpoint health', { env: { KVCTL_CLUSTER: 'true' } });
+    expect(requests.map(({ path }) => path)).toEqual(['/etcdserverpb.Cluster/MemberList']);
   });
 
   test('rejects a variable whose flag is also set', async () => {
-    expect(await world().run('get k --hex', { env: { KVCTL_HEX: 'true' } })).toMatchObject({
+    expect(await cluster().run('get k --hex', { env: { KVCTL_HEX: 'true' } })).toMatchObject({
       code: 1,
-      asked: [],
+      requests: [],
       spawned: [],
       stderr:
         'Error: conflicting environment variable "KVCTL_HEX" is shadowed by corresponding command-line flag ' +
@@ -184,7 +187,7 @@ describe('the environment', () => {
   });
 
   test('rejects an invalid value', async () => {
-    expect(await world().run('get k', { env: { KVCTL_DIAL_TIMEOUT: 'soon' } })).toMatchObject({
+    expect(await cluster().run('get k', { env: { KVCTL_DIAL_TIMEOUT: 'soon' } })).toMatchObject({
       code: 128,
       stderr:
         'Error: KVCTL_DIAL_TIMEOUT: invalid argument "soon" for "--dial-timeout" flag: time: invalid duration "soon"\n',
@@ -192,20 +195,20 @@ describe('the environment', () => {
   });
 
   test('ignores variables of other programs', async () => {
-    const { stderr } = await world().run('get k', { env: { ETCDCTL_API: '3', PATH: '/bin', KVCTL_KEY: '' } });
+    const { stderr } = await cluster().run('get k', { env: { ETCDCTL_API: '3', PATH: '/bin', KVCTL_KEY: '' } });
     expect(stderr).toBe('');
   });
 
   test('falls back to ETCDCTL_ variables', async () => {
     const env = { ETCDCTL_ENDPOINTS: 'y:1', ETCDCTL_HEX: 'true', ETCDCTL_WRITE_OUT: 'json', KVCTL_WRITE_OUT: 'simple' };
-    const one = await world().run('get k', { env });
-    expect([one.asked[0]!.endpoint, one.stderr]).toEqual(['y:1', '']);
-    const { asked, stderr } = await world().run('get k --debug --endpoints z:1', { env });
-    expect(asked[0]!.endpoint).toBe('z:1');
+    const one = await cluster().run('get k', { env });
+    expect([one.requests[0]!.endpoint, one.stderr]).toEqual(['y:1', '']);
+    const { requests, stderr } = await cluster().run('get k --debug --endpoints z:1', { env });
+    expect(requests[0]!.endpoint).toBe('z:1');
     const searched = { KVCTL_ENDPOINTS: 'x:1', ETCDCTL_DISCOVERY_SRV: 'example' };
-    expect((await world().run('get k', { env: searched })).asked[0]!.endpoint).toBe('x:1');
+    expect((await cluster().run('get k', { env: searched })).requests[0]!.endpoint).toBe('x:1');
     expect(stderr).toContain('debug: using etcdctl environment variables: ETCDCTL_HEX\n');
-    expect(await world().run('get k', { env: { ETCDCTL_DIAL_TIMEOUT: 'soon' } })).toMatchObject({ code: 128 });
+    expect(await cluster().run('get k', { env: { ETCDCTL_DIAL_TIMEOUT: 'soon' } })).toMatchObject({ code: 128 });
   });
 });
 
@@ -220,24 +223,24 @@ describe('put', () => {
   });
 
   test('put sends no request if the output format is unsupported', async () => {
-    expect(await world().run('put k v -w table')).toMatchObject({ code: 4, asked: [] });
+    expect(await cluster().run('put k v -w table')).toMatchObject({ code: 4, requests: [] });
   });
 });
 
 describe('get', () => {
   test('prints a streamed range like a single response', async () => {
     const kvOf = (key: string) => KeyValue.create({ key: Buffer.from(key), value: Buffer.from(key.toUpperCase()) });
-    const streamed = world().parts(kv.rangeStream, [
+    const streamed = cluster().parts(kv.rangeStream, [
       { rangeResponse: RangeResponse.create({ kvs: [kvOf('a'), kvOf('b')] }) },
       { rangeResponse: RangeResponse.create({ header, kvs: [kvOf('c')], count: 9, more: true }) },
     ]);
     expect(await streamed.run('get a z --limit 3 --stream')).toMatchObject({ code: 0, stdout: 'a\nA\nb\nB\nc\nC\n' });
-    const { stdout, asked } = await streamed.run('get a z --limit 3 --stream -w fields');
+    const { stdout, requests } = await streamed.run('get a z --limit 3 --stream -w fields');
     expect(stdout).toMatch(
       /"Revision" : 3\n(?:.*\n)*"Key" : "a"\n(?:.*\n)*"Key" : "c"\n(?:.*\n)*"More" : true\n"Count" : 9/,
     );
-    expect(asked.map(({ path }) => path)).toEqual([kv.rangeStream.path]);
-    expect(RangeRequest.decode(asked[0]!.request)).toMatchObject({ limit: 3, rangeEnd: Buffer.from('z') });
+    expect(requests.map(({ path }) => path)).toEqual([kv.rangeStream.path]);
+    expect(RangeRequest.decode(requests[0]!.request)).toMatchObject({ limit: 3, rangeEnd: Buffer.from('z') });
   });
 
   test('get turns flags into a request', async () => {
@@ -271,14 +274,14 @@ describe('del', () => {
     'cancel. You can provide `--range` flag to avoid the delay.\n';
 
   test('del warns and waits two seconds before deleting a range', async () => {
-    const { stderr, asked } = await world().run(['del', 'a', 'c\n']);
+    const { stderr, requests } = await cluster().run(['del', 'a', 'c\n']);
     expect(stderr).toBe(warning);
-    expect(asked[0]!.atMs).toBe(2_000);
+    expect(requests[0]!.atMs).toBe(2_000);
   });
 
   test('del does not wait with --range, or for a single key or a prefix', async () => {
     for (const line of ['del a c --range', 'del a', 'del a --prefix', 'del a --from-key']) {
-      expect(await world().run(line)).toMatchObject({ code: 0, stderr: '', tookMs: 0 });
+      expect(await cluster().run(line)).toMatchObject({ code: 0, stderr: '', tookMs: 0 });
     }
   });
 });
@@ -286,8 +289,8 @@ describe('del', () => {
 describe('txn', () => {
   test('txn sends the parsed comparisons and requests', async () => {
     const stdin = 'mod("k") > "0"\n\nput --lease 1 k "v w"\n\ndel k --prefix\nget k x\n\n';
-    const { asked, stdout } = await world().run('txn', { stdin });
-    const { compare, success, failure } = TxnRequest.decode(asked[0]!.request);
+    const { requests, stdout } = await cluster().run('txn', { stdin });
+    const { compare, success, failure } = TxnRequest.decode(requests[0]!.request);
     expect(stdout).toBe('SUCCESS\n');
     expect(compare).toHaveLength(1);
     expect(success[0]!.requestPut).toMatchObject({ lease: 1n, value: Buffer.from('v w') });
@@ -296,15 +299,15 @@ describe('txn', () => {
   });
 
   test('txn preserves invalid UTF-8 and non-ASCII whitespace bytes', async () => {
-    const { asked } = await world().run('txn', { stdin: `\nput k\xff ${fromText('à')}\n\n\n` });
-    expect(TxnRequest.decode(asked[0]!.request).success[0]!.requestPut).toMatchObject({
+    const { requests } = await cluster().run('txn', { stdin: `\nput k\xff ${fromText('à')}\n\n\n` });
+    expect(TxnRequest.decode(requests[0]!.request).success[0]!.requestPut).toMatchObject({
       key: Buffer.from('k\xff', 'latin1'),
       value: Buffer.from('à'),
     });
   });
 
   test('txn rejects --help in a request line', async () => {
-    expect(await world().run('txn', { stdin: '\nget --help\n\n\n' })).toMatchObject({
+    expect(await cluster().run('txn', { stdin: '\nget --help\n\n\n' })).toMatchObject({
       code: 3,
       stderr: 'Error: invalid txn request: get --help\n',
       stdout: '',
@@ -314,13 +317,13 @@ describe('txn', () => {
 
 describe('endpoints', () => {
   test('prints the refused endpoint and the reason before the error', async () => {
-    const { code, stdout, stderr, tookMs } = await new FakeWorld().run('get k --endpoints a:1 --command-timeout 10s');
+    const { code, stdout, stderr, tookMs } = await new FakeCluster().run('get k --endpoints a:1 --command-timeout 10s');
     expect([code, stdout, tookMs]).toEqual([1, '', 10_000]);
     expect(stderr).toBe('Warning: endpoint a:1: connect ECONNREFUSED a:1\nError: context deadline exceeded\n');
   });
 
   test('rejects a malformed endpoint immediately', async () => {
-    expect(await world().run('get k --endpoints nowhere')).toMatchObject({
+    expect(await cluster().run('get k --endpoints nowhere')).toMatchObject({
       code: 2,
       stderr: 'Error: invalid endpoint "nowhere": expected host:port\n',
     });
@@ -331,15 +334,15 @@ describe('endpoints', () => {
       '_etcd-client-ssl._tcp.example': [['a.example.', 1]],
       '_etcd-client-blue._tcp.example': [['b.example', 2]],
     } as const;
-    const { asked } = await world().run('get k -d example', { srv });
-    expect(asked[0]!.endpoint).toBe('https://a.example:1');
+    const { requests } = await cluster().run('get k -d example', { srv });
+    expect(requests[0]!.endpoint).toBe('https://a.example:1');
     const blue = 'get k --discovery-srv=example --discovery-srv-name blue';
-    expect((await world().run(blue, { srv })).asked[0]!.endpoint).toBe('http://b.example:2');
-    expect(await world().run(`${blue} --insecure-discovery=false`, { srv })).toMatchObject({
+    expect((await cluster().run(blue, { srv })).requests[0]!.endpoint).toBe('http://b.example:2');
+    expect(await cluster().run(`${blue} --insecure-discovery=false`, { srv })).toMatchObject({
       code: 2,
       stderr: 'ignoring discovered insecure endpoint "http://b.example:2"\nError: etcdclient: no available endpoints\n',
     });
-    expect(await world().run('get k -d other', { srv })).toMatchObject({
+    expect(await cluster().run('get k -d other', { srv })).toMatchObject({
       code: 1,
       stderr:
         'Error: dns lookup errors: querySrv ENOTFOUND _etcd-client-ssl._tcp.other and ' +
@@ -348,14 +351,14 @@ describe('endpoints', () => {
   });
 
   test('rejects an empty endpoint list', async () => {
-    expect(await world().run(['get', 'k', '--endpoints', ''])).toMatchObject({
+    expect(await cluster().run(['get', 'k', '--endpoints', ''])).toMatchObject({
       code: 2,
       stderr: 'Error: etcdclient: no available endpoints\n',
     });
   });
 
   test('status prints responsive endpoints and reports the others', async () => {
-    const half = new FakeWorld().answer(status, { header, version: '3.6.0', leader: 2n }, 'b:1');
+    const half = new FakeCluster().respond(status, { header, version: '3.6.0', leader: 2n }, 'b:1');
     const { code, stdout, stderr } = await half.run('endpoint status --endpoints a:1,b:1 --command-timeout 1s');
     expect(code).toBe(1);
     expect(stdout).toMatch(/^b:1, 2, 3\.6\.0, .*, true, .*\n$/);
@@ -365,25 +368,28 @@ describe('endpoints', () => {
   });
 
   test('health performs a read and lists alarms', async () => {
-    const { asked, stdout } = await world().run('endpoint health');
-    expect(asked.map(({ path }) => path)).toEqual(['/etcdserverpb.KV/Range', '/etcdserverpb.Maintenance/Alarm']);
-    expect(RangeRequest.decode(asked[0]!.request)).toMatchObject({ key: Buffer.from('health'), serializable: false });
+    const { requests, stdout } = await cluster().run('endpoint health');
+    expect(requests.map(({ path }) => path)).toEqual(['/etcdserverpb.KV/Range', '/etcdserverpb.Maintenance/Alarm']);
+    expect(RangeRequest.decode(requests[0]!.request)).toMatchObject({
+      key: Buffer.from('health'),
+      serializable: false,
+    });
     expect(stdout).toBe('127.0.0.1:2379 is healthy: successfully committed proposal: took = 0s\n');
   });
 
   test('treats a permission error as healthy, and an alarm or a failed alarm list as unhealthy', async () => {
-    const denied = world().refuse(kv.range, Status.PERMISSION_DENIED, 'etcdserver: permission denied');
+    const denied = cluster().reject(kv.range, Status.PERMISSION_DENIED, 'etcdserver: permission denied');
     expect(await denied.run('endpoint health')).toMatchObject({ code: 0 });
     const alarms = [
       { memberID: 1n, alarm: 1 },
       { memberID: 2n, alarm: 2 },
     ];
-    expect(await world().answer(alarm, { alarms }).run('endpoint health')).toMatchObject({
+    expect(await cluster().respond(alarm, { alarms }).run('endpoint health')).toMatchObject({
       code: 1,
       stderr:
         '127.0.0.1:2379 is unhealthy: failed to commit proposal: Active Alarm(s): NOSPACE CORRUPT \nError: unhealthy cluster\n',
     });
-    const silent = new FakeWorld().answer(kv.range, { header });
+    const silent = new FakeCluster().respond(kv.range, { header });
     expect((await silent.run('endpoint health')).stderr).toContain('Unable to fetch the alarm list\n');
   });
 
@@ -392,13 +398,13 @@ describe('endpoints', () => {
       Member.create({ id: 1n, name: 'a', clientURLs: ['http://a:1', 'http://a:2'] }),
       Member.create({ id: 2n }),
     ];
-    const both = world().answer(clusterService.methods.memberList, { members }).answer(status, { header });
+    const both = cluster().respond(clusterService.methods.memberList, { members }).respond(status, { header });
     const { stdout } = await both.run('endpoint status --cluster --endpoints b:1');
     expect(stdout.match(/^http:\S+/gm)).toEqual(['http://a:1,', 'http://a:2,']);
   });
 
   test('--cluster fails if the member list is unavailable', async () => {
-    expect(await new FakeWorld().run('endpoint status --cluster --command-timeout 1s')).toMatchObject({
+    expect(await new FakeCluster().run('endpoint status --cluster --command-timeout 1s')).toMatchObject({
       code: 1,
       stderr: 'Error: failed to fetch endpoints from etcd cluster member list: context deadline exceeded\n',
     });
@@ -411,13 +417,13 @@ describe('TLS files', () => {
     [['get', 'k', '--cacert', '/none'], 'open /none: no such file or directory'],
     [['get', 'k', '--cert', '/none'], 'KeyFile and CertFile must both be present[key: , cert: /none]'],
   ])('%j', async (line, message) => {
-    expect(await world().run(line)).toMatchObject({ code: 128, stderr: `Error: ${message}\n`, asked: [] });
+    expect(await cluster().run(line)).toMatchObject({ code: 128, stderr: `Error: ${message}\n`, requests: [] });
   });
 });
 
 describe('--debug', () => {
   test('--debug prints the flags as environment variables, and the client log', async () => {
-    const { stderr } = await new FakeWorld().run('get k --debug --endpoints a:1,b:1 --command-timeout 1s');
+    const { stderr } = await new FakeCluster().run('get k --debug --endpoints a:1,b:1 --command-timeout 1s');
     expect(stderr).toContain('KVCTL_COMMAND_TIMEOUT=1s\nKVCTL_DEBUG=true\nKVCTL_DIAL_TIMEOUT=2s\n');
     expect(stderr).toContain('\nKVCTL_ENDPOINTS=[a:1,b:1]\n');
     expect(stderr).toContain('debug: endpoint failed endpoint=a:1 error=RpcError: connect ECONNREFUSED a:1\n');
@@ -425,7 +431,7 @@ describe('--debug', () => {
 });
 
 test('prints an unknown error in the Go gRPC format', async () => {
-  const odd = world().refuse(kv.put, Status.INTERNAL, 'boom é');
+  const odd = cluster().reject(kv.put, Status.INTERNAL, 'boom é');
   expect(await odd.run('put k v')).toMatchObject({
     code: 1,
     stderr: fromText('Error: rpc error: code = Internal desc = boom é\n'),

@@ -6,9 +6,9 @@ import type { Facts, Logger } from '@quorate/base';
 import { type CallOptions, Client, RpcError, type TlsOptions } from '@quorate/client';
 import { errorText } from '@quorate/client/internal';
 import type { CommandLine } from './command.ts';
-import { askedCredentials } from './credentials.ts';
+import { resolveCredentials } from './credentials.ts';
 import { Exit, ExitError } from './exit.ts';
-import { type Globals, clientOptions, readGlobals } from './globals.ts';
+import { clientOptions, type Globals, readGlobals } from './globals.ts';
 import type { SrvRecord, Terminal } from './io.ts';
 import { Format } from './print/formats.ts';
 import { type ByteString, fromText, toText } from './text/bytes.ts';
@@ -50,7 +50,7 @@ export async function withSession(
   const given = await withDiscovered(readGlobals(line, terminal), terminal);
   const format = new Format(given.writeOut, terminal, { hex: given.hex });
   const user = given.authJwtToken === '' ? given : { user: '', password: '' };
-  const globals = { ...given, ...(await askedCredentials(user, terminal)) };
+  const globals = { ...given, ...(await resolveCredentials(user, terminal)) };
   const options = clientOptions(globals, terminal);
   const waiting = waits ? { logger: outageLogger(terminal), timeoutMs: Number.POSITIVE_INFINITY } : {};
   const logger = globals.debug ? { logger: debugLogger(terminal) } : {};
@@ -104,11 +104,11 @@ export function explain(terminal: Terminal, error: unknown): void {
  */
 export async function orFail<T>(
   { terminal }: Pick<Session, 'terminal'>,
-  answer: Promise<T>,
+  pending: Promise<T>,
   { code, doing }: { code: number; doing?: string },
 ): Promise<T> {
   try {
-    return await answer;
+    return await pending;
   } catch (error) {
     if (error instanceof ExitError) throw error;
     explain(terminal, error);

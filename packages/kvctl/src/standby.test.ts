@@ -2,7 +2,7 @@ import { kvService, ResponseHeader } from '@quorate/proto';
 import { type StandbyOverview, type StandbyProblem, type StandbyStatus, standbyDefaults } from '@quorate/standby';
 import { describe, expect, test } from 'vitest';
 import { Format } from './print/formats.ts';
-import { FakeWorld } from './testing/fake-io.ts';
+import { FakeCluster } from './testing/fake-io.ts';
 
 const atMs = Date.parse('2026-03-04T05:06:07Z');
 const ago = (seconds: number): Date => new Date(atMs - seconds * 1_000);
@@ -136,18 +136,20 @@ describe('output for all groups', () => {
   });
 
   test('--watch prints only changes, until Ctrl-C', async () => {
-    const world = new FakeWorld().answer(kvService.methods.range, { header: ResponseHeader.create({ revision: 1 }) });
-    let asked = 0;
-    const onAsk = (): void => {
-      asked += 1;
-      if (asked === 20) world.interrupt('SIGINT');
+    const cluster = new FakeCluster().respond(kvService.methods.range, {
+      header: ResponseHeader.create({ revision: 1 }),
+    });
+    let requests = 0;
+    const onRequest = (): void => {
+      requests += 1;
+      if (requests === 20) cluster.interrupt('SIGINT');
     };
-    const { code, stdout, stderr } = await world.run('standby status --watch', { onAsk });
+    const { code, stdout, stderr } = await cluster.run('standby status --watch', { onRequest });
     expect({ code, stderr, shown: stdout.match(/^GROUP/gm) }).toEqual({ code: 0, stderr: '', shown: ['GROUP'] });
   });
 
   test('reports an unreachable cluster through the exit code', async () => {
-    const { code, stderr } = await new FakeWorld().run('standby status');
+    const { code, stderr } = await new FakeCluster().run('standby status');
     expect(code).toBe(2);
     expect(stderr).toContain('ECONNREFUSED');
   });
@@ -172,15 +174,15 @@ describe('command-line errors', () => {
     ['standby run reports --listen-metrics 9101 true', '--listen-metrics 9101: expected host:port'],
     ['standby run reports --name a/b true', 'name must be '],
   ])('rejects %s', async (line, message) => {
-    const { code, stderr } = await new FakeWorld().run(line);
+    const { code, stderr } = await new FakeCluster().run(line);
     expect(stderr).toContain(`Error: ${message}`);
     expect(code).toBe(128);
   });
 
   test('fails without output if no member is active', async () => {
     const header = ResponseHeader.create({ revision: 1 });
-    const world = new FakeWorld().answer(kvService.methods.range, { header });
-    expect(await world.run('standby active reports')).toMatchObject({
+    const cluster = new FakeCluster().respond(kvService.methods.range, { header });
+    expect(await cluster.run('standby active reports')).toMatchObject({
       code: 1,
       stdout: '',
       stderr: 'Error: no member of reports is active\n',

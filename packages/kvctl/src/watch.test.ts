@@ -1,6 +1,6 @@
 import { Event, EventEventType, KeyValue, Status, WatchRequest, watchService } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
-import { FakeWorld, type Outcome, type Surroundings } from './testing/fake-io.ts';
+import { FakeCluster, type Outcome, type RunOptions } from './testing/fake-io.ts';
 import type { StreamScript } from './testing/fake-stream.ts';
 
 const { watch } = watchService.methods;
@@ -25,29 +25,29 @@ const del = Event.create({
 });
 
 /** Each watch receives these two events, and is then canceled by the server. */
-const twoEvents: Script = ({ createRequest }, answering) => {
+const twoEvents: Script = ({ createRequest }, serverStream) => {
   if (createRequest === undefined) return;
-  answering.send({ header, watchId: 0n, created: true });
-  answering.send({ header, watchId: 0n, events: [put, del] });
-  answering.send({ header: { ...header, revision: 0 }, watchId: 0n, canceled: true, compactRevision: 5 });
+  serverStream.send({ header, watchId: 0n, created: true });
+  serverStream.send({ header, watchId: 0n, events: [put, del] });
+  serverStream.send({ header: { ...header, revision: 0 }, watchId: 0n, canceled: true, compactRevision: 5 });
 };
 
-function run(line: string, script: Script = twoEvents, surroundings?: Surroundings): Promise<Outcome> {
-  return new FakeWorld().stream(watch, script).run(line, surroundings);
+function run(line: string, script: Script = twoEvents, runOptions?: RunOptions): Promise<Outcome> {
+  return new FakeCluster().stream(watch, script).run(line, runOptions);
 }
 
 /** Returns the requests of a watch that is canceled immediately. */
-async function requested(line: string, surroundings?: Surroundings): Promise<readonly WatchRequest[]> {
+async function requested(line: string, runOptions?: RunOptions): Promise<readonly WatchRequest[]> {
   const requests: WatchRequest[] = [];
   await run(
     line,
-    (request, answering) => {
+    (request, serverStream) => {
       requests.push(request);
       if (request.createRequest === undefined) return;
       const refusal = 'etcdserver: mvcc: required revision has been compacted';
-      answering.send({ header, watchId: -1n, created: true, canceled: true, cancelReason: refusal });
+      serverStream.send({ header, watchId: -1n, created: true, canceled: true, cancelReason: refusal });
     },
-    surroundings,
+    runOptions,
   );
   return requests;
 }
@@ -86,12 +86,12 @@ describe('event output', () => {
   });
 
   test('prints a progress notification as a response without events', async () => {
-    const progress: Script = (request, answering) => {
+    const progress: Script = (request, serverStream) => {
       if (request.createRequest === undefined) return;
       expect(request.createRequest.progressNotify).toBe(true);
-      answering.send({ header, watchId: 0n, created: true });
-      answering.send({ header, watchId: 0n });
-      answering.send({ header, watchId: 0n, canceled: true, compactRevision: 5 });
+      serverStream.send({ header, watchId: 0n, created: true });
+      serverStream.send({ header, watchId: 0n });
+      serverStream.send({ header, watchId: 0n, canceled: true, compactRevision: 5 });
     };
     expect((await run('watch a --progress-notify', progress)).stdout).toBe('progress notify: 9\n');
     expect((await run('watch a --progress-notify -w json', progress)).stdout).toMatch(
@@ -107,15 +107,15 @@ describe('event output', () => {
   });
 
   test('prints the reason and exits with 5 if the watch cannot be created', async () => {
-    const refuse: Script = (_, answering) =>
-      answering.send({
+    const reject: Script = (_, serverStream) =>
+      serverStream.send({
         header,
         watchId: -1n,
         created: true,
         canceled: true,
         cancelReason: 'etcdserver: permission denied',
       });
-    expect(await run('watch a', refuse)).toMatchObject({
+    expect(await run('watch a', reject)).toMatchObject({
       code: 5,
       stderr: 'watch was canceled (etcdserver: permission denied)\nError: watch is canceled by the server\n',
     });
@@ -124,17 +124,17 @@ describe('event output', () => {
 
 test('resumes at the next revision after losing a member', async () => {
   const starts: number[] = [];
-  const { stdout, code } = await run('watch a --rev 3 --endpoints x:1,y:1', ({ createRequest }, answering) => {
+  const { stdout, code } = await run('watch a --rev 3 --endpoints x:1,y:1', ({ createRequest }, serverStream) => {
     if (createRequest === undefined) return;
     starts.push(createRequest.startRevision);
-    answering.send({ header, watchId: 0n, created: true });
-    if (answering.stream === 1) {
-      answering.send({ header: { ...header, revision: 8 }, watchId: 0n, events: [put] });
-      answering.fail(Status.UNAVAILABLE, 'connection lost');
+    serverStream.send({ header, watchId: 0n, created: true });
+    if (serverStream.stream === 1) {
+      serverStream.send({ header: { ...header, revision: 8 }, watchId: 0n, events: [put] });
+      serverStream.fail(Status.UNAVAILABLE, 'connection lost');
       return;
     }
-    answering.send({ header, watchId: 0n, events: [del] });
-    answering.send({ header, watchId: 0n, canceled: true, compactRevision: 5 });
+    serverStream.send({ header, watchId: 0n, events: [del] });
+    serverStream.send({ header, watchId: 0n, canceled: true, compactRevision: 5 });
   });
   expect(starts).toEqual([3, 9]);
   expect([code, stdout]).toEqual([5, 'PUT\na\nold\na\nv\xff\nDELETE\na"\n\n']);
@@ -146,15 +146,15 @@ test.each([
   ['watch a', [0, 10, 10]],
 ])('%s resumes at the same revision after a period without a leader', async (line, expected) => {
   const starts: number[] = [];
-  const { stdout, stderr, code } = await run(line, ({ createRequest }, answering) => {
+  const { stdout, stderr, code } = await run(line, ({ createRequest }, serverStream) => {
     if (createRequest === undefined) return;
     starts.push(createRequest.startRevision);
-    if (answering.stream !== 2) answering.send({ header, watchId: 0n, created: true });
-    if (answering.stream === 1 && createRequest.startRevision > 0) {
-      answering.send({ header: { ...header, revision: 8 }, watchId: 0n, events: [put] });
+    if (serverStream.stream !== 2) serverStream.send({ header, watchId: 0n, created: true });
+    if (serverStream.stream === 1 && createRequest.startRevision > 0) {
+      serverStream.send({ header: { ...header, revision: 8 }, watchId: 0n, events: [put] });
     }
-    if (answering.stream < 3) answering.fail(Status.UNAVAILABLE, 'etcdserver: no leader');
-    else answering.send({ header, watchId: 0n, canceled: true, compactRevision: 5 });
+    if (serverStream.stream < 3) serverStream.fail(Status.UNAVAILABLE, 'etcdserver: no leader');
+    else serverStream.send({ header, watchId: 0n, canceled: true, compactRevision: 5 });
   });
   expect(starts).toEqual(expected);
   expect([code, stdout]).toEqual([5, expected[0] === 0 ? '' : 'PUT\na\nold\na\nv\xff\n']);
@@ -246,18 +246,18 @@ describe('interactive mode', () => {
 
   test('runs watches concurrently until the input ends', async () => {
     const keys: string[] = [];
-    const world = new FakeWorld().stream(watch, ({ createRequest, progressRequest }, answering) => {
+    const cluster = new FakeCluster().stream(watch, ({ createRequest, progressRequest }, serverStream) => {
       if (createRequest !== undefined) {
         const watchId = BigInt(keys.length);
         keys.push(
           `${createRequest.key} ${createRequest.rangeEnd} ${createRequest.startRevision} ${createRequest.prevKv}`,
         );
-        answering.send({ header, watchId, created: true });
+        serverStream.send({ header, watchId, created: true });
       }
-      if (progressRequest !== undefined) answering.send({ header, watchId: -1n });
+      if (progressRequest !== undefined) serverStream.send({ header, watchId: -1n });
     });
     const stdin = 'watch a\nwatch "b" --prefix --rev 3\n watch --prev-kv c d -- sh\nprogress\n';
-    const { code, stderr } = await world.run('watch -i --prefix --rev 99', { stdin });
+    const { code, stderr } = await cluster.run('watch -i --prefix --rev 99', { stdin });
     expect([code, stderr]).toEqual([3, eof]);
     expect(keys).toEqual(['a  0 false', 'b c 3 false', 'c d 0 true']);
   });
@@ -287,7 +287,7 @@ describe('interactive mode', () => {
   });
 
   test('stops all watches when a command fails', async () => {
-    const outcome = new FakeWorld().stream(watch, twoEvents).run('watch -i', {
+    const outcome = new FakeCluster().stream(watch, twoEvents).run('watch -i', {
       stdin: 'watch a -- prog\n',
       endless: true,
       child: () => ({ at: 'signal', signal: 'SIGKILL' }),

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { type DaemonConfig, daemonConfigOf, logConfigOf } from './config.ts';
 import { ConfigError } from './config-error.ts';
 import { type ParsedFlags, parseCommand } from './flags/parse.ts';
-import { checkFounding } from './initial-cluster.ts';
+import { checkInitialCluster } from './initial-cluster.ts';
 
 function parsed(args: readonly string[]): ParsedFlags {
   const command = parseCommand(args, {});
@@ -16,7 +16,7 @@ function config(...args: string[]): DaemonConfig {
   return daemonConfigOf(parsed(args));
 }
 
-function refusal(...args: string[]): string {
+function errorOf(...args: string[]): string {
   try {
     config(...args);
   } catch (error) {
@@ -61,9 +61,9 @@ describe('settings', () => {
     ['http://[::1]:1,http://[fd00::7]:1', 'fd00::7'],
     ['http://127.0.0.1:1,http://m1:1', undefined],
   ])('with SetMemberLocalAddr, a member at %s uses the source address %s', (urls, address) => {
-    const place = ['--initial-advertise-peer-urls', urls];
-    expect(config(...place, '--feature-gates=SetMemberLocalAddr=true').peerLocalAddress).toBe(address);
-    expect(config(...place).peerLocalAddress).toBeUndefined();
+    const location = ['--initial-advertise-peer-urls', urls];
+    expect(config(...location, '--feature-gates=SetMemberLocalAddr=true').peerLocalAddress).toBe(address);
+    expect(config(...location).peerLocalAddress).toBeUndefined();
   });
 
   test('rejects --dashboard=metrics without a metrics port', () => {
@@ -260,7 +260,7 @@ describe('settings', () => {
     ['--name=m1,', '--name must not contain a comma or an equals sign (set to "m1,")'],
     ['--initial-advertise-peer-urls=', '--initial-advertise-peer-urls must contain at least one URL'],
   ])('rejects %s when deriving the initial cluster', (flag, message) => {
-    expect(refusal(flag)).toBe(message);
+    expect(errorOf(flag)).toBe(message);
   });
 
   test('treats 0 as the default for the same flags as etcd', () => {
@@ -309,13 +309,13 @@ describe('settings', () => {
     [['--auto-compaction-retention=1.5'], 'error parsing CompactionRetention: time: missing unit in duration "1.5"'],
     [['--initial-cluster=a'], 'error setting up initial cluster: URL scheme must be http, https, unix, or unixs: '],
   ])('rejects %s with the same message as etcd', (args, message) => {
-    expect(refusal(...args)).toBe(message);
+    expect(errorOf(...args)).toBe(message);
   });
 
   test('reports all errors together, with line numbers for config file settings', () => {
     const flags = parsed(['--heartbeat-interval=0', '--tls-min-version=TLS1.3', '--tls-max-version=TLS1.2']);
-    const places = new Map([['heartbeatInterval', 'etcd.conf.yml:3'] as const]);
-    expect(() => daemonConfigOf({ ...flags, places })).toThrow(
+    const locations = new Map([['heartbeatInterval', 'etcd.conf.yml:3'] as const]);
+    expect(() => daemonConfigOf({ ...flags, locations })).toThrow(
       'etcd.conf.yml:3: --heartbeat-interval must be >0 (set to 0ms); ' +
         'min version (TLS1.3) is greater than max version (TLS1.2)',
     );
@@ -333,12 +333,15 @@ describe('settings', () => {
     expect(config('--election-timeout=50000').member.electionMs).toBe(50_000);
   });
 
-  test.each(['0.0.0.0', '127.0.0.1', 'localhost', '[::]', '[::1]', '[fe80::1]'])('accepts the listen address %s', (host) => {
-    expect(() => config(`--listen-peer-urls=http://${host}:1`)).not.toThrow();
-  });
+  test.each(['0.0.0.0', '127.0.0.1', 'localhost', '[::]', '[::1]', '[fe80::1]'])(
+    'accepts the listen address %s',
+    (host) => {
+      expect(() => config(`--listen-peer-urls=http://${host}:1`)).not.toThrow();
+    },
+  );
 
   test('rejects negative durations', () => {
-    expect(refusal('--warning-apply-duration=-1s')).toContain('must not be negative');
+    expect(errorOf('--warning-apply-duration=-1s')).toContain('must not be negative');
   });
 
   test.each([
@@ -360,11 +363,11 @@ describe('settings', () => {
       '--auto-compaction-retention must be a number of revisions (set to 5m)',
     ],
   ])('rejects %s', (args, message) => {
-    expect(refusal(...args)).toBe(message);
+    expect(errorOf(...args)).toBe(message);
   });
 
   test('rejects a WAL segment size below the minimum', () => {
-    expect(refusal('--wal-segment-bytes=65535')).toBe('--wal-segment-bytes must be >=65536 (set to 65535)');
+    expect(errorOf('--wal-segment-bytes=65535')).toBe('--wal-segment-bytes must be >=65536 (set to 65535)');
     expect(config('--wal-segment-bytes=65536').member.walSegmentBytes).toBe(65_536);
   });
 });
@@ -377,17 +380,17 @@ describe('initial cluster validation', () => {
     return [address];
   };
 
-  function founding(...args: string[]): Promise<void> {
-    return checkFounding(config('--name=a', ...args), resolve);
+  function initial(...args: string[]): Promise<void> {
+    return checkInitialCluster(config('--name=a', ...args), resolve);
   }
 
   test('accepts a cluster that lists this member with its advertised URLs', async () => {
-    await founding();
-    await founding('--initial-advertise-peer-urls=http://one:1', '--initial-cluster=a=http://one:1,b=http://two:1');
+    await initial();
+    await initial('--initial-advertise-peer-urls=http://one:1', '--initial-cluster=a=http://one:1,b=http://two:1');
   });
 
   test('accepts different URLs that resolve to the same address', async () => {
-    await founding('--initial-advertise-peer-urls=http://one:1', '--initial-cluster=a=http://uno:1');
+    await initial('--initial-advertise-peer-urls=http://one:1', '--initial-cluster=a=http://uno:1');
   });
 
   // Messages recorded from etcd 3.5.30.
@@ -407,14 +410,14 @@ describe('initial cluster validation', () => {
       'initial cluster a=http://one:1,b=http://one:1 has duplicate url',
     ],
   ])('rejects %s with the same message as etcd', async (args, message) => {
-    await expect(founding(...args)).rejects.toThrow(message);
+    await expect(initial(...args)).rejects.toThrow(message);
   });
 
   test('skips the advertised URL check when joining an existing cluster', async () => {
     const joining = ['--initial-cluster-state=existing', '--initial-advertise-peer-urls=http://one:1'];
-    await founding(...joining, '--initial-cluster=a=http://two:1');
-    await expect(founding(...joining, '--initial-cluster=b=http://two:1')).rejects.toThrow('find local name "a"');
+    await initial(...joining, '--initial-cluster=a=http://two:1');
+    await expect(initial(...joining, '--initial-cluster=b=http://two:1')).rejects.toThrow('find local name "a"');
     const doubled = '--initial-cluster=a=http://one:1,b=http://one:1';
-    await expect(founding(...joining, doubled)).rejects.toThrow('duplicate url');
+    await expect(initial(...joining, doubled)).rejects.toThrow('duplicate url');
   });
 });

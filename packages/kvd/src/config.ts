@@ -9,6 +9,7 @@ import { flagName } from '@quorate/base';
 import type { HostUrl, ServingConfig } from '@quorate/runtime/serving';
 import { type AutoCompaction, type MemberConfig, memberDefaults, type PeerSecretOptions } from '@quorate/server';
 import type { AuditFileOptions } from './audit-file.ts';
+import { bootstrapProblemsOf, bootstrapSettingsOf, withHostDefaults } from './bootstrap-flags.ts';
 import { ConfigError } from './config-error.ts';
 import type { Discovery } from './discovery-srv.ts';
 import type { JwtSettings } from './flags/auth-flags.ts';
@@ -18,7 +19,6 @@ import { FlagValueError, parseDurationMs } from './flags/go-values.ts';
 import { rotationOf } from './flags/log-rotation-flags.ts';
 import type { ParsedFlags } from './flags/parse.ts';
 import { fields, specOf } from './flags/settings.ts';
-import { formingOf, formingProblemsOf, withMachine } from './forming-flags.ts';
 import { parseInitialCluster } from './initial-cluster.ts';
 import type { Rotation } from './log-file.ts';
 import { clientTlsOf, type PortTls, peerTlsOf } from './tls-config.ts';
@@ -70,8 +70,8 @@ export function logConfigOf({ values }: ParsedFlags): LogConfig {
 }
 
 /** Builds the daemon configuration. Throws a ConfigError that lists every problem. */
-export function daemonConfigOf(given: ParsedFlags, machine: string = hostname()): DaemonConfig {
-  const flags = withMachine(given, machine);
+export function daemonConfigOf(given: ParsedFlags, hostName: string = hostname()): DaemonConfig {
+  const flags = withHostDefaults(given, hostName);
   const { values } = flags;
   const problems = [...problemsOf(flags)];
   const attempt = <T>(make: () => T): T | undefined => {
@@ -145,10 +145,10 @@ export function daemonConfigOf(given: ParsedFlags, machine: string = hostname())
 }
 
 /** Joins the problems into one line, prefixing config file settings with their location. */
-function messageOf(problems: readonly ConfigError[], { places }: ParsedFlags): string {
+function messageOf(problems: readonly ConfigError[], { locations }: ParsedFlags): string {
   const messages = problems.map(({ message, flag }) => {
-    const place = flag === undefined ? undefined : places.get(flag);
-    return place === undefined ? message : `${place}: ${message}`;
+    const location = flag === undefined ? undefined : locations.get(flag);
+    return location === undefined ? message : `${location}: ${message}`;
   });
   return [...new Set(messages)].join('; ');
 }
@@ -157,18 +157,18 @@ function messageOf(problems: readonly ConfigError[], { places }: ParsedFlags): s
  * Builds the member config from directly mapped flags and from settings that combine several flags.
  */
 function memberConfigOf(values: FlagValues): MemberConfig {
-  const ofFlags = fields.flatMap((field) => {
+  const mappedFields = fields.flatMap((field) => {
     const { member } = specOf(field);
     return member === undefined ? [] : [[member, values[field]]];
   });
   return {
     ...memberDefaults,
-    ...(Object.fromEntries(ofFlags) as Pick<MemberConfig, 'name'>),
+    ...(Object.fromEntries(mappedFields) as Pick<MemberConfig, 'name'>),
     initialCluster:
       values.initialCluster === ''
         ? [{ name: values.name, peerUrls: values.initialAdvertisePeerUrls.map((url) => url.text) }]
         : parseInitialCluster(values.initialCluster),
-    forming: formingOf(values),
+    forming: bootstrapSettingsOf(values),
     advertiseClientUrls: values.advertiseClientUrls.map((url) => url.text),
     autoCompaction: autoCompactionOf(values),
     disarmNoSpace: values.autoCompactionOnNospace,
@@ -265,7 +265,7 @@ function* problemsOf(flags: ParsedFlags): Generator<ConfigError> {
     const problem = `--wal-segment-bytes must be >=${walSegmentBytesMin} (set to ${values.walSegmentBytes})`;
     yield new ConfigError(problem, 'walSegmentBytes');
   }
-  yield* formingProblemsOf(flags);
+  yield* bootstrapProblemsOf(flags);
   yield* electionProblemsOf(values);
   yield* durationProblemsOf(values);
 }

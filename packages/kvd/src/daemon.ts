@@ -38,8 +38,8 @@ import { AuditFile } from './audit-file.ts';
 import type { DaemonConfig } from './config.ts';
 import { ConfigError } from './config-error.ts';
 import { discoverMembers, discoverUrls, type ResolveSrv } from './discovery-srv.ts';
-import { labelledGates } from './flags/feature-gates.ts';
-import { checkFounding, type ResolveHost } from './initial-cluster.ts';
+import { labeledGates } from './flags/feature-gates.ts';
+import { checkInitialCluster, type ResolveHost } from './initial-cluster.ts';
 import { clientPortTls, peerPortTls } from './port-tls.ts';
 import { tokenSignerOf } from './token-signer.ts';
 
@@ -117,7 +117,7 @@ export class Daemon {
    * startups refuse to open it. Runs synchronously because the process state can no longer be
    * trusted.
    */
-  noteDamage(error: unknown): void {
+  recordCorruption(error: unknown): void {
     const [dataDir] = this.#directories;
     if (!isStoreDamage(error) || dataDir === undefined) return;
     const path = join(dataDir.path, damageNote);
@@ -143,8 +143,8 @@ export class Daemon {
 
   async #boot(): Promise<Booted> {
     this.#countFeatures();
-    const dataDir = await this.#own(this.#config.dataDir);
-    const walDir = this.#config.walDir === undefined ? undefined : await this.#own(this.#config.walDir);
+    const dataDir = await this.#lockDirectory(this.#config.dataDir);
+    const walDir = this.#config.walDir === undefined ? undefined : await this.#lockDirectory(this.#config.walDir);
     // Self-signed certificates are written into the data directory.
     const server = dataDir.pinned.useSync(() => this.#makeServer(dataDir.path, walDir?.path));
     this.#server = server;
@@ -161,7 +161,7 @@ export class Daemon {
     const runtime = { ...this.#runtime(dataDir, walDir, peers), ...forming, tokenSigner, writeAudit };
     const isNew = (await runtime.disk.list(walDirectory)).length === 0;
     const config = await this.#memberConfig(isNew);
-    if (isNew) await checkFounding({ ...this.#config, member: config }, this.#options.resolveHost);
+    if (isNew) await checkInitialCluster({ ...this.#config, member: config }, this.#options.resolveHost);
     return { server, member: await Member.start(config, runtime) };
   }
 
@@ -196,20 +196,21 @@ export class Daemon {
    * Locks a directory, waiting for its current owner to exit. A rolling update may start the new
    * process before it stops the old one.
    */
-  async #own(given: string): Promise<DataDir> {
+  async #lockDirectory(given: string): Promise<DataDir> {
     const { logger } = this.#options;
     const directory = await acquireDataDir(resolvePath(given), this.#clock, {
       signal: this.#stopped.signal,
-      onWait: (owner, path) => logger.warn('directory is locked by another process; waiting for it to exit', { owner, path }),
+      onWait: (owner, path) =>
+        logger.warn('directory is locked by another process; waiting for it to exit', { owner, path }),
     });
     this.#directories.push(directory);
     const { path, isOpenToOthers, unseen } = directory;
     if (isOpenToOthers) logger.warn('directory is accessible to other users; the recommended mode is 0700', { path });
     if (unseen !== undefined) {
-      logger.warn(
-        'cannot detect other processes using the directory on this file system; make sure there are none',
-        { path, unseen },
-      );
+      logger.warn('cannot detect other processes using the directory on this file system; make sure there are none', {
+        path,
+        unseen,
+      });
     }
     return directory;
   }
@@ -233,7 +234,7 @@ export class Daemon {
 
   #countFeatures(): void {
     const help = 'Whether a feature gate is enabled (1) or disabled (0).';
-    for (const { labels, isOn } of labelledGates(this.#config.featureGates)) {
+    for (const { labels, isOn } of labeledGates(this.#config.featureGates)) {
       this.#meter.gauge({ name: 'etcd_server_feature_enabled', help, labels }).set(Number(isOn));
     }
   }

@@ -36,7 +36,7 @@ export function parseInitialCluster(text: string): readonly InitialMember[] {
  * contain this member and no duplicate URLs and, for a new cluster, must match the advertised peer
  * URLs. Throws ConfigError.
  */
-export async function checkFounding(
+export async function checkInitialCluster(
   config: { readonly member: MemberConfig; readonly advertisePeerUrls: readonly string[] },
   resolve: ResolveHost,
 ): Promise<void> {
@@ -57,20 +57,20 @@ export async function checkFounding(
 async function checkAdvertised(
   name: string,
   advertised: readonly string[],
-  founding: readonly string[],
+  initial: readonly string[],
   resolve: ResolveHost,
 ): Promise<void> {
-  const missing = founding.filter((url) => !advertised.includes(url));
-  const extra = advertised.filter((url) => !founding.includes(url));
+  const missing = initial.filter((url) => !advertised.includes(url));
+  const extra = advertised.filter((url) => !initial.includes(url));
   if (missing.length === 0 && extra.length === 0) return;
   const resolvedAdvertised = await resolveAll(advertised, resolve);
-  const resolvedFounding = await resolveAll(founding, resolve);
-  if (resolvedAdvertised === resolvedFounding) return;
+  const resolvedInitial = await resolveAll(initial, resolve);
+  if (resolvedAdvertised === resolvedInitial) return;
   if (missing.length > 0) {
     const names = missing.map((url) => `${name}=${url}`).join(',');
     throw new ConfigError(
       `--initial-cluster has ${names} but missing from --initial-advertise-peer-urls=${advertised.join(',')} ` +
-        `(resolved urls: ${resolvedAdvertised} != ${resolvedFounding})`,
+        `(resolved urls: ${resolvedAdvertised} != ${resolvedInitial})`,
     );
   }
   const pairs = advertised.map((url) => `${name}=${url}`).join(',');

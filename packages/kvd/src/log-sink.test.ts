@@ -6,13 +6,13 @@ import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { FileSink } from './log-sink.ts';
 
 /** A sink on a disk with a limited number of free bytes. */
-function onDisk(roomBytes: number) {
-  const disk = { roomBytes, text: '' };
+function onDisk(freeBytes: number) {
+  const disk = { freeBytes, text: '' };
   const resumed: number[] = [];
   const write = (_fd: number, bytes: Buffer): number => {
-    const taken = bytes.subarray(0, disk.roomBytes);
+    const taken = bytes.subarray(0, disk.freeBytes);
     if (taken.length === 0) throw Object.assign(new Error('no space left on device'), { code: 'ENOSPC' });
-    disk.roomBytes -= taken.length;
+    disk.freeBytes -= taken.length;
     disk.text += String(taken);
     return taken.length;
   };
@@ -24,7 +24,7 @@ test('drops lines on a full disk and reports their count once writes succeed', (
   const { disk, sink, resumed } = onDisk(6);
   for (const line of ['one\n', 'two\n', 'three\n']) sink.write(line);
   expect(disk.text).toBe('one\ntw');
-  disk.roomBytes = 100;
+  disk.freeBytes = 100;
   sink.write('four\n');
   sink.write('five\n');
   expect(disk.text).toBe('one\ntw\nfour\nfive\n');
@@ -67,7 +67,9 @@ describe('a named pipe', () => {
   afterEach(() => rmSync(directory, { recursive: true }));
 
   test('rejects a pipe without a reader', () => {
-    expect(() => new FileSink({ output: pipe, onResumed: () => {} })).toThrow(`${pipe} is a socket, or a pipe without a reader`);
+    expect(() => new FileSink({ output: pipe, onResumed: () => {} })).toThrow(
+      `${pipe} is a socket, or a pipe without a reader`,
+    );
   });
 
   test('drops lines instead of blocking when the reader hangs', () => {

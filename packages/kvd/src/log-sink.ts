@@ -12,7 +12,7 @@ export interface LogSink {
 }
 
 /** Maximum time that a write waits for a slow pipe reader. */
-const pipePatienceMs = 1_000;
+const pipeTimeoutMs = 1_000;
 const pipeRetryMs = 10;
 
 export interface FileSinkOptions {
@@ -52,7 +52,7 @@ export class FileSink implements LogSink {
   write(line: string): void {
     const separator = this.#isTorn || this.#mayBeTorn() ? '\n' : '';
     const bytes = Buffer.from(separator + line);
-    const failure = this.#writeWhole(bytes);
+    const failure = this.#writeFully(bytes);
     if (failure !== undefined) {
       this.#dropped++;
       this.#onDropped?.(bytes.subarray(Math.max(failure.written, separator.length)), failure.error);
@@ -68,9 +68,9 @@ export class FileSink implements LogSink {
     if (this.fd > 2) closeSync(this.fd);
   }
 
-  #writeWhole(bytes: Buffer): { readonly written: number; readonly error: Error } | undefined {
+  #writeFully(bytes: Buffer): { readonly written: number; readonly error: Error } | undefined {
     // Waiting blocks the event loop, so do not wait again while lines are being dropped.
-    let retries = this.#dropped > 0 ? 0 : pipePatienceMs / pipeRetryMs;
+    let retries = this.#dropped > 0 ? 0 : pipeTimeoutMs / pipeRetryMs;
     for (let done = 0; done < bytes.length; ) {
       try {
         done += this.#write(this.fd, bytes.subarray(done));

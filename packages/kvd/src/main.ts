@@ -53,7 +53,7 @@ async function runMember(flags: ParsedFlags, environment: NodeJS.ProcessEnv): Pr
   let daemon: Daemon | undefined;
   const logger = openLog(logConfigOf(flags), () => daemon?.isStderrTorn === true);
   const onFatal = (error: unknown): void => {
-    daemon?.noteDamage(error);
+    daemon?.recordCorruption(error);
     die(error, logger);
   };
   process.on('uncaughtException', onFatal);
@@ -64,19 +64,19 @@ async function runMember(flags: ParsedFlags, environment: NodeJS.ProcessEnv): Pr
   }
   logger.info('starting kvd', { version: ownVersion, etcd: etcdVersion, node: process.version, pid: process.pid });
   // Log the cause after shutdown, so that it is the last line of the log.
-  const giveUp = async (message: string, error: Error): Promise<never> => {
+  const exitWithError = async (message: string, error: Error): Promise<never> => {
     await daemon?.stop();
     logger.error(message, { error: error.message, dataDir: daemon?.dataDir });
     process.exit(1);
   };
-  const onExpelled = (error: Error): void => void giveUp('member cannot continue', error);
+  const onExpelled = (error: Error): void => void exitWithError('member cannot continue', error);
   try {
     daemon = makeDaemon(flags, environment, { logger, onExpelled, onFatal });
     stopOnSignals(daemon, logger);
     await daemon.start();
   } catch (error) {
     if (!isStartProblem(error)) throw error;
-    await giveUp('failed to start', error);
+    await exitWithError('failed to start', error);
   }
 }
 

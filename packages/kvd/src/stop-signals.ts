@@ -6,7 +6,7 @@
  */
 import type { Clock, Logger } from '@quorate/base';
 
-const echoMs = 1_000;
+const duplicateWindowMs = 1_000;
 
 export interface StopSignalsOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
@@ -32,7 +32,7 @@ export class StopSignals {
       this.#first = { signal, atMs: clock.nowMs() };
       logger.info('received signal; shutting down', { signal });
       stop();
-    } else if (signal !== first.signal || clock.nowMs() - first.atMs >= echoMs) {
+    } else if (signal !== first.signal || clock.nowMs() - first.atMs >= duplicateWindowMs) {
       logger.warn('received another signal; exiting immediately', { signal });
       kill();
     }

@@ -12,7 +12,7 @@ export interface PortTls extends TlsSettings {
 }
 
 /** HTTP/2 requires support for one of these cipher suites (RFC 9113, section 9.2.2). */
-const suitesOfHttp2 = ['TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256', 'TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256'];
+const http2Suites = ['TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256', 'TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256'];
 
 /** Returns the TLS settings for client and metrics ports. Throws ConfigError. */
 export function clientTlsOf(values: FlagValues): PortTls {
@@ -27,7 +27,7 @@ export function clientTlsOf(values: FlagValues): PortTls {
       'listenClientUrls',
     );
   }
-  if (values.listenClientUrls.some(isSecure)) mustSuitHttp2(values);
+  if (values.listenClientUrls.some(isSecure)) checkHttp2Suites(values);
   return {
     ...tlsDefaults,
     ...tlsVersionsOf(values),
@@ -73,12 +73,12 @@ export function peerTlsOf(values: FlagValues): PortTls {
 }
 
 /** Rejects a cipher suite list that cannot support HTTP/2, as Go's HTTP/2 library does. */
-function mustSuitHttp2({ cipherSuites, tlsMinVersion }: FlagValues): void {
+function checkHttp2Suites({ cipherSuites, tlsMinVersion }: FlagValues): void {
   if (cipherSuites.length === 0 || tlsMinVersion === 'TLS1.3') return;
-  if (cipherSuites.some((suite) => suitesOfHttp2.includes(suite))) return;
+  if (cipherSuites.some((suite) => http2Suites.includes(suite))) return;
   throw new ConfigError(
     'http2: TLSConfig.CipherSuites is missing an HTTP/2-required AES_128_GCM_SHA256 cipher ' +
-      `(need at least one of ${suitesOfHttp2.join(' or ')})`,
+      `(need at least one of ${http2Suites.join(' or ')})`,
     'cipherSuites',
   );
 }

@@ -14,7 +14,7 @@ export async function changeAccounts(
 ): Promise<void> {
   await withSession({ terminal, line }, async ({ client, format, call }) => {
     // Reject an unsupported output format before making the change.
-    const show = format.answer(AuthUserAddResponse, () => `${text}\n`);
+    const show = format.response(AuthUserAddResponse, () => `${text}\n`);
     show(await change(client.auth, call));
   });
 }

@@ -17,15 +17,15 @@ export const alarmCommand: Command = group({
   ],
 });
 
-function subcommand(name: string, summary: string, ask: (session: Session) => Promise<AlarmResponse>): Command {
+function subcommand(name: string, summary: string, send: (session: Session) => Promise<AlarmResponse>): Command {
   return command({
     name,
     summary,
     run: async ({ args, line, terminal }) => {
       if (args.length > 0) throw new ExitError(Exit.badArgs, `alarm ${name} command accepts no arguments`);
       await withSession({ terminal, line }, async (session) => {
-        const show = session.format.answer(AlarmResponse, ({ alarms }) => alarms.map(alarmLine).join(''));
-        show(await ask(session));
+        const show = session.format.response(AlarmResponse, ({ alarms }) => alarms.map(alarmLine).join(''));
+        show(await send(session));
       });
     },
   });

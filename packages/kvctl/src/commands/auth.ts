@@ -18,7 +18,7 @@ export const authCommand: Command = group({
       terminal.out('Authentication Enabled\n');
     }),
     subcommand('status', 'Shows whether authentication is enabled', async ({ client, call, format }) => {
-      const show = format.answer(
+      const show = format.response(
         AuthStatusResponse,
         ({ enabled, authRevision }) => `Authentication Status: ${enabled}\nAuthRevision: ${authRevision}\n`,
       );
@@ -43,15 +43,15 @@ async function enable({ auth }: Client, call: CallOptions): Promise<void> {
   try {
     await auth.enable(call);
   } catch (error) {
-    if (!isRefusal(error, 'rootRoleNotExist')) throw error;
+    if (!hasErrorCode(error, 'rootRoleNotExist')) throw error;
     await auth.roleAdd('root', call).catch((failure: unknown) => {
-      if (!isRefusal(failure, 'roleAlreadyExist')) throw failure;
+      if (!hasErrorCode(failure, 'roleAlreadyExist')) throw failure;
     });
     await auth.userGrantRole('root', 'root', call);
     await auth.enable(call);
   }
 }
 
-function isRefusal(error: unknown, code: KvErrorCode): boolean {
+function hasErrorCode(error: unknown, code: KvErrorCode): boolean {
   return error instanceof KvError && error.code === code;
 }

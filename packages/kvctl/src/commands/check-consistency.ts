@@ -7,22 +7,22 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { type Finding, type History, historyLines, judgeRun, type Operation, type Run } from '@quorate/checker';
 import { errorText, systemRandom } from '@quorate/client/internal';
+import { deleteAll, requireEmptyPrefix } from '../check-prefix.ts';
 import { type Command, command } from '../command.ts';
+import type { CheckContext } from '../consistency/context.ts';
 import { observe } from '../consistency/run.ts';
-import type { Scene } from '../consistency/scene.ts';
 import { Exit, ExitError } from '../exit.ts';
 import { booleanFlag, durationFlag, numberFlag, stringFlag } from '../flags.ts';
 import { untilInterrupted } from '../interrupt.ts';
-import { deleteAll, mustBeEmpty } from '../own-prefix.ts';
-import type { ConsistencyReport, JudgedCall } from '../print/reports.ts';
+import type { ConsistencyReport, ReportedCall } from '../print/reports.ts';
 import { orFail, type Session, withSession } from '../session.ts';
 import { fromText, toText } from '../text/bytes.ts';
 import { endpointsOf } from './endpoint.ts';
 
 const findingsMax = 20;
 /** Delay between lock and lease operations at 1 request/s. It is divided by the actual rate. */
-const restMs = 100_000;
-const restMinMs = 100;
+const stepDelayMs = 100_000;
+const stepDelayMinMs = 100;
 
 export const consistencyCommand: Command = command({
   name: 'consistency',
@@ -57,10 +57,14 @@ far.
       const startMs = terminal.io.clock.nowMs();
       const run = await untilInterrupted(terminal, async (signal) => {
         const endpoints = [...new Set(await endpointsOf(session, flags.cluster))];
-        const scene = sceneOf(session, { endpoints, prefix, restMs: Math.max(restMs / rate, restMinMs) });
-        const onCall = (done: number): void => terminal.progress?.tell(`${done} calls`);
-        const emptyRevision = await orFail(session, mustBeEmpty(session, prefix), { code: Exit.badConnection });
-        return observe(scene, emptyRevision + 1, { perSecond: rate, durationMs: duration, signal, onCall });
+        const context = contextOf(session, {
+          endpoints,
+          prefix,
+          stepDelayMs: Math.max(stepDelayMs / rate, stepDelayMinMs),
+        });
+        const onCall = (done: number): void => terminal.progress?.update(`${done} calls`);
+        const emptyRevision = await orFail(session, requireEmptyPrefix(session, prefix), { code: Exit.badConnection });
+        return observe(context, emptyRevision + 1, { perSecond: rate, durationMs: duration, signal, onCall });
       });
       await deleteAll(session, prefix).catch((error: unknown) =>
         terminal.err(`Warning: the keys under ${prefix} could not be deleted: ${fromText(errorText(error))}\n`),
@@ -85,7 +89,10 @@ async function openFile(path: string): ReturnType<typeof open> {
   }
 }
 
-function sceneOf({ open, call, terminal }: Session, own: Pick<Scene, 'endpoints' | 'prefix' | 'restMs'>): Scene {
+function contextOf(
+  { open, call, terminal }: Session,
+  own: Pick<CheckContext, 'endpoints' | 'prefix' | 'stepDelayMs'>,
+): CheckContext {
   return {
     ...own,
     clock: terminal.io.clock,
@@ -108,7 +115,7 @@ function reportOf(
     leases: leases.length,
     findings: findings.slice(0, findingsMax).map(({ text, operations }) => ({
       text,
-      calls: operations.map((operation) => judgedCall(operation, startMs)),
+      calls: operations.map((operation) => reportedCall(operation, startMs)),
     })),
     findingCount: findings.length,
   };
@@ -118,7 +125,7 @@ function countOfUnknown({ operations }: History): number {
   return operations.filter(({ outcome }) => outcome.at === 'unknown').length;
 }
 
-function judgedCall({ call, caller, invokeMs, returnMs, outcome }: Operation, startMs: number): JudgedCall {
+function reportedCall({ call, caller, invokeMs, returnMs, outcome }: Operation, startMs: number): ReportedCall {
   const answered = outcome.at === 'ok' ? outcome : undefined;
   return {
     client: caller?.client ?? 0,

@@ -5,12 +5,12 @@
 import type { FlagValues } from '@quorate/base';
 import type { Client, TlsOptions } from '@quorate/client';
 import { errorText, systemRandom } from '@quorate/client/internal';
+import { checkTimeoutMs, deleteAll, requireEmptyPrefix } from '../check-prefix.ts';
 import { type Command, command, group } from '../command.ts';
 import { Exit, ExitError } from '../exit.ts';
 import { booleanFlag, stringFlag } from '../flags.ts';
 import { untilInterrupted } from '../interrupt.ts';
 import type { Terminal } from '../io.ts';
-import { deleteAll, mustBeEmpty, patienceMs } from '../own-prefix.ts';
 import { type Session, withSession } from '../session.ts';
 import { fromText, toBytes } from '../text/bytes.ts';
 import { quote } from '../text/quote.ts';
@@ -67,11 +67,11 @@ ms.
     const { perSecond, connections } = perfLoads[sizeOf(flags)];
     const durationMs = perfSeconds * 1_000;
     return withSession({ terminal, line }, async (session) => {
-      await mustBeEmpty(session, flags.prefix);
+      await requireEmptyPrefix(session, flags.prefix);
       const load = { connections, plan: { perSecond, durationMs }, key: 256, value: 1_024 };
       const report = await writeAll(session, flags, load);
       await cleanUp(session, flags);
-      judge(terminal, report, perSecond);
+      reportPerf(terminal, report, perSecond);
     });
   },
 });
@@ -87,7 +87,7 @@ prints the increase in resident memory of the member at the first endpoint.
   run: ({ flags, line, terminal }) => {
     const { writes, connections } = scaleLoads[sizeOf(flags)];
     return withSession({ terminal, line }, async (session) => {
-      await mustBeEmpty(session, flags.prefix);
+      await requireEmptyPrefix(session, flags.prefix);
       const before = await residentBytes(session, 'before');
       terminal.out(
         `Start data scale check for work load [${writes} key-value pairs, 1024 bytes per key-value, ${connections} concurrent clients].\n`,
@@ -149,7 +149,7 @@ function writeAll(
   const prefix = toBytes(flags.prefix);
   const zeros = Buffer.alloc(value);
   const write = (connection: number): Promise<unknown> =>
-    clients[connection]!.kv.put(randomKey(prefix, key), zeros, {}, { timeoutMs: patienceMs });
+    clients[connection]!.kv.put(randomKey(prefix, key), zeros, {}, { timeoutMs: checkTimeoutMs });
   return untilInterrupted(terminal, (signal) =>
     runLoad({ clock: terminal.io.clock, connections, plan, write, signal }, (error) => fromText(errorText(error))),
   );
@@ -169,7 +169,7 @@ function randomKey(prefix: Buffer, size: number): Buffer {
  */
 async function cleanUp(session: Session, flags: CheckFlags): Promise<void> {
   const { client, terminal } = session;
-  const call = { timeoutMs: patienceMs };
+  const call = { timeoutMs: checkTimeoutMs };
   let revision: number;
   try {
     revision = await deleteAll(session, flags.prefix);
@@ -191,7 +191,7 @@ async function cleanUp(session: Session, flags: CheckFlags): Promise<void> {
   }
 }
 
-function judge(terminal: Terminal, report: LoadReport, perSecond: number): void {
+function reportPerf(terminal: Terminal, report: LoadReport, perSecond: number): void {
   const { writesPerSecond, slowest, stddev } = report;
   const shown = Math.floor(writesPerSecond) + 1;
   const checks = [

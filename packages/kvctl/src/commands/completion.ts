@@ -6,7 +6,7 @@ interface Shell {
   readonly name: string;
   /** Commands that enable completion in the current shell and in new shells. */
   readonly examples: readonly string[];
-  readonly script: (program: string, places: readonly Place[]) => string;
+  readonly script: (program: string, nodes: readonly CommandNode[]) => string;
 }
 
 const shells: readonly Shell[] = [
@@ -37,29 +37,29 @@ export const completionCommand: Command = group({
       more: `To enable completion in the current shell, or in all new shells:\n${examples.map((line) => `  ${line}\n`).join('')}`,
       run: ({ line, terminal }) => {
         const root = line.path[0]!;
-        terminal.out(script(root.name, placesOf(root, '', [])));
+        terminal.out(script(root.name, nodesOf(root, '', [])));
       },
     }),
   ),
 });
 
 /** A node of the command tree, with its completions. */
-interface Place {
+interface CommandNode {
   /** Space-separated command names up to this node. Empty at the root. */
   readonly path: string;
   /** Subcommands and flags that can follow. */
   readonly words: readonly string[];
 }
 
-function bashScript(name: string, places: readonly Place[]): string {
-  const cases = places.map(({ path, words }) => `    "${path}") words="${words.join(' ')}" ;;\n`);
+function bashScript(name: string, nodes: readonly CommandNode[]): string {
+  const cases = nodes.map(({ path, words }) => `    "${path}") words="${words.join(' ')}" ;;\n`);
   return `# bash completion for ${name}
 _${name}() {
   local word path= words= i
   for ((i = 1; i < COMP_CWORD; i++)); do
     word="\${path:+$path }\${COMP_WORDS[i]}"
     case "$word" in
-    ${steps(places).join(' | ')}) path=$word ;;
+    ${steps(nodes).join(' | ')}) path=$word ;;
     esac
   done
   case "$path" in
@@ -70,15 +70,15 @@ complete -o default -F _${name} ${name}
 `;
 }
 
-function zshScript(name: string, places: readonly Place[]): string {
-  const cases = places.map(({ path, words }) => `    "${path}") compadd -- ${words.join(' ')} ;;\n`);
+function zshScript(name: string, nodes: readonly CommandNode[]): string {
+  const cases = nodes.map(({ path, words }) => `    "${path}") compadd -- ${words.join(' ')} ;;\n`);
   return `#compdef ${name}
 _${name}() {
   local word place= i
   for ((i = 2; i < CURRENT; i++)); do
     word="\${place:+$place }\${words[i]}"
     case "$word" in
-    ${steps(places).join(' | ')}) place=$word ;;
+    ${steps(nodes).join(' | ')}) place=$word ;;
     esac
   done
   case "$place" in
@@ -89,14 +89,14 @@ if [ "\${funcstack[1]}" = _${name} ]; then _${name}; else compdef _${name} ${nam
 `;
 }
 
-function fishScript(name: string, places: readonly Place[]): string {
-  const cases = places.map(({ path, words }) => `    case "${path}"\n      printf '%s\\n' ${words.join(' ')}\n`);
+function fishScript(name: string, nodes: readonly CommandNode[]): string {
+  const cases = nodes.map(({ path, words }) => `    case "${path}"\n      printf '%s\\n' ${words.join(' ')}\n`);
   return `# fish completion for ${name}
 function __${name}_words
   set -l place ''
   for word in (commandline -opc)[2..]
     set -l next (string trim -- "$place $word")
-    contains -- "$next" ${steps(places).join(' ')}; and set place $next
+    contains -- "$next" ${steps(nodes).join(' ')}; and set place $next
   end
   switch "$place"
 ${cases.join('')}  end
@@ -106,16 +106,16 @@ complete -c ${name} -a '(__${name}_words)'
 }
 
 /** Returns the quoted path of every command except the root. */
-function steps(places: readonly Place[]): string[] {
-  return places.filter(({ path }) => path !== '').map(({ path }) => `"${path}"`);
+function steps(nodes: readonly CommandNode[]): string[] {
+  return nodes.filter(({ path }) => path !== '').map(({ path }) => `"${path}"`);
 }
 
 /** Returns the nodes of a command and its descendants. `above` holds the inherited flags. */
-function placesOf(command: Command, path: string, above: readonly string[]): Place[] {
+function nodesOf(command: Command, path: string, above: readonly string[]): CommandNode[] {
   const flags = [...Object.keys(command.flags).map((field) => `--${flagName(field)}`), ...above];
   const names = command.commands.map(({ name }) => name);
   const below = command.commands.flatMap((child) =>
-    placesOf(child, path === '' ? child.name : `${path} ${child.name}`, flags),
+    nodesOf(child, path === '' ? child.name : `${path} ${child.name}`, flags),
   );
   return [{ path, words: [...names, ...flags, '--help'] }, ...below];
 }

@@ -30,7 +30,7 @@ export const delCommand: Command = command({
   run: async ({ args, flags, line, terminal }) => {
     const { key, options } = delRequest(args, flags);
     await withSession({ terminal, line }, async ({ client, format, call }) => {
-      const show = format.answer(DeleteRangeResponse, (response) => format.text.del(response));
+      const show = format.response(DeleteRangeResponse, (response) => format.text.del(response));
       if (args.length > 1 && !flags.range) {
         terminal.err(
           `Warning: Keys between ${quote(args[0]!)} and ${quote(args[1]!)} will be deleted. Please interrupt the ` +

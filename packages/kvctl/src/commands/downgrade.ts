@@ -14,19 +14,19 @@ export const downgradeCommand: Command = group({
       name: 'validate',
       summary: 'Checks whether the cluster can be downgraded to a version',
       needsTarget: true,
-      ask: (maintenance, target, call) => maintenance.downgradeValidate(target, call),
+      send: (maintenance, target, call) => maintenance.downgradeValidate(target, call),
     }),
     actionCommand({
       name: 'enable',
       summary: 'Begins a downgrade to a version',
       needsTarget: true,
-      ask: (maintenance, target, call) => maintenance.downgradeEnable(target, call),
+      send: (maintenance, target, call) => maintenance.downgradeEnable(target, call),
     }),
     actionCommand({
       name: 'cancel',
       summary: 'Aborts the downgrade in progress',
       needsTarget: false,
-      ask: (maintenance, _target, call) => maintenance.downgradeCancel(call),
+      send: (maintenance, _target, call) => maintenance.downgradeCancel(call),
     }),
   ],
 });
@@ -35,10 +35,10 @@ interface Action {
   readonly name: string;
   readonly summary: string;
   readonly needsTarget: boolean;
-  readonly ask: (maintenance: Maintenance, target: string, call: CallOptions) => Promise<DowngradeResponse>;
+  readonly send: (maintenance: Maintenance, target: string, call: CallOptions) => Promise<DowngradeResponse>;
 }
 
-function actionCommand({ name, summary, needsTarget, ask }: Action): Command {
+function actionCommand({ name, summary, needsTarget, send }: Action): Command {
   return command({
     name,
     usage: needsTarget ? '<TARGET_VERSION>' : '',
@@ -51,11 +51,11 @@ function actionCommand({ name, summary, needsTarget, ask }: Action): Command {
         if (target === '') throw new ExitError(Exit.badArgs, 'target version not provided');
       }
       await withSession({ terminal, line }, async ({ client, format, call }) => {
-        const show = format.answer(
+        const show = format.response(
           DowngradeResponse,
           ({ version }) => `Downgrade ${name} success, cluster version ${fromText(version)}\n`,
         );
-        show(await ask(client.maintenance, toText(target), call));
+        show(await send(client.maintenance, toText(target), call));
       });
     },
   });

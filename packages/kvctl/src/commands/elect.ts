@@ -34,7 +34,7 @@ With --listen, prints the key and proposal of the leader whenever they change.
 
 async function campaign(session: Session, name: ByteString, proposal: ByteString): Promise<void> {
   const { client, call, format } = session;
-  const show = format.answer(RangeResponse, (response) => format.text.get(response));
+  const show = format.response(RangeResponse, (response) => format.text.get(response));
   const expired = 'elect: session expired';
   await hold(session, { ttl, lost: expired }, async (holding) => {
     const election = new Election(holding.lease, toBytes(name));
@@ -48,7 +48,7 @@ async function campaign(session: Session, name: ByteString, proposal: ByteString
 /** Prints each new leader. Observing needs no lease, but an Election requires a session. */
 async function observe(session: Session, name: ByteString): Promise<void> {
   const { format } = session;
-  const show = format.answer(RangeResponse, (response) => format.text.get(response));
+  const show = format.response(RangeResponse, (response) => format.text.get(response));
   await hold(session, { ttl, lost: 'elect: observer lost' }, async ({ lease, stop }) => {
     const election = new Election(lease, toBytes(name));
     try {

@@ -16,7 +16,7 @@ const healthCommand: Command = command({
   run: ({ line, terminal }) =>
     withSession({ terminal, line, logsIn: false }, async (session) => {
       const report = new Report(session, session.format.show('endpointHealth'));
-      const list = await report.ask(await endpointsOf(session, session.globals.cluster), (endpoint) =>
+      const list = await report.query(await endpointsOf(session, session.globals.cluster), (endpoint) =>
         checkHealth(session, endpoint),
       );
       if (list.some((item) => !item.healthy)) throw new ExitError(Exit.error, 'unhealthy cluster');
@@ -33,7 +33,7 @@ downgrade enabled.
   run: ({ line, terminal }) =>
     withSession({ terminal, line }, async (session) => {
       const report = new Report(session, session.format.show('endpointStatus'));
-      const lastError = await askEach(session, { report, what: 'status' }, async (endpoint) => ({
+      const lastError = await queryEach(session, { report, what: 'status' }, async (endpoint) => ({
         endpoint,
         status: await session.client.maintenance.status(endpoint, session.call),
       }));
@@ -48,7 +48,7 @@ const hashKvCommand: Command = command({
   run: ({ flags, line, terminal }) =>
     withSession({ terminal, line }, async (session) => {
       const report = new Report(session, session.format.show('endpointHashKv'));
-      const lastError = await askEach(session, { report, what: 'hash' }, async (endpoint) => ({
+      const lastError = await queryEach(session, { report, what: 'hash' }, async (endpoint) => ({
         endpoint,
         hash: await session.client.maintenance.hashKv(endpoint, flags.rev, session.call),
       }));
@@ -64,15 +64,15 @@ export const endpointCommand: Command = group({
 });
 
 /** Queries every endpoint, reporting failures on stderr. Returns the last error. */
-async function askEach<T>(
+async function queryEach<T>(
   session: Session,
   { report, what }: { readonly report: Report<T>; readonly what: string },
-  ask: (endpoint: string) => Promise<T>,
+  query: (endpoint: string) => Promise<T>,
 ): Promise<unknown> {
   let lastError: unknown;
-  await report.ask(await endpointsOf(session, session.globals.cluster), async (endpoint) => {
+  await report.query(await endpointsOf(session, session.globals.cluster), async (endpoint) => {
     try {
-      return await ask(endpoint);
+      return await query(endpoint);
     } catch (error) {
       lastError = error;
       explain(session.terminal, error);
@@ -101,14 +101,14 @@ class Report<T> {
   }
 
   /** Returns the results in endpoint order, omitting undefined ones. */
-  async ask(endpoints: readonly string[], ask: (endpoint: string) => Promise<T | undefined>): Promise<T[]> {
+  async query(endpoints: readonly string[], query: (endpoint: string) => Promise<T | undefined>): Promise<T[]> {
     const { format, terminal } = this.#session;
     const shown = new Set<T>();
-    const answers: (T | undefined)[] = endpoints.map(() => undefined);
-    const given = (): T[] => answers.filter((answer) => answer !== undefined);
+    const results: (T | undefined)[] = endpoints.map(() => undefined);
+    const given = (): T[] => results.filter((result) => result !== undefined);
     const showNew = (): void => {
-      const list = given().filter((answer) => !shown.has(answer));
-      for (const answer of list) shown.add(answer);
+      const list = given().filter((result) => !shown.has(result));
+      for (const result of list) shown.add(result);
       if (list.length > 0) this.#show(list);
     };
     let isOrdered = true;
@@ -117,11 +117,11 @@ class Report<T> {
       showNew();
     };
     const timer = format.name === 'simple' ? terminal.io.clock.after(orderMs, release) : undefined;
-    const askOne = async (endpoint: string, place: number): Promise<void> => {
-      answers[place] = await ask(endpoint);
+    const queryOne = async (endpoint: string, index: number): Promise<void> => {
+      results[index] = await query(endpoint);
       if (!isOrdered) showNew();
     };
-    await Promise.all(endpoints.map(askOne));
+    await Promise.all(endpoints.map(queryOne));
     timer?.cancel();
     if (format.name === 'simple') showNew();
     else this.#show(given());

@@ -14,7 +14,11 @@ import { quote } from '../text/quote.ts';
 const revision = { argument: 'revision' };
 
 export const getFlags = {
-  consistency: stringFlag({ argument: 'l|s', value: 'l', help: 'read consistency: l for linearizable, s for serializable' }),
+  consistency: stringFlag({
+    argument: 'l|s',
+    value: 'l',
+    help: 'read consistency: l for linearizable, s for serializable',
+  }),
   order: stringFlag({ argument: 'order', help: 'sort direction: ASCEND or DESCEND (default: ASCEND)' }),
   sortBy: stringFlag({ argument: 'target', help: 'field to sort by: CREATE, KEY, MODIFY, VALUE or VERSION' }),
   limit: numberFlag({ argument: 'number', help: 'return at most this many keys (0: no limit)' }),
@@ -46,9 +50,9 @@ export const getCommand: Command = command({
       if (flags.printValueOnly && format.name !== 'simple') {
         throw new ExitError(Exit.badArgs, 'print-value-only is only for `--write-out=simple`');
       }
-      const show = format.answer(RangeResponse, (response) => format.text.get(response, flags.printValueOnly));
+      const show = format.response(RangeResponse, (response) => format.text.get(response, flags.printValueOnly));
       const { kv } = client;
-      show(await (flags.stream ? whole(kv.getStream(key, options, call)) : kv.get(key, options, call)));
+      show(await (flags.stream ? mergeChunks(kv.getStream(key, options, call)) : kv.get(key, options, call)));
     });
   },
 });
@@ -56,7 +60,7 @@ export const getCommand: Command = command({
 /**
  * Merges a streamed range into one response. Only the last chunk has the fields other than keys.
  */
-async function whole(parts: AsyncIterable<RangeResponse>): Promise<RangeResponse> {
+async function mergeChunks(parts: AsyncIterable<RangeResponse>): Promise<RangeResponse> {
   const kvs: KeyValue[] = [];
   let last = RangeResponse.create();
   for await (const part of parts) {

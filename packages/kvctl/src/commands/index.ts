@@ -43,7 +43,7 @@ export const commandSections = {
   ],
   'Users and roles': [authCommand, userCommand, roleCommand],
   'Backups and files': [snapshotCommand, backupCommand, makeMirrorCommand, importCommand, verifyCommand],
-  'Other': [completionCommand, versionCommand],
+  Other: [completionCommand, versionCommand],
 } as const satisfies Readonly<Record<string, readonly Command[]>>;
 
 export const commands: readonly Command[] = Object.values(commandSections).flat();

@@ -24,12 +24,12 @@ const grantCommand: Command = command({
     if (args.length !== 1) throw new ExitError(Exit.badArgs, 'lease grant command needs TTL argument');
     const ttl = parseTtl(args[0]!);
     await withSession({ terminal, line }, async (session) => {
-      const show = session.format.answer(
+      const show = session.format.response(
         LeaseGrantResponse,
         ({ id, ttl }) => `lease ${leaseHex(id)} granted with TTL(${ttl}s)\n`,
       );
-      const answer = session.client.lease.grant(ttl, {}, session.call);
-      show(await orFail(session, answer, { code: Exit.error, doing: 'grant lease' }));
+      const pending = session.client.lease.grant(ttl, {}, session.call);
+      show(await orFail(session, pending, { code: Exit.error, doing: 'grant lease' }));
     });
   },
 });
@@ -42,9 +42,9 @@ const revokeCommand: Command = command({
     if (args.length !== 1) throw new ExitError(Exit.badArgs, 'lease revoke command needs 1 argument');
     const id = parseLeaseId(args[0]!);
     await withSession({ terminal, line }, async (session) => {
-      const show = session.format.answer(LeaseRevokeResponse, () => `lease ${leaseHex(id)} revoked\n`);
-      const answer = session.client.lease.revoke(id, session.call);
-      show(await orFail(session, answer, { code: Exit.error, doing: 'revoke lease' }));
+      const show = session.format.response(LeaseRevokeResponse, () => `lease ${leaseHex(id)} revoked\n`);
+      const pending = session.client.lease.revoke(id, session.call);
+      show(await orFail(session, pending, { code: Exit.error, doing: 'revoke lease' }));
     });
   },
 });
@@ -58,9 +58,9 @@ const timeToLiveCommand: Command = command({
     if (args.length !== 1) throw new ExitError(Exit.badArgs, 'lease timetolive command needs lease ID as argument');
     const id = parseLeaseId(args[0]!);
     await withSession({ terminal, line }, async (session) => {
-      const show = session.format.answer(LeaseTimeToLiveResponse, (response) => leaseLine(response, flags.keys));
-      const answer = session.client.lease.timeToLive(id, flags, session.call);
-      show(await orFail(session, answer, { code: Exit.badConnection }));
+      const show = session.format.response(LeaseTimeToLiveResponse, (response) => leaseLine(response, flags.keys));
+      const pending = session.client.lease.timeToLive(id, flags, session.call);
+      show(await orFail(session, pending, { code: Exit.badConnection }));
     });
   },
 });
@@ -70,12 +70,12 @@ const listCommand: Command = command({
   summary: 'Prints the IDs of all leases',
   run: ({ line, terminal }) =>
     withSession({ terminal, line }, async (session) => {
-      const show = session.format.answer(
+      const show = session.format.response(
         LeaseLeasesResponse,
         ({ leases }) => `found ${leases.length} leases\n${leases.map(({ id }) => `${leaseHex(id)}\n`).join('')}`,
       );
-      const answer = session.client.lease.list(session.call);
-      show(await orFail(session, answer, { code: Exit.badConnection }));
+      const pending = session.client.lease.list(session.call);
+      show(await orFail(session, pending, { code: Exit.badConnection }));
     }),
 });
 
@@ -92,7 +92,7 @@ const keepAliveCommand: Command = command({
         await keepAlive(session, id);
         return;
       }
-      const show = session.format.answer(LeaseKeepAliveResponse, renewalLine);
+      const show = session.format.response(LeaseKeepAliveResponse, renewalLine);
       show(await orFail(session, session.client.lease.keepAliveOnce(id, session.call), { code: Exit.badConnection }));
     });
   },
@@ -107,13 +107,13 @@ export const leaseCommand: Command = group({
 /** Renews the lease until it expires or is revoked, which does not count as a failure. */
 async function keepAlive(session: Session, id: bigint): Promise<void> {
   const { client, format, terminal, call } = session;
-  const show = format.answer(LeaseKeepAliveResponse, renewalLine);
-  const unanswered = new AbortController();
-  const late = (): void => unanswered.abort(deadlineError({ endpoint: '', sent: false }));
+  const show = format.response(LeaseKeepAliveResponse, renewalLine);
+  const firstResponse = new AbortController();
+  const late = (): void => firstResponse.abort(deadlineError({ endpoint: '', sent: false }));
   // The TTL is unknown until the first response, so the command timeout bounds that wait.
   const timer = terminal.io.clock.after(call.timeoutMs ?? 0, late);
   try {
-    for await (const response of client.lease.keepAlive(id, { signal: unanswered.signal })) {
+    for await (const response of client.lease.keepAlive(id, { signal: firstResponse.signal })) {
       timer.cancel();
       show(response);
     }

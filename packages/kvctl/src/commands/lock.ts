@@ -48,7 +48,7 @@ interface Lock {
 
 async function lock(session: Session, { name, words, ttl }: Lock): Promise<void> {
   const { client, call, format } = session;
-  const show = format.answer(RangeResponse, (response) => format.text.get(response));
+  const show = format.response(RangeResponse, (response) => format.text.get(response));
   let child: Child | undefined;
   const options = {
     ttl,

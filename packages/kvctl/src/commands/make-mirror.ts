@@ -3,7 +3,7 @@ import type { FlagValues, Timer } from '@quorate/base';
 import { Mirror, op, type WatchUpdate } from '@quorate/client';
 import { EventEventType, type RequestOp } from '@quorate/proto';
 import { type Command, command } from '../command.ts';
-import { askedCredentials } from '../credentials.ts';
+import { resolveCredentials } from '../credentials.ts';
 import { Exit, ExitError } from '../exit.ts';
 import { booleanFlag, numberFlag, splitList, stringFlag } from '../flags.ts';
 import type { Terminal } from '../io.ts';
@@ -84,7 +84,7 @@ async function mirror(
   const { client, terminal } = session;
   const { destUser: user, destPassword: password } = flags;
   const target = session.open({
-    ...(await askedCredentials({ user, password }, terminal, 'Destination Password: ')),
+    ...(await resolveCredentials({ user, password }, terminal, 'Destination Password: ')),
     authJwtToken: '',
     endpoints: splitList(destination),
     cert: flags.destCert,

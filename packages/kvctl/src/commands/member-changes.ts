@@ -29,7 +29,7 @@ export const addCommand: Command = command({
     if (args.length > 1) throw new ExitError(Exit.badArgs, tooMany(args));
     const urls = peerUrlsOf(flags);
     await withSession({ terminal, line }, async ({ client, format, call }) => {
-      const show = format.answer(MemberAddResponse, ({ header, member }) => {
+      const show = format.response(MemberAddResponse, ({ header, member }) => {
         const kind = member?.isLearner === true ? ' as learner' : '';
         return memberLine(member?.id ?? 0n, `added${kind} to`, header);
       });
@@ -47,7 +47,7 @@ export const removeCommand: Command = command({
   run: async ({ args, line, terminal }) => {
     const id = memberIdOf(args);
     await withSession({ terminal, line }, async ({ client, format, call }) => {
-      const show = format.answer(MemberRemoveResponse, ({ header }) => memberLine(id, 'removed from', header));
+      const show = format.response(MemberRemoveResponse, ({ header }) => memberLine(id, 'removed from', header));
       show(await client.cluster.memberRemove(id, call));
     });
   },
@@ -62,7 +62,7 @@ export const updateCommand: Command = command({
     const id = memberIdOf(args);
     const urls = peerUrlsOf(flags);
     await withSession({ terminal, line }, async ({ client, format, call }) => {
-      const show = format.answer(MemberUpdateResponse, ({ header }) => memberLine(id, 'updated in', header));
+      const show = format.response(MemberUpdateResponse, ({ header }) => memberLine(id, 'updated in', header));
       show(await client.cluster.memberUpdate(id, urls, call));
     });
   },
@@ -76,7 +76,7 @@ export const promoteCommand: Command = command({
   run: async ({ args, line, terminal }) => {
     const id = memberIdOf(args);
     await withSession({ terminal, line }, async ({ client, format, call }) => {
-      const show = format.answer(MemberPromoteResponse, ({ header }) => memberLine(id, 'promoted in', header));
+      const show = format.response(MemberPromoteResponse, ({ header }) => memberLine(id, 'promoted in', header));
       show(await client.cluster.memberPromote(id, call));
     });
   },

@@ -21,7 +21,7 @@ export const moveLeaderCommand: Command = command({
     }
     const target = targetOf(text);
     await withSession({ terminal, line }, async (session) => {
-      const show = session.format.answer(
+      const show = session.format.response(
         MoveLeaderResponse,
         (_, from: bigint) => `Leadership transferred from ${formatId(from)} to ${formatId(target)}\n`,
       );
@@ -46,7 +46,7 @@ function targetOf(text: string): bigint {
 async function findLeader({ client, call, terminal }: Session): Promise<{ id: bigint; endpoint: string }> {
   const { endpoints } = client;
   const failures = new Map<string, unknown>();
-  const answers = endpoints.map(async (endpoint) => {
+  const attempts = endpoints.map(async (endpoint) => {
     try {
       const { header, leader } = await client.maintenance.status(endpoint, call);
       if (header?.memberId === leader) return { id: leader, endpoint };
@@ -56,7 +56,7 @@ async function findLeader({ client, call, terminal }: Session): Promise<{ id: bi
     throw new Error('not the leader');
   });
   try {
-    return await Promise.any(answers);
+    return await Promise.any(attempts);
   } catch {
     for (const [endpoint, error] of failures) {
       terminal.err(fromText(`Failed to get the status of endpoint ${endpoint} (${errorText(error)})\n`));

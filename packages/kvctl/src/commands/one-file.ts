@@ -3,8 +3,8 @@ import { Exit, ExitError } from '../exit.ts';
 import { type ByteString, toText } from '../text/bytes.ts';
 
 /** Returns the only argument as a path. Otherwise throws ExitError with the given message. */
-export function oneFile(args: readonly ByteString[], complaint: string): string {
+export function oneFile(args: readonly ByteString[], errorMessage: string): string {
   const [path, ...more] = args;
-  if (path === undefined || more.length > 0) throw new ExitError(Exit.badArgs, complaint);
+  if (path === undefined || more.length > 0) throw new ExitError(Exit.badArgs, errorMessage);
   return toText(path);
 }

@@ -32,7 +32,7 @@ Examples:
   run: async ({ args, flags, line, terminal }) => {
     const { key, value, options } = await putRequest(args, flags, () => terminal.readAll());
     await withSession({ terminal, line }, async ({ client, format, call }) => {
-      const show = format.answer(PutResponse, (response) => format.text.put(response));
+      const show = format.response(PutResponse, (response) => format.text.put(response));
       show(await client.kv.put(key, value, options, call));
     });
   },

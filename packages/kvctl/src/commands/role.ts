@@ -37,7 +37,7 @@ const getCommand: Command = command({
   run: async ({ args, line, terminal }) => {
     const name = onlyName(args, 'role', 'get');
     await withSession({ terminal, line }, async ({ client, format, call }) => {
-      const show = format.answer(AuthRoleGetResponse, roleText);
+      const show = format.response(AuthRoleGetResponse, roleText);
       show(await client.auth.roleGet(toText(name), call), name);
     });
   },
@@ -49,7 +49,7 @@ const listCommand: Command = command({
   run: async ({ args, line, terminal }) => {
     if (args.length > 0) throw new ExitError(Exit.badArgs, 'role list command requires no arguments');
     await withSession({ terminal, line }, async ({ client, format, call }) => {
-      const show = format.answer(AuthRoleListResponse, ({ roles }) => nameLines(roles));
+      const show = format.response(AuthRoleListResponse, ({ roles }) => nameLines(roles));
       show(await client.auth.roleList(call));
     });
   },

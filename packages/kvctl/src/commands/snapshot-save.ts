@@ -44,7 +44,7 @@ async function save({ client, call, longCall, terminal }: Session, path: string)
   await untilInterrupted(terminal, async (signal) => {
     const fetch = (): AsyncIterable<SnapshotResponse> => client.maintenance.snapshot({ ...longCall, endpoint, signal });
     const saved = await writeSnapshotTo(terminal, path, fetch);
-    if (saved !== undefined) tell(terminal, path, saved);
+    if (saved !== undefined) printSaved(terminal, path, saved);
   });
 }
 
@@ -58,7 +58,7 @@ export async function writeSnapshotTo(
   path: string,
   fetch: () => AsyncIterable<SnapshotResponse>,
 ): Promise<SavedSnapshot | undefined> {
-  const onBytes = (sizeBytes: number): void => terminal.progress?.tell(formatSize(sizeBytes));
+  const onBytes = (sizeBytes: number): void => terminal.progress?.update(formatSize(sizeBytes));
   if (!outputNames.includes(path)) return saveSnapshot(path, fetch, onBytes);
   if (terminal.io.stdout.isTTY === true) {
     throw new ExitError(Exit.badArgs, 'cannot write a backup to a terminal: redirect the output, or specify a file');
@@ -67,7 +67,7 @@ export async function writeSnapshotTo(
   return undefined;
 }
 
-function tell(terminal: Terminal, wanted: string, { path, version }: SavedSnapshot): void {
+function printSaved(terminal: Terminal, wanted: string, { path, version }: SavedSnapshot): void {
   terminal.out(`Snapshot saved at ${fromText(path)}\n`);
   if (version !== '') terminal.out(`Server version ${fromText(version)}\n`);
   if (path !== wanted) terminal.err(`Warning: the file could not be renamed to ${fromText(wanted)}\n`);

@@ -41,7 +41,7 @@ Example:
   run: async ({ args, flags, line, terminal }) => {
     if (args.length > 0) throw new ExitError(Exit.badArgs, 'txn command does not accept argument');
     await withSession({ terminal, line }, async ({ client, format, call }) => {
-      const show = format.answer(TxnResponse, (response) => format.text.txn(response));
+      const show = format.response(TxnResponse, (response) => format.text.txn(response));
       const prompt = (text: string): void => (flags.interactive ? terminal.out(`${text}\n`) : undefined);
       prompt('compares:');
       const compare = await readBlock<Compare>(terminal, parseCompare);

@@ -50,14 +50,14 @@ const getCommand: Command = command({
     const name = onlyName(args, 'user', 'get');
     await withSession({ terminal, line }, async ({ client, format, call }) => {
       if (!flags.detail) {
-        const show = format.answer(
+        const show = format.response(
           AuthUserGetResponse,
           ({ roles }) => `User: ${name}\nRoles:${roles.map((role) => ` ${fromText(role)}`).join('')}\n`,
         );
         show(await client.auth.userGet(toText(name), call));
         return;
       }
-      const show = format.answer(AuthRoleGetResponse, roleText);
+      const show = format.response(AuthRoleGetResponse, roleText);
       const { roles } = await client.auth.userGet(toText(name), call);
       terminal.out(`User: ${name}\n`);
       for (const role of roles) {
@@ -74,7 +74,7 @@ const listCommand: Command = command({
   run: async ({ args, line, terminal }) => {
     if (args.length > 0) throw new ExitError(Exit.badArgs, 'user list command requires no arguments');
     await withSession({ terminal, line }, async ({ client, format, call }) => {
-      const show = format.answer(AuthUserListResponse, ({ users }) => nameLines(users));
+      const show = format.response(AuthUserListResponse, ({ users }) => nameLines(users));
       show(await client.auth.userList(call));
     });
   },

@@ -58,7 +58,7 @@ Examples:
     const words = watchWords(line, variables);
     const target = watchTarget(words.range, flags);
     await withSession({ terminal, line, waits: true }, async (session) => {
-      await new Follower(session, { target, flags, command: words.command }).run();
+      await new WatchRunner(session, { target, flags, command: words.command }).run();
       throw new ExitError(Exit.interrupted, 'watch is canceled by the server');
     });
   },
@@ -76,13 +76,13 @@ interface Watched {
 }
 
 /** Runs one watch until the server cancels it permanently. */
-class Follower {
+class WatchRunner {
   readonly #session: Session;
   readonly #watched: Watched;
   /** Next revision to watch, or 0 for the current revision until the first response arrives. */
   #nextRevision: number;
   #watcher: Watcher;
-  #isCancelled = false;
+  #isCanceled = false;
 
   constructor(session: Session, watched: Watched) {
     this.#session = session;
@@ -96,7 +96,7 @@ class Follower {
   }
 
   cancel(): void {
-    this.#isCancelled = true;
+    this.#isCanceled = true;
     this.#watcher.cancel();
   }
 
@@ -106,10 +106,10 @@ class Follower {
    */
   async run(): Promise<void> {
     const { terminal } = this.#session;
-    for (let isFirst = true; await this.#wantsLeader(); isFirst = false) {
+    for (let isFirst = true; await this.#drainAndCheckNoLeader(); isFirst = false) {
       if (isFirst) terminal.err('Warning: no endpoint has a leader; the watch will resume when one is elected\n');
       await terminal.pause(leaderPauseMs);
-      if (this.#isCancelled) return;
+      if (this.#isCanceled) return;
       this.#watcher = this.#start();
     }
   }
@@ -131,7 +131,7 @@ class Follower {
    * Prints events until the watch closes, then prints the reason. If the reason is a missing
    * leader, returns true instead, so that the caller retries.
    */
-  async #wantsLeader(): Promise<boolean> {
+  async #drainAndCheckNoLeader(): Promise<boolean> {
     const { format, terminal } = this.#session;
     const show = showEvents(format);
     try {
@@ -165,7 +165,7 @@ class Follower {
 }
 
 function showEvents(format: Format): (response: WatchResponse) => void {
-  return format.answer(WatchResponse, ({ events }) => events.map((event) => format.text.event(event)).join(''));
+  return format.response(WatchResponse, ({ events }) => events.map((event) => format.text.event(event)).join(''));
 }
 
 /** Runs the command once per event, in order. */
@@ -193,7 +193,7 @@ async function runForEach(
 class Interactive {
   readonly #session: Session;
   readonly #variables: WatchVariables;
-  readonly #followers: Follower[] = [];
+  readonly #runners: WatchRunner[] = [];
   readonly #failed: Promise<never>;
   #fail!: (error: unknown) => void;
 
@@ -219,7 +219,7 @@ class Interactive {
         await this.#line(input.slice(0, -1));
       }
     } finally {
-      for (const follower of this.#followers) follower.cancel();
+      for (const runner of this.#runners) runner.cancel();
     }
   }
 
@@ -228,7 +228,7 @@ class Interactive {
     const words = splitWords(line);
     const [name] = words;
     if (name === undefined) terminal.err(`Invalid command: ${line} (watch and progress supported)\n`);
-    else if (name === 'progress') for (const follower of this.#followers) follower.requestProgress();
+    else if (name === 'progress') for (const runner of this.#runners) runner.requestProgress();
     else if (name !== 'watch') terminal.err(`Invalid command ${line} (only support watch)\n`);
     else if (words.length < 2 && this.#variables.key === '') {
       terminal.err(`Invalid command ${line} (command type or key is not provided)\n`);
@@ -241,9 +241,9 @@ class Interactive {
     const { range, command } = watchWords(read, this.#variables);
     if (range.length === 0 && command.length === 0) throw new ExitError(Exit.badArgs, 'bad number of arguments');
     try {
-      const follower = new Follower(this.#session, { target: watchTarget(range, flags), flags, command });
-      this.#followers.push(follower);
-      follower.run().catch(this.#fail);
+      const runner = new WatchRunner(this.#session, { target: watchTarget(range, flags), flags, command });
+      this.#runners.push(runner);
+      runner.run().catch(this.#fail);
     } catch (error) {
       if (!(error instanceof ExitError)) throw error;
       this.#session.terminal.err(`Invalid command ${line} (${error.message})\n`);

@@ -2,9 +2,9 @@
 import { History, type Hold, type LeaseLife, type Run } from '@quorate/checker';
 import type { KeyValue } from '@quorate/proto';
 import { runLoad } from '../write-load.ts';
-import { Callers } from './callers.ts';
-import { useLeases, useLock } from './owners.ts';
-import { keyIn, nameOf, type Scene } from './scene.ts';
+import { type CheckContext, keyIn, nameOf } from './context.ts';
+import { KvWorkload } from './kv-workload.ts';
+import { useLeases, useLock } from './lease-workloads.ts';
 import { Watchers } from './watchers.ts';
 
 export interface Load {
@@ -24,22 +24,22 @@ const shortWatches = 20;
 const shortMinMs = 2_000;
 
 /** Runs the workload. `firstRevision` is the first revision after the prefix was found empty. */
-export async function observe(scene: Scene, firstRevision: number, load: Load): Promise<Run> {
-  const { clock } = scene;
+export async function observe(context: CheckContext, firstRevision: number, load: Load): Promise<Run> {
+  const { clock } = context;
   const calls = new History();
-  const callers = new Callers(scene, { history: calls, count: callerCount });
+  const callers = new KvWorkload(context, { history: calls, count: callerCount });
   const shortMs = Math.max(load.durationMs / shortWatches, shortMinMs);
-  const watchers = new Watchers(scene, { firstRevision, shortMs });
+  const watchers = new Watchers(context, { firstRevision, shortMs });
   const holds: Hold[] = [];
   const leases: LeaseLife[] = [];
   const stop = new AbortController();
-  const owner = (place: number): { client: number; stop: AbortSignal } => ({
-    client: callerCount + place,
+  const owner = (index: number): { client: number; stop: AbortSignal } => ({
+    client: callerCount + index,
     stop: stop.signal,
   });
   const owners = [
-    ...Array.from({ length: lockerCount }, (_, i) => useLock(scene, owner(i), holds)),
-    ...Array.from({ length: leaserCount }, (_, i) => useLeases(scene, owner(lockerCount + i), leases)),
+    ...Array.from({ length: lockerCount }, (_, i) => useLock(context, owner(i), holds)),
+    ...Array.from({ length: leaserCount }, (_, i) => useLeases(context, owner(lockerCount + i), leases)),
   ];
   const { perSecond, durationMs, signal, onCall } = load;
   const plan = { perSecond, durationMs };
@@ -50,16 +50,16 @@ export async function observe(scene: Scene, firstRevision: number, load: Load): 
   await callers.callLast();
   const lastRevision = calls.answered().reduce((last, { answer }) => Math.max(last, answer.revision), 0);
   const late = await watchers.finish(lastRevision);
-  const kvs = await stored(scene);
+  const kvs = await stored(context);
   return { calls, firstRevision, watches: watchers.logs, holds, leases, end: { lastRevision, kvs, late } };
 }
 
 /** Reads the final keys, or returns undefined if no member responds. */
-async function stored(scene: Scene): Promise<KeyValue[] | undefined> {
-  const client = scene.open();
+async function stored(context: CheckContext): Promise<KeyValue[] | undefined> {
+  const client = context.open();
   try {
-    const { kvs } = await client.kv.get(keyIn(scene, 'key/', ''), { prefix: true }, scene.call);
-    return kvs.map((kv) => ({ ...kv, key: Buffer.from(nameOf(scene, kv.key), 'latin1') }));
+    const { kvs } = await client.kv.get(keyIn(context, 'key/', ''), { prefix: true }, context.call);
+    return kvs.map((kv) => ({ ...kv, key: Buffer.from(nameOf(context, kv.key), 'latin1') }));
   } catch {
     return undefined;
   }

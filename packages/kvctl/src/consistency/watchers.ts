@@ -5,7 +5,7 @@
 import { sleep } from '@quorate/base';
 import { type Seen, WatchLog } from '@quorate/checker';
 import { type Client, CompactedError, EventType, StoreReplacedError, type WatchEvent } from '@quorate/client';
-import { keyIn, nameOf, type Scene } from './scene.ts';
+import { type CheckContext, keyIn, nameOf } from './context.ts';
 
 /** Delay before retrying a failed watch. */
 const pauseMs = 500;
@@ -15,7 +15,7 @@ const catchUpMs = 60_000;
 const everything = { key: '', end: '\xff', noPut: false, noDelete: false, prevKv: true };
 
 export class Watchers {
-  readonly #scene: Scene;
+  readonly #context: CheckContext;
   readonly #firstRevision: number;
   readonly #clients: ReadonlyMap<string, Client>;
   /** Watches that last the entire run, by endpoint. */
@@ -25,14 +25,20 @@ export class Watchers {
   readonly #running: Promise<void>[] = [];
 
   /** `shortMs` is the duration of each short watch. */
-  constructor(scene: Scene, { firstRevision, shortMs }: { readonly firstRevision: number; readonly shortMs: number }) {
-    this.#scene = scene;
+  constructor(
+    context: CheckContext,
+    { firstRevision, shortMs }: { readonly firstRevision: number; readonly shortMs: number },
+  ) {
+    this.#context = context;
     this.#firstRevision = firstRevision;
-    this.#clients = new Map(scene.endpoints.map((endpoint) => [endpoint, scene.open(endpoint)]));
-    for (const endpoint of scene.endpoints) {
+    this.#clients = new Map(context.endpoints.map((endpoint) => [endpoint, context.open(endpoint)]));
+    for (const endpoint of context.endpoints) {
       const log = this.#log(endpoint, firstRevision);
       this.#long.set(endpoint, log);
-      this.#running.push(this.#follow(endpoint, { log, signal: this.#end.signal }), this.#wander(endpoint, shortMs));
+      this.#running.push(
+        this.#follow(endpoint, { log, signal: this.#end.signal }),
+        this.#runShortWatches(endpoint, shortMs),
+      );
     }
   }
 
@@ -45,19 +51,19 @@ export class Watchers {
    * reaching it: short watches, and watches on unresponsive endpoints.
    */
   async finish(lastRevision: number): Promise<Set<WatchLog>> {
-    const { clock, call } = this.#scene;
+    const { clock, call } = this.#context;
     const late = new Set<WatchLog>();
     const settle = async ([endpoint, log]: [string, WatchLog]): Promise<void> => {
       const untilMs = clock.nowMs() + catchUpMs;
       const { kv } = this.#clients.get(endpoint)!;
-      const answers = (): Promise<boolean> =>
-        kv.get(keyIn(this.#scene, 'key/', ''), {}, call).then(
+      const isResponsive = (): Promise<boolean> =>
+        kv.get(keyIn(this.#context, 'key/', ''), {}, call).then(
           ({ header }) => header.revision >= lastRevision,
           () => false,
         );
       while (log.next <= lastRevision && clock.nowMs() < untilMs) {
         // Do not retry: a member that has just recovered has had no time to deliver its events.
-        if (!(await answers())) {
+        if (!(await isResponsive())) {
           late.add(log);
           return;
         }
@@ -77,8 +83,8 @@ export class Watchers {
     return new WatchLog(`the watch on ${endpoint} from ${start}`, everything, startRevision);
   }
 
-  async #wander(endpoint: string, shortMs: number): Promise<void> {
-    const { clock, random } = this.#scene;
+  async #runShortWatches(endpoint: string, shortMs: number): Promise<void> {
+    const { clock, random } = this.#context;
     const { signal } = this.#end;
     while (!signal.aborted) {
       const next = this.#long.get(endpoint)!.next;
@@ -101,7 +107,7 @@ export class Watchers {
     const options = { prefix: true, prevKv: true, createdNotify: true, progressNotify: true, signal } as const;
     while (!signal.aborted) {
       try {
-        const watcher = client.watch(keyIn(this.#scene, 'key/', ''), { ...options, startRevision: log.next });
+        const watcher = client.watch(keyIn(this.#context, 'key/', ''), { ...options, startRevision: log.next });
         for await (const update of watcher) {
           const { revision } = update.header;
           if (update.kind === 'created') log.created(revision);
@@ -116,14 +122,14 @@ export class Watchers {
         if (signal.aborted) return;
         if (error instanceof StoreReplacedError) log.problems.push(error.message);
         else if (error instanceof CompactedError) log.compacted(error.compactRevision);
-        await sleep(this.#scene.clock, pauseMs);
+        await sleep(this.#context.clock, pauseMs);
       }
     }
   }
 
   #seen({ type, kv, prevKv }: WatchEvent): Seen {
     return {
-      key: nameOf(this.#scene, kv.key),
+      key: nameOf(this.#context, kv.key),
       value: type === EventType.PUT ? kv.value.toString() : undefined,
       createRevision: kv.createRevision,
       version: kv.version,

@@ -16,7 +16,7 @@ export function box({ header, rows }: Rows): ByteString {
     body.reduce((widest, row) => Math.max(widest, row[column]!.width), title.width),
   );
   const rule = `+${widths.map((width) => '-'.repeat(width + 2)).join('+')}+\n`;
-  return rule + drawRow(titles, widths, centre) + rule + body.map((row) => drawRow(row, widths, right)).join('') + rule;
+  return rule + drawRow(titles, widths, center) + rule + body.map((row) => drawRow(row, widths, right)).join('') + rule;
 }
 
 /**
@@ -34,7 +34,7 @@ type Align = (text: ByteString, width: number) => ByteString;
 
 const right: Align = (text, width) => ' '.repeat(width - displayWidth(text)) + text;
 
-const centre: Align = (text, width) => {
+const center: Align = (text, width) => {
   const gap = width - displayWidth(text);
   const left = Math.floor(gap / 2);
   return ' '.repeat(left) + text + ' '.repeat(gap - left);

@@ -1,13 +1,15 @@
 /** Formats the result of `check consistency`. */
 import type { Answer, Call } from '@quorate/checker';
-import type { ConsistencyReport, JudgedCall } from './reports.ts';
+import type { ConsistencyReport, ReportedCall } from './reports.ts';
 
 export function consistencyText(report: ConsistencyReport): string {
   const { passed, calls, unanswered, watchEvents, locks, leases, findings, findingCount } = report;
   const [first] = findings;
   const witness = first === undefined ? [] : [`FAIL: ${first.text}`, ...first.calls.map(callLine)];
   const others =
-    findingCount > 1 ? [`${findingCount - 1} more findings, possibly caused by this one; use -w json to list them`] : [];
+    findingCount > 1
+      ? [`${findingCount - 1} more findings, possibly caused by this one; use -w json to list them`]
+      : [];
   return [
     `Checked ${calls} calls (${unanswered} without a response), ${watchEvents} watch events, ${locks} locks, ${leases} leases`,
     ...witness,
@@ -17,7 +19,7 @@ export function consistencyText(report: ConsistencyReport): string {
   ].join('\n');
 }
 
-function callLine({ client, endpoint, invokeMs, returnMs, call, answer }: JudgedCall): string {
+function callLine({ client, endpoint, invokeMs, returnMs, call, answer }: ReportedCall): string {
   const from = (invokeMs / 1_000).toFixed(4);
   const to = returnMs === null ? 'no response' : `${(returnMs / 1_000).toFixed(4)} s`;
   const result = answer === null ? '' : ` -> ${resultText(answer)} at revision ${answer.revision}`;
@@ -55,7 +57,9 @@ function resultText(answer: Answer): string {
     case 'clear':
       return `${answer.deleted.length} deleted`;
     case 'get':
-      return answer.found === undefined ? 'nothing' : `${answer.found.value} (mod revision ${answer.found.modRevision})`;
+      return answer.found === undefined
+        ? 'nothing'
+        : `${answer.found.value} (mod revision ${answer.found.modRevision})`;
     case 'list':
       return answer.found.map(([key, value]) => `${key} = ${value}`).join(', ') || 'nothing';
   }

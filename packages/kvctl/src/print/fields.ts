@@ -53,11 +53,11 @@ export function fieldsPrinter(output: Output, options: Options): Printer {
 }
 
 /** Responses that etcdctl does not support in this format. */
-const refused =
+const unsupported =
   /\.(?:AuthStatus|AuthUser(?:Get|List)|Member(?:Add|Remove|Update|Promote)|MoveLeader|Downgrade)Response$/;
 
 export function hasFields({ name }: Pick<Codec<never>, 'name'>): boolean {
-  return !refused.test(name);
+  return !unsupported.test(name);
 }
 
 /**
@@ -75,7 +75,7 @@ const listItems: ReadonlySet<string> = new Set(['etcdserverpb.AlarmMember', 'etc
 const nameLists: ReadonlySet<string> = new Set(['roles', 'users']);
 
 /** Formats a response or a nested message. */
-export function fieldsAnswer<T>({ name, fields }: Codec<T>, message: T, options: Options): ByteString {
+export function fieldsResponse<T>({ name, fields }: Codec<T>, message: T, options: Options): ByteString {
   const values = message as Readonly<Record<string, unknown>>;
   const isUnknown = fields.every(({ oneof, property }) => oneof !== undefined && values[property] === undefined);
   if (isUnknown && fields.length > 0) return quoted('Unknown', 'response');
@@ -99,7 +99,7 @@ function valueText(name: string, field: FieldInfo, value: unknown, options: Opti
   switch (field.kind) {
     case 'message': {
       const prefix = field.name.startsWith('prev_') ? 'Prev' : '';
-      return fieldsAnswer(field.message!(), value, { ...options, prefix });
+      return fieldsResponse(field.message!(), value, { ...options, prefix });
     }
     case 'bytes':
       return line(name, quote(fromBytes(value as Buffer)));

@@ -13,7 +13,7 @@ import {
 } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
 import { ExitError } from '../exit.ts';
-import { FakeWorld } from '../testing/fake-io.ts';
+import { FakeCluster } from '../testing/fake-io.ts';
 import { fromText } from '../text/bytes.ts';
 import { Format } from './formats.ts';
 
@@ -145,9 +145,9 @@ describe('health', () => {
 });
 
 const showPut = (format: Format): ((response: PutResponse) => void) =>
-  format.answer(PutResponse, (response) => format.text.put(response));
+  format.response(PutResponse, (response) => format.text.put(response));
 const showTxn = (format: Format): ((response: TxnResponse) => void) =>
-  format.answer(TxnResponse, (response) => format.text.txn(response));
+  format.response(TxnResponse, (response) => format.text.txn(response));
 
 describe('keys and values', () => {
   test('prints keys and values as raw bytes', () => {
@@ -179,11 +179,11 @@ test('omits default alarm fields, and prints enum names where known', async () =
     { memberID: 0n, alarm: 2 },
     { memberID: 8n, alarm: 9 },
   ];
-  const world = new FakeWorld().answer(maintenanceService.methods.alarm, { header, alarms });
-  expect(await world.run('alarm list')).toMatchObject({
+  const cluster = new FakeCluster().respond(maintenanceService.methods.alarm, { header, alarms });
+  expect(await cluster.run('alarm list')).toMatchObject({
     stdout: 'memberID:7 alarm:NOSPACE \nalarm:CORRUPT \nmemberID:8 alarm:9 \n',
   });
-  expect((await world.run('alarm list -w fields')).stdout).toContain(
+  expect((await cluster.run('alarm list -w fields')).stdout).toContain(
     '"RaftTerm" : 2\n"MemberID" : 7\n"AlarmType" : NOSPACE\n\n"MemberID" : 0\n',
   );
 });
@@ -206,7 +206,7 @@ test.each<[string, string, readonly string[]]>([
     .filter(({ fields }) => fields[0]?.name === 'header');
   expect(codecs.length).toBeGreaterThan(35);
   for (const codec of codecs) {
-    const show = (format: Format): void => format.answer(codec, () => '')(codec.create({ header } as object));
+    const show = (format: Format): void => format.response(codec, () => '')(codec.create({ header } as object));
     if (refused.includes(codec.name.replace(/^\w+\.|Response$/g, '')))
       expect(() => printed(name, show)).toThrow(ExitError);
     else expect(printed(name, show), codec.name).toContain(expected);

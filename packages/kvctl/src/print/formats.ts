@@ -4,8 +4,8 @@ import { Exit, ExitError } from '../exit.ts';
 import { type ByteString, fromBytes } from '../text/bytes.ts';
 import { box } from './box.ts';
 import type { Rows } from './columns.ts';
-import { fieldsAnswer, fieldsPrinter, hasFields } from './fields.ts';
-import { jsonAnswer, jsonPrinter } from './json.ts';
+import { fieldsPrinter, fieldsResponse, hasFields } from './fields.ts';
+import { jsonPrinter, jsonResponse } from './json.ts';
 import type { Output, Printer, Reports } from './reports.ts';
 import { KeyText, lines, simplePrinter } from './simple.ts';
 import { tablePrinter } from './table.ts';
@@ -16,16 +16,16 @@ interface Options {
 
 interface FormatParts {
   /** Formats any API response from its message descriptor. */
-  readonly answer?: <T>(codec: Codec<T>, message: T, options: Options) => ByteString;
+  readonly response?: <T>(codec: Codec<T>, message: T, options: Options) => ByteString;
   /** Returns whether the format supports a response type. If omitted, it supports all of them. */
   readonly has?: (codec: Pick<Codec<never>, 'name'>) => boolean;
   readonly reports?: (output: Output, options: Options) => Printer;
 }
 
 const formats: Readonly<Record<string, FormatParts>> = {
-  fields: { answer: fieldsAnswer, has: hasFields, reports: fieldsPrinter },
-  json: { answer: jsonAnswer, reports: jsonPrinter },
-  protobuf: { answer: protobufAnswer },
+  fields: { response: fieldsResponse, has: hasFields, reports: fieldsPrinter },
+  json: { response: jsonResponse, reports: jsonPrinter },
+  protobuf: { response: protobufResponse },
   simple: { reports: simplePrinter },
   table: { reports: tablePrinter },
 };
@@ -57,31 +57,32 @@ export class Format {
    * Returns a printer for a response type. `simple` renders the human-readable form. Call this
    * before sending the request, so that an unsupported format fails before anything is written.
    */
-  answer<T, More extends unknown[]>(
+  response<T, More extends unknown[]>(
     codec: Codec<T>,
-    simple: (answer: T, ...more: More) => ByteString,
-  ): (answer: T, ...more: More) => void {
-    const { answer, has } = this.#parts;
-    if (has?.(codec) === false) throw this.#refusal();
-    if (answer !== undefined) return (...[message]) => this.#output.out(answer(codec, asSent(message), this.#options));
-    if (this.name !== 'simple') throw this.#refusal();
+    simple: (message: T, ...more: More) => ByteString,
+  ): (message: T, ...more: More) => void {
+    const { response, has } = this.#parts;
+    if (has?.(codec) === false) throw this.#unsupportedError();
+    if (response !== undefined)
+      return (...[message]) => this.#output.out(response(codec, asSent(message), this.#options));
+    if (this.name !== 'simple') throw this.#unsupportedError();
     return (...all) => this.#output.out(simple(...all));
   }
 
   /** Returns a printer for a response that is shown as rows and columns. */
-  list<T>(codec: Codec<T>, rowsOf: (answer: T) => Rows): (answer: T) => void {
+  list<T>(codec: Codec<T>, rowsOf: (message: T) => Rows): (message: T) => void {
     if (this.name === 'table') return (message) => this.#output.out(box(rowsOf(message)));
-    return this.answer(codec, (message) => lines(rowsOf(message)));
+    return this.response(codec, (message) => lines(rowsOf(message)));
   }
 
   /** Returns the printer for a kind of report. */
   show<Kind extends keyof Reports>(kind: Kind): Reports[Kind] {
     const report: Reports[Kind] | undefined = this.#parts.reports?.(this.#output, this.#options)[kind];
-    if (report === undefined) throw this.#refusal();
+    if (report === undefined) throw this.#unsupportedError();
     return report;
   }
 
-  #refusal(): ExitError {
+  #unsupportedError(): ExitError {
     return new ExitError(Exit.badFeature, `${this.name} not supported as output format`);
   }
 }
@@ -97,10 +98,10 @@ function asSent<T>(message: T): T {
  * etcd's client wraps lease responses in its own types, so etcdctl writes only their header in the
  * protobuf format.
  */
-const leaseAnswer = /^etcdserverpb\.Lease(?!Revoke)/;
+const leaseResponse = /^etcdserverpb\.Lease(?!Revoke)/;
 
-function protobufAnswer<T>(codec: Codec<T>, message: T): ByteString {
-  if (!leaseAnswer.test(codec.name)) return fromBytes(codec.encode(message));
+function protobufResponse<T>(codec: Codec<T>, message: T): ByteString {
+  if (!leaseResponse.test(codec.name)) return fromBytes(codec.encode(message));
   const { header } = message as { readonly header?: ResponseHeader };
   return fromBytes(ResponseHeader.encode(header ?? ResponseHeader.create()));
 }

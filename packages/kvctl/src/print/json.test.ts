@@ -12,7 +12,7 @@ import {
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { toText } from '../text/bytes.ts';
-import { jsonAnswer, messageJson, stringJson } from './json.ts';
+import { jsonResponse, messageJson, stringJson } from './json.ts';
 
 const header = ResponseHeader.create({ clusterId: 2n ** 64n - 1n, memberId: 2n ** 53n + 1n, revision: 5, raftTerm: 2 });
 
@@ -78,7 +78,7 @@ describe('stringJson', () => {
 test('prints IDs first in a hex member list', () => {
   const member = Member.create({ id: 255n, name: 'a', peerURLs: ['p'], isLearner: true });
   const list = MemberListResponse.create({ header, members: [member] });
-  expect(jsonAnswer(MemberListResponse, list, { hex: true })).toBe(
+  expect(jsonResponse(MemberListResponse, list, { hex: true })).toBe(
     '{"header":{"cluster_id":"ffffffffffffffff","member_id":"20000000000001","revision":5,"raft_term":2},' +
       '"members":[{"ID":"ff","name":"a","peerURLs":["p"],"isLearner":true}]}\n',
   );

@@ -53,13 +53,13 @@ export function jsonPrinter(output: Output): Printer {
 /**
  * Formats a response like etcdctl, which prints the etcd client's wrapper type for some messages.
  */
-export function jsonAnswer<T>(codec: Codec<T>, message: T, { hex }: { readonly hex: boolean }): ByteString {
+export function jsonResponse<T>(codec: Codec<T>, message: T, { hex }: { readonly hex: boolean }): ByteString {
   const special =
-    specialAnswers.get(codec) ?? (hex && codec === (MemberListResponse as unknown) ? hexMemberList : undefined);
+    specialResponses.get(codec) ?? (hex && codec === (MemberListResponse as unknown) ? hexMemberList : undefined);
   return `${special?.(message as never) ?? messageJson(codec, message)}\n`;
 }
 
-const specialAnswers: ReadonlyMap<unknown, (message: never) => ByteString> = new Map<
+const specialResponses: ReadonlyMap<unknown, (message: never) => ByteString> = new Map<
   unknown,
   (message: never) => ByteString
 >([
@@ -95,7 +95,7 @@ export function messageJson<T>(codec: Codec<T>, message: T): ByteString {
       if (json !== undefined) members.push(`"${field.name}":${json}`);
     } else if (!oneofs.has(field.oneof)) {
       oneofs.add(field.oneof);
-      members.push(`"${capitalised(field.oneof)}":${oneofJson(codec, field.oneof, values)}`);
+      members.push(`"${capitalized(field.oneof)}":${oneofJson(codec, field.oneof, values)}`);
     }
   }
   return `{${members.join(',')}}`;
@@ -207,7 +207,7 @@ function array(items: readonly ByteString[]): ByteString {
   return `[${items.join(',')}]`;
 }
 
-function capitalised(name: string): string {
+function capitalized(name: string): string {
   return name.slice(0, 1).toUpperCase() + name.slice(1);
 }
 

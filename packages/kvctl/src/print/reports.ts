@@ -63,13 +63,13 @@ export interface ConsistencyReport {
   readonly locks: number;
   readonly leases: number;
   /** Violations found. The first is the most informative and involves the fewest calls. */
-  readonly findings: readonly { readonly text: string; readonly calls: readonly JudgedCall[] }[];
+  readonly findings: readonly { readonly text: string; readonly calls: readonly ReportedCall[] }[];
   /** Total number of findings, including those that are not listed. */
   readonly findingCount: number;
 }
 
 /** A call that is evidence for a finding. */
-export interface JudgedCall {
+export interface ReportedCall {
   readonly client: number;
   readonly endpoint: string;
   /** Invocation time, relative to the start of the check. */

@@ -61,8 +61,8 @@ function changeLine({ revision, timeMs, type, key, series }: LoggedChange, shows
 }
 
 function problemLine({ file, offset, key, reason }: FilesReport['problems'][number]): string {
-  const place = offset === undefined ? '' : ` at offset ${offset}`;
-  return `PROBLEM ${file}${place}${key === '' ? '' : `, ${key}`}: ${reason}\n`;
+  const location = offset === undefined ? '' : ` at offset ${offset}`;
+  return `PROBLEM ${file}${location}${key === '' ? '' : `, ${key}`}: ${reason}\n`;
 }
 
 /** Formats responses that contain keys and values. */

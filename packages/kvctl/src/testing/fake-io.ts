@@ -13,10 +13,10 @@ import { run } from '../run.ts';
 import { FakeStreams, type StreamScript } from './fake-stream.ts';
 
 /** A canned response or error, registered by endpoint and method. `*` matches every endpoint. */
-export type Answer = { readonly bytes: Buffer } | { readonly status: StatusCode; readonly details: string };
+export type CannedResult = { readonly bytes: Buffer } | { readonly status: StatusCode; readonly details: string };
 
 /** A request that a fake member received. */
-export interface Asked {
+export interface RecordedRequest {
   readonly endpoint: string;
   readonly path: string;
   readonly request: Buffer;
@@ -35,7 +35,7 @@ interface Spawned {
 }
 
 /** The environment of one run. */
-export interface Surroundings {
+export interface RunOptions {
   readonly stdin?: string;
   /** Whether stdin stays open after its content. */
   readonly endless?: boolean;
@@ -45,7 +45,7 @@ export interface Surroundings {
   /** Decides how each child process exits. Defaults to exit code 0. */
   readonly child?: (spawned: Spawned) => ChildEnd | Promise<ChildEnd>;
   /** Called for every unary request, before the response is sent. */
-  readonly onAsk?: (asked: Asked) => void;
+  readonly onRequest?: (requests: RecordedRequest) => void;
   /** SRV record targets by name. */
   readonly srv?: Readonly<Record<string, readonly (readonly [host: string, port: number])[]>>;
   /** Successive response bodies of `/metrics`. */
@@ -57,26 +57,26 @@ export interface Outcome {
   /** Standard output, as a byte string. */
   readonly stdout: string;
   readonly stderr: string;
-  readonly asked: readonly Asked[];
+  readonly requests: readonly RecordedRequest[];
   /** Child processes that the command started. */
   readonly spawned: readonly Spawned[];
   /** Elapsed virtual time. */
   readonly tookMs: number;
 }
 
-export class FakeWorld {
-  readonly #answers: Map<string, Answer> = new Map();
+export class FakeCluster {
+  readonly #results: Map<string, CannedResult> = new Map();
   readonly #streams: Map<string, Pick<FakeStreams<unknown, unknown>, 'open'>> = new Map();
   readonly #parts: Map<string, readonly Buffer[]> = new Map();
   readonly #interrupts = new Set<(name: Interrupt) => void>();
 
   /** Sets the response to a unary method, for one endpoint or all of them. */
-  answer<Request, Response>(
+  respond<Request, Response>(
     method: MethodInfo<Request, Response, false, false>,
     response: Partial<Response>,
     endpoint = '*',
   ): this {
-    this.#answers.set(`${endpoint}${method.path}`, { bytes: method.response.encode(method.response.create(response)) });
+    this.#results.set(`${endpoint}${method.path}`, { bytes: method.response.encode(method.response.create(response)) });
     return this;
   }
 
@@ -99,8 +99,8 @@ export class FakeWorld {
     return this;
   }
 
-  refuse(method: AnyMethod, status: StatusCode, details: string, endpoint = '*'): this {
-    this.#answers.set(`${endpoint}${method.path}`, { status, details });
+  reject(method: AnyMethod, status: StatusCode, details: string, endpoint = '*'): this {
+    this.#results.set(`${endpoint}${method.path}`, { status, details });
     return this;
   }
 
@@ -120,11 +120,11 @@ export class FakeWorld {
       child = () => ({ at: 'exit', code: 0 }),
       metrics = [],
       srv = {},
-      onAsk = () => {},
-    }: Surroundings = {},
+      onRequest = () => {},
+    }: RunOptions = {},
   ): Promise<Outcome> {
     const clock = new JumpingClock();
-    const asked: Asked[] = [];
+    const requests: RecordedRequest[] = [];
     const spawned: Spawned[] = [];
     const bodies = [...metrics];
     const stdout: Uint8Array[] = [];
@@ -167,27 +167,27 @@ export class FakeWorld {
       columns: 100,
       version: '1.2.3',
       transport: this.#transport(clock, (one) => {
-        asked.push(one);
-        onAsk(one);
+        requests.push(one);
+        onRequest(one);
       }),
     };
     const words = typeof line === 'string' ? line.split(' ').filter((word) => word !== '') : line;
     const code = await run(words, io);
     const text = (chunks: Uint8Array[]): string => Buffer.concat(chunks).toString('latin1');
-    return { code, stdout: text(stdout), stderr: text(stderr), asked, spawned, tookMs: clock.nowMs() };
+    return { code, stdout: text(stdout), stderr: text(stderr), requests, spawned, tookMs: clock.nowMs() };
   }
 
-  #transport(clock: Clock, note: (asked: Asked) => void): OpenChannel {
+  #transport(clock: Clock, note: (requests: RecordedRequest) => void): OpenChannel {
     return ({ text: endpoint }) => ({
       isConnected: true,
       connect: () => Promise.resolve(),
       close: () => {},
       unary: async (path, request, { timeoutMs, metadata }) => {
         note({ endpoint, path, request, atMs: clock.nowMs(), timeoutMs, token: metadata['token'] });
-        const answer = this.#answers.get(endpoint + path) ?? this.#answers.get(`*${path}`);
-        if (answer !== undefined && 'bytes' in answer) return answer.bytes;
+        const result = this.#results.get(endpoint + path) ?? this.#results.get(`*${path}`);
+        if (result !== undefined && 'bytes' in result) return result.bytes;
         const refused = { status: Status.UNAVAILABLE, details: `connect ECONNREFUSED ${endpoint}` };
-        throw new RpcError({ ...(answer ?? refused), endpoint, sent: answer !== undefined });
+        throw new RpcError({ ...(result ?? refused), endpoint, sent: result !== undefined });
       },
       serverStream: (path, request, { timeoutMs, metadata }) => {
         note({ endpoint, path, request, atMs: clock.nowMs(), timeoutMs, token: metadata['token'] });
@@ -195,7 +195,7 @@ export class FakeWorld {
       },
       bidiStream: (path, attempt) => {
         const streams = this.#streams.get(path);
-        if (streams === undefined) throw new Error(`no member of this world serves ${path}`);
+        if (streams === undefined) throw new Error(`no member of this cluster serves ${path}`);
         return streams.open(endpoint, attempt);
       },
     });

@@ -4,7 +4,7 @@ import type { Attempt, BidiStream } from '@quorate/client/internal';
 import type { MethodInfo, StatusCode } from '@quorate/proto';
 
 /** The server side of a stream. */
-export interface Answering<Response> {
+export interface ServerStream<Response> {
   readonly endpoint: string;
   /** Sequence number of the stream for this method, starting at 1. */
   readonly stream: number;
@@ -13,7 +13,7 @@ export interface Answering<Response> {
 }
 
 /** Handles each request of a stream as a member would. */
-export type StreamScript<Request, Response> = (request: Request, answering: Answering<Response>) => void;
+export type StreamScript<Request, Response> = (request: Request, serverStream: ServerStream<Response>) => void;
 
 /** The fake streams of one method. */
 export class FakeStreams<Request, Response> {
@@ -30,7 +30,7 @@ export class FakeStreams<Request, Response> {
     const { request: requests, response: responses } = this.#method;
     const queue = new Queue();
     this.#count += 1;
-    const answering: Answering<Response> = {
+    const serverStream: ServerStream<Response> = {
       endpoint,
       stream: this.#count,
       send: (response) => queue.push(responses.encode(responses.create(response))),
@@ -40,7 +40,7 @@ export class FakeStreams<Request, Response> {
     return {
       responses: queue,
       send: (bytes) => {
-        if (!queue.hasEnded) this.#script(requests.decode(bytes), answering);
+        if (!queue.hasEnded) this.#script(requests.decode(bytes), serverStream);
       },
       end: () => {},
       cancel: () => queue.end(undefined),

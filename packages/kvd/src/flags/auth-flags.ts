@@ -1,5 +1,5 @@
 /** Authentication flags: `--auth-token`, `--auth-token-ttl` and `--bcrypt-cost`. */
-import { type FlagSpec, ofMember, orDefault, uint } from './flag-kinds.ts';
+import { type FlagSpec, memberFlag, orDefault, uint } from './flag-kinds.ts';
 import { FlagValueError, parseDurationMs, parseUint } from './go-values.ts';
 
 /** The settings in `--auth-token=jwt,…`. */
@@ -28,14 +28,14 @@ const authToken: FlagSpec<JwtSettings | undefined> = {
 
 export const authFlags = {
   authToken,
-  authTokenTtl: ofMember(
+  authTokenTtl: memberFlag(
     'authTokenTtlSeconds',
     orDefault(uint),
     'Security',
     'Seconds after its last use at which a simple token expires.',
   ),
   bcryptCost: {
-    ...ofMember(
+    ...memberFlag(
       'bcryptCost',
       uint,
       'Security',

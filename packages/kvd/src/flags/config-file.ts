@@ -40,14 +40,14 @@ const sections: Readonly<
  * Adds the settings in the file at `path` to `settings`, recording errors with their line numbers.
  */
 export function readConfigFile(path: string, settings: Settings): void {
-  const { mistakes } = settings;
+  const { flagErrors } = settings;
   let text: string;
   try {
     text = decode(readFileSync(path));
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
-    if (code === 'ERR_ENCODING_INVALID_ENCODED_DATA') mistakes.add(`${path}: must be saved as UTF-8`);
-    else mistakes.add(`open ${path}: ${code === 'ENOENT' ? 'no such file or directory' : message}`);
+    if (code === 'ERR_ENCODING_INVALID_ENCODED_DATA') flagErrors.add(`${path}: must be saved as UTF-8`);
+    else flagErrors.add(`open ${path}: ${code === 'ENOENT' ? 'no such file or directory' : message}`);
     return;
   }
   new FileReader(path, settings).read(text);
@@ -96,7 +96,7 @@ class FileReader {
     }
     const { contents } = document;
     if (isMap(contents)) this.#readMap(document, contents);
-    else if (!this.#isNull(contents)) this.#mistake(0, 'must be a mapping of settings, such as "name: default"');
+    else if (!this.#isNull(contents)) this.#addError(0, 'must be a mapping of settings, such as "name: default"');
   }
 
   /** Reports only the first error on each line, because the others follow from it. */
@@ -104,7 +104,7 @@ class FileReader {
     const named = new Set<number>();
     for (const { pos, message } of errors) {
       const { line } = this.#lines.linePos(pos[0]);
-      if (!named.has(line)) this.#mistake(pos[0], causeOf(lines[line - 1] ?? '') ?? message);
+      if (!named.has(line)) this.#addError(pos[0], causeOf(lines[line - 1] ?? '') ?? message);
       named.add(line);
     }
   }
@@ -121,7 +121,7 @@ class FileReader {
       for (const part of isSeq(value) ? value.items : [value]) {
         const node = isAlias(part) ? part.resolve(document) : part;
         if (!isMap(node))
-          this.#mistake((key as Yaml.Scalar).range?.[0] ?? 0, '<< must refer to a mapping, such as "<<: *name"');
+          this.#addError((key as Yaml.Scalar).range?.[0] ?? 0, '<< must refer to a mapping, such as "<<: *name"');
         else if (!taken.has(node)) this.#readMap(document, node, section, taken);
       }
     }
@@ -138,12 +138,12 @@ class FileReader {
     const inner = section === undefined ? lower : `${section}.${lower}`;
     if (Object.hasOwn(sections, inner)) {
       if (isMap(node)) this.#readMap(document, node, inner);
-      else if (!this.#isNull(node)) this.#mistake(offset, `${written} must be a mapping of settings`);
+      else if (!this.#isNull(node)) this.#addError(offset, `${written} must be a mapping of settings`);
       return;
     }
     const label = section === undefined ? written : `${section}.${written}`;
     const name = section === undefined ? lower : nameInSection(section, lower);
-    if (!isKnown(name)) this.#mistake(offset, unknownSetting(written, section));
+    if (!isKnown(name)) this.#addError(offset, unknownSetting(written, section));
     // As in etcd, a null value leaves the setting unset.
     else if (!this.#isNull(node)) this.#take(name, { node, label, offset });
   }
@@ -151,21 +151,21 @@ class FileReader {
   #take(name: string, { node, label, offset }: { node: unknown; label: string; offset: number }): void {
     const value = this.#textOf(name, node);
     if (value === undefined) {
-      this.#mistake(offset, `${label} must be a string, a number, a boolean or a list of strings`);
+      this.#addError(offset, `${label} must be a string, a number, a boolean or a list of strings`);
       return;
     }
-    const place = this.#placeOf(offset);
-    const refusal = (reason: string): string =>
-      `${place}: invalid value ${JSON.stringify(value)} for ${label}: ${reason}`;
-    this.#settings.take({ name, value, written: `${label}=${value}`, refusal, place });
+    const location = this.#locationOf(offset);
+    const errorFor = (reason: string): string =>
+      `${location}: invalid value ${JSON.stringify(value)} for ${label}: ${reason}`;
+    this.#settings.take({ name, value, written: `${label}=${value}`, errorFor, location });
   }
 
-  #placeOf(offset: number): string {
+  #locationOf(offset: number): string {
     return `${this.#path}:${Math.max(this.#lines.linePos(offset).line, 1)}`;
   }
 
-  #mistake(offset: number, message: string): void {
-    this.#settings.mistakes.add(`${this.#placeOf(offset)}: ${message}`);
+  #addError(offset: number, message: string): void {
+    this.#settings.flagErrors.add(`${this.#locationOf(offset)}: ${message}`);
   }
 
   #isNull(node: unknown): boolean {

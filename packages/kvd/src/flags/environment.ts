@@ -18,7 +18,7 @@ const otherVariables: ReadonlySet<string> = new Set([
   'ETCD_UNSUPPORTED_ARCH',
 ]);
 /** Matches the variables that Kubernetes injects for services named etcd, kvd or etcd-*. */
-const ofKubernetes =
+const kubernetesVariable =
   /^(?:KVD|ETCD)_(?:\w+_)?(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT(?:_\d+_[A-Z]+(?:_(?:PROTO|PORT|ADDR))?)?)$/;
 
 const experimental = ignoredFlagNames.map((name) => `experimental-${name}`);
@@ -27,17 +27,17 @@ const names = [...fields.map(flagName), ...Object.keys(oldNames), ...ignoredFlag
 /** Adds the environment to `settings`, which already holds the command-line flags. */
 export function readEnvironment(environment: Environment, settings: Settings): void {
   const onLine = new Set(settings.texts.keys());
-  const ofEtcd: string[] = [];
+  const etcdVariables: string[] = [];
   const take = (name: string, variable: string, value: string): boolean => {
-    const refusal = (reason: string): string => `invalid value ${JSON.stringify(value)} for ${variable}: ${reason}`;
-    return settings.take({ name, value, written: `${variable}=${value}`, refusal });
+    const errorFor = (reason: string): string => `invalid value ${JSON.stringify(value)} for ${variable}: ${reason}`;
+    return settings.take({ name, value, written: `${variable}=${value}`, errorFor });
   };
   for (const flag of names) {
     const name = environmentName(flag);
     const value = environment[name];
     if (value === undefined || value === '') continue;
     const field = fieldOf(flag);
-    if (field !== undefined && onLine.has(field)) settings.mistakes.add(shadowed(name));
+    if (field !== undefined && onLine.has(field)) settings.flagErrors.add(shadowed(name));
     else if (take(flag, name, value))
       settings.note('info', 'recognized and used environment variable', { name, value });
   }
@@ -46,9 +46,10 @@ export function readEnvironment(environment: Environment, settings: Settings): v
     const value = environment[name];
     const field = fieldOf(flag);
     if (value === undefined || value === '' || (field !== undefined && settings.texts.has(field))) continue;
-    if (take(flag, name, value)) ofEtcd.push(`${name}=${value}`);
+    if (take(flag, name, value)) etcdVariables.push(`${name}=${value}`);
   }
-  if (ofEtcd.length > 0) settings.note('info', 'using etcd environment variables', { variables: ofEtcd.join(' ') });
+  if (etcdVariables.length > 0)
+    settings.note('info', 'using etcd environment variables', { variables: etcdVariables.join(' ') });
   noteUnknown(environment, settings);
 }
 
@@ -59,7 +60,8 @@ function etcdName(flag: string): string {
 function noteUnknown(environment: Environment, settings: Settings): void {
   const known = new Set(names.flatMap((flag) => [environmentName(flag), etcdName(flag)]));
   const unknown = Object.keys(environment).filter(
-    (name) => /^(?:KVD|ETCD)_/.test(name) && !known.has(name) && !otherVariables.has(name) && !ofKubernetes.test(name),
+    (name) =>
+      /^(?:KVD|ETCD)_/.test(name) && !known.has(name) && !otherVariables.has(name) && !kubernetesVariable.test(name),
   );
   for (const name of unknown.sort()) settings.note('warn', 'unrecognized environment variable', { name });
 }

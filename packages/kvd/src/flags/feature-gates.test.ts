@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest';
-import { labelledGates, parseFeatureGates } from './feature-gates.ts';
+import { labeledGates, parseFeatureGates } from './feature-gates.ts';
 
 function onesOn(text: string): string[] {
-  return labelledGates(parseFeatureGates(text)).flatMap(({ labels, isOn }) => (isOn ? [labels.name] : []));
+  return labeledGates(parseFeatureGates(text)).flatMap(({ labels, isOn }) => (isOn ? [labels.name] : []));
 }
 
 const always = ['LeaseCheckpointPersist', 'PriorityRequest', 'TxnModeWriteWithSharedBuffer'];

@@ -45,14 +45,14 @@ export function parseFeatureGates(text: string): FeatureGates {
     }
     given.set(name, isOn);
   }
-  const whole = Object.keys(stages).filter((name) => given.get(name) === true);
+  const enabledStages = Object.keys(stages).filter((name) => given.get(name) === true);
   const isOn = ([name, { stage, isOn, isFixed = false }]: [string, Gate]): boolean =>
-    isFixed ? isOn : (given.get(name) ?? (isOn || whole.some((all) => stages[all] === stage)));
+    isFixed ? isOn : (given.get(name) ?? (isOn || enabledStages.some((all) => stages[all] === stage)));
   return Object.fromEntries(Object.entries(gates).map((row) => [row[0], isOn(row)])) as unknown as FeatureGates;
 }
 
 /** Returns the state of each gate with its metric labels. */
-export function labelledGates(values: FeatureGates): readonly {
+export function labeledGates(values: FeatureGates): readonly {
   readonly labels: { readonly name: string; readonly stage: string };
   readonly isOn: boolean;
 }[] {

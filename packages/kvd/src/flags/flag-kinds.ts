@@ -34,7 +34,7 @@ type Kind<T> = (group: Group, value: T, help: string) => FlagSpec<T>;
 type MemberDefaults = typeof memberDefaults;
 
 /** Defines a flag that maps to a member config field and shares its default. */
-export function ofMember<Field extends keyof MemberDefaults>(
+export function memberFlag<Field extends keyof MemberDefaults>(
   member: Field,
   kind: Kind<MemberDefaults[Field]>,
   group: Group,

@@ -14,7 +14,7 @@ import {
   type FlagSpec,
   int64,
   list,
-  ofMember,
+  memberFlag,
   orDefault,
   text,
   uint,
@@ -28,12 +28,7 @@ import { securityFlags } from './security-flags.ts';
 export const logLevels = ['debug', 'info', 'warn', 'error', 'panic', 'fatal'] as const;
 export type LogLevel = (typeof logLevels)[number];
 
-const logLevel = choice(
-  'Logging',
-  logLevels,
-  'Minimum log level: debug, info, warn, error, panic or fatal.',
-  'info',
-);
+const logLevel = choice('Logging', logLevels, 'Minimum log level: debug, info, warn, error, panic or fatal.', 'info');
 
 export const flagTable = {
   name: { ...text('Member', 'default', 'Name that identifies this member in member lists and logs.'), member: 'name' },
@@ -43,39 +38,48 @@ export const flagTable = {
     '',
     'Separate directory for the write-ahead log. By default, the log is in the data directory.',
   ),
-  snapshotCount: ofMember(
+  snapshotCount: memberFlag(
     'snapshotCount',
     orDefault(uint),
     'Member',
     'Number of applied entries between Raft log compactions.',
   ),
-  snapshotCatchupEntries: ofMember(
+  snapshotCatchupEntries: memberFlag(
     'snapshotCatchUpEntries',
     orDefault(uint),
     'Member',
     'Number of entries retained after a Raft log compaction, so that slow followers can catch up.',
   ),
-  keptLogBytes: ofMember(
+  keptLogBytes: memberFlag(
     'keptLogBytes',
     int64,
     'Member',
     'Maximum size of the Raft log retained for an unavailable member, which receives a snapshot if it lags further. -1 uses the size of the store.',
   ),
-  snapshotBytesPerSecond: ofMember(
+  snapshotBytesPerSecond: memberFlag(
     'snapshotBytesPerSecond',
     uint,
     'Member',
     'Rate limit for sending a snapshot to another member, in bytes per second. 0 adapts the rate to the client load.',
   ),
-  heartbeatInterval: ofMember('heartbeatMs', uint, 'Member', 'Milliseconds between heartbeats from the leader.'),
-  electionTimeout: ofMember('electionMs', uint, 'Member', 'Parsed values of all flags. Durations are in milliseconds.'),
-  initialElectionTickAdvance: ofMember(
+  heartbeatInterval: memberFlag('heartbeatMs', uint, 'Member', 'Milliseconds between heartbeats from the leader.'),
+  electionTimeout: memberFlag(
+    'electionMs',
+    uint,
+    'Member',
+    'Parsed values of all flags. Durations are in milliseconds.',
+  ),
+  initialElectionTickAdvance: memberFlag(
     'initialElectionTickAdvance',
     bool,
     'Member',
     'Shorten the first election timeout after startup, so that a leader is elected sooner.',
   ),
-  listenPeerUrls: urls('Member', 'http://localhost:2380', 'Comma-separated URLs on which to accept connections from other members.'),
+  listenPeerUrls: urls(
+    'Member',
+    'http://localhost:2380',
+    'Comma-separated URLs on which to accept connections from other members.',
+  ),
   listenClientUrls: urls(
     'Member',
     'http://localhost:2379',
@@ -86,26 +90,26 @@ export const flagTable = {
     '',
     'Comma-separated URLs on which to serve HTTP clients. If set, --listen-client-urls serves only gRPC.',
   ),
-  quotaBackendBytes: ofMember(
+  quotaBackendBytes: memberFlag(
     'quotaBackendBytes',
     int64,
     'Member',
     'Storage quota in bytes. Exceeding it raises the NOSPACE alarm, which rejects writes. 0 means 2 GiB, and a negative value disables the quota.',
   ),
-  backendBatchInterval: ofMember(
+  backendBatchInterval: memberFlag(
     'backendBatchIntervalMs',
     orDefault(duration),
     'Member',
     'Maximum delay before pending changes are committed to the store.',
   ),
-  backendBatchLimit: ofMember(
+  backendBatchLimit: memberFlag(
     'backendBatchLimit',
     orDefault(uint),
     'Member',
     'Number of pending changes that triggers a commit to the store.',
   ),
-  maxTxnOps: ofMember('maxTxnOps', uint, 'Member', 'Limit on the number of operations in one transaction.'),
-  maxRequestBytes: ofMember('maxRequestBytes', uint, 'Member', 'Size limit for a client request, in bytes.'),
+  maxTxnOps: memberFlag('maxTxnOps', uint, 'Member', 'Limit on the number of operations in one transaction.'),
+  maxRequestBytes: memberFlag('maxRequestBytes', uint, 'Member', 'Size limit for a client request, in bytes.'),
   maxConcurrentStreams: {
     group: 'Member',
     help: 'Limit on concurrent streams per client connection.',
@@ -114,11 +118,7 @@ export const flagTable = {
     isNumber: true,
   },
   grpcKeepaliveMinTime: duration('Member', 5_000, 'Shortest interval allowed between keepalive pings from a client.'),
-  grpcKeepaliveInterval: duration(
-    'Member',
-    7_200_000,
-    'Interval between keepalive pings to clients. 0 disables them.',
-  ),
+  grpcKeepaliveInterval: duration('Member', 7_200_000, 'Interval between keepalive pings to clients. 0 disables them.'),
   grpcKeepaliveTimeout: duration(
     'Member',
     20_000,
@@ -147,13 +147,13 @@ export const flagTable = {
     '',
     'Service name suffix for the --discovery-srv lookup: _etcd-server-<name>._tcp.',
   ),
-  initialClusterState: ofMember(
+  initialClusterState: memberFlag(
     'initialClusterState',
     (group, value, help) => choice(group, ['new', 'existing'], help, value),
     'Clustering',
     "'new' to create a cluster, 'existing' to join one. Ignored once the member has data.",
   ),
-  initialClusterToken: ofMember(
+  initialClusterToken: memberFlag(
     'initialClusterToken',
     text,
     'Clustering',
@@ -176,7 +176,7 @@ export const flagTable = {
     false,
     'Rejoin the cluster automatically if this member has lost its data. It joins as a learner and is promoted once it has caught up.',
   ),
-  autoPromote: ofMember(
+  autoPromote: memberFlag(
     'autoPromote',
     bool,
     'Clustering',
@@ -187,27 +187,27 @@ export const flagTable = {
     'http://localhost:2379',
     'Comma-separated URLs at which clients reach this member. Required if --listen-client-urls is set.',
   ),
-  strictReconfigCheck: ofMember(
+  strictReconfigCheck: memberFlag(
     'strictReconfigCheck',
     bool,
     'Clustering',
     'Reject a membership change if the cluster would lose quorum as a result.',
   ),
-  maxLearners: ofMember('maxLearners', uint, 'Clustering', 'Limit on the number of learners in the cluster.'),
-  forceNewCluster: ofMember(
+  maxLearners: memberFlag('maxLearners', uint, 'Clustering', 'Limit on the number of learners in the cluster.'),
+  forceNewCluster: memberFlag(
     'forceNewCluster',
     bool,
     'Clustering',
     'Start a new single-member cluster from the data of this member. Use it for disaster recovery after quorum is permanently lost.',
   ),
-  rebuildStore: ofMember(
+  rebuildStore: memberFlag(
     'rebuildStore',
     (group, value, help) => choice(group, ['no', 'damaged', 'yes'], help, value),
     'Clustering',
     "Rebuild the store from another member at startup: 'damaged' only if it is known to be corrupt, 'yes' always. With 'no', a member " +
       'with a corrupt store refuses to start.',
   ),
-  preVote: ofMember(
+  preVote: memberFlag(
     'preVote',
     bool,
     'Clustering',
@@ -237,11 +237,7 @@ export const flagTable = {
     '',
     'Audit log file, or - for standard output. Records the user, client address, keys and result of each write that this member serves.',
   ),
-  auditLogMaxsize: uint(
-    'Logging',
-    100,
-    'Size in megabytes at which the audit log is rotated. 0 disables rotation.',
-  ),
+  auditLogMaxsize: uint('Logging', 100, 'Size in megabytes at which the audit log is rotated. 0 disables rotation.'),
   auditLogMaxbackup: uint('Logging', 10, 'Number of rotated audit log files to retain. 0 retains all.'),
   logOutputs: {
     group: 'Logging',
@@ -255,13 +251,13 @@ export const flagTable = {
     '',
     'Log rotation settings as JSON: maxsize (MiB, default 100), maxage (days), maxbackups, localtime and compress. By default, all rotated files are kept.',
   ),
-  leaseCheckpoint: ofMember(
+  leaseCheckpoint: memberFlag(
     'leaseCheckpoint',
     bool,
     'Tuning',
     'Persist the remaining TTL of leases longer than 5 minutes, so that a leader change does not reset it.',
   ),
-  warningApplyDuration: ofMember(
+  warningApplyDuration: memberFlag(
     'warningApplyMs',
     duration,
     'Tuning',
@@ -277,25 +273,25 @@ export const flagTable = {
     '0',
     "History retained by automatic compaction: a number of hours, a duration such as '5m', or a number of revisions. 0 disables it.",
   ),
-  autoCompactionOnNospace: ofMember(
+  autoCompactionOnNospace: memberFlag(
     'compactOnNoSpace',
     bool,
     'Tuning',
     'When the store is close to its quota, compact the oldest history regardless of the retention settings instead of rejecting writes, and disarm the NOSPACE alarm once there is free space.',
   ),
-  compactionBatchLimit: ofMember(
+  compactionBatchLimit: memberFlag(
     'compactionBatchLimit',
     orDefault(uint),
     'Tuning',
     'Limit on the number of revisions deleted per compaction batch.',
   ),
-  compactionSleepInterval: ofMember(
+  compactionSleepInterval: memberFlag(
     'compactionSleepMs',
     orDefault(duration),
     'Tuning',
     'Delay between compaction batches.',
   ),
-  watchProgressNotifyInterval: ofMember(
+  watchProgressNotifyInterval: memberFlag(
     'watchProgressIntervalMs',
     orDefault(duration),
     'Tuning',
@@ -313,43 +309,43 @@ export const flagTable = {
     default: '',
     parse: parseFeatureGates,
   },
-  initialCorruptCheck: ofMember(
+  initialCorruptCheck: memberFlag(
     'initialCorruptCheck',
     bool,
     'Tuning',
     'Check for data corruption at startup, by comparing with the other members before serving clients.',
   ),
-  corruptCheckTime: ofMember(
+  corruptCheckTime: memberFlag(
     'corruptCheckMs',
     duration,
     'Tuning',
     'Interval at which the leader checks for corruption by comparing the data of all members. 0 disables the check.',
   ),
-  compactHashCheckEnabled: ofMember(
+  compactHashCheckEnabled: memberFlag(
     'compactHashCheck',
     bool,
     'Tuning',
     'Hash the data at every compaction, and have the leader compare the hashes of all members.',
   ),
-  compactHashCheckTime: ofMember(
+  compactHashCheckTime: memberFlag(
     'compactHashCheckMs',
     duration,
     'Tuning',
     'Interval at which the leader compares compaction hashes.',
   ),
-  scrubInterval: ofMember(
+  scrubInterval: memberFlag(
     'scrubIntervalMs',
     duration,
     'Tuning',
     'Delay between background scrubs, which read the entire store to detect corruption. 0 disables them.',
   ),
-  scrubRateBytes: ofMember(
+  scrubRateBytes: memberFlag(
     'scrubBytesPerSecond',
     orDefault(uint),
     'Tuning',
     'Read rate of the background scrub, in bytes per second.',
   ),
-  walSegmentBytes: ofMember(
+  walSegmentBytes: memberFlag(
     'walSegmentBytes',
     uint,
     'Tuning',

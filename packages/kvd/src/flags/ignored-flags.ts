@@ -15,7 +15,7 @@ interface IgnoredFlag {
 }
 
 /** A flag whose value never affects kvd. */
-const idle: IgnoredFlag = {};
+const anyValue: IgnoredFlag = {};
 
 const onlyOff = (why: string): IgnoredFlag => ({ values: ['false'], isBoolean: true, why });
 const onlyEmpty = (why: string): IgnoredFlag => ({ values: [''], why });
@@ -24,32 +24,35 @@ const noDiscovery = onlyEmpty('use --discovery-srv or --initial-cluster');
 const noTracing = 'distributed tracing is not implemented';
 
 const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
-  'backend-bbolt-freelist-type': idle,
-  'bootstrap-defrag-threshold-megabytes': { values: ['0'], why: 'use kvctl defrag, which works while the member is serving' },
-  'client-cert-file': idle,
-  'client-key-file': idle,
+  'backend-bbolt-freelist-type': anyValue,
+  'bootstrap-defrag-threshold-megabytes': {
+    values: ['0'],
+    why: 'use kvctl defrag, which works while the member is serving',
+  },
+  'client-cert-file': anyValue,
+  'client-key-file': anyValue,
   debug: onlyOff('use --log-level=debug'),
   discovery: noDiscovery,
-  'discovery-cacert': idle,
-  'discovery-cert': idle,
-  'discovery-dial-timeout': idle,
+  'discovery-cacert': anyValue,
+  'discovery-cert': anyValue,
+  'discovery-dial-timeout': anyValue,
   'discovery-endpoints': noDiscovery,
-  'discovery-fallback': idle,
+  'discovery-fallback': anyValue,
   'discovery-insecure-skip-tls-verify': { isBoolean: true },
   'discovery-insecure-transport': { isBoolean: true },
-  'discovery-keepalive-time': idle,
-  'discovery-keepalive-timeout': idle,
-  'discovery-key': idle,
-  'discovery-password': idle,
+  'discovery-keepalive-time': anyValue,
+  'discovery-keepalive-timeout': anyValue,
+  'discovery-key': anyValue,
+  'discovery-password': anyValue,
   'discovery-proxy': noDiscovery,
-  'discovery-request-timeout': idle,
+  'discovery-request-timeout': anyValue,
   'discovery-token': noDiscovery,
-  'discovery-user': idle,
-  'distributed-tracing-address': idle,
-  'distributed-tracing-instance-id': idle,
-  'distributed-tracing-sampling-rate': idle,
-  'distributed-tracing-service-name': idle,
-  'downgrade-check-time': idle,
+  'discovery-user': anyValue,
+  'distributed-tracing-address': anyValue,
+  'distributed-tracing-instance-id': anyValue,
+  'distributed-tracing-sampling-rate': anyValue,
+  'distributed-tracing-service-name': anyValue,
+  'downgrade-check-time': anyValue,
   'enable-distributed-tracing': onlyOff(noTracing),
   'enable-lease-checkpoint-persist': { isBoolean: true },
   // pprof is specific to Go, but etcd's sample config file enables it.
@@ -57,19 +60,19 @@ const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   // Many deployments still set this although they use only the v3 API.
   'enable-v2': { isBoolean: true },
   'enable-v2v3': onlyEmpty('only the v3 API is implemented'),
-  'log-package-levels': idle,
+  'log-package-levels': anyValue,
   logger: { values: ['zap'], why: 'logs always use the zap format' },
-  'max-snapshots': idle,
-  'max-wals': idle,
+  'max-snapshots': anyValue,
+  'max-wals': anyValue,
   'memory-mlock': onlyOff('memory locking is not implemented'),
   proxy: { values: ['off'], why: 'proxy mode is not implemented' },
-  'proxy-dial-timeout': idle,
-  'proxy-failure-wait': idle,
-  'proxy-read-timeout': idle,
-  'proxy-refresh-interval': idle,
-  'proxy-write-timeout': idle,
-  'raft-read-timeout': idle,
-  'raft-write-timeout': idle,
+  'proxy-dial-timeout': anyValue,
+  'proxy-failure-wait': anyValue,
+  'proxy-read-timeout': anyValue,
+  'proxy-refresh-interval': anyValue,
+  'proxy-write-timeout': anyValue,
+  'raft-read-timeout': anyValue,
+  'raft-write-timeout': anyValue,
   // Version 0.1.0 had two server transports, and now there is one.
   'rpc-transport': { values: ['h2', 'grpc-js'], why: 'valid values are h2 and grpc-js, and neither has an effect' },
   'socket-reuse-address': { isBoolean: true },
@@ -79,8 +82,8 @@ const ignoredFlags: Readonly<Record<string, IgnoredFlag>> = {
   'txn-mode-write-with-shared-buffer': { isBoolean: true },
   // Writes are always synced, regardless of this flag.
   'unsafe-no-fsync': { isBoolean: true },
-  'v2-deprecation': idle,
-  'warning-unary-request-duration': idle,
+  'v2-deprecation': anyValue,
+  'warning-unary-request-duration': anyValue,
 };
 
 /** Names of the ignored flags, without their `experimental-` aliases. */

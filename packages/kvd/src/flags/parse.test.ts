@@ -12,7 +12,7 @@ function member(args: readonly string[], environment: Record<string, string> = {
   return command;
 }
 
-function refusal(args: readonly string[], environment: Record<string, string> = {}): FlagError {
+function errorOf(args: readonly string[], environment: Record<string, string> = {}): FlagError {
   try {
     parseCommand(args, environment);
   } catch (error) {
@@ -65,7 +65,7 @@ describe('the command line', () => {
   test('treats a bare boolean flag as true and does not consume the next argument', () => {
     expect(member(['--pre-vote']).values.preVote).toBe(true);
     expect(member(['--pre-vote=false']).values.preVote).toBe(false);
-    expect(refusal(['--pre-vote', 'false']).message).toBe("'false' is not a valid flag");
+    expect(errorOf(['--pre-vote', 'false']).message).toBe("'false' is not a valid flag");
   });
 
   test.each([['--help'], ['-h'], ['-help']])('%s selects the help command', (flag) => {
@@ -113,7 +113,7 @@ describe('the command line', () => {
     [['extra'], "'extra' is not a valid flag", false],
     [['--', 'extra'], "'extra' is not a valid flag", false],
   ])('rejects %s with the etcd message and the expected format', (args, message, isUsage) => {
-    expect(refusal(args)).toMatchObject({ message, isUsage });
+    expect(errorOf(args)).toMatchObject({ message, isUsage });
   });
 
   test('ignores whitespace and a trailing comma in a list', () => {
@@ -128,7 +128,7 @@ describe('the command line', () => {
       ['stderr', '/l'],
       ['http://a', 'http://b'],
     ]);
-    expect(refusal(['--listen-client-urls=,']).message).toContain('URL scheme must be http');
+    expect(errorOf(['--listen-client-urls=,']).message).toContain('URL scheme must be http');
   });
 
   test('keeps quotes and whitespace around a name or path, and warns', () => {
@@ -144,7 +144,7 @@ describe('the command line', () => {
 
   test('accepts harmless etcd flags with a single warning', () => {
     const args = ['--logger=zap', '--name', 'a', '--memory-mlock', 'false', '--max-wals', '9'];
-    expect(refusal(args).message.split('\n')).toEqual([
+    expect(errorOf(args).message.split('\n')).toEqual([
       `invalid boolean value "true" for -memory-mlock: not supported: memory locking is not implemented`,
       `'false' is not a valid flag`,
     ]);
@@ -175,7 +175,7 @@ describe('the command line', () => {
     ];
     expect(member(['--rpc-transport', 'grpc-js']).notes).toEqual(warning('--rpc-transport=grpc-js'));
     expect(member([], { KVD_RPC_TRANSPORT: 'h2' }).notes).toEqual(warning('KVD_RPC_TRANSPORT=h2'));
-    expect(refusal(['--rpc-transport=h3']).message).toContain('valid values are h2 and grpc-js');
+    expect(errorOf(['--rpc-transport=h3']).message).toContain('valid values are h2 and grpc-js');
   });
 
   test.each([
@@ -190,7 +190,7 @@ describe('the command line', () => {
       'not defined: -auto-compaction-retension; did you mean -auto-compaction-retention?',
     ],
   ])('rejects the unsupported %s and names the flag', (arg, message) => {
-    expect(refusal([arg]).message).toContain(message);
+    expect(errorOf([arg]).message).toContain(message);
   });
 
   test('accepts an uppercase log level', () => {
@@ -218,14 +218,14 @@ test('reports errors in flags, environment variables and the config file togethe
     "'extra' is not a valid flag",
     'flag needs an argument: -name',
   ];
-  const both = refusal(args, { KVD_MAX_TXN_OPS: 'y', ETCD_PRE_VOTE: 'z' });
+  const both = errorOf(args, { KVD_MAX_TXN_OPS: 'y', ETCD_PRE_VOTE: 'z' });
   expect(both.message.split('\n')).toEqual([
     ...ofArgs,
     'invalid value "y" for KVD_MAX_TXN_OPS: parse error; must be digits only',
     'invalid value "z" for ETCD_PRE_VOTE: parse error; must be true or false',
   ]);
   expect(both.isUsage).toBe(true);
-  const withFile = refusal(['--config-file=/nope', ...args], { KVD_MAX_TXN_OPS: 'y' });
+  const withFile = errorOf(['--config-file=/nope', ...args], { KVD_MAX_TXN_OPS: 'y' });
   expect(withFile.message.split('\n')).toEqual([...ofArgs, 'open /nope: no such file or directory']);
 });
 
@@ -238,7 +238,7 @@ describe('the environment', () => {
   });
 
   test('rejects a variable whose flag is also set', () => {
-    expect(refusal(['--name', 'a'], { KVD_NAME: 'b' })).toMatchObject({
+    expect(errorOf(['--name', 'a'], { KVD_NAME: 'b' })).toMatchObject({
       message:
         'conflicting environment variable "KVD_NAME" is shadowed by corresponding command-line flag ' +
         '(either unset environment variable or disable flag)',
@@ -251,7 +251,7 @@ describe('the environment', () => {
   });
 
   test('rejects an invalid value with the same message as etcd', () => {
-    expect(refusal([], { KVD_HEARTBEAT_INTERVAL: 'abc' }).message).toBe(
+    expect(errorOf([], { KVD_HEARTBEAT_INTERVAL: 'abc' }).message).toBe(
       'invalid value "abc" for KVD_HEARTBEAT_INTERVAL: parse error; must be digits only',
     );
   });
@@ -289,7 +289,7 @@ describe('ETCD_ environment variables', () => {
 
   test('reports all invalid values together', () => {
     const environment = { ETCD_INITIAL_CLUSTER_STATE: 'old', ETCD_SNAPSHOT_COUNT: 'x', ETCD_MEMORY_MLOCK: 'true' };
-    const lines = refusal([], environment).message.split('\n');
+    const lines = errorOf([], environment).message.split('\n');
     expect(lines.map((line) => /^invalid value ".*" for (\w+): /.exec(line)?.[1])).toEqual([
       'ETCD_SNAPSHOT_COUNT',
       'ETCD_INITIAL_CLUSTER_STATE',
@@ -314,7 +314,7 @@ describe('ETCD_ environment variables', () => {
 
   test('uses ETCD_CONFIG_FILE only if nothing else is set', () => {
     const environment = { ETCD_CONFIG_FILE: '/nope' };
-    expect(refusal([], environment).message).toBe('open /nope: no such file or directory');
+    expect(errorOf([], environment).message).toBe('open /nope: no such file or directory');
     expect(member(['--name=a'], environment).notes.map(({ message }) => message)).toEqual([
       'ignoring ETCD_CONFIG_FILE because flags or KVD_ variables are set',
     ]);
@@ -439,7 +439,7 @@ peer-transport-security:
   client-cert-auth: maybe
 data-dir: {}
 `);
-    expect(refusal(['--config-file', path]).message.replaceAll(path, '').split('\n')).toEqual([
+    expect(errorOf(['--config-file', path]).message.replaceAll(path, '').split('\n')).toEqual([
       ':1: unknown setting "nme"',
       ':2: invalid value "5.5" for heartbeat-interval: parse error; must be digits only',
       ':3: invalid value "true" for debug: not supported: use --log-level=debug',
@@ -447,23 +447,23 @@ data-dir: {}
       ':6: invalid value "maybe" for peer-transport-security.client-cert-auth: parse error; must be true or false',
       ':7: data-dir must be a string, a number, a boolean or a list of strings',
     ]);
-    expect(refusal(['--config-file', file('name: a\n  data-dir: b\nx: }\n')]).message).toMatch(/:1: .*\n.*:3: /s);
+    expect(errorOf(['--config-file', file('name: a\n  data-dir: b\nx: }\n')]).message).toMatch(/:1: .*\n.*:3: /s);
     const unseen = file('name:\u00a0a\npeer-transport-security:\n\tcert-file: /c\ndata-dir:b\nmetrics: basic\n');
-    expect(refusal(['--config-file', unseen]).message.replaceAll(unseen, '').split('\n')).toEqual([
+    expect(errorOf(['--config-file', unseen]).message.replaceAll(unseen, '').split('\n')).toEqual([
       ':1: the line contains a non-breaking space; use a regular space',
       ':3: Tabs are not allowed as indentation',
       ':4: missing space after the colon',
     ]);
     const ofOthers = file('data_dir: /d\npeer-transport-security:\n  certFile: /c\n// "name": "a"\n');
-    expect(refusal(['--config-file', ofOthers]).message.replaceAll(ofOthers, '').split('\n')).toEqual([
+    expect(errorOf(['--config-file', ofOthers]).message.replaceAll(ofOthers, '').split('\n')).toEqual([
       ':1: unknown setting "data_dir"; use data-dir',
       ':3: unknown setting "peer-transport-security.certFile"; use cert-file',
       ':4: unknown setting "// \\"name\\""; comments start with #',
     ]);
-    expect(refusal(['--config-file', file('name: "a",\nmetrics: basic\n')]).message).toMatch(
+    expect(errorOf(['--config-file', file('name: "a",\nmetrics: basic\n')]).message).toMatch(
       /:1: unexpected comma after the value$/,
     );
-    const latin1 = refusal(['--config-file', file(Buffer.from('name: é', 'latin1'))]).message;
+    const latin1 = errorOf(['--config-file', file(Buffer.from('name: é', 'latin1'))]).message;
     expect(latin1).toContain('must be saved as UTF-8');
   });
 
@@ -483,10 +483,10 @@ peer-transport-security:
 `;
     const { values } = member(['--config-file', file(config)]);
     expect([values.certFile, values.peerCertFile, values.peerKeyFile]).toEqual(['/own', '/peer', '/key']);
-    expect(refusal(['--config-file', file('client-transport-security: &a\n  <<: *a\n  nme: x\n')]).message).toContain(
+    expect(errorOf(['--config-file', file('client-transport-security: &a\n  <<: *a\n  nme: x\n')]).message).toContain(
       'unknown setting "client-transport-security.nme"',
     );
-    expect(refusal(['--config-file', file('client-transport-security:\n  <<: x\n')]).message).toContain(
+    expect(errorOf(['--config-file', file('client-transport-security:\n  <<: x\n')]).message).toContain(
       ':2: << must refer to a mapping',
     );
   });
@@ -511,11 +511,11 @@ peer-transport-security:
     ['{"name":{}}', 'name must be a string, a number, a boolean or a list of strings'],
     ['{"heartbeat-interval":"x"}', 'invalid value "x" for heartbeat-interval: parse error; must be digits only'],
   ])('rejects %s', (content, message) => {
-    expect(refusal(['--config-file', file(content)]).message).toContain(message);
+    expect(errorOf(['--config-file', file(content)]).message).toContain(message);
   });
 
   test('rejects a missing file with the same message as etcd', () => {
-    expect(refusal(['--config-file', '/nope']).message).toBe('open /nope: no such file or directory');
+    expect(errorOf(['--config-file', '/nope']).message).toBe('open /nope: no such file or directory');
   });
 });
 

@@ -11,7 +11,7 @@ import { commandLineParts, editDistance, type FlagSyntax, flagName } from '@quor
 import { readConfigFile } from './config-file.ts';
 import { type Environment, readEnvironment } from './environment.ts';
 import type { FlagValues } from './flag-table.ts';
-import { fields, isBooleanFlag, isKnown, Mistakes, type Note, Settings, specOf } from './settings.ts';
+import { FlagErrors, fields, isBooleanFlag, isKnown, type Note, Settings, specOf } from './settings.ts';
 
 export { FlagError } from './settings.ts';
 
@@ -20,7 +20,7 @@ export interface ParsedFlags {
   /** Flags set on the command line, in the environment or in the config file. */
   readonly given: ReadonlySet<keyof FlagValues>;
   /** File and line of each setting that came from a config file. */
-  readonly places: ReadonlyMap<keyof FlagValues, string>;
+  readonly locations: ReadonlyMap<keyof FlagValues, string>;
   /** Messages to log once the logger exists. */
   readonly notes: readonly Note[];
 }
@@ -38,7 +38,7 @@ export function parseCommand(args: readonly string[], environment: Environment):
   const { run, settings, configFile } = parseLine(args);
   if (run === 'help') return { run };
   const chosen = run === 'version' ? settings : chooseSettings(settings, environment, { args, configFile });
-  chosen.mistakes.check();
+  chosen.flagErrors.check();
   return run === 'version' ? { run } : { run, ...parsed(chosen) };
 }
 
@@ -49,22 +49,29 @@ interface Line {
 }
 
 function parseLine(args: readonly string[]): Line {
-  const settings = new Settings(new Mistakes());
-  const { mistakes } = settings;
+  const settings = new Settings(new FlagErrors());
+  const { flagErrors } = settings;
   let configFile: string | undefined;
   let run: Command['run'] = 'member';
-  let isBehindMistake = false;
+  let isAfterError = false;
   for (const part of commandLineParts(args, { long: syntaxOf, similar: similarFlag })) {
     if (part.kind === 'help') return { run: 'help', settings, configFile };
-    if (part.kind === 'mistake') mistakes.add(part.message, { isUsage: true });
+    if (part.kind === 'mistake') flagErrors.add(part.message, { isUsage: true });
     // An argument after an unknown flag is probably its value, so it is not reported again.
-    else if (part.kind === 'argument' && !isBehindMistake) mistakes.add(`'${part.text}' is not a valid flag`);
-    isBehindMistake = part.kind === 'mistake';
+    else if (part.kind === 'argument' && !isAfterError) flagErrors.add(`'${part.text}' is not a valid flag`);
+    isAfterError = part.kind === 'mistake';
     if (part.kind !== 'flag') continue;
     const { name, value } = part;
     if (name === 'version') run = value === 'false' ? 'member' : 'version';
     else if (name === configFileFlag) configFile = value;
-    else settings.take({ name, value, written: `--${name}=${value}`, refusal: refusalOf(name, value), isUsage: true });
+    else
+      settings.take({
+        name,
+        value,
+        written: `--${name}=${value}`,
+        errorFor: invalidValueMessage(name, value),
+        isUsage: true,
+      });
   }
   return { run, settings, configFile };
 }
@@ -82,7 +89,7 @@ function syntaxOf(name: string): FlagSyntax | undefined {
   return name === configFileFlag || isKnown(name) ? { isBoolean: isBooleanFlag(name) } : undefined;
 }
 
-function refusalOf(name: string, value: string): (reason: string) => string {
+function invalidValueMessage(name: string, value: string): (reason: string) => string {
   const [kind, preposition] = isBooleanFlag(name) ? ['boolean value', 'for'] : ['value', 'for flag'];
   return (reason) => `invalid ${kind} ${JSON.stringify(value)} ${preposition} -${name}: ${reason}`;
 }
@@ -107,7 +114,7 @@ function chooseSettings(
 }
 
 function fromFile(path: string, line: Settings): Settings {
-  const settings = new Settings(line.mistakes);
+  const settings = new Settings(line.flagErrors);
   settings.note('info', 'loading the configuration from a file', { path });
   if (line.texts.size > 0) {
     settings.note('warn', 'other command line flags are ignored with a config file', { path });
@@ -116,10 +123,10 @@ function fromFile(path: string, line: Settings): Settings {
   return settings;
 }
 
-function parsed({ texts, places, notes }: Settings): ParsedFlags {
+function parsed({ texts, locations, notes }: Settings): ParsedFlags {
   const values = fields.map((field) => {
     const { parse, default: text } = specOf(field);
     return [field, parse(texts.get(field) ?? text)];
   });
-  return { values: Object.fromEntries(values) as FlagValues, given: new Set(texts.keys()), places, notes };
+  return { values: Object.fromEntries(values) as FlagValues, given: new Set(texts.keys()), locations, notes };
 }

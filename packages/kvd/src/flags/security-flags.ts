@@ -1,6 +1,6 @@
 /** Flags for TLS, with etcd's names, and for the peer secret. */
 import { isCipherSuite } from '@quorate/rpc/tls';
-import { bool, type FlagSpec, list, ofMember, text, uint } from './flag-kinds.ts';
+import { bool, type FlagSpec, list, memberFlag, text, uint } from './flag-kinds.ts';
 import { FlagValueError } from './go-values.ts';
 
 /** A TLS version in etcd's notation. Empty selects the default of the TLS library. */
@@ -9,7 +9,7 @@ export type GoTlsVersion = '' | 'TLS1.2' | 'TLS1.3';
 export const securityFlags = {
   certFile: text('Security', '', 'TLS certificate and chain for client connections (PEM).'),
   keyFile: text('Security', '', 'Private key for --cert-file.'),
-  clientCertAuth: ofMember(
+  clientCertAuth: memberFlag(
     'clientCertAuth',
     bool,
     'Security',
@@ -21,17 +21,16 @@ export const securityFlags = {
     'CA certificates for verifying client certificates. If set, clients must present a certificate.',
   ),
   clientCrlFile: text('Security', '', 'Certificate revocation list for client certificates (DER or PEM).'),
-  clientCertAllowedHostname: list('Security', 'Comma-separated host names. A client certificate must be valid for one of them.'),
+  clientCertAllowedHostname: list(
+    'Security',
+    'Comma-separated host names. A client certificate must be valid for one of them.',
+  ),
   autoTls: bool(
     'Security',
     false,
     'Generate a self-signed certificate for client connections if none is configured. Clients cannot verify it.',
   ),
-  peerCertFile: text(
-    'Security',
-    '',
-    'TLS certificate and chain for peer connections (PEM).',
-  ),
+  peerCertFile: text('Security', '', 'TLS certificate and chain for peer connections (PEM).'),
   peerKeyFile: text('Security', '', 'Private key for --peer-cert-file.'),
   peerClientCertFile: text(
     'Security',
@@ -73,7 +72,10 @@ export const securityFlags = {
   ),
   selfSignedCertValidity: uint('Security', 1, 'Lifetime of generated self-signed certificates, in years.'),
   tlsMinVersion: version('TLS1.2', 'Oldest TLS version to accept: TLS1.2 or TLS1.3.'),
-  tlsMaxVersion: version('', 'Newest TLS version to accept: TLS1.2 or TLS1.3. Defaults to the newest supported version.'),
+  tlsMaxVersion: version(
+    '',
+    'Newest TLS version to accept: TLS1.2 or TLS1.3. Defaults to the newest supported version.',
+  ),
   cipherSuites: {
     ...list(
       'Security',

@@ -25,7 +25,7 @@ function hasStrayEdge(value: string): boolean {
   return /^[\s"'“”‘’]|[\s"'“”‘’]$/.test(value);
 }
 
-export class Mistakes {
+export class FlagErrors {
   readonly #messages: string[] = [];
   #isUsage = false;
 
@@ -74,37 +74,37 @@ export function isBooleanFlag(name: string): boolean {
 }
 
 /** One unparsed setting from a flag, an environment variable or a config file. */
-export interface Given {
+export interface RawSetting {
   /** Name of a known flag. */
   readonly name: string;
   readonly value: string;
   /** The setting in the syntax of its source. */
   readonly written: string;
   /** Builds the error message for an invalid value. */
-  readonly refusal: (reason: string) => string;
+  readonly errorFor: (reason: string) => string;
   readonly isUsage?: boolean;
   /** File and line, if the setting came from a config file. */
-  readonly place?: string;
+  readonly location?: string;
 }
 
 export class Settings {
   readonly texts: Map<keyof FlagValues, string> = new Map();
   /** File and line of each setting that came from a config file. */
-  readonly places: Map<keyof FlagValues, string> = new Map();
-  readonly mistakes: Mistakes;
+  readonly locations: Map<keyof FlagValues, string> = new Map();
+  readonly flagErrors: FlagErrors;
   readonly #notes: Note[] = [];
   /** Ignored settings, in the syntax of their source. */
   readonly #ignored: string[] = [];
 
-  constructor(mistakes: Mistakes) {
-    this.mistakes = mistakes;
+  constructor(flagErrors: FlagErrors) {
+    this.flagErrors = flagErrors;
   }
 
   /**
    * Validates and stores a setting, and returns whether it takes effect. An invalid value is
    * recorded as an error.
    */
-  take({ name, value, written, refusal, isUsage = false, place }: Given): boolean {
+  take({ name, value, written, errorFor, isUsage = false, location }: RawSetting): boolean {
     const field = fieldOfName.get(name);
     try {
       if (field === undefined) checkIgnoredFlag(name, value);
@@ -117,7 +117,7 @@ export class Settings {
       }
     } catch (error) {
       if (!(error instanceof FlagValueError)) throw error;
-      this.mistakes.add(refusal(error.message), { isUsage });
+      this.flagErrors.add(errorFor(error.message), { isUsage });
       return false;
     }
     if (field === undefined) {
@@ -126,7 +126,7 @@ export class Settings {
     }
     if (name in oldNames) this.note('warn', 'deprecated flag name', { name, use: flagName(field) });
     this.texts.set(field, value);
-    if (place !== undefined) this.places.set(field, place);
+    if (location !== undefined) this.locations.set(field, location);
     return true;
   }
 

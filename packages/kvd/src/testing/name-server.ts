@@ -14,7 +14,7 @@ export class NameServer {
 
   static async open(zone: Zone): Promise<NameServer> {
     const socket = createSocket('udp4');
-    socket.on('message', (query, { port, address }) => socket.send(answer(query, zone), port, address));
+    socket.on('message', (query, { port, address }) => socket.send(respond(query, zone), port, address));
     socket.bind(0, '127.0.0.1');
     await once(socket, 'listening');
     return new NameServer(socket);
@@ -52,7 +52,7 @@ export class NameServer {
 }
 
 /** Builds the response to a query, per RFC 1035 section 4.1 and RFC 2782. */
-function answer(query: Buffer, zone: Zone): Buffer {
+function respond(query: Buffer, zone: Zone): Buffer {
   const labels: string[] = [];
   let end = headerBytes;
   for (; query[end] !== 0; end += query[end]! + 1)

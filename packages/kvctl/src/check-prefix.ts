@@ -8,10 +8,10 @@ import { type ByteString, toBytes } from './text/bytes.ts';
 import { quote } from './text/quote.ts';
 
 /** Timeout for each write of a check, and for its setup and cleanup requests. */
-export const patienceMs = 30_000;
+export const checkTimeoutMs = 30_000;
 
 /** Returns a revision at which the prefix is empty. Throws ExitError if it has keys. */
-export async function mustBeEmpty({ client, call }: Session, prefix: ByteString): Promise<number> {
+export async function requireEmptyPrefix({ client, call }: Session, prefix: ByteString): Promise<number> {
   const { kvs, header } = await client.kv.get(toBytes(prefix), { prefix: true, limit: 1 }, call);
   if (kvs.length === 0) return header.revision;
   const advice = `Delete with 'kvctl del --prefix ${prefix}' first`;
@@ -20,6 +20,6 @@ export async function mustBeEmpty({ client, call }: Session, prefix: ByteString)
 
 /** Deletes all keys with the prefix, and returns the revision of the deletion. */
 export async function deleteAll({ client }: Session, prefix: ByteString): Promise<number> {
-  const { header } = await client.kv.delete(toBytes(prefix), { prefix: true }, { timeoutMs: patienceMs });
+  const { header } = await client.kv.delete(toBytes(prefix), { prefix: true }, { timeoutMs: checkTimeoutMs });
   return header.revision;
 }

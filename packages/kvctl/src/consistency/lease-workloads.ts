@@ -2,7 +2,7 @@
 import { sleep } from '@quorate/base';
 import type { Caller, Hold, LeaseLife, Span } from '@quorate/checker';
 import { type Client, Mutex, op, Session } from '@quorate/client';
-import { keyIn, type Scene } from './scene.ts';
+import { type CheckContext, keyIn } from './context.ts';
 
 /** Lease TTL in seconds. Two is the minimum that etcd grants by default. */
 const leaseTtl = 2;
@@ -18,29 +18,29 @@ interface Owner {
 }
 
 /** Acquires the lock repeatedly, rotating through the endpoints, until stopped. */
-export async function useLock(scene: Scene, { client, stop }: Owner, holds: Hold[]): Promise<void> {
-  const { endpoints, clock, restMs } = scene;
-  const clients = endpoints.map((endpoint) => scene.open(endpoint));
+export async function useLock(context: CheckContext, { client, stop }: Owner, holds: Hold[]): Promise<void> {
+  const { endpoints, clock, stepDelayMs } = context;
+  const clients = endpoints.map((endpoint) => context.open(endpoint));
   for (let turn = client; !stop.aborted; turn += 1) {
     const by = { client, endpoint: endpoints[turn % endpoints.length]! };
     // After a failure, continue on the next endpoint. An abandoned lock expires with its lease.
-    await holdOnce(scene, { by, space: clients[turn % endpoints.length]!, holds }).catch(() => {});
-    await sleep(clock, restMs);
+    await holdOnce(context, { by, connection: clients[turn % endpoints.length]!, holds }).catch(() => {});
+    await sleep(clock, stepDelayMs);
   }
 }
 
 async function holdOnce(
-  scene: Scene,
-  { by, space, holds }: { readonly by: Caller; readonly space: Client; readonly holds: Hold[] },
+  context: CheckContext,
+  { by, connection, holds }: { readonly by: Caller; readonly connection: Client; readonly holds: Hold[] },
 ): Promise<void> {
-  const session = await Session.open(space, { ttl: lockTtl, timeoutMs: lockMaxMs });
+  const session = await Session.open(connection, { ttl: lockTtl, timeoutMs: lockMaxMs });
   try {
-    const mutex = new Mutex(session, keyIn(scene, 'lock', ''));
+    const mutex = new Mutex(session, keyIn(context, 'lock', ''));
     await mutex.lock({ timeoutMs: lockMaxMs });
     const fromRevision = mutex.header!.revision;
-    await sleep(scene.clock, scene.random.below(scene.restMs));
-    const success = [op.put(keyIn(scene, 'lock', 'ed'), String(by.client))];
-    const { succeeded, header } = await space.kv.txn({ compare: [mutex.isOwner()], success }, scene.call);
+    await sleep(context.clock, context.random.below(context.stepDelayMs));
+    const success = [op.put(keyIn(context, 'lock', 'ed'), String(by.client))];
+    const { succeeded, header } = await connection.kv.txn({ compare: [mutex.isOwner()], success }, context.call);
     holds.push({ by, fromRevision, toRevision: succeeded ? header.revision : fromRevision });
     await mutex.unlock({ timeoutMs: lockMaxMs });
   } finally {
@@ -49,19 +49,19 @@ async function holdOnce(
 }
 
 /** Repeatedly grants a lease and attaches a key to it, until stopped. */
-export async function useLeases(scene: Scene, { client, stop }: Owner, lives: LeaseLife[]): Promise<void> {
-  const { endpoints, clock, restMs } = scene;
-  const clients = endpoints.map((endpoint) => scene.open(endpoint));
+export async function useLeases(context: CheckContext, { client, stop }: Owner, lives: LeaseLife[]): Promise<void> {
+  const { endpoints, clock, stepDelayMs } = context;
+  const clients = endpoints.map((endpoint) => context.open(endpoint));
   for (let turn = client; !stop.aborted; turn += 1) {
     const by = { client, endpoint: endpoints[turn % endpoints.length]! };
-    await liveOnce(scene, { by, space: clients[turn % endpoints.length]!, stop, turn, lives }).catch(() => {});
-    await sleep(clock, restMs);
+    await liveOnce(context, { by, connection: clients[turn % endpoints.length]!, stop, turn, lives }).catch(() => {});
+    await sleep(clock, stepDelayMs);
   }
 }
 
-interface Living {
+interface LeaseRun {
   readonly by: Caller;
-  readonly space: Client;
+  readonly connection: Client;
   readonly stop: AbortSignal;
   readonly turn: number;
   readonly lives: LeaseLife[];
@@ -70,16 +70,16 @@ interface Living {
 /**
  * Records the life of one lease, which is renewed once and then either revoked or left to expire.
  */
-async function liveOnce(scene: Scene, { by, space, stop, turn, lives }: Living): Promise<void> {
-  const { clock, call, random } = scene;
+async function liveOnce(context: CheckContext, { by, connection, stop, turn, lives }: LeaseRun): Promise<void> {
+  const { clock, call, random } = context;
   const timed = async <T>(work: () => Promise<T>): Promise<[Span, T]> => {
     const invokeMs = clock.nowMs();
     const result = await work();
     return [{ invokeMs, returnMs: clock.nowMs() }, result];
   };
-  const key = keyIn(scene, 'lease/', `${by.client}.${turn}`);
-  const [granted, { id, ttl }] = await timed(() => space.lease.grant(leaseTtl, {}, call));
-  const { header } = await space.kv.put(key, '', { lease: id }, call);
+  const key = keyIn(context, 'lease/', `${by.client}.${turn}`);
+  const [granted, { id, ttl }] = await timed(() => connection.lease.grant(leaseTtl, {}, call));
+  const { header } = await connection.kv.put(key, '', { lease: id }, call);
   const renewals = [granted];
   const reads: LeaseLife['reads'][number][] = [];
   const life = { by, ttlMs: ttl * 1_000, renewals, reads, term: header.raftTerm, revoked: undefined };
@@ -90,7 +90,7 @@ async function liveOnce(scene: Scene, { by, space, stop, turn, lives }: Living):
         kvs,
         header: { raftTerm: term },
       },
-    ] = await timed(() => space.kv.get(key, {}, call));
+    ] = await timed(() => connection.kv.get(key, {}, call));
     reads.push({ ...span, isThere: kvs.length > 0, term });
     return kvs.length > 0;
   };
@@ -98,12 +98,12 @@ async function liveOnce(scene: Scene, { by, space, stop, turn, lives }: Living):
   const untilMs = clock.nowMs() + watchedMaxMs;
   const renewAtMs = clock.nowMs() + random.below(life.ttlMs);
   while (!stop.aborted && clock.nowMs() < untilMs && (await read())) {
-    await sleep(clock, scene.restMs);
+    await sleep(clock, context.stepDelayMs);
     if (renewals.length > 1 || clock.nowMs() < renewAtMs) continue;
-    const [renewed] = await timed(() => space.lease.keepAliveOnce(id, call));
+    const [renewed] = await timed(() => connection.lease.keepAliveOnce(id, call));
     renewals.push(renewed);
     if (random.below(2) === 0) continue;
-    const [revoked] = await timed(() => space.lease.revoke(id, { ...call, retry: 'always' }));
+    const [revoked] = await timed(() => connection.lease.revoke(id, { ...call, retry: 'always' }));
     lives[lives.indexOf(life)] = { ...life, revoked };
     await read();
     return;

@@ -6,7 +6,7 @@
 import type { Answer, Call, Caller, Held, History, Outcome } from '@quorate/checker';
 import { type CallOptions, type Client, compare, op, RpcError } from '@quorate/client';
 import type { ResponseHeader } from '@quorate/proto';
-import { keyIn, nameOf, type Scene } from './scene.ts';
+import { type CheckContext, keyIn, nameOf } from './context.ts';
 
 /**
  * The workload switches to a new group of keys periodically, which keeps the history of each key
@@ -17,32 +17,32 @@ const callsPerGroup = 2_000;
 /** Average number of calls before a client switches endpoints. It also switches after a failure. */
 const callsPerEndpoint = 50;
 
-export class Callers {
-  readonly #scene: Scene;
+export class KvWorkload {
+  readonly #context: CheckContext;
   readonly #history: History;
   readonly #clients: readonly Client[];
   /** Current endpoint index of each client. */
-  readonly #places: number[];
+  readonly #endpointIndexes: number[];
   /** Last observed state of each key, so that compare-and-swap calls can succeed. */
   #seen = new Map<string, Held | undefined>();
   #group = 0;
 
-  constructor(scene: Scene, { history, count }: { readonly history: History; readonly count: number }) {
-    this.#scene = scene;
+  constructor(context: CheckContext, { history, count }: { readonly history: History; readonly count: number }) {
+    this.#context = context;
     this.#history = history;
-    this.#clients = Array.from({ length: count }, () => scene.open());
-    this.#places = this.#clients.map((_, client) => client);
+    this.#clients = Array.from({ length: count }, () => context.open());
+    this.#endpointIndexes = this.#clients.map((_, client) => client);
   }
 
   /** Makes a random call. Rejects if there is no response. */
   async callAny(client: number): Promise<void> {
-    if (this.#scene.random.below(callsPerEndpoint) === 0) this.#places[client]! += 1;
+    if (this.#context.random.below(callsPerEndpoint) === 0) this.#endpointIndexes[client]! += 1;
     await this.#call(client, this.#draw(`${client}.${this.#history.operations.length}`));
   }
 
   /** Makes a final write through the first endpoint that responds. */
   async callLast(): Promise<void> {
-    for (const _ of this.#scene.endpoints) {
+    for (const _ of this.#context.endpoints) {
       const isDone = await this.#call(0, { kind: 'put', key: 'last', value: 'last' }).then(
         () => true,
         () => false,
@@ -52,25 +52,25 @@ export class Callers {
   }
 
   async #call(client: number, call: Call): Promise<void> {
-    const { endpoints, clock, call: limits } = this.#scene;
-    const caller: Caller = { client, endpoint: endpoints[this.#places[client]! % endpoints.length]! };
+    const { endpoints, clock, call: limits } = this.#context;
+    const caller: Caller = { client, endpoint: endpoints[this.#endpointIndexes[client]! % endpoints.length]! };
     const operation = this.#history.begin(call, clock.nowMs(), caller);
     const options: CallOptions = { ...limits, endpoint: caller.endpoint, retry: 'never' };
     try {
-      const outcome = await ask(this.#scene, { client: this.#clients[client]!, call, options });
+      const outcome = await execute(this.#context, { client: this.#clients[client]!, call, options });
       this.#history.end(operation, outcome, clock.nowMs());
       if (outcome.at === 'ok') this.#learn(call, outcome.answer);
     } catch (error) {
       const isUnsent = error instanceof RpcError && !error.sent;
       const outcome: Outcome = isUnsent ? { at: 'refused', reason: error.details } : { at: 'unknown' };
       this.#history.end(operation, outcome, clock.nowMs());
-      this.#places[client]! += 1;
+      this.#endpointIndexes[client]! += 1;
       throw error;
     }
   }
 
   #draw(value: string): Call {
-    const { random } = this.#scene;
+    const { random } = this.#context;
     const group = Math.floor(this.#history.operations.length / callsPerGroup);
     if (group !== this.#group) this.#seen = new Map();
     this.#group = group;
@@ -99,14 +99,14 @@ export class Callers {
   }
 }
 
-interface Asking {
+interface CallRequest {
   readonly client: Client;
   readonly call: Call;
   readonly options: CallOptions;
 }
 
-async function ask(scene: Scene, { client: { kv }, call, options }: Asking): Promise<Outcome> {
-  const key = keyIn(scene, 'key/', call.key);
+async function execute(context: CheckContext, { client: { kv }, call, options }: CallRequest): Promise<Outcome> {
+  const key = keyIn(context, 'key/', call.key);
   const ok = ({ header }: { readonly header: ResponseHeader }, answer: Answer): Outcome => {
     const { clusterId, memberId } = header;
     return { at: 'ok', answer, from: { clusterId, memberId } };
@@ -117,7 +117,7 @@ async function ask(scene: Scene, { client: { kv }, call, options }: Asking): Pro
       return ok(response, { kind: 'put', revision: response.header.revision });
     }
     case 'fill': {
-      const success = call.pairs.map(([name, value]) => op.put(keyIn(scene, 'key/', name), value));
+      const success = call.pairs.map(([name, value]) => op.put(keyIn(context, 'key/', name), value));
       const response = await kv.txn({ success }, options);
       return ok(response, { kind: 'fill', revision: response.header.revision });
     }
@@ -129,7 +129,7 @@ async function ask(scene: Scene, { client: { kv }, call, options }: Asking): Pro
     }
     case 'list': {
       const response = await kv.get(key, { prefix: true, serializable: call.serializable }, options);
-      const found = response.kvs.map((one) => [nameOf(scene, one.key), one.value.toString()] as const);
+      const found = response.kvs.map((one) => [nameOf(context, one.key), one.value.toString()] as const);
       return ok(response, { kind: 'list', revision: response.header.revision, found });
     }
     case 'delete': {
@@ -138,7 +138,7 @@ async function ask(scene: Scene, { client: { kv }, call, options }: Asking): Pro
     }
     case 'clear': {
       const response = await kv.delete(key, { prefix: true, prevKv: true }, options);
-      const deleted = response.prevKvs.map((one) => nameOf(scene, one.key));
+      const deleted = response.prevKvs.map((one) => nameOf(context, one.key));
       return ok(response, { kind: 'clear', revision: response.header.revision, deleted });
     }
     case 'swap': {

@@ -3,7 +3,7 @@ import type { Clock, Random } from '@quorate/base';
 import type { CallOptions, Client } from '@quorate/client';
 import { type ByteString, toBytes } from '../text/bytes.ts';
 
-export interface Scene {
+export interface CheckContext {
   readonly clock: Clock;
   readonly random: Random;
   /** Endpoints under test, each of which is addressed individually. */
@@ -15,17 +15,17 @@ export interface Scene {
   /** Prefix of all keys that the check writes. */
   readonly prefix: ByteString;
   /** Delay between the steps of lock and lease clients. */
-  readonly restMs: number;
+  readonly stepDelayMs: number;
 }
 
 /** Key namespace of the key-value, lock or lease workload. */
-export type Room = 'key/' | 'lock' | 'lease/';
+export type Keyspace = 'key/' | 'lock' | 'lease/';
 
-export function keyIn({ prefix }: Scene, room: Room, name: string): Buffer {
-  return toBytes(`${prefix}${room}${name}`);
+export function keyIn({ prefix }: CheckContext, keyspace: Keyspace, name: string): Buffer {
+  return toBytes(`${prefix}${keyspace}${name}`);
 }
 
 /** Returns the name of a key in the history, which omits the prefix. */
-export function nameOf({ prefix }: Scene, key: Buffer): string {
+export function nameOf({ prefix }: CheckContext, key: Buffer): string {
   return key.toString('latin1').slice(prefix.length + 'key/'.length);
 }

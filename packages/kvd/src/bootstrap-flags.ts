@@ -12,14 +12,14 @@ import { parseUrls } from './flags/urls.ts';
 import { parseInitialCluster } from './initial-cluster.ts';
 
 /** Fills in the member name and advertised URLs from this host, unless they were set explicitly. */
-export function withMachine(flags: ParsedFlags, machine: string): ParsedFlags {
+export function withHostDefaults(flags: ParsedFlags, hostName: string): ParsedFlags {
   const { values, given } = flags;
-  if (!formsByItself(values)) return flags;
+  if (!isAutoBootstrap(values)) return flags;
   const urls = (listen: 'listenPeerUrls' | 'listenClientUrls') =>
     parseUrls(
       reachableUrls(
         values[listen].filter(({ path }) => path === undefined).map(({ text }) => text),
-        machine,
+        hostName,
       ).join(),
     );
   const { name, initialAdvertisePeerUrls, advertiseClientUrls } = values;
@@ -28,7 +28,7 @@ export function withMachine(flags: ParsedFlags, machine: string): ParsedFlags {
     given: new Set([...given, 'advertiseClientUrls']),
     values: {
       ...values,
-      name: given.has('name') ? name : machine,
+      name: given.has('name') ? name : hostName,
       initialAdvertisePeerUrls: given.has('initialAdvertisePeerUrls')
         ? initialAdvertisePeerUrls
         : urls('listenPeerUrls'),
@@ -38,8 +38,8 @@ export function withMachine(flags: ParsedFlags, machine: string): ParsedFlags {
 }
 
 /** Returns the automatic bootstrap settings, or undefined if only `--initial-cluster` applies. */
-export function formingOf(values: FlagValues): FormingSettings | undefined {
-  if (!formsByItself(values)) return undefined;
+export function bootstrapSettingsOf(values: FlagValues): FormingSettings | undefined {
+  if (!isAutoBootstrap(values)) return undefined;
   const { bootstrapExpect, initialCluster, initialClusterState, rejoinAfterDataLoss: rejoins } = values;
   const listed = initialCluster === '' ? 0 : parseInitialCluster(initialCluster).length;
   if (initialClusterState === 'existing') return { expected: 0, rejoins };
@@ -47,7 +47,7 @@ export function formingOf(values: FlagValues): FormingSettings | undefined {
 }
 
 /** Yields conflicts between the bootstrap flags and other flags. */
-export function* formingProblemsOf({ values }: ParsedFlags): Generator<ConfigError> {
+export function* bootstrapProblemsOf({ values }: ParsedFlags): Generator<ConfigError> {
   const { bootstrapExpect, join, rejoinAfterDataLoss, initialCluster, discoverySrv, initialClusterState } = values;
   const hasOthers = join.length > 0 || discoverySrv !== '' || initialCluster !== '';
   if (join.length > 0 && (initialCluster !== '' || discoverySrv !== '')) {
@@ -59,8 +59,7 @@ export function* formingProblemsOf({ values }: ParsedFlags): Generator<ConfigErr
     yield new ConfigError(problem, 'bootstrapExpect');
   }
   if (bootstrapExpect > 0 && initialClusterState === 'existing') {
-    const problem =
-      '--bootstrap-expect creates a new cluster and cannot be used with --initial-cluster-state=existing';
+    const problem = '--bootstrap-expect creates a new cluster and cannot be used with --initial-cluster-state=existing';
     yield new ConfigError(problem, 'bootstrapExpect');
   }
   if (bootstrapExpect > 1 && !hasOthers) {
@@ -71,11 +70,12 @@ export function* formingProblemsOf({ values }: ParsedFlags): Generator<ConfigErr
     yield new ConfigError(problem, 'rejoinAfterDataLoss');
   }
   if (discoverySrv !== '' && rejoinAfterDataLoss && bootstrapExpect === 0 && initialClusterState === 'new') {
-    const problem = '--rejoin-after-data-loss with --discovery-srv requires --bootstrap-expect, set to the number of members';
+    const problem =
+      '--rejoin-after-data-loss with --discovery-srv requires --bootstrap-expect, set to the number of members';
     yield new ConfigError(problem, 'rejoinAfterDataLoss');
   }
 }
 
-function formsByItself({ bootstrapExpect, join, rejoinAfterDataLoss }: FlagValues): boolean {
+function isAutoBootstrap({ bootstrapExpect, join, rejoinAfterDataLoss }: FlagValues): boolean {
   return bootstrapExpect > 0 || join.length > 0 || rejoinAfterDataLoss;
 }
