@@ -13,7 +13,7 @@ const ttl = 60;
 
 export const electCommand: Command = command({
   name: 'elect',
-  usage: '<election-name> [proposal]',
+  usage: '<election> [proposal]',
   summary: 'Campaigns in a leader election, or follows its leader',
   flags: { listen: booleanFlag({ short: 'l', help: 'print the leader instead of campaigning' }) },
   more: `With a proposal, prints the key and the proposal once elected, and resigns on SIGINT or SIGTERM.

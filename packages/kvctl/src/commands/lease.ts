@@ -36,7 +36,7 @@ const grantCommand: Command = command({
 
 const revokeCommand: Command = command({
   name: 'revoke',
-  usage: '<leaseID>',
+  usage: '<lease-id>',
   summary: 'Revokes a lease and deletes its keys',
   run: async ({ args, line, terminal }) => {
     if (args.length !== 1) throw new ExitError(Exit.badArgs, 'lease revoke command needs 1 argument');
@@ -51,7 +51,7 @@ const revokeCommand: Command = command({
 
 const timeToLiveCommand: Command = command({
   name: 'timetolive',
-  usage: '<leaseID>',
+  usage: '<lease-id>',
   summary: 'Shows the granted and remaining TTL of a lease',
   flags: { keys: booleanFlag({ help: 'also list the keys attached to the lease' }) },
   run: async ({ args, flags, line, terminal }) => {
@@ -81,7 +81,7 @@ const listCommand: Command = command({
 
 const keepAliveCommand: Command = command({
   name: 'keep-alive',
-  usage: '<leaseID>',
+  usage: '<lease-id>',
   summary: 'Renews a lease until interrupted',
   flags: { once: booleanFlag({ help: 'renew the lease once and exit' }) },
   run: async ({ args, flags, line, terminal }) => {

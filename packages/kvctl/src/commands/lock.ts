@@ -12,7 +12,7 @@ import { type ByteString, fromBytes, toBytes, toText } from '../text/bytes.ts';
 
 export const lockCommand: Command = command({
   name: 'lock',
-  usage: '<lockname> [exec-command arg1 arg2 ...]',
+  usage: '<name> [command [args...]]',
   summary: 'Holds a distributed lock, optionally while running a command',
   flags: {
     ttl: numberFlag({

@@ -17,7 +17,7 @@ import { quote } from '../text/quote.ts';
 
 export const addCommand: Command = command({
   name: 'add',
-  usage: '<memberName> [options]',
+  usage: '<name> --peer-urls <urls>',
   summary: 'Registers a new member and prints its startup settings',
   flags: {
     peerUrls: stringFlag({ argument: 'urls', help: 'URLs at which other members will reach it, comma-separated' }),
@@ -42,7 +42,7 @@ export const addCommand: Command = command({
 
 export const removeCommand: Command = command({
   name: 'remove',
-  usage: '<memberID>',
+  usage: '<member-id>',
   summary: 'Permanently removes a member',
   run: async ({ args, line, terminal }) => {
     const id = memberIdOf(args);
@@ -55,7 +55,7 @@ export const removeCommand: Command = command({
 
 export const updateCommand: Command = command({
   name: 'update',
-  usage: '<memberID> [options]',
+  usage: '<member-id> --peer-urls <urls>',
   summary: 'Changes the peer URLs of a member',
   flags: { peerUrls: stringFlag({ argument: 'urls', help: 'new peer URLs, comma-separated' }) },
   run: async ({ args, flags, line, terminal }) => {
@@ -70,7 +70,7 @@ export const updateCommand: Command = command({
 
 export const promoteCommand: Command = command({
   name: 'promote',
-  usage: '<memberID>',
+  usage: '<member-id>',
   summary: 'Turns a learner into a voting member',
   more: 'A learner can be promoted once it has replicated at least 90% of the log of the leader.\n',
   run: async ({ args, line, terminal }) => {

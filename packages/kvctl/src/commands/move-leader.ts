@@ -12,7 +12,7 @@ import { parseUint64 } from '../text/numbers.ts';
 
 export const moveLeaderCommand: Command = command({
   name: 'move-leader',
-  usage: '<transferee-member-id>',
+  usage: '<member-id>',
   summary: 'Makes another voting member the leader',
   run: async ({ args, line, terminal }) => {
     const [text, ...more] = args;

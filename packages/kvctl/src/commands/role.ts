@@ -12,7 +12,7 @@ import { changeAccounts, nameLines, onlyName } from './accounts.ts';
 
 const addCommand: Command = command({
   name: 'add',
-  usage: '<role name>',
+  usage: '<role>',
   summary: 'Creates a role without permissions',
   run: async ({ args, ...run }) => {
     const name = onlyName(args, 'role', 'add');
@@ -22,7 +22,7 @@ const addCommand: Command = command({
 
 const deleteCommand: Command = command({
   name: 'delete',
-  usage: '<role name>',
+  usage: '<role>',
   summary: 'Removes a role',
   run: async ({ args, ...run }) => {
     const name = onlyName(args, 'role', 'delete');
@@ -32,7 +32,7 @@ const deleteCommand: Command = command({
 
 const getCommand: Command = command({
   name: 'get',
-  usage: '<role name>',
+  usage: '<role>',
   summary: 'Shows the permissions of a role',
   run: async ({ args, line, terminal }) => {
     const name = onlyName(args, 'role', 'get');
@@ -62,7 +62,7 @@ const rangeFlags = {
 
 const grantPermissionCommand: Command = command({
   name: 'grant-permission',
-  usage: '<role name> <permission type> <key> [endkey]',
+  usage: '<role> <read|write|readwrite> <key> [range_end]',
   summary: 'Gives a role access to a key or range',
   more: `The permission type is read, write or readwrite.
 
@@ -86,7 +86,7 @@ Example:
 
 const revokePermissionCommand: Command = command({
   name: 'revoke-permission',
-  usage: '<role name> <key> [endkey]',
+  usage: '<role> <key> [range_end]',
   summary: 'Removes a permission from a role',
   more: 'The key and range must exactly match those of the granted permission.\n',
   flags: rangeFlags,

@@ -29,12 +29,12 @@ Requests: get, put and del with their flags.
 
 Example:
   kvctl txn <<EOF
-  mod("key1") > "0"
+  value("color") = "blue"
 
-  put key1 "overwrote-key1"
+  put color "green"
 
-  put key1 "created-key1"
-  put key2 'some extra key'
+  get color
+  put note 'color was not blue'
 
   EOF
 `,

@@ -17,7 +17,7 @@ const interactive = booleanFlag({
 
 const addCommand: Command = command({
   name: 'add',
-  usage: '<user name or user:password>',
+  usage: '<user>[:password]',
   summary: 'Creates a user',
   flags: {
     interactive,
@@ -33,7 +33,7 @@ const addCommand: Command = command({
 
 const deleteCommand: Command = command({
   name: 'delete',
-  usage: '<user name>',
+  usage: '<user>',
   summary: 'Removes a user',
   run: async ({ args, ...run }) => {
     const name = onlyName(args, 'user', 'delete');
@@ -43,7 +43,7 @@ const deleteCommand: Command = command({
 
 const getCommand: Command = command({
   name: 'get',
-  usage: '<user name>',
+  usage: '<user>',
   summary: 'Shows the roles of a user',
   flags: { detail: booleanFlag({ help: 'also show the permissions of each role' }) },
   run: async ({ args, flags, line, terminal }) => {
@@ -82,7 +82,7 @@ const listCommand: Command = command({
 
 const passwdCommand: Command = command({
   name: 'passwd',
-  usage: '<user name>',
+  usage: '<user>',
   summary: 'Sets a new password for a user',
   flags: { interactive },
   run: async ({ args, flags, ...run }) => {
@@ -96,7 +96,7 @@ const passwdCommand: Command = command({
 
 const grantRoleCommand: Command = command({
   name: 'grant-role',
-  usage: '<user name> <role name>',
+  usage: '<user> <role>',
   summary: 'Assigns a role to a user',
   run: async ({ args, ...run }) => {
     const [user, role] = userAndRole(args, 'user grant command requires user name and role name as its argument');
@@ -108,7 +108,7 @@ const grantRoleCommand: Command = command({
 
 const revokeRoleCommand: Command = command({
   name: 'revoke-role',
-  usage: '<user name> <role name>',
+  usage: '<user> <role>',
   summary: 'Unassigns a role from a user',
   run: async ({ args, ...run }) => {
     const [user, role] = userAndRole(args, 'user revoke-role requires user name and role name as its argument');
