@@ -1,21 +1,21 @@
-/** What clients asked of a cluster: one record per call, from invocation to return. */
+/** A history of client operations: one record per call, from invocation to response. */
 import type { Key } from '@quorate/base';
 
 export type Call =
   | { readonly kind: 'put'; readonly key: Key; readonly value: string }
   | { readonly kind: 'delete'; readonly key: Key }
   | { readonly kind: 'get'; readonly key: Key; readonly serializable: boolean }
-  /** Deletes all keys that begin with `key`; `keys` are those that there may be. */
+  /** Deletes all keys with the prefix `key`. `keys` lists those that may exist. */
   | { readonly kind: 'clear'; readonly key: Key; readonly keys?: readonly Key[] }
-  /** Reads all keys that begin with `key`. */
+  /** Reads all keys with the prefix `key`. */
   | { readonly kind: 'list'; readonly key: Key; readonly keys?: readonly Key[]; readonly serializable: boolean }
-  /** Writes several keys that begin with `key` at once, in this order. */
+  /** Atomically writes several keys with the prefix `key`, in this order. */
   | { readonly kind: 'fill'; readonly key: Key; readonly pairs: readonly (readonly [Key, string])[] }
   | {
       readonly kind: 'swap';
       readonly key: Key;
       readonly expectModRevision: number;
-      /** What the caller had read at that revision; only for those who print the call. */
+      /** The value that the caller read at that revision. Used only for display. */
       readonly expected?: string | undefined;
       readonly value: string;
     };
@@ -33,19 +33,19 @@ export type Answer =
   | { readonly kind: 'fill'; readonly revision: number }
   | { readonly kind: 'swap'; readonly revision: number; readonly succeeded: boolean };
 
-/** Who answered, as the answer says. */
+/** The cluster and member named in a response header. */
 export interface Answerer {
   readonly clusterId: bigint;
   readonly memberId: bigint;
 }
 
-/** The end of a call: with an answer, certainly without effect, or unknown. */
+/** How a call ended: it succeeded, it definitely had no effect, or the result is unknown. */
 export type Outcome =
   | { readonly at: 'ok'; readonly answer: Answer; readonly from?: Answerer }
   | { readonly at: 'refused'; readonly reason: string }
   | { readonly at: 'unknown' };
 
-/** Who called, and whom. */
+/** The client that made a call, and the endpoint that it used. */
 export interface Caller {
   readonly client: number;
   readonly endpoint: string;
@@ -56,12 +56,12 @@ export interface Operation {
   readonly call: Call;
   readonly caller: Caller | undefined;
   readonly invokeMs: number;
-  /** Infinity without an answer: the call may take effect at any later time. */
+  /** Infinity if there was no response, since the call may take effect at any later time. */
   returnMs: number;
   outcome: Outcome;
 }
 
-/** An operation with its answer. */
+/** A successful operation and its result. */
 export interface Answered {
   readonly operation: Operation;
   readonly answer: Answer;
@@ -70,7 +70,7 @@ export interface Answered {
 
 export class History {
   readonly operations: Operation[] = [];
-  /** Calls that met their member in the middle of an entry that takes long. */
+  /** Number of calls that reached a member while it was partway through applying a long entry. */
   metEntryCount = 0;
 
   begin(call: Call, nowMs: number, caller?: Caller): Operation {
@@ -91,7 +91,7 @@ export class History {
     if (outcome.at !== 'unknown') operation.returnMs = nowMs;
   }
 
-  /** How many ended with an answer. */
+  /** Number of successful operations. */
   get okCount(): number {
     return this.operations.filter((operation) => operation.outcome.at === 'ok').length;
   }
@@ -108,7 +108,7 @@ export function isSerializable({ call }: Operation): boolean {
   return 'serializable' in call && call.serializable;
 }
 
-/** Whether the answer says that something was changed, at its revision. */
+/** Whether the operation modified the store at the revision in its result. */
 export function wrote(answer: Answer): boolean {
   switch (answer.kind) {
     case 'put':

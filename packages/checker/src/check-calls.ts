@@ -1,13 +1,13 @@
 /**
- * Checks the answers of clients: whether they are linearizable, transactions included (strictly
- * serializable), and nothing acknowledged was lost. Every success carries a revision, so the order
- * of effects is visible and a linear pass decides (revision-order checker); each answer is compared
- * with the truth at its revision.
+ * Checks that client operations, including transactions, are strictly serializable and that no
+ * acknowledged write was lost. Every successful response carries a revision, which reveals the
+ * order of effects, so one linear pass suffices. Each result is compared with the reference history
+ * at its revision.
  */
 import { type Answer, type Answered, type History, isSerializable, type Operation, wrote } from './calls.ts';
 import type { Truth } from './truth.ts';
 
-/** Something that a sound cluster does not do, with the calls that show it, the earliest first. */
+/** A consistency violation, with the operations that demonstrate it, earliest first. */
 export interface Finding {
   readonly text: string;
   readonly operations: readonly Operation[];
@@ -24,7 +24,7 @@ export function checkHistory(history: History, truth: Truth): Finding[] {
   ];
 }
 
-/** One operation against the truth, without regard to others. */
+/** Checks a single operation against the reference history. */
 function checkEffect(operation: Operation, truth: Truth): string[] {
   const { call, outcome } = operation;
   const written = 'value' in call ? truth.revisionOf(call.value) : undefined;
@@ -90,7 +90,7 @@ function named(held: { readonly value: string; readonly modRevision: number } | 
   return held === undefined ? 'nothing' : `${held.value} of revision ${held.modRevision}`;
 }
 
-/** All keys go at one revision, those that were there just before it. */
+/** A range delete must remove, in one revision, exactly the keys that existed before it. */
 function checkClear({ call }: Operation, answer: Answer & { kind: 'clear' }, truth: Truth): string[] {
   const { revision, deleted } = answer;
   const before = deleted.length > 0 ? revision - 1 : revision;
@@ -124,7 +124,7 @@ function checkSwap(operation: Operation, answer: Answer & { kind: 'swap' }, trut
   return matches === answer.succeeded ? [] : [`took the wrong branch at revision ${answer.revision}`];
 }
 
-/** Each write has a revision of its own. */
+/** Checks that no two writes share a revision. */
 function checkOwnRevisions(answered: readonly Answered[]): Finding[] {
   const owners = new Map<number, Operation>();
   const findings: Finding[] = [];
@@ -138,9 +138,9 @@ function checkOwnRevisions(answered: readonly Answered[]): Finding[] {
 }
 
 /**
- * Real-time order: what returned before another was invoked has at most its revision, and less if
- * the later one wrote. Reads that allow stale data promise it only among the answers of one member.
- * `counts` says which earlier answers are taken as the measure.
+ * Checks real-time order: an operation invoked after another returned has at least its revision,
+ * and a higher one if it wrote. Serializable reads guarantee this only per member. `counts` selects
+ * the earlier operations to compare against.
  */
 export function checkRealTime(
   answered: readonly Answered[],

@@ -1,4 +1,4 @@
-/** The judge accepts what a sound cluster does, and is angered by everything else. */
+/** The checker must accept every correct history and report every violation. */
 import { describe, expect, test } from 'vitest';
 import { type Answer, type Call, History } from './calls.ts';
 import { judgeRun, type Run } from './judge.ts';
@@ -8,9 +8,9 @@ import { WatchLog } from './watches.ts';
 
 interface Step {
   readonly call: Call;
-  /** Undefined: none came. */
+  /** Undefined if there was no response. */
   readonly answer?: Answer;
-  /** Milliseconds. */
+  /** Times are in milliseconds. */
   readonly from: number;
   readonly to: number;
   readonly member?: bigint;
@@ -44,8 +44,8 @@ const stale = (step: Step): Step => ({ ...step, call: { kind: 'get', key: step.c
 
 const texts = (run: Run): string[] => judgeRun(run).map(({ text }) => text);
 
-describe('the judge accepts', () => {
-  test('a history with writes of others in between, and old reads of another member', () => {
+describe('checkRun accepts', () => {
+  test('writes by other clients, and stale serializable reads from another member', () => {
     const steps = [
       put('a', '1', 7, 0),
       get('a', 9, ['1', 7], 2),
@@ -56,7 +56,7 @@ describe('the judge accepts', () => {
     expect(judgeRun(runOf(steps))).toEqual([]);
   });
 
-  test('calls without an answer that took effect, late or not at all', () => {
+  test('calls without a response that took effect late or never', () => {
     const remove: Step = { call: { kind: 'delete', key: 'b' }, from: 0, to: 0 };
     const steps = [
       put('b', '0', 6, 0),
@@ -71,25 +71,25 @@ describe('the judge accepts', () => {
   });
 });
 
-describe('the judge finds', () => {
-  test('two clusters, and says so first', () => {
+describe('checkRun reports', () => {
+  test('responses from two clusters, before any other finding', () => {
     const steps = [put('a', '1', 7, 0), { ...get('a', 7, undefined, 2), member: 2n, cluster: 2n }];
     const [first, ...others] = judgeRun(runOf(steps));
     expect(first).toMatchObject({ text: 'the endpoints belong to two clusters, 1 and 2', operations: [{}, {}] });
     expect(others.length).toBeGreaterThan(0);
   });
 
-  test('lone servers that have the same ids', () => {
+  test('independent servers that have the same IDs', () => {
     expect(texts(runOf([put('a', '1', 7, 0), put('a', '2', 7, 0)]))).toContain('two writes were given revision 7');
     expect(texts(runOf([put('a', '1', 7, 0), put('a', '2', 6, 2)]))[0]).toMatch(/^member 1 went back in time/);
   });
 
-  test('a member that is older than it was, also by its serializable reads', () => {
+  test('a member whose revision goes backward, even in serializable reads', () => {
     const steps = [put('a', '1', 7, 0), stale(get('a', 7, ['1', 7], 2)), stale(get('a', 6, undefined, 4))];
     expect(texts(runOf(steps))[0]).toMatch(/^member 1 went back in time: answered at revision 6 although revision 7/);
   });
 
-  test('a linearizable read through another member that misses a write', () => {
+  test('a linearizable read from another member that misses a write', () => {
     const late = 'answered at revision 6 although revision 7 had been answered before it began';
     const other = { ...get('b', 6, undefined, 2), member: 2n };
     expect(texts(runOf([put('a', '1', 7, 0), other]))).toEqual([late]);
@@ -101,18 +101,18 @@ describe('the judge finds', () => {
     ]);
   });
 
-  test('an old value under a new revision', () => {
+  test('a stale value at a new revision', () => {
     const steps = [put('a', '1', 7, 0), put('a', '2', 8, 2), get('a', 9, ['1', 7], 4)];
     expect(texts(runOf(steps))).toEqual(['read 1 of revision 7 at revision 9 where 2 of revision 8 was']);
   });
 
-  test('a value that nobody wrote, and one that was there before it was written', () => {
+  test('a value that no client wrote, and one that was read before it was written', () => {
     expect(texts(runOf([get('a', 9, ['x', 8], 0)]))).toEqual(['revision 8: nobody wrote a=x']);
     const early = runOf([get('a', 9, ['1', 8], 0), put('a', '1', undefined, 2)]);
     expect(texts(early)).toEqual(['took effect at revision 8 before it was invoked']);
   });
 
-  test('half of a write of several keys, and a swap that did not compare', () => {
+  test('a partial multi-key write, and a compare-and-swap that ignored its condition', () => {
     const pairs = [
       ['a', '1'],
       ['b', '2'],
@@ -131,7 +131,7 @@ describe('the judge finds', () => {
     expect(texts(runOf([fill, swap]))).toEqual(['took the wrong branch at revision 9']);
   });
 
-  test('as much as there is in a long run', () => {
+  test('every violation in a long run', () => {
     const log = new WatchLog('w', { key: '', end: '\xff', noPut: false, noDelete: false, prevKv: false }, 5);
     const count = 150_000;
     log.progress(count + 10);
@@ -140,7 +140,7 @@ describe('the judge finds', () => {
     expect(judgeRun(runOf(steps, { watches: [log], end }))).toHaveLength(count);
   });
 
-  test('an event that a watch did not get', () => {
+  test('an event that a watch missed', () => {
     const log = new WatchLog('w', { key: '', end: '\xff', noPut: false, noDelete: false, prevKv: false }, 5);
     log.progress(20);
     expect(texts(runOf([put('a', '1', 7, 0)], { watches: [log] }))).toEqual(['w: was given nothing at 7, due was a=1']);
@@ -154,7 +154,7 @@ describe('locks and leases', () => {
     toRevision,
   });
 
-  test('holders follow each other, or are named', () => {
+  test('reports overlapping lock holders and accepts consecutive ones', () => {
     expect(checkLocks([hold(2, 8, 9), hold(1, 5, 7), hold(1, 10, 10)])).toEqual([]);
     expect(checkLocks([hold(1, 5, 12), hold(1, 6, 6), hold(2, 11, 14)])).toHaveLength(2);
   });
@@ -170,7 +170,7 @@ describe('locks and leases', () => {
     ...more,
   });
 
-  test('a key lives as long as its lease', () => {
+  test('reports a key that expires before its lease or outlives it', () => {
     const afterElection = life([[60_000, true]], { term: 2 });
     expect(
       checkLeases([
@@ -191,7 +191,7 @@ describe('locks and leases', () => {
   });
 });
 
-test('a history is written as one line a key, without what is not linearizable', () => {
+test('exports a history as one line per key, omitting non-linearizable calls', () => {
   const list: Step = {
     call: { kind: 'list', key: '', keys: ['a', 'b'], serializable: false },
     answer: { kind: 'list', revision: 7, found: [['a', '1']] },

@@ -1,4 +1,7 @@
-/** Judges all that the clients of a cluster saw in a run: calls, watches, locks and leases. */
+/**
+ * Checks everything that the clients of a cluster observed in a run: calls, watches, locks and
+ * leases.
+ */
 import { type Answered, type History, isSerializable, type Operation, wrote } from './calls.ts';
 import { checkHistory, checkRealTime, type Finding } from './check-calls.ts';
 import { checkLeases, checkLocks, type Hold, type LeaseLife } from './recipes.ts';
@@ -8,7 +11,7 @@ import { KnownWrites } from './writes.ts';
 
 export interface Run {
   readonly calls: History;
-  /** The first revision after the keys of the run were known not to exist. */
+  /** The first revision after the one at which the run's keys were known to be absent. */
   readonly firstRevision: number;
   readonly watches: readonly WatchLog[];
   readonly holds: readonly Hold[];
@@ -17,13 +20,13 @@ export interface Run {
 }
 
 /**
- * What a sound cluster would not have done; the first finding says most with the fewest calls. What
- * makes others follow comes first: of two clusters behind one name, everything looks wrong.
+ * Returns all consistency violations, root causes and those with the fewest operations first. For
+ * example, two clusters behind one name make everything else look wrong too.
  */
 export function judgeRun({ calls, firstRevision, watches, holds, leases, end }: Run): Finding[] {
   const answered = calls.answered();
   const writes = writesOf(calls, firstRevision);
-  // Others may compact when they like.
+  // Other clients may compact at any time.
   writes.compactedMax = Number.POSITIVE_INFINITY;
   const known = new KnownWrites(writes, watches, end.lastRevision);
   const seen = [...known.problems, ...watchProblems(writes, { truth: known, logs: watches, end })];
@@ -40,7 +43,7 @@ function shortestFirst(findings: readonly Finding[]): Finding[] {
   return [...findings].sort((a, b) => a.operations.length - b.operations.length);
 }
 
-/** All answers come from one cluster. */
+/** Checks that all responses come from one cluster. */
 function checkClusters(answered: readonly Answered[]): Finding[] {
   const first = answered.find(({ from }) => from !== undefined && from.clusterId !== 0n);
   const other = answered.find(
@@ -56,7 +59,7 @@ function checkClusters(answered: readonly Answered[]): Finding[] {
   ];
 }
 
-/** What a member serves may be old, but never older than what it served before. */
+/** Checks monotonic reads: a member may serve stale data, but never older than it served before. */
 function checkMembers(answered: readonly Answered[]): Finding[] {
   const byMember = grouped(answered, ({ from }) => from?.memberId || undefined);
   return [...byMember].flatMap(([id, own]) =>
@@ -68,8 +71,8 @@ function checkMembers(answered: readonly Answered[]): Finding[] {
 }
 
 /**
- * A linearizable read sees every write to its key that was acknowledged before it. The order of all
- * calls says the same, but of two calls about one key everybody sees it.
+ * Checks that a linearizable read sees every earlier acknowledged write to its key. The global
+ * order implies this, but two calls on one key make a clearer counterexample.
  */
 function checkKeys(answered: readonly Answered[]): Finding[] {
   const isOfKey = ({ call }: Operation): boolean => ['put', 'swap', 'delete', 'get'].includes(call.kind);
@@ -82,7 +85,7 @@ function checkKeys(answered: readonly Answered[]): Finding[] {
     .map(({ text, operations }) => ({ text: `a read missed a write: ${text}`, operations }));
 }
 
-/** Those of one name together; without those that have none. */
+/** Groups operations by name, dropping those without one. */
 function grouped<Name>(
   answered: readonly Answered[],
   nameOf: (one: Answered) => Name | undefined,

@@ -1,10 +1,10 @@
-/** A history as text for other judges: a line of JSON for each key that a call is about. */
+/** Exports a history for external checkers, as one JSON line per operation and key. */
 import { type History, isSerializable, type Operation } from './calls.ts';
 import { changesOf } from './seen-truth.ts';
 
 /**
- * Linearizable calls that may have had an effect or an answer. Calls about several keys become a
- * line for each: in the history of one key, they are calls like others.
+ * Yields the linearizable operations that returned a result or may have had an effect. A multi-key
+ * operation becomes one line per key, so that each key can be checked separately.
  */
 export function* historyLines({ operations }: History): Generator<string> {
   for (const operation of operations) {

@@ -1,18 +1,18 @@
 /**
- * Checks that a lock had one holder at a time, and that leases ended neither early nor much too
+ * Checks that a lock had one holder at a time, and that leases expired neither early nor far too
  * late.
  */
 import type { Caller } from './calls.ts';
 
-/** A time for which somebody held a lock for sure. */
+/** A revision range in which a client definitely held a lock. */
 export interface Hold {
   readonly by: Caller;
-  /** Of the answer that gave the lock, and of the last write made under it. */
+  /** From the revision that acquired the lock to that of the last write made under it. */
   readonly fromRevision: number;
   readonly toRevision: number;
 }
 
-/** Two holds of one lock must not have a revision in common. */
+/** Checks that no two holds of a lock share a revision. */
 export function checkLocks(holds: readonly Hold[]): string[] {
   const problems: string[] = [];
   let last: Hold | undefined;
@@ -28,32 +28,34 @@ function nameOf({ by, fromRevision, toRevision }: Hold): string {
   return `client ${by.client} through ${by.endpoint} from revision ${fromRevision} to ${toRevision}`;
 }
 
-/** When a call was made and answered. */
+/** Invocation and response time of a call. */
 export interface Span {
   readonly invokeMs: number;
   readonly returnMs: number;
 }
 
-/** The life of a lease with one key, which was written after the grant. */
+/** The observed history of a lease with one key, which was written after the grant. */
 export interface LeaseLife {
   readonly by: Caller;
   readonly ttlMs: number;
-  /** The grant and all renewals that were answered, in order. */
+  /** The grant and all acknowledged renewals, in order. */
   readonly renewals: readonly Span[];
-  /** Set when its owner ended it. */
+  /** Set if the owner revoked the lease. */
   readonly revoked: Span | undefined;
-  /** Linearizable reads of the key after it was written; `term` is that of the answer. */
+  /**
+   * Linearizable reads of the key after it was written, each with the raft term of its response.
+   */
   readonly reads: readonly (Span & { readonly isThere: boolean; readonly term: number })[];
-  /** Of the answer to the write. */
+  /** Raft term of the response to the write. */
   readonly term: number;
 }
 
-/** A lease that was not renewed may live so much longer while the leader stays. */
+/** How long a lease may outlive its TTL while the leader does not change. */
 const overtimeMs = 10_000;
-/** Between two reads, the cluster may have stood still for all but this time. */
+/** At most this much of the time between two reads counts, since the cluster may have stalled. */
 const pauseMaxMs = 1_000;
 
-/** A key lives as long as its lease: not shorter, and not much longer. */
+/** Checks that each key lives at least as long as its lease, and not much longer. */
 export function checkLeases(lives: readonly LeaseLife[]): string[] {
   return lives.flatMap((life) => {
     const { by, ttlMs, renewals, revoked, reads, term } = life;
@@ -74,8 +76,8 @@ export function checkLeases(lives: readonly LeaseLife[]): string[] {
 }
 
 /**
- * For how long the cluster is known to have been at work: one that was stopped for a minute did not
- * have that minute to end a lease.
+ * Returns how long the cluster was demonstrably running. While it is paused, it cannot expire
+ * leases.
  */
 function awakeMs(since: Span, reads: readonly Span[]): number {
   let lastMs = since.returnMs;
@@ -87,7 +89,7 @@ function awakeMs(since: Span, reads: readonly Span[]): number {
   return sumMs;
 }
 
-/** Whether some renewal keeps the lease alive for all of the read. */
+/** Whether some renewal guarantees that the lease is alive throughout the read. */
 function livesIn(read: Span, { renewals, ttlMs }: LeaseLife): boolean {
   return renewals.some(({ invokeMs, returnMs }) => returnMs <= read.invokeMs && read.returnMs < invokeMs + ttlMs);
 }

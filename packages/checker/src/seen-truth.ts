@@ -1,13 +1,13 @@
 /**
- * The history of a store as far as its clients can know it: from acknowledged writes, and from what
- * readers and watchers saw of the others.
+ * Reconstructs the history of a store from what its clients observed: acknowledged writes, and
+ * other writes that appeared in reads and watch events.
  */
 import { binarySearch, type Key } from '@quorate/base';
 import { type Answered, type History, type Operation, wrote } from './calls.ts';
 import type { Held, Truth } from './truth.ts';
 import { firstAbove, type KnownWrites, WriteHistory, type Written } from './writes.ts';
 
-/** A key's value from a revision on; undefined after a deletion. */
+/** A key's value from a revision on; undefined after a delete. */
 interface Version {
   readonly revision: number;
   readonly value: string | undefined;
@@ -19,7 +19,7 @@ export class SeenTruth implements Truth {
   readonly #versions = new Map<Key, Version[]>();
   readonly #keys: readonly Key[];
   readonly #byValue = new Map<string, number>();
-  /** Revisions of answers in order, and the earliest return of an answer with at least that one. */
+  /** Sorted response revisions and, for each, the earliest response time with at least that one. */
   readonly #answered: readonly number[];
   readonly #byThenMs: readonly number[];
 
@@ -85,7 +85,7 @@ function firstNotBelow(sorted: readonly Key[], limit: Key): number {
   return binarySearch(0, sorted.length, (i) => sorted[i]! >= limit);
 }
 
-/** What calls say of the writes. `firstRevision`: the first after an empty state. */
+/** Extracts the writes from a history. The store is empty before `firstRevision`. */
 export function writesOf({ operations }: History, firstRevision: number): WriteHistory {
   const writes = new WriteHistory(firstRevision);
   for (const operation of operations) {
@@ -104,7 +104,7 @@ export function writesOf({ operations }: History, firstRevision: number): WriteH
   return writes;
 }
 
-/** What a call changes if it takes effect. */
+/** Returns the changes that an operation makes if it takes effect. */
 export function changesOf({ call, outcome }: Operation): readonly Written[] {
   switch (call.kind) {
     case 'put':

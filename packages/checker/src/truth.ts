@@ -1,4 +1,4 @@
-/** The interface to the true history of a store, which every answer is compared with. */
+/** The reference history of a store, against which every response is checked. */
 import type { Key } from '@quorate/base';
 
 /** A key's value, and the revision that wrote it. */
@@ -9,15 +9,17 @@ export interface Held {
 
 export interface Truth {
   readonly lastRevision: number;
-  /** By when `revision` existed for sure; undefined when it is not known to have existed. */
+  /** A time by which `revision` definitely existed, or undefined if it may never have existed. */
   appliedMs(revision: number): number | undefined;
-  /** Revision that wrote this value (values are unique); undefined when none is known. */
+  /** Returns the revision that wrote this value, if known. Values are unique. */
   revisionOf(value: string): number | undefined;
   changesAt(revision: number): readonly { readonly type: 'put' | 'delete'; readonly key: Key }[];
-  /** The key's state at `revision`; undefined when it did not exist. */
+  /** Returns the key's state at `revision`, or undefined if it did not exist. */
   at(key: Key, revision: number): Held | undefined;
-  /** The keys that begin with `prefix` at `revision`, in byte order, with their values. */
+  /** Returns the keys with `prefix` at `revision` and their values, in byte order. */
   under(prefix: Key, revision: number): [Key, string][];
-  /** False where a write of which nobody knows may have changed the key since {@link at}. */
+  /**
+   * Returns false if an unobserved write may have changed the key since the state from {@link at}.
+   */
   isSure(key: Key, revision: number): boolean;
 }

@@ -1,7 +1,4 @@
-/**
- * The judge of watches finds what it is there to find: a judge that cannot be angered proves
- * nothing.
- */
+/** Each violation is injected once, because a checker that cannot fail proves nothing. */
 import { KeyValue } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
 import { judgeWatches, type Seen, WatchLog } from './watches.ts';
@@ -11,7 +8,7 @@ const everything = { key: '\0', end: '\xff', noPut: false, noDelete: false, prev
 const put = (key: string, value: string): Written => ({ key, value });
 const gone = (key: string): Written => ({ key, value: undefined });
 
-/** a=1 at 2, a=2 and b=3 at 3, a deleted at 4, b=4 at 5 (never answered), c=5 at 6. */
+/** a=1 at 2, a=2 and b=3 at 3, a deleted at 4, b=4 at 5 (unacknowledged), c=5 at 6. */
 function sampleHistory(): WriteHistory {
   const history = new WriteHistory();
   history.acknowledge(2, [put('a', '1')]);
@@ -43,7 +40,7 @@ function verdict(tell: (log: WatchLog) => void, { history = sampleHistory(), sha
   return judgeWatches(history, [log], { lastRevision: 6, kvs: held });
 }
 
-describe('the judge of watches accepts a run', () => {
+describe('checkWatches accepts a run', () => {
   test('with all events in order, over any number of responses', () => {
     const one = verdict((log) => log.given([at2, at3a, at3b, at4, at5, at6], 6));
     const many = verdict((log) => {
@@ -59,7 +56,7 @@ describe('the judge of watches accepts a run', () => {
     ]);
   });
 
-  test('with a share of them, and with a gap that compaction explains', () => {
+  test('with a subset of the events, and a gap caused by compaction', () => {
     const puts = verdict(
       (log) => {
         log.given([at3b, at5], 5);
@@ -75,7 +72,7 @@ describe('the judge of watches accepts a run', () => {
     expect([puts.problems, late.problems]).toEqual([[], []]);
   });
 
-  test('with a watch from now on, and revisions that nobody was told of', () => {
+  test('with a watch from the current revision, and unobserved revisions', () => {
     const log = new WatchLog('w', everything, 0);
     log.created(5);
     log.given([at6], 6);
@@ -83,7 +80,7 @@ describe('the judge of watches accepts a run', () => {
   });
 });
 
-test('only what is sure is judged of keys that an unanswered write may have changed', () => {
+test('with uncertain keys that an unacknowledged write may have changed', () => {
   const history = new WriteHistory();
   history.unknown.push([put('a', '1'), put('b', '2')]);
   history.acknowledge(4, [put('b', '3')]);
@@ -93,27 +90,27 @@ test('only what is sure is judged of keys that an unanswered write may have chan
   expect(judgeWatches(history, [log], { lastRevision: 4, kvs: held })).toEqual({ problems: [], unknownCount: 2 });
 });
 
-describe('the judge of watches complains', () => {
+describe('checkWatches reports a violation', () => {
   const wrong: [string, (log: WatchLog) => void][] = [
     ['an event is missing', (log) => log.given([at2, at3a, at3b, at5, at6], 6)],
     ['the last event is missing', (log) => log.given([at2, at3a, at3b, at4, at5], 5)],
     [
-      'progress passed an event',
+      'a progress notification skips an event',
       (log) => {
         log.progress(2);
         log.given([at3a, at3b, at4, at5, at6], 6);
       },
     ],
-    ['an event comes twice', (log) => log.given([at2, at2, at3a, at3b, at4, at5, at6], 6)],
+    ['an event is duplicated', (log) => log.given([at2, at2, at3a, at3b, at4, at5, at6], 6)],
     [
-      'an event comes again later',
+      'an event is repeated later',
       (log) => {
         log.given([at2, at3a, at3b, at4], 4);
         log.given([at4, at5, at6], 6);
       },
     ],
-    ['revisions go back', (log) => log.given([at3a, at3b, at2, at4, at5, at6], 6)],
-    ['keys of a revision change places', (log) => log.given([at2, at3b, at3a, at4, at5, at6], 6)],
+    ['revisions go backward', (log) => log.given([at3a, at3b, at2, at4, at5, at6], 6)],
+    ['the keys of a revision are reordered', (log) => log.given([at2, at3b, at3a, at4, at5, at6], 6)],
     [
       'a revision is split',
       (log) => {
@@ -121,7 +118,7 @@ describe('the judge of watches complains', () => {
         log.given([at3b, at4, at5, at6], 6);
       },
     ],
-    ['half a revision is lost', (log) => log.given([at2, at3a, at4, at5, at6], 6)],
+    ['part of a revision is lost', (log) => log.given([at2, at3a, at4, at5, at6], 6)],
     ['a value is wrong', (log) => log.given([[2, { ...at2[1], value: '7' }], at3a, at3b, at4, at5, at6], 6)],
     ['a version is wrong', (log) => log.given([at2, [3, { ...at3a[1], version: 3 }], at3b, at4, at5, at6], 6)],
     [
@@ -129,26 +126,26 @@ describe('the judge of watches complains', () => {
       (log) => log.given([at2, [3, { ...at3a[1], createRevision: 3 }], at3b, at4, at5, at6], 6),
     ],
     [
-      'what was before is wrong',
+      'a previous value is wrong',
       (log) => log.given([at2, at3a, at3b, [4, { ...at4[1], previous: before('1', 2) }], at5, at6], 6),
     ],
     ['an event is ahead of its header', (log) => log.given([at2, at3a, at3b, at4, at5, at6], 5)],
     [
-      'progress goes back',
+      'progress goes backward',
       (log) => {
         log.given([at2, at3a, at3b, at4, at5, at6], 6);
         log.progress(4);
       },
     ],
     [
-      'nobody asked for the compaction',
+      'the compaction was never requested',
       (log) => {
         log.compacted(5);
         log.given([at5, at6], 6);
       },
     ],
     [
-      'compaction had not passed it',
+      'the compaction did not affect the watch',
       (log) => {
         log.given([at2, at3a, at3b, at4], 4);
         log.compacted(4);
@@ -162,7 +159,7 @@ describe('the judge of watches complains', () => {
     expect(verdict(tell).problems).not.toEqual([]);
   });
 
-  test('when a write without an answer happened twice', () => {
+  test('when an unacknowledged write was applied twice', () => {
     const history = sampleHistory();
     history.acknowledged.delete(6);
     const again: Given = [6, { ...put('b', '4'), createRevision: 3, version: 3, previous: before('4', 5) }];
@@ -180,7 +177,7 @@ describe('the judge of watches complains', () => {
     }
   });
 
-  test('when the store holds something else, or two writes share a revision', () => {
+  test('when the final state differs, or two writes share a revision', () => {
     const all = (log: WatchLog): void => log.given([at2, at3a, at3b, at4, at5, at6], 6);
     const history = sampleHistory();
     history.acknowledge(6, [put('d', '8')]);

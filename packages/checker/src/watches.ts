@@ -1,8 +1,8 @@
 /**
- * Checks that every watcher got all events of its keys, in order and once. Each revision belongs to
- * one write, so the history is known revision by revision: from the writer where it was
- * acknowledged, else from readers and watchers that saw it. Every watcher must have got its events
- * of each revision it covers, in order, once, completely.
+ * Checks that each watcher received every event for its keys in the revisions that it covers, in
+ * order and exactly once. Each revision belongs to one write, so the expected events are known:
+ * from the writer if the write was acknowledged, and otherwise from the readers and watchers that
+ * observed it.
  */
 import type { KeyValue } from '@quorate/proto';
 import { firstAbove, KnownWrites, named, type Witness, type WriteHistory, type Written } from './writes.ts';
@@ -14,7 +14,7 @@ export interface Seen extends Written {
   readonly previous: { readonly value: string; readonly modRevision: number } | undefined;
 }
 
-/** The keys of a watch: those in [key, end), one key without `end`. */
+/** The key range and filters of a watch. The range is [key, end), or one key without `end`. */
 export interface WatchShape {
   readonly key: string;
   readonly end: string | undefined;
@@ -23,18 +23,18 @@ export interface WatchShape {
   readonly prevKv: boolean;
 }
 
-/** Everything one watcher was given over all its streams, and where it goes on. */
+/** Records everything that one watcher received across all its streams, and its resume revision. */
 export class WatchLog implements Witness {
   readonly name: string;
   readonly shape: WatchShape;
   readonly problems: string[] = [];
-  /** Revisions it need not have seen, because compaction had passed them: [from, to). */
+  /** Revision ranges [from, to) that the watcher missed because of compaction. */
   readonly gaps: { readonly from: number; readonly to: number }[] = [];
   readonly #seen = new Map<number, Seen[]>();
   #first = 0;
   #next: number;
 
-  /** `startRevision` 0: from whenever the watch is created. */
+  /** A `startRevision` of 0 starts at the revision at which the watch is created. */
   constructor(name: string, shape: WatchShape, startRevision: number) {
     this.name = name;
     this.shape = shape;
@@ -42,12 +42,12 @@ export class WatchLog implements Witness {
     this.#first = startRevision;
   }
 
-  /** First revision that is wanted; 0 before anything is known. */
+  /** The next expected revision, or 0 if it is not known yet. */
   get next(): number {
     return this.#next;
   }
 
-  /** First revision it ever wanted. */
+  /** The first revision that the watch covers. */
   get first(): number {
     return this.#first;
   }
@@ -72,14 +72,14 @@ export class WatchLog implements Witness {
     return count;
   }
 
-  /** A member accepted the watch, at `revision`. */
+  /** Records that a member created the watch at `revision`. */
   created(revision: number): void {
     if (this.#next > 0) return;
     this.#next = revision + 1;
     this.#first = this.#next;
   }
 
-  /** Whole responses: events with their revisions, and the revision of the header. */
+  /** Records a complete response: its events with their revisions, and its header revision. */
   given(events: readonly (readonly [revision: number, seen: Seen])[], headerRevision: number): void {
     let last = this.#next - 1;
     let at = 0;
@@ -95,13 +95,13 @@ export class WatchLog implements Witness {
     this.#next = Math.max(this.#next, last + 1);
   }
 
-  /** A member said that everything up to `revision` was given. */
+  /** Records a progress notification: all events up to `revision` were delivered. */
   progress(revision: number): void {
     if (revision < this.#next - 1) this.problems.push(`progress at ${revision} although ${this.#next} was next`);
     this.#next = Math.max(this.#next, revision + 1);
   }
 
-  /** A member ended the watch because compaction had passed what was next. */
+  /** Records that the watch was canceled because its next revision was compacted. */
   compacted(compactRevision: number): void {
     if (compactRevision <= this.#next) {
       this.problems.push(`ended by compaction at ${compactRevision} although ${this.#next} was next`);
@@ -111,7 +111,7 @@ export class WatchLog implements Witness {
     this.#next = compactRevision;
   }
 
-  /** Whether it must have seen its share of `revision`. */
+  /** Whether the watcher must have received its events of `revision`. */
   covers(revision: number): boolean {
     if (this.#first === 0 || revision < this.#first || revision >= this.#next) return false;
     return !this.gaps.some(({ from, to }) => revision >= from && revision < to);
@@ -126,22 +126,22 @@ export class WatchLog implements Witness {
 
 export interface Verdict {
   readonly problems: readonly string[];
-  /** Revisions that no writer and no watcher got. */
+  /** Number of revisions that no writer or watcher observed. */
   readonly unknownCount: number;
 }
 
 const problemsMax = 20;
 
-/** The end of a run. */
+/** The state at the end of a run. */
 export interface End {
   readonly lastRevision: number;
-  /** What the store holds then; undefined when nobody could read it. */
+  /** The final contents of the store, or undefined if they could not be read. */
   readonly kvs: readonly KeyValue[] | undefined;
-  /** Watchers that nobody could bring up to date. */
+  /** Watchers that are allowed to lag, because they could not be caught up. */
   readonly late?: ReadonlySet<WatchLog>;
 }
 
-/** What is compared with each other. */
+/** The observations that are checked against each other. */
 interface Seeing {
   readonly truth: KnownWrites;
   readonly logs: readonly WatchLog[];
@@ -154,7 +154,7 @@ export function judgeWatches(history: WriteHistory, logs: readonly WatchLog[], e
   return { problems: problems.slice(0, problemsMax), unknownCount: end.lastRevision - 1 - truth.revisions.length };
 }
 
-/** Only of the watchers and the store, not of the writes themselves. */
+/** Returns the problems of the watchers and the final store, excluding those of the writes. */
 export function watchProblems(history: WriteHistory, { truth, logs, end }: Seeing): string[] {
   const ofLogs = logs.flatMap((log) => {
     const isLate = log.next <= end.lastRevision && end.late?.has(log) !== true;
@@ -169,7 +169,7 @@ export function watchProblems(history: WriteHistory, { truth, logs, end }: Seein
   return [...ofLogs, ...storeProblems(history.firstRevision, { truth, logs, end })];
 }
 
-/** Whether a watcher was given its share of every revision it covers, and nothing else. */
+/** Checks that a watcher received exactly its events of every revision that it covers. */
 function shareProblems(log: WatchLog, truth: KnownWrites): string[] {
   const problems: string[] = [];
   for (let i = firstAbove(truth.revisions, log.first - 1); i < truth.revisions.length; i++) {
@@ -201,14 +201,16 @@ interface KeyState {
 }
 
 /**
- * Versions, create revisions and previous values of all events, and the store in the end, against a
- * replay of the truth.
+ * Replays the known writes to check the versions, create revisions and previous values of all
+ * events, and the final store.
  */
 function storeProblems(firstRevision: number, { truth, logs, end }: Seeing): string[] {
   const { lastRevision, kvs } = end;
   const problems: string[] = [];
   const states = new Map<string, KeyState>();
-  /** Keys with an uncertain state: a write without a complete record may have changed them. */
+  /**
+   * Keys whose state is uncertain, because an incompletely observed write may have changed them.
+   */
   const doubts = new Set<string>();
   const doubt = (keys: readonly string[]): void => {
     for (const key of keys) doubts.add(key);
@@ -224,7 +226,7 @@ function storeProblems(firstRevision: number, { truth, logs, end }: Seeing): str
       if (value === undefined) states.delete(key);
       else states.set(key, { value, createRevision, modRevision: revision, version });
       const isSure = !doubts.has(key);
-      // A deletion leaves nothing to be unsure of.
+      // After a delete, the state of the key is certain again.
       if (value === undefined) doubts.delete(key);
       if (!isSure) continue;
       const due = value === undefined ? { createRevision: 0, version: 0 } : { createRevision, version };

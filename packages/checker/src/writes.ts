@@ -1,23 +1,23 @@
-/** The writes of a store as far as its clients know them, and which of them have happened. */
+/** Tracks the writes that clients attempted, and determines which of them took effect. */
 import { binarySearch } from '@quorate/base';
 
-/** One key changed by a write. Values of a history are unique. */
+/** One key changed by a write. Values are unique within a history. */
 export interface Written {
   readonly key: string;
-  /** Undefined: a deletion. */
+  /** Undefined for a delete. */
   readonly value: string | undefined;
 }
 
-/** The history as the writers know it. */
+/** The history as the writers observed it. */
 export class WriteHistory {
-  /** Where it begins; the writers' keys did not exist before. */
+  /** The first revision of the history. The writers' keys did not exist before it. */
   readonly firstRevision: number;
   readonly acknowledged: Map<number, readonly Written[]> = new Map();
-  /** Writes without an answer: they may have happened. */
+  /** Unacknowledged writes, which may or may not have taken effect. */
   readonly unknown: (readonly Written[])[] = [];
-  /** What readers found, by the revision that wrote it. */
+  /** Values returned by reads, by the revision that wrote them. */
   readonly read: Map<number, Written[]> = new Map();
-  /** Highest revision of a compaction request. */
+  /** Highest revision for which a compaction was requested. */
   compactedMax = 0;
   readonly problems: string[] = [];
 
@@ -32,7 +32,7 @@ export class WriteHistory {
     this.acknowledged.set(revision, written);
   }
 
-  /** A reader found what `revision` wrote. */
+  /** Records that a read returned a value written at `revision`. */
   find(revision: number, found: Written): void {
     const others = this.read.get(revision);
     if (others === undefined) this.read.set(revision, [found]);
@@ -46,27 +46,27 @@ export class WriteHistory {
   }
 }
 
-/** What somebody saw of the writes. */
+/** An observer of writes, such as a watcher. */
 export interface Witness {
-  /** Revisions of which it saw something. */
+  /** Revisions at which it observed a change. */
   readonly revisions: Iterable<number>;
   at(revision: number): readonly Written[];
-  /** Whether it would have seen every change of the key between these revisions, both included. */
+  /** Whether it would have observed every change to the key in [from, to]. */
   wouldSee(key: string, from: number, to: number): boolean;
 }
 
-/** The writes that are known to have happened, and what else may have. */
+/** The writes known to have taken effect, and the keys that other writes may have changed. */
 export class KnownWrites {
   readonly firstRevision: number;
-  /** With a known write, in order. */
+  /** Sorted revisions with a known write. */
   readonly revisions: readonly number[];
   readonly problems: readonly string[];
   readonly #acknowledged: ReadonlyMap<number, readonly Written[]>;
   readonly #witnesses: readonly Witness[];
   readonly #writes = new Map<number, readonly Written[]>();
-  /** Keys that a known revision may also have changed without a witness. */
+  /** Keys that a known revision may also have changed without being observed. */
   readonly #unseen = new Map<number, readonly string[]>();
-  /** Keys of writes of which it is not known whether they happened. */
+  /** Keys of writes whose outcome is still unknown. */
   readonly #open: ReadonlySet<string>;
 
   constructor(history: WriteHistory, witnesses: readonly Witness[], lastRevision: number) {
@@ -88,7 +88,7 @@ export class KnownWrites {
     this.problems = [...strange, ...repeatedValues(this.#writes)];
   }
 
-  /** Changes of a known revision; unordered unless {@link isOrdered}. */
+  /** Returns the changes of a known revision, unordered unless {@link isOrdered}. */
   at(revision: number): readonly Written[] {
     return this.#writes.get(revision) ?? [];
   }
@@ -97,21 +97,21 @@ export class KnownWrites {
     return this.#acknowledged.has(revision);
   }
 
-  /** Keys that `revision` may also have changed. */
+  /** Returns the keys that `revision` may also have changed. */
   unseenAt(revision: number): readonly string[] {
     return this.#unseen.get(revision) ?? [];
   }
 
   /**
-   * Keys that writes of which nobody knows may have changed between two revisions, both included,
-   * none of which is known.
+   * Returns the keys that unobserved writes may have changed in [from, to], a range without known
+   * revisions.
    */
   hiddenIn(from: number, to: number): readonly string[] {
     if (from > to) return [];
     return [...this.#open].filter((key) => this.#mayHide(key, from, to));
   }
 
-  /** Whether the key may have changed in (after, to] by a write that {@link at} does not have. */
+  /** Whether a write that is missing from {@link at} may have changed the key in (after, to]. */
   mayHaveChanged(key: string, after: number, to: number): boolean {
     const isOpen = this.#open.has(key);
     if (!isOpen && this.#unseen.size === 0) return false;
@@ -130,8 +130,8 @@ export class KnownWrites {
   }
 
   /**
-   * Gathers what witnesses tell of a revision for which no writer got an answer. Returns whether
-   * somebody tried to write it.
+   * Combines the observations of an unacknowledged revision. Returns whether any client attempted
+   * that write.
    */
   #learn(revision: number, attempts: Attempts, read: readonly Written[]): boolean {
     const seen = new Map(read.map((written) => [written.key, written]));
@@ -156,10 +156,10 @@ export function firstAbove(sorted: readonly number[], limit: number): number {
   return binarySearch(0, sorted.length, (i) => sorted[i]! > limit);
 }
 
-/** The writes that may have happened, each of them once. */
+/** Matches observed changes to unacknowledged writes, each of which can take effect only once. */
 class Attempts {
   readonly #byValue = new Map<string, readonly Written[]>();
-  /** Of one key alone: how many. */
+  /** Number of unmatched single-key deletes per key. */
   readonly #deletions = new Map<string, number>();
   readonly #byAttempt: readonly (readonly Written[])[];
   readonly #happened = new Set<readonly Written[]>();
@@ -174,14 +174,14 @@ class Attempts {
     }
   }
 
-  /** The attempt that did this, which then has happened. */
+  /** Returns the attempt that explains these changes, and marks it as applied. */
   explain(seen: readonly Written[]): readonly Written[] | undefined {
     const attempt = this.#find(seen);
     if (attempt !== undefined) this.#happened.add(attempt);
     return attempt;
   }
 
-  /** Keys of attempts that were not used as an explanation. */
+  /** Returns the keys of unmatched attempts. */
   openKeys(): Set<string> {
     const isDeletion = (attempt: readonly Written[]): boolean =>
       attempt.length === 1 && attempt[0]!.value === undefined;
@@ -204,7 +204,7 @@ class Attempts {
       this.#deletions.set(first!.key, left - 1);
       return seen;
     }
-    // Deletions of a write whose puts only others were to see.
+    // Only the deletes of a multi-key write were observed; its puts were filtered out.
     return this.#byAttempt.find(isPartOf);
   }
 }

@@ -1,4 +1,4 @@
-/** Users on members of virtual time: rights that come and go. */
+/** Authentication and changing permissions in a simulated cluster. */
 
 import { decide } from '@quorate/auth';
 import { SeededRandom } from '@quorate/base';
@@ -33,7 +33,7 @@ interface Answered {
   readonly error: Error | undefined;
 }
 
-/** A call that is begun; what it was answered with first. */
+/** A started call and its first response. */
 class Call implements ServerCall {
   readonly path = '';
   readonly peer = 'test';
@@ -108,7 +108,7 @@ let cluster: SimCluster;
 
 async function start(size: number, seed = 1, config: SimConfig = memberDefaults): Promise<void> {
   cluster = new SimCluster({ seed, size, config });
-  // It wants every value to be another one.
+  // The reference history requires unique values.
   vi.spyOn(cluster.truth, 'record').mockReturnValue(undefined);
   cluster.start();
   await cluster.runUntil('a leader', () => cluster.converged(), 30_000);
@@ -118,14 +118,14 @@ function methodOf(name: string, member: number): ServiceMethod {
   return memberServices(cluster.members[member]!.running!).find(({ path }) => path.endsWith(`.${name}`))!;
 }
 
-/** Begins `Auth/UserAdd` or another method on a member. */
+/** Starts `Auth/UserAdd` or another Auth method on a member. */
 function begin(name: string, request: Record<string, unknown>, metadata = own, member = 0): Call {
   return new Call(methodOf(name, member), metadata).begin(request);
 }
 
 async function ask(name: string, request: Record<string, unknown> = {}, metadata = own, member = 0): Promise<Answered> {
   const call = begin(name, request, metadata, member);
-  await cluster.runUntil(`an answer to ${name}`, () => call.answers.length > 0, 20_000);
+  await cluster.runUntil(`a response to ${name}`, () => call.answers.length > 0, 20_000);
   call.leave();
   return call.answers[0]!;
 }
@@ -145,7 +145,7 @@ async function logIn(name: string, member = 0): Promise<ServerCall['metadata']> 
 const key = (text: string): Buffer => Buffer.from(text);
 const { READ, WRITE, READWRITE } = PermissionType;
 
-/** Root, and users with a role of their own for what they may do below `/a/` or `/b/`. */
+/** Creates root, and users that each have their own role for `/a/` or `/b/`. */
 async function enable(): Promise<void> {
   await must('Auth/UserAdd', AuthUserAddRequest.create({ name: 'root', password: 'root' }) as never);
   await must('Auth/UserGrantRole', { user: 'root', role: 'root' });
@@ -175,13 +175,13 @@ function letterOf({ message, error }: Answered): string {
   return letters[kvErrorCodeOf(error?.message ?? reason ?? '')!] ?? '.';
 }
 
-describe('on three members', () => {
+describe('auth on three members', () => {
   beforeEach(async () => {
     await start(3, 1, { ...memberDefaults, clientCertAuth: true });
     await enable();
   });
 
-  test('a token is good on every member at once, until the password is another one', async () => {
+  test('a token is immediately valid on every member until the password changes', async () => {
     const reader = await logIn('reader', 1);
     const range = { key: key('/a/1'), serializable: true };
     for (const member of [0, 1, 2]) expect(letterOf(await ask('KV/Range', range, reader, member))).toBe('.');
@@ -190,7 +190,7 @@ describe('on three members', () => {
       expect(letterOf(await ask('KV/Range', { ...range, serializable: false }, reader, member))).toBe('t');
   });
 
-  test('a token ends when it was not used for its time', async () => {
+  test('a token expires after being unused for its TTL', async () => {
     const [idle, used] = [await logIn('reader'), await logIn('reader')];
     const range = { key: key('/a/1') };
     for (let i = 0; i < 4; i++) {
@@ -200,7 +200,7 @@ describe('on three members', () => {
     expect(letterOf(await ask('KV/Range', range, idle))).toBe('t');
   });
 
-  test('a right that was just given holds wherever it is asked for', async () => {
+  test('a new permission immediately applies on every member', async () => {
     const other = await logIn('other');
     for (const [i, member] of [0, 1, 2, 0, 1, 2].entries()) {
       const at = { key: key(`/c/${i}`) };
@@ -213,10 +213,10 @@ describe('on three members', () => {
     }
   });
 
-  test('a put meets the users at its own place in the log, whatever they were when it came in', async () => {
+  test('a put is authorized at its position in the log, not when it arrives', async () => {
     const writer = await logIn('writer');
     const stored: string[] = [];
-    /** Puts on all members in turn until a change is answered: what they were answered. */
+    /** Sends puts to each member in turn until a change completes, and returns their results. */
     const putsDuring = async (name: string, request: Record<string, unknown>): Promise<string> => {
       const change = begin(name, request);
       const puts: Call[] = [];
@@ -244,11 +244,11 @@ describe('on three members', () => {
     expect(rows).toEqual(stored.sort().map((text) => [text, text]));
   });
 
-  test('watches end when their callers may not read any more; others go on', async () => {
+  test('cancels only the watches whose callers lose read permission', async () => {
     const watch = { createRequest: WatchCreateRequest.create({ key: key('/a/1') }) };
     const watching = begin('Watch/Watch', watch, await logIn('reader'), 1);
     const root = begin('Watch/Watch', watch, await logIn('root'), 1);
-    await cluster.runUntil('both to watch', () => watching.answers.length + root.answers.length === 2, 10_000);
+    await cluster.runUntil('both watches to be created', () => watching.answers.length + root.answers.length === 2, 10_000);
     await must('Auth/UserRevokeRole', { name: 'reader', role: 'reader' });
     await must('KV/Put', { key: key('/a/1'), value: key('secret') });
     await cluster.runUntil('the event', () => root.answers.length === 2, 10_000);
@@ -256,7 +256,7 @@ describe('on three members', () => {
     expect(root.answers.map(({ message }) => (message as WatchResponse).events.length)).toEqual([0, 1]);
   });
 
-  test('who waits for a lock loses the place with the right to it', async () => {
+  test('removes a lock waiter that loses its permission', async () => {
     await must('Auth/RoleGrantPermission', {
       name: 'other',
       perm: Permission.create({ key: key('/a/line/'), rangeEnd: key('/a/line0'), permType: READWRITE }),
@@ -266,21 +266,21 @@ describe('on three members', () => {
     await cluster.run(1_000);
     expect(waiting.answers).toEqual([]);
     await must('Auth/UserRevokeRole', { name: 'other', role: 'other' });
-    await cluster.runUntil('the end', () => waiting.answers.length > 0, 10_000);
+    await cluster.runUntil('the call to finish', () => waiting.answers.length > 0, 10_000);
     expect(letterOf(waiting.answers[0]!)).toBe('d');
   });
 
-  test('who waited for a lock before there were users has to say who it is', async () => {
+  test('rejects an anonymous lock waiter once auth is enabled', async () => {
     await must('Auth/AuthDisable');
     await must('Lock/Lock', { name: key('/a/line') });
     const waiting = begin('Lock/Lock', { name: key('/a/line') }, none);
     await cluster.run(1_000);
     await must('Auth/AuthEnable');
-    await cluster.runUntil('the end', () => waiting.answers.length > 0, 10_000);
+    await cluster.runUntil('the call to finish', () => waiting.answers.length > 0, 10_000);
     expect(letterOf(waiting.answers[0]!)).toBe('e');
   });
 
-  test('a certificate names the user where there is no token, but not through the gateway', async () => {
+  test('authenticates by client certificate without a token, except through the gateway', async () => {
     const range = methodOf('KV/Range', 0);
     const gateway = { get: (name: string) => (name === 'grpcgateway-accept' ? 'application/json' : undefined) };
     const calls = [none, gateway, withToken('wrong.1')].map((metadata) =>
@@ -291,7 +291,7 @@ describe('on three members', () => {
   });
 });
 
-/** A member's users, and its answers to them, as text. */
+/** Serializes a member's users and its authorization decisions for them. */
 function usersOf(member: number): string {
   const { auth } = cluster.members[member]!.running!.state;
   const verdicts = auth.userNames.flatMap((username) =>
@@ -304,8 +304,8 @@ function usersOf(member: number): string {
   return [auth.enabled, auth.revision, ...auth.roleNames, ...verdicts].join('\n');
 }
 
-test.each([2, 3, 4])('users are the same on all members, whatever happened to some, seed %d', async (seed) => {
-  // Members that were away need a snapshot soon.
+test.each([2, 3, 4])('users converge on all members despite faults, seed %d', async (seed) => {
+  // Makes members that were down need a snapshot.
   await start(3, seed, { ...memberDefaults, snapshotCount: 20, snapshotCatchUpEntries: 5, keptLogBytes: 0 });
   await enable();
   const random = new SeededRandom(seed);
@@ -333,7 +333,7 @@ test.each([2, 3, 4])('users are the same on all members, whatever happened to so
     if (random.below(10) === 0) other.start();
   }
   for (const member of cluster.members) member.start();
-  await cluster.runUntil('all to be level', () => cluster.converged(), 120_000);
+  await cluster.runUntil('all members to catch up', () => cluster.converged(), 120_000);
   const users = usersOf(0);
   expect(users).toContain('undefined');
   expect([usersOf(1), usersOf(2)]).toEqual([users, users]);

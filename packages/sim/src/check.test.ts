@@ -50,7 +50,7 @@ const at = (revision: number, value: string | undefined, modRevision = revision)
   found: value === undefined ? undefined : { value, modRevision },
 });
 
-describe('a sound history', () => {
+describe('a correct history', () => {
   test('is accepted with writes, reads, deletes, swaps and unknown outcomes', () => {
     const history = historyOf(
       [put1, { kind: 'put', revision: 2 }, 10, 25],
@@ -77,35 +77,35 @@ describe('a broken history is rejected', () => {
       'an acknowledged write is lost',
       historyOf([{ kind: 'put', key: 'x', value: 'x' }, { kind: 'put', revision: 3 }, 10, 40]),
     ],
-    ['an acknowledged write is elsewhere', historyOf([put1, { kind: 'put', revision: 3 }, 10, 40])],
-    ['an answer is ahead of every member', historyOf([getA, at(9, undefined), 10, 40])],
+    ['an acknowledged write has the wrong revision', historyOf([put1, { kind: 'put', revision: 3 }, 10, 40])],
+    ['a response is ahead of every member', historyOf([getA, at(9, undefined), 10, 40])],
     ['a read is stale', historyOf([put3, { kind: 'put', revision: 5 }, 35, 55], [getA, at(2, '1'), 56, 58])],
     ['a read is wrong', historyOf([getA, at(2, '7'), 10, 40])],
     ['a read misses a key', historyOf([getA, at(3, undefined), 10, 40])],
     ['a read sees a deleted key', historyOf([getA, at(4, '1', 2), 10, 60])],
     ['a serializable read is wrong', historyOf([staleA, at(3, '3', 5), 10, 60])],
     ['a mod revision is wrong', historyOf([getA, at(3, '1', 3), 10, 60])],
-    ['a refused write took effect', historyOf([put2, 'refused', 10, 40])],
+    ['a rejected write took effect', historyOf([put2, 'refused', 10, 40])],
     ['a write took effect before it was invoked', historyOf([put1, 'unknown', 21, 0])],
     [
       'two writes share a revision',
       historyOf([put1, { kind: 'put', revision: 2 }, 10, 22], [put2, { kind: 'put', revision: 2 }, 23, 40]),
     ],
     [
-      'revisions go back in real time',
+      'revisions go backward in real time',
       historyOf(
         [put3, { kind: 'put', revision: 5 }, 10, 51],
         [deleteA, { kind: 'delete', revision: 4, deleted: 1 }, 52, 53],
       ),
     ],
     [
-      'a delete claims a key that was not there',
+      'a delete reports a key that did not exist',
       historyOf([deleteA, { kind: 'delete', revision: 5, deleted: 1 }, 10, 60]),
     ],
-    ['a delete claims nothing was there', historyOf([deleteA, { kind: 'delete', revision: 3, deleted: 0 }, 10, 60])],
+    ['a delete misses an existing key', historyOf([deleteA, { kind: 'delete', revision: 3, deleted: 0 }, 10, 60])],
     ['a delete is at the wrong revision', historyOf([deleteA, { kind: 'delete', revision: 3, deleted: 1 }, 10, 60])],
     [
-      'a swap succeeded against its guard',
+      'a compare-and-swap succeeded although its condition was false',
       historyOf([
         { kind: 'swap', key: 'a', expectModRevision: 2, value: '3' },
         { kind: 'swap', revision: 5, succeeded: true },
@@ -114,7 +114,7 @@ describe('a broken history is rejected', () => {
       ]),
     ],
     [
-      'a swap failed against its guard',
+      'a compare-and-swap failed although its condition was true',
       historyOf([
         { kind: 'swap', key: 'a', expectModRevision: 2, value: 'y' },
         { kind: 'swap', revision: 3, succeeded: false },
@@ -123,7 +123,7 @@ describe('a broken history is rejected', () => {
       ]),
     ],
     [
-      'a failed swap wrote',
+      'a failed compare-and-swap wrote its value',
       historyOf([
         { kind: 'swap', key: 'b', expectModRevision: 9, value: '2' },
         { kind: 'swap', revision: 3, succeeded: false },
@@ -131,7 +131,7 @@ describe('a broken history is rejected', () => {
         60,
       ]),
     ],
-    ['a read goes back after another read', historyOf([getA, at(5, '3'), 10, 51], [getA, at(3, '1', 2), 52, 60])],
+    ['a read is older than an earlier read', historyOf([getA, at(5, '3'), 10, 51], [getA, at(3, '1', 2), 52, 60])],
   ];
 
   test.each(broken)('when %s', (_name, history) => {
@@ -139,8 +139,8 @@ describe('a broken history is rejected', () => {
   });
 });
 
-describe('the truth', () => {
-  test('refuses a gap, a repeat that differs and a value written twice', () => {
+describe('the reference history', () => {
+  test('rejects a revision gap, a divergent replay and a duplicate value', () => {
     const truth = sampleTruth();
     expect(() => truth.record('m2', 7, [put('c', '9', 7)], 60)).toThrow(/after 5/);
     expect(() => truth.record('m2', 3, [put('b', '8', 3)], 60)).toThrow(/differently/);

@@ -1,8 +1,8 @@
 /**
- * One seed of a cluster whose members come and go under load while members crash, lose power,
- * pause, and are cut off. In the end all faults are over: clients are served, all members are
- * equal, nothing acknowledged is lost, and a removed member that is started again learns of its
- * removal from the others, without raising their terms.
+ * Runs one seed of membership changes under load, with crashes, power failures, pauses and
+ * partitions. After the faults stop, clients must be served, all members must converge, and no
+ * acknowledged write may be lost. A removed member that restarts must learn of its removal without
+ * raising the term of the others.
  */
 import { SeededRandom } from '@quorate/base';
 import { Churn, type ChurnCounts } from './churn.ts';
@@ -14,19 +14,19 @@ import { Client } from './workload.ts';
 export interface ChurnReport extends ChurnCounts {
   readonly okCount: number;
   readonly crashCount: number;
-  /** Equal for two runs of one seed. */
+  /** Trace digest, identical for all runs of a seed. */
   readonly digest: string;
 }
 
 const disturbedMs = 40_000;
 const limitMs = 120_000;
-/** Mean virtual milliseconds between two faults. */
+/** Mean time between faults, in virtual milliseconds. */
 const faultPauseMs = 1_500;
 const clientCount = 4;
 
 /**
- * Members change as chance has it; with `sizes`, from the first of them to each of the others in
- * turn. Throws with the seed, what was found and the last events.
+ * Changes the membership at random or, with `sizes`, through each of those cluster sizes in turn.
+ * On failure, throws an error with the seed, the violation and the last events.
  */
 export async function runChurnSeed(seed: number, sizes?: readonly number[]): Promise<ChurnReport> {
   const random = new SeededRandom(seed ^ 0xc0ffee);
@@ -63,7 +63,7 @@ async function live(cluster: SimCluster, churn: Churn, random: SeededRandom): Pr
   stopFaults();
   churn.stop();
   endFaults(cluster);
-  await cluster.runUntil('the last change of members', () => churn.isIdle, limitMs);
+  await cluster.runUntil('the last membership change', () => churn.isIdle, limitMs);
   stopKeeper();
   endFaults(cluster);
   await cluster.runUntil('a leader after the faults', () => cluster.leader() !== undefined, limitMs);
@@ -71,12 +71,12 @@ async function live(cluster: SimCluster, churn: Churn, random: SeededRandom): Pr
   await cluster.runUntil('clients served after the faults', () => history.okCount > before + 5, limitMs);
   for (const client of clients) client.stop();
   await cluster.run(10_000);
-  await cluster.runUntil('all members equal', () => cluster.converged(), limitMs);
+  await cluster.runUntil('all members converged', () => cluster.converged(), limitMs);
 }
 
 /**
- * Faults at random moments, each over after a while. Members are looked up when one strikes: they
- * come and go.
+ * Injects temporary faults at random times. The victim is chosen when the fault occurs, because the
+ * membership changes.
  */
 function disturb(cluster: SimCluster, random: SeededRandom): () => void {
   const { scheduler, members, network, trace } = cluster;
@@ -108,7 +108,7 @@ function slowDown(cluster: SimCluster, victim: SimMember, forMs: number): void {
   });
 }
 
-/** Cuts a member off from all others, or only what it sends. */
+/** Partitions a member from all others, in both directions or only outbound. */
 function isolate({ members, network }: SimCluster, victim: SimMember, isBothWays: boolean): void {
   const own = victim.running?.identity.memberId;
   if (own === undefined) return;
@@ -120,19 +120,19 @@ function isolate({ members, network }: SimCluster, victim: SimMember, isBothWays
   }
 }
 
-/** Those removed are started again, all of them, with the data they had. */
+/** Restarts all removed members with their old data, and checks that they stay out. */
 async function removedStayOut(cluster: SimCluster, departed: readonly SimMember[]): Promise<void> {
   const termOf = (): number => Math.max(...cluster.members.map(({ running }) => running!.headers.header(0).raftTerm));
   const term = termOf();
   const leader = cluster.leader();
   const ids = cluster.members.map(({ running }) => running!.identity.memberId);
-  // A removed member whose old list has no present member cannot learn of its removal, and cannot
-  // disturb the others.
+  // A removed member that knows no current member can neither learn of its removal nor disrupt the
+  // cluster.
   const isLost = ({ running }: SimMember): boolean =>
     running !== undefined && ids.every((id) => running.state.members.get(id) === undefined);
   for (const member of departed) member.start();
   const isOut = (member: SimMember): boolean => !member.alive || isLost(member);
-  await cluster.runUntil('the removed members to end', () => departed.every(isOut), limitMs);
+  await cluster.runUntil('the removed members to exit', () => departed.every(isOut), limitMs);
   await cluster.run(5_000);
   for (const member of departed) {
     if (isLost(member) || /permanently removed/.test(member.refusal ?? '')) continue;

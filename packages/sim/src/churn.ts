@@ -1,8 +1,7 @@
 /**
- * Members that come and go in a simulation, one change at a time, as an operator would do it: added
- * as voters or as learners and promoted, removed, the leader too; started again after they were
- * removed; started without their data. Chosen by chance from the seed, in between and during
- * whatever else goes wrong.
+ * Simulates an operator who changes the membership one step at a time: adds voters, adds and
+ * promotes learners, removes members including the leader, restarts removed members, and starts
+ * members without their data. Steps are drawn from the seed and overlap with other faults.
  */
 import type { MemberId, Random } from '@quorate/base';
 import { type Member as EtcdMember, MemberAddRequest, MemberPromoteRequest, MemberRemoveRequest } from '@quorate/proto';
@@ -10,26 +9,26 @@ import type { Member } from '@quorate/server';
 import type { SimCluster } from './sim-cluster.ts';
 import { SimMember } from './sim-member.ts';
 
-/** Members there are at least and at most, when chance decides. */
+/** Bounds of the cluster size for random changes. */
 const sizes = { min: 1, max: 5 };
-/** How long an operator waits for an answer, and before trying again, in virtual milliseconds. */
+/** The operator's request timeout and retry delay, in virtual milliseconds. */
 const patienceMs = 4_000;
 const againMs = 500;
-/** Longest rest between two changes. */
+/** Maximum pause between two changes. */
 const restMs = 2_500;
 
-/** Numbers of changes so far. */
+/** Number of changes of each kind so far. */
 export interface ChurnCounts {
   added: number;
   promoted: number;
   removed: number;
-  /** Starts without the data that the member had. */
+  /** Number of times that a member was started without its data. */
   wiped: number;
 }
 
 export class Churn {
   readonly counts: ChurnCounts = { added: 0, promoted: 0, removed: 0, wiped: 0 };
-  /** Removed from the cluster, with the data they had. */
+  /** Removed members, which keep their data. */
   readonly departed: SimMember[] = [];
   readonly #cluster: SimCluster;
   readonly #random: Random;
@@ -37,14 +36,14 @@ export class Churn {
   #isStopped = false;
   #isIdle = true;
 
-  /** `path`: numbers of members to pass, one after the other; chance decides when there is none. */
+  /** `path` lists the cluster sizes to reach in turn. Without it, changes are random. */
   constructor(cluster: SimCluster, random: Random, path?: readonly number[]) {
     this.#cluster = cluster;
     this.#random = random;
     this.#path = path;
   }
 
-  /** Whether no change is under way. */
+  /** Whether no change is in progress. */
   get isIdle(): boolean {
     return this.#isIdle;
   }
@@ -55,7 +54,7 @@ export class Churn {
     run.catch((error: unknown) => this.#cluster.scheduler.fail(error));
   }
 
-  /** Begins no further change; one under way is carried through, and so is a path. */
+  /** Starts no more random changes. The current change and any `path` are still completed. */
   stop(): void {
     this.#isStopped = true;
   }
@@ -90,7 +89,8 @@ export class Churn {
     const url = `http://${name}:2380`;
     const isLearner = this.#random.below(3) > 0;
     const id = await this.#until(`${name} added`, async (member) => {
-      // Not asked of a majority, as below: the answer to a change that was made may have been lost.
+      // The response to an earlier attempt may have been lost. Check locally, since the cluster may
+      // have no quorum.
       const known = member.state.members.list().find(({ peerURLs }) => peerURLs.includes(url));
       if (known !== undefined) return known.id;
       const { member: added } = await member.cluster.memberAdd(MemberAddRequest.create({ peerURLs: [url], isLearner }));
@@ -107,17 +107,17 @@ export class Churn {
     this.counts.promoted++;
   }
 
-  /** Starts the new member; it is asked for until it runs, because those it asks may be away. */
+  /** Starts the new member, retrying while the peers that it contacts are down. */
   async #join(name: string, url: string, id: MemberId): Promise<void> {
     const { scheduler, random, network, trace, truth, members } = this.#cluster;
-    // Not asked of a majority: with a voter that does not run yet there may be none.
-    const list = await this.#until('the members', async (member) =>
+    // Read locally: until the new voter runs, the cluster may have no quorum.
+    const list = await this.#until('the member list', async (member) =>
       member.state.members.get(id) === undefined ? undefined : member.state.members.list(),
     );
     const others = list
       .filter((member) => member.id !== id)
       .map(({ name: other, id: otherId, peerURLs }) => ({
-        // One that has not said its name yet has some name in the flags all the same.
+        // A member that has not published its name still needs one in the flags.
         name: other === '' ? `${otherId}` : other,
         peerUrls: peerURLs,
       }));
@@ -150,7 +150,7 @@ export class Churn {
     this.counts.removed++;
     members.splice(members.indexOf(victim), 1);
     this.departed.push(victim);
-    // Its vote may be needed until another has said that it is out.
+    // Keep it running: its vote may be needed until a peer confirms the removal.
     while (!/permanently removed/.test(victim.refusal ?? '')) {
       victim.diskDelayMs = this.#cluster.calmDiskMs;
       victim.start();
@@ -158,7 +158,7 @@ export class Churn {
     }
   }
 
-  /** A member is started without its data, and is to be refused; then it gets its data back. */
+  /** Starts a member without its data, checks that it is rejected, and then restores the data. */
   async #wipe(): Promise<void> {
     const { scheduler, random, network, trace, truth, members } = this.#cluster;
     const at = this.#random.below(members.length);
@@ -179,7 +179,7 @@ export class Churn {
     victim.start();
   }
 
-  /** Asks one member after another until one does it and says so. */
+  /** Retries a request on random members until one acknowledges it. */
   async #until<T>(what: string, ask: (member: Member) => Promise<T | undefined>): Promise<T> {
     const { trace } = this.#cluster;
     for (;;) {
@@ -194,10 +194,7 @@ export class Churn {
     }
   }
 
-  /**
-   * The answer; undefined when there is none in time, as from a member that died, and when it was
-   * refused.
-   */
+  /** Resolves to the response, or to undefined if the request fails or times out. */
   #patiently<T>(answer: Promise<T>): Promise<T | undefined> {
     const failed = answer.catch(() => undefined);
     return Promise.race([failed, this.#sleep(patienceMs).then(() => undefined)]);
@@ -210,7 +207,7 @@ export class Churn {
   }
 }
 
-/** The members as of now. Rejects when that cannot be made sure of. */
+/** Returns the member list after a linearizable read. Rejects if that read fails. */
 function currentList(member: Member): Promise<EtcdMember[]> {
   return new Promise((resolve, reject) => {
     member.reads.confirm((error) => {

@@ -1,8 +1,7 @@
 /**
- * The faults of a simulation, of processes, disks and the network, and their times: a plan drawn
- * from the seed before the run, so that it can be printed, and shrunk by leaving faults out. Every
- * fault repairs itself after a while, except that members which crashed are started again by the
- * plan.
+ * Process, disk and network faults. They are planned from the seed before the run, so that a plan
+ * can be printed, and shrunk by omitting faults. Every fault is temporary, and crashed members are
+ * restarted.
  */
 import { type CrashPointName, crashPointNames, type Random } from '@quorate/base';
 import { CompactionRequest, MoveLeaderRequest } from '@quorate/proto';
@@ -29,7 +28,7 @@ export type Fault =
   | { readonly kind: 'defragment'; readonly member: number }
   | { readonly kind: 'moveLeader'; readonly to: number };
 
-/** A fault and when it strikes, in milliseconds from the start of the disturbed phase. */
+/** A fault and its time, in milliseconds from the start of the fault phase. */
 export interface PlannedFault {
   readonly atMs: number;
   readonly fault: Fault;
@@ -67,7 +66,7 @@ function drawFault(random: Random, size: number): Fault {
   return { kind: 'moveLeader', to: random.below(size) };
 }
 
-/** One member alone, one direction only, one pair (the others reach both), or everything. */
+/** Picks the links to cut: all of one member, its outbound ones, one pair, or all links. */
 function drawCut(random: Random, size: number): [number, number][] {
   const pairs: [number, number][] = [];
   for (let a = 0; a < size; a++) for (let b = 0; b < size; b++) if (a !== b) pairs.push([a, b]);
@@ -101,7 +100,7 @@ function drawNoise(random: Random): NetworkFaults {
   };
 }
 
-/** Brings a fault about now. */
+/** Injects a fault now. */
 export function strike(cluster: SimCluster, fault: Fault): void {
   const { scheduler, members, trace, network, ids } = cluster;
   trace.add(`fault ${JSON.stringify(fault)}`);
@@ -141,7 +140,7 @@ export function strike(cluster: SimCluster, fault: Fault): void {
       compact(members[fault.member]!, fault.behind);
       return;
     case 'defragment':
-      // The result does not matter: it ends with the member, or with its state.
+      // Ignore failures: the member may crash or replace its store while it defragments.
       members[fault.member]!.running?.maintenance.defragment().catch(() => {});
       return;
     case 'moveLeader': {
@@ -152,11 +151,12 @@ export function strike(cluster: SimCluster, fault: Fault): void {
   }
 }
 
-/** How often the keeper looks for members that died at an armed crash point, in milliseconds. */
+/** Interval between checks for members that died at an armed crash point, in milliseconds. */
 const keeperMs = 500;
 
 /**
- * Restarts members that are down, sooner or later, until stopped: the operator of the simulation.
+ * Restarts crashed members after a random delay, like an operator. Returns a function that stops
+ * it.
  */
 export function keepAlive(cluster: SimCluster): () => void {
   let stopped = false;
@@ -171,7 +171,7 @@ export function keepAlive(cluster: SimCluster): () => void {
   };
 }
 
-/** Ends every fault: links heal, disks are quick, all members run. */
+/** Clears all faults: heals the network, restores disk latency and starts all members. */
 export function endFaults(cluster: SimCluster): void {
   cluster.trace.add('faults end');
   cluster.network.heal();

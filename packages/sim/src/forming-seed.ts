@@ -1,13 +1,13 @@
 /**
- * One seed of machines that form a cluster by themselves, and come back by themselves when they
- * lose their disks: started at different times, with a name that leads to some of them or to none,
- * through crashes, power failures, pauses and partitions. At most a minority is without its data at
- * a time. In the end all faults are over, and there is one cluster of exactly these machines, all
- * of them voters, with everything that was acknowledged; no id ever had two data directories.
+ * Runs one seed of hosts that bootstrap a cluster automatically and rejoin after losing their
+ * disks. They start at different times, with incomplete or failing DNS, amid crashes, power
+ * failures, pauses and partitions. At most a minority lacks its data at any time. After the faults
+ * stop, exactly these hosts must be the voters of one cluster that has every acknowledged write,
+ * and no member ID may ever have had two data directories.
  *
  * Each seed then starts a quorum, or all, of the hosts without their volumes. They must not
- * bootstrap while the rest calls them, and a cluster that they do bootstrap must have another ID
- * and leave the returning members alone.
+ * bootstrap while the remaining members contact them. A cluster that they do bootstrap must have a
+ * different ID and must not affect the returning members.
  */
 import { formatId, type Logger, SeededRandom, silentLogger } from '@quorate/base';
 import { MessageType } from '@quorate/proto';
@@ -19,23 +19,23 @@ import { Client } from './workload.ts';
 
 export interface FormingReport {
   readonly crashCount: number;
-  /** Disks that were lost. */
+  /** Number of lost disks. */
   readonly lostCount: number;
-  /** Disks that came back after their member was replaced. */
+  /** Number of disks that came back after their member was replaced. */
   readonly returnedCount: number;
   readonly okCount: number;
-  /** Equal for two runs of one seed. */
+  /** Trace digest, identical for all runs of a seed. */
   readonly digest: string;
 }
 
-/** Virtual milliseconds. */
+/** Durations in virtual milliseconds. */
 const formingMs = 15_000;
 const limitMs = 180_000;
 const clientCount = 3;
-/** Lost disks after the cluster was formed. */
+/** Number of disk losses after the bootstrap. */
 const losses = 4;
 
-/** Throws with the seed, what was found and the last events. */
+/** Runs a seed. On failure, throws an error with the seed, the violation and the last events. */
 export async function runFormingSeed(seed: number): Promise<FormingReport> {
   const machines = new Machines(seed);
   const { cluster } = machines;
@@ -55,9 +55,9 @@ class Machines {
   readonly cluster: SimCluster;
   readonly #random: SeededRandom;
   readonly #urls: readonly string[];
-  /** Disks that were lost and their machines, the last one last. */
+  /** Hosts with their lost disks, oldest first. */
   readonly #former: SimMember[] = [];
-  /** By cluster and member ID. */
+  /** Incarnations by cluster and member ID. */
   readonly #incarnations = new Map<string, bigint>();
   /** `--bootstrap-expect` of replacements; in a cluster that has grown, it is below the size. */
   #expected: number;
@@ -107,15 +107,15 @@ class Machines {
     stopKeeper();
     this.#isDisturbed = false;
     endFaults(cluster);
-    await this.#whole('the cluster whole again');
+    await this.#whole('the cluster recovered');
     const before = history.okCount;
     await cluster.runUntil('clients served after the faults', () => history.okCount > before + 5, limitMs);
     for (const client of clients) client.stop();
     await cluster.run(10_000);
-    await cluster.runUntil('all members equal', () => cluster.converged(), limitMs);
+    await cluster.runUntil('all members converged', () => cluster.converged(), limitMs);
     await (this.#random.below(2) === 0 ? this.#unmountAll() : this.#unmountQuorum());
     await this.#whole('the volumes are back');
-    await cluster.runUntil('all members equal again', () => cluster.converged(), limitMs);
+    await cluster.runUntil('all members converged again', () => cluster.converged(), limitMs);
   }
 
   /** All hosts start without their volumes, which then return one at a time. */
@@ -156,7 +156,7 @@ class Machines {
     return empty;
   }
 
-  /** A disk is lost, perhaps the new one, too, and the old one may come back. */
+  /** Loses a disk, sometimes also its replacement, and sometimes brings the old disk back. */
   async #loseAndHeal(): Promise<void> {
     const { cluster } = this;
     const { members } = cluster;
@@ -171,7 +171,7 @@ class Machines {
     if (this.#random.below(2) === 0) await this.#returnDisk();
   }
 
-  /** The disk that was lost last is started once more, beside the member that has its place. */
+  /** Starts a member on the most recently lost disk, alongside its replacement. */
   async #returnDisk(): Promise<void> {
     const { cluster } = this;
     const former = this.#former.findLast(({ hits }) => hits.has('raftAfterApply'));
@@ -180,7 +180,7 @@ class Machines {
     former.diskDelayMs = cluster.calmDiskMs;
     former.start();
     await cluster.runUntil(
-      'the old disk refused',
+      'the old disk was rejected',
       () => {
         if (!former.alive && !stop()) former.start();
         return stop();
@@ -213,7 +213,7 @@ class Machines {
     return new SimMember({ config, scheduler, random, network, trace, truth, findPeers, logger });
   }
 
-  /** Name servers learn of machines late, and fail. */
+  /** Simulates DNS, which lists hosts late and sometimes fails. */
   #findPeers(): Promise<readonly string[]> {
     const { random } = this.cluster;
     if (!this.#isDisturbed) return Promise.resolve(this.#urls);
@@ -222,15 +222,15 @@ class Machines {
   }
 
   /**
-   * Resolves when all machines are voters of one cluster, and each knows it. A member goes by what
-   * it has applied: disks that are lost before the others know of a promotion are one too many.
+   * Resolves when every host has applied the configuration in which all are voters. Losing a disk
+   * before the others have applied a promotion could cost the quorum.
    */
   async #whole(what: string): Promise<void> {
     const { cluster } = this;
     let nextMs = 0;
     let isFound = false;
     const isWhole = (): boolean => {
-      // To look after each event takes more time than the members do.
+      // Checking after every event would take longer than the simulation itself.
       if (cluster.scheduler.nowMs < nextMs) return false;
       nextMs = cluster.scheduler.nowMs + 100;
       const own = cluster.members.map(({ running }) => running?.identity.memberId);
@@ -243,7 +243,7 @@ class Machines {
     await cluster.runUntil(what, () => (isFound ||= isWhole()), limitMs);
   }
 
-  /** Votes and acknowledgements under one id are all of one data directory. */
+  /** Checks that all votes and acknowledgments under one member ID come from one data directory. */
   #checkIdentity({ clusterId, memberId, incarnation }: PeerIdentity, type: number): void {
     if (type !== MessageType.MSG_APP_RESP && type !== MessageType.MSG_VOTE_RESP) return;
     const key = `${clusterId}/${memberId}`;
@@ -253,7 +253,7 @@ class Machines {
     this.cluster.scheduler.fail(new Error(`two data directories answered as member ${formatId(memberId)}`));
   }
 
-  /** Faults at random moments, each over after a while. Returns what ends them. */
+  /** Injects temporary faults at random times. Returns a function that stops them. */
   #disturb(): () => void {
     const { scheduler, network, trace, members } = this.cluster;
     let isStopped = false;

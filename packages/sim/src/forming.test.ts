@@ -36,7 +36,7 @@ async function holdBack(cluster: SimCluster, held: readonly SimMember[], isDone:
 }
 
 test.each([1, 2, 3])(
-  'a founder that the others did without leads no second cluster when its data is back (seed %i)',
+  'an initial member that was left out of the bootstrap does not lead a second cluster when its data returns (seed %i)',
   async (seed) => {
     const { cluster, machine } = formingCluster(seed);
     const [first, founder, undecided] = cluster.members as [SimMember, SimMember, SimMember];
@@ -45,7 +45,7 @@ test.each([1, 2, 3])(
     await holdBack(cluster, [founder, undecided], () => !first.alive);
     founder.start();
     await holdBack(cluster, [machine(first), undecided], () => founder.running !== undefined);
-    // The undecided one now sees only the founder of the former cluster.
+    // The undecided member now sees only the initial member of the former cluster.
     cluster.network.part([founder.url]);
     undecided.start();
     first.start();
@@ -56,7 +56,7 @@ test.each([1, 2, 3])(
       const leader = cluster.leader()?.running;
       return leader !== undefined && undecided.running?.appliedIndex === leader.appliedIndex;
     };
-    await cluster.runUntil('the undecided one follows', isLevel, limitMs);
+    await cluster.runUntil('the undecided member follows', isLevel, limitMs);
     const lists = [founder, undecided].map(({ running }) => running!.state.members.records());
     expect(lists[0]).toHaveLength(3);
     expect(lists[1]).toEqual(lists[0]);

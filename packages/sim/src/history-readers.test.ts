@@ -8,7 +8,7 @@ import { SimCluster } from './sim-cluster.ts';
 const versionsMax = 50;
 const key = Buffer.from('key');
 
-test.each(['leader', 'follower'])('a reader on a %s holds history up to five times its limit', async (role) => {
+test.each(['leader', 'follower'])('a reader on a %s delays compaction until the history is five times its limit', async (role) => {
   const autoCompaction = { mode: 'periodic', periodMs: 3_600_000, versionsMax } as const;
   const cluster = new SimCluster({ seed: 1, size: 3, config: { ...memberDefaults, autoCompaction } });
   cluster.start();

@@ -1,6 +1,4 @@
-/**
- * Leadership in virtual time: stalled disks and processors, returning members, and quick elections.
- */
+/** Leadership in virtual time: stalled disks and CPUs, returning members, and fast elections. */
 import { MoveLeaderRequest, PutRequest } from '@quorate/proto';
 import { memberDefaults } from '@quorate/server';
 import { expect, test } from 'vitest';
@@ -46,7 +44,7 @@ function successionOf(old: SimMember, cluster: SimCluster, limitMs: number): Pro
 }
 
 test.each([1, 2, 3, 4, 5])(
-  'a leader whose disk hangs is succeeded within two election time-outs, though writes keep coming (seed %i)',
+  'replaces a leader whose disk hangs within two election timeouts, under writes (seed %i)',
   async (seed) => {
     const cluster = await startedCluster(seed);
     const hung = cluster.leader()!;
@@ -75,7 +73,7 @@ test.each([1, 2, 3, 4, 5])(
   },
 );
 
-test('a leader whose processor stood still leads no more when it comes back, and ends equal', async () => {
+test('a paused leader steps down when it resumes, and converges', async () => {
   const cluster = await startedCluster(11);
   const stalled = cluster.leader()!;
   stalled.pause(3 * electionMs);
@@ -84,7 +82,7 @@ test('a leader whose processor stood still leads no more when it comes back, and
   await cluster.runUntil('agreement', () => cluster.converged(), 10_000);
 });
 
-test('when all members stand still at once, the leader stays', async () => {
+test('keeps the leader when all members pause at the same time', async () => {
   const cluster = await startedCluster(12);
   const leader = cluster.leader()!;
   const term = termOf(leader);
@@ -93,7 +91,7 @@ test('when all members stand still at once, the leader stays', async () => {
   expect([cluster.leader(), termOf(leader)]).toEqual([leader, term]);
 });
 
-test('when all disks hang for 1.2 s every 1.3 s, as shared storage may, nobody takes over, and each write is answered', async () => {
+test('keeps the leader and completes every write when all disks hang for 1.2 s every 1.3 s', async () => {
   const cluster = await startedCluster(16);
   const leader = cluster.leader()!;
   const term = termOf(leader);
@@ -119,7 +117,7 @@ test('when all disks hang for 1.2 s every 1.3 s, as shared storage may, nobody t
   isOver = true;
 });
 
-test('a pause shorter than an election time-out costs nobody the leadership', async () => {
+test('keeps the leader through a pause shorter than the election timeout', async () => {
   const cluster = await startedCluster(13);
   const leader = cluster.leader()!;
   const term = termOf(leader);
@@ -129,7 +127,7 @@ test('a pause shorter than an election time-out costs nobody the leadership', as
   expect(termOf(leader)).toBe(term);
 });
 
-test('a follower that was cut off for a hundred time-outs changes neither the leader nor the term when it returns', async () => {
+test('a follower that was partitioned for 100 election timeouts changes neither leader nor term on its return', async () => {
   const cluster = await startedCluster(14);
   const leader = cluster.leader()!;
   const term = termOf(leader);
@@ -143,7 +141,7 @@ test('a follower that was cut off for a hundred time-outs changes neither the le
   expect(cluster.converged()).toBe(true);
 });
 
-test('with one link cut, between the leader and a follower, leadership changes at most once', async () => {
+test('changes the leader at most once when the link between the leader and one follower is cut', async () => {
   const cluster = await startedCluster(15);
   const leader = cluster.leader()!;
   const other = cluster.members.find((member) => member !== leader)!;
@@ -159,7 +157,7 @@ test('with one link cut, between the leader and a follower, leadership changes a
 });
 
 test.each(['handed over', 'killed'])(
-  'writes through every member outlive a leader that is %s, and each is applied once',
+  'writes through every member are applied exactly once when the leader is %s',
   async (how) => {
     const cluster = await startedCluster(21);
     let answered = 0;
@@ -181,7 +179,7 @@ test.each(['handed over', 'killed'])(
     const heir = others[0]!.running!.identity.memberId;
     if (how === 'killed') old.crash('process');
     else void old.running!.maintenance.moveLeader(MoveLeaderRequest.create({ targetID: heir }));
-    await cluster.runUntil('all answers', () => answered === 2 * 6 * count, 60_000);
+    await cluster.runUntil('all responses', () => answered === 2 * 6 * count, 60_000);
     expect(longestMs).toBeLessThan(3 * electionMs);
     const { store } = others[0]!.running!.state;
     expect(store.currentRevision).toBe(1 + answered);
@@ -189,7 +187,7 @@ test.each(['handed over', 'killed'])(
 );
 
 test.each([7, 13, 19])(
-  'a leader that is killed under load is succeeded within an election time-out, whoever loses the first vote (seed %i)',
+  'replaces a leader killed under load within one election timeout, even after a lost first vote (seed %i)',
   async (seed) => {
     const cluster = await startedCluster(seed);
     for (const member of cluster.members) member.diskDelayMs = 20;
@@ -209,7 +207,7 @@ test.each([7, 13, 19])(
 );
 
 test.each([3, 8, 14, 21, 34])(
-  'a leader that stands still is succeeded soon after one election time-out (seed %i)',
+  'replaces a paused leader soon after one election timeout (seed %i)',
   async (seed) => {
     const cluster = await startedCluster(seed);
     const old = cluster.leader()!;
@@ -218,7 +216,7 @@ test.each([3, 8, 14, 21, 34])(
   },
 );
 
-test('a member that is founded alone leads before any election time-out', async () => {
+test('a single-member cluster elects its leader without waiting for an election timeout', async () => {
   const config = { ...memberDefaults, initialElectionTickAdvance: false };
   const cluster = new SimCluster({ seed: 14, size: 1, config });
   cluster.start();

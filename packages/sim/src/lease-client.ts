@@ -1,7 +1,7 @@
 /**
- * A client of a simulation with leases: grants, hangs keys on them, renews them through any member,
- * revokes some and gives others up. A lease must not end before its time to live has passed since
- * the last renewal that was granted was sent, its keys end together, and in the end none is left.
+ * A simulated client that grants leases, attaches keys, renews them through any member, and revokes
+ * or abandons some. It checks that a lease lives for its TTL after the last successful renewal was
+ * sent, that its keys are deleted together, and that none remain at the end.
  */
 import type { LeaseId, Random } from '@quorate/base';
 import type { Change } from '@quorate/mvcc';
@@ -29,13 +29,13 @@ export interface LeaseClientOptions {
 interface Held {
   readonly id: LeaseId;
   readonly ttlMs: number;
-  /** When the last renewal that was granted was sent. */
+  /** Send time of the last successful renewal. */
   grantedMs: number;
-  /** When a renewal was last sent. */
+  /** Send time of the last renewal attempt. */
   sentMs: number;
   isRevoked: boolean;
   isGivenUp: boolean;
-  /** Keys that were put and answered for. */
+  /** Attached keys whose puts were acknowledged. */
   readonly keys: string[];
 }
 
@@ -56,7 +56,7 @@ export class LeaseClient {
     options.truth.onRecorded((changes) => this.#recorded(changes));
   }
 
-  /** Leases it was granted. */
+  /** Number of leases granted so far. */
   get count(): number {
     return this.#leases.length;
   }
@@ -65,7 +65,7 @@ export class LeaseClient {
     this.#rest();
   }
 
-  /** Renews what it holds from now on, and nothing else. */
+  /** From now on, only renews the current leases. */
   calm(): void {
     this.#isCalm = true;
   }
@@ -74,7 +74,7 @@ export class LeaseClient {
     this.#isOver = true;
   }
 
-  /** Complaints about what became of the keys, once all leases are gone. */
+  /** Returns violations concerning attached keys. Call it after all leases are gone. */
   check(): string[] {
     const { truth } = this.#options;
     return this.#leases.flatMap((lease) => {
@@ -111,7 +111,7 @@ export class LeaseClient {
 
   #grant(): void {
     const { random, scheduler } = this.#options;
-    // One for whatever becomes of this grant: an id is never asked for twice.
+    // Never reuse an ID, even if the grant fails.
     const id = BigInt(++this.#grants);
     const ttl = ttlMin + random.below(ttlSpread);
     const sentMs = scheduler.nowMs;
@@ -142,7 +142,7 @@ export class LeaseClient {
     );
   }
 
-  /** On a stream of its own. */
+  /** Renews a lease on a new stream. */
   #renew(lease: Held): void {
     const sentMs = this.#options.scheduler.nowMs;
     lease.sentMs = sentMs;
@@ -183,7 +183,7 @@ export class LeaseClient {
     );
   }
 
-  /** The end of a lease shows in its keys. */
+  /** Detects the end of a lease from the deletion of its keys. */
   #recorded(changes: readonly Change[]): void {
     for (const { type, key, modRevision } of changes) {
       if (type !== 'delete' || !key.startsWith('l')) continue;

@@ -1,7 +1,4 @@
-/**
- * Leases on three members of virtual time: who ends them, when, and what a deposed leader can no
- * longer do.
- */
+/** Lease expiry in a simulated three-member cluster, including across leader changes. */
 import type { LeaseId } from '@quorate/base';
 import {
   LeaseGrantRequest,
@@ -18,7 +15,7 @@ import { expect, test, vi } from 'vitest';
 import { SimCluster } from './sim-cluster.ts';
 import type { SimMember } from './sim-member.ts';
 
-// Virtual time is quick, but the machine may not be.
+// Virtual time is fast, but the test host may be slow.
 vi.setConfig({ testTimeout: 60_000 });
 
 const electionMs = memberDefaults.electionMs;
@@ -30,7 +27,7 @@ async function startedCluster(seed: number): Promise<SimCluster> {
   return cluster;
 }
 
-/** Makes a call and lets virtual time run until it is answered. */
+/** Makes a call and advances virtual time until it completes. */
 async function answered<T>(cluster: SimCluster, call: (reply: Reply<unknown>) => void): Promise<T> {
   let answer: { readonly value: unknown } | undefined;
   call({
@@ -39,7 +36,7 @@ async function answered<T>(cluster: SimCluster, call: (reply: Reply<unknown>) =>
     pieces: (value) => (answer = { value: Buffer.concat(value) }),
     fail: (value) => (answer = { value }),
   });
-  await cluster.runUntil('an answer', () => answer !== undefined, 20_000);
+  await cluster.runUntil('a response', () => answer !== undefined, 20_000);
   return answer!.value as T;
 }
 
@@ -63,7 +60,7 @@ function timeToLive(cluster: SimCluster, member: Member, id: LeaseId): Promise<L
   });
 }
 
-/** One renewal on a stream of its own. */
+/** Renews a lease once, on a new stream. */
 function renewed(cluster: SimCluster, member: Member, id: LeaseId): Promise<LeaseKeepAliveResponse> {
   return answered(cluster, (reply) => {
     let take: (request: LeaseKeepAliveRequest) => void = () => {};
@@ -88,14 +85,14 @@ function countOf(member: Member): number {
   return member.state.store.read().range('\0', '\0', { countOnly: true }).count;
 }
 
-test('keys end with their lease, in one revision, on every member', async () => {
+test('deletes the keys of an expired lease in one revision on every member', async () => {
   const cluster = await startedCluster(1);
   const follower = followerOf(cluster).running!;
   const startMs = cluster.scheduler.nowMs;
   const id = await grant(cluster, follower, 5, ['b', 'a', 'c']);
   expect((await timeToLive(cluster, follower, id)).keys.map(String)).toEqual(['a', 'b', 'c']);
   const before = follower.state.store.currentRevision;
-  await cluster.runUntil('the end', () => countOf(follower) === 0, 8_000);
+  await cluster.runUntil('the lease to expire', () => countOf(follower) === 0, 8_000);
   expect(cluster.scheduler.nowMs - startMs).toBeGreaterThanOrEqual(5_000);
   await cluster.runUntil('agreement', () => cluster.converged(), 5_000);
   for (const { running } of cluster.members) {
@@ -105,18 +102,18 @@ test('keys end with their lease, in one revision, on every member', async () => 
   expect(await timeToLive(cluster, follower, id)).toMatchObject({ id, ttl: -1, grantedTTL: 0 });
 });
 
-test('a leader that dies takes no lease with it, and holds none up', async () => {
+test('a leader crash neither expires a lease early nor prevents its expiry', async () => {
   const cluster = await startedCluster(2);
   const observer = followerOf(cluster).running!;
   await grant(cluster, observer, 5, ['a']);
   await cluster.run(3_000);
   const killedMs = cluster.scheduler.nowMs;
   cluster.leader()!.crash('process');
-  await cluster.runUntil('the end', () => countOf(observer) === 0, 5_000 + 2 * electionMs + 2_000);
+  await cluster.runUntil('the lease to expire', () => countOf(observer) === 0, 5_000 + 2 * electionMs + 2_000);
   expect(cluster.scheduler.nowMs - killedMs).toBeGreaterThanOrEqual(5_000);
 });
 
-test('a leader that slept through its deposition ends no lease of its successor', async () => {
+test('a leader that was deposed while paused does not expire leases renewed by its successor', async () => {
   const cluster = await startedCluster(3);
   const sleeper = cluster.leader()!;
   const id = await grant(cluster, sleeper.running!, 10, ['a']);
@@ -124,8 +121,8 @@ test('a leader that slept through its deposition ends no lease of its successor'
   const others = cluster.members.filter((member) => member !== sleeper);
   await cluster.runUntil('another leader', () => others.some((member) => member.running!.leadership.isLeader), 20_000);
   const successor = others.find((member) => member.running!.leadership.isLeader)!.running!;
-  // Kept alive at the successor until long after the sleeper woke up with a lease that is over by
-  // its own count.
+  // Keep renewing at the new leader until long after the old one resumes and considers the lease
+  // expired.
   for (let i = 0; i < 40; i++) {
     expect(await renewed(cluster, successor, id)).toMatchObject({ id, ttl: 10 });
     await cluster.run(1_000);

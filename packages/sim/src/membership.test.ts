@@ -1,4 +1,4 @@
-/** Single changes of members on virtual time, with members dying at the worst moments of them. */
+/** Individual membership changes in virtual time, with crashes at the worst moments. */
 import type { CrashPointName, MemberId } from '@quorate/base';
 import {
   MemberAddRequest,
@@ -19,23 +19,23 @@ async function startedCluster(seed: number, size: number): Promise<SimCluster> {
   const cluster = new SimCluster({ seed, size, config });
   cluster.start();
   await cluster.runUntil('a leader', () => cluster.converged(), 30_000);
-  // All have said their names and which data they have.
+  // Wait until all members have published their names and incarnations.
   await cluster.run(1_000);
   return cluster;
 }
 
-/** The answer or error of a call within twenty seconds. */
+/** Returns the response or error of a call, waiting at most 20 seconds. */
 async function outcome<T>(cluster: SimCluster, call: Promise<T>): Promise<T | Error> {
   let settled: { readonly value: T | Error } | undefined;
   call.then(
     (value) => (settled = { value }),
     (error: Error) => (settled = { value: error }),
   );
-  await cluster.runUntil('an answer', () => settled !== undefined, 20_000);
+  await cluster.runUntil('a response', () => settled !== undefined, 20_000);
   return settled!.value;
 }
 
-/** A new member's machine; not started. */
+/** Creates the host of a new member without starting it. */
 function joiner(cluster: SimCluster, name: string, member: Member): SimMember {
   const { scheduler, random, network, trace, truth } = cluster;
   const others = member.state.members.list().filter((one) => one.name !== '');
@@ -58,7 +58,7 @@ function follower(cluster: SimCluster): Member {
 }
 
 const points: CrashPointName[] = ['bootstrapBeforeWal', 'bootstrapAfterWal', 'bootstrapAfterBackend'];
-test.each(points)('a member that dies at %s of its first start joins at the next', async (point) => {
+test.each(points)('a member that crashes at %s during its first startup joins on the next', async (point) => {
   const cluster = await startedCluster(1, 3);
   const id = await add(cluster, 'n1', true);
   const joined = joiner(cluster, 'n1', cluster.leader()!.running!);
@@ -74,7 +74,7 @@ test.each(points)('a member that dies at %s of its first start joins at the next
   expect(joined.running!.isLearner).toBe(true);
 });
 
-test('a change asked of a follower is answered by it, and promotion is decided by the leader', async () => {
+test('a follower responds to a membership change, and the leader decides on promotion', async () => {
   const cluster = await startedCluster(2, 3);
   const asked = follower(cluster);
   const request = MemberAddRequest.create({ peerURLs: ['http://n1:2380'], isLearner: true });
@@ -94,7 +94,7 @@ test('a change asked of a follower is answered by it, and promotion is decided b
   expect(joined.running!.isLearner).toBe(false);
 });
 
-test('changes asked of one member at the same time are all answered, one after the other', async () => {
+test('serializes concurrent membership changes sent to one member', async () => {
   const cluster = await startedCluster(3, 3);
   for (const member of [cluster.leader()!.running!, follower(cluster)]) {
     const urls = [1, 2, 3].map((i) => `http://${member.identity.memberId}-${i}:2380`);
@@ -108,7 +108,7 @@ test('changes asked of one member at the same time are all answered, one after t
   }
 });
 
-test('the leader that is removed hands over first: writes go on within less than an election time-out', async () => {
+test('a removed leader transfers leadership first, so writes resume within an election timeout', async () => {
   const cluster = await startedCluster(4, 3);
   const removed = cluster.leader()!;
   const asked = follower(cluster);
@@ -125,11 +125,11 @@ test('the leader that is removed hands over first: writes go on within less than
   asked.kv.put(put, { ok: done, encoded: done, pieces: done, fail: () => {} });
   await cluster.runUntil('a write', () => isWritten, 5_000);
   expect(cluster.scheduler.nowMs - startMs).toBeLessThan(config.electionMs);
-  await cluster.runUntil('its end', () => !removed.alive, 5_000);
+  await cluster.runUntil('the removed member to exit', () => !removed.alive, 5_000);
   expect(removed.refusal).toContain('permanently removed');
 });
 
-test('of two members one removes the other, loses power at once, and leads alone', async () => {
+test('a member that removes its only peer and then loses power becomes leader alone', async () => {
   for (let seed = 1; seed <= 8; seed++) {
     const cluster = await startedCluster(100 + seed, 2);
     const [left, removed] = [cluster.leader()!, cluster.members.find((member) => member !== cluster.leader())!];
@@ -141,13 +141,13 @@ test('of two members one removes the other, loses power at once, and leads alone
     await cluster.run(100);
     left.start();
     await cluster.runUntil('a leader', () => left.running?.leadership.isLeader === true, 20_000);
-    // The other one's vote may have been needed to get there; now it can go.
-    await cluster.runUntil('its end', () => !removed.alive, 70_000);
+    // The removed member's vote may have been needed until now.
+    await cluster.runUntil('the removed member to exit', () => !removed.alive, 70_000);
     expect(left.running!.state.members.list()).toHaveLength(1);
   }
 }, 60_000);
 
-test('whose removal was answered may be deleted at once, and power may fail', async () => {
+test('a member can be deleted as soon as its removal is acknowledged, even if power then fails', async () => {
   for (let seed = 1; seed <= 4; seed++) {
     const cluster = await startedCluster(200 + seed, 2);
     const [left, removed] = [cluster.leader()!, cluster.members.find((member) => member !== cluster.leader())!];

@@ -12,7 +12,7 @@ export class SimProcess {
   #alive = true;
   #pausedUntilMs = 0;
   #armed: { readonly name: CrashPointName; hits: number } | undefined;
-  /** How often each crash point was passed; for coverage over many seeds. */
+  /** Number of times each crash point was reached, for coverage across seeds. */
   readonly hits: Map<CrashPointName, number> = new Map();
 
   constructor(scheduler: Scheduler, onCrash: (where: string) => void) {
@@ -24,7 +24,9 @@ export class SimProcess {
     return this.#alive;
   }
 
-  /** Wraps a callback: dropped once the process is dead, held back while it is paused. */
+  /**
+   * Wraps a callback so that it is dropped if the process is dead, and deferred while it is paused.
+   */
   readonly guard = (run: () => void): (() => void) => {
     const guarded = (): void => {
       if (!this.#alive) return;
@@ -36,8 +38,8 @@ export class SimProcess {
   };
 
   /**
-   * A promise that settles like `make`'s callback-style work, through {@link guard}; never when the
-   * process died.
+   * Runs `make` after a delay, through {@link guard}, and settles with its result. Never settles if
+   * the process has died.
    */
   later<T>(delayMs: number, make: () => T): Promise<T> {
     return new Promise((resolve, reject) => {
@@ -54,12 +56,12 @@ export class SimProcess {
     });
   }
 
-  /** Stops everything for a while, as SIGSTOP does. */
+  /** Pauses the process, like SIGSTOP. */
   pause(durationMs: number): void {
     this.#pausedUntilMs = Math.max(this.#pausedUntilMs, this.#scheduler.nowMs + durationMs);
   }
 
-  /** Dies at the `nth` time the code passes `name`. */
+  /** Crashes the process the `nth` time that it reaches the crash point `name`. */
   arm(name: CrashPointName, nth: number): void {
     this.#armed = { name, hits: nth };
   }
@@ -73,7 +75,7 @@ export class SimProcess {
     this.#deathListeners.push(fn);
   }
 
-  /** Dies now. */
+  /** Kills the process immediately. */
   kill(): void {
     this.#alive = false;
     for (const listener of this.#deathListeners.splice(0)) listener();
@@ -81,7 +83,7 @@ export class SimProcess {
 
   readonly crashPoints: CrashPoints = {
     hit: (name) => {
-      // Code of a dead process that a pending promise still runs must not get any further.
+      // A pending promise can still run code of a dead process, which must stop here.
       if (!this.#alive) throw new SimulatedCrash(name);
       this.hits.set(name, (this.hits.get(name) ?? 0) + 1);
       const armed = this.#armed;

@@ -1,7 +1,6 @@
 /**
- * The second opinion on a store: what applying the log from its first entry up to an index gives,
- * on a fresh backend. A store found after a crash must equal the replay up to its own consistent
- * index.
+ * Computes the expected state of a store by replaying the log on a fresh backend. After a crash, a
+ * store must equal the replay up to its consistent index.
  */
 import { readConsistentIndex } from '@quorate/apply';
 import { type Backend, buckets, MemoryBackendFactory } from '@quorate/backend';
@@ -10,7 +9,7 @@ import { ConfState, type Entry } from '@quorate/proto';
 import { type MemberConfig, type Runtime, StateMachine } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 
-/** Everything of a member's state that the log decides, in a form that compares. */
+/** All of a member's state that the log determines, in a comparable form. */
 export interface StateDigest {
   readonly index: number;
   readonly term: number;
@@ -24,7 +23,7 @@ export interface StateDigest {
   readonly leases: readonly string[];
 }
 
-/** Time stands still: nothing in the background happens during a replay. */
+/** A frozen clock, so that no background work runs during a replay. */
 const stillClock: Clock = {
   nowMs: () => 0,
   wallMs: () => 0,
@@ -48,7 +47,7 @@ export async function replayLog(options: ReplayOptions): Promise<StateDigest> {
   return digest(state);
 }
 
-/** Digest of a store as a crash left it. */
+/** Returns the digest of a store as a crash left it. */
 export async function digestStore(config: MemberConfig, memberId: MemberId, backend: Backend): Promise<StateDigest> {
   return digest(await openState(config, memberId, backend));
 }
@@ -73,11 +72,11 @@ function openState(config: MemberConfig, memberId: MemberId, backend: Backend): 
   const hooks = {
     resolve: () => {},
     headerPrefix: unused,
-    // One member founds the cluster alone in these replays.
+    // These replays use a single-member cluster.
     applyConfChange: () => ConfState.create({ voters: [memberId] }),
     membersChanged: () => {},
   };
-  // No caller waits for answers here: replaying as another member leaves them out.
+  // No caller waits for results, and replaying under another member ID skips building them.
   return StateMachine.open({ config, runtime, memberId: memberId ^ 1n, backend, hooks });
 }
 

@@ -1,6 +1,6 @@
 /**
- * One seed, one whole life of a cluster: start, load, faults, healing, convergence, judgement.
- * Everything is drawn from the seed; a failure says the line that repeats it.
+ * Runs one seed through all phases: startup, load, faults, healing, convergence and checks.
+ * Everything derives from the seed, and a failure prints the command that reproduces it.
  */
 import { SeededRandom } from '@quorate/base';
 import type { Operation } from '@quorate/checker';
@@ -14,13 +14,13 @@ import { Client } from './workload.ts';
 
 export interface SeedOptions {
   readonly seed: number;
-  /** Default: everything. */
+  /** Defaults to {@link everything}. */
   readonly scenario?: Scenario;
-  /** Members; default drawn. */
+  /** Number of members; random by default. */
   readonly size?: number;
-  /** Faults; default drawn. */
+  /** Number of faults; random by default. */
   readonly faultCount?: number;
-  /** Leaves faults out, by their place in the plan: used for shrinking. */
+  /** Indexes of planned faults to skip, for shrinking. */
   readonly without?: ReadonlySet<number>;
 }
 
@@ -31,23 +31,24 @@ export interface SeedReport {
   readonly crashCount: number;
   readonly operationCount: number;
   readonly okCount: number;
-  /** Calls that were refused for lack of space. */
+  /** Number of calls rejected for lack of space. */
   readonly noSpaceCount: number;
-  /** Up to which revision history was compacted. */
+  /** The revision up to which history was compacted. */
   readonly compactRevision: number;
-  /** Calls that met their member in the middle of an entry that takes long. */
+  /** Number of calls that reached a member while it was partway through applying a long entry. */
   readonly metEntryCount: number;
   readonly leaseCount: number;
   readonly watchEventCount: number;
   readonly virtualMs: number;
-  /** Equal for two runs of one seed. */
+  /** Trace digest, identical for all runs of a seed. */
   readonly digest: string;
-  /** Crash points passed, by name. */
+  /** Number of times each crash point was reached. */
   readonly hits: ReadonlyMap<string, number>;
 }
 
 /**
- * A seed found something. The message holds the line that repeats it, the plan and the last events.
+ * A seed found a violation. The message has the command that reproduces it, the fault plan and the
+ * last events.
  */
 export class SeedFailure extends Error {
   constructor(
@@ -71,10 +72,10 @@ export class SeedFailure extends Error {
   }
 }
 
-/** Phases, in virtual milliseconds. */
+/** Time limits of the phases, in virtual milliseconds. */
 const leaderLimitMs = 30_000;
 const convergeLimitMs = 120_000;
-/** The longest time to live of the workload's leases, two election time-outs, two seconds. */
+/** The workload's longest lease TTL, plus two election timeouts, plus two seconds. */
 const leaseLimitMs = 5_000 + 2 * memberDefaults.electionMs + 2_000;
 
 export async function runSeed(options: SeedOptions): Promise<SeedReport> {
@@ -96,7 +97,7 @@ export async function runSeed(options: SeedOptions): Promise<SeedReport> {
   return { ...report(options.seed, cluster, plan.length), ...lived };
 }
 
-/** Counts of leases and watch events, which other clients than the writers cause. */
+/** Counts from the lease and watch clients. */
 type Lived = Pick<SeedReport, 'leaseCount' | 'watchEventCount'>;
 
 async function live(
@@ -122,19 +123,19 @@ async function live(
   await cluster.run(scenario.disturbedMs);
   stopKeeper();
   endFaults(cluster);
-  // Liveness: with all faults gone a leader appears, clients are served again, and all members
-  // become equal.
+  // Liveness: once all faults are cleared, a leader is elected, clients are served and all members
+  // converge.
   await cluster.runUntil('a leader after the faults', () => cluster.leader() !== undefined, leaderLimitMs);
   const before = history.okCount;
   await cluster.runUntil('clients served after the faults', () => history.okCount > before + 5, leaderLimitMs);
   for (const client of clients) client.stop();
   for (const client of [...watchers, leases]) client.calm();
   await cluster.run(10_000);
-  await cluster.runUntil('all members equal', () => cluster.converged(), convergeLimitMs);
+  await cluster.runUntil('all members converged', () => cluster.converged(), convergeLimitMs);
   const wrong = [...cluster.checkLeases(), ...cluster.checkAlarms()];
   leases.stop();
   await cluster.runUntil('all leases gone', () => cluster.hasNoLeases && cluster.converged(), leaseLimitMs);
-  await cluster.runUntil('watchers at the end', () => watchers.every((watcher) => watcher.isCurrent), convergeLimitMs);
+  await cluster.runUntil('watchers caught up', () => watchers.every((watcher) => watcher.isCurrent), convergeLimitMs);
   wrong.push(...leases.check());
   if (wrong.length > 0) throw new Error(wrong.slice(0, 10).join('\n'));
   return { leaseCount: leases.count, watchEventCount: watchers.reduce((sum, { eventCount }) => sum + eventCount, 0) };
@@ -168,8 +169,8 @@ function isNoSpace({ outcome }: Operation): boolean {
 }
 
 /**
- * Leaves out one fault after another while the seed still fails; returns what is left of the plan's
- * places.
+ * Removes faults one at a time as long as the seed still fails. Returns the indexes of the faults
+ * that can be omitted.
  */
 export async function shrinkSeed(options: SeedOptions, planLength: number): Promise<ReadonlySet<number>> {
   const without = new Set<number>();

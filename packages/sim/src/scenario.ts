@@ -1,7 +1,6 @@
 /**
- * The conditions of a simulation: the size of its cluster, its limits, and its faults. A scenario
- * draws all of it from the seed's random numbers, in a fixed order, so that a seed always gives the
- * same run.
+ * A scenario defines the cluster size, configuration and faults of a simulation. It draws them from
+ * the seeded generator in a fixed order, so that a seed always produces the same run.
  */
 import { type CrashPointName, crashPointNames, type Random } from '@quorate/base';
 import { type Fault, type PlannedFault, planFaults } from './faults.ts';
@@ -12,20 +11,20 @@ export interface Scenario {
   readonly name: string;
   /** Mixed into the seed, so that scenarios do not share their random numbers. */
   readonly salt: number;
-  /** How long faults strike, in virtual milliseconds. */
+  /** Duration of the fault phase, in virtual milliseconds. */
   readonly disturbedMs: number;
   /**
-   * Callers ask the leader, and again at once when it has answered; otherwise each rests for a
-   * while and asks any member.
+   * Clients send back-to-back requests to the leader. Otherwise they pause between requests and use
+   * any member.
    */
   readonly isEager?: boolean;
   drawSize(random: Random): number;
   drawConfig(random: Random): SimConfig;
-  /** `count`: faults, when the caller wants to say how many. */
+  /** Plans the faults. `count` overrides their number. */
   plan(random: Random, options: { readonly size: number; readonly count: number | undefined }): PlannedFault[];
 }
 
-/** Everything at once: 30 faults and more of every kind there is. */
+/** The default scenario: at least 30 faults, drawn from all kinds. */
 export const everything: Scenario = {
   name: 'everything',
   salt: 0x5eed,
@@ -35,7 +34,8 @@ export const everything: Scenario = {
     if (dice < 2) return 1;
     return dice < 9 ? 3 : 5;
   },
-  // Small limits make rare paths common: snapshots, segment cuts, slices and batches of every size.
+  // Small limits make rare paths common: snapshots, segment rotation, and slices and batches of
+  // every size.
   drawConfig: (random) => ({
     snapshotCount: 5 + random.below(random.below(2) === 0 ? 50 : 500),
     snapshotCatchUpEntries: 1 + random.below(60),
@@ -53,8 +53,8 @@ export const everything: Scenario = {
 };
 
 /**
- * Callers who wait for each answer and ask the leader again at once: followers lag as far as the
- * leader allows, and faults strike all members meanwhile.
+ * Clients send back-to-back requests to the leader, so followers lag as far as the leader allows
+ * while faults hit all members.
  */
 export const eager: Scenario = {
   ...everything,
@@ -68,8 +68,8 @@ export const eager: Scenario = {
 };
 
 /**
- * A store so small that history fills it again and again: members make room before they refuse a
- * write, and take back the alarms that they raise when compaction does not get through.
+ * A quota so small that history fills it repeatedly. Members must compact before they reject a
+ * write, and disarm the alarms that they raise when compaction fails.
  */
 export const full: Scenario = {
   ...everything,
@@ -92,9 +92,8 @@ export const full: Scenario = {
 };
 
 /**
- * One member after another is away until the log does not reach back to where it stopped, and
- * is brought up by a snapshot, during which something else goes wrong: either side dies at a step
- * of it, the disk is slow, the link breaks, leadership moves.
+ * Members take turns being down until they need a snapshot. Another fault hits during the transfer:
+ * either side crashes at one of its steps, the disk is slow, the link breaks, or leadership moves.
  */
 export const lagging: Scenario = {
   name: 'a member that lags is sent a snapshot',
@@ -106,7 +105,7 @@ export const lagging: Scenario = {
     snapshotCatchUpEntries: 1 + random.below(4),
     keptLogBytes: 0,
     snapshotBytesPerSecond: random.below(2) === 0 ? 0 : 2_000 + random.below(20_000),
-    // Small, so that entries kept for a receiver are soon written to a file.
+    // Small, so that entries retained for a receiver soon spill to a file.
     logWindowBytesMax: 4_000,
     backendBatchIntervalMs: 1 + random.below(200),
     backendBatchLimit: 1 + random.below(100),
@@ -142,8 +141,8 @@ function awayFor(random: Random, away: { member: number; size: number; awayMs: n
 }
 
 /**
- * One member after another is away, and is slow when it comes back, while callers read and write:
- * the log alone brings it up. The network is in order all the time.
+ * Members take turns being down, and return with a slow disk while clients read and write. They
+ * catch up from the log alone, and the network has no faults.
  */
 export const returning: Scenario = {
   ...lagging,
@@ -151,7 +150,7 @@ export const returning: Scenario = {
   salt: 0x4e70,
   drawConfig: (random) => ({
     ...lagging.drawConfig(random),
-    // What it lacks was never compacted, or is kept for it, mostly in files.
+    // The missing entries are either never compacted or retained for the member, mostly in files.
     ...(random.below(2) === 0 ? { snapshotCount: 10_000, snapshotCatchUpEntries: 10_000 } : { keptLogBytes: 2 ** 30 }),
   }),
   plan: (random, { size }) => planReturns(random, size, returning.disturbedMs),
@@ -181,7 +180,7 @@ function planReturns(random: Random, size: number, durationMs: number): PlannedF
   return plan;
 }
 
-/** Of the member that comes back, unless another member sends it the snapshot. */
+/** Picks a fault for the returning member, or for a member that may send it the snapshot. */
 function drawTrouble(random: Random, member: number, size: number): Fault {
   const anybody = random.below(size);
   const downMs = 1 + random.below(1_000);

@@ -1,27 +1,27 @@
 /**
- * The clock of simulations: virtual time. One queue of events in a stable order; between two
- * events every promise that can settle does, so that the whole simulation is a function of its
- * seed. Real time, chance and timers are poisoned while it runs: a slip is an error, not a flake.
+ * Runs a simulation in virtual time. Events run in a stable order, and all ready promises settle
+ * between two events, so a run depends only on its seed. The real clock, timers and Math.random
+ * throw while it runs, so an accidental use fails instead of causing flakiness.
  */
 import { nextTick } from 'node:process';
 import { type Clock, Heap, invariant, SimulatedCrash, type Timer } from '@quorate/base';
 
 interface Event {
   readonly timeMs: number;
-  /** Order among events of the same time. */
+  /** Breaks ties between events with the same time. */
   readonly sequence: number;
   readonly run: () => void;
   cancelled: boolean;
 }
 
-/** Taken before the globals are poisoned. */
+/** Captured before the globals are poisoned. */
 const nextLoop = setImmediate;
 
 export class Scheduler {
   #nowMs = 0;
   #sequence = 0;
   readonly #heap = new Heap<Event>(before);
-  /** Called with anything an event threw that is not a simulated crash. */
+  /** The first error that an event threw, other than a simulated crash. */
   #failure: unknown;
   #failed = false;
 
@@ -29,7 +29,7 @@ export class Scheduler {
     return this.#nowMs;
   }
 
-  /** Events still to come, cancelled ones included. */
+  /** Number of pending events, including canceled ones. */
   get pendingCount(): number {
     return this.#heap.size;
   }
@@ -52,8 +52,8 @@ export class Scheduler {
   }
 
   /**
-   * Makes {@link run} throw `error`: an invariant of the simulation failed somewhere that cannot
-   * throw to its caller.
+   * Makes {@link run} throw `error`. For invariant violations in code that cannot throw to its
+   * caller.
    */
   fail(error: unknown): void {
     if (this.#failed) return;
@@ -62,14 +62,14 @@ export class Scheduler {
   }
 
   /**
-   * Runs events until `done` holds or `untilMs` is reached. Throws what any event or {@link fail}
-   * reported.
+   * Runs events until `done` returns true or `untilMs` is reached. Rethrows the first error from an
+   * event or {@link fail}.
    */
   async run(untilMs: number, done: () => boolean = () => false): Promise<void> {
     const restore = poisonGlobals();
     try {
-      // From here on everything follows from a promise, as settled() needs it: a tick asked for
-      // there waits for all promises.
+      // Continue in a microtask, which settled() relies on: a tick scheduled from there runs only
+      // after all microtasks.
       await new Promise<void>((resolve) => {
         nextLoop(resolve);
       });
@@ -102,9 +102,9 @@ export class Scheduler {
 }
 
 /**
- * Resolves when every other promise that can settle has. What a promise leaves to the next tick is
- * run when no promise is left to run; a turn of the event loop would do as well, at the price of
- * its system calls, which took half of the time of a simulation.
+ * Resolves once all ready promises have settled: a tick scheduled from a microtask runs after the
+ * microtask queue drains. An event loop turn would also work, but its system calls would take half
+ * of the simulation's time.
  */
 function settled(): Promise<void> {
   return new Promise((resolve) => {
@@ -112,7 +112,7 @@ function settled(): Promise<void> {
   });
 }
 
-/** A member's clock: its timers die with the process, and a paused process finds them late. */
+/** Creates a member's clock. Its timers die with the process, and fire late while it is paused. */
 export function clockOf(scheduler: Scheduler, guard: (run: () => void) => () => void): Clock {
   return {
     nowMs: () => scheduler.nowMs,
@@ -124,14 +124,14 @@ export function clockOf(scheduler: Scheduler, guard: (run: () => void) => () => 
   };
 }
 
-/** The wall clock's reading at the start of every simulation. */
+/** Wall-clock time at the start of every simulation. */
 const epochMs = 1_700_000_000_000;
 
 let isPoisoned = false;
 
 /**
- * Returns how to undo it. One simulation runs at a time: a second would save the poison of the
- * first, and leave that behind.
+ * Makes the real clock, timers and Math.random throw, and returns a function that restores them.
+ * Only one simulation may run at a time, since a second would restore the poisoned versions.
  */
 function poisonGlobals(): () => void {
   invariant(!isPoisoned, 'two simulations run at a time');

@@ -11,7 +11,7 @@ function append(indexes: readonly number[], fields: Partial<Message> = {}): Mess
   return Message.create({ type: MessageType.MSG_APP, from: 1n, to: 2n, term: 1, entries, ...fields });
 }
 
-test('an entry may be sent again once after each disturbance', () => {
+test('allows an entry to be resent once after each disruption', () => {
   const sent = new SentEntries();
   sent.sent(append([1, 2]));
   sent.disturbed(2n);
@@ -22,7 +22,7 @@ test('an entry may be sent again once after each disturbance', () => {
   expect(sent.bytes.get(2n)).toMatchObject({ justified: 3 * size, repeated: size });
 });
 
-test('a member that is sent more than twice what it lacks is named', () => {
+test('reports a member that is sent more than twice what it is missing', () => {
   const sent = new SentEntries();
   sent.sent(append([1]));
   sent.sent(append([1]));

@@ -1,8 +1,7 @@
 /**
- * Compares the bytes of entries that leaders send to a member with those that it lacks. It lacks
- * what it is sent for the first time. To send an entry again is justified once after each
- * disturbance: a message between the two that was lost, doubled or overtaken, a crash, another
- * leader or term.
+ * Detects redundant replication by comparing the entry bytes sent to a member with those that it
+ * was missing. Resending an entry is justified once after each disruption: a lost, duplicated or
+ * reordered message between the two members, a crash, or a new leader or term.
  */
 import { formatId, type MemberId } from '@quorate/base';
 import { type Message, MessageType } from '@quorate/proto';
@@ -10,25 +9,25 @@ import { entriesSizeBytes } from '@quorate/raft';
 
 /** Bytes of entries sent to a member. */
 export interface SentBytes {
-  /** For the first time. */
+  /** Bytes sent for the first time. */
   readonly lacked: number;
-  /** Again, for the first time since a disturbance. */
+  /** Bytes resent for the first time since a disruption. */
   readonly justified: number;
-  /** Again, without one. */
+  /** Bytes resent without a disruption. */
   readonly repeated: number;
 }
 
-/** How an entry was sent last. */
+/** The most recent transmission of an entry. */
 interface Sending {
   readonly entryTerm: number;
   readonly leader: MemberId;
   readonly term: number;
-  /** Disturbances of the receiver until then. */
+  /** The receiver's disruption count at that time. */
   readonly disturbances: number;
 }
 
 interface Receiver {
-  /** By index. */
+  /** Transmissions by entry index. */
   readonly sendings: Map<number, Sending>;
   readonly bytes: { lacked: number; justified: number; repeated: number };
   disturbances: number;
@@ -37,7 +36,7 @@ interface Receiver {
 export class SentEntries {
   readonly #receivers = new Map<MemberId, Receiver>();
 
-  /** A message leaves. */
+  /** Records an outgoing message. */
   sent({ type, from, to, term, entries }: Message): void {
     if (type !== MessageType.MSG_APP) return;
     const { sendings, bytes, disturbances } = this.#receiver(to);
@@ -50,12 +49,12 @@ export class SentEntries {
     }
   }
 
-  /** Something went wrong with these members, or between them. */
+  /** Records a disruption of these members or of the link between them. */
   disturbed(...members: readonly MemberId[]): void {
     for (const id of members) this.#receiver(id).disturbances++;
   }
 
-  /** By receiver. */
+  /** Byte counts by receiver. */
   get bytes(): ReadonlyMap<MemberId, SentBytes> {
     return new Map([...this.#receivers].map(([id, { bytes }]) => [id, bytes]));
   }
@@ -70,7 +69,7 @@ export class SentEntries {
   }
 }
 
-/** Complaints about members that were sent what they lacked more than twice without a reason. */
+/** Reports members that were sent more than twice what they were missing, without justification. */
 export function checkSentBytes(sent: ReadonlyMap<MemberId, SentBytes>): string[] {
   return [...sent]
     .filter(([, { lacked, repeated }]) => repeated > lacked)

@@ -1,6 +1,5 @@
 /**
- * A cluster of production members on virtual time, network and disks, with everything that watches
- * it.
+ * A cluster of production members on a virtual clock, network and disks, with its invariant checks.
  */
 import { buckets } from '@quorate/backend';
 import { formatId, type MemberId, type Random, SeededRandom } from '@quorate/base';
@@ -14,7 +13,7 @@ import { quickNetwork, SimNetwork } from './sim-network.ts';
 import { Trace } from './trace.ts';
 import { Truth } from './truth.ts';
 
-/** Configuration that seeds vary; the rest is etcd's default. */
+/** The settings that seeds vary. All others keep their defaults. */
 export type SimConfig = Pick<
   MemberConfig,
   | 'snapshotCount'
@@ -40,9 +39,9 @@ export class SimCluster {
   readonly truth: Truth = new Truth();
   readonly history: History = new History();
   readonly network: SimNetwork;
-  /** Disk latency of members while nothing is wrong. */
+  /** Disk latency in the absence of faults. */
   calmDiskMs: number = calmDiskMs;
-  /** In the cluster now. Clients and faults go by this list. */
+  /** The current members, from which clients and faults choose. */
   readonly members: SimMember[];
   readonly ids: readonly MemberId[];
 
@@ -72,10 +71,7 @@ export class SimCluster {
     for (const member of this.members) member.start();
   }
 
-  /**
-   * From now on network and disks are quick while nothing is wrong: a put takes less than a
-   * millisecond.
-   */
+  /** Lowers the normal network and disk latency so that a put takes less than a millisecond. */
   quicken(): void {
     this.calmDiskMs = 0.1;
     this.network.usual = quickNetwork;
@@ -88,7 +84,7 @@ export class SimCluster {
     return this.scheduler.run(this.scheduler.nowMs + durationMs);
   }
 
-  /** Runs until `done`, at most `limitMs`; throws with `what` when that does not suffice. */
+  /** Runs until `done` returns true. Throws an error that names `what` after `limitMs`. */
   async runUntil(what: string, done: () => boolean, limitMs: number): Promise<void> {
     await this.scheduler.run(this.scheduler.nowMs + limitMs, done);
     if (!done()) throw new Error(`not within ${limitMs} ms: ${what}; ${this.describe()}`);
@@ -98,7 +94,7 @@ export class SimCluster {
     return this.members.find((member) => member.running?.leadership.isLeader === true);
   }
 
-  /** Whether all members run, follow one leader and have applied the same. */
+  /** Whether all members are serving, follow one leader and have the same applied index. */
   converged(): boolean {
     const running = this.members.map((member) => member.running);
     const first = running[0];
@@ -115,9 +111,9 @@ export class SimCluster {
   }
 
   /**
-   * All complaints, about what clients saw, about the final states, and about what leaders sent.
-   * None means nothing was lost, doubled or reordered, and no member was sent much more than it
-   * lacked.
+   * Checks the client history, the final states and the replication traffic. An empty result means
+   * that nothing was lost, duplicated or reordered, and no member was sent much more than it
+   * needed.
    */
   checkAll(): string[] {
     return [
@@ -127,9 +123,7 @@ export class SimCluster {
     ];
   }
 
-  /**
-   * Complaints about the final states: every member's keys equal the truth at the last revision.
-   */
+  /** Checks that every member's keys match the reference history at the last revision. */
   checkReplicas(): string[] {
     const expected = this.truth.stateAt(this.truth.lastRevision);
     return this.members.flatMap((member) => {
@@ -147,8 +141,8 @@ export class SimCluster {
   }
 
   /**
-   * Complaints about leases, once {@link converged}: all members hold the same ones, with the keys
-   * that say so.
+   * Checks that all members have the same leases and the right keys attached. Requires
+   * {@link converged}.
    */
   checkLeases(): string[] {
     const rows = this.members.map((member) => leaseRows(member.running!));
@@ -157,7 +151,7 @@ export class SimCluster {
     return [...complaints, ...this.members.flatMap(({ name, running }) => attachmentProblems(name, running!))];
   }
 
-  /** Complaints about alarms: all that a fault led to end by themselves. */
+  /** Checks that every alarm caused by a fault was disarmed automatically. */
   checkAlarms(): string[] {
     return this.members.flatMap(({ name, running }) =>
       running!.state.alarms.list().map(({ alarm, memberID }) => `${name} has alarm ${alarm} of ${formatId(memberID)}`),
@@ -199,7 +193,7 @@ function leaseRows({ state }: Member): string {
   return rows.map(({ key, value }) => `${key}=${value.toString('latin1')}`).join('\n');
 }
 
-/** Keys hang on the leases their newest versions name. */
+/** Checks that each key is attached to the lease in its latest version. */
 function attachmentProblems(name: string, { state }: Member): string[] {
   const records = state.store
     .read()

@@ -1,7 +1,7 @@
 /**
- * A member's disk in virtual time, over the one in `base/src/memory-disk.ts`, which loses what was
- * not synced. Writes land in its cache at once and become durable when the sync returns, a latency
- * later; a crash in between is what tears.
+ * A member's disk in virtual time, on top of MemoryDisk, which loses unsynced writes in a crash.
+ * Writes reach the cache first and become durable when the sync completes, so a crash in between
+ * can tear them.
  */
 import type { Disk, DiskFile, MemoryDisk } from '@quorate/base';
 import type { SimProcess } from './process.ts';
@@ -61,7 +61,7 @@ export class SimDisk implements Disk {
     await this.#disk.syncDirectory(path);
   }
 
-  /** A dead process gets no further: the promise never settles. */
+  /** Waits for the disk latency. Never settles if the process is dead. */
   #wait(): Promise<void> {
     return this.#process.later(this.#delayMs() / 4, () => undefined);
   }
@@ -80,7 +80,7 @@ export class SimDisk implements Disk {
         await file.write(position, bytes);
       },
       async writeAndSync(position, chunks) {
-        // Into the cache now, durable later: a power loss in between keeps any part of it.
+        // Cached now and durable later: a power loss in between may keep any part of the write.
         let at = position;
         for (const chunk of chunks) {
           await file.write(at, chunk);

@@ -1,6 +1,6 @@
 /**
- * One member of a simulated cluster over its whole life: the same disks through many processes. The
- * member itself is the production class; only its Runtime is virtual.
+ * One member of a simulated cluster, whose disks persist across restarts. It runs the production
+ * Member class; only the Runtime is simulated.
  */
 import { MemoryBackendFactory } from '@quorate/backend';
 import {
@@ -30,20 +30,20 @@ export interface SimMemberOptions {
   readonly trace: Trace;
   readonly truth: Truth;
   readonly logger?: Logger;
-  /** Where it looks for others when it finds its cluster by itself. */
+  /** Peer discovery for automatic bootstrap. */
   readonly findPeers?: Runtime['findPeers'];
 }
 
-/** Passwords that are their own hashes: bcrypt would take time of its own. */
+/** Stores passwords in plaintext, because bcrypt takes real time. */
 const plainPasswords: PasswordHasher = {
   hash: (password) => Promise.resolve(password),
   matches: (password, hash) => Promise.resolve(password === hash),
 };
 
-/** Milliseconds a sync takes on a healthy simulated disk. */
+/** Sync latency of a healthy simulated disk, in milliseconds. */
 export const calmDiskMs = 1;
 
-/** How a member's process ends against its will. */
+/** Whether only the process crashes, or its host loses power. */
 export type CrashKind = 'process' | 'power';
 
 export class SimMember {
@@ -58,7 +58,7 @@ export class SimMember {
   /** Disk latency in milliseconds, changed by faults. */
   diskDelayMs: number = calmDiskMs;
   #diskHangsUntilMs = 0;
-  /** The part of the machine that dies when an armed crash point fires. */
+  /** The kind of crash that an armed crash point causes. */
   #armedKind: CrashKind = 'process';
   crashCount = 0;
   #refusal: string | undefined;
@@ -71,17 +71,17 @@ export class SimMember {
     this.backends = new MemoryBackendFactory();
   }
 
-  /** Where its peers reach it. */
+  /** The member's peer URL. */
   get url(): string {
     return this.config.initialCluster.find(({ name }) => name === this.name)?.peerUrls[0] ?? '';
   }
 
-  /** The member when it runs and has opened its state. */
+  /** The Member, if its process is alive and has finished starting. */
   get running(): Member | undefined {
     return this.#process?.alive === true ? this.#member : undefined;
   }
 
-  /** The reason why the cluster refused this member, running or at its last start. */
+  /** Why the cluster rejected this member, during or after its last startup. */
   get refusal(): string | undefined {
     return this.#refusal;
   }
@@ -90,7 +90,7 @@ export class SimMember {
     return this.#process?.alive === true;
   }
 
-  /** Starts a new process on what the disks hold. */
+  /** Starts a new process on the existing disks. */
   start(): void {
     const { scheduler, trace, config } = this.#options;
     if (this.alive) return;
@@ -107,17 +107,17 @@ export class SimMember {
     );
   }
 
-  /** Kills the process; `power` also loses what the disks had not made durable. */
+  /** Kills the process. `power` also discards unsynced writes. */
   crash(kind: CrashKind): void {
     if (this.#process?.alive === true) this.#died(this.#process, kind, 'killed');
   }
 
-  /** Dies at the nth passing of a crash point from now on. */
+  /** Crashes the process the nth time that it reaches a crash point from now on. */
   arm(...args: Parameters<SimProcess['arm']>): void {
     this.#process?.arm(...args);
   }
 
-  /** Forgets an armed crash point. */
+  /** Disarms the armed crash point. */
   disarm(): void {
     this.#process?.disarm();
   }
@@ -130,7 +130,7 @@ export class SimMember {
     this.#process?.pause(durationMs);
   }
 
-  /** Nothing that is written from now on is on the disk before this time has passed. */
+  /** Stalls the disk: no new write becomes durable until this time has passed. */
   hangDisk(durationMs: number): void {
     this.#diskHangsUntilMs = this.#options.scheduler.nowMs + durationMs;
   }
@@ -161,7 +161,7 @@ export class SimMember {
 
   #failed(simProcess: SimProcess, error: unknown): void {
     if (!simProcess.alive || error instanceof SimulatedCrash) return;
-    // It cannot start or continue: its program ends, and the operator decides what to do.
+    // The member cannot start or continue. The process exits, and the operator decides what to do.
     if (error instanceof StartError) {
       this.#died(simProcess, 'process', `refused: ${error.message}`);
       this.#refusal = error.message;

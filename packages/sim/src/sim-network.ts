@@ -1,7 +1,7 @@
 /**
- * The network between simulated members: delay, loss, duplication, reordering, partitions of any
- * shape, one way too. What travels is bytes: a message is encoded at the sender and decoded at the
- * receiver, so no object is ever shared.
+ * Simulates the network between members, with delay, loss, duplication, reordering and arbitrary
+ * partitions, including one-way ones. Messages are encoded by the sender and decoded by the
+ * receiver, so members never share objects.
  */
 import { release } from '@quorate/apply';
 import { formatId, type MemberId, type Random } from '@quorate/base';
@@ -35,13 +35,11 @@ import type { Scheduler } from './scheduler.ts';
 import { SentEntries } from './sent-entries.ts';
 import type { Trace } from './trace.ts';
 
-/** Probabilities are per mille; delays in milliseconds. */
+/** Probabilities are per mille, and delays are in milliseconds. */
 export interface NetworkFaults {
   lossPerMille: number;
   duplicatePerMille: number;
-  /**
-   * Share of messages that take a long way round: others overtake them. The rest keep their order.
-   */
+  /** Fraction of messages that are delayed so that others overtake them. The rest stay in order. */
   reorderPerMille: number;
   delayMinMs: number;
   delayMaxMs: number;
@@ -55,40 +53,38 @@ export const calmNetwork: Readonly<NetworkFaults> = {
   delayMaxMs: 3,
 };
 
-/** Members in one rack. */
+/** Latencies within one rack. */
 export const quickNetwork: Readonly<NetworkFaults> = { ...calmNetwork, delayMinMs: 0.05, delayMaxMs: 0.2 };
 
-/**
- * Longest pause between two attempts of a member to open its stream to another, in milliseconds.
- */
+/** Maximum delay between a member's attempts to connect to a peer, in milliseconds. */
 const greetingMs = 1_000;
 
-/** How much longer the long way round takes. */
+/** Delay multiplier for reordered messages. */
 const detour = 10;
-/** Milliseconds between two messages in order. */
+/** Minimum spacing of in-order messages, in milliseconds. */
 const leastGapMs = 0.001;
 
-/** A connected member: where batches for it go. */
+/** A connected member and the handler for its messages. */
 interface Endpoint {
   readonly process: SimProcess;
   readonly handler: PeerHandler;
   readonly identity: PeerIdentity;
-  /** The URL of the machine that the member runs on. */
+  /** URL of the host that the member runs on. */
   readonly home: string;
 }
 
-/** A member without data, before it has an id. */
+/** A member that has no data and no ID yet. */
 interface Newcomer extends FormingParty {
   readonly process: SimProcess;
 }
 
-/** The asking process, and its time-out. */
+/** The requesting process and its timeout. */
 interface AskLimits {
   readonly asker: SimProcess;
   readonly timeoutMs: number;
 }
 
-/** Finds the receiver when a question arrives, and says whether an answer can return. */
+/** Resolves the receiver when a request arrives, and whether the response can get back. */
 interface AskPath<Target> extends AskLimits {
   readonly there: () => Target | undefined;
   readonly back: () => boolean;
@@ -96,7 +92,7 @@ interface AskPath<Target> extends AskLimits {
 
 export class SimNetwork {
   readonly faults: NetworkFaults = { ...calmNetwork };
-  /** The conditions while there is no fault. */
+  /** Network conditions in the absence of faults. */
   usual: Readonly<NetworkFaults> = calmNetwork;
   readonly #scheduler: Scheduler;
   readonly #random: Random;
@@ -104,14 +100,14 @@ export class SimNetwork {
   readonly #endpoints = new Map<MemberId, Endpoint>();
   readonly #newcomers = new Map<string, Newcomer>();
   readonly #cut = new Set<string>();
-  /** Machines that reach only each other, by URL. */
+  /** URLs of the hosts that are partitioned from the rest. */
   #apart: ReadonlySet<string> = new Set();
-  /** When the last message in order arrives, by direction. */
+  /** Arrival time of the last in-order message on each directed link. */
   readonly #arrivalsMs = new Map<string, number>();
   readonly sentEntries: SentEntries = new SentEntries();
-  /** By cluster and term. */
+  /** Leaders by cluster and term. */
   readonly #leaders = new Map<string, MemberId>();
-  /** Called with each message that is listened to, and who sent it. */
+  /** Called with the sender and type of each delivered message. */
   onHeard: ((sender: PeerIdentity, type: number) => void) | undefined;
 
   constructor(scheduler: Scheduler, random: Random, trace: Trace) {
@@ -120,12 +116,12 @@ export class SimNetwork {
     this.#trace = trace;
   }
 
-  /** Cuts the direction from one member to another. */
+  /** Cuts the link from one member to another, in that direction only. */
   cut(from: MemberId, to: MemberId): void {
     this.#cut.add(linkName(from, to));
   }
 
-  /** Parts machines, whoever runs on them, from all others. */
+  /** Partitions these hosts from all others, regardless of which members run on them. */
   part(urls: readonly string[]): void {
     this.#apart = new Set(urls);
   }
@@ -135,19 +131,19 @@ export class SimNetwork {
     this.#apart = new Set();
   }
 
-  /** A member without data is to be found at `url`. */
+  /** Registers a member without data at `url`. */
   expect(url: string, newcomer: Newcomer): void {
     this.#newcomers.set(url, newcomer);
   }
 
-  /** Ends noise. */
+  /** Restores normal latency, and stops loss, duplication and reordering. */
   calm(): void {
     Object.assign(this.faults, this.usual);
   }
 
   connect(id: MemberId, endpoint: Endpoint): void {
     this.sentEntries.disturbed(id);
-    // The newest is the last.
+    // Reinsert the entry, so that the newest endpoint is last.
     this.#endpoints.delete(id);
     this.#endpoints.set(id, endpoint);
   }
@@ -156,7 +152,7 @@ export class SimNetwork {
     if (this.#endpoints.get(id)?.process === process) this.#endpoints.delete(id);
   }
 
-  /** A process died: members connected to it learn, a while later, that its port is closed. */
+  /** Notifies the peers of a dead process, after a network delay, that its port is closed. */
   died(id: MemberId): void {
     this.sentEntries.disturbed(...this.#endpoints.keys());
     for (const [other, endpoint] of this.#endpoints) {
@@ -168,7 +164,7 @@ export class SimNetwork {
     }
   }
 
-  /** Whether a connection from one to the other would hold now. */
+  /** Whether `from` can currently connect to `to`. */
   reaches(from: MemberId, to: MemberId): boolean {
     return this.#endpoints.get(to)?.process.alive === true && !this.#isCut(from, to);
   }
@@ -197,15 +193,15 @@ export class SimNetwork {
       return;
     }
     this.#deliver(from, message.to, bytes);
-    // Peer streams never repeat what they carry, and a forwarded proposal is the one message raft
-    // cannot take twice.
+    // Real peer streams never duplicate messages, and a forwarded proposal is the only message that
+    // raft does not deduplicate.
     const repeats = message.type !== MessageType.MSG_PROP && this.#random.below(1000) < duplicatePerMille;
     if (!repeats) return;
     this.sentEntries.disturbed(from, message.to);
     this.#deliver(from, message.to, bytes);
   }
 
-  /** Passes a snapshot on chunk by chunk; fails when the link does. */
+  /** Transfers a snapshot chunk by chunk. Rejects if the link fails. */
   async sendSnapshot(from: MemberId, message: RaftMessage, chunks: SnapshotChunks, sender: SimProcess): Promise<void> {
     const target = this.#endpoints.get(message.to);
     const own = this.#endpoints.get(from);
@@ -215,8 +211,7 @@ export class SimNetwork {
     this.#trace.add(`snapshot ${formatId(from)} -> ${formatId(message.to)} at ${message.snapshot?.metadata?.index}`);
     const copy = Message.decode(Message.encode(message));
     const self = this;
-    // The timers of a dead sender are gone, so it sends nothing more. The receiver learns of it
-    // from the connection.
+    // A dead sender has no timers and sends nothing more, so the receiver sees a closed connection.
     const silenced = new Promise<never>((_resolve, reject) => {
       const fail = target.process.guard(() => reject(new Error('the sender is gone')));
       sender.onDeath(() => {
@@ -238,7 +233,7 @@ export class SimNetwork {
         all.return?.(undefined).catch(() => {});
       }
     }
-    // The sender learns of the receiver's death as of a broken connection: a while later.
+    // The sender sees the receiver's death as a broken connection, after a delay.
     const broken = new Promise<never>((_resolve, reject) => {
       const fail = sender.guard(() => reject(new Error('the receiver is gone')));
       target.process.onDeath(() => {
@@ -249,7 +244,7 @@ export class SimNetwork {
     await sender.later(this.#delay(), () => undefined);
   }
 
-  /** Carries a question about a lease there and its answer back. */
+  /** Sends a lease request to a peer and returns its response. */
   askLease(from: MemberId, to: MemberId, ask: LeaseQuestion, limits: AskLimits): Promise<LeaseAnswer> {
     const bytes = LeaseAsk.encode(LeaseAsk.create(ask));
     const path = { there: () => this.#reached(from, to), back: () => this.reaches(to, from), ...limits };
@@ -259,7 +254,7 @@ export class SimNetwork {
     });
   }
 
-  /** Carries a request to promote a learner there and its answer back. */
+  /** Sends a learner promotion request to a peer and returns its response. */
   askPromote(from: MemberId, to: MemberId, id: MemberId, limits: AskLimits): Promise<PromoteAnswer> {
     const path = { there: () => this.#reached(from, to), back: () => this.reaches(to, from), ...limits };
     return this.#ask(path, async ({ handler }) =>
@@ -267,14 +262,14 @@ export class SimNetwork {
     );
   }
 
-  /** Carries a question about the history there and its hash back. */
+  /** Sends a hash request to a peer and returns its response. */
   askHash(from: MemberId, to: MemberId, ask: HashQuestion, limits: AskLimits): Promise<HashAnswer> {
     const path = { there: () => this.#reached(from, to), back: () => this.reaches(to, from), ...limits };
     return this.#ask(path, async ({ handler }) => HashAnswer.decode(HashAnswer.encode(await handler.hash(ask))));
   }
 
   /**
-   * The state of a member, chunk by chunk, to one that does not run yet and so cannot be cut off.
+   * Streams a peer's snapshot to a member that is not running yet, and so cannot be partitioned.
    */
   async fetchState(own: PeerIdentity, peer: MemberId, asker: SimProcess): Promise<StateStream> {
     await asker.later(this.#delay(), () => undefined);
@@ -297,8 +292,8 @@ export class SimNetwork {
   }
 
   /**
-   * Asks the member at `url` for its cluster. The asker has no identity yet and so cannot be cut
-   * off.
+   * Fetches the cluster information from the member at `url`. The caller has no identity yet, so it
+   * cannot be partitioned.
    */
   fetchInfo(url: string, limits: AskLimits): Promise<RemoteInfo> {
     const there = (): Endpoint | undefined =>
@@ -308,7 +303,7 @@ export class SimNetwork {
     );
   }
 
-  /** Asks from the machine `home` who is at `url`. */
+  /** Probes `url` from the host `home`. */
   meet(home: string, url: string, limits: AskLimits): Promise<Encounter> {
     const back = (): boolean => !this.#isApart(home, url);
     const newcomer = (): Newcomer | undefined => {
@@ -327,7 +322,7 @@ export class SimNetwork {
     });
   }
 
-  /** Asks the member `to`, at `url`, for an id in its cluster. */
+  /** Asks the member `to`, at `url`, for a member ID in its cluster. */
   join(
     home: string,
     url: string,
@@ -343,13 +338,13 @@ export class SimNetwork {
     );
   }
 
-  /** The member that was started last on the machine `url`, if `home` reaches it. */
+  /** Returns the most recently started member on the host `url`, if `home` can reach it. */
   #memberAt(home: string, url: string): Endpoint | undefined {
     if (this.#isApart(home, url)) return undefined;
     return [...this.#endpoints.values()].reverse().find((one) => one.process.alive && one.home === url);
   }
 
-  /** Fails when the link does, and when there is no answer in time. */
+  /** Runs a request and response exchange. Rejects if the link fails or the request times out. */
   #ask<T, Target extends { readonly process: SimProcess } = Endpoint>(
     path: AskPath<Target>,
     run: (target: Target) => Promise<T>,
@@ -402,7 +397,7 @@ export class SimNetwork {
     });
   }
 
-  /** Milliseconds until a message that leaves now arrives: after those that left earlier. */
+  /** Returns the delay of a message sent now, which normally arrives after all earlier ones. */
   #streamDelay(from: MemberId, to: MemberId): number {
     const { nowMs } = this.#scheduler;
     if (this.#isDetour()) {
@@ -416,12 +411,12 @@ export class SimNetwork {
     return arrivalMs - nowMs;
   }
 
-  /** Runs `greet` when a broken stream would be tried again. */
+  /** Runs `greet` after the reconnect delay. */
   scheduleGreeting(greet: () => void): void {
     this.#scheduler.after(greetingMs, greet);
   }
 
-  /** A member tries its stream to another, as it does again and again. */
+  /** Simulates one of a member's periodic attempts to connect to a peer. */
   greet(from: MemberId, { id: to, urls }: PeerAddress): void {
     const own = this.#endpoints.get(from);
     for (const url of urls) {
@@ -433,7 +428,7 @@ export class SimNetwork {
     if (target !== undefined && this.reaches(from, to)) this.#isRefused(own, target);
   }
 
-  /** Whether one of two peers refuses the other when a stream opens; the refused one is told so. */
+  /** Whether either peer rejects the other when a stream opens. The rejected one is notified. */
   #isRefused(sender: Endpoint | undefined, target: Endpoint): boolean {
     if (sender === undefined) return false;
     if (areOfTwoClusters(sender, target)) return true;
@@ -461,7 +456,7 @@ export class SimNetwork {
     return this.#random.below(1000) < this.faults.reorderPerMille;
   }
 
-  /** Election safety (R1): only the leader of a term sends appends or heartbeats. */
+  /** Checks election safety (R1): only one member per term sends appends or heartbeats. */
   #checkLeader(message: RaftMessage): void {
     if (message.type !== MessageType.MSG_APP && message.type !== MessageType.MSG_HEARTBEAT) return;
     const term = `${this.#endpoints.get(message.from)?.identity.clusterId}/${message.term}`;
@@ -476,7 +471,7 @@ export class SimNetwork {
   }
 }
 
-/** All members of a simulation run the version of this source. */
+/** All simulated members run the current version. */
 function speakerOf({ memberId, incarnation }: PeerIdentity): Speaker {
   return { from: memberId, incarnation, program: release.version };
 }

@@ -1,6 +1,4 @@
-/**
- * The peers of a simulated member, as one of its processes reaches them over the simulated network.
- */
+/** The peer transport of one simulated process, on top of the simulated network. */
 import { release } from '@quorate/apply';
 import type { MemberId } from '@quorate/base';
 import type { HashAnswer, LeaseAnswer, PromoteAnswer, Message as RaftMessage } from '@quorate/proto';
@@ -29,7 +27,7 @@ export class SimPeers implements PeerTransport {
   #handler: PeerHandler | undefined;
   #listed: readonly PeerAddress[] = [];
 
-  /** `home`: the URL of the machine. */
+  /** `home` is the URL of the host. */
   constructor(network: SimNetwork, process: SimProcess, home: string) {
     this.#network = network;
     this.#process = process;
@@ -49,7 +47,7 @@ export class SimPeers implements PeerTransport {
     return Promise.resolve();
   }
 
-  /** Members are found by ID. Addresses only lead to members that have no ID yet. */
+  /** Members are routed by ID. Addresses are used only for members that have no ID yet. */
   setPeers(peers: readonly PeerAddress[]): void {
     this.#listed = peers;
   }
@@ -99,7 +97,7 @@ export class SimPeers implements PeerTransport {
     return this.#network.reaches(this.#identity!.memberId, peer) ? 0 : undefined;
   }
 
-  /** All members of a simulation run the version of this source. */
+  /** All simulated members run the current version. */
   versionOf(peer: MemberId): string | undefined {
     return this.#network.reaches(this.#identity!.memberId, peer) ? etcdVersion : undefined;
   }

@@ -1,10 +1,10 @@
 /**
- * Records all events in order. Two runs of one seed must produce the same bytes: the running hash
- * over all lines shows it at a glance, the last lines show where they differ.
+ * Records all events in order. Two runs of a seed must produce identical traces: a running hash
+ * detects any difference, and the last lines help to locate it.
  */
 import type { Scheduler } from './scheduler.ts';
 
-/** Lines kept for a report. */
+/** Number of lines kept for a failure report. */
 const tailMax = 200;
 
 export class Trace {
@@ -25,18 +25,18 @@ export class Trace {
     if (this.#tail.length > tailMax) this.#tail.shift();
   }
 
-  /** Hash over all lines so far, and how many there were. */
+  /** The line count and the hash of all lines so far. */
   get digest(): string {
     return `${this.#count}:${this.#hash.toString(16)}`;
   }
 
-  /** The newest lines. */
+  /** The most recent lines. */
   get tail(): readonly string[] {
     return this.#tail;
   }
 }
 
-/** FNV-1a over 64 bits, four characters a step: enough to tell two traces apart, not more. */
+/** Mixes the 32-bit FNV-1a of `text` into a 64-bit hash, which suffices to compare traces. */
 function fnv(hash: bigint, text: string): bigint {
   let low = 0x811c9dc5;
   for (let i = 0; i < text.length; i++) low = Math.imul(low ^ text.charCodeAt(i), 0x01000193);

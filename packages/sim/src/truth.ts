@@ -1,7 +1,7 @@
 /**
- * The reference history of a simulation: every change of every revision as the first member applied
- * it. Each later application, on other members and in replays after crashes, must be the same to
- * the byte, and revisions must follow each other without a gap. Reads are judged against it.
+ * The reference history of a simulation: the changes of every revision, as the first member applied
+ * them. Other members and replays after crashes must produce identical bytes, and revisions must be
+ * consecutive. Reads are checked against it.
  */
 import type { Key } from '@quorate/base';
 import type { Held, Truth as KnownTruth } from '@quorate/checker';
@@ -14,7 +14,7 @@ interface Step {
   readonly appliedMs: number;
 }
 
-/** A key's state from a revision on; `value` undefined after a delete. */
+/** A key's state from a revision on. `value` is undefined after a delete. */
 interface Version {
   readonly revision: number;
   readonly value: string | undefined;
@@ -31,17 +31,17 @@ export class Truth implements KnownTruth {
   readonly #listeners: ((changes: readonly Change[]) => void)[] = [];
   #last = firstRevision;
 
-  /** Calls `fn` with the changes of each revision when the first member has applied it. */
+  /** Calls `fn` with the changes of each revision when it is first applied. */
   onRecorded(fn: (changes: readonly Change[]) => void): void {
     this.#listeners.push(fn);
   }
 
-  /** Highest revision any member applied. */
+  /** Highest revision that any member has applied. */
   get lastRevision(): number {
     return this.#last;
   }
 
-  /** A member applied `revision`. Throws when that contradicts what was applied before. */
+  /** Records that a member applied `revision`. Throws if that contradicts the history so far. */
   record(member: string, revision: number, changes: readonly Change[], nowMs: number): void {
     const known = this.#steps.get(revision);
     if (known !== undefined) {
@@ -57,7 +57,7 @@ export class Truth implements KnownTruth {
     for (const listener of this.#listeners) listener(changes);
   }
 
-  /** When `revision` was first applied anywhere; undefined when it never was. */
+  /** Returns the time at which `revision` was first applied, or undefined if it never was. */
   appliedMs(revision: number): number | undefined {
     return this.#steps.get(revision)?.appliedMs;
   }
@@ -66,7 +66,7 @@ export class Truth implements KnownTruth {
     return this.#steps.get(revision)?.changes ?? [];
   }
 
-  /** The key's state at `revision`; undefined when it did not exist. */
+  /** Returns the key's state at `revision`, or undefined if it did not exist. */
   at(key: Key, revision: number): Held | undefined {
     const versions = this.#versions.get(key) ?? [];
     for (let i = versions.length - 1; i >= 0; i--) {
@@ -77,20 +77,18 @@ export class Truth implements KnownTruth {
     return undefined;
   }
 
-  /** Revision that deleted the key; undefined while it is there, and when it never was. */
+  /** Returns the revision that deleted the key, or undefined if it exists or never existed. */
   deletedAt(key: Key): number | undefined {
     const last = this.#versions.get(key)?.at(-1);
     return last !== undefined && last.value === undefined ? last.revision : undefined;
   }
 
-  /**
-   * Revision that wrote this value (values of a simulation are unique); undefined when none did.
-   */
+  /** Returns the revision that wrote this value, if any. Values are unique within a simulation. */
   revisionOf(value: string): number | undefined {
     return this.#byValue.get(value);
   }
 
-  /** All keys alive at `revision` with their values, in byte order. */
+  /** Returns all live keys at `revision` and their values, in byte order. */
   stateAt(revision: number): [Key, string][] {
     const state: [Key, string][] = [];
     for (const key of [...this.#versions.keys()].sort()) {
@@ -104,7 +102,7 @@ export class Truth implements KnownTruth {
     return this.stateAt(revision).filter(([key]) => key.startsWith(prefix));
   }
 
-  /** Members hide nothing. */
+  /** Always true, because the simulation observes every write. */
   isSure(): boolean {
     return true;
   }

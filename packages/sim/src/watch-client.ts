@@ -1,8 +1,7 @@
 /**
- * A watching client of a simulation: on one member after another, going on at its next revision
- * each time. Whatever it is given is held against the truth at once: every revision from where it
- * was up to the newest one given, whole and in order, nothing else; and progress only past
- * revisions that do not concern it.
+ * A simulated watch client that moves between members, resuming at its next revision. It checks
+ * each response against the reference history: events must be complete, in order and match the
+ * watch, and progress notifications must not skip any.
  */
 import type { Random } from '@quorate/base';
 import type { Change } from '@quorate/mvcc';
@@ -29,34 +28,34 @@ export interface WatchClientOptions {
   readonly truth: Truth;
 }
 
-/** The connection to a member. */
+/** A watch stream to one member. */
 interface Visit {
   readonly host: SimMember;
   readonly member: Member;
-  /** False when the member does not read at the moment: it never gets this. */
+  /** Returns false, dropping the request, if the member has paused reading. */
   send(request: WatchRequest): boolean;
   cancel(): void;
 }
 
 interface Shape {
   readonly key: string;
-  /** Empty: just the key; `'\0'`: everything from the key on. */
+  /** Empty for a single key; `'\0'` for all keys from `key` on. */
   readonly end: string;
   readonly noPut: boolean;
   readonly noDelete: boolean;
   readonly prevKv: boolean;
 }
 
-/** Longest time between two looks at whether the member still runs. */
+/** Base interval between checks that the member is still running. */
 const beatMs = 400;
-/** Longest time a client does not read. */
+/** Maximum time for which a client stops reading. */
 const deafMs = 3_000;
 
 export class WatchClient {
   readonly #options: WatchClientOptions;
   readonly #shape: Shape;
   #visit: Visit | undefined;
-  /** First revision it has not been given; 0: whatever comes after it is created. */
+  /** The next expected revision; 0 starts at the revision at which the watch is created. */
   #next: number;
   #isCreated = false;
   #isCalm = false;
@@ -85,7 +84,7 @@ export class WatchClient {
     scheduler.after(random.below(beatMs), () => this.#beat());
   }
 
-  /** From now on it reads, and stays where it is. */
+  /** From now on, keeps reading and stays on its member. */
   calm(): void {
     this.#isCalm = true;
   }
@@ -95,7 +94,7 @@ export class WatchClient {
     this.#visit?.cancel();
   }
 
-  /** Whether it was given everything there is. */
+  /** Whether the client is caught up with the last revision. */
   get isCurrent(): boolean {
     return this.#next > this.#options.truth.lastRevision;
   }
@@ -183,7 +182,7 @@ export class WatchClient {
     return visit;
   }
 
-  /** Now and then a client reads no further for a while. */
+  /** Occasionally applies backpressure by pausing reads. */
   #takesMore(drained: () => void): boolean {
     const { scheduler, random } = this.#options;
     if (this.#isCalm || random.below(20) > 0) return true;
@@ -207,7 +206,7 @@ export class WatchClient {
     if (compactRevision <= this.#next) this.#complain(`was ended by compaction at ${compactRevision}`);
     this.#next = compactRevision;
     this.#isCreated = false;
-    // Not from within the member's own doings.
+    // Avoid calling into the member from its own callback.
     this.#options.scheduler.after(1, () => this.#createAgain(visit));
   }
 
@@ -236,7 +235,7 @@ export class WatchClient {
     this.#next = through + 1;
   }
 
-  /** Changes that the watch must deliver, from its position up to `through`. */
+  /** Returns the changes that the watch must deliver, from its position up to `through`. */
   #due(through: number): Change[] {
     const { key, end, noPut, noDelete } = this.#shape;
     const due: Change[] = [];

@@ -1,7 +1,7 @@
 /**
- * Clients of a simulation: each calls one member after another with puts, deletes, reads and
- * compare-and-swaps on few keys, now and then on all of them, and notes what it saw. Values never
- * repeat, so every effect can be found again.
+ * A simulated client that sends puts, deletes, reads and compare-and-swaps for a few keys, and
+ * occasionally for their whole range, and records the results. Values are unique, so every effect
+ * can be traced to its operation.
  */
 import type { Random } from '@quorate/base';
 import type { Answer, Call as AnyCall, History, Outcome } from '@quorate/checker';
@@ -32,23 +32,23 @@ export interface WorkloadOptions {
   readonly history: History;
   readonly members: readonly SimMember[];
   /**
-   * Chooses the member for the next call, undefined when there is none; default: any of the
-   * members.
+   * Chooses the member for the next call, or undefined if there is none. Defaults to a random
+   * member.
    */
   readonly whom?: () => SimMember | undefined;
   readonly keyCount: number;
-  /** Mean virtual milliseconds a client rests between two calls. */
+  /** Mean pause between two calls, in virtual milliseconds. */
   readonly pauseMs: number;
 }
 
 type Call = Exclude<AnyCall, { kind: 'fill' }>;
 
-/** Keys of these clients begin with k. */
+/** End of the key range. All keys of these clients start with k. */
 const endOfAll = Buffer.from('l');
 
-/** Answers that say for certain that nothing happened. */
+/** Error codes that guarantee that the call had no effect. */
 const refusals = new Set(['tooManyRequests', 'requestTooLarge', 'noSpace', 'compacted', 'futureRev']);
-/** A client gives up on a call after this long; its outcome is then unknown. */
+/** Client timeout, after which the outcome of a call is unknown. */
 const patienceMs = 4_000;
 
 export class Client {
@@ -56,7 +56,7 @@ export class Client {
   readonly #name: string;
   #calls = 0;
   #stopped = false;
-  /** Mod revisions this client saw, for swaps that have a chance. */
+  /** The last mod revision that this client saw for each key, so that its swaps can succeed. */
   readonly #seen = new Map<string, number>();
 
   constructor(name: string, options: WorkloadOptions) {
