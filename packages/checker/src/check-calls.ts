@@ -33,16 +33,16 @@ function checkEffect(operation: Operation, truth: Truth): string[] {
     return [`took effect at revision ${written} before it was invoked`];
   }
   if (outcome.at === 'refused') {
-    return written === undefined ? [] : [`was refused (${outcome.reason}) but took effect at revision ${written}`];
+    return written === undefined ? [] : [`was rejected (${outcome.reason}) but took effect at revision ${written}`];
   }
   if (outcome.at === 'unknown') return [];
   const { answer } = outcome;
   if (answer.revision > truth.lastRevision) {
-    return [`was answered at revision ${answer.revision}, which no member applied`];
+    return [`returned revision ${answer.revision}, which no member applied`];
   }
   switch (answer.kind) {
     case 'put':
-      return written === answer.revision ? [] : [`was acknowledged at ${answer.revision}, found at ${written}`];
+      return written === answer.revision ? [] : [`was acknowledged at revision ${answer.revision}, but applied at ${written}`];
     case 'fill':
       return checkFill(operation, answer, truth);
     case 'delete':
@@ -59,10 +59,10 @@ function checkEffect(operation: Operation, truth: Truth): string[] {
 }
 
 function checkFill({ call }: Operation, { revision }: Answer, truth: Truth): string[] {
-  if (call.kind !== 'fill') return ['was answered as a write of several keys'];
+  if (call.kind !== 'fill') return ['got the response of a multi-key write'];
   const elsewhere = call.pairs.find(([, value]) => truth.revisionOf(value) !== revision);
   if (elsewhere === undefined) return [];
-  return [`was acknowledged at ${revision}, but ${elsewhere[0]} was found at ${truth.revisionOf(elsewhere[1])}`];
+  return [`was acknowledged at revision ${revision}, but ${elsewhere[0]} was written at ${truth.revisionOf(elsewhere[1])}`];
 }
 
 function checkDelete(operation: Operation, answer: Answer & { kind: 'delete' }, truth: Truth): string[] {
@@ -70,8 +70,8 @@ function checkDelete(operation: Operation, answer: Answer & { kind: 'delete' }, 
   const revision = answer.deleted > 0 ? answer.revision - 1 : answer.revision;
   if (!truth.isSure(key, revision)) return [];
   const before = truth.at(key, revision);
-  if (answer.deleted === 0) return before === undefined ? [] : ['deleted nothing although the key was there'];
-  if (before === undefined) return ['deleted a key that was not there'];
+  if (answer.deleted === 0) return before === undefined ? [] : ['deleted nothing although the key existed'];
+  if (before === undefined) return ['deleted a key that did not exist'];
   const deletes = truth.changesAt(answer.revision).filter((change) => change.type === 'delete' && change.key === key);
   return deletes.length === 1 ? [] : [`its delete is not at revision ${answer.revision}`];
 }
@@ -83,7 +83,7 @@ function checkGet(operation: Operation, answer: Answer & { kind: 'get' }, truth:
   const { found } = answer;
   const same = expected?.value === found?.value && expected?.modRevision === found?.modRevision;
   if (same) return [];
-  return [`read ${named(found)} at revision ${answer.revision} where ${named(expected)} was`];
+  return [`read ${named(found)} at revision ${answer.revision}, expected ${named(expected)}`];
 }
 
 function named(held: { readonly value: string; readonly modRevision: number } | undefined): string {
@@ -96,7 +96,7 @@ function checkClear({ call }: Operation, answer: Answer & { kind: 'clear' }, tru
   const before = deleted.length > 0 ? revision - 1 : revision;
   const there = truth.under(call.key, before).map(([key]) => key);
   if (![...there, ...deleted].every((key) => truth.isSure(key, before))) return [];
-  if (deleted.join() !== there.join()) return [`deleted ${deleted} at revision ${revision} where ${there} were`];
+  if (deleted.join() !== there.join()) return [`deleted ${deleted} at revision ${revision}, expected ${there}`];
   if (deleted.length === 0) return [];
   const changes = truth.changesAt(revision);
   const isWhole =
@@ -109,12 +109,12 @@ function checkList({ call }: Operation, answer: Answer & { kind: 'list' }, truth
   const isSure = ([key]: readonly [string, string]): boolean => truth.isSure(key, revision);
   const found = JSON.stringify(answer.found.filter(isSure));
   const expected = JSON.stringify(truth.under(call.key, revision).filter(isSure));
-  return found === expected ? [] : [`read ${found} at revision ${revision} where ${expected} was`];
+  return found === expected ? [] : [`read ${found} at revision ${revision}, expected ${expected}`];
 }
 
 function checkSwap(operation: Operation, answer: Answer & { kind: 'swap' }, truth: Truth): string[] {
   const { call } = operation;
-  if (call.kind !== 'swap') return ['was answered as a swap'];
+  if (call.kind !== 'swap') return ['got the response of a compare-and-swap'];
   const written = truth.revisionOf(call.value);
   const expected = answer.succeeded ? answer.revision : undefined;
   if (written !== expected) return [`its value is at revision ${written}, expected ${expected}`];
@@ -160,7 +160,7 @@ export function checkRealTime(
     const seen = highest.answer.revision;
     const isLate = wrote(answer) ? answer.revision <= seen : answer.revision < seen;
     if (!isLate) continue;
-    const text = `answered at revision ${answer.revision} although revision ${seen} had been answered before it began`;
+    const text = `returned revision ${answer.revision} although revision ${seen} was returned before it was invoked`;
     findings.push({ text, operations: [highest.operation, operation] });
   }
   return findings;

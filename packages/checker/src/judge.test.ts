@@ -86,11 +86,11 @@ describe('checkRun reports', () => {
 
   test('a member whose revision goes backward, even in serializable reads', () => {
     const steps = [put('a', '1', 7, 0), stale(get('a', 7, ['1', 7], 2)), stale(get('a', 6, undefined, 4))];
-    expect(texts(runOf(steps))[0]).toMatch(/^member 1 went back in time: answered at revision 6 although revision 7/);
+    expect(texts(runOf(steps))[0]).toMatch(/^member 1 went back in time: returned revision 6 although revision 7/);
   });
 
   test('a linearizable read from another member that misses a write', () => {
-    const late = 'answered at revision 6 although revision 7 had been answered before it began';
+    const late = 'returned revision 6 although revision 7 was returned before it was invoked';
     const other = { ...get('b', 6, undefined, 2), member: 2n };
     expect(texts(runOf([put('a', '1', 7, 0), other]))).toEqual([late]);
     const [first] = judgeRun(runOf([put('a', '1', 7, 0), other, { ...get('a', 6, undefined, 4), member: 2n }]));
@@ -103,11 +103,11 @@ describe('checkRun reports', () => {
 
   test('a stale value at a new revision', () => {
     const steps = [put('a', '1', 7, 0), put('a', '2', 8, 2), get('a', 9, ['1', 7], 4)];
-    expect(texts(runOf(steps))).toEqual(['read 1 of revision 7 at revision 9 where 2 of revision 8 was']);
+    expect(texts(runOf(steps))).toEqual(['read 1 of revision 7 at revision 9, expected 2 of revision 8']);
   });
 
   test('a value that no client wrote, and one that was read before it was written', () => {
-    expect(texts(runOf([get('a', 9, ['x', 8], 0)]))).toEqual(['revision 8: nobody wrote a=x']);
+    expect(texts(runOf([get('a', 9, ['x', 8], 0)]))).toEqual(['revision 8: no client wrote a=x']);
     const early = runOf([get('a', 9, ['1', 8], 0), put('a', '1', undefined, 2)]);
     expect(texts(early)).toEqual(['took effect at revision 8 before it was invoked']);
   });
@@ -124,7 +124,7 @@ describe('checkRun reports', () => {
       to: 1,
     };
     expect(texts(runOf([fill, get('b', 7, undefined, 2)]))).toEqual([
-      'read nothing at revision 7 where 2 of revision 7 was',
+      'read nothing at revision 7, expected 2 of revision 7',
     ]);
     const call: Call = { kind: 'swap', key: 'a', expectModRevision: 6, value: '3' };
     const swap: Step = { call, answer: { kind: 'swap', revision: 9, succeeded: true }, from: 2, to: 3 };
@@ -143,7 +143,7 @@ describe('checkRun reports', () => {
   test('an event that a watch missed', () => {
     const log = new WatchLog('w', { key: '', end: '\xff', noPut: false, noDelete: false, prevKv: false }, 5);
     log.progress(20);
-    expect(texts(runOf([put('a', '1', 7, 0)], { watches: [log] }))).toEqual(['w: was given nothing at 7, due was a=1']);
+    expect(texts(runOf([put('a', '1', 7, 0)], { watches: [log] }))).toEqual(['w: received nothing at 7, expected a=1']);
   });
 });
 

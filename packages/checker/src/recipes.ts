@@ -59,7 +59,7 @@ const pauseMaxMs = 1_000;
 export function checkLeases(lives: readonly LeaseLife[]): string[] {
   return lives.flatMap((life) => {
     const { by, ttlMs, renewals, revoked, reads, term } = life;
-    const name = `a lease of client ${by.client} through ${by.endpoint}, ${ttlMs} ms long`;
+    const name = `a lease of client ${by.client} through ${by.endpoint} with a TTL of ${ttlMs} ms`;
     const renewed = renewals.at(-1)!;
     const early = reads.find((read) => !read.isThere && revoked === undefined && livesIn(read, life));
     if (early !== undefined) {

@@ -84,9 +84,9 @@ export class WatchLog implements Witness {
     let last = this.#next - 1;
     let at = 0;
     for (const [revision, seen] of events) {
-      if (revision < this.#next) this.problems.push(`${seen.key}@${revision} came although ${this.#next} was next`);
-      if (revision < last) this.problems.push(`${seen.key}@${revision} came after ${last}`);
-      if (revision > headerRevision) this.problems.push(`${seen.key}@${revision} came under header ${headerRevision}`);
+      if (revision < this.#next) this.problems.push(`${seen.key}@${revision} arrived although ${this.#next} was next`);
+      if (revision < last) this.problems.push(`${seen.key}@${revision} arrived after ${last}`);
+      if (revision > headerRevision) this.problems.push(`${seen.key}@${revision} arrived with header revision ${headerRevision}`);
       last = Math.max(last, revision);
       if (at !== revision && !this.#seen.has(revision)) this.#seen.set(revision, []);
       at = revision;
@@ -104,7 +104,7 @@ export class WatchLog implements Witness {
   /** Records that the watch was canceled because its next revision was compacted. */
   compacted(compactRevision: number): void {
     if (compactRevision <= this.#next) {
-      this.problems.push(`ended by compaction at ${compactRevision} although ${this.#next} was next`);
+      this.problems.push(`canceled by compaction at ${compactRevision} although ${this.#next} was next`);
       return;
     }
     this.gaps.push({ from: this.#next, to: compactRevision });
@@ -161,9 +161,9 @@ export function watchProblems(history: WriteHistory, { truth, logs, end }: Seein
     const invented = log.gaps.filter(({ to }) => to > history.compactedMax);
     return [
       ...log.problems,
-      ...(isLate ? [`got no further than ${log.next - 1} of ${end.lastRevision}`] : []),
+      ...(isLate ? [`only reached revision ${log.next - 1} of ${end.lastRevision}`] : []),
       ...shareProblems(log, truth),
-      ...invented.map(({ to }) => `told of a compaction at ${to} that nobody asked for`),
+      ...invented.map(({ to }) => `reported a compaction at ${to} that no client requested`),
     ].map((problem) => `${log.name}: ${problem}`);
   });
   return [...ofLogs, ...storeProblems(history.firstRevision, { truth, logs, end })];
@@ -177,13 +177,13 @@ function shareProblems(log: WatchLog, truth: KnownWrites): string[] {
     if (revision >= log.next) break;
     const seen = log.at(revision);
     if (!log.covers(revision)) {
-      if (seen.length > 0) problems.push(`saw ${named(seen)} at ${revision}, which it had left behind`);
+      if (seen.length > 0) problems.push(`saw ${named(seen)} at ${revision}, which it had already skipped`);
       continue;
     }
     const due = truth.at(revision).filter((written) => log.wants(written));
     const isOrdered = truth.isOrdered(revision);
     if (textOf(due, isOrdered) === textOf(seen, isOrdered)) continue;
-    problems.push(`was given ${named(seen)} at ${revision}, due was ${named(due)}`);
+    problems.push(`received ${named(seen)} at ${revision}, expected ${named(due)}`);
   }
   return problems;
 }
@@ -245,7 +245,7 @@ function storeProblems(firstRevision: number, { truth, logs, end }: Seeing): str
   for (const key of new Set([...states.keys(), ...stored.keys()])) {
     const [kv, state] = [stored.get(key), states.get(key)];
     if (doubts.has(key) || (kv?.modRevision === state?.modRevision && kv?.version === state?.version)) continue;
-    problems.push(`the store holds ${key}@${kv?.modRevision} version ${kv?.version}, due was ${JSON.stringify(state)}`);
+    problems.push(`the store holds ${key}@${kv?.modRevision} version ${kv?.version}, expected ${JSON.stringify(state)}`);
   }
   return problems;
 }
@@ -258,12 +258,12 @@ function detailProblems(
 ): string[] {
   const problems: string[] = [];
   if (seen.createRevision !== due.createRevision)
-    problems.push(`${name} is created at ${seen.createRevision}, due was ${due.createRevision}`);
-  if (seen.version !== due.version) problems.push(`${name} is version ${seen.version}, due was ${due.version}`);
+    problems.push(`${name} has create revision ${seen.createRevision}, expected ${due.createRevision}`);
+  if (seen.version !== due.version) problems.push(`${name} is version ${seen.version}, expected ${due.version}`);
   const { previous } = seen;
   // The previous value may have been compacted away; if present it must be right.
   if (previous !== undefined && (previous.value !== before?.value || previous.modRevision !== before.modRevision)) {
-    problems.push(`${name} follows ${JSON.stringify(previous)}, due was ${JSON.stringify(before)}`);
+    problems.push(`${name} has previous value ${JSON.stringify(previous)}, expected ${JSON.stringify(before)}`);
   }
   return problems;
 }

@@ -84,7 +84,7 @@ export class KnownWrites {
       return false;
     });
     this.#open = attempts.openKeys();
-    const strange = unexplained.map((revision) => `revision ${revision}: nobody wrote ${named(this.at(revision))}`);
+    const strange = unexplained.map((revision) => `revision ${revision}: no client wrote ${named(this.at(revision))}`);
     this.problems = [...strange, ...repeatedValues(this.#writes)];
   }
 

@@ -88,7 +88,7 @@ function disturb(cluster: SimCluster, random: SeededRandom): () => void {
     if (victim === undefined) return;
     const forMs = 50 + random.below(2_500);
     const dice = random.below(6);
-    trace.add(`disturbs ${victim.name} (${dice}) for ${forMs} ms`);
+    trace.add(`fault on ${victim.name} (${dice}) for ${forMs} ms`);
     if (dice < 2) victim.crash(dice === 0 ? 'process' : 'power');
     else if (dice === 2) victim.pause(forMs);
     else if (dice === 3) slowDown(cluster, victim, forMs);
@@ -136,10 +136,10 @@ async function removedStayOut(cluster: SimCluster, departed: readonly SimMember[
   await cluster.run(5_000);
   for (const member of departed) {
     if (isLost(member) || /permanently removed/.test(member.refusal ?? '')) continue;
-    throw new Error(`${member.name} ended as ${member.refusal}`);
+    throw new Error(`${member.name} exited with ${member.refusal}`);
   }
-  if (termOf() !== term) throw new Error(`the term went from ${term} to ${termOf()} by members that were removed`);
-  if (cluster.leader() !== leader) throw new Error('another leader because of members that were removed');
+  if (termOf() !== term) throw new Error(`removed members raised the term from ${term} to ${termOf()}`);
+  if (cluster.leader() !== leader) throw new Error('removed members caused a leader change');
 }
 
 function drawConfig(random: SeededRandom): ConstructorParameters<typeof SimCluster>[0]['config'] {

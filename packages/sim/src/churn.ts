@@ -173,7 +173,7 @@ export class Churn {
     this.counts.wiped++;
     while (impostor.alive) await this.#sleep(againMs);
     if (!/already been bootstrapped|could not retrieve|unequal|no match/.test(impostor.refusal ?? '')) {
-      throw new Error(`${victim.name} without its data ended as ${impostor.refusal}`);
+      throw new Error(`${victim.name} without its data exited with ${impostor.refusal}`);
     }
     members.push(victim);
     victim.start();

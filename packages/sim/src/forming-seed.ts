@@ -217,7 +217,7 @@ class Machines {
   #findPeers(): Promise<readonly string[]> {
     const { random } = this.cluster;
     if (!this.#isDisturbed) return Promise.resolve(this.#urls);
-    if (random.below(5) === 0) return Promise.reject(new Error('the name server does not answer'));
+    if (random.below(5) === 0) return Promise.reject(new Error('DNS lookup timed out'));
     return Promise.resolve(this.#urls.filter(() => random.below(4) > 0));
   }
 
@@ -250,7 +250,7 @@ class Machines {
     const known = this.#incarnations.get(key) ?? incarnation;
     this.#incarnations.set(key, known);
     if (known === incarnation) return;
-    this.cluster.scheduler.fail(new Error(`two data directories answered as member ${formatId(memberId)}`));
+    this.cluster.scheduler.fail(new Error(`two data directories responded as member ${formatId(memberId)}`));
   }
 
   /** Injects temporary faults at random times. Returns a function that stops them. */
@@ -264,7 +264,7 @@ class Machines {
       const victim = members[this.#random.below(members.length)]!;
       const forMs = 50 + this.#random.below(2_500);
       const dice = this.#random.below(5);
-      trace.add(`disturbs ${victim.name} (${dice}) for ${forMs} ms`);
+      trace.add(`fault on ${victim.name} (${dice}) for ${forMs} ms`);
       if (dice < 2) victim.crash(dice === 0 ? 'process' : 'power');
       else if (dice === 2) victim.pause(forMs);
       else {

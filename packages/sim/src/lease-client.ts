@@ -79,8 +79,8 @@ export class LeaseClient {
     const { truth } = this.#options;
     return this.#leases.flatMap((lease) => {
       const ends = lease.keys.map((key) => truth.deletedAt(key));
-      if (ends.includes(undefined)) return [`lease ${lease.id} is gone, its keys are not`];
-      if (new Set(ends).size > 1) return [`keys of lease ${lease.id} ended at revisions ${ends.join(', ')}`];
+      if (ends.includes(undefined)) return [`lease ${lease.id} is gone, but its keys still exist`];
+      if (new Set(ends).size > 1) return [`keys of lease ${lease.id} were deleted at revisions ${ends.join(', ')}`];
       return [];
     });
   }
@@ -126,7 +126,7 @@ export class LeaseClient {
   #attach(lease: Held, key: string): void {
     const put = PutRequest.create({ key: Buffer.from(key), value: Buffer.from(key), lease: lease.id });
     const failed = (error: unknown): void => {
-      if (error instanceof KvError && error.code === 'leaseNotFound') this.#gone(lease, 'a put found it gone');
+      if (error instanceof KvError && error.code === 'leaseNotFound') this.#gone(lease, 'a put failed with leaseNotFound');
     };
     this.#member()?.kv.put(
       put,
@@ -156,7 +156,7 @@ export class LeaseClient {
     const stream = {
       send: ({ ttl }: LeaseKeepAliveResponse) => {
         if (ttl > 0) this.#renewed(lease, sentMs);
-        else this.#gone(lease, 'a renewal was answered with 0');
+        else this.#gone(lease, 'a renewal returned a TTL of 0');
         return true;
       },
       fail: () => {},
@@ -179,7 +179,7 @@ export class LeaseClient {
     if (lease.isRevoked || this.#options.scheduler.nowMs >= lease.grantedMs + lease.ttlMs) return;
     this.#complain(
       lease,
-      `ended ${lease.grantedMs + lease.ttlMs - this.#options.scheduler.nowMs} ms too early: ${how}`,
+      `expired ${lease.grantedMs + lease.ttlMs - this.#options.scheduler.nowMs} ms too early: ${how}`,
     );
   }
 
@@ -188,7 +188,7 @@ export class LeaseClient {
     for (const { type, key, modRevision } of changes) {
       if (type !== 'delete' || !key.startsWith('l')) continue;
       const lease = this.#leases.find(({ id }) => key === `l${id}a` || key === `l${id}b`);
-      if (lease !== undefined) this.#gone(lease, `${key} ended at revision ${modRevision}`);
+      if (lease !== undefined) this.#gone(lease, `${key} was deleted at revision ${modRevision}`);
     }
   }
 

@@ -54,7 +54,7 @@ export async function digestStore(config: MemberConfig, memberId: MemberId, back
 
 function openState(config: MemberConfig, memberId: MemberId, backend: Backend): Promise<StateMachine> {
   const unused = (): never => {
-    throw new Error('not part of a replay');
+    throw new Error('unexpected call during a replay');
   };
   const runtime: Runtime = {
     clock: stillClock,

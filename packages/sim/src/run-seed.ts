@@ -61,7 +61,7 @@ export class SeedFailure extends Error {
     super(
       [
         complaint,
-        `repeat with: SIM_SEED=${options.seed} npm run test:sim (${(options.scenario ?? everything).name})`,
+        `reproduce with: SIM_SEED=${options.seed} npm run test:sim (${(options.scenario ?? everything).name})`,
         `trace ${cluster.trace.digest}, ${cluster.describe()}`,
         `faults:\n${plan.map(({ atMs, fault }, i) => `  ${i} at ${atMs} ms ${JSON.stringify(fault)}`).join('\n')}`,
         `last events:\n  ${cluster.trace.tail.slice(-40).join('\n  ')}`,

@@ -81,7 +81,7 @@ export class Scheduler {
           break;
         }
         if (event.cancelled) continue;
-        invariant(event.timeMs >= this.#nowMs, 'virtual time went back');
+        invariant(event.timeMs >= this.#nowMs, 'virtual time went backward');
         this.#nowMs = event.timeMs;
         this.#runEvent(event);
         await settled();
@@ -134,7 +134,7 @@ let isPoisoned = false;
  * Only one simulation may run at a time, since a second would restore the poisoned versions.
  */
 function poisonGlobals(): () => void {
-  invariant(!isPoisoned, 'two simulations run at a time');
+  invariant(!isPoisoned, 'two simulations are running concurrently');
   isPoisoned = true;
   const slip = (name: string) => (): never => {
     throw new Error(`${name} called inside a simulation: take it from the Runtime`);

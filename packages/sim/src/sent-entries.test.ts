@@ -28,5 +28,5 @@ test('reports a member that is sent more than twice what it is missing', () => {
   sent.sent(append([1]));
   expect(checkSentBytes(sent.bytes)).toEqual([]);
   sent.sent(append([1]));
-  expect(checkSentBytes(sent.bytes)).toEqual([expect.stringMatching(/^2 was sent the same entries again and again/)]);
+  expect(checkSentBytes(sent.bytes)).toEqual([expect.stringMatching(/^2 was sent too many duplicate entries/)]);
 });

@@ -73,5 +73,5 @@ export class SentEntries {
 export function checkSentBytes(sent: ReadonlyMap<MemberId, SentBytes>): string[] {
   return [...sent]
     .filter(([, { lacked, repeated }]) => repeated > lacked)
-    .map(([id, bytes]) => `${formatId(id)} was sent the same entries again and again, bytes: ${JSON.stringify(bytes)}`);
+    .map(([id, bytes]) => `${formatId(id)} was sent too many duplicate entries, bytes: ${JSON.stringify(bytes)}`);
 }

@@ -87,7 +87,7 @@ export class SimCluster {
   /** Runs until `done` returns true. Throws an error that names `what` after `limitMs`. */
   async runUntil(what: string, done: () => boolean, limitMs: number): Promise<void> {
     await this.scheduler.run(this.scheduler.nowMs + limitMs, done);
-    if (!done()) throw new Error(`not within ${limitMs} ms: ${what}; ${this.describe()}`);
+    if (!done()) throw new Error(`timed out after ${limitMs} ms waiting for: ${what}; ${this.describe()}`);
   }
 
   leader(): SimMember | undefined {
@@ -128,7 +128,7 @@ export class SimCluster {
     const expected = this.truth.stateAt(this.truth.lastRevision);
     return this.members.flatMap((member) => {
       const running = member.running;
-      if (running === undefined) return [`${member.name} does not run`];
+      if (running === undefined) return [`${member.name} is not running`];
       const revision = running.state.store.currentRevision;
       if (revision !== this.truth.lastRevision) {
         return [`${member.name} ends at revision ${revision}, the cluster at ${this.truth.lastRevision}`];
@@ -136,7 +136,7 @@ export class SimCluster {
       const actual = allKeys(running);
       return JSON.stringify(actual) === JSON.stringify(expected)
         ? []
-        : [`${member.name} holds other keys than it should`];
+        : [`${member.name} has the wrong keys`];
     });
   }
 
@@ -147,7 +147,7 @@ export class SimCluster {
   checkLeases(): string[] {
     const rows = this.members.map((member) => leaseRows(member.running!));
     const different = this.members.filter((_, i) => rows[i] !== rows[0]).map(({ name }) => name);
-    const complaints = different.map((name) => `${name} holds other leases than ${this.members[0]!.name}`);
+    const complaints = different.map((name) => `${name} has different leases than ${this.members[0]!.name}`);
     return [...complaints, ...this.members.flatMap(({ name, running }) => attachmentProblems(name, running!))];
   }
 
@@ -201,5 +201,5 @@ function attachmentProblems(name: string, { state }: Member): string[] {
     .rows.map((row) => KeyValue.decode(row));
   return records
     .filter(({ key, lease }) => state.leases.leaseOf(key.toString('latin1')) !== lease)
-    .map(({ key, lease }) => `on ${name}, ${key} does not hang on lease ${lease}`);
+    .map(({ key, lease }) => `on ${name}, ${key} is not attached to lease ${lease}`);
 }

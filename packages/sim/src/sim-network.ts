@@ -353,7 +353,7 @@ export class SimNetwork {
     return new Promise((resolve, reject) => {
       this.#scheduler.after(
         timeoutMs,
-        asker.guard(() => reject(new Error('no answer'))),
+        asker.guard(() => reject(new Error('request timed out'))),
       );
       this.#scheduler.after(this.#delay(), () => {
         const target = there();

@@ -195,15 +195,15 @@ export class WatchClient {
     if (response.created) {
       this.#isCreated = true;
       if (this.#next === 0) this.#next = revision + 1;
-    } else if (!this.#isCreated) this.#complain('was told something before it was created');
+    } else if (!this.#isCreated) this.#complain('received a response before the watch was created');
     else if (response.canceled) this.#ended(visit, response);
     else if (response.events.length === 0) this.#progress(revision);
     else this.#given(visit.member, response.events, revision);
   }
 
   #ended(visit: Visit, { compactRevision, cancelReason }: WatchResponse): void {
-    if (compactRevision === 0) this.#complain(`was ended: ${cancelReason}`);
-    if (compactRevision <= this.#next) this.#complain(`was ended by compaction at ${compactRevision}`);
+    if (compactRevision === 0) this.#complain(`was canceled: ${cancelReason}`);
+    if (compactRevision <= this.#next) this.#complain(`was canceled by compaction at ${compactRevision}`);
     this.#next = compactRevision;
     this.#isCreated = false;
     // Avoid calling into the member from its own callback.
@@ -211,11 +211,11 @@ export class WatchClient {
   }
 
   #progress(revision: number): void {
-    if (revision > this.#options.truth.lastRevision) this.#complain(`was told of progress at ${revision}`);
-    if (revision < this.#next - 1) this.#complain(`was told of progress at ${revision}, behind what it knew`);
+    if (revision > this.#options.truth.lastRevision) this.#complain(`received progress at ${revision}`);
+    if (revision < this.#next - 1) this.#complain(`received stale progress at ${revision}`);
     const passed = this.#due(revision)[0];
     if (passed !== undefined)
-      this.#complain(`was told of progress at ${revision} past ${passed.key}@${passed.modRevision}`);
+      this.#complain(`received progress at ${revision} past ${passed.key}@${passed.modRevision}`);
     this.#next = revision + 1;
   }
 
@@ -226,10 +226,10 @@ export class WatchClient {
     const lines = (): string => events.map(({ kv }) => `${kv!.key}@${kv!.modRevision}`).join(' ');
     if (!isSame) {
       this.#complain(
-        `was given ${lines()}, due was ${due.map(({ key, modRevision }) => `${key}@${modRevision}`).join(' ')}`,
+        `received ${lines()}, expected ${due.map(({ key, modRevision }) => `${key}@${modRevision}`).join(' ')}`,
       );
     }
-    if (headerRevision < through) this.#complain(`was given ${lines()} under header ${headerRevision}`);
+    if (headerRevision < through) this.#complain(`received ${lines()} with header revision ${headerRevision}`);
     if (this.#shape.prevKv) for (const event of events) this.#checkPrevious(member, event);
     this.eventCount += events.length;
     this.#next = through + 1;
@@ -253,9 +253,9 @@ export class WatchClient {
     const before = this.#options.truth.at(key.toString('latin1'), modRevision - 1);
     if (prevKv === undefined) {
       const isCompacted = member.state.store.compactRevision >= modRevision;
-      if (before !== undefined && !isCompacted) this.#complain(`was not given what ${key}@${modRevision} follows`);
+      if (before !== undefined && !isCompacted) this.#complain(`received no previous value for ${key}@${modRevision}`);
     } else if (prevKv.value.toString('latin1') !== before?.value || prevKv.modRevision !== before.modRevision) {
-      this.#complain(`was given ${prevKv.value}@${prevKv.modRevision} as what ${key}@${modRevision} follows`);
+      this.#complain(`received the wrong previous value ${prevKv.value}@${prevKv.modRevision} for ${key}@${modRevision}`);
     }
   }
 

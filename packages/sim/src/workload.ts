@@ -197,6 +197,6 @@ function decodeAnswer(call: Call, bytes: Buffer): Answer {
 }
 
 function revisionOf(header: ResponseHeader | undefined): number {
-  if (header === undefined) throw new Error('answer without a header');
+  if (header === undefined) throw new Error('response without a header');
   return header.revision;
 }
