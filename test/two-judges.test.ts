@@ -3,7 +3,7 @@
  * of one with a fault.
  */
 import { needs } from '@quorate/base/testing';
-import { type Call, historyLines, judgeRun } from '@quorate/checker';
+import { type Call, checkRun, historyLines } from '@quorate/checker';
 import { describe, expect, test } from 'vitest';
 import { askPorcupine, porcupineProgram } from './support/porcupine.ts';
 import { SeenStore } from './support/seen-store.ts';
@@ -72,7 +72,7 @@ describe('both judges', needs(porcupineProgram), () => {
   test.each(seeds)('accept a sound store (seed %i)', async (seed) => {
     const store = new SeenStore(seed);
     store.live(1_000);
-    expect(judgeRun(store.run)).toEqual([]);
+    expect(checkRun(store.run)).toEqual([]);
     expect(await askPorcupine(historyOf(store))).toBe('ok');
   });
 
@@ -83,7 +83,7 @@ describe('both judges', needs(porcupineProgram), () => {
       store.call(put('old'));
       fault(store);
       store.live(200);
-      const [finding] = judgeRun(store.run);
+      const [finding] = checkRun(store.run);
       expect(`${finding?.text} ${finding?.operations.map(({ call }) => call.key)}`).toMatch(/\bx\b/);
       expect(await askPorcupine(historyOf(store))).toMatch(/^illegal\n.*"key":"x"/);
     }

@@ -5,7 +5,7 @@
  * die (default 20,000).
  */
 import { setTimeout as pause } from 'node:timers/promises';
-import { type Seen, WatchLog } from '@quorate/checker';
+import { type ObservedEvent, WatchLog } from '@quorate/checker';
 import { LeaseGrantRequest, LeaseTimeToLiveRequest, PutRequest, services } from '@quorate/proto';
 import { afterAll, expect, test } from 'vitest';
 import { ChaosStream } from '../support/chaos-stream.ts';
@@ -46,7 +46,7 @@ async function granted(client: RawClient, ttl: number, keys: readonly string[]):
 function watched(cluster: KvdCluster, leases: readonly HeldLease[]): { streams: ChaosStream[]; log: WatchLog } {
   const byKey = new Map(leases.flatMap((lease) => lease.keys.map((key) => [key, lease] as const)));
   class Watch extends WatchLog {
-    override given(events: readonly (readonly [number, Seen])[], headerRevision: number): void {
+    override given(events: readonly (readonly [number, ObservedEvent])[], headerRevision: number): void {
       super.given(events, headerRevision);
       for (const [, { key, value }] of events) if (value === undefined) byKey.get(key)?.gone(`${key} is gone`);
     }

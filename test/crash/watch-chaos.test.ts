@@ -6,7 +6,7 @@
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Random } from '@quorate/base';
-import { judgeWatches, WatchLog, type WatchShape, WriteHistory, type Written } from '@quorate/checker';
+import { checkWatches, WatchLog, type WatchShape, WriteHistory, type Written } from '@quorate/checker';
 import { DeleteRangeRequest, PutRequest, RequestOp, services, TxnRequest } from '@quorate/proto';
 import { afterAll, expect, test } from 'vitest';
 import { ChaosStream, padded } from '../support/chaos-stream.ts';
@@ -193,7 +193,7 @@ test('watchers miss nothing, see nothing twice, out of order or in halves, whoev
   const kvs = await clients[0]!.everything(lastRevision);
   for (const client of clients) client.close();
 
-  const { problems, unknownCount } = judgeWatches(history, logs, { lastRevision, kvs });
+  const { problems, unknownCount } = checkWatches(history, logs, { lastRevision, kvs });
   expect(problems, members.map((member) => member.log().slice(-1_000)).join('\n')).toEqual([]);
   tell(history, logs, streams, { deaths, compactions, lastRevision, unknownCount });
   expect(unknownCount).toBeLessThan(lastRevision / 100);

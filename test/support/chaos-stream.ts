@@ -6,7 +6,7 @@
 import { setTimeout as pause } from 'node:timers/promises';
 import { Client, type ClientDuplexStream, credentials, Metadata } from '@grpc/grpc-js';
 import type { Random } from '@quorate/base';
-import type { Seen, WatchLog } from '@quorate/checker';
+import type { ObservedEvent, WatchLog } from '@quorate/checker';
 import {
   type Event,
   EventEventType,
@@ -180,7 +180,7 @@ class Visit {
   }
 }
 
-function seenOf({ type, kv, prevKv }: Event): Seen {
+function seenOf({ type, kv, prevKv }: Event): ObservedEvent {
   const { key, value, createRevision, version } = kv!;
   return {
     key: key.toString('latin1'),

@@ -3,7 +3,7 @@
  * may change its state behind their backs, as a fault would.
  */
 import { type Random, SeededRandom } from '@quorate/base';
-import { type Answer, type Call, type Held, History, type Run } from '@quorate/checker';
+import { type Call, type CallResult, History, type Run, type StoredValue } from '@quorate/checker';
 
 const keys = ['a', 'b', 'c'];
 /** From the moment of a call to its begin and to its answer. */
@@ -12,9 +12,9 @@ const spreadMs = 4;
 export class SeenStore {
   readonly #calls = new History();
   readonly #random: Random;
-  #state: ReadonlyMap<string, Held> = new Map();
+  #state: ReadonlyMap<string, StoredValue> = new Map();
   /** What was ever there, for swaps that come too late. */
-  readonly #past = new Map<string, Held[]>();
+  readonly #past = new Map<string, StoredValue[]>();
   #revision = 1;
   #nowMs = spreadMs;
 
@@ -28,11 +28,11 @@ export class SeenStore {
   }
 
   /** A state to go back to. It is never modified. */
-  get state(): ReadonlyMap<string, Held> {
+  get state(): ReadonlyMap<string, StoredValue> {
     return this.#state;
   }
 
-  set state(state: ReadonlyMap<string, Held>) {
+  set state(state: ReadonlyMap<string, StoredValue>) {
     this.#state = state;
   }
 
@@ -50,7 +50,7 @@ export class SeenStore {
       const operation = this.#calls.begin(call, invokeMs);
       const answer = isLost ? undefined : this.#carryOut(call);
       const returnMs = this.#nowMs + this.#random.below(spreadMs);
-      if (hasAnswer) this.#calls.end(operation, { at: 'ok', answer: answer! }, returnMs);
+      if (hasAnswer) this.#calls.end(operation, { at: 'ok', result: answer! }, returnMs);
       this.#nowMs++;
     }
   }
@@ -59,7 +59,7 @@ export class SeenStore {
   call(call: Call): void {
     this.#nowMs += 2 * spreadMs;
     const operation = this.#calls.begin(call, this.#nowMs);
-    this.#calls.end(operation, { at: 'ok', answer: this.#carryOut(call) }, this.#nowMs + 1);
+    this.#calls.end(operation, { at: 'ok', result: this.#carryOut(call) }, this.#nowMs + 1);
     this.#nowMs += 2 * spreadMs;
   }
 
@@ -75,7 +75,7 @@ export class SeenStore {
     return { kind: 'swap', key, expectModRevision: held?.modRevision ?? 0, expected: held?.value, value };
   }
 
-  #carryOut(call: Call): Answer {
+  #carryOut(call: Call): CallResult {
     const held = this.#state.get(call.key);
     switch (call.kind) {
       case 'put':

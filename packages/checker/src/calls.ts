@@ -20,7 +20,7 @@ export type Call =
       readonly value: string;
     };
 
-export type Answer =
+export type CallResult =
   | { readonly kind: 'put'; readonly revision: number }
   | { readonly kind: 'delete'; readonly revision: number; readonly deleted: number }
   | {
@@ -34,14 +34,14 @@ export type Answer =
   | { readonly kind: 'swap'; readonly revision: number; readonly succeeded: boolean };
 
 /** The cluster and member named in a response header. */
-export interface Answerer {
+export interface Responder {
   readonly clusterId: bigint;
   readonly memberId: bigint;
 }
 
 /** How a call ended: it succeeded, it definitely had no effect, or the result is unknown. */
 export type Outcome =
-  | { readonly at: 'ok'; readonly answer: Answer; readonly from?: Answerer }
+  | { readonly at: 'ok'; readonly result: CallResult; readonly from?: Responder }
   | { readonly at: 'refused'; readonly reason: string }
   | { readonly at: 'unknown' };
 
@@ -62,16 +62,16 @@ export interface Operation {
 }
 
 /** A successful operation and its result. */
-export interface Answered {
+export interface CompletedOperation {
   readonly operation: Operation;
-  readonly answer: Answer;
-  readonly from: Answerer | undefined;
+  readonly result: CallResult;
+  readonly from: Responder | undefined;
 }
 
 export class History {
   readonly operations: Operation[] = [];
   /** Number of calls that reached a member while it was partway through applying a long entry. */
-  metEntryCount = 0;
+  midEntryCount = 0;
 
   begin(call: Call, nowMs: number, caller?: Caller): Operation {
     const operation: Operation = {
@@ -96,10 +96,10 @@ export class History {
     return this.operations.filter((operation) => operation.outcome.at === 'ok').length;
   }
 
-  answered(): Answered[] {
+  completed(): CompletedOperation[] {
     return this.operations.flatMap((operation) => {
       const { outcome } = operation;
-      return outcome.at === 'ok' ? [{ operation, answer: outcome.answer, from: outcome.from }] : [];
+      return outcome.at === 'ok' ? [{ operation, result: outcome.result, from: outcome.from }] : [];
     });
   }
 }
@@ -109,17 +109,17 @@ export function isSerializable({ call }: Operation): boolean {
 }
 
 /** Whether the operation modified the store at the revision in its result. */
-export function wrote(answer: Answer): boolean {
-  switch (answer.kind) {
+export function wrote(result: CallResult): boolean {
+  switch (result.kind) {
     case 'put':
     case 'fill':
       return true;
     case 'delete':
-      return answer.deleted > 0;
+      return result.deleted > 0;
     case 'swap':
-      return answer.succeeded;
+      return result.succeeded;
     case 'clear':
-      return answer.deleted.length > 0;
+      return result.deleted.length > 0;
     case 'get':
     case 'list':
       return false;

@@ -4,7 +4,14 @@
  * order of effects, so one linear pass suffices. Each result is compared with the reference history
  * at its revision.
  */
-import { type Answer, type Answered, type History, isSerializable, type Operation, wrote } from './calls.ts';
+import {
+  type CallResult,
+  type CompletedOperation,
+  type History,
+  isSerializable,
+  type Operation,
+  wrote,
+} from './calls.ts';
 import type { Truth } from './truth.ts';
 
 /** A consistency violation, with the operations that demonstrate it, earliest first. */
@@ -14,10 +21,10 @@ export interface Finding {
 }
 
 export function checkHistory(history: History, truth: Truth): Finding[] {
-  const answered = history.answered();
+  const completed = history.completed();
   return [
-    ...checkRealTime(answered.filter(({ operation }) => !isSerializable(operation))),
-    ...checkOwnRevisions(answered),
+    ...checkRealTime(completed.filter(({ operation }) => !isSerializable(operation))),
+    ...checkOwnRevisions(completed),
     ...history.operations.flatMap((operation) =>
       checkEffect(operation, truth).map((text) => ({ text, operations: [operation] })),
     ),
@@ -36,54 +43,58 @@ function checkEffect(operation: Operation, truth: Truth): string[] {
     return written === undefined ? [] : [`was rejected (${outcome.reason}) but took effect at revision ${written}`];
   }
   if (outcome.at === 'unknown') return [];
-  const { answer } = outcome;
-  if (answer.revision > truth.lastRevision) {
-    return [`returned revision ${answer.revision}, which no member applied`];
+  const { result } = outcome;
+  if (result.revision > truth.lastRevision) {
+    return [`returned revision ${result.revision}, which no member applied`];
   }
-  switch (answer.kind) {
+  switch (result.kind) {
     case 'put':
-      return written === answer.revision ? [] : [`was acknowledged at revision ${answer.revision}, but applied at ${written}`];
+      return written === result.revision
+        ? []
+        : [`was acknowledged at revision ${result.revision}, but applied at ${written}`];
     case 'fill':
-      return checkFill(operation, answer, truth);
+      return checkFill(operation, result, truth);
     case 'delete':
-      return checkDelete(operation, answer, truth);
+      return checkDelete(operation, result, truth);
     case 'get':
-      return checkGet(operation, answer, truth);
+      return checkGet(operation, result, truth);
     case 'clear':
-      return checkClear(operation, answer, truth);
+      return checkClear(operation, result, truth);
     case 'list':
-      return checkList(operation, answer, truth);
+      return checkList(operation, result, truth);
     case 'swap':
-      return checkSwap(operation, answer, truth);
+      return checkSwap(operation, result, truth);
   }
 }
 
-function checkFill({ call }: Operation, { revision }: Answer, truth: Truth): string[] {
+function checkFill({ call }: Operation, { revision }: CallResult, truth: Truth): string[] {
   if (call.kind !== 'fill') return ['got the response of a multi-key write'];
   const elsewhere = call.pairs.find(([, value]) => truth.revisionOf(value) !== revision);
   if (elsewhere === undefined) return [];
-  return [`was acknowledged at revision ${revision}, but ${elsewhere[0]} was written at ${truth.revisionOf(elsewhere[1])}`];
+  return [
+    `was acknowledged at revision ${revision}, but ${elsewhere[0]} was written at ${truth.revisionOf(elsewhere[1])}`,
+  ];
 }
 
-function checkDelete(operation: Operation, answer: Answer & { kind: 'delete' }, truth: Truth): string[] {
+function checkDelete(operation: Operation, result: CallResult & { kind: 'delete' }, truth: Truth): string[] {
   const { key } = operation.call;
-  const revision = answer.deleted > 0 ? answer.revision - 1 : answer.revision;
+  const revision = result.deleted > 0 ? result.revision - 1 : result.revision;
   if (!truth.isSure(key, revision)) return [];
   const before = truth.at(key, revision);
-  if (answer.deleted === 0) return before === undefined ? [] : ['deleted nothing although the key existed'];
+  if (result.deleted === 0) return before === undefined ? [] : ['deleted nothing although the key existed'];
   if (before === undefined) return ['deleted a key that did not exist'];
-  const deletes = truth.changesAt(answer.revision).filter((change) => change.type === 'delete' && change.key === key);
-  return deletes.length === 1 ? [] : [`its delete is not at revision ${answer.revision}`];
+  const deletes = truth.changesAt(result.revision).filter((change) => change.type === 'delete' && change.key === key);
+  return deletes.length === 1 ? [] : [`its delete is not at revision ${result.revision}`];
 }
 
-function checkGet(operation: Operation, answer: Answer & { kind: 'get' }, truth: Truth): string[] {
+function checkGet(operation: Operation, result: CallResult & { kind: 'get' }, truth: Truth): string[] {
   const { key } = operation.call;
-  if (!truth.isSure(key, answer.revision)) return [];
-  const expected = truth.at(key, answer.revision);
-  const { found } = answer;
+  if (!truth.isSure(key, result.revision)) return [];
+  const expected = truth.at(key, result.revision);
+  const { found } = result;
   const same = expected?.value === found?.value && expected?.modRevision === found?.modRevision;
   if (same) return [];
-  return [`read ${named(found)} at revision ${answer.revision}, expected ${named(expected)}`];
+  return [`read ${named(found)} at revision ${result.revision}, expected ${named(expected)}`];
 }
 
 function named(held: { readonly value: string; readonly modRevision: number } | undefined): string {
@@ -91,8 +102,8 @@ function named(held: { readonly value: string; readonly modRevision: number } | 
 }
 
 /** A range delete must remove, in one revision, exactly the keys that existed before it. */
-function checkClear({ call }: Operation, answer: Answer & { kind: 'clear' }, truth: Truth): string[] {
-  const { revision, deleted } = answer;
+function checkClear({ call }: Operation, result: CallResult & { kind: 'clear' }, truth: Truth): string[] {
+  const { revision, deleted } = result;
   const before = deleted.length > 0 ? revision - 1 : revision;
   const there = truth.under(call.key, before).map(([key]) => key);
   if (![...there, ...deleted].every((key) => truth.isSure(key, before))) return [];
@@ -104,35 +115,35 @@ function checkClear({ call }: Operation, answer: Answer & { kind: 'clear' }, tru
   return isWhole ? [] : [`its deletes are not at revision ${revision}`];
 }
 
-function checkList({ call }: Operation, answer: Answer & { kind: 'list' }, truth: Truth): string[] {
-  const { revision } = answer;
+function checkList({ call }: Operation, result: CallResult & { kind: 'list' }, truth: Truth): string[] {
+  const { revision } = result;
   const isSure = ([key]: readonly [string, string]): boolean => truth.isSure(key, revision);
-  const found = JSON.stringify(answer.found.filter(isSure));
+  const found = JSON.stringify(result.found.filter(isSure));
   const expected = JSON.stringify(truth.under(call.key, revision).filter(isSure));
   return found === expected ? [] : [`read ${found} at revision ${revision}, expected ${expected}`];
 }
 
-function checkSwap(operation: Operation, answer: Answer & { kind: 'swap' }, truth: Truth): string[] {
+function checkSwap(operation: Operation, result: CallResult & { kind: 'swap' }, truth: Truth): string[] {
   const { call } = operation;
   if (call.kind !== 'swap') return ['got the response of a compare-and-swap'];
   const written = truth.revisionOf(call.value);
-  const expected = answer.succeeded ? answer.revision : undefined;
+  const expected = result.succeeded ? result.revision : undefined;
   if (written !== expected) return [`its value is at revision ${written}, expected ${expected}`];
-  const revision = answer.succeeded ? answer.revision - 1 : answer.revision;
+  const revision = result.succeeded ? result.revision - 1 : result.revision;
   if (!truth.isSure(call.key, revision)) return [];
   const matches = (truth.at(call.key, revision)?.modRevision ?? 0) === call.expectModRevision;
-  return matches === answer.succeeded ? [] : [`took the wrong branch at revision ${answer.revision}`];
+  return matches === result.succeeded ? [] : [`took the wrong branch at revision ${result.revision}`];
 }
 
 /** Checks that no two writes share a revision. */
-function checkOwnRevisions(answered: readonly Answered[]): Finding[] {
+function checkOwnRevisions(completed: readonly CompletedOperation[]): Finding[] {
   const owners = new Map<number, Operation>();
   const findings: Finding[] = [];
-  for (const { operation, answer } of answered) {
-    if (!wrote(answer)) continue;
-    const owner = owners.get(answer.revision);
-    if (owner === undefined) owners.set(answer.revision, operation);
-    else findings.push({ text: `two writes were given revision ${answer.revision}`, operations: [owner, operation] });
+  for (const { operation, result } of completed) {
+    if (!wrote(result)) continue;
+    const owner = owners.get(result.revision);
+    if (owner === undefined) owners.set(result.revision, operation);
+    else findings.push({ text: `two writes were given revision ${result.revision}`, operations: [owner, operation] });
   }
   return findings;
 }
@@ -143,24 +154,24 @@ function checkOwnRevisions(answered: readonly Answered[]): Finding[] {
  * the earlier operations to compare against.
  */
 export function checkRealTime(
-  answered: readonly Answered[],
-  counts: (earlier: Answered) => boolean = () => true,
+  completed: readonly CompletedOperation[],
+  counts: (earlier: CompletedOperation) => boolean = () => true,
 ): Finding[] {
   const findings: Finding[] = [];
-  const byReturn = answered.filter(counts).sort((a, b) => a.operation.returnMs - b.operation.returnMs);
-  const byInvoke = [...answered].sort((a, b) => a.operation.invokeMs - b.operation.invokeMs);
+  const byReturn = completed.filter(counts).sort((a, b) => a.operation.returnMs - b.operation.returnMs);
+  const byInvoke = [...completed].sort((a, b) => a.operation.invokeMs - b.operation.invokeMs);
   let returned = 0;
-  let highest: Answered | undefined;
-  for (const { operation, answer } of byInvoke) {
+  let highest: CompletedOperation | undefined;
+  for (const { operation, result } of byInvoke) {
     while (returned < byReturn.length && byReturn[returned]!.operation.returnMs < operation.invokeMs) {
       const earlier = byReturn[returned++]!;
-      if (highest === undefined || earlier.answer.revision > highest.answer.revision) highest = earlier;
+      if (highest === undefined || earlier.result.revision > highest.result.revision) highest = earlier;
     }
     if (highest === undefined) continue;
-    const seen = highest.answer.revision;
-    const isLate = wrote(answer) ? answer.revision <= seen : answer.revision < seen;
+    const seen = highest.result.revision;
+    const isLate = wrote(result) ? result.revision <= seen : result.revision < seen;
     if (!isLate) continue;
-    const text = `returned revision ${answer.revision} although revision ${seen} was returned before it was invoked`;
+    const text = `returned revision ${result.revision} although revision ${seen} was returned before it was invoked`;
     findings.push({ text, operations: [highest.operation, operation] });
   }
   return findings;

@@ -1,16 +1,16 @@
 export {
-  type Answer,
-  type Answerer,
   type Call,
   type Caller,
+  type CallResult,
   History,
   type Operation,
   type Outcome,
+  type Responder,
 } from './calls.ts';
 export { checkHistory, type Finding } from './check-calls.ts';
-export { judgeRun, type Run } from './judge.ts';
+export { checkRun, type Run } from './check-run.ts';
 export { historyLines } from './lines.ts';
-export type { Hold, LeaseLife, Span } from './recipes.ts';
-export type { Held, Truth } from './truth.ts';
-export { judgeWatches, type Seen, WatchLog, type WatchShape } from './watches.ts';
+export type { LeaseHistory, LockHold, Span } from './locks-and-leases.ts';
+export type { StoredValue, Truth } from './truth.ts';
+export { checkWatches, type ObservedEvent, WatchLog, type WatchShape } from './watches.ts';
 export { WriteHistory, type Written } from './writes.ts';

@@ -1,6 +1,6 @@
 /** Exports a history for external checkers, as one JSON line per operation and key. */
 import { type History, isSerializable, type Operation } from './calls.ts';
-import { changesOf } from './seen-truth.ts';
+import { changesOf } from './observed-truth.ts';
 
 /**
  * Yields the linearizable operations that returned a result or may have had an effect. A multi-key
@@ -22,13 +22,13 @@ interface Part {
 
 function partsOf(operation: Operation): Part[] {
   const { call, outcome } = operation;
-  const answer = outcome.at === 'ok' ? outcome.answer : undefined;
+  const result = outcome.at === 'ok' ? outcome.result : undefined;
   switch (call.kind) {
     case 'get':
-      return answer?.kind === 'get' ? [{ op: 'get', key: call.key, value: answer.found?.value ?? null }] : [];
+      return result?.kind === 'get' ? [{ op: 'get', key: call.key, value: result.found?.value ?? null }] : [];
     case 'list': {
-      if (answer?.kind !== 'list') return [];
-      const found = new Map(answer.found);
+      if (result?.kind !== 'list') return [];
+      const found = new Map(result.found);
       const keys = new Set([...(call.keys ?? []), ...found.keys()]);
       return [...keys].map((key) => ({ op: 'get', key, value: found.get(key) ?? null }));
     }
@@ -42,12 +42,12 @@ function partsOf(operation: Operation): Part[] {
 }
 
 function frameOf({ caller, invokeMs, returnMs, outcome }: Operation): object {
-  const answer = outcome.at === 'ok' ? outcome.answer : undefined;
+  const result = outcome.at === 'ok' ? outcome.result : undefined;
   return {
     client: caller?.client ?? 0,
     callUs: Math.floor(invokeMs * 1_000),
-    returnUs: answer === undefined ? null : Math.ceil(returnMs * 1_000),
-    ok: answer !== undefined && (answer.kind !== 'swap' || answer.succeeded),
-    revision: answer?.revision ?? null,
+    returnUs: result === undefined ? null : Math.ceil(returnMs * 1_000),
+    ok: result !== undefined && (result.kind !== 'swap' || result.succeeded),
+    revision: result?.revision ?? null,
   };
 }

@@ -2,7 +2,7 @@
 import type { Key } from '@quorate/base';
 
 /** A key's value, and the revision that wrote it. */
-export interface Held {
+export interface StoredValue {
   readonly value: string;
   readonly modRevision: number;
 }
@@ -15,7 +15,7 @@ export interface Truth {
   revisionOf(value: string): number | undefined;
   changesAt(revision: number): readonly { readonly type: 'put' | 'delete'; readonly key: Key }[];
   /** Returns the key's state at `revision`, or undefined if it did not exist. */
-  at(key: Key, revision: number): Held | undefined;
+  at(key: Key, revision: number): StoredValue | undefined;
   /** Returns the keys with `prefix` at `revision` and their values, in byte order. */
   under(prefix: Key, revision: number): [Key, string][];
   /**

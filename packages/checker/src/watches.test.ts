@@ -1,7 +1,7 @@
 /** Each violation is injected once, because a checker that cannot fail proves nothing. */
 import { KeyValue } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
-import { judgeWatches, type Seen, WatchLog } from './watches.ts';
+import { checkWatches, type ObservedEvent, WatchLog } from './watches.ts';
 import { WriteHistory, type Written } from './writes.ts';
 
 const everything = { key: '\0', end: '\xff', noPut: false, noDelete: false, prevKv: true };
@@ -20,8 +20,8 @@ function sampleHistory(): WriteHistory {
   return history;
 }
 
-const before = (value: string, modRevision: number): Seen['previous'] => ({ value, modRevision });
-type Given = readonly [number, Seen];
+const before = (value: string, modRevision: number): ObservedEvent['previous'] => ({ value, modRevision });
+type Given = readonly [number, ObservedEvent];
 const at2: Given = [2, { ...put('a', '1'), createRevision: 2, version: 1, previous: undefined }];
 const at3a: Given = [3, { ...put('a', '2'), createRevision: 2, version: 2, previous: before('1', 2) }];
 const at3b: Given = [3, { ...put('b', '3'), createRevision: 3, version: 1, previous: undefined }];
@@ -37,7 +37,7 @@ const kvs = [
 function verdict(tell: (log: WatchLog) => void, { history = sampleHistory(), shape = everything, held = kvs } = {}) {
   const log = new WatchLog('w', shape, 1);
   tell(log);
-  return judgeWatches(history, [log], { lastRevision: 6, kvs: held });
+  return checkWatches(history, [log], { lastRevision: 6, kvs: held });
 }
 
 describe('checkWatches accepts a run', () => {
@@ -76,7 +76,7 @@ describe('checkWatches accepts a run', () => {
     const log = new WatchLog('w', everything, 0);
     log.created(5);
     log.given([at6], 6);
-    expect(judgeWatches(sampleHistory(), [log], { lastRevision: 6, kvs })).toEqual({ problems: [], unknownCount: 1 });
+    expect(checkWatches(sampleHistory(), [log], { lastRevision: 6, kvs })).toEqual({ problems: [], unknownCount: 1 });
   });
 });
 
@@ -87,7 +87,7 @@ test('with uncertain keys that an unacknowledged write may have changed', () => 
   const log = new WatchLog('w', { ...everything, key: 'a', end: 'c' }, 4);
   log.given([[4, { ...put('b', '3'), createRevision: 3, version: 2, previous: before('2', 3) }]], 4);
   const held = [KeyValue.create({ key: Buffer.from('b'), createRevision: 3, modRevision: 4, version: 2 })];
-  expect(judgeWatches(history, [log], { lastRevision: 4, kvs: held })).toEqual({ problems: [], unknownCount: 2 });
+  expect(checkWatches(history, [log], { lastRevision: 4, kvs: held })).toEqual({ problems: [], unknownCount: 2 });
 });
 
 describe('checkWatches reports a violation', () => {

@@ -8,7 +8,7 @@ import type { KeyValue } from '@quorate/proto';
 import { firstAbove, KnownWrites, named, type Witness, type WriteHistory, type Written } from './writes.ts';
 
 /** An event as a watcher saw it. */
-export interface Seen extends Written {
+export interface ObservedEvent extends Written {
   readonly createRevision: number;
   readonly version: number;
   readonly previous: { readonly value: string; readonly modRevision: number } | undefined;
@@ -30,7 +30,7 @@ export class WatchLog implements Witness {
   readonly problems: string[] = [];
   /** Revision ranges [from, to) that the watcher missed because of compaction. */
   readonly gaps: { readonly from: number; readonly to: number }[] = [];
-  readonly #seen = new Map<number, Seen[]>();
+  readonly #seen = new Map<number, ObservedEvent[]>();
   #first = 0;
   #next: number;
 
@@ -52,7 +52,7 @@ export class WatchLog implements Witness {
     return this.#first;
   }
 
-  at(revision: number): readonly Seen[] {
+  at(revision: number): readonly ObservedEvent[] {
     return this.#seen.get(revision) ?? [];
   }
 
@@ -80,13 +80,14 @@ export class WatchLog implements Witness {
   }
 
   /** Records a complete response: its events with their revisions, and its header revision. */
-  given(events: readonly (readonly [revision: number, seen: Seen])[], headerRevision: number): void {
+  given(events: readonly (readonly [revision: number, seen: ObservedEvent])[], headerRevision: number): void {
     let last = this.#next - 1;
     let at = 0;
     for (const [revision, seen] of events) {
       if (revision < this.#next) this.problems.push(`${seen.key}@${revision} arrived although ${this.#next} was next`);
       if (revision < last) this.problems.push(`${seen.key}@${revision} arrived after ${last}`);
-      if (revision > headerRevision) this.problems.push(`${seen.key}@${revision} arrived with header revision ${headerRevision}`);
+      if (revision > headerRevision)
+        this.problems.push(`${seen.key}@${revision} arrived with header revision ${headerRevision}`);
       last = Math.max(last, revision);
       if (at !== revision && !this.#seen.has(revision)) this.#seen.set(revision, []);
       at = revision;
@@ -133,7 +134,7 @@ export interface Verdict {
 const problemsMax = 20;
 
 /** The state at the end of a run. */
-export interface End {
+export interface FinalState {
   readonly lastRevision: number;
   /** The final contents of the store, or undefined if they could not be read. */
   readonly kvs: readonly KeyValue[] | undefined;
@@ -142,27 +143,27 @@ export interface End {
 }
 
 /** The observations that are checked against each other. */
-interface Seeing {
+interface Observations {
   readonly truth: KnownWrites;
   readonly logs: readonly WatchLog[];
-  readonly end: End;
+  readonly end: FinalState;
 }
 
-export function judgeWatches(history: WriteHistory, logs: readonly WatchLog[], end: End): Verdict {
+export function checkWatches(history: WriteHistory, logs: readonly WatchLog[], end: FinalState): Verdict {
   const truth = new KnownWrites(history, logs, end.lastRevision);
   const problems = [...history.problems, ...truth.problems, ...watchProblems(history, { truth, logs, end })];
   return { problems: problems.slice(0, problemsMax), unknownCount: end.lastRevision - 1 - truth.revisions.length };
 }
 
 /** Returns the problems of the watchers and the final store, excluding those of the writes. */
-export function watchProblems(history: WriteHistory, { truth, logs, end }: Seeing): string[] {
+export function watchProblems(history: WriteHistory, { truth, logs, end }: Observations): string[] {
   const ofLogs = logs.flatMap((log) => {
     const isLate = log.next <= end.lastRevision && end.late?.has(log) !== true;
     const invented = log.gaps.filter(({ to }) => to > history.compactedMax);
     return [
       ...log.problems,
       ...(isLate ? [`only reached revision ${log.next - 1} of ${end.lastRevision}`] : []),
-      ...shareProblems(log, truth),
+      ...deliveryProblems(log, truth),
       ...invented.map(({ to }) => `reported a compaction at ${to} that no client requested`),
     ].map((problem) => `${log.name}: ${problem}`);
   });
@@ -170,7 +171,7 @@ export function watchProblems(history: WriteHistory, { truth, logs, end }: Seein
 }
 
 /** Checks that a watcher received exactly its events of every revision that it covers. */
-function shareProblems(log: WatchLog, truth: KnownWrites): string[] {
+function deliveryProblems(log: WatchLog, truth: KnownWrites): string[] {
   const problems: string[] = [];
   for (let i = firstAbove(truth.revisions, log.first - 1); i < truth.revisions.length; i++) {
     const revision = truth.revisions[i]!;
@@ -180,10 +181,10 @@ function shareProblems(log: WatchLog, truth: KnownWrites): string[] {
       if (seen.length > 0) problems.push(`saw ${named(seen)} at ${revision}, which it had already skipped`);
       continue;
     }
-    const due = truth.at(revision).filter((written) => log.wants(written));
+    const expected = truth.at(revision).filter((written) => log.wants(written));
     const isOrdered = truth.isOrdered(revision);
-    if (textOf(due, isOrdered) === textOf(seen, isOrdered)) continue;
-    problems.push(`received ${named(seen)} at ${revision}, expected ${named(due)}`);
+    if (textOf(expected, isOrdered) === textOf(seen, isOrdered)) continue;
+    problems.push(`received ${named(seen)} at ${revision}, expected ${named(expected)}`);
   }
   return problems;
 }
@@ -204,20 +205,20 @@ interface KeyState {
  * Replays the known writes to check the versions, create revisions and previous values of all
  * events, and the final store.
  */
-function storeProblems(firstRevision: number, { truth, logs, end }: Seeing): string[] {
+function storeProblems(firstRevision: number, { truth, logs, end }: Observations): string[] {
   const { lastRevision, kvs } = end;
   const problems: string[] = [];
   const states = new Map<string, KeyState>();
   /**
    * Keys whose state is uncertain, because an incompletely observed write may have changed them.
    */
-  const doubts = new Set<string>();
-  const doubt = (keys: readonly string[]): void => {
-    for (const key of keys) doubts.add(key);
+  const uncertain = new Set<string>();
+  const markUncertain = (keys: readonly string[]): void => {
+    for (const key of keys) uncertain.add(key);
   };
   let next = firstRevision;
   for (const revision of truth.revisions) {
-    doubt(truth.hiddenIn(next, revision - 1));
+    markUncertain(truth.hiddenIn(next, revision - 1));
     next = revision + 1;
     for (const { key, value } of truth.at(revision)) {
       const before = states.get(key);
@@ -225,41 +226,44 @@ function storeProblems(firstRevision: number, { truth, logs, end }: Seeing): str
       const createRevision = before?.createRevision ?? revision;
       if (value === undefined) states.delete(key);
       else states.set(key, { value, createRevision, modRevision: revision, version });
-      const isSure = !doubts.has(key);
+      const isSure = !uncertain.has(key);
       // After a delete, the state of the key is certain again.
-      if (value === undefined) doubts.delete(key);
+      if (value === undefined) uncertain.delete(key);
       if (!isSure) continue;
-      const due = value === undefined ? { createRevision: 0, version: 0 } : { createRevision, version };
+      const expected = value === undefined ? { createRevision: 0, version: 0 } : { createRevision, version };
       for (const log of logs) {
         const seen = log.at(revision).find((one) => one.key === key);
         if (seen === undefined) continue;
         const name = `${log.name}: ${key}@${revision}`;
-        problems.push(...detailProblems(name, seen, due, log.shape.prevKv ? before : undefined));
+        problems.push(...detailProblems(name, seen, expected, log.shape.prevKv ? before : undefined));
       }
     }
-    doubt(truth.unseenAt(revision));
+    markUncertain(truth.unseenAt(revision));
   }
   if (kvs === undefined) return problems;
-  doubt(truth.hiddenIn(next, lastRevision));
+  markUncertain(truth.hiddenIn(next, lastRevision));
   const stored = new Map(kvs.map((kv) => [kv.key.toString('latin1'), kv]));
   for (const key of new Set([...states.keys(), ...stored.keys()])) {
     const [kv, state] = [stored.get(key), states.get(key)];
-    if (doubts.has(key) || (kv?.modRevision === state?.modRevision && kv?.version === state?.version)) continue;
-    problems.push(`the store holds ${key}@${kv?.modRevision} version ${kv?.version}, expected ${JSON.stringify(state)}`);
+    if (uncertain.has(key) || (kv?.modRevision === state?.modRevision && kv?.version === state?.version)) continue;
+    problems.push(
+      `the store holds ${key}@${kv?.modRevision} version ${kv?.version}, expected ${JSON.stringify(state)}`,
+    );
   }
   return problems;
 }
 
 function detailProblems(
   name: string,
-  seen: Seen,
-  due: { readonly createRevision: number; readonly version: number },
+  seen: ObservedEvent,
+  expected: { readonly createRevision: number; readonly version: number },
   before: KeyState | undefined,
 ): string[] {
   const problems: string[] = [];
-  if (seen.createRevision !== due.createRevision)
-    problems.push(`${name} has create revision ${seen.createRevision}, expected ${due.createRevision}`);
-  if (seen.version !== due.version) problems.push(`${name} is version ${seen.version}, expected ${due.version}`);
+  if (seen.createRevision !== expected.createRevision)
+    problems.push(`${name} has create revision ${seen.createRevision}, expected ${expected.createRevision}`);
+  if (seen.version !== expected.version)
+    problems.push(`${name} is version ${seen.version}, expected ${expected.version}`);
   const { previous } = seen;
   // The previous value may have been compacted away; if present it must be right.
   if (previous !== undefined && (previous.value !== before?.value || previous.modRevision !== before.modRevision)) {

@@ -84,8 +84,10 @@ export class KnownWrites {
       return false;
     });
     this.#open = attempts.openKeys();
-    const strange = unexplained.map((revision) => `revision ${revision}: no client wrote ${named(this.at(revision))}`);
-    this.problems = [...strange, ...repeatedValues(this.#writes)];
+    const unattributed = unexplained.map(
+      (revision) => `revision ${revision}: no client wrote ${named(this.at(revision))}`,
+    );
+    this.problems = [...unattributed, ...repeatedValues(this.#writes)];
   }
 
   /** Returns the changes of a known revision, unordered unless {@link isOrdered}. */

@@ -248,7 +248,11 @@ describe('auth on three members', () => {
     const watch = { createRequest: WatchCreateRequest.create({ key: key('/a/1') }) };
     const watching = begin('Watch/Watch', watch, await logIn('reader'), 1);
     const root = begin('Watch/Watch', watch, await logIn('root'), 1);
-    await cluster.runUntil('both watches to be created', () => watching.answers.length + root.answers.length === 2, 10_000);
+    await cluster.runUntil(
+      'both watches to be created',
+      () => watching.answers.length + root.answers.length === 2,
+      10_000,
+    );
     await must('Auth/UserRevokeRole', { name: 'reader', role: 'reader' });
     await must('KV/Put', { key: key('/a/1'), value: key('secret') });
     await cluster.runUntil('the event', () => root.answers.length === 2, 10_000);

@@ -1,4 +1,4 @@
-import { type Answer, type Call, checkHistory, History } from '@quorate/checker';
+import { type Call, type CallResult, checkHistory, History } from '@quorate/checker';
 import type { Change } from '@quorate/mvcc';
 import { KeyValue } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
@@ -26,13 +26,13 @@ function sampleTruth(): Truth {
   return truth;
 }
 
-function historyOf(...steps: [Call, Answer | 'refused' | 'unknown', number, number][]): History {
+function historyOf(...steps: [Call, CallResult | 'refused' | 'unknown', number, number][]): History {
   const history = new History();
-  for (const [call, answer, invokeMs, returnMs] of steps) {
+  for (const [call, result, invokeMs, returnMs] of steps) {
     const operation = history.begin(call, invokeMs);
-    if (answer === 'unknown') continue;
+    if (result === 'unknown') continue;
     const outcome =
-      answer === 'refused' ? ({ at: 'refused', reason: 'test' } as const) : ({ at: 'ok', answer } as const);
+      result === 'refused' ? ({ at: 'refused', reason: 'test' } as const) : ({ at: 'ok', result } as const);
     history.end(operation, outcome, returnMs);
   }
   return history;
@@ -44,7 +44,7 @@ const put3: Call = { kind: 'put', key: 'a', value: '3' };
 const getA: Call = { kind: 'get', key: 'a', serializable: false };
 const staleA: Call = { kind: 'get', key: 'a', serializable: true };
 const deleteA: Call = { kind: 'delete', key: 'a' };
-const at = (revision: number, value: string | undefined, modRevision = revision): Answer => ({
+const at = (revision: number, value: string | undefined, modRevision = revision): CallResult => ({
   kind: 'get',
   revision,
   found: value === undefined ? undefined : { value, modRevision },

@@ -34,9 +34,9 @@ export async function runChurnSeed(seed: number, sizes?: readonly number[]): Pro
   const cluster = new SimCluster({ seed, size: sizes?.[0] ?? drawn, config: drawConfig(random) });
   const churn = new Churn(cluster, random, sizes?.slice(1));
   try {
-    await live(cluster, churn, random);
-    const complaints = cluster.checkAll();
-    if (complaints.length > 0) throw new Error(complaints.slice(0, 10).join('\n'));
+    await runPhases(cluster, churn, random);
+    const violations = cluster.checkAll();
+    if (violations.length > 0) throw new Error(violations.slice(0, 10).join('\n'));
     await removedStayOut(cluster, churn.departed);
   } catch (error) {
     const events = cluster.trace.tail.slice(-40).join('\n  ');
@@ -47,7 +47,7 @@ export async function runChurnSeed(seed: number, sizes?: readonly number[]): Pro
   return { ...churn.counts, okCount: cluster.history.okCount, crashCount, digest: cluster.trace.digest };
 }
 
-async function live(cluster: SimCluster, churn: Churn, random: SeededRandom): Promise<void> {
+async function runPhases(cluster: SimCluster, churn: Churn, random: SeededRandom): Promise<void> {
   const { scheduler, history, members } = cluster;
   cluster.start();
   await cluster.runUntil('a leader', () => cluster.leader() !== undefined, limitMs);
@@ -58,13 +58,13 @@ async function live(cluster: SimCluster, churn: Churn, random: SeededRandom): Pr
   for (const client of clients) client.start();
   churn.start();
   const stopFaults = disturb(cluster, random);
-  const stopKeeper = keepAlive(cluster);
+  const stopRestarts = keepAlive(cluster);
   await cluster.run(disturbedMs);
   stopFaults();
   churn.stop();
   endFaults(cluster);
   await cluster.runUntil('the last membership change', () => churn.isIdle, limitMs);
-  stopKeeper();
+  stopRestarts();
   endFaults(cluster);
   await cluster.runUntil('a leader after the faults', () => cluster.leader() !== undefined, limitMs);
   const before = history.okCount;
@@ -81,9 +81,9 @@ async function live(cluster: SimCluster, churn: Churn, random: SeededRandom): Pr
 function disturb(cluster: SimCluster, random: SeededRandom): () => void {
   const { scheduler, members, network, trace } = cluster;
   let isStopped = false;
-  const strike = (): void => {
+  const injectFault = (): void => {
     if (isStopped) return;
-    scheduler.after(random.below(2 * faultPauseMs), strike);
+    scheduler.after(random.below(2 * faultPauseMs), injectFault);
     const victim = members[random.below(Math.max(members.length, 1))];
     if (victim === undefined) return;
     const forMs = 50 + random.below(2_500);
@@ -95,7 +95,7 @@ function disturb(cluster: SimCluster, random: SeededRandom): () => void {
     else isolate(cluster, victim, dice === 4);
     if (dice >= 4) scheduler.after(forMs, () => network.heal());
   };
-  scheduler.after(random.below(2 * faultPauseMs), strike);
+  scheduler.after(random.below(2 * faultPauseMs), injectFault);
   return () => {
     isStopped = true;
   };
@@ -104,7 +104,7 @@ function disturb(cluster: SimCluster, random: SeededRandom): () => void {
 function slowDown(cluster: SimCluster, victim: SimMember, forMs: number): void {
   victim.diskDelayMs = forMs;
   cluster.scheduler.after(forMs, () => {
-    victim.diskDelayMs = cluster.calmDiskMs;
+    victim.diskDelayMs = cluster.normalDiskMs;
   });
 }
 

@@ -12,8 +12,8 @@ import { SimMember } from './sim-member.ts';
 /** Bounds of the cluster size for random changes. */
 const sizes = { min: 1, max: 5 };
 /** The operator's request timeout and retry delay, in virtual milliseconds. */
-const patienceMs = 4_000;
-const againMs = 500;
+const timeoutMs = 4_000;
+const retryDelayMs = 500;
 /** Maximum pause between two changes. */
 const restMs = 2_500;
 
@@ -131,7 +131,7 @@ export class Churn {
     const joined = new SimMember({ config, scheduler, random, network, trace, truth });
     joined.start();
     while (joined.running === undefined) {
-      await this.#sleep(againMs);
+      await this.#sleep(retryDelayMs);
       joined.start();
     }
     members.push(joined);
@@ -152,9 +152,9 @@ export class Churn {
     this.departed.push(victim);
     // Keep it running: its vote may be needed until a peer confirms the removal.
     while (!/permanently removed/.test(victim.refusal ?? '')) {
-      victim.diskDelayMs = this.#cluster.calmDiskMs;
+      victim.diskDelayMs = this.#cluster.normalDiskMs;
       victim.start();
-      await this.#sleep(againMs);
+      await this.#sleep(retryDelayMs);
     }
   }
 
@@ -171,7 +171,7 @@ export class Churn {
     const impostor = new SimMember({ config: victim.config, scheduler, random, network, trace, truth });
     impostor.start();
     this.counts.wiped++;
-    while (impostor.alive) await this.#sleep(againMs);
+    while (impostor.alive) await this.#sleep(retryDelayMs);
     if (!/already been bootstrapped|could not retrieve|unequal|no match/.test(impostor.refusal ?? '')) {
       throw new Error(`${victim.name} without its data exited with ${impostor.refusal}`);
     }
@@ -185,19 +185,19 @@ export class Churn {
     for (;;) {
       const running = this.#cluster.members.filter((member) => member.running?.isServing === true);
       const member = running[this.#random.below(Math.max(running.length, 1))]?.running;
-      const answer = member === undefined ? undefined : await this.#patiently(ask(member));
+      const answer = member === undefined ? undefined : await this.#withTimeout(ask(member));
       if (answer !== undefined) {
         trace.add(what);
         return answer;
       }
-      await this.#sleep(againMs);
+      await this.#sleep(retryDelayMs);
     }
   }
 
   /** Resolves to the response, or to undefined if the request fails or times out. */
-  #patiently<T>(answer: Promise<T>): Promise<T | undefined> {
+  #withTimeout<T>(answer: Promise<T>): Promise<T | undefined> {
     const failed = answer.catch(() => undefined);
-    return Promise.race([failed, this.#sleep(patienceMs).then(() => undefined)]);
+    return Promise.race([failed, this.#sleep(timeoutMs).then(() => undefined)]);
   }
 
   #sleep(ms: number): Promise<void> {

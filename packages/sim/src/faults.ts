@@ -101,7 +101,7 @@ function drawNoise(random: Random): NetworkFaults {
 }
 
 /** Injects a fault now. */
-export function strike(cluster: SimCluster, fault: Fault): void {
+export function injectFault(cluster: SimCluster, fault: Fault): void {
   const { scheduler, members, trace, network, ids } = cluster;
   trace.add(`fault ${JSON.stringify(fault)}`);
   switch (fault.kind) {
@@ -124,7 +124,7 @@ export function strike(cluster: SimCluster, fault: Fault): void {
       const member = members[fault.member]!;
       member.diskDelayMs = fault.delayMs;
       scheduler.after(fault.forMs, () => {
-        member.diskDelayMs = cluster.calmDiskMs;
+        member.diskDelayMs = cluster.normalDiskMs;
       });
       return;
     }
@@ -152,7 +152,7 @@ export function strike(cluster: SimCluster, fault: Fault): void {
 }
 
 /** Interval between checks for members that died at an armed crash point, in milliseconds. */
-const keeperMs = 500;
+const restartCheckMs = 500;
 
 /**
  * Restarts crashed members after a random delay, like an operator. Returns a function that stops
@@ -163,9 +163,9 @@ export function keepAlive(cluster: SimCluster): () => void {
   const look = (): void => {
     if (stopped) return;
     for (const member of cluster.members) if (!member.alive && cluster.random.below(3) === 0) member.start();
-    cluster.scheduler.after(keeperMs, look);
+    cluster.scheduler.after(restartCheckMs, look);
   };
-  cluster.scheduler.after(keeperMs, look);
+  cluster.scheduler.after(restartCheckMs, look);
   return () => {
     stopped = true;
   };
@@ -177,7 +177,7 @@ export function endFaults(cluster: SimCluster): void {
   cluster.network.heal();
   cluster.network.calm();
   for (const member of cluster.members) {
-    member.diskDelayMs = cluster.calmDiskMs;
+    member.diskDelayMs = cluster.normalDiskMs;
     member.disarm();
     member.start();
   }

@@ -37,21 +37,21 @@ const losses = 4;
 
 /** Runs a seed. On failure, throws an error with the seed, the violation and the last events. */
 export async function runFormingSeed(seed: number): Promise<FormingReport> {
-  const machines = new Machines(seed);
-  const { cluster } = machines;
+  const hosts = new Hosts(seed);
+  const { cluster } = hosts;
   try {
-    await machines.live();
-    const complaints = cluster.checkAll();
-    if (complaints.length > 0) throw new Error(complaints.slice(0, 10).join('\n'));
+    await hosts.runPhases();
+    const violations = cluster.checkAll();
+    if (violations.length > 0) throw new Error(violations.slice(0, 10).join('\n'));
   } catch (error) {
     const events = cluster.trace.tail.slice(-60).join('\n  ');
     throw new Error(`forming seed ${seed}: ${String(error)}\n${cluster.describe()}\n  ${events}`, { cause: error });
   }
-  const { lostCount, returnedCount, crashCount } = machines;
+  const { lostCount, returnedCount, crashCount } = hosts;
   return { crashCount, lostCount, returnedCount, okCount: cluster.history.okCount, digest: cluster.trace.digest };
 }
 
-class Machines {
+class Hosts {
   readonly cluster: SimCluster;
   readonly #random: SeededRandom;
   readonly #urls: readonly string[];
@@ -73,21 +73,21 @@ class Machines {
     this.#random = random;
     this.#expected = size;
     this.#urls = cluster.members.map(({ url }) => url);
-    const forming = cluster.members.map(({ config }) => this.#machine(formingConfig(config, size)));
+    const forming = cluster.members.map(({ config }) => this.#newHost(formingConfig(config, size)));
     cluster.members.splice(0, size, ...forming);
-    cluster.network.onHeard = (sender, type) => this.#checkIdentity(sender, type);
+    cluster.network.onDelivered = (sender, type) => this.#checkIdentity(sender, type);
   }
 
   get crashCount(): number {
     return [...this.cluster.members, ...this.#former].reduce((sum, member) => sum + member.crashCount, 0);
   }
 
-  async live(): Promise<void> {
+  async runPhases(): Promise<void> {
     const { cluster } = this;
     const { scheduler, history, members } = cluster;
     for (const member of members) scheduler.after(this.#random.below(5_000), () => this.#current(member).start());
     const stopFaults = this.#disturb();
-    const stopKeeper = keepAlive(cluster);
+    const stopRestarts = keepAlive(cluster);
     const lostMax = (members.length - 1) / 2;
     for (let i = this.#random.below(lostMax + 1); i > 0; i--) {
       scheduler.after(this.#random.below(formingMs), () => this.#lose(this.#random.below(members.length)));
@@ -95,7 +95,7 @@ class Machines {
     await cluster.run(formingMs);
     this.#isDisturbed = false;
     endFaults(cluster);
-    await this.#whole('the cluster formed');
+    await this.#waitForAllVoters('the cluster formed');
     if (this.#random.below(2) === 0) this.#expected = 0;
     this.#isDisturbed = true;
     const clients = Array.from({ length: clientCount }, (_, i) => {
@@ -104,17 +104,17 @@ class Machines {
     for (const client of clients) client.start();
     for (let i = 0; i < losses; i++) await this.#loseAndHeal();
     stopFaults();
-    stopKeeper();
+    stopRestarts();
     this.#isDisturbed = false;
     endFaults(cluster);
-    await this.#whole('the cluster recovered');
+    await this.#waitForAllVoters('the cluster recovered');
     const before = history.okCount;
     await cluster.runUntil('clients served after the faults', () => history.okCount > before + 5, limitMs);
     for (const client of clients) client.stop();
     await cluster.run(10_000);
     await cluster.runUntil('all members converged', () => cluster.converged(), limitMs);
     await (this.#random.below(2) === 0 ? this.#unmountAll() : this.#unmountQuorum());
-    await this.#whole('the volumes are back');
+    await this.#waitForAllVoters('the volumes are back');
     await cluster.runUntil('all members converged again', () => cluster.converged(), limitMs);
   }
 
@@ -150,7 +150,7 @@ class Machines {
     for (const member of members) member.crash('process');
     const urls = members.map(({ url }) => url);
     const empty = members.map(({ config }) =>
-      this.#machine(formingConfig(config, members.length), () => Promise.resolve(urls)),
+      this.#newHost(formingConfig(config, members.length), () => Promise.resolve(urls)),
     );
     for (const member of empty) member.start();
     return empty;
@@ -167,7 +167,7 @@ class Machines {
     await cluster.run(this.#random.below(12_000));
     if (this.#random.below(3) === 0) this.#lose([...victims][0]!);
     await cluster.run(this.#random.below(5_000));
-    await this.#whole('lost disks replaced');
+    await this.#waitForAllVoters('lost disks replaced');
     if (this.#random.below(2) === 0) await this.#returnDisk();
   }
 
@@ -177,7 +177,7 @@ class Machines {
     const former = this.#former.findLast(({ hits }) => hits.has('raftAfterApply'));
     if (former === undefined) return;
     const stop = (): boolean => /permanently removed|another data directory/.test(former.refusal ?? '');
-    former.diskDelayMs = cluster.calmDiskMs;
+    former.diskDelayMs = cluster.normalDiskMs;
     former.start();
     await cluster.runUntil(
       'the old disk was rejected',
@@ -197,14 +197,14 @@ class Machines {
     trace.add(`${victim.name} loses its disk`);
     this.#former.push(victim);
     this.lostCount++;
-    members[at] = this.#machine(formingConfig(victim.config, this.#expected));
+    members[at] = this.#newHost(formingConfig(victim.config, this.#expected));
   }
 
   #current(member: SimMember): SimMember {
     return this.cluster.members.find(({ name }) => name === member.name)!;
   }
 
-  #machine(config: MemberConfig, findPeers = (): Promise<readonly string[]> => this.#findPeers()): SimMember {
+  #newHost(config: MemberConfig, findPeers = (): Promise<readonly string[]> => this.#findPeers()): SimMember {
     const { scheduler, random, network, trace, truth } = this.cluster;
     const warn: Logger['warn'] = (message, { reason } = {}) => {
       if (message === 'waiting for the cluster') trace.add(`${config.name} waits: ${reason}`);
@@ -225,7 +225,7 @@ class Machines {
    * Resolves when every host has applied the configuration in which all are voters. Losing a disk
    * before the others have applied a promotion could cost the quorum.
    */
-  async #whole(what: string): Promise<void> {
+  async #waitForAllVoters(what: string): Promise<void> {
     const { cluster } = this;
     let nextMs = 0;
     let isFound = false;
@@ -257,9 +257,9 @@ class Machines {
   #disturb(): () => void {
     const { scheduler, network, trace, members } = this.cluster;
     let isStopped = false;
-    const strike = (): void => {
+    const injectFault = (): void => {
       if (isStopped) return;
-      scheduler.after(200 + this.#random.below(4_000), strike);
+      scheduler.after(200 + this.#random.below(4_000), injectFault);
       if (!this.#isDisturbed) return;
       const victim = members[this.#random.below(members.length)]!;
       const forMs = 50 + this.#random.below(2_500);
@@ -268,11 +268,13 @@ class Machines {
       if (dice < 2) victim.crash(dice === 0 ? 'process' : 'power');
       else if (dice === 2) victim.pause(forMs);
       else {
-        network.part(this.#urls.filter((url) => url === victim.url || (dice === 4 && this.#random.below(2) === 0)));
+        network.partition(
+          this.#urls.filter((url) => url === victim.url || (dice === 4 && this.#random.below(2) === 0)),
+        );
         scheduler.after(forMs, () => network.heal());
       }
     };
-    scheduler.after(this.#random.below(3_000), strike);
+    scheduler.after(this.#random.below(3_000), injectFault);
     return () => {
       isStopped = true;
     };

@@ -46,7 +46,7 @@ test.each([1, 2, 3])(
     founder.start();
     await holdBack(cluster, [machine(first), undecided], () => founder.running !== undefined);
     // The undecided member now sees only the initial member of the former cluster.
-    cluster.network.part([founder.url]);
+    cluster.network.partition([founder.url]);
     undecided.start();
     first.start();
     await cluster.run(limitMs);

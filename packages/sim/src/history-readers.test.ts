@@ -8,38 +8,41 @@ import { SimCluster } from './sim-cluster.ts';
 const versionsMax = 50;
 const key = Buffer.from('key');
 
-test.each(['leader', 'follower'])('a reader on a %s delays compaction until the history is five times its limit', async (role) => {
-  const autoCompaction = { mode: 'periodic', periodMs: 3_600_000, versionsMax } as const;
-  const cluster = new SimCluster({ seed: 1, size: 3, config: { ...memberDefaults, autoCompaction } });
-  cluster.start();
-  await cluster.runUntil('a leader', () => cluster.converged(), 30_000);
-  const leader = cluster.leader()!;
-  const reader = role === 'leader' ? leader : cluster.members.find((member) => member !== leader)!;
+test.each(['leader', 'follower'])(
+  'a reader on a %s delays compaction until the history is five times its limit',
+  async (role) => {
+    const autoCompaction = { mode: 'periodic', periodMs: 3_600_000, versionsMax } as const;
+    const cluster = new SimCluster({ seed: 1, size: 3, config: { ...memberDefaults, autoCompaction } });
+    cluster.start();
+    await cluster.runUntil('a leader', () => cluster.converged(), 30_000);
+    const leader = cluster.leader()!;
+    const reader = role === 'leader' ? leader : cluster.members.find((member) => member !== leader)!;
 
-  const outcomeOf = async (send: (reply: Reply<unknown>) => void): Promise<string> => {
-    let outcome: string | undefined;
-    const ok = (): void => {
-      outcome = 'ok';
+    const outcomeOf = async (send: (reply: Reply<unknown>) => void): Promise<string> => {
+      let outcome: string | undefined;
+      const ok = (): void => {
+        outcome = 'ok';
+      };
+      const fail = (error: unknown): void => {
+        outcome = (error as KvError).code;
+      };
+      send({ ok, encoded: ok, pieces: ok, fail });
+      await cluster.runUntil('a response', () => outcome !== undefined, 5_000);
+      return outcome!;
     };
-    const fail = (error: unknown): void => {
-      outcome = (error as KvError).code;
-    };
-    send({ ok, encoded: ok, pieces: ok, fail });
-    await cluster.runUntil('a response', () => outcome !== undefined, 5_000);
-    return outcome!;
-  };
-  const put = (value: string): Promise<string> =>
-    outcomeOf((reply) => leader.running!.kv.put(PutRequest.create({ key, value: Buffer.from(value) }), reply));
-  const read = (): Promise<string> =>
-    outcomeOf((reply) => reader.running!.kv.range(RangeRequest.create({ key, revision: 2 }), reply));
+    const put = (value: string): Promise<string> =>
+      outcomeOf((reply) => leader.running!.kv.put(PutRequest.create({ key, value: Buffer.from(value) }), reply));
+    const read = (): Promise<string> =>
+      outcomeOf((reply) => reader.running!.kv.range(RangeRequest.create({ key, revision: 2 }), reply));
 
-  await put('first');
-  let overwrites = 0;
-  while (overwrites < 10 * versionsMax && (await read()) === 'ok') {
-    for (let i = 0; i < 10; i++, overwrites++) await put(String(overwrites));
-    await cluster.run(memberDefaults.heartbeatMs);
-  }
-  expect(await read()).toBe('compacted');
-  expect(overwrites).toBeGreaterThan(5 * versionsMax);
-  expect(overwrites).toBeLessThan(6 * versionsMax);
-});
+    await put('first');
+    let overwrites = 0;
+    while (overwrites < 10 * versionsMax && (await read()) === 'ok') {
+      for (let i = 0; i < 10; i++, overwrites++) await put(String(overwrites));
+      await cluster.run(memberDefaults.heartbeatMs);
+    }
+    expect(await read()).toBe('compacted');
+    expect(overwrites).toBeGreaterThan(5 * versionsMax);
+    expect(overwrites).toBeLessThan(6 * versionsMax);
+  },
+);

@@ -1,5 +1,5 @@
 export { type ChurnReport, runChurnSeed } from './churn-seed.ts';
-export { endFaults, type Fault, keepAlive, type PlannedFault, planFaults, strike } from './faults.ts';
+export { endFaults, type Fault, injectFault, keepAlive, type PlannedFault, planFaults } from './faults.ts';
 export { type FormingReport, runFormingSeed } from './forming-seed.ts';
 export { digestStore, type ReplayOptions, replayLog, type StateDigest } from './replay.ts';
 export { runSeed, SeedFailure, type SeedOptions, type SeedReport, shrinkSeed } from './run-seed.ts';
@@ -7,7 +7,7 @@ export { eager, everything, full, lagging, returning, type Scenario } from './sc
 export { Scheduler } from './scheduler.ts';
 export { SimCluster, type SimClusterOptions, type SimConfig } from './sim-cluster.ts';
 export { type CrashKind, SimMember } from './sim-member.ts';
-export { calmNetwork, type NetworkFaults, SimNetwork } from './sim-network.ts';
+export { type NetworkFaults, normalNetwork, SimNetwork } from './sim-network.ts';
 export { Trace } from './trace.ts';
 export { Truth } from './truth.ts';
 export { Client } from './workload.ts';

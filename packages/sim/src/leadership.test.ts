@@ -206,15 +206,12 @@ test.each([7, 13, 19])(
   },
 );
 
-test.each([3, 8, 14, 21, 34])(
-  'replaces a paused leader soon after one election timeout (seed %i)',
-  async (seed) => {
-    const cluster = await startedCluster(seed);
-    const old = cluster.leader()!;
-    old.pause(5 * electionMs);
-    await successionOf(old, cluster, 1.5 * electionMs);
-  },
-);
+test.each([3, 8, 14, 21, 34])('replaces a paused leader soon after one election timeout (seed %i)', async (seed) => {
+  const cluster = await startedCluster(seed);
+  const old = cluster.leader()!;
+  old.pause(5 * electionMs);
+  await successionOf(old, cluster, 1.5 * electionMs);
+});
 
 test('a single-member cluster elects its leader without waiting for an election timeout', async () => {
   const config = { ...memberDefaults, initialElectionTickAdvance: false };

@@ -34,7 +34,7 @@ interface Held {
   /** Send time of the last renewal attempt. */
   sentMs: number;
   isRevoked: boolean;
-  isGivenUp: boolean;
+  isAbandoned: boolean;
   /** Attached keys whose puts were acknowledged. */
   readonly keys: string[];
 }
@@ -42,7 +42,7 @@ interface Held {
 const heldMax = 3;
 const ttlMin = 2;
 const ttlSpread = 4;
-const beatMs = 500;
+const tickMs = 500;
 
 export class LeaseClient {
   readonly #options: LeaseClientOptions;
@@ -87,18 +87,18 @@ export class LeaseClient {
 
   #rest(): void {
     const { scheduler, random } = this.#options;
-    scheduler.after(random.below(2 * beatMs), () => this.#beat());
+    scheduler.after(random.below(2 * tickMs), () => this.#tick());
   }
 
-  #beat(): void {
+  #tick(): void {
     if (this.#isOver) return;
     const { random, scheduler } = this.#options;
-    const held = this.#leases.filter((lease) => !lease.isGivenUp);
+    const held = this.#leases.filter((lease) => !lease.isAbandoned);
     if (held.length < heldMax && !this.#isCalm) this.#grant();
     for (const lease of held) {
       const dice = random.below(60);
       if (dice === 0 && !this.#isCalm) this.#revoke(lease);
-      if (dice <= 2 && !this.#isCalm) lease.isGivenUp = true;
+      if (dice <= 2 && !this.#isCalm) lease.isAbandoned = true;
       else if (scheduler.nowMs - lease.sentMs > lease.ttlMs / 3) this.#renew(lease);
     }
     this.#rest();
@@ -116,7 +116,15 @@ export class LeaseClient {
     const ttl = ttlMin + random.below(ttlSpread);
     const sentMs = scheduler.nowMs;
     const granted = (): void => {
-      const lease = { id, ttlMs: ttl * 1_000, grantedMs: sentMs, sentMs, isRevoked: false, isGivenUp: false, keys: [] };
+      const lease = {
+        id,
+        ttlMs: ttl * 1_000,
+        grantedMs: sentMs,
+        sentMs,
+        isRevoked: false,
+        isAbandoned: false,
+        keys: [],
+      };
       this.#leases.push(lease);
       for (const name of ['a', 'b']) this.#attach(lease, `l${id}${name}`);
     };
@@ -126,7 +134,8 @@ export class LeaseClient {
   #attach(lease: Held, key: string): void {
     const put = PutRequest.create({ key: Buffer.from(key), value: Buffer.from(key), lease: lease.id });
     const failed = (error: unknown): void => {
-      if (error instanceof KvError && error.code === 'leaseNotFound') this.#gone(lease, 'a put failed with leaseNotFound');
+      if (error instanceof KvError && error.code === 'leaseNotFound')
+        this.#gone(lease, 'a put failed with leaseNotFound');
     };
     this.#member()?.kv.put(
       put,
@@ -171,16 +180,13 @@ export class LeaseClient {
     lease.grantedMs = Math.max(lease.grantedMs, sentMs);
     const ends = lease.keys.map((key) => truth.appliedMs(truth.deletedAt(key) ?? 0) ?? Number.POSITIVE_INFINITY);
     const earliestMs = lease.isRevoked ? sentMs : sentMs + lease.ttlMs;
-    if (Math.min(...ends) < earliestMs) this.#complain(lease, `was renewed at ${sentMs} although its keys are gone`);
+    if (Math.min(...ends) < earliestMs) this.#fail(lease, `was renewed at ${sentMs} although its keys are gone`);
   }
 
   #gone(lease: Held, how: string): void {
-    lease.isGivenUp = true;
+    lease.isAbandoned = true;
     if (lease.isRevoked || this.#options.scheduler.nowMs >= lease.grantedMs + lease.ttlMs) return;
-    this.#complain(
-      lease,
-      `expired ${lease.grantedMs + lease.ttlMs - this.#options.scheduler.nowMs} ms too early: ${how}`,
-    );
+    this.#fail(lease, `expired ${lease.grantedMs + lease.ttlMs - this.#options.scheduler.nowMs} ms too early: ${how}`);
   }
 
   /** Detects the end of a lease from the deletion of its keys. */
@@ -192,7 +198,7 @@ export class LeaseClient {
     }
   }
 
-  #complain({ id, grantedMs, ttlMs }: Held, text: string): void {
+  #fail({ id, grantedMs, ttlMs }: Held, text: string): void {
     this.#options.scheduler.fail(new Error(`lease ${id} (granted at ${grantedMs} for ${ttlMs} ms) ${text}`));
   }
 }

@@ -24,7 +24,7 @@ export interface StateDigest {
 }
 
 /** A frozen clock, so that no background work runs during a replay. */
-const stillClock: Clock = {
+const frozenClock: Clock = {
   nowMs: () => 0,
   wallMs: () => 0,
   after: () => ({ cancel: () => {} }),
@@ -57,7 +57,7 @@ function openState(config: MemberConfig, memberId: MemberId, backend: Backend): 
     throw new Error('unexpected call during a replay');
   };
   const runtime: Runtime = {
-    clock: stillClock,
+    clock: frozenClock,
     random: new SeededRandom(0),
     disk: undefined as never,
     backends: undefined as never,

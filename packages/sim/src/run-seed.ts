@@ -5,7 +5,7 @@
 import { SeededRandom } from '@quorate/base';
 import type { Operation } from '@quorate/checker';
 import { memberDefaults } from '@quorate/server';
-import { endFaults, keepAlive, type PlannedFault, strike } from './faults.ts';
+import { endFaults, injectFault, keepAlive, type PlannedFault } from './faults.ts';
 import { LeaseClient } from './lease-client.ts';
 import { everything, type Scenario } from './scenario.ts';
 import { SimCluster } from './sim-cluster.ts';
@@ -36,7 +36,7 @@ export interface SeedReport {
   /** The revision up to which history was compacted. */
   readonly compactRevision: number;
   /** Number of calls that reached a member while it was partway through applying a long entry. */
-  readonly metEntryCount: number;
+  readonly midEntryCount: number;
   readonly leaseCount: number;
   readonly watchEventCount: number;
   readonly virtualMs: number;
@@ -86,42 +86,43 @@ export async function runSeed(options: SeedOptions): Promise<SeedReport> {
   const cluster = new SimCluster({ seed: options.seed, size, config: scenario.drawConfig(random) });
   const all = scenario.plan(random, { size, count: options.faultCount });
   const plan = all.filter((_, i) => options.without?.has(i) !== true);
-  let lived: Lived;
+  let counts: ClientCounts;
   try {
-    lived = await live(cluster, plan, { random, scenario });
+    counts = await runPhases(cluster, plan, { random, scenario });
   } catch (error) {
     throw new SeedFailure(options, String(error), plan, cluster, error);
   }
-  const complaints = cluster.checkAll();
-  if (complaints.length > 0) throw new SeedFailure(options, complaints.slice(0, 10).join('\n'), plan, cluster);
-  return { ...report(options.seed, cluster, plan.length), ...lived };
+  const violations = cluster.checkAll();
+  if (violations.length > 0) throw new SeedFailure(options, violations.slice(0, 10).join('\n'), plan, cluster);
+  return { ...report(options.seed, cluster, plan.length), ...counts };
 }
 
 /** Counts from the lease and watch clients. */
-type Lived = Pick<SeedReport, 'leaseCount' | 'watchEventCount'>;
+type ClientCounts = Pick<SeedReport, 'leaseCount' | 'watchEventCount'>;
 
-async function live(
+async function runPhases(
   cluster: SimCluster,
   plan: readonly PlannedFault[],
   { random, scenario }: { readonly random: SeededRandom; readonly scenario: Scenario },
-): Promise<Lived> {
+): Promise<ClientCounts> {
   const { scheduler, history, members } = cluster;
   cluster.start();
-  if (scenario.isEager === true) cluster.quicken();
+  if (scenario.isEager === true) cluster.useLowLatency();
   const keyCount = 3 + random.below(10);
   const clients = Array.from({ length: scenario.isEager === true ? 2 : 4 + random.below(5) }, (_, i) => {
     const options = { scheduler, random: cluster.random, history, members, keyCount };
-    if (scenario.isEager === true) return new Client(`c${i}`, { ...options, whom: () => cluster.leader(), pauseMs: 1 });
+    if (scenario.isEager === true)
+      return new Client(`c${i}`, { ...options, pickMember: () => cluster.leader(), pauseMs: 1 });
     return new Client(`c${i}`, { ...options, pauseMs: 20 + random.below(80) });
   });
   const common = { scheduler, random: cluster.random, members, truth: cluster.truth };
   const watchers = Array.from({ length: 2 }, (_, i) => new WatchClient({ ...common, name: `watcher ${i}` }));
   const leases = new LeaseClient(common);
   for (const client of [...clients, ...watchers, leases]) client.start();
-  for (const { atMs, fault } of plan) scheduler.after(atMs, () => strike(cluster, fault));
-  const stopKeeper = keepAlive(cluster);
+  for (const { atMs, fault } of plan) scheduler.after(atMs, () => injectFault(cluster, fault));
+  const stopRestarts = keepAlive(cluster);
   await cluster.run(scenario.disturbedMs);
-  stopKeeper();
+  stopRestarts();
   endFaults(cluster);
   // Liveness: once all faults are cleared, a leader is elected, clients are served and all members
   // converge.
@@ -141,7 +142,7 @@ async function live(
   return { leaseCount: leases.count, watchEventCount: watchers.reduce((sum, { eventCount }) => sum + eventCount, 0) };
 }
 
-function report(seed: number, cluster: SimCluster, faultCount: number): Omit<SeedReport, keyof Lived> {
+function report(seed: number, cluster: SimCluster, faultCount: number): Omit<SeedReport, keyof ClientCounts> {
   const hits = new Map<string, number>();
   let crashCount = 0;
   for (const member of cluster.members) {
@@ -157,7 +158,7 @@ function report(seed: number, cluster: SimCluster, faultCount: number): Omit<See
     okCount: cluster.history.okCount,
     noSpaceCount: cluster.history.operations.filter(isNoSpace).length,
     compactRevision: cluster.members[0]?.running?.state.store.compactRevision ?? 0,
-    metEntryCount: cluster.history.metEntryCount,
+    midEntryCount: cluster.history.midEntryCount,
     virtualMs: cluster.scheduler.nowMs,
     digest: cluster.trace.digest,
     hits,

@@ -124,7 +124,7 @@ function planLagging(random: Random, size: number, durationMs: number): PlannedF
     const awayMs = 800 + random.below(2_500);
     plan.push({ atMs, fault: awayFor(random, { member, size, awayMs }) });
     const backMs = atMs + awayMs;
-    plan.push({ atMs: backMs + 1 + random.below(600), fault: drawTrouble(random, member, size) });
+    plan.push({ atMs: backMs + 1 + random.below(600), fault: drawTransferFault(random, member, size) });
     atMs = backMs;
   }
   return plan.filter(({ atMs }) => atMs < durationMs).sort((a, b) => a.atMs - b.atMs);
@@ -181,20 +181,20 @@ function planReturns(random: Random, size: number, durationMs: number): PlannedF
 }
 
 /** Picks a fault for the returning member, or for a member that may send it the snapshot. */
-function drawTrouble(random: Random, member: number, size: number): Fault {
-  const anybody = random.below(size);
+function drawTransferFault(random: Random, member: number, size: number): Fault {
+  const anyMember = random.below(size);
   const downMs = 1 + random.below(1_000);
   const dice = random.below(10);
   if (dice < 5) {
     const name = snapshotPoints[random.below(snapshotPoints.length)]!;
     const isSender = name === 'snapshotBeforeCreate';
-    return { kind: 'crashPoint', member: isSender ? anybody : member, name, nth: 1, how: drawHow(random), downMs };
+    return { kind: 'crashPoint', member: isSender ? anyMember : member, name, nth: 1, how: drawHow(random), downMs };
   }
-  if (dice === 5) return { kind: 'crash', member: anybody, how: drawHow(random), downMs };
+  if (dice === 5) return { kind: 'crash', member: anyMember, how: drawHow(random), downMs };
   if (dice === 6) return { kind: 'slowDisk', member, delayMs: 10 + random.below(500), forMs: 2 * downMs };
-  if (dice === 7) return { kind: 'cut', links: [[anybody, member]], forMs: downMs };
-  if (dice === 8) return { kind: 'compact', member: anybody, behind: random.below(20) };
-  return { kind: 'moveLeader', to: anybody };
+  if (dice === 7) return { kind: 'cut', links: [[anyMember, member]], forMs: downMs };
+  if (dice === 8) return { kind: 'compact', member: anyMember, behind: random.below(20) };
+  return { kind: 'moveLeader', to: anyMember };
 }
 
 const snapshotPoints: readonly CrashPointName[] = crashPointNames.filter((name) => name.startsWith('snapshot'));

@@ -136,14 +136,14 @@ let isPoisoned = false;
 function poisonGlobals(): () => void {
   invariant(!isPoisoned, 'two simulations are running concurrently');
   isPoisoned = true;
-  const slip = (name: string) => (): never => {
+  const forbidden = (name: string) => (): never => {
     throw new Error(`${name} called inside a simulation: take it from the Runtime`);
   };
   const saved = { now: Date.now, random: Math.random, setTimeout, setInterval, setImmediate };
-  Date.now = slip('Date.now');
-  Math.random = slip('Math.random');
+  Date.now = forbidden('Date.now');
+  Math.random = forbidden('Math.random');
   const timers = globalThis as unknown as Record<string, unknown>;
-  for (const name of ['setTimeout', 'setInterval', 'setImmediate']) timers[name] = slip(name);
+  for (const name of ['setTimeout', 'setInterval', 'setImmediate']) timers[name] = forbidden(name);
   return () => {
     isPoisoned = false;
     Date.now = saved.now;

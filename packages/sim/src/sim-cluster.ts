@@ -8,7 +8,7 @@ import { KeyValue } from '@quorate/proto';
 import { foundingIds, type InitialMember, type Member, type MemberConfig, memberDefaults } from '@quorate/server';
 import { Scheduler } from './scheduler.ts';
 import { checkSentBytes } from './sent-entries.ts';
-import { calmDiskMs, SimMember } from './sim-member.ts';
+import { normalDiskMs, SimMember } from './sim-member.ts';
 import { quickNetwork, SimNetwork } from './sim-network.ts';
 import { Trace } from './trace.ts';
 import { Truth } from './truth.ts';
@@ -40,7 +40,7 @@ export class SimCluster {
   readonly history: History = new History();
   readonly network: SimNetwork;
   /** Disk latency in the absence of faults. */
-  calmDiskMs: number = calmDiskMs;
+  normalDiskMs: number = normalDiskMs;
   /** The current members, from which clients and faults choose. */
   readonly members: SimMember[];
   readonly ids: readonly MemberId[];
@@ -72,11 +72,11 @@ export class SimCluster {
   }
 
   /** Lowers the normal network and disk latency so that a put takes less than a millisecond. */
-  quicken(): void {
-    this.calmDiskMs = 0.1;
+  useLowLatency(): void {
+    this.normalDiskMs = 0.1;
     this.network.usual = quickNetwork;
     this.network.calm();
-    for (const member of this.members) member.diskDelayMs = this.calmDiskMs;
+    for (const member of this.members) member.diskDelayMs = this.normalDiskMs;
   }
 
   /** Runs for `durationMs` of virtual time. */
@@ -134,9 +134,7 @@ export class SimCluster {
         return [`${member.name} ends at revision ${revision}, the cluster at ${this.truth.lastRevision}`];
       }
       const actual = allKeys(running);
-      return JSON.stringify(actual) === JSON.stringify(expected)
-        ? []
-        : [`${member.name} has the wrong keys`];
+      return JSON.stringify(actual) === JSON.stringify(expected) ? [] : [`${member.name} has the wrong keys`];
     });
   }
 
@@ -147,8 +145,8 @@ export class SimCluster {
   checkLeases(): string[] {
     const rows = this.members.map((member) => leaseRows(member.running!));
     const different = this.members.filter((_, i) => rows[i] !== rows[0]).map(({ name }) => name);
-    const complaints = different.map((name) => `${name} has different leases than ${this.members[0]!.name}`);
-    return [...complaints, ...this.members.flatMap(({ name, running }) => attachmentProblems(name, running!))];
+    const violations = different.map((name) => `${name} has different leases than ${this.members[0]!.name}`);
+    return [...violations, ...this.members.flatMap(({ name, running }) => attachmentProblems(name, running!))];
   }
 
   /** Checks that every alarm caused by a fault was disarmed automatically. */

@@ -41,7 +41,7 @@ const plainPasswords: PasswordHasher = {
 };
 
 /** Sync latency of a healthy simulated disk, in milliseconds. */
-export const calmDiskMs = 1;
+export const normalDiskMs = 1;
 
 /** Whether only the process crashes, or its host loses power. */
 export type CrashKind = 'process' | 'power';
@@ -56,7 +56,7 @@ export class SimMember {
   #member: Member | undefined;
   #memberId: MemberId | undefined;
   /** Disk latency in milliseconds, changed by faults. */
-  diskDelayMs: number = calmDiskMs;
+  diskDelayMs: number = normalDiskMs;
   #diskHangsUntilMs = 0;
   /** The kind of crash that an armed crash point causes. */
   #armedKind: CrashKind = 'process';

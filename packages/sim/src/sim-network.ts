@@ -45,7 +45,7 @@ export interface NetworkFaults {
   delayMaxMs: number;
 }
 
-export const calmNetwork: Readonly<NetworkFaults> = {
+export const normalNetwork: Readonly<NetworkFaults> = {
   lossPerMille: 0,
   duplicatePerMille: 0,
   reorderPerMille: 0,
@@ -54,10 +54,10 @@ export const calmNetwork: Readonly<NetworkFaults> = {
 };
 
 /** Latencies within one rack. */
-export const quickNetwork: Readonly<NetworkFaults> = { ...calmNetwork, delayMinMs: 0.05, delayMaxMs: 0.2 };
+export const quickNetwork: Readonly<NetworkFaults> = { ...normalNetwork, delayMinMs: 0.05, delayMaxMs: 0.2 };
 
 /** Maximum delay between a member's attempts to connect to a peer, in milliseconds. */
-const greetingMs = 1_000;
+const reconnectMs = 1_000;
 
 /** Delay multiplier for reordered messages. */
 const detour = 10;
@@ -91,9 +91,9 @@ interface AskPath<Target> extends AskLimits {
 }
 
 export class SimNetwork {
-  readonly faults: NetworkFaults = { ...calmNetwork };
+  readonly faults: NetworkFaults = { ...normalNetwork };
   /** Network conditions in the absence of faults. */
-  usual: Readonly<NetworkFaults> = calmNetwork;
+  usual: Readonly<NetworkFaults> = normalNetwork;
   readonly #scheduler: Scheduler;
   readonly #random: Random;
   readonly #trace: Trace;
@@ -101,14 +101,14 @@ export class SimNetwork {
   readonly #newcomers = new Map<string, Newcomer>();
   readonly #cut = new Set<string>();
   /** URLs of the hosts that are partitioned from the rest. */
-  #apart: ReadonlySet<string> = new Set();
+  #partitioned: ReadonlySet<string> = new Set();
   /** Arrival time of the last in-order message on each directed link. */
   readonly #arrivalsMs = new Map<string, number>();
   readonly sentEntries: SentEntries = new SentEntries();
   /** Leaders by cluster and term. */
   readonly #leaders = new Map<string, MemberId>();
   /** Called with the sender and type of each delivered message. */
-  onHeard: ((sender: PeerIdentity, type: number) => void) | undefined;
+  onDelivered: ((sender: PeerIdentity, type: number) => void) | undefined;
 
   constructor(scheduler: Scheduler, random: Random, trace: Trace) {
     this.#scheduler = scheduler;
@@ -122,13 +122,13 @@ export class SimNetwork {
   }
 
   /** Partitions these hosts from all others, regardless of which members run on them. */
-  part(urls: readonly string[]): void {
-    this.#apart = new Set(urls);
+  partition(urls: readonly string[]): void {
+    this.#partitioned = new Set(urls);
   }
 
   heal(): void {
     this.#cut.clear();
-    this.#apart = new Set();
+    this.#partitioned = new Set();
   }
 
   /** Registers a member without data at `url`. */
@@ -171,14 +171,14 @@ export class SimNetwork {
 
   #isCut(from: MemberId, to: MemberId): boolean {
     if (this.#cut.has(linkName(from, to))) return true;
-    if (areOfTwoClusters(this.#endpoints.get(from), this.#endpoints.get(to))) return true;
-    if (this.#apart.size === 0) return false;
+    if (inDifferentClusters(this.#endpoints.get(from), this.#endpoints.get(to))) return true;
+    if (this.#partitioned.size === 0) return false;
     const homes = [from, to].map((id) => this.#endpoints.get(id)?.home ?? '');
-    return this.#isApart(homes[0]!, homes[1]!);
+    return this.#isPartitioned(homes[0]!, homes[1]!);
   }
 
-  #isApart(one: string, other: string): boolean {
-    return this.#apart.has(one) !== this.#apart.has(other);
+  #isPartitioned(one: string, other: string): boolean {
+    return this.#partitioned.has(one) !== this.#partitioned.has(other);
   }
 
   send(from: MemberId, message: RaftMessage, onLost: () => void): void {
@@ -305,7 +305,7 @@ export class SimNetwork {
 
   /** Probes `url` from the host `home`. */
   meet(home: string, url: string, limits: AskLimits): Promise<Encounter> {
-    const back = (): boolean => !this.#isApart(home, url);
+    const back = (): boolean => !this.#isPartitioned(home, url);
     const newcomer = (): Newcomer | undefined => {
       const one = this.#newcomers.get(url);
       return back() && one?.process.alive === true ? one : undefined;
@@ -332,7 +332,7 @@ export class SimNetwork {
       const member = this.#memberAt(home, url);
       return member?.identity.memberId === to ? member : undefined;
     };
-    const back = (): boolean => !this.#isApart(home, url);
+    const back = (): boolean => !this.#isPartitioned(home, url);
     return this.#ask({ there, back, ...limits }, async ({ handler }) =>
       JoinAnswer.decode(JoinAnswer.encode(await handler.join(ask))),
     );
@@ -340,7 +340,7 @@ export class SimNetwork {
 
   /** Returns the most recently started member on the host `url`, if `home` can reach it. */
   #memberAt(home: string, url: string): Endpoint | undefined {
-    if (this.#isApart(home, url)) return undefined;
+    if (this.#isPartitioned(home, url)) return undefined;
     return [...this.#endpoints.values()].reverse().find((one) => one.process.alive && one.home === url);
   }
 
@@ -390,7 +390,7 @@ export class SimNetwork {
         if (this.#endpoints.get(to) !== target || this.#isRefused(sender, target)) lost();
         else {
           const message = Message.decode(bytes);
-          if (sender !== undefined) this.onHeard?.(sender.identity, message.type);
+          if (sender !== undefined) this.onDelivered?.(sender.identity, message.type);
           target.handler.receive([message]);
         }
       })();
@@ -411,17 +411,17 @@ export class SimNetwork {
     return arrivalMs - nowMs;
   }
 
-  /** Runs `greet` after the reconnect delay. */
-  scheduleGreeting(greet: () => void): void {
-    this.#scheduler.after(greetingMs, greet);
+  /** Runs `reconnect` after the reconnect delay. */
+  scheduleReconnect(reconnect: () => void): void {
+    this.#scheduler.after(reconnectMs, reconnect);
   }
 
   /** Simulates one of a member's periodic attempts to connect to a peer. */
-  greet(from: MemberId, { id: to, urls }: PeerAddress): void {
+  reconnect(from: MemberId, { id: to, urls }: PeerAddress): void {
     const own = this.#endpoints.get(from);
     for (const url of urls) {
       const newcomer = this.#newcomers.get(url);
-      if (own !== undefined && newcomer?.process.alive === true && !this.#isApart(own.home, url))
+      if (own !== undefined && newcomer?.process.alive === true && !this.#isPartitioned(own.home, url))
         newcomer.calledByCluster(own.home);
     }
     const target = this.#endpoints.get(to);
@@ -431,7 +431,7 @@ export class SimNetwork {
   /** Whether either peer rejects the other when a stream opens. The rejected one is notified. */
   #isRefused(sender: Endpoint | undefined, target: Endpoint): boolean {
     if (sender === undefined) return false;
-    if (areOfTwoClusters(sender, target)) return true;
+    if (inDifferentClusters(sender, target)) return true;
     return this.#refuses(target, sender) || this.#refuses(sender, target);
   }
 
@@ -476,7 +476,7 @@ function speakerOf({ memberId, incarnation }: PeerIdentity): Speaker {
   return { from: memberId, incarnation, program: release.version };
 }
 
-function areOfTwoClusters(one: Endpoint | undefined, other: Endpoint | undefined): boolean {
+function inDifferentClusters(one: Endpoint | undefined, other: Endpoint | undefined): boolean {
   return one !== undefined && other !== undefined && one.identity.clusterId !== other.identity.clusterId;
 }
 

@@ -43,7 +43,7 @@ export class SimPeers implements PeerTransport {
     this.#identity = identity;
     this.#handler = handler;
     this.#network.connect(identity.memberId, { process: this.#process, handler, identity, home: this.#home });
-    this.#greetAgain();
+    this.#reconnectAll();
     return Promise.resolve();
   }
 
@@ -52,9 +52,9 @@ export class SimPeers implements PeerTransport {
     this.#listed = peers;
   }
 
-  #greetAgain(): void {
-    for (const peer of this.#listed) this.#network.greet(this.#identity!.memberId, peer);
-    this.#network.scheduleGreeting(this.#process.guard(() => this.#greetAgain()));
+  #reconnectAll(): void {
+    for (const peer of this.#listed) this.#network.reconnect(this.#identity!.memberId, peer);
+    this.#network.scheduleReconnect(this.#process.guard(() => this.#reconnectAll()));
   }
 
   send(messages: readonly RaftMessage[]): void {

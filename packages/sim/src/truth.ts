@@ -4,7 +4,7 @@
  * consecutive. Reads are checked against it.
  */
 import type { Key } from '@quorate/base';
-import type { Held, Truth as KnownTruth } from '@quorate/checker';
+import type { Truth as KnownTruth, StoredValue } from '@quorate/checker';
 import type { Change } from '@quorate/mvcc';
 import { KeyValue } from '@quorate/proto';
 
@@ -67,7 +67,7 @@ export class Truth implements KnownTruth {
   }
 
   /** Returns the key's state at `revision`, or undefined if it did not exist. */
-  at(key: Key, revision: number): Held | undefined {
+  at(key: Key, revision: number): StoredValue | undefined {
     const versions = this.#versions.get(key) ?? [];
     for (let i = versions.length - 1; i >= 0; i--) {
       const version = versions[i]!;

@@ -29,7 +29,7 @@ export interface WatchClientOptions {
 }
 
 /** A watch stream to one member. */
-interface Visit {
+interface Connection {
   readonly host: SimMember;
   readonly member: Member;
   /** Returns false, dropping the request, if the member has paused reading. */
@@ -47,21 +47,21 @@ interface Shape {
 }
 
 /** Base interval between checks that the member is still running. */
-const beatMs = 400;
+const tickMs = 400;
 /** Maximum time for which a client stops reading. */
-const deafMs = 3_000;
+const readPauseMaxMs = 3_000;
 
 export class WatchClient {
   readonly #options: WatchClientOptions;
   readonly #shape: Shape;
-  #visit: Visit | undefined;
+  #connection: Connection | undefined;
   /** The next expected revision; 0 starts at the revision at which the watch is created. */
   #next: number;
   #isCreated = false;
   #isCalm = false;
   #isOver = false;
   eventCount = 0;
-  visitCount = 0;
+  connectionCount = 0;
 
   constructor(options: WatchClientOptions) {
     const { random } = options;
@@ -81,7 +81,7 @@ export class WatchClient {
 
   start(): void {
     const { scheduler, random } = this.#options;
-    scheduler.after(random.below(beatMs), () => this.#beat());
+    scheduler.after(random.below(tickMs), () => this.#tick());
   }
 
   /** From now on, keeps reading and stays on its member. */
@@ -91,7 +91,7 @@ export class WatchClient {
 
   stop(): void {
     this.#isOver = true;
-    this.#visit?.cancel();
+    this.#connection?.cancel();
   }
 
   /** Whether the client is caught up with the last revision. */
@@ -99,18 +99,18 @@ export class WatchClient {
     return this.#next > this.#options.truth.lastRevision;
   }
 
-  #beat(): void {
+  #tick(): void {
     if (this.#isOver) return;
     const { scheduler, random } = this.#options;
-    const visit = this.#visit;
-    if (visit !== undefined && visit.host.running !== visit.member) this.#visit = undefined;
-    else if (visit !== undefined && !this.#isCalm && random.below(12) === 0) {
-      visit.cancel();
-      this.#visit = undefined;
+    const connection = this.#connection;
+    if (connection !== undefined && connection.host.running !== connection.member) this.#connection = undefined;
+    else if (connection !== undefined && !this.#isCalm && random.below(12) === 0) {
+      connection.cancel();
+      this.#connection = undefined;
     }
-    if (this.#visit === undefined) this.#connect();
-    else if (this.#isCalm || random.below(3) === 0) this.#visit.send(WatchRequest.create({ progressRequest: {} }));
-    scheduler.after(beatMs / 2 + random.below(beatMs), () => this.#beat());
+    if (this.#connection === undefined) this.#connect();
+    else if (this.#isCalm || random.below(3) === 0) this.#connection.send(WatchRequest.create({ progressRequest: {} }));
+    scheduler.after(tickMs / 2 + random.below(tickMs), () => this.#tick());
   }
 
   #connect(): void {
@@ -118,14 +118,14 @@ export class WatchClient {
     const host = members[random.below(members.length)]!;
     const member = host.running;
     if (member?.isServing !== true) return;
-    this.visitCount++;
+    this.connectionCount++;
     this.#isCreated = false;
-    const visit = this.#open(host, member);
-    this.#visit = visit;
-    this.#create(visit);
+    const connection = this.#open(host, member);
+    this.#connection = connection;
+    this.#create(connection);
   }
 
-  #create(visit: Visit): void {
+  #create(connection: Connection): void {
     const { key, end, noPut, noDelete, prevKv } = this.#shape;
     const filters: number[] = [];
     if (noPut) filters.push(WatchCreateRequestFilterType.NOPUT);
@@ -133,21 +133,21 @@ export class WatchClient {
     const [keyBytes, rangeEnd] = [Buffer.from(key, 'latin1'), Buffer.from(end, 'latin1')];
     const startRevision = this.#next;
     const createRequest = WatchCreateRequest.create({ key: keyBytes, rangeEnd, startRevision, prevKv, filters });
-    if (visit.send(WatchRequest.create({ createRequest }))) return;
-    this.#options.scheduler.after(beatMs, () => this.#createAgain(visit));
+    if (connection.send(WatchRequest.create({ createRequest }))) return;
+    this.#options.scheduler.after(tickMs, () => this.#createAgain(connection));
   }
 
-  #createAgain(visit: Visit): void {
-    if (this.#visit === visit && visit.host.running === visit.member) this.#create(visit);
+  #createAgain(connection: Connection): void {
+    if (this.#connection === connection && connection.host.running === connection.member) this.#create(connection);
   }
 
-  #open(host: SimMember, member: Member): Visit {
+  #open(host: SimMember, member: Member): Connection {
     let take: (request: WatchRequest) => void = () => {};
     let cancelled: () => void = () => {};
     let drained: () => void = () => {};
     let isPaused = false;
     let isOver = false;
-    const visit: Visit = {
+    const connection: Connection = {
       host,
       member,
       send: (request) => {
@@ -171,7 +171,7 @@ export class WatchClient {
       sendHeaders: () => {},
       onDrain: (fn: () => void) => (drained = fn),
       sendEncoded: (bytes: Buffer) => {
-        if (!isOver) this.#receive(visit, WatchResponse.decode(bytes));
+        if (!isOver) this.#receive(connection, WatchResponse.decode(bytes));
         return this.#takesMore(() => {
           if (!isOver && host.running === member) drained();
         });
@@ -179,43 +179,42 @@ export class WatchClient {
       fail: () => (isOver = true),
     } as unknown as ServerStream<WatchResponse>;
     member.watch.watch(requests, call, stream);
-    return visit;
+    return connection;
   }
 
   /** Occasionally applies backpressure by pausing reads. */
   #takesMore(drained: () => void): boolean {
     const { scheduler, random } = this.#options;
     if (this.#isCalm || random.below(20) > 0) return true;
-    scheduler.after(random.below(deafMs), drained);
+    scheduler.after(random.below(readPauseMaxMs), drained);
     return false;
   }
 
-  #receive(visit: Visit, response: WatchResponse): void {
+  #receive(connection: Connection, response: WatchResponse): void {
     const revision = response.header!.revision;
     if (response.created) {
       this.#isCreated = true;
       if (this.#next === 0) this.#next = revision + 1;
-    } else if (!this.#isCreated) this.#complain('received a response before the watch was created');
-    else if (response.canceled) this.#ended(visit, response);
+    } else if (!this.#isCreated) this.#fail('received a response before the watch was created');
+    else if (response.canceled) this.#ended(connection, response);
     else if (response.events.length === 0) this.#progress(revision);
-    else this.#given(visit.member, response.events, revision);
+    else this.#given(connection.member, response.events, revision);
   }
 
-  #ended(visit: Visit, { compactRevision, cancelReason }: WatchResponse): void {
-    if (compactRevision === 0) this.#complain(`was canceled: ${cancelReason}`);
-    if (compactRevision <= this.#next) this.#complain(`was canceled by compaction at ${compactRevision}`);
+  #ended(connection: Connection, { compactRevision, cancelReason }: WatchResponse): void {
+    if (compactRevision === 0) this.#fail(`was canceled: ${cancelReason}`);
+    if (compactRevision <= this.#next) this.#fail(`was canceled by compaction at ${compactRevision}`);
     this.#next = compactRevision;
     this.#isCreated = false;
     // Avoid calling into the member from its own callback.
-    this.#options.scheduler.after(1, () => this.#createAgain(visit));
+    this.#options.scheduler.after(1, () => this.#createAgain(connection));
   }
 
   #progress(revision: number): void {
-    if (revision > this.#options.truth.lastRevision) this.#complain(`received progress at ${revision}`);
-    if (revision < this.#next - 1) this.#complain(`received stale progress at ${revision}`);
+    if (revision > this.#options.truth.lastRevision) this.#fail(`received progress at ${revision}`);
+    if (revision < this.#next - 1) this.#fail(`received stale progress at ${revision}`);
     const passed = this.#due(revision)[0];
-    if (passed !== undefined)
-      this.#complain(`received progress at ${revision} past ${passed.key}@${passed.modRevision}`);
+    if (passed !== undefined) this.#fail(`received progress at ${revision} past ${passed.key}@${passed.modRevision}`);
     this.#next = revision + 1;
   }
 
@@ -225,11 +224,11 @@ export class WatchClient {
     const isSame = events.length === due.length && events.every((event, i) => isEventOf(event, due[i]!));
     const lines = (): string => events.map(({ kv }) => `${kv!.key}@${kv!.modRevision}`).join(' ');
     if (!isSame) {
-      this.#complain(
+      this.#fail(
         `received ${lines()}, expected ${due.map(({ key, modRevision }) => `${key}@${modRevision}`).join(' ')}`,
       );
     }
-    if (headerRevision < through) this.#complain(`received ${lines()} with header revision ${headerRevision}`);
+    if (headerRevision < through) this.#fail(`received ${lines()} with header revision ${headerRevision}`);
     if (this.#shape.prevKv) for (const event of events) this.#checkPrevious(member, event);
     this.eventCount += events.length;
     this.#next = through + 1;
@@ -253,15 +252,15 @@ export class WatchClient {
     const before = this.#options.truth.at(key.toString('latin1'), modRevision - 1);
     if (prevKv === undefined) {
       const isCompacted = member.state.store.compactRevision >= modRevision;
-      if (before !== undefined && !isCompacted) this.#complain(`received no previous value for ${key}@${modRevision}`);
+      if (before !== undefined && !isCompacted) this.#fail(`received no previous value for ${key}@${modRevision}`);
     } else if (prevKv.value.toString('latin1') !== before?.value || prevKv.modRevision !== before.modRevision) {
-      this.#complain(`received the wrong previous value ${prevKv.value}@${prevKv.modRevision} for ${key}@${modRevision}`);
+      this.#fail(`received the wrong previous value ${prevKv.value}@${prevKv.modRevision} for ${key}@${modRevision}`);
     }
   }
 
-  #complain(text: string): void {
+  #fail(text: string): void {
     const { name, scheduler } = this.#options;
-    const host = this.#visit?.host.name ?? 'nowhere';
+    const host = this.#connection?.host.name ?? 'nowhere';
     scheduler.fail(new Error(`${name} (${JSON.stringify(this.#shape)}, next ${this.#next}, on ${host}) ${text}`));
   }
 }

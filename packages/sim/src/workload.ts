@@ -4,7 +4,7 @@
  * can be traced to its operation.
  */
 import type { Random } from '@quorate/base';
-import type { Answer, Call as AnyCall, History, Outcome } from '@quorate/checker';
+import type { Call as AnyCall, CallResult, History, Outcome } from '@quorate/checker';
 import {
   Compare,
   CompareCompareResult,
@@ -35,7 +35,7 @@ export interface WorkloadOptions {
    * Chooses the member for the next call, or undefined if there is none. Defaults to a random
    * member.
    */
-  readonly whom?: () => SimMember | undefined;
+  readonly pickMember?: () => SimMember | undefined;
   readonly keyCount: number;
   /** Mean pause between two calls, in virtual milliseconds. */
   readonly pauseMs: number;
@@ -47,9 +47,9 @@ type Call = Exclude<AnyCall, { kind: 'fill' }>;
 const endOfAll = Buffer.from('l');
 
 /** Error codes that guarantee that the call had no effect. */
-const refusals = new Set(['tooManyRequests', 'requestTooLarge', 'noSpace', 'compacted', 'futureRev']);
+const definiteFailures = new Set(['tooManyRequests', 'requestTooLarge', 'noSpace', 'compacted', 'futureRev']);
 /** Client timeout, after which the outcome of a call is unknown. */
-const patienceMs = 4_000;
+const timeoutMs = 4_000;
 
 export class Client {
   readonly #options: WorkloadOptions;
@@ -79,8 +79,8 @@ export class Client {
 
   #next(): void {
     if (this.#stopped) return;
-    const { members, random, whom } = this.#options;
-    const member = (whom === undefined ? members[random.below(members.length)] : whom())?.running;
+    const { members, random, pickMember } = this.#options;
+    const member = (pickMember === undefined ? members[random.below(members.length)] : pickMember())?.running;
     if (member === undefined) this.#rest();
     else this.#issue(member, this.#pick());
   }
@@ -102,20 +102,20 @@ export class Client {
   #issue(member: Member, call: Call): void {
     const { scheduler, history } = this.#options;
     const operation = history.begin(call, scheduler.nowMs);
-    if (member.isServing && member.state.applyLoop.isWithinEntry) history.metEntryCount++;
+    if (member.isServing && member.state.applyLoop.isWithinEntry) history.midEntryCount++;
     let ended = false;
     const end = (outcome: Outcome): void => {
       if (ended) return;
       ended = true;
-      patience.cancel();
+      timeout.cancel();
       history.end(operation, outcome, scheduler.nowMs);
-      if (outcome.at === 'ok' && outcome.answer.kind === 'get') {
-        this.#seen.set(call.key, outcome.answer.found?.modRevision ?? 0);
+      if (outcome.at === 'ok' && outcome.result.kind === 'get') {
+        this.#seen.set(call.key, outcome.result.found?.modRevision ?? 0);
       }
       this.#rest();
     };
-    const patience = scheduler.after(patienceMs, () => end({ at: 'unknown' }));
-    const encoded = (bytes: Buffer): void => end({ at: 'ok', answer: decodeAnswer(call, bytes) });
+    const timeout = scheduler.after(timeoutMs, () => end({ at: 'unknown' }));
+    const encoded = (bytes: Buffer): void => end({ at: 'ok', result: decodeResult(call, bytes) });
     send(member, call, {
       ok: () => end({ at: 'unknown' }),
       encoded,
@@ -126,7 +126,7 @@ export class Client {
 }
 
 function outcomeOf(error: unknown): Outcome {
-  if (error instanceof KvError && refusals.has(error.code)) return { at: 'refused', reason: error.code };
+  if (error instanceof KvError && definiteFailures.has(error.code)) return { at: 'refused', reason: error.code };
   return { at: 'unknown' };
 }
 
@@ -165,7 +165,7 @@ function swapRequest(key: Buffer, modRevision: number, value: string): TxnReques
   return TxnRequest.create({ compare: [compare], success: [RequestOp.create({ requestPut })] });
 }
 
-function decodeAnswer(call: Call, bytes: Buffer): Answer {
+function decodeResult(call: Call, bytes: Buffer): CallResult {
   switch (call.kind) {
     case 'put':
       return { kind: 'put', revision: revisionOf(PutResponse.decode(bytes).header) };

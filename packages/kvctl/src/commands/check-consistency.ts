@@ -5,7 +5,7 @@
 import { open } from 'node:fs/promises';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
-import { type Finding, type History, historyLines, judgeRun, type Operation, type Run } from '@quorate/checker';
+import { checkRun, type Finding, type History, historyLines, type Operation, type Run } from '@quorate/checker';
 import { errorText, systemRandom } from '@quorate/client/internal';
 import { deleteAll, requireEmptyPrefix } from '../check-prefix.ts';
 import { type Command, command } from '../command.ts';
@@ -71,7 +71,7 @@ far.
       );
       if (file !== undefined) await pipeline(Readable.from(historyLines(run.calls)), file.createWriteStream());
       if (run.calls.okCount === 0) throw new ExitError(Exit.badConnection, 'no request received a response');
-      const report = reportOf(run, { findings: judgeRun(run), startMs });
+      const report = reportOf(run, { findings: checkRun(run), startMs });
       show(report);
       if (!report.passed) throw new ExitError(Exit.error, '');
     }),
@@ -133,7 +133,7 @@ function reportedCall({ call, caller, invokeMs, returnMs, outcome }: Operation, 
     invokeMs: rounded(invokeMs - startMs),
     returnMs: Number.isFinite(returnMs) ? rounded(returnMs - startMs) : null,
     call,
-    answer: answered?.answer ?? null,
+    answer: answered?.result ?? null,
     member: answered?.from?.memberId.toString(16) ?? '',
   };
 }

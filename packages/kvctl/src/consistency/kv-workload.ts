@@ -3,7 +3,7 @@
  * record each call. Values are unique, so that every effect can be traced to its write.
  */
 
-import type { Answer, Call, Caller, Held, History, Outcome } from '@quorate/checker';
+import type { Call, Caller, CallResult, History, Outcome, StoredValue } from '@quorate/checker';
 import { type CallOptions, type Client, compare, op, RpcError } from '@quorate/client';
 import type { ResponseHeader } from '@quorate/proto';
 import { type CheckContext, keyIn, nameOf } from './context.ts';
@@ -24,7 +24,7 @@ export class KvWorkload {
   /** Current endpoint index of each client. */
   readonly #endpointIndexes: number[];
   /** Last observed state of each key, so that compare-and-swap calls can succeed. */
-  #seen = new Map<string, Held | undefined>();
+  #seen = new Map<string, StoredValue | undefined>();
   #group = 0;
 
   constructor(context: CheckContext, { history, count }: { readonly history: History; readonly count: number }) {
@@ -59,7 +59,7 @@ export class KvWorkload {
     try {
       const outcome = await execute(this.#context, { client: this.#clients[client]!, call, options });
       this.#history.end(operation, outcome, clock.nowMs());
-      if (outcome.at === 'ok') this.#learn(call, outcome.answer);
+      if (outcome.at === 'ok') this.#learn(call, outcome.result);
     } catch (error) {
       const isUnsent = error instanceof RpcError && !error.sent;
       const outcome: Outcome = isUnsent ? { at: 'refused', reason: error.details } : { at: 'unknown' };
@@ -92,10 +92,10 @@ export class KvWorkload {
     return { kind: 'swap', key, expectModRevision: held?.modRevision ?? 0, expected: held?.value, value };
   }
 
-  #learn(call: Call, answer: Answer): void {
-    if (answer.kind === 'get') this.#seen.set(call.key, answer.found);
-    else if (call.kind === 'put' || (call.kind === 'swap' && answer.kind === 'swap' && answer.succeeded))
-      this.#seen.set(call.key, { value: call.value, modRevision: answer.revision });
+  #learn(call: Call, result: CallResult): void {
+    if (result.kind === 'get') this.#seen.set(call.key, result.found);
+    else if (call.kind === 'put' || (call.kind === 'swap' && result.kind === 'swap' && result.succeeded))
+      this.#seen.set(call.key, { value: call.value, modRevision: result.revision });
   }
 }
 
@@ -107,9 +107,9 @@ interface CallRequest {
 
 async function execute(context: CheckContext, { client: { kv }, call, options }: CallRequest): Promise<Outcome> {
   const key = keyIn(context, 'key/', call.key);
-  const ok = ({ header }: { readonly header: ResponseHeader }, answer: Answer): Outcome => {
+  const ok = ({ header }: { readonly header: ResponseHeader }, result: CallResult): Outcome => {
     const { clusterId, memberId } = header;
-    return { at: 'ok', answer, from: { clusterId, memberId } };
+    return { at: 'ok', result, from: { clusterId, memberId } };
   };
   switch (call.kind) {
     case 'put': {

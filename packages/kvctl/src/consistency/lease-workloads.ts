@@ -1,6 +1,6 @@
 /** Clients that contend for one lock, and clients that attach keys to leases. */
 import { sleep } from '@quorate/base';
-import type { Caller, Hold, LeaseLife, Span } from '@quorate/checker';
+import type { Caller, LeaseHistory, LockHold, Span } from '@quorate/checker';
 import { type Client, Mutex, op, Session } from '@quorate/client';
 import { type CheckContext, keyIn } from './context.ts';
 
@@ -18,7 +18,7 @@ interface Owner {
 }
 
 /** Acquires the lock repeatedly, rotating through the endpoints, until stopped. */
-export async function useLock(context: CheckContext, { client, stop }: Owner, holds: Hold[]): Promise<void> {
+export async function useLock(context: CheckContext, { client, stop }: Owner, holds: LockHold[]): Promise<void> {
   const { endpoints, clock, stepDelayMs } = context;
   const clients = endpoints.map((endpoint) => context.open(endpoint));
   for (let turn = client; !stop.aborted; turn += 1) {
@@ -31,7 +31,7 @@ export async function useLock(context: CheckContext, { client, stop }: Owner, ho
 
 async function holdOnce(
   context: CheckContext,
-  { by, connection, holds }: { readonly by: Caller; readonly connection: Client; readonly holds: Hold[] },
+  { by, connection, holds }: { readonly by: Caller; readonly connection: Client; readonly holds: LockHold[] },
 ): Promise<void> {
   const session = await Session.open(connection, { ttl: lockTtl, timeoutMs: lockMaxMs });
   try {
@@ -49,7 +49,7 @@ async function holdOnce(
 }
 
 /** Repeatedly grants a lease and attaches a key to it, until stopped. */
-export async function useLeases(context: CheckContext, { client, stop }: Owner, lives: LeaseLife[]): Promise<void> {
+export async function useLeases(context: CheckContext, { client, stop }: Owner, lives: LeaseHistory[]): Promise<void> {
   const { endpoints, clock, stepDelayMs } = context;
   const clients = endpoints.map((endpoint) => context.open(endpoint));
   for (let turn = client; !stop.aborted; turn += 1) {
@@ -64,7 +64,7 @@ interface LeaseRun {
   readonly connection: Client;
   readonly stop: AbortSignal;
   readonly turn: number;
-  readonly lives: LeaseLife[];
+  readonly lives: LeaseHistory[];
 }
 
 /**
@@ -81,7 +81,7 @@ async function liveOnce(context: CheckContext, { by, connection, stop, turn, liv
   const [granted, { id, ttl }] = await timed(() => connection.lease.grant(leaseTtl, {}, call));
   const { header } = await connection.kv.put(key, '', { lease: id }, call);
   const renewals = [granted];
-  const reads: LeaseLife['reads'][number][] = [];
+  const reads: LeaseHistory['reads'][number][] = [];
   const life = { by, ttlMs: ttl * 1_000, renewals, reads, term: header.raftTerm, revoked: undefined };
   const read = async (): Promise<boolean> => {
     const [

@@ -1,5 +1,5 @@
 /** Runs the clients of `check consistency`, and collects their observations. */
-import { History, type Hold, type LeaseLife, type Run } from '@quorate/checker';
+import { History, type LeaseHistory, type LockHold, type Run } from '@quorate/checker';
 import type { KeyValue } from '@quorate/proto';
 import { runLoad } from '../write-load.ts';
 import { type CheckContext, keyIn, nameOf } from './context.ts';
@@ -30,8 +30,8 @@ export async function observe(context: CheckContext, firstRevision: number, load
   const callers = new KvWorkload(context, { history: calls, count: callerCount });
   const shortMs = Math.max(load.durationMs / shortWatches, shortMinMs);
   const watchers = new Watchers(context, { firstRevision, shortMs });
-  const holds: Hold[] = [];
-  const leases: LeaseLife[] = [];
+  const holds: LockHold[] = [];
+  const leases: LeaseHistory[] = [];
   const stop = new AbortController();
   const owner = (index: number): { client: number; stop: AbortSignal } => ({
     client: callerCount + index,
@@ -48,7 +48,7 @@ export async function observe(context: CheckContext, firstRevision: number, load
   stop.abort();
   await Promise.all(owners);
   await callers.callLast();
-  const lastRevision = calls.answered().reduce((last, { answer }) => Math.max(last, answer.revision), 0);
+  const lastRevision = calls.completed().reduce((last, { result }) => Math.max(last, result.revision), 0);
   const late = await watchers.finish(lastRevision);
   const kvs = await stored(context);
   return { calls, firstRevision, watches: watchers.logs, holds, leases, end: { lastRevision, kvs, late } };

@@ -3,7 +3,7 @@
  * short watches that start at the current revision or a past one.
  */
 import { sleep } from '@quorate/base';
-import { type Seen, WatchLog } from '@quorate/checker';
+import { type ObservedEvent, WatchLog } from '@quorate/checker';
 import { type Client, CompactedError, EventType, StoreReplacedError, type WatchEvent } from '@quorate/client';
 import { type CheckContext, keyIn, nameOf } from './context.ts';
 
@@ -127,7 +127,7 @@ export class Watchers {
     }
   }
 
-  #seen({ type, kv, prevKv }: WatchEvent): Seen {
+  #seen({ type, kv, prevKv }: WatchEvent): ObservedEvent {
     return {
       key: nameOf(this.#context, kv.key),
       value: type === EventType.PUT ? kv.value.toString() : undefined,

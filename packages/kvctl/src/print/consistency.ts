@@ -1,5 +1,5 @@
 /** Formats the result of `check consistency`. */
-import type { Answer, Call } from '@quorate/checker';
+import type { Call, CallResult } from '@quorate/checker';
 import type { ConsistencyReport, ReportedCall } from './reports.ts';
 
 export function consistencyText(report: ConsistencyReport): string {
@@ -45,7 +45,7 @@ function callText(call: Call): string {
   }
 }
 
-function resultText(answer: Answer): string {
+function resultText(answer: CallResult): string {
   switch (answer.kind) {
     case 'put':
     case 'fill':

@@ -3,7 +3,7 @@
  * that are not API responses. Each format implements the reports it supports.
  */
 import type { BackupPart, LoggedChange } from '@quorate/backup';
-import type { Answer, Call } from '@quorate/checker';
+import type { Call, CallResult } from '@quorate/checker';
 import type { HashKVResponse, StatusResponse } from '@quorate/proto';
 import type { StandbyMove, StandbyOverview, StandbySettings, StandbySlot, StandbyStatus } from '@quorate/standby';
 import type { ByteString } from '../text/bytes.ts';
@@ -77,7 +77,7 @@ export interface ReportedCall {
   /** Response time, relative to the start of the check, or null if there was no response. */
   readonly returnMs: number | null;
   readonly call: Call;
-  readonly answer: Answer | null;
+  readonly answer: CallResult | null;
   /** Hex ID of the member that responded, or empty if unknown. */
   readonly member: string;
 }

@@ -3,8 +3,8 @@
  * other writes that appeared in reads and watch events.
  */
 import { binarySearch, type Key } from '@quorate/base';
-import { type Answered, type History, type Operation, wrote } from './calls.ts';
-import type { Held, Truth } from './truth.ts';
+import { type CompletedOperation, type History, type Operation, wrote } from './calls.ts';
+import type { StoredValue, Truth } from './truth.ts';
 import { firstAbove, type KnownWrites, WriteHistory, type Written } from './writes.ts';
 
 /** A key's value from a revision on; undefined after a delete. */
@@ -13,17 +13,17 @@ interface Version {
   readonly value: string | undefined;
 }
 
-export class SeenTruth implements Truth {
+export class ObservedTruth implements Truth {
   readonly lastRevision: number;
   readonly #known: KnownWrites;
   readonly #versions = new Map<Key, Version[]>();
   readonly #keys: readonly Key[];
   readonly #byValue = new Map<string, number>();
   /** Sorted response revisions and, for each, the earliest response time with at least that one. */
-  readonly #answered: readonly number[];
+  readonly #completed: readonly number[];
   readonly #byThenMs: readonly number[];
 
-  constructor(known: KnownWrites, answered: readonly Answered[]) {
+  constructor(known: KnownWrites, completed: readonly CompletedOperation[]) {
     this.#known = known;
     for (const revision of known.revisions) {
       for (const { key, value } of known.at(revision)) {
@@ -34,16 +34,16 @@ export class SeenTruth implements Truth {
       }
     }
     this.#keys = [...this.#versions.keys()].sort();
-    const byRevision = [...answered].sort((a, b) => a.answer.revision - b.answer.revision);
-    this.#answered = byRevision.map(({ answer }) => answer.revision);
+    const byRevision = [...completed].sort((a, b) => a.result.revision - b.result.revision);
+    this.#completed = byRevision.map(({ result }) => result.revision);
     const byThenMs = byRevision.map(({ operation }) => operation.returnMs);
     for (let i = byThenMs.length - 2; i >= 0; i--) byThenMs[i] = Math.min(byThenMs[i]!, byThenMs[i + 1]!);
     this.#byThenMs = byThenMs;
-    this.lastRevision = Math.max(known.revisions.at(-1) ?? 0, this.#answered.at(-1) ?? 0);
+    this.lastRevision = Math.max(known.revisions.at(-1) ?? 0, this.#completed.at(-1) ?? 0);
   }
 
   appliedMs(revision: number): number | undefined {
-    return this.#byThenMs[firstAbove(this.#answered, revision - 1)];
+    return this.#byThenMs[firstAbove(this.#completed, revision - 1)];
   }
 
   revisionOf(value: string): number | undefined {
@@ -54,7 +54,7 @@ export class SeenTruth implements Truth {
     return this.#known.at(revision).map(({ key, value }) => ({ type: value === undefined ? 'delete' : 'put', key }));
   }
 
-  at(key: Key, revision: number): Held | undefined {
+  at(key: Key, revision: number): StoredValue | undefined {
     const version = this.#versionAt(key, revision);
     return version?.value === undefined ? undefined : { value: version.value, modRevision: version.revision };
   }
@@ -96,10 +96,10 @@ export function writesOf({ operations }: History, firstRevision: number): WriteH
       if (changes.length > 0) writes.unknown.push(changes);
       continue;
     }
-    const { answer } = outcome;
-    if (wrote(answer)) writes.acknowledge(answer.revision, changes);
-    else if (answer.kind === 'get' && answer.found !== undefined)
-      writes.find(answer.found.modRevision, { key: operation.call.key, value: answer.found.value });
+    const { result } = outcome;
+    if (wrote(result)) writes.acknowledge(result.revision, changes);
+    else if (result.kind === 'get' && result.found !== undefined)
+      writes.find(result.found.modRevision, { key: operation.call.key, value: result.found.value });
   }
   return writes;
 }
@@ -115,7 +115,7 @@ export function changesOf({ call, outcome }: Operation): readonly Written[] {
     case 'delete':
       return [{ key: call.key, value: undefined }];
     case 'clear': {
-      const deleted = outcome.at === 'ok' && outcome.answer.kind === 'clear' ? outcome.answer.deleted : call.keys;
+      const deleted = outcome.at === 'ok' && outcome.result.kind === 'clear' ? outcome.result.deleted : call.keys;
       return (deleted ?? []).map((key) => ({ key, value: undefined }));
     }
     case 'get':

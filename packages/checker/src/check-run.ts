@@ -2,11 +2,11 @@
  * Checks everything that the clients of a cluster observed in a run: calls, watches, locks and
  * leases.
  */
-import { type Answered, type History, isSerializable, type Operation, wrote } from './calls.ts';
+import { type CompletedOperation, type History, isSerializable, type Operation, wrote } from './calls.ts';
 import { checkHistory, checkRealTime, type Finding } from './check-calls.ts';
-import { checkLeases, checkLocks, type Hold, type LeaseLife } from './recipes.ts';
-import { SeenTruth, writesOf } from './seen-truth.ts';
-import { type End, type WatchLog, watchProblems } from './watches.ts';
+import { checkLeases, checkLocks, type LeaseHistory, type LockHold } from './locks-and-leases.ts';
+import { ObservedTruth, writesOf } from './observed-truth.ts';
+import { type FinalState, type WatchLog, watchProblems } from './watches.ts';
 import { KnownWrites } from './writes.ts';
 
 export interface Run {
@@ -14,27 +14,27 @@ export interface Run {
   /** The first revision after the one at which the run's keys were known to be absent. */
   readonly firstRevision: number;
   readonly watches: readonly WatchLog[];
-  readonly holds: readonly Hold[];
-  readonly leases: readonly LeaseLife[];
-  readonly end: End;
+  readonly holds: readonly LockHold[];
+  readonly leases: readonly LeaseHistory[];
+  readonly end: FinalState;
 }
 
 /**
  * Returns all consistency violations, root causes and those with the fewest operations first. For
  * example, two clusters behind one name make everything else look wrong too.
  */
-export function judgeRun({ calls, firstRevision, watches, holds, leases, end }: Run): Finding[] {
-  const answered = calls.answered();
+export function checkRun({ calls, firstRevision, watches, holds, leases, end }: Run): Finding[] {
+  const completed = calls.completed();
   const writes = writesOf(calls, firstRevision);
   // Other clients may compact at any time.
   writes.compactedMax = Number.POSITIVE_INFINITY;
   const known = new KnownWrites(writes, watches, end.lastRevision);
   const seen = [...known.problems, ...watchProblems(writes, { truth: known, logs: watches, end })];
   return [
-    checkClusters(answered),
-    checkMembers(answered),
-    checkKeys(answered),
-    shortestFirst(checkHistory(calls, new SeenTruth(known, answered))),
+    checkClusters(completed),
+    checkMembers(completed),
+    checkKeys(completed),
+    shortestFirst(checkHistory(calls, new ObservedTruth(known, completed))),
     [...checkLocks(holds), ...checkLeases(leases), ...seen].map((text) => ({ text, operations: [] })),
   ].flat();
 }
@@ -44,9 +44,9 @@ function shortestFirst(findings: readonly Finding[]): Finding[] {
 }
 
 /** Checks that all responses come from one cluster. */
-function checkClusters(answered: readonly Answered[]): Finding[] {
-  const first = answered.find(({ from }) => from !== undefined && from.clusterId !== 0n);
-  const other = answered.find(
+function checkClusters(completed: readonly CompletedOperation[]): Finding[] {
+  const first = completed.find(({ from }) => from !== undefined && from.clusterId !== 0n);
+  const other = completed.find(
     ({ from }) => from !== undefined && from.clusterId !== 0n && from.clusterId !== first!.from!.clusterId,
   );
   if (first === undefined || other === undefined) return [];
@@ -60,8 +60,8 @@ function checkClusters(answered: readonly Answered[]): Finding[] {
 }
 
 /** Checks monotonic reads: a member may serve stale data, but never older than it served before. */
-function checkMembers(answered: readonly Answered[]): Finding[] {
-  const byMember = grouped(answered, ({ from }) => from?.memberId || undefined);
+function checkMembers(completed: readonly CompletedOperation[]): Finding[] {
+  const byMember = grouped(completed, ({ from }) => from?.memberId || undefined);
   return [...byMember].flatMap(([id, own]) =>
     checkRealTime(own).map(({ text, operations }) => ({
       text: `member ${id.toString(16)} went back in time: ${text}`,
@@ -74,24 +74,24 @@ function checkMembers(answered: readonly Answered[]): Finding[] {
  * Checks that a linearizable read sees every earlier acknowledged write to its key. The global
  * order implies this, but two calls on one key make a clearer counterexample.
  */
-function checkKeys(answered: readonly Answered[]): Finding[] {
+function checkKeys(completed: readonly CompletedOperation[]): Finding[] {
   const isOfKey = ({ call }: Operation): boolean => ['put', 'swap', 'delete', 'get'].includes(call.kind);
-  const byKey = grouped(answered, ({ operation }) =>
+  const byKey = grouped(completed, ({ operation }) =>
     isOfKey(operation) && !isSerializable(operation) ? operation.call.key : undefined,
   );
   return [...byKey.values()]
-    .flatMap((own) => checkRealTime(own, ({ answer }) => wrote(answer)))
+    .flatMap((own) => checkRealTime(own, ({ result }) => wrote(result)))
     .filter(({ operations }) => operations.at(-1)!.call.kind === 'get')
     .map(({ text, operations }) => ({ text: `a read missed a write: ${text}`, operations }));
 }
 
 /** Groups operations by name, dropping those without one. */
 function grouped<Name>(
-  answered: readonly Answered[],
-  nameOf: (one: Answered) => Name | undefined,
-): Map<Name, Answered[]> {
-  const groups = new Map<Name, Answered[]>();
-  for (const one of answered) {
+  completed: readonly CompletedOperation[],
+  nameOf: (one: CompletedOperation) => Name | undefined,
+): Map<Name, CompletedOperation[]> {
+  const groups = new Map<Name, CompletedOperation[]>();
+  for (const one of completed) {
     const name = nameOf(one);
     if (name === undefined) continue;
     const group = groups.get(name);

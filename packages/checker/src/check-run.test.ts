@@ -1,15 +1,15 @@
 /** The checker must accept every correct history and report every violation. */
 import { describe, expect, test } from 'vitest';
-import { type Answer, type Call, History } from './calls.ts';
-import { judgeRun, type Run } from './judge.ts';
+import { type Call, type CallResult, History } from './calls.ts';
+import { checkRun, type Run } from './check-run.ts';
 import { historyLines } from './lines.ts';
-import { checkLeases, checkLocks, type Hold, type LeaseLife } from './recipes.ts';
+import { checkLeases, checkLocks, type LeaseHistory, type LockHold } from './locks-and-leases.ts';
 import { WatchLog } from './watches.ts';
 
 interface Step {
   readonly call: Call;
   /** Undefined if there was no response. */
-  readonly answer?: Answer;
+  readonly result?: CallResult;
   /** Times are in milliseconds. */
   readonly from: number;
   readonly to: number;
@@ -19,10 +19,10 @@ interface Step {
 
 function runOf(steps: readonly Step[], more: Partial<Run> = {}): Run {
   const calls = new History();
-  for (const { call, answer, from, to, member = 1n, cluster = 1n } of steps) {
+  for (const { call, result, from, to, member = 1n, cluster = 1n } of steps) {
     const operation = calls.begin(call, from, { client: 1, endpoint: `m${member}` });
-    if (answer === undefined) continue;
-    calls.end(operation, { at: 'ok', answer, from: { clusterId: cluster, memberId: member } }, to);
+    if (result === undefined) continue;
+    calls.end(operation, { at: 'ok', result, from: { clusterId: cluster, memberId: member } }, to);
   }
   const end = { lastRevision: 20, kvs: undefined };
   return { calls, firstRevision: 5, watches: [], holds: [], leases: [], end, ...more };
@@ -30,19 +30,19 @@ function runOf(steps: readonly Step[], more: Partial<Run> = {}): Run {
 
 const put = (key: string, value: string, revision: number | undefined, from: number): Step => ({
   call: { kind: 'put', key, value },
-  ...(revision === undefined ? {} : { answer: { kind: 'put', revision } }),
+  ...(revision === undefined ? {} : { result: { kind: 'put', revision } }),
   from,
   to: from + 1,
 });
 const get = (key: string, revision: number, found: [string, number] | undefined, from: number): Step => ({
   call: { kind: 'get', key, serializable: false },
-  answer: { kind: 'get', revision, found: found && { value: found[0], modRevision: found[1] } },
+  result: { kind: 'get', revision, found: found && { value: found[0], modRevision: found[1] } },
   from,
   to: from + 1,
 });
 const stale = (step: Step): Step => ({ ...step, call: { kind: 'get', key: step.call.key, serializable: true } });
 
-const texts = (run: Run): string[] => judgeRun(run).map(({ text }) => text);
+const texts = (run: Run): string[] => checkRun(run).map(({ text }) => text);
 
 describe('checkRun accepts', () => {
   test('writes by other clients, and stale serializable reads from another member', () => {
@@ -53,7 +53,7 @@ describe('checkRun accepts', () => {
       put('a', '2', 12, 6),
       { ...stale(get('a', 8, ['1', 7], 8)), member: 2n },
     ];
-    expect(judgeRun(runOf(steps))).toEqual([]);
+    expect(checkRun(runOf(steps))).toEqual([]);
   });
 
   test('calls without a response that took effect late or never', () => {
@@ -67,14 +67,14 @@ describe('checkRun accepts', () => {
       remove,
       get('b', 12, undefined, 8),
     ];
-    expect(judgeRun(runOf(steps))).toEqual([]);
+    expect(checkRun(runOf(steps))).toEqual([]);
   });
 });
 
 describe('checkRun reports', () => {
   test('responses from two clusters, before any other finding', () => {
     const steps = [put('a', '1', 7, 0), { ...get('a', 7, undefined, 2), member: 2n, cluster: 2n }];
-    const [first, ...others] = judgeRun(runOf(steps));
+    const [first, ...others] = checkRun(runOf(steps));
     expect(first).toMatchObject({ text: 'the endpoints belong to two clusters, 1 and 2', operations: [{}, {}] });
     expect(others.length).toBeGreaterThan(0);
   });
@@ -93,7 +93,7 @@ describe('checkRun reports', () => {
     const late = 'returned revision 6 although revision 7 was returned before it was invoked';
     const other = { ...get('b', 6, undefined, 2), member: 2n };
     expect(texts(runOf([put('a', '1', 7, 0), other]))).toEqual([late]);
-    const [first] = judgeRun(runOf([put('a', '1', 7, 0), other, { ...get('a', 6, undefined, 4), member: 2n }]));
+    const [first] = checkRun(runOf([put('a', '1', 7, 0), other, { ...get('a', 6, undefined, 4), member: 2n }]));
     expect(first!.text).toBe(`a read missed a write: ${late}`);
     expect(first!.operations.map(({ call }) => [call.kind, call.key])).toEqual([
       ['put', 'a'],
@@ -119,7 +119,7 @@ describe('checkRun reports', () => {
     ] as const;
     const fill: Step = {
       call: { kind: 'fill', key: '', pairs },
-      answer: { kind: 'fill', revision: 7 },
+      result: { kind: 'fill', revision: 7 },
       from: 0,
       to: 1,
     };
@@ -127,7 +127,7 @@ describe('checkRun reports', () => {
       'read nothing at revision 7, expected 2 of revision 7',
     ]);
     const call: Call = { kind: 'swap', key: 'a', expectModRevision: 6, value: '3' };
-    const swap: Step = { call, answer: { kind: 'swap', revision: 9, succeeded: true }, from: 2, to: 3 };
+    const swap: Step = { call, result: { kind: 'swap', revision: 9, succeeded: true }, from: 2, to: 3 };
     expect(texts(runOf([fill, swap]))).toEqual(['took the wrong branch at revision 9']);
   });
 
@@ -137,7 +137,7 @@ describe('checkRun reports', () => {
     log.progress(count + 10);
     const steps = Array.from({ length: count }, (_, i) => put(`${i % 1_000}`, `${i}`, i + 5, i * 2));
     const end = { lastRevision: count + 10, kvs: undefined };
-    expect(judgeRun(runOf(steps, { watches: [log], end }))).toHaveLength(count);
+    expect(checkRun(runOf(steps, { watches: [log], end }))).toHaveLength(count);
   });
 
   test('an event that a watch missed', () => {
@@ -148,7 +148,7 @@ describe('checkRun reports', () => {
 });
 
 describe('locks and leases', () => {
-  const hold = (client: number, fromRevision: number, toRevision: number): Hold => ({
+  const hold = (client: number, fromRevision: number, toRevision: number): LockHold => ({
     by: { client, endpoint: 'm' },
     fromRevision,
     toRevision,
@@ -160,7 +160,10 @@ describe('locks and leases', () => {
   });
 
   const span = (invokeMs: number) => ({ invokeMs, returnMs: invokeMs + 10 });
-  const life = (reads: readonly [atMs: number, isThere: boolean][], more: Partial<LeaseLife> = {}): LeaseLife => ({
+  const lease = (
+    reads: readonly [atMs: number, isThere: boolean][],
+    more: Partial<LeaseHistory> = {},
+  ): LeaseHistory => ({
     by: { client: 1, endpoint: 'm' },
     ttlMs: 2_000,
     renewals: [span(0), span(1_000)],
@@ -171,36 +174,36 @@ describe('locks and leases', () => {
   });
 
   test('reports a key that expires before its lease or outlives it', () => {
-    const afterElection = life([[60_000, true]], { term: 2 });
+    const afterElection = lease([[60_000, true]], { term: 2 });
     expect(
       checkLeases([
-        life([
+        lease([
           [2_900, true],
           [3_100, false],
         ]),
-        life([[4_500, true]]),
+        lease([[4_500, true]]),
         afterElection,
       ]),
     ).toEqual([]);
-    expect(checkLeases([life([[2_900, false]])])[0]).toMatch(/gone 1910 ms after it had been renewed$/);
+    expect(checkLeases([lease([[2_900, false]])])[0]).toMatch(/gone 1910 ms after it had been renewed$/);
     const often = Array.from({ length: 14 }, (_, i): [number, boolean] => [1_500 + i * 1_000, true]);
-    expect(checkLeases([life(often)])[0]).toMatch(/still there 13490 ms after the last renewal$/);
-    expect(checkLeases([life([...often.slice(0, 3), [60_000, true]])])).toEqual([]);
-    expect(checkLeases([life([[1_600, true]], { revoked: span(1_500) })])[0]).toMatch(/after it had been revoked$/);
-    expect(checkLeases([life([[1_600, false]], { revoked: span(1_500) })])).toEqual([]);
+    expect(checkLeases([lease(often)])[0]).toMatch(/still there 13490 ms after the last renewal$/);
+    expect(checkLeases([lease([...often.slice(0, 3), [60_000, true]])])).toEqual([]);
+    expect(checkLeases([lease([[1_600, true]], { revoked: span(1_500) })])[0]).toMatch(/after it had been revoked$/);
+    expect(checkLeases([lease([[1_600, false]], { revoked: span(1_500) })])).toEqual([]);
   });
 });
 
 test('exports a history as one line per key, omitting non-linearizable calls', () => {
   const list: Step = {
     call: { kind: 'list', key: '', keys: ['a', 'b'], serializable: false },
-    answer: { kind: 'list', revision: 7, found: [['a', '1']] },
+    result: { kind: 'list', revision: 7, found: [['a', '1']] },
     from: 3,
     to: 4.5,
   };
   const swap: Step = {
     call: { kind: 'swap', key: 'a', expectModRevision: 7, expected: '1', value: '2' },
-    answer: { kind: 'swap', revision: 8, succeeded: false },
+    result: { kind: 'swap', revision: 8, succeeded: false },
     from: 5,
     to: 6,
   };
