@@ -1,205 +1,132 @@
 /**
- * Every benchmark in order, into one file:
+ * Runs the benchmarks behind the tables in the documentation, and writes their results to one file
+ * together with the commit, the versions and the hardware.
  *
- *   npm run bench -- all [--quick] [--steps load,pauses] [--output bench/results/figures.json]
+ *   npm run bench -- all [--steps headline,restarts] [--output bench/results/figures.json]
  *
- * 35 minutes, in which nothing else may run; `--quick`, which is for trying it out, a little less.
- * Steps that are not named keep what the file holds of them. A step that fails is said so, and the
- * others are run. `npm run bench -- page` makes the page of it.
+ * Keep the host otherwise idle. `headline` selects the steps load, large-values, go-client and
+ * embedded. If a step fails, the others still run. Publish the results with `npm run bench -- page`.
  */
 import { spawn } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { cpus, release, tmpdir, totalmem } from 'node:os';
+import { once } from 'node:events';
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import type { Figures } from './figures.ts';
+import type { Measurement, StepName } from './figures.ts';
 import { missingForLan } from './lan.ts';
 import { missingForGo } from './load/go-generator.ts';
 import { othersShare, readTicks } from './machine-use.ts';
-import type { Row } from './report.ts';
-import { resultsDirectory } from './results.ts';
+import { currentCommit, describeHardware, resultsDirectory } from './results.ts';
+import { programOf } from './servers.ts';
 import { findRedis } from './services/clusters.ts';
+import { rivals } from './side-by-side.ts';
+
+interface Step {
+  /** Arguments of `npm run bench`, one string per run. */
+  readonly commands: readonly string[];
+  /** Returns the requirement that this host lacks, if any. */
+  readonly missing?: () => string | undefined;
+}
 
 const { values } = parseArgs({
   options: {
-    quick: { type: 'boolean', default: false },
     steps: { type: 'string' },
     output: { type: 'string', default: join(resultsDirectory, 'figures.json') },
   },
 });
-const { quick } = values;
 
-/** Results that the benchmark programs write, as far as this program reads them. */
-interface Findings {
-  readonly versions?: Figures['versions'];
-  readonly rows?: readonly unknown[];
-  readonly samples?: readonly unknown[];
-}
-
-interface Step {
-  readonly name: string;
-  /** Names a requirement that this machine lacks; undefined when there is none. */
-  readonly missing?: () => string | undefined;
-  /** Programs of this directory and their arguments, one after the other. */
-  readonly runs: readonly (readonly [program: string, ...args: string[]])[];
-  /** Picks the figures for the report from the results of {@link runs}. */
-  take(findings: readonly Findings[]): Partial<Figures>;
-}
-
-const loadTimes = ['--rounds', '1', '--seconds', '2'];
-/** A disk that takes large values is quick in one second and slow in the next. */
-const large = ['--callers', '100', '--rounds', '1', '--seconds', '4'];
-const coldTimes = ['--cold', '--rounds', '1', '--seconds', '6'];
-const growing = ['--operations', 'put', '--callers', '100', ...loadTimes];
-const rowsOf = (findings: readonly Findings[]): never[] => findings.flatMap(({ rows }) => rows ?? []) as never[];
-
-const steps: readonly Step[] = [
-  {
-    name: 'load',
-    runs: [
-      ['main', '--members', '1,3', '--operations', 'put,range,txn-mixed', '--callers', '1,100,1000', ...loadTimes],
-      ['main', '--members', '3', '--operations', 'put', '--over', 'all', '--callers', '100,1000', ...loadTimes],
-      ['main', '--members', '1', '--values', '64', ...growing],
-      ['main', '--members', '1,3', '--operations', 'put', '--values', '4096,16384,61440', ...large],
-      ['main', '--members', '1', '--operations', 'range', '--values', '16384', ...large],
-      ['main', '--members', '1', '--watchers', '1000,10000', ...growing],
-      ['main', '--members', '5', ...growing],
+const steps: Readonly<Record<StepName, Step>> = {
+  load: {
+    commands: [
+      '--members 3 --operations put --callers 1 --rounds 1 --seconds 3',
+      '--callers 100,1000 --rounds 1 --seconds 3',
     ],
-    take: (findings) => ({ versions: findings[0]!.versions ?? {}, load: rowsOf(findings) satisfies Row[] }),
   },
-  {
-    name: 'cores',
-    runs: [['cores', '--rounds', '1']],
-    take: ([cores]) => ({ cores: cores as unknown as NonNullable<Figures['cores']> }),
-  },
-  {
-    name: 'watchers',
-    runs: [['scale', 'watches=1000,10000', 'leases=', 'rounds=1', `writes=${quick ? 50 : 200}`]],
-    take: (findings) => ({ fanOut: rowsOf(findings) }),
-  },
-  {
-    name: 'embedded',
-    runs: [['embedded', ...loadTimes]],
-    take: (findings) => ({ embedded: rowsOf(findings) }),
-  },
-  {
-    name: 'pauses',
-    runs: [['pauses', '--rounds', '1']],
-    take: (findings) => ({ pauses: rowsOf(findings) }),
-  },
-  {
-    name: 'memory',
-    runs: [['memory', '--starts', '1', ...(quick ? ['--keys', '100000'] : [])]],
-    take: ([memory]) => ({ memory: memory as NonNullable<Figures['memory']> }),
-  },
-  {
-    name: 'growth',
-    runs: [['growth', '--rounds', '1', ...(quick ? ['--sizes', '10000,100000'] : [])]],
-    take: ([growth]) => ({ growth: growth!.samples as NonNullable<Figures['growth']> }),
-  },
-  {
-    name: 'tls',
-    runs: [['main', '--tls', '--callers', '100,1000', ...loadTimes]],
-    take: (findings) => ({ tls: rowsOf(findings) }),
-  },
-  {
-    name: 'kubernetes',
-    runs: [['main', '--operations', 'kubernetes', '--values', '6144', '--watchers', '200', ...large]],
-    take: (findings) => ({ kubernetes: rowsOf(findings) }),
-  },
-  {
-    name: 'network',
-    missing: missingForLan,
-    runs: [['network', '--rounds', '1']],
-    take: (findings) => ({ network: rowsOf(findings) }),
-  },
-  {
-    name: 'cold',
-    runs: [['main', '--cold', '--callers', '100', '--rounds', '1', '--seconds', '5']],
-    take: (findings) => ({ cold: rowsOf(findings) }),
-  },
-  {
-    name: 'go-client',
+  // Disk throughput varies from second to second, so large values need a longer measurement.
+  'large-values': { commands: ['--members 3 --operations put --values 4096,16384,61440 --callers 100 --rounds 1'] },
+  'go-client': {
+    commands: ['--client go --cold --members 3 --operations put,range,txn-mixed --callers 1000 --rounds 1 --seconds 6'],
     missing: missingForGo,
-    runs: [['main', '--client', 'go', '--operations', 'put,range,txn-mixed', '--callers', '100,1000', ...coldTimes]],
-    take: (findings) => ({ goClient: rowsOf(findings) }),
   },
-  {
-    name: 'clients',
-    runs: [['node-clients', '--rounds', '3']],
-    take: (findings) => ({ clients: rowsOf(findings) }),
-  },
-  {
-    name: 'restarts',
-    runs: [['restarts']],
-    take: (findings) => ({ restarts: rowsOf(findings) }),
-  },
-  {
-    name: 'services',
+  embedded: { commands: ['embedded --plain --operations put --callers 1,100 --rounds 1'] },
+  growth: { commands: ['growth --rounds 1'] },
+  memory: { commands: ['memory --starts 1'] },
+  restarts: { commands: ['restarts'] },
+  services: {
+    commands: ['services'],
     missing: () => (findRedis() === undefined ? 'redis-server: apt-get install redis-server' : undefined),
-    runs: [['services', '--rounds', '3']],
-    take: ([services]) => ({ services: services as unknown as NonNullable<Figures['services']> }),
   },
-];
+  clients: { commands: ['clients --rounds 3'] },
+  tls: { commands: ['--tls --members 3 --callers 100 --rounds 1'] },
+  kubernetes: { commands: ['--operations kubernetes --values 6144 --watchers 200 --callers 100 --rounds 1'] },
+  cores: { commands: ['cores --rounds 1'] },
+  pauses: { commands: ['pauses --rounds 1'] },
+  watchers: { commands: ['scale leases='] },
+  network: { commands: ['network --rounds 1'], missing: missingForLan },
+};
+const headline: readonly string[] = ['load', 'large-values', 'go-client', 'embedded'] satisfies StepName[];
 
-/** Runs a program of this directory and returns what it wrote. Rejects when it fails. */
-async function run([program, ...args]: Step['runs'][number]): Promise<Findings> {
-  const directory = mkdtempSync(join(tmpdir(), 'quorate-bench-all-'));
-  const file = join(dirname(fileURLToPath(import.meta.url)), `${program}.js`);
-  const output = program === 'scale' ? [`output=${directory}`] : ['--output', directory];
+const names = selectedSteps();
+const measurements: Partial<Record<StepName, Measurement>> = {};
+mkdirSync(dirname(values.output), { recursive: true });
+save();
+for (const name of names) {
+  const missing = steps[name].missing?.();
+  if (missing !== undefined) {
+    process.stderr.write(`${name}: skipped because it needs ${missing}\n`);
+    continue;
+  }
+  const startedMs = performance.now();
   try {
-    const child = spawn(process.execPath, [file, ...args, ...output], { stdio: ['ignore', 'inherit', 'inherit'] });
-    const code = await new Promise<number | null>((resolve, reject) => {
-      child.once('error', reject);
-      child.once('close', resolve);
+    measurements[name] = await measure(steps[name]);
+    // Save after every step, so that a later failure loses nothing.
+    save();
+  } catch (error) {
+    process.exitCode = 1;
+    process.stderr.write(`${name} failed: ${(error as Error).message}\n`);
+  }
+  process.stderr.write(`${name}: ${((performance.now() - startedMs) / 60_000).toFixed(1)} min\n`);
+}
+process.stdout.write(`written to ${values.output}\n`);
+
+function selectedSteps(): StepName[] {
+  const known = Object.keys(steps);
+  const selected = values.steps?.split(',').flatMap((name) => (name === 'headline' ? headline : [name])) ?? known;
+  const unknown = selected.find((name) => !known.includes(name));
+  if (unknown !== undefined) throw new Error(`unknown step "${unknown}"; choose from headline, ${known.join(', ')}`);
+  return selected as StepName[];
+}
+
+function save(): void {
+  writeFileSync(values.output, `${JSON.stringify(measurements, undefined, 1)}\n`);
+}
+
+async function measure({ commands }: Step): Promise<Measurement> {
+  const servers = rivals(undefined).map((kind) => [kind, programOf(kind).version.split(' ').at(-1)]);
+  const versions = { ...Object.fromEntries(servers), node: process.versions.node };
+  const origin = { takenAt: new Date().toISOString(), commit: currentCommit(), versions, hardware: describeHardware() };
+  const before = readTicks();
+  const rows: unknown[] = [];
+  for (const command of commands) rows.push(...(await run(command)));
+  return { commands, ...origin, othersShare: othersShare(before, readTicks()), rows };
+}
+
+/** Runs one benchmark and returns the rows of its results file. Rejects if it fails. */
+async function run(command: string): Promise<unknown[]> {
+  const directory = mkdtempSync(join(tmpdir(), 'quorate-bench-all-'));
+  const cli = fileURLToPath(new URL('./cli.js', import.meta.url));
+  const output = command.startsWith('scale') ? [`output=${directory}`] : ['--output', directory];
+  try {
+    const child = spawn(process.execPath, [cli, ...command.split(' '), ...output], {
+      stdio: ['ignore', 'inherit', 'inherit'],
     });
-    if (code !== 0) throw new Error(`${program} ended with ${code}`);
-    return JSON.parse(readFileSync(join(directory, readdirSync(directory)[0]!), 'utf8')) as Findings;
+    const [code, signal] = await once(child, 'close');
+    if (code !== 0) throw new Error(`"npm run bench -- ${command}" exited with ${code ?? signal}`);
+    const text = readFileSync(join(directory, readdirSync(directory)[0]!), 'utf8');
+    return (JSON.parse(text) as { rows: unknown[] }).rows;
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }
 }
-
-function begun(): Figures {
-  const machine = {
-    cpu: cpus()[0]!.model,
-    cores: cpus().length,
-    memoryBytes: totalmem(),
-    kernel: release(),
-    node: process.version,
-    othersShare: 0,
-  };
-  const head = { takenAt: new Date().toISOString(), quick, machine };
-  const nothing = { versions: {}, load: [], fanOut: [], embedded: [], pauses: [] };
-  if (values.steps === undefined || !existsSync(values.output)) return { ...nothing, ...head };
-  const kept = JSON.parse(readFileSync(values.output, 'utf8')) as Figures;
-  return { ...kept, ...head, machine: { ...machine, othersShare: kept.machine.othersShare } };
-}
-
-let figures = begun();
-const failed: string[] = [];
-mkdirSync(dirname(values.output), { recursive: true });
-for (const step of steps.filter(({ name }) => values.steps?.split(',').includes(name) ?? true)) {
-  const missing = step.missing?.();
-  if (missing !== undefined) {
-    process.stderr.write(`${step.name}: not measured, it needs ${missing}\n`);
-    continue;
-  }
-  const startedMs = performance.now();
-  const before = readTicks();
-  try {
-    const findings: Findings[] = [];
-    for (const one of step.runs) findings.push(await run(one));
-    const share = Math.max(figures.machine.othersShare, othersShare(before, readTicks()));
-    figures = { ...figures, ...step.take(findings), machine: { ...figures.machine, othersShare: share } };
-    // After every step: what was found is not lost when a later one, or the machine, fails.
-    writeFileSync(values.output, `${JSON.stringify(figures, undefined, 1)}\n`);
-  } catch (error) {
-    failed.push(step.name);
-    process.stderr.write(`${step.name} failed: ${(error as Error).message}\n`);
-  }
-  process.stderr.write(`${step.name}: ${((performance.now() - startedMs) / 60_000).toFixed(1)} min\n`);
-}
-process.stdout.write(`written to ${values.output}\n`);
-if (failed.length > 0) process.exit(1);

@@ -1,6 +1,6 @@
 /** The report of `npm run bench -- clients`: Node.js clients with the same server and load. */
 import type { EmbeddedResult, EmbeddedTask, NodeClient } from './embedded-load.ts';
-import { count, times } from './goal.ts';
+import { count, times } from './format.ts';
 import { markdownTable } from './report.ts';
 
 /** Medians of one client for one load. */
@@ -9,7 +9,7 @@ export interface ClientRow extends EmbeddedResult, Pick<EmbeddedTask, 'operation
 }
 
 /** What the first client had to do with the same load; ratios are to that. */
-export function baseOf(rows: readonly ClientRow[], { operation, callers }: ClientRow): ClientRow {
+function baseOf(rows: readonly ClientRow[], { operation, callers }: ClientRow): ClientRow {
   return rows.find((row) => row.operation === operation && row.callers === callers)!;
 }
 
@@ -29,7 +29,7 @@ export function formatClients(rows: readonly ClientRow[]): string {
     ];
   });
   return markdownTable(
-    ['operation', 'callers', 'client', 'a second', 'ratio', 'p50', 'ratio', 'p99', 'CPU here'],
+    ['operation', 'callers', 'client', 'requests/s', 'ratio', 'p50', 'ratio', 'p99', 'client CPU'],
     lines,
   );
 }

@@ -1,5 +1,4 @@
 /** What follows for machines with eight cores from the processor time of an operation. */
-import { othersShareMax } from './machine-use.ts';
 import { markdownTable } from './report.ts';
 import type { Kind } from './servers.ts';
 import type { Busiest } from './thread-times.ts';
@@ -26,9 +25,6 @@ export interface CoresFindings {
 const cores = 8;
 /** The thread that serves, and those that read lists. */
 const busyThreadsOfKvd = 5;
-const documentation =
-  'https://github.com/etcd-io/etcd/blob/29d42fa1d26cd322919fb95e03ab4ee4a52f6687/' +
-  'Documentation/op-guide/performance.md';
 
 /**
  * The most that members with a machine of eight cores each can do: etcd spreads its work over all
@@ -49,27 +45,8 @@ export function formatCores({ rows }: Pick<CoresFindings, 'rows'>): string {
       ...[rate(most.etcd), row.documented?.toLocaleString('en-US') ?? '–', rate(most.kvd)],
     ];
   });
-  const head = ['', 'etcd, µs: member / thread', 'kvd, µs: member / thread'];
-  return markdownTable([...head, 'etcd at most', 'etcd documents', 'kvd at most'], lines);
-}
-
-/** The section of the page of figures. */
-export function describeCores(findings: CoresFindings): string {
-  const { takenAt, node, versions, seconds, othersShare } = findings;
-  const names = Object.values(versions).map((version) => version.replace(' Version: ', ' '));
-  const disturbance = othersShare > othersShareMax ? ', which makes processor times longer, for both' : '';
-  return `A member of kvd serves on one thread, so more than two cores do not make it faster; etcd uses all. This is the
-processor time of an operation on the busiest member, all its threads and the busiest one, and what follows for members
-that have a machine of eight cores each: an estimate, in operations a second of the whole cluster, if disks and network
-keep up and etcd loses nothing between its threads.
-
-${formatCores(findings)}
-
-- \`npm run bench -- cores\`, ${takenAt.slice(0, 10)}, Node.js ${node}; ${names.join(', ')}; ${seconds} s of each load,
-  with values of 256 bytes and 1,000 callers.
-- Other programs used ${(othersShare * 100).toFixed(0)} % of the processors meanwhile${disturbance}.
-- etcd documents [what version 3.2 did](${documentation}) on three
-  machines of eight virtual processors, with values of 256 bytes and 1,000 clients.`;
+  const head = ['workload', 'etcd CPU (µs): member / busiest thread', 'kvd CPU (µs): member / busiest thread'];
+  return markdownTable([...head, 'etcd limit', 'etcd published', 'kvd limit'], lines);
 }
 
 function micros(seconds: number): string {

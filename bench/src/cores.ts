@@ -31,9 +31,9 @@ const { values } = parseArgs({
 const usual = { callers: 1_000, valueBytes: 256, watchers: 0 } as const;
 /** With what etcd's documentation reports of each: `cores-report.ts` names the page. */
 const loads: readonly (Load & { readonly name: string; readonly documented: number })[] = [
-  { ...usual, operation: 'put', over: 'leader', name: 'puts, 3 members, at the leader', documented: 44_341 },
-  { ...usual, operation: 'put', over: 'all', name: 'puts, over all 3 members', documented: 50_104 },
-  { ...usual, operation: 'range', over: 'all', name: 'linearizable reads, over all 3 members', documented: 141_578 },
+  { ...usual, operation: 'put', over: 'leader', name: 'puts to the leader of 3 members', documented: 44_341 },
+  { ...usual, operation: 'put', over: 'all', name: 'puts to all 3 members', documented: 50_104 },
+  { ...usual, operation: 'range', over: 'all', name: 'linearizable reads from all 3 members', documented: 141_578 },
 ];
 const listed = { name: 'list', count: 1_000, valueBytes: 5_000 } as const;
 const listing = { lists: 1_000, clients: 20 } as const;

@@ -45,7 +45,7 @@ const allKeys = { key: Buffer.from('filled/'), rangeEnd: Buffer.from('filled0') 
 
 /** Of one member that {@link fillKeys} filled. */
 export const loneDisturbances: readonly Disturbance[] = [
-  { name: 'nothing', run: (_server, watched) => watched(() => pause(leastMs)) },
+  { name: 'none', run: (_server, watched) => watched(() => pause(leastMs)) },
   {
     name: 'ranges of 100,000 keys',
     run: (server, watched) => repeated(server, watched, kv.methods.range.path, RangeRequest.encode(rangeOfAll())),
@@ -66,13 +66,13 @@ export const loneDisturbances: readonly Disturbance[] = [
     run: (server, watched) =>
       repeated(server, watched, maintenance.methods.snapshot.path, SnapshotRequest.encode(SnapshotRequest.create())),
   },
-  { name: '10,000 events a second to 10,000 watchers', run: watch },
+  { name: '10,000 events/s to 10,000 watchers', run: watch },
 ];
 
 /** Of three members that {@link grantMany} gave leases. */
 export const clusterDisturbances: readonly Disturbance[] = [
-  { name: 'nothing, three members', run: (_server, watched) => watched(() => pause(leastMs)) },
-  { name: 'new leaders with 100,000 leases', run: changeLeaders },
+  { name: 'none, three members', run: (_server, watched) => watched(() => pause(leastMs)) },
+  { name: 'leader changes with 100,000 leases', run: changeLeaders },
 ];
 
 /**

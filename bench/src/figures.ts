@@ -1,6 +1,6 @@
-/** All findings of one run of every benchmark, as they stand in one file. */
+/** The format of the results file from which the tables in the documentation are generated. */
 import type { ClientRow } from './clients-report.ts';
-import type { CoresFindings } from './cores-report.ts';
+import type { CoresRow } from './cores-report.ts';
 import type { EmbeddedRow } from './embedded.ts';
 import type { NetworkRow } from './network-report.ts';
 import type { PauseRow } from './pauses-report.ts';
@@ -8,80 +8,60 @@ import type { Row } from './report.ts';
 import type { Restart } from './restarts-report.ts';
 import type { FanOutRow } from './scale-watches.ts';
 import type { Kind } from './servers.ts';
-import type { ServicesFindings } from './services-report.ts';
+import type { ServicesRow } from './services-report.ts';
 
-export interface Machine {
-  readonly cpu: string;
-  readonly cores: number;
-  readonly memoryBytes: number;
-  readonly kernel: string;
-  readonly node: string;
-  /**
-   * The share of the processors that other programs took during the step that they disturbed most,
-   * from 0 to 1.
-   */
-  readonly othersShare: number;
+/** The row type of each step of `npm run bench -- all`. Each step produces one table. */
+export interface StepRows {
+  readonly load: Row;
+  readonly 'large-values': Row;
+  readonly 'go-client': Row;
+  readonly embedded: EmbeddedRow;
+  readonly growth: GrowthRow;
+  readonly memory: MemoryRow;
+  readonly restarts: Restart;
+  readonly services: ServicesRow;
+  readonly clients: ClientRow;
+  readonly tls: Row;
+  readonly kubernetes: Row;
+  readonly cores: CoresRow;
+  readonly pauses: PauseRow;
+  readonly watchers: FanOutRow;
+  readonly network: NetworkRow;
 }
 
-export interface Figures {
-  /** Date and time, ISO 8601, when the run began. */
+export type StepName = keyof StepRows;
+export type Figures = { readonly [Name in StepName]: Measurement<StepRows[Name]> };
+
+/** The results of one step and their origin. Steps can be rerun separately, on different commits. */
+export interface Measurement<Result = unknown> {
+  /** Arguments of `npm run bench`, one string per run. */
+  readonly commands: readonly string[];
+  /** Start time in ISO 8601 format. */
   readonly takenAt: string;
-  /** Whether it was the short form: one round, short measurements, fewer keys. */
-  readonly quick: boolean;
-  readonly machine: Machine;
-  readonly versions: Readonly<Partial<Record<Kind, string>>>;
-  readonly load: readonly Row[];
-  readonly fanOut: readonly FanOutRow[];
-  readonly embedded: readonly EmbeddedRow[];
-  readonly pauses: readonly PauseRow[];
-  readonly memory?: MemoryFigures;
-  readonly growth?: readonly GrowthSample[];
-  /** Over mutual TLS. */
-  readonly tls?: readonly Row[];
-  readonly kubernetes?: readonly Row[];
-  readonly network?: readonly NetworkRow[];
-  /** Loads made by etcd's Go client; each the first that its servers saw. */
-  readonly goClient?: readonly Row[];
-  /** Each load the first that its servers saw. */
-  readonly cold?: readonly Row[];
-  readonly clients?: readonly ClientRow[];
-  readonly restarts?: readonly Restart[];
-  readonly services?: ServicesFindings;
-  readonly cores?: CoresFindings;
+  readonly commit: string;
+  readonly versions: Readonly<Partial<Record<Kind | 'node', string>>>;
+  readonly hardware: string;
+  /** Fraction of the host's CPU time that other processes used during the step. */
+  readonly othersShare: number;
+  readonly rows: readonly Result[];
 }
 
-/** A result of `npm run bench -- growth`: CPU time of a put into a store with this many keys. */
-export interface GrowthSample {
+interface GrowthRow {
   readonly kind: Kind;
   readonly keyCount: number;
   readonly cpuMicrosPerPut: number;
-}
-
-/** The results of `npm run bench -- memory`. */
-export interface MemoryFigures {
-  readonly keyCount: number;
-  readonly valueBytes: number;
-  readonly found: Readonly<Partial<Record<Kind, MemoryFindings>>>;
-}
-
-export interface MemoryFindings {
-  readonly afterFill: { readonly resident: number };
-  readonly disk: { readonly storeBytes: number; readonly totalBytes: number };
-  readonly cleanStarts: readonly Start[];
-  readonly killedStarts: readonly Start[];
-}
-
-interface Start {
-  readonly healthyMs: number;
   readonly memory: { readonly resident: number };
 }
 
-/** The row of a load; what is not said is as usual: the leader, 256 bytes, no watchers. */
-export function rowOf(
-  figures: Figures,
-  load: Pick<Row, 'members' | 'operation' | 'callers'> & Partial<Pick<Row, 'over' | 'valueBytes' | 'watchers'>>,
-): Row | undefined {
-  const wanted = { over: 'leader', valueBytes: 256, watchers: 0, ...load };
-  const fields = ['members', 'operation', 'callers', 'over', 'valueBytes', 'watchers'] as const;
-  return figures.load.find((row) => fields.every((field) => row[field] === wanted[field]));
+export interface MemoryRow {
+  readonly kind: Kind;
+  readonly afterFill: { readonly resident: number };
+  readonly disk: { readonly storeBytes: number; readonly totalBytes: number };
+  readonly cleanStarts: readonly Startup[];
+  readonly killedStarts: readonly Startup[];
+}
+
+interface Startup {
+  readonly healthyMs: number;
+  readonly memory: { readonly resident: number };
 }

@@ -98,5 +98,5 @@ const lines = samples.map((sample) => {
 });
 const head = '| | keys | CPU of a put | to the smallest | puts/s | resident |\n| --- | --- | --- | --- | --- | --- |';
 process.stdout.write(`${head}\n${lines.join('\n')}\n`);
-const file = writeResults(values.output, { versions, valueBytes, putCount, samples });
+const file = writeResults(values.output, { versions, valueBytes, putCount, rows: samples });
 process.stdout.write(`\nwritten to ${file}\n`);

@@ -123,5 +123,6 @@ const lines = figures.map(([name, read, write]) => {
   return `| ${name} | ${cell(etcd)} | ${cell(kvd)} | ${ratio} |`;
 });
 process.stdout.write(`| ${keyCount} keys | etcd | kvd | ratio |\n| --- | --- | --- | --- |\n${lines.join('\n')}\n`);
-const file = writeResults(values.output, { versions, keyCount, valueBytes, found });
+const rows = Object.entries(found).map(([kind, findings]) => ({ kind, ...findings }));
+const file = writeResults(values.output, { versions, keyCount, valueBytes, rows });
 process.stdout.write(`\nwritten to ${file}\n`);

@@ -57,7 +57,7 @@ interface Scene {
 }
 
 const scenes: readonly Scene[] = [
-  { name: 'both quick', slowerMs: 0, stalls: false },
+  { name: 'both fast', slowerMs: 0, stalls: false },
   { name: 'one 20 ms slower', slowerMs: 20, stalls: false },
   { name: `one stalls for ${stall.forMs} ms every second`, slowerMs: 0, stalls: true },
 ];

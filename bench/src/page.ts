@@ -1,310 +1,149 @@
 /**
- * The page of figures: the table of goals, the plots and the tables, all of them derived from one
- * file of findings.
+ * Generates the result tables of the documentation. A page marks the position of a table with
+ * `<!-- NAME -->` and `<!-- /NAME -->`, where NAME is a step or `conditions`.
  */
 import { formatClients } from './clients-report.ts';
-import { describeCores } from './cores-report.ts';
-import { type Figures, type MemoryFindings, rowOf } from './figures.ts';
-import { seconds } from './goal.ts';
-import { goalsOf } from './goals.ts';
-import type { Operation } from './load/requests.ts';
+import { formatCores } from './cores-report.ts';
+import type { Figures, Measurement, MemoryRow, StepName, StepRows } from './figures.ts';
+import { count, millis, seconds, times } from './format.ts';
 import { othersShareMax } from './machine-use.ts';
 import { formatNetwork } from './network-report.ts';
-import { formatPauses } from './pauses-report.ts';
-import { barPlot, linePlot } from './plot.ts';
-import { formatTable, markdownTable, median, type Row } from './report.ts';
+import { groupBy, markdownTable, median, type Row } from './report.ts';
 import { formatRestarts } from './restarts-report.ts';
-import { formatServices, type ServicesFindings } from './services-report.ts';
+import type { Kind } from './servers.ts';
+import { formatServiceRates } from './services-report.ts';
 
-/** Files by name, relative to docs/. */
-export type Page = ReadonlyMap<string, string>;
+/** The results file and the pages that contain tables, relative to the repository root. */
+export const figuresPath = 'docs/internals/figures/figures.json';
+export const pagePaths: readonly string[] = ['docs/performance.md', 'docs/internals/benchmarks.md'];
 
-const pageName = 'performance-figures.md';
-/** Where the findings are kept. */
-export const figuresName = 'figures/figures.json';
-const rivalNames = ['etcd', 'kvd'] as const;
+const tables: { readonly [Name in StepName]: (rows: readonly StepRows[Name][]) => string } = {
+  load: loadTable,
+  'large-values': loadTable,
+  'go-client': loadTable,
+  embedded: embeddedTable,
+  growth: growthTable,
+  memory: memoryTable,
+  restarts: formatRestarts,
+  services: formatServiceRates,
+  clients: formatClients,
+  tls: loadTable,
+  kubernetes: loadTable,
+  cores: (rows) => formatCores({ rows }),
+  pauses: pausesTable,
+  watchers: watchersTable,
+  network: formatNetwork,
+};
 
-/** The page and its plots. The same figures give the same bytes. */
-export function pageOf(figures: Figures): Page {
-  const plots = new Map<string, string>([
-    ['figures/puts.svg', rates(figures, 'put', 'Puts a second')],
-    ['figures/put-times.svg', putTimes(figures)],
-    ['figures/ranges.svg', rates(figures, 'range', 'Linearizable ranges of one key a second')],
-    ['figures/transactions.svg', rates(figures, 'txn-mixed', 'Transactions a second, one of five writes')],
-    ['figures/growth-values.svg', byValue(figures)],
-    ['figures/growth-watchers.svg', byWatchers(figures)],
-    ['figures/growth-members.svg', byMembers(figures)],
-    ['figures/growth-keys.svg', byKeys(figures)],
-    ['figures/pauses.svg', pauses(figures)],
+/** Returns `page` with all of its tables regenerated from `figures`. */
+export function withTables(page: string, figures: Figures): string {
+  return page.replaceAll(/<!-- ([a-z-]+) -->\n[\s\S]*?<!-- \/\1 -->/g, (_, name: StepName | 'conditions') => {
+    const content = name === 'conditions' ? conditionsTable(figures) : captionedTable(name, figures);
+    return `<!-- ${name} -->\n\n${content}\n\n<!-- /${name} -->`;
+  });
+}
+
+/** Returns `figures` with the steps in `measured` replaced. Throws if the host was busy during one. */
+export function withMeasurements(figures: Figures, measured: Partial<Figures>): Figures {
+  for (const [name, { othersShare }] of Object.entries<Measurement>(measured)) {
+    if (othersShare <= othersShareMax) continue;
+    const percent = Math.round(othersShare * 100);
+    throw new Error(`other processes used ${percent}% of the CPU during step "${name}"; rerun it on an idle host`);
+  }
+  return { ...figures, ...measured };
+}
+
+function captionedTable<Name extends StepName>(name: Name, figures: Figures): string {
+  const { rows, commands, versions, commit }: Measurement<StepRows[Name]> = figures[name];
+  const commandLines = commands.map((command) => `\`npm run bench -- ${command}\``).join(' and ');
+  return `${tables[name](rows)}\n\nVersion ${versions.kvd}, commit ${commit}: ${commandLines}`;
+}
+
+function conditionsTable(figures: Figures): string {
+  const lines = Object.values<Measurement>(figures).map(({ takenAt, commit, versions, hardware }) => [
+    ...[takenAt.slice(0, 10), commit, hardware],
+    ...[versions.node ?? '–', versions.etcd ?? '–'],
   ]);
-  return new Map([[pageName, textOf(figures, [...plots.keys()])], ...plots]);
+  const distinct = [...groupBy(lines, String).values()].map(([line]) => line);
+  return markdownTable(['date', 'commit', 'hardware', 'Node.js', 'etcd'], distinct.sort().reverse());
 }
 
-function textOf(figures: Figures, plots: readonly string[]): string {
-  const images = new Map(plots.map((path) => [path, `![${path.replace(/^figures\/|\.svg$/g, '')}](${path})`]));
-  const image = (name: string): string => images.get(`figures/${name}.svg`)!;
-  return `${[
-    '# Figures',
-    `Generated by \`npm run bench -- page\` from [figures.json](figures/figures.json), the output of \`npm run bench -- all\`. Do not edit by
-hand. [Performance](performance.md#how-to-measure) explains the benchmarks.`,
-    conditions(figures),
-    '## Goals',
-    'Ratios are kvd to etcd, measured in the same run on the same machine.',
-    goalTable(figures),
-    '## Load',
-    [image('puts'), image('put-times'), image('ranges'), image('transactions')].join('\n\n'),
-    formatTable(figures.load.filter(isPlain)),
-    ...(figures.cores === undefined ? [] : ['## More cores', describeCores(figures.cores)]),
-    '## Growth',
-    'CPU time of a put on all members together, with 100 callers at the leader; by keys, with 500 callers and one member.',
-    [image('growth-values'), image('growth-watchers'), image('growth-members'), image('growth-keys')].join('\n\n'),
-    formatTable(figures.load.filter((row) => !isPlain(row))),
-    '## In use',
-    inUse(figures),
-    '## Memory and start',
-    memoryTable(figures),
-    '## Watchers',
-    'One writer, which waits until every watcher has received the event. Times are from the write until then.',
-    fanOutTable(figures),
-    '## The embedded library',
-    'Puts and gets from inside the process, compared with etcd and its npm client. CPU time is that of the calling process.',
-    embeddedTable(figures),
-    ...(figures.services === undefined ? [] : ['## Small services', smallServices(figures.services)]),
-    '## Pauses',
-    `Puts at a constant rate during a long operation, timed from when they were due. The event loop delay is also how late heartbeats are sent.
-"Of usual" compares p99 with that of the same server without the long operation.`,
-    image('pauses'),
-    formatPauses(figures.pauses),
-  ].join('\n\n')}\n`;
-}
-
-/** Tables of loads as users have them; nothing of those that were not measured. */
-function inUse({ tls, kubernetes, cold, goClient, network, clients, restarts }: Figures): string {
-  const loads: readonly (readonly [string, readonly Row[] | undefined])[] = [
-    ['Members and clients speak TLS, and both show certificates.', tls],
-    [
-      `Kubernetes: objects of 2 to 10 KiB are created, updated four times and deleted by transactions that compare their
-revision. One request of 250 lists 500 objects. 200 watches receive each change twice, with the value before it.`,
-      kubernetes,
-    ],
-    ['The first seconds after a start, without a warm-up.', cold],
-    [
-      'The same with the load made by etcd’s Go client. All other loads are made by the generator of this benchmark.',
-      goClient,
-    ],
-  ];
-  const tables = loads.flatMap(([text, rows]) => (rows === undefined ? [] : [text, formatTable(rows)]));
-  if (network !== undefined) {
-    const text = 'One caller’s puts on three members, each on a host of its own, 0.5 ms from the leader to a follower.';
-    tables.push(text, formatNetwork(network));
-  }
-  if (clients !== undefined) {
-    tables.push(
-      'Puts and gets of a Node.js process on one kvd, with one client after the other.',
-      formatClients(clients),
-    );
-  }
-  if (restarts !== undefined) {
-    tables.push('A member of three is killed and started again at once, while puts go on.', formatRestarts(restarts));
-  }
-  return tables.length === 0 ? 'Not measured.' : tables.join('\n\n');
-}
-
-function smallServices(findings: ServicesFindings): string {
-  const { takenAt, node, othersShare, rows } = findings;
-  const disturbance = othersShare > othersShareMax ? ', which makes times longer' : '';
-  const others = `${(othersShare * 100).toFixed(0)} % of the processors${disturbance}`;
-  const hasSpeeds = Object.keys(rows[0]!.rates[0]!).length > 0;
-  const speeds = hasSpeeds
-    ? '100 callers make one call after the other; ratios are to ioredis.'
-    : 'Calls a second were not measured.';
-  return `The same four services, written with ioredis, with etcd3 and with quorate in \`bench/src/services\`, whose lines are counted
-without comments and empty ones. \`npm run bench -- services\`, ${takenAt.slice(0, 10)}, Node.js ${node}, ${rows[0]!.failovers.length} rounds; other programs used
-${others}. ${speeds}
-
-${formatServices(findings)}
-
-- Each store has three copies on this machine; Redis has a primary, two replicas and three sentinels. 20 callers write
-  sessions while the leader is killed.
-- Redis acknowledges a write before it is on a disk or at a replica, unless it is set up otherwise: one that was not sent
-  yet is lost with the primary. The others acknowledge what a majority has on disk.
-- The sentinels replace a primary that is silent for one second; their default is 30. etcd holds calls that were under
-  way for seven seconds, and its client then makes none for five.
-- ioredis alone: with BullMQ or redlock, a queue or a lock is as short as with quorate.`;
-}
-
-/** Why no page may be made of these figures; undefined when one may. */
-export function disturbanceOf({ machine: { othersShare } }: Figures): string | undefined {
-  if (othersShare <= othersShareMax) return undefined;
-  return (
-    `other programs took ${(othersShare * 100).toFixed(0)} % of the processors during this run, so its ratios mean nothing: ` +
-    'run npm run bench -- all again while the machine does nothing else'
-  );
-}
-
-function conditions({ takenAt, quick, machine, versions }: Figures): string {
-  const names = Object.values(versions).map((version) => version.replace(' Version: ', ' '));
-  const form = quick
-    ? 'A short run with fewer measurements'
-    : 'Two seconds of every load, four with large values; puts of a single caller are medians of three clusters';
-  const memory = Math.round(machine.memoryBytes / 2 ** 30);
-  const others = `Other programs used at most ${(machine.othersShare * 100).toFixed(0)} % of the processors.`;
-  return `${form}, started ${takenAt.slice(0, 10)} on ${machine.cores} cores (${machine.cpu}) with ${memory} GiB, Linux
-${machine.kernel}, Node.js ${machine.node}; ${names.join(', ')}. The load generator runs on
-the same cores. ${others}`;
-}
-
-function goalTable(figures: Figures): string {
-  const lines = goalsOf(figures).map(({ load, goal, measured, isMet, command }) => {
-    const verdict = isMet === undefined ? 'not measured' : isMet ? '**yes**' : 'no';
-    return [load, goal, measured === '' ? '–' : measured, verdict, `\`${command}\``];
-  });
-  return markdownTable(['load', 'goal', 'measured', 'met', 'command'], lines);
-}
-
-/** Neither growth nor what grows with it. */
-function isPlain({ members, valueBytes, watchers }: Row): boolean {
-  return members <= 3 && valueBytes === 256 && watchers === 0;
-}
-
-function rates(figures: Figures, operation: Operation, title: string): string {
-  return barPlot({ title, series: rivalNames, groups: groups(figures, operation, 'perSecond') });
-}
-
-function putTimes(figures: Figures): string {
-  return barPlot({
-    title: 'Puts: milliseconds of the 99th percentile',
-    series: rivalNames,
-    groups: groups(figures, 'put', 'p99Ms'),
-  });
-}
-
-function groups(
-  figures: Figures,
-  operation: Operation,
-  field: 'perSecond' | 'p99Ms',
-): { readonly label: string; readonly values: readonly (number | undefined)[] }[] {
-  return figures.load
-    .filter((row) => isPlain(row) && row.operation === operation)
-    .map((row) => {
-      const who = row.over === 'all' ? 'all ' : '';
-      const label = `${row.callers} × ${who}${row.members} member${row.members === 1 ? '' : 's'}`;
-      return { label, values: rivalNames.map((kind) => row.figures[kind]?.[field]) };
-    });
-}
-
-function cpuLines(rows: readonly Row[]): { readonly name: string; readonly values: readonly (number | undefined)[] }[] {
-  return rivalNames.map((name) => ({ name, values: rows.map((row) => row.figures[name]?.cpuMicrosPerOperation) }));
-}
-
-function byValue(figures: Figures): string {
-  const rows = puts(figures).filter(({ watchers, members }) => watchers === 0 && members === 1);
-  rows.sort((a, b) => a.valueBytes - b.valueBytes);
-  const xs = rows.map(({ valueBytes }) => ({ at: valueBytes, label: bytes(valueBytes) }));
-  return linePlot({ title: 'CPU of a put, µs, by the size of the value', xName: 'value', xs, series: cpuLines(rows) });
-}
-
-function byWatchers(figures: Figures): string {
-  const rows = puts(figures).filter(({ valueBytes, members }) => valueBytes === 256 && members === 1);
-  rows.sort((a, b) => a.watchers - b.watchers);
-  const xs = rows.map(({ watchers }) => ({ at: watchers, label: watchers.toLocaleString('en-US') }));
-  const title = 'CPU of a put, µs, by watches on other keys';
-  return linePlot({ title, xName: 'watches', xs, series: cpuLines(rows) });
-}
-
-function byMembers(figures: Figures): string {
-  const rows = [1, 3, 5].flatMap((members) => rowOf(figures, { members, operation: 'put', callers: 100 }) ?? []);
-  return barPlot({
-    title: 'CPU of a put, µs, all members together',
-    series: rivalNames,
-    groups: rows.map((row) => ({
-      label: `${row.members} member${row.members === 1 ? '' : 's'}`,
-      values: rivalNames.map((kind) => row.figures[kind]?.cpuMicrosPerOperation),
-    })),
-  });
-}
-
-function byKeys({ growth = [] }: Figures): string {
-  const counts = [...new Set(growth.map(({ keyCount }) => keyCount))].sort((a, b) => a - b);
-  const xs = counts.map((at) => ({ at, label: at.toLocaleString('en-US') }));
-  const series = rivalNames.map((name) => ({
-    name,
-    values: counts.map(
-      (count) => growth.find(({ kind, keyCount }) => kind === name && keyCount === count)?.cpuMicrosPerPut,
-    ),
-  }));
-  return linePlot({ title: 'CPU of a put, µs, by keys in the store', xName: 'keys', xs, series });
-}
-
-function puts(figures: Figures): Row[] {
-  return figures.load.filter((row) => row.operation === 'put' && row.callers === 100 && row.over === 'leader');
-}
-
-function pauses(figures: Figures): string {
-  return barPlot({
-    title: 'Puts at an even rate: milliseconds of the 99th percentile while …',
-    series: rivalNames,
-    groups: figures.pauses.map((row) => ({
-      label: row.name,
-      values: rivalNames.map((kind) => row.figures[kind]?.p99Ms),
-    })),
-  });
-}
-
-function memoryTable({ memory }: Figures): string {
-  if (memory === undefined) return 'Not measured.';
-  const megabytes = (value: number): string => `${Math.round(value / 1e6)} MB`;
-  const rows: readonly (readonly [string, (found: MemoryFindings) => number, (value: number) => string])[] = [
-    ['resident after filling', (found) => found.afterFill.resident, megabytes],
-    ['resident after a start', (found) => median(found.cleanStarts.map((start) => start.memory.resident)), megabytes],
-    ['store', (found) => found.disk.storeBytes, megabytes],
-    ['all files', (found) => found.disk.totalBytes, megabytes],
-    ['start to healthy after a stop', (found) => median(found.cleanStarts.map((start) => start.healthyMs)), seconds],
-    ['start to healthy after SIGKILL', (found) => median(found.killedStarts.map((start) => start.healthyMs)), seconds],
-  ];
-  const lines = rows.map(([name, read, write]) => [
-    name,
-    ...rivalNames.map((kind) => (memory.found[kind] === undefined ? '–' : write(read(memory.found[kind])))),
+function loadTable(rows: readonly Row[]): string {
+  const lines = rows.map(({ members, operation, callers, valueBytes, figures, throughputRatio }) => [
+    String(members),
+    valueBytes < 1_024 ? operation : `${operation}, ${valueBytes / 1_024} KiB`,
+    count(callers),
+    pair(figures, ({ perSecond }) => count(perSecond)),
+    throughputRatio === undefined ? '–' : times(throughputRatio),
+    pair(figures, ({ p99Ms }) => millis(p99Ms)),
+    pair(figures, ({ residentBytes }) => megabytes(residentBytes / members)),
   ]);
-  return markdownTable([`${memory.keyCount.toLocaleString('en-US')} keys`, ...rivalNames], lines);
-}
-
-function fanOutTable({ fanOut }: Figures): string {
-  const lines = fanOut.flatMap(({ watchers, figures }) =>
-    rivalNames.flatMap((kind) => {
-      const found = figures[kind];
-      if (found === undefined) return [];
-      return [
-        [
-          watchers.toLocaleString('en-US'),
-          kind,
-          Math.round(found.eventsPerSecond).toLocaleString('en-US'),
-          `${found.p50Ms.toFixed(1)} ms`,
-          `${found.p99Ms.toFixed(1)} ms`,
-          `${found.cpuMicrosPerEvent.toFixed(1)} µs`,
-          `${(found.bytesPerWatcher / 1024).toFixed(1)} KiB`,
-          `${Math.round(found.residentBytes / 2 ** 20)} MiB`,
-        ],
-      ];
-    }),
-  );
-  const head = ['watchers', '', 'events/s', 'p50', 'p99', 'CPU of an event', 'memory of a watcher', 'of the process'];
+  const head = ['members', 'operation', 'callers', 'requests/s', 'ratio', 'p99 (ms)', 'RSS per member (MB)'];
   return markdownTable(head, lines);
 }
 
-function embeddedTable({ embedded }: Figures): string {
-  const lines = embedded.map((row) => [
-    row.operation,
-    row.callers.toLocaleString('en-US'),
-    row.rival,
-    Math.round(row.perSecond).toLocaleString('en-US'),
-    `${row.p50Ms.toFixed(2)} ms`,
-    `${row.p99Ms.toFixed(2)} ms`,
-    `${row.cpuMicrosPerOperation.toFixed(0)} µs`,
+function embeddedTable(rows: readonly StepRows['embedded'][]): string {
+  const lines = rows.map(({ operation, callers, rival, perSecond, p99Ms }) => [
+    ...[rival, operation, count(callers)],
+    ...[count(perSecond), millis(p99Ms)],
   ]);
-  return markdownTable(['operation', 'callers', '', 'a second', 'p50', 'p99', 'CPU here'], lines);
+  return markdownTable(['setup', 'operation', 'callers', 'requests/s', 'p99 (ms)'], lines);
 }
 
-function bytes(count: number): string {
-  return count < 1_024 ? `${count} B` : `${Math.round(count / 1_024)} KiB`;
+function growthTable(rows: readonly StepRows['growth'][]): string {
+  const lines = [...groupBy(rows, ({ keyCount }) => count(keyCount))].map(([keys, group]) => [
+    keys,
+    pair(byKind(group), ({ memory }) => megabytes(memory.resident)),
+    pair(byKind(group), ({ cpuMicrosPerPut }) => count(cpuMicrosPerPut)),
+  ]);
+  return markdownTable(['keys', 'RSS (MB)', 'CPU per put (µs)'], lines);
+}
+
+function memoryTable(rows: readonly MemoryRow[]): string {
+  const line = (title: string, cell: (row: MemoryRow) => string): string[] => [title, pair(byKind(rows), cell)];
+  const startup = (starts: MemoryRow['cleanStarts']): string => seconds(median(starts.map((one) => one.healthyMs)));
+  return markdownTable(
+    ['measurement', 'quorate / etcd'],
+    [
+      line('idle RSS after loading (MB)', ({ afterFill }) => megabytes(afterFill.resident)),
+      line('idle RSS after a restart (MB)', ({ cleanStarts }) =>
+        megabytes(median(cleanStarts.map(({ memory }) => memory.resident))),
+      ),
+      line('data directory (MB)', ({ disk }) => megabytes(disk.totalBytes)),
+      line('startup after a clean shutdown', ({ cleanStarts }) => startup(cleanStarts)),
+      line('startup after SIGKILL', ({ killedStarts }) => startup(killedStarts)),
+    ],
+  );
+}
+
+function pausesTable(rows: readonly StepRows['pauses'][]): string {
+  const lines = rows.map(({ name, figures }) => [
+    name,
+    pair(figures, ({ p99Ms }) => millis(p99Ms)),
+    figures.kvd === undefined ? '–' : millis(figures.kvd.loopMaxMs),
+  ]);
+  return markdownTable(['background work', 'put p99 (ms)', 'longest event loop delay (ms)'], lines);
+}
+
+function watchersTable(rows: readonly StepRows['watchers'][]): string {
+  const lines = rows.map(({ watchers, figures }) => [
+    count(watchers),
+    pair(figures, ({ eventsPerSecond }) => count(eventsPerSecond)),
+    pair(figures, ({ p99Ms }) => millis(p99Ms)),
+    pair(figures, ({ bytesPerWatcher }) => count(bytesPerWatcher / 1_024)),
+  ]);
+  return markdownTable(['watchers', 'events/s', 'p99 (ms)', 'memory per watcher (KiB)'], lines);
+}
+
+/** Formats a cell as "quorate / etcd". */
+function pair<Result>({ kvd, etcd }: Partial<Record<Kind, Result>>, cell: (result: Result) => string): string {
+  return [kvd, etcd].map((result) => (result === undefined ? '–' : cell(result))).join(' / ');
+}
+
+function byKind<Result extends { readonly kind: Kind }>(rows: readonly Result[]): Partial<Record<Kind, Result>> {
+  return Object.fromEntries(rows.map((row) => [row.kind, row]));
+}
+
+function megabytes(bytes: number): string {
+  return count(bytes / 1e6);
 }

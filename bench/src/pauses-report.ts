@@ -65,7 +65,7 @@ const fields: readonly Figure[] = [
 ];
 
 /** Rows that begin with this say what is usual for those that follow. */
-const usualMark = 'nothing';
+const usualMark = 'none';
 
 export function summarizePauses(samples: readonly PauseSample[]): PauseRow[] {
   const usual = new Map<Kind, number>();

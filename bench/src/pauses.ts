@@ -113,7 +113,7 @@ async function measureAll(
 
 /** Turns without an operation are always measured: the others are compared with them. */
 function isWanted({ name }: Disturbance): boolean {
-  return name.startsWith('nothing') || name.includes(values.while);
+  return name.startsWith('none') || name.includes(values.while);
 }
 
 const samples: PauseSample[] = [];

@@ -1,5 +1,5 @@
 /** The report of `restarts`: members that were killed and started again. */
-import { seconds } from './goal.ts';
+import { seconds } from './format.ts';
 import { groupBy, markdownTable, median } from './report.ts';
 import type { Kind } from './servers.ts';
 
@@ -12,21 +12,8 @@ export interface Restart {
   readonly longestGapMs: number;
 }
 
-/** Of one kind of server: the usual time until a member is healthy, and the longest gap of all. */
-export function summarizeRestarts(
-  restarts: readonly Restart[],
-  kind: Kind,
-): { readonly healthyMs: number; readonly longestGapMs: number } | undefined {
-  const own = restarts.filter((one) => one.kind === kind);
-  if (own.length === 0) return undefined;
-  return {
-    healthyMs: median(own.map(({ healthyMs }) => healthyMs)),
-    longestGapMs: Math.max(...own.map(({ longestGapMs }) => longestGapMs)),
-  };
-}
-
 export function formatRestarts(restarts: readonly Restart[]): string {
-  const spread = (times: readonly number[]): string => `${seconds(median(times))} / ${seconds(Math.max(...times))}`;
+  const spread = (times: readonly number[]): string => `${seconds(median(times))} (${seconds(Math.max(...times))})`;
   const lines = [...groupBy(restarts, ({ kind, victim }) => `${kind} ${victim}`).values()].map((group) => [
     group[0].kind,
     group[0].victim,
@@ -34,7 +21,7 @@ export function formatRestarts(restarts: readonly Restart[]): string {
     spread(group.map(({ longestGapMs }) => longestGapMs)),
   ]);
   return markdownTable(
-    ['server', 'killed', 'healthy after, median / longest', 'no write for, median / longest'],
+    ['server', 'killed', 'time to healthy, median (max)', 'write outage, median (max)'],
     lines,
   );
 }

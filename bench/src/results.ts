@@ -1,21 +1,27 @@
-/** Where findings go: one JSON file a run. */
+/** Writes benchmark results, one JSON file per run, and describes where they were measured. */
+import { spawnSync } from 'node:child_process';
 import { mkdirSync, writeFileSync } from 'node:fs';
+import { cpus, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { root } from './servers.ts';
 
-/** The default directory for results. */
 export const resultsDirectory: string = join(root, 'bench', 'results');
 
-/**
- * Writes `findings` into a new file of `directory`, which is made if need be, and returns its path.
- */
-export function writeResults(directory: string, findings: object, name: string = timeName()): string {
+/** Writes `results` to a new file in `directory`, creating it if needed. Returns the file's path. */
+export function writeResults(directory: string, results: object): string {
   mkdirSync(directory, { recursive: true });
-  const file = join(directory, `${name}.json`);
-  writeFileSync(file, `${JSON.stringify(findings, undefined, 2)}\n`);
+  const file = join(directory, `${new Date().toISOString().replaceAll(':', '-')}.json`);
+  writeFileSync(file, `${JSON.stringify(results, undefined, 2)}\n`);
   return file;
 }
 
-function timeName(): string {
-  return new Date().toISOString().replaceAll(':', '-');
+/** Returns the abbreviated hash of HEAD, with the suffix `-dirty` if tracked files are modified. */
+export function currentCommit(): string {
+  const args = ['describe', '--always', '--dirty', '--abbrev=8', '--exclude=*'];
+  const { status, stdout } = spawnSync('git', args, { cwd: root, encoding: 'utf8' });
+  return status === 0 ? stdout.trim() : 'unknown';
+}
+
+export function describeHardware(): string {
+  return `${cpus().length} cores (${cpus()[0]!.model}), ${Math.round(totalmem() / 2 ** 30)} GiB`;
 }

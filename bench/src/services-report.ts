@@ -1,5 +1,5 @@
 /** The report of `npm run bench -- services`: small services on three stores, from their findings to a table. */
-import { count, seconds, times } from './goal.ts';
+import { count, seconds } from './format.ts';
 import { markdownTable, median } from './report.ts';
 
 export interface Rate {
@@ -54,56 +54,58 @@ export interface ServicesFindings {
   readonly rows: readonly ServicesRow[];
 }
 
-const services = {
-  lock: 'a lock',
-  queue: 'a job queue',
-  sessions: 'sessions',
-  settings: 'live settings',
-} as const;
-const unitsOf: Readonly<Record<keyof Measured, string>> = {
-  lock: 'locks taken and released',
-  queue: 'jobs added and done',
-  sessions: 'sessions read and written',
-  settings: 'settings changed',
+const rateTitles: Readonly<Record<keyof Measured, string>> = {
+  lock: 'locks acquired and released/s',
+  queue: 'jobs added and completed/s',
+  sessions: 'sessions read and written/s',
+  settings: 'settings changed/s',
 };
+const services = Object.keys(rateTitles) as (keyof Measured)[];
 
-/** A column for each library; ratios are to the first. */
+/** A table row: its title, and the function that formats the cell of each library. */
+type Line = readonly [title: string, cell: (row: ServicesRow) => string];
+
+/** Formats all results, with one column per library. */
 export function formatServices({ rows }: ServicesFindings): string {
-  const names = Object.keys(services) as (keyof Measured)[];
-  const measured = names.filter((name) => rows[0]!.rates[0]![name] !== undefined);
-  const cells = (title: string, cell: (row: ServicesRow) => string): string[] => [title, ...rows.map(cell)];
   const megabytes = (bytes: number): string => `${(bytes / 1e6).toFixed(bytes < 1e7 ? 1 : 0)} MB`;
-  const medianOf = ({ rates }: ServicesRow, name: keyof Measured, field: keyof Rate): number =>
-    median(rates.flatMap((rate) => rate[name]?.[field] ?? []));
-  const sum = ({ failovers }: ServicesRow, field: keyof Failover): number =>
-    failovers.reduce((all, failover) => all + failover[field], 0);
-  return markdownTable(
-    ['', ...rows.map(({ library }) => library)],
-    [
-      cells('store', ({ store }) => store),
-      ...names.map((name) => cells(`lines: ${services[name]}`, ({ lines }) => String(lines[name]))),
-      cells('packages that npm installs', ({ packages }) => String(packages)),
-      cells('their size', ({ installedBytes }) => megabytes(installedBytes)),
-      cells('program of the server', ({ serverBytes }) => (serverBytes === undefined ? '–' : megabytes(serverBytes))),
-      ...measured.map((name) =>
-        cells(`${unitsOf[name]} a second`, (row) => {
-          const rate = medianOf(row, name, 'perSecond');
-          return `${count(rate)} (${times(rate / medianOf(rows[0]!, name, 'perSecond'))})`;
-        }),
-      ),
-      ...measured.map((name) =>
-        cells(`processor time: ${services[name]}`, (row) => `${count(medianOf(row, name, 'cpuMicros'))} µs`),
-      ),
-      // Whatever else the machine does makes it longer, never shorter.
-      cells('leader killed: no write for, shortest / median', ({ failovers }) => {
-        const gaps = failovers.map(({ gapMs }) => gapMs);
-        return `${seconds(Math.min(...gaps))} / ${seconds(median(gaps))}`;
-      }),
-      cells('calls that failed', (row) => count(sum(row, 'failed'))),
-      cells(
-        'acknowledged writes that were lost',
-        (row) => `${count(sum(row, 'lost'))} of ${count(sum(row, 'written'))}`,
-      ),
-    ],
-  );
+  return tableOf(rows, [
+    ...rateLines(rows),
+    ...measuredServices(rows).map(
+      (name): Line => [`CPU time: ${name}`, (row) => `${count(medianOf(row, name, 'cpuMicros'))} µs`],
+    ),
+    ...services.map((name): Line => [`lines of code: ${name}`, ({ lines }) => String(lines[name])]),
+    ['npm packages installed', ({ packages }) => String(packages)],
+    ['installed size', ({ installedBytes }) => megabytes(installedBytes)],
+    ['server binary', ({ serverBytes }) => (serverBytes === undefined ? '–' : megabytes(serverBytes))],
+  ]);
+}
+
+/** Formats only the throughput and failover results. */
+export function formatServiceRates(rows: readonly ServicesRow[]): string {
+  return tableOf(rows, rateLines(rows));
+}
+
+function tableOf(rows: readonly ServicesRow[], lines: readonly Line[]): string {
+  const head = ['library', ...rows.map(({ library }) => library)];
+  return markdownTable(head, lines.map(([title, cell]) => [title, ...rows.map(cell)]));
+}
+
+function rateLines(rows: readonly ServicesRow[]): Line[] {
+  const sum = ({ failovers }: ServicesRow, field: keyof Failover): string =>
+    count(failovers.reduce((total, failover) => total + failover[field], 0));
+  return [
+    ['store', ({ store }) => store],
+    ...measuredServices(rows).map((name): Line => [rateTitles[name], (row) => count(medianOf(row, name, 'perSecond'))]),
+    ['leader killed: median write outage', ({ failovers }) => seconds(median(failovers.map(({ gapMs }) => gapMs)))],
+    ['leader killed: failed requests', (row) => sum(row, 'failed')],
+    ['leader killed: lost writes', (row) => `${sum(row, 'lost')} of ${sum(row, 'written')}`],
+  ];
+}
+
+function measuredServices(rows: readonly ServicesRow[]): (keyof Measured)[] {
+  return services.filter((name) => rows[0]!.rates[0]![name] !== undefined);
+}
+
+function medianOf({ rates }: ServicesRow, name: keyof Measured, field: keyof Rate): number {
+  return median(rates.flatMap((rate) => rate[name]?.[field] ?? []));
 }

@@ -65,7 +65,7 @@ function rivals(): Rival[] {
       store: 'kvd',
       start: (directory, port) => startMembers('kvd', directory, port),
     },
-    { library: 'quorate', folder: 'quorate', store: 'members in the services', start: startEmbedded },
+    { library: 'quorate', folder: 'quorate', store: 'embedded member', start: startEmbedded },
   ];
 }
 

@@ -1,30 +1,28 @@
 /**
- * Writes docs/internals/performance-figures.md and its plots from docs/internals/figures/figures.json:
+ * Regenerates the tables in docs/performance.md and docs/internals/benchmarks.md from
+ * docs/internals/figures/figures.json.
  *
  *   npm run bench -- page [--from bench/results/figures.json]
  *
- * With `--from`, that file takes the place of the one under docs first, unless other programs
- * disturbed the run it is from.
+ * `--from` first merges the results of `npm run bench -- all` into that file. Results from a busy
+ * host are rejected.
  */
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import type { Figures } from './figures.ts';
-import { disturbanceOf, figuresName, pageOf } from './page.ts';
+import { figuresPath, pagePaths, withMeasurements, withTables } from './page.ts';
 import { root } from './servers.ts';
 
 const { values } = parseArgs({ options: { from: { type: 'string' } } });
-const docs = join(root, 'docs', 'internals');
-const kept = join(docs, figuresName);
-const figures = JSON.parse(readFileSync(values.from ?? kept, 'utf8')) as Figures;
-const disturbance = disturbanceOf(figures);
-if (values.from !== undefined && disturbance !== undefined) {
-  process.stderr.write(`bench:page: ${disturbance}\n`);
-  process.exit(1);
-}
-mkdirSync(join(docs, 'figures'), { recursive: true });
-if (values.from !== undefined) writeFileSync(kept, readFileSync(values.from));
-for (const [name, content] of pageOf(figures)) {
-  writeFileSync(join(docs, name), content);
-  process.stdout.write(`${join('docs', 'internals', name)}\n`);
+const published = JSON.parse(readFileSync(join(root, figuresPath), 'utf8')) as Figures;
+const measured = values.from === undefined ? {} : (JSON.parse(readFileSync(values.from, 'utf8')) as Partial<Figures>);
+const figures = withMeasurements(published, measured);
+const files = new Map([
+  [figuresPath, `${JSON.stringify(figures, undefined, 1)}\n`],
+  ...pagePaths.map((path) => [path, withTables(readFileSync(join(root, path), 'utf8'), figures)] as const),
+]);
+for (const [path, content] of files) {
+  writeFileSync(join(root, path), content);
+  process.stdout.write(`${path}\n`);
 }

@@ -6,23 +6,24 @@ export interface Tally {
   readonly times: Record<string, number[]>;
 }
 
-export interface PartResult extends Tally {
+export interface ScenarioResult extends Tally {
   readonly name: string;
-  readonly shows: string;
+  readonly detects: string;
   runs: number;
   /** Runs that found something, each with the command that repeats it. */
   readonly failures: string[];
   seconds: number;
 }
 
-export interface ProofRun {
+export interface FaultInjectionRun {
   /** A day, as `2026-12-22`. */
   readonly day: string;
   readonly machine: string;
   readonly version: string;
+  readonly commit: string;
   readonly seed: number;
   readonly minutes: number;
-  readonly parts: readonly PartResult[];
+  readonly scenarios: readonly ScenarioResult[];
 }
 
 const marked = /^(?:.*\s)?tally (\{.*\})$/gm;

@@ -8,13 +8,13 @@
  */
 import { spawn } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { cpus, totalmem } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
+import { currentCommit, describeHardware, resultsDirectory } from '../results.ts';
 import { root } from '../servers.ts';
-import { proofPages } from './page.ts';
-import { type Part, parts } from './parts.ts';
-import { addTallies, type PartResult, type ProofRun } from './results.ts';
+import { resultsPage } from './page.ts';
+import { type Scenario, scenarios } from './scenarios.ts';
+import { addTallies, type ScenarioResult, type FaultInjectionRun } from './results.ts';
 
 const { values } = parseArgs({
   options: {
@@ -26,37 +26,38 @@ const { values } = parseArgs({
 });
 /** Seeds that one run may use up. */
 const seedsPerRun = 1_000;
-const logs = join(root, 'bench', 'results', 'proof');
+const logs = join(resultsDirectory, 'fault-injection');
+const commit = currentCommit();
 const firstSeed = Number(values.seed);
 const startMs = Date.now();
 const endMs = startMs + Number(values.minutes) * 60_000;
 
-const chosen = parts.filter(({ name }) => name.includes(values.only));
-if (chosen.length === 0) throw new Error(`no part is called ${values.only}`);
-const results = new Map(chosen.map((part) => [part, emptyResult(part)]));
+const chosen = scenarios.filter(({ name }) => name.includes(values.only));
+if (chosen.length === 0) throw new Error(`no scenario matches "${values.only}"`);
+const results = new Map(chosen.map((scenario) => [scenario, emptyResult(scenario)]));
 mkdirSync(logs, { recursive: true });
 for (let run = 0; run < chosen.length || Date.now() < endMs; run++) {
-  const due = [...results].filter(([part, { runs }]) => runs === 0 || part.settings !== undefined);
+  const due = [...results].filter(([scenario, { runs }]) => runs === 0 || scenario.settings !== undefined);
   if (due.length === 0) break;
-  const [part, result] = due.reduce((least, one) => (one[1].seconds < least[1].seconds ? one : least));
-  await repeat(part, result, firstSeed + run * seedsPerRun);
+  const [scenario, result] = due.reduce((least, one) => (one[1].seconds < least[1].seconds ? one : least));
+  await repeat(scenario, result, firstSeed + run * seedsPerRun);
 }
 const failed = [...results.values()].flatMap(({ failures }) => failures);
 if (values.write) write();
-process.stdout.write(`${failed.length === 0 ? 'no violation' : `failed:\n${failed.join('\n')}`}\n`);
+process.stdout.write(`${failed.length === 0 ? 'no test failed' : `failed:\n${failed.join('\n')}`}\n`);
 process.exitCode = failed.length === 0 ? 0 : 1;
 
-async function repeat(part: Part, result: PartResult, seed: number): Promise<void> {
-  const settings = Object.entries(part.settings?.(seed) ?? {}).map(([name, value]) => `${name}=${value}`);
+async function repeat(scenario: Scenario, result: ScenarioResult, seed: number): Promise<void> {
+  const settings = Object.entries(scenario.settings?.(seed) ?? {}).map(([name, value]) => `${name}=${value}`);
   const sinceMs = Date.now();
-  const { code, output } = await outputOf(part.command, settings);
+  const { code, output } = await outputOf(scenario.command, settings);
   result.runs++;
   result.seconds += (Date.now() - sinceMs) / 1_000;
   addTallies(result, output);
-  const log = join(logs, `${part.name.replaceAll(/[^a-z]+/gi, '-')}-${seed}.log`);
+  const log = join(logs, `${scenario.name.replaceAll(/[^a-z]+/gi, '-')}-${seed}.log`);
   writeFileSync(log, output);
-  if (code !== 0) result.failures.push([...settings, ...part.command].join(' '));
-  process.stdout.write(`${part.name}, seed ${seed}: ${code === 0 ? 'passed' : `FAILED, see ${log}`}\n`);
+  if (code !== 0) result.failures.push([...settings, ...scenario.command].join(' '));
+  process.stdout.write(`${scenario.name}, seed ${seed}: ${code === 0 ? 'passed' : `FAILED, see ${log}`}\n`);
 }
 
 function outputOf(
@@ -75,19 +76,20 @@ function outputOf(
   return new Promise((resolve) => child.on('close', (code) => resolve({ code: code ?? 1, output })));
 }
 
-function emptyResult({ name, shows }: Part): PartResult {
-  return { name, shows, runs: 0, failures: [], counts: {}, times: {}, seconds: 0 };
+function emptyResult({ name, detects }: Scenario): ScenarioResult {
+  return { name, detects, runs: 0, failures: [], counts: {}, times: {}, seconds: 0 };
 }
 
 function write(): void {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { version: string };
-  const run: ProofRun = {
+  const run: FaultInjectionRun = {
     day: new Date(startMs).toISOString().slice(0, 10),
-    machine: `${cpus().length} cores with ${Math.round(totalmem() / 2 ** 30)} GiB, Node.js ${process.version}`,
+    machine: `${describeHardware()}, Node.js ${process.version}`,
     version,
+    commit,
     seed: firstSeed,
     minutes: (Date.now() - startMs) / 60_000,
-    parts: [...results.values()],
+    scenarios: [...results.values()],
   };
-  for (const [name, content] of proofPages(run)) writeFileSync(join(root, 'docs', name), content);
+  writeFileSync(join(root, 'docs', 'fault-injection.md'), resultsPage(run));
 }

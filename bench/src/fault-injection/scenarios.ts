@@ -1,9 +1,9 @@
 /** What `npm run proof` repeats, each time with fresh seeds. */
 
-export interface Part {
+export interface Scenario {
   readonly name: string;
   /** What it would find, for the page. */
-  readonly shows: string;
+  readonly detects: string;
   readonly command: readonly string[];
   /**
    * The variables that make a run of a minute or two with this seed. Without, one run is enough.
@@ -16,26 +16,26 @@ function tests(project: string, ...files: readonly string[]): readonly string[] 
   return ['npx', 'vitest', 'run', '--project', project, ...files];
 }
 
-export const parts: readonly Part[] = [
+export const scenarios: readonly Scenario[] = [
   {
-    name: 'known kinds of faults, put into the sources one after the other',
-    shows: 'a fault that no test notices',
+    name: 'mutation testing',
+    detects: 'known classes of bugs that no test catches',
     command: ['npm', 'run', 'test:mutants'],
   },
   {
-    name: "Kubernetes' own tests of its storage",
-    shows: 'a test that passes on etcd and not here',
+    name: 'Kubernetes storage tests',
+    detects: 'tests that pass on etcd but fail on quorate',
     command: ['npm', 'run', 'test:soak', '--', 'test/soak/kubernetes.test.ts'],
   },
   {
     name: 'simulated clusters',
-    shows: 'an acknowledged write that is lost, doubled or reordered; a stale read; members that differ',
+    detects: 'lost, duplicated or reordered writes; stale reads; replica divergence',
     command: tests('sim', ...['seeds-1', 'seeds-2', 'eager'].map((name) => `test/sim/${name}.test.ts`)),
     settings: (seed) => ({ SIM_FIRST: seed, SIM_SEEDS: 80, SIM_EAGER_SEEDS: 10 }),
   },
   {
-    name: 'simulated clusters that change, lag, fill up and form by themselves',
-    shows: 'the same while members come, go, and lose their disks',
+    name: 'simulated membership changes, lagging members, full stores and bootstrap',
+    detects: 'the same violations while members join, leave and lose their disks',
     command: tests(
       'sim',
       ...['churn', 'lagging', 'full-store', 'forming', 'returning'].map((name) => `test/sim/${name}.test.ts`),
@@ -50,56 +50,56 @@ export const parts: readonly Part[] = [
     }),
   },
   {
-    name: 'random histories of the raft core',
-    shows: 'two leaders in a term, a committed entry that changes',
+    name: 'randomized Raft histories',
+    detects: 'two leaders in one term; changes to committed entries',
     command: tests('unit', 'packages/raft/src/chaos.test.ts'),
     settings: (seed) => ({ QUORATE_RAFT_SEED: seed, QUORATE_RAFT_RUNS: 1_000 }),
   },
   {
-    name: 'histories of real members under faults, given to two judges',
-    shows: 'a history that is not linearizable; a judge that is wrong',
+    name: 'real clusters under faults, verified by two checkers',
+    detects: 'linearizability violations; checker bugs',
     command: tests('crash', 'test/crash/two-judges.test.ts'),
     settings: () => ({ QUORATE_JUDGED_MS: 60_000 }),
   },
   {
-    name: 'processes that are killed under load',
-    shows: 'a lost write, a revision that is used twice, members that differ',
+    name: 'processes killed under load',
+    detects: 'lost writes; reused revisions; replica divergence',
     command: tests('crash', 'test/crash/kill-cluster.test.ts', 'test/crash/users.test.ts'),
     settings: () => ({ QUORATE_KILLS: 40, QUORATE_USERS_CHAOS_MS: 20_000 }),
   },
   {
-    name: 'processes that are killed at every dangerous place',
-    shows: 'a state on disk that a member cannot go on from',
+    name: 'processes killed at every crash point',
+    detects: 'unrecoverable on-disk state',
     command: tests('crash', 'test/crash/crash-points.test.ts', 'test/crash/crash-points-cluster.test.ts'),
     settings: (seed) => ({ QUORATE_CRASH_SEED: seed }),
   },
   {
-    name: 'members that are replaced under load',
-    shows: 'a majority that is lost, a write that goes with a member',
+    name: 'members replaced under load',
+    detects: 'quorum loss; writes lost with a removed member',
     command: tests('crash', 'test/crash/membership.test.ts'),
     settings: (seed) => ({ QUORATE_MEMBER_SEED: seed }),
   },
   {
     name: 'watches and leases while members are killed',
-    shows: 'an event that is missing, doubled or out of order; a lease that ends too early or too late',
+    detects: 'missing, duplicated or reordered events; early or late lease expiry',
     command: tests('chaos', 'test/crash/watch-chaos.test.ts', 'test/crash/lease-chaos.test.ts'),
     settings: () => ({}),
   },
   {
-    name: 'disks that fail, and the power with them',
-    shows: 'a write that was acknowledged before it was on the disk',
+    name: 'disk faults and power failures',
+    detects: 'writes acknowledged before they are durable',
     command: tests('crash', 'test/crash/disk-faults.test.ts'),
     settings: (seed) => ({ QUORATE_POWER_SEED: seed, QUORATE_POWER_FAILURES: 30 }),
   },
   {
-    name: 'answers compared with those of a real etcd',
-    shows: 'an answer that differs and is on no list',
+    name: 'differential tests against etcd',
+    detects: 'undocumented differences in responses',
     command: tests('differential', 'test/differential/sequences.test.ts', 'test/differential/users.test.ts'),
     settings: (seed) => ({ QUORATE_DIFF_SEED: seed, QUORATE_DIFF_RUNS: 1_000 }),
   },
   {
     name: 'standby groups under faults',
-    shows: 'two programs that are active at once',
+    detects: 'two instances active at the same time',
     command: tests('e2e', 'test/e2e/standby-faults.test.ts'),
     settings: () => ({ QUORATE_STANDBY_ROUNDS: 9 }),
   },
