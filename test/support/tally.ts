@@ -1,4 +1,4 @@
-/** What a test went through, for whoever adds up many runs: `npm run proof`. */
+/** Reports what a test exercised, so that `npm run fault-injection` can sum it over many runs. */
 
 /**
  * Prints numbers by what they count, in the words of a reader; lists, such as times, are put
