@@ -1,10 +1,10 @@
 /**
- * The recipes under the tests of their neighbours: Keyv, unstorage, the sessions of Express and
- * Fastify. `test/e2e/install.test.ts` runs this with the package that it has installed:
+ * Tests the adapters for Keyv, unstorage, and Express and Fastify sessions against those libraries.
+ * `test/e2e/install.test.ts` uses this configuration on the package that it installs:
  *
  *   QUORATE_INSTALLED=my-app npx vitest run --config vitest.installed.config.ts
  *
- * Without the variable, they run on what the checkout has built.
+ * Without that environment variable, the tests use the checkout's build.
  */
 import { join } from 'node:path';
 import type { Plugin } from 'vite';
@@ -12,7 +12,7 @@ import { defineConfig } from 'vitest/config';
 
 const { QUORATE_INSTALLED: folder } = process.env;
 
-/** Gives the tests the modules of the installed package; what starts servers for them stays here. */
+/** Resolves the tests' imports to the installed package. Test helpers still use the checkout. */
 const installed: Plugin = {
   name: 'installed-package',
   enforce: 'pre',

@@ -1,7 +1,7 @@
 import { defineConfig } from 'vitest/config';
 
-// Tests that take minutes: many rounds, gigabytes, hours of a cluster's life. `npm test` has a
-// short version of each story; these are run before a release, one file at a time.
+// Soak tests take minutes to hours and can use gigabytes of disk. They run before a release, one
+// file at a time. The regular suites have a short version of each.
 export default defineConfig({
   resolve: { conditions: ['kvsource'] },
   ssr: { resolve: { conditions: ['kvsource'] } },

@@ -1,18 +1,18 @@
 #!/bin/sh
-# Three hosts on a network of their own, for bench:network: lan.sh DIRECTORY DELAY COMMAND…
+# Creates three simulated hosts for the network benchmark: lan.sh DIRECTORY DELAY COMMAND…
 #
 #   host1 ───────────────────────── lan (10.77.0.254, where COMMAND runs)
 #   host2, host3 ── DELAY ───────── lan
 #
-# To be run by root in new namespaces (unshare --net --mount --pid), with which everything here ends.
-# DELAY is the program bench/go/delay.go. Its sockets, DIRECTORY/delay2 and delay3, are told how long
-# packets wait.
+# Run it as root in new namespaces (unshare --net --mount --pid), so that everything is removed on exit.
+# DELAY is the binary built from bench/go/delay.go. Its control sockets, DIRECTORY/delay2 and delay3,
+# set the packet delay.
 set -e
 directory=$1
 delay=$2
 shift 2
 delays=
-# Names of network namespaces are kept under /run.
+# ip netns registers namespaces under /run, so give it a private copy.
 mount -t tmpfs tmpfs /run
 ip link set lo up
 ip link add lan type bridge
@@ -39,7 +39,7 @@ for i in 2 3; do
 done
 status=0
 "$@" || status=$?
-# Waited for, their processor time counts as that of the benchmark.
+# Wait for the delay processes, so that their CPU time is attributed to the benchmark.
 kill $delays || true
 wait
 exit "$status"

@@ -1,7 +1,7 @@
 /**
- * Builds all packages: codecs are generated from the .proto files, the compiler checks them and writes their declarations, the bundler makes
- * each package one module, and each program one file (programs.mjs). To load a module costs Node
- * most of a millisecond, and kvd is made of 240. Libraries stay outside.
+ * Builds all packages. It generates codecs from the .proto files, runs tsc to check types and emit
+ * declarations, and bundles each package and each executable. Bundling shortens startup: Node.js
+ * takes almost 1 ms to load a module, and kvd has about 240. Third-party libraries stay external.
  */
 import { spawnSync } from 'node:child_process';
 import {
@@ -35,7 +35,7 @@ await Promise.all(packageNames.map((name) => bundle(join(packages, name))));
 await Promise.all(['kvd', 'kvctl'].map((name) => updateProgram(name)));
 forwardFromRoot();
 
-/** A package that came with a pull is found without another installation. */
+/** Links new workspace packages into node_modules, so that a pull needs no reinstall. */
 function linkNewPackages() {
   for (const directory of packageNames) {
     const { name } = JSON.parse(readFileSync(join(packages, directory, 'package.json'), 'utf8'));
@@ -43,14 +43,14 @@ function linkNewPackages() {
     if (existsSync(link)) continue;
     // A package that moved to another directory leaves a dangling link.
     rmSync(link, { force: true });
-    // On Windows a junction, for which nobody needs rights.
+    // On Windows, a junction can be created without administrator rights.
     symlinkSync(relative(dirname(link), join(packages, directory)), link, 'junction');
   }
 }
 
 /**
- * The checkout is the package `quorate` too, so a program that runs in it imports that: it is given
- * what was just built.
+ * The repository root is also the `quorate` package. Writes entry points that re-export the current
+ * build, so that code inside the checkout can import `quorate`.
  */
 function forwardFromRoot() {
   const output = join(root, 'dist');
@@ -71,7 +71,7 @@ async function bundle(directory) {
   const files = readdirSync(source, { recursive: true })
     .filter((file) => /\.(?:tsx?|html|css|svg)$/.test(file))
     .map(withSlashes);
-  // The manifest lists the modules that others import or start; children are programs of tests.
+  // The entry points are the manifest's exports, plus the child programs that tests spawn.
   const { exports = {} } = JSON.parse(readFileSync(join(directory, 'package.json'), 'utf8'));
   const exported = Object.values(exports).flatMap((paths) => {
     const file = paths.default?.replace(/^\.\/dist\/(.*)\.js$/, '$1.ts');
@@ -97,21 +97,21 @@ async function bundle(directory) {
   });
 }
 
-/** A program is made of all packages. */
+/** Rebundles an executable if the source of any package has changed. */
 async function updateProgram(name) {
   const directory = join(packages, name, 'dist');
   const dashboard = join(packages, 'dashboard', 'dist', dashboardModule);
   const inputs = [...programInputs, dashboard, ...allSources()];
   if (!isNewer(join(directory, 'program.cjs'), inputs)) {
     const input = { program: join(packages, name, 'src', 'main.ts') };
-    // Profiles need to know where each line comes from.
+    // The profiler needs source maps to attribute time to packages.
     await bundlePrograms(input, directory, { ...inOneFile, output: { sourcemap: 'hidden' } });
   }
-  // Scripts know the program by the name of its source.
+  // Some scripts start the executable as dist/main.js.
   writeFileSync(join(directory, 'main.js'), `import '../bin/${name}.js';\n`);
 }
 
-/** Names of modules have them on Windows, too. */
+/** Converts a path to forward slashes, which module specifiers use even on Windows. */
 function withSlashes(path) {
   return path.replaceAll(sep, '/');
 }

@@ -10,10 +10,10 @@ import { licencesOf } from './libraries.mjs';
 /** Files that are served unchanged. */
 const staticFiles = ['index.html', 'style.css', 'icon.svg'];
 
-/** The generated module, in the package's `dist`. */
+/** File name of the generated module in the package's `dist` directory. */
 export const dashboardModule = 'page-files.js';
 
-/** Builds the package in `directory`. */
+/** Builds the dashboard package located in `directory`. */
 export async function bundleDashboard(directory) {
   const [source, target] = [join(directory, 'src'), join(directory, 'dist')];
   const { output } = await build({

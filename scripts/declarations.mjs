@@ -1,22 +1,22 @@
 /**
- * Copies the declarations that libraries reach, with relative paths between packages. Names that
- * come through a package's index are imported from the files that declare them: the index leads to
- * much more than programs can see.
+ * Copies the declaration files that the public entry points reach, rewriting imports between
+ * packages as relative paths. A name imported through a package's index is imported from its
+ * declaring file instead, because the index would pull in many internal types.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const packages = fileURLToPath(new URL('../packages/', import.meta.url));
-/** As the compiler writes them. */
+/** These patterns match the exact formatting that tsc emits. */
 const namedImport = /^(import|export)( type)? \{([^}]*)\} from '([^']+)';/gm;
 const otherImport = /(\b(?:from |import |import\())'([^']+)'/g;
 const exportOfAll = /^export (?:type )?\* from '([^']+)';/gm;
 const declaration = /^export (?:declare )?(?:abstract )?(?:class|const|enum|function|interface|let|type) (\w+)/gm;
 
 /**
- * From the declaration files of the libraries, as the compiler wrote them, into `target`. They are
- * marked as CommonJS, which TypeScript takes from programs of both kinds.
+ * Copies the declaration files `libraries` and everything they import into `target`. The copies are
+ * marked as CommonJS, which TypeScript accepts from both ESM and CommonJS projects.
  */
 export function copyDeclarations(libraries, target) {
   const copied = new Set();
@@ -33,7 +33,7 @@ export function copyDeclarations(libraries, target) {
   writeFileSync(join(target, 'package.json'), '{ "type": "commonjs" }\n');
 }
 
-/** The text of a copy, and the files that it needs. */
+/** Returns a file's text with its imports rewritten, and the files that it imports. */
 function withRelativePaths(file) {
   const imported = [];
   const pathTo = (other) => {
@@ -59,13 +59,13 @@ function withRelativePaths(file) {
   return { text: text.replace(/\n\/\/# sourceMappingURL=.*/, ''), imported };
 }
 
-/** Of `type A, B as C`, where comments may stand before a name. */
+/** Parses an import list such as `type A, B as C`. A comment may precede each name. */
 function namesIn(text) {
   const parts = [...text.matchAll(/((?:\/\*.*?\*\/ )?(?:type )?)(\w+)(?: as (\w+))?/g)];
   return parts.map(([, before, name, alias = name]) => ({ before, name, alias }));
 }
 
-/** Where what `file` exports as `name` is declared, and as what; undefined: not found. */
+/** Returns the file and original name of the declaration that `file` exports as `name`, if any. */
 function declaredBy(file, name) {
   const text = readFileSync(file, 'utf8');
   if ([...text.matchAll(declaration)].some(([, declared]) => declared === name)) return { file, name };
@@ -83,8 +83,8 @@ function declaredBy(file, name) {
 }
 
 /**
- * The declaration file of this workspace that `specifier` means in `file`; undefined for libraries,
- * and for what is a path between copies already.
+ * Resolves `specifier` in `file` to a declaration file of this workspace. Returns undefined for
+ * third-party libraries and for paths that were already rewritten.
  */
 function fileOf(file, specifier) {
   if (/^\..*\.ts$/.test(specifier)) return join(dirname(file), specifier.replace(/\.ts$/, '.d.ts'));

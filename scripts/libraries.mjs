@@ -1,27 +1,27 @@
 /**
- * Third-party libraries inside the npm package: one file for each, for ES modules as for CommonJS,
- * and their licences, which ask to be passed on.
+ * Bundles third-party libraries into the npm package, one file each for both ESM and CommonJS,
+ * together with the license texts that must accompany them.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { build } from 'rolldown';
 
-/** Stands for a module without content. */
+/** Id of a virtual empty module. */
 const nothing = '\0nothing';
 
 /**
- * Most programs load none of them, and they would bring most of what npm installs: grpc-js 33
- * packages, prom-client 4 MB of tests. get-east-asian-width is an ES module, which Node.js 21 and
- * early 22 cannot `require`.
+ * These libraries are bundled because most applications never load them, yet they would dominate
+ * the installation: grpc-js adds 33 packages, and prom-client 4 MB of tests. get-east-asian-width
+ * is an ES module, which Node.js 21 and early 22 cannot `require`.
  */
 export const librariesInside = ['@grpc/grpc-js', 'croner', 'get-east-asian-width', 'jose', 'prom-client', 'yaml'];
 
-/** Its file in the package. */
+/** Returns the file name of a bundled library. */
 export function fileOf(library) {
   return `${basename(library)}.cjs`;
 }
 
-/** Writes their files into `directory`. */
+/** Writes the bundled libraries and their licenses to `directory`. */
 export async function bundleLibraries(directory) {
   const entries = librariesInside.map(async (id) => [`\0${id}`, await passOn(id)]);
   const texts = new Map([...(await Promise.all(entries)), [nothing, '']]);
@@ -35,22 +35,22 @@ export async function bundleLibraries(directory) {
   writeFileSync(join(directory, 'LICENCES.txt'), licencesOf(output.flatMap(({ moduleIds = [] }) => moduleIds)));
 }
 
-/** A module whose exports ES modules see by name, also where it is CommonJS. */
+/** Returns a wrapper module that gives a library named exports, even if it is CommonJS. */
 async function passOn(id) {
   const names = Object.keys(await import(id)).filter((name) => /^\w+$/.test(name) && name !== 'default');
   return `import * as library from '${id}';\nexport const { ${names} } = library;`;
 }
 
 /**
- * grpc-js loads its proto-loader for servers that describe themselves, which nobody here has: it
- * would bring twenty more libraries.
+ * Stubs out proto-loader, which would add 20 more libraries. grpc-js needs it only for server
+ * introspection, which quorate does not use.
  */
 function resolve(texts, id) {
   if (id === '@grpc/proto-loader') return nothing;
   return texts.has(id) ? id : undefined;
 }
 
-/** The licences of the packages that these files belong to. */
+/** Returns the license texts of the packages that contain these modules. */
 export function licencesOf(modules) {
   const folders = modules.map((path) => /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/.exec(path)?.[0]);
   const used = [...new Set(folders)].filter((folder) => folder !== undefined).toSorted();

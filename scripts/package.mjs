@@ -1,8 +1,8 @@
 /**
- * Makes what the npm package `quorate` holds, in `dist` at the root: its libraries and programs,
- * and the libraries' declarations. This workspace's packages are inside, and some third-party
- * libraries (libraries.mjs); npm installs the others, the `dependencies` of package.json. `npm
- * pack`, `npm publish` and an installation from git run it, after setup.mjs.
+ * Builds the contents of the `quorate` npm package in the root `dist` directory: libraries,
+ * executables and type declarations. Workspace packages and some third-party libraries are bundled;
+ * the rest are `dependencies` in package.json. It runs after setup.mjs during `npm pack`, `npm
+ * publish` and installation from git.
  */
 import { chmodSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -18,7 +18,7 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const packages = join(root, 'packages');
 const output = join(root, 'dist');
 const { engines } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
-/** Each module of the package, and the package and file that it is made of. */
+/** Maps each published module to its workspace package and source file. */
 const libraries = {
   quorate: ['quorate', 'index'],
   client: ['quorate', 'client'],
@@ -29,7 +29,8 @@ const libraryInputs = Object.fromEntries(
 );
 
 /**
- * The first statement of a library: an old Node.js is named before something that it lacks fails.
+ * Prepended to each entry point, so that an old Node.js fails with a clear message instead of a
+ * missing API.
  */
 const nodeMin = engines.node.replace('>=', '');
 const nodeCheck = `{
@@ -39,7 +40,7 @@ const nodeCheck = `{
 		throw new Error(\`quorate needs Node.js ${nodeMin} or newer, this is \${process.version}\`);
 }`;
 
-/** For all bundles. */
+/** Plugins shared by all bundles. */
 const plugins = [
   { name: 'old-node', renderChunk: checkNodeFirst },
   { name: 'libraries-inside', renderChunk: findInside },
@@ -56,11 +57,11 @@ copyDeclarations(
   join(output, 'types'),
 );
 
-/** The libraries as ES modules. */
+/** Writes the libraries as ES modules. */
 async function writeModules() {
   await build({
-    // With a program that kvctl starts: package.json has its path, which runners of earlier
-    // versions know. And with that of the threads that a member starts.
+    // Two more entry points are the standby guard, whose path in package.json older runners rely
+    // on, and the worker thread that reads large ranges.
     input: {
       ...libraryInputs,
       'standby/guard': sourceOf('standby', 'guard/main.ts'),
@@ -82,12 +83,13 @@ async function writeModules() {
 }
 
 /**
- * The programs, and the libraries for test runners and bundlers that only know `require`: they
- * share files with kvctl. kvd has all that it needs in one, since a server makes very many calls.
+ * Writes the executables, and CommonJS libraries for test runners and bundlers that support only
+ * `require`. The libraries share chunks with kvctl. kvd is self-contained, because calls across
+ * chunks would slow down its hot path.
  */
 async function writePrograms() {
   const shared = { ...libraryInputs, kvctl: sourceOf('kvctl', 'main.ts') };
-  // What all clients need, in one file, since each takes time to load. The rest is loaded later.
+  // Put the code that every client needs into one chunk to shorten startup. The rest loads lazily.
   const groups = [
     { name: 'common', test: /packages[\\/](?:base|client|proto|standby)[\\/]src[\\/](?!guard|http2|runner)/ },
   ];
@@ -98,7 +100,7 @@ async function writePrograms() {
   for (const name of ['kvd', 'kvctl']) writeStarter(name);
 }
 
-/** What starts a program, as it stands in the program's own package. */
+/** Copies an executable's launcher script from its package and adjusts its paths. */
 function writeStarter(name) {
   const text = readFileSync(join(packages, name, 'bin', `${name}.js`), 'utf8');
   const target = join(output, 'bin', `${name}.cjs`);
@@ -117,18 +119,19 @@ function requireDashboard(code, _chunk, { format }) {
   return code.replace('import("./dashboard.cjs")', 'Promise.resolve(require("./dashboard.cjs"))');
 }
 
-/** Has a file load the third-party libraries inside the package from where they are. */
+/** Rewrites a chunk's imports of bundled third-party libraries to their paths in the package. */
 function findInside(code, { fileName }) {
   const folder = `${fileName.includes('/') ? '../' : './'}libraries`;
-  // Behind `createRequire(…)`, too.
+  // The pattern also matches `createRequire(…)("id")`.
   return code.replace(/(?<=\b(?:from |import\(|require\()"|\)\(")[^"]+/g, (id) =>
     librariesInside.includes(id) ? `${folder}/${fileOf(id)}` : id,
   );
 }
 
 /**
- * Node links an ES module before it runs the first statement, and an old Node lacks some of the
- * names that are imported from it: they are looked up when the module runs, behind the check.
+ * Adds the version check to entry points. Node.js links an ES module before running it, so a named
+ * import that an old version lacks would fail before the check. Named imports of built-ins are
+ * therefore rewritten as destructuring.
  */
 function checkNodeFirst(code, { name, isEntry }) {
   const linkable = code.replace(/^import \{ (.*) \} from "(node:.*)";$/gm, (_, names, module) => {

@@ -6,17 +6,17 @@ import { isAbsolute } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { build } from 'rolldown';
 
-/** Files that a program depends on beside its sources. */
+/** Files other than its sources whose changes require rebundling an executable. */
 export const programInputs = [fileURLToPath(import.meta.url)];
 
-/** Whether an import means neither a file nor a package of this workspace. */
+/** Returns whether an import refers to neither a file nor a workspace package. */
 export function isThirdParty(id) {
   return !/^[.\0]/.test(id) && !isAbsolute(id) && !id.startsWith('@quorate/');
 }
 
 /**
- * For a program that shares nothing with others: what files that are loaded later need of it stays
- * in it. Calls between files cost time.
+ * Options for an executable that shares no chunks with others. Code that lazy chunks also need
+ * stays in the entry chunk, because calls across chunks are slower.
  */
 export const inOneFile = { preserveEntrySignatures: 'allow-extension' };
 

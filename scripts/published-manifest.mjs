@@ -1,7 +1,7 @@
 /**
- * The package.json of the npm package has nothing that only a checkout uses: npm warns everybody who
- * installs a package with scripts. npm packs the file as it lies there, so it is replaced just
- * before, and with `--restore` brought back right after.
+ * Removes development-only fields from package.json for publishing, because npm warns users who
+ * install a package that has scripts. npm packs the file from disk, so this script replaces it
+ * before packing, and `--restore` puts the original back afterward.
  */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -9,7 +9,7 @@ import { fileURLToPath } from 'node:url';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const manifest = join(root, 'package.json');
-/** Where npm packs nothing. */
+/** The original is saved under node_modules, which npm does not pack. */
 const kept = join(root, 'node_modules', '.package.json');
 
 if (process.argv.includes('--restore')) {

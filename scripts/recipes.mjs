@@ -1,6 +1,6 @@
 /**
- * The recipes: every file directly in packages/recipes/src is published as a module of its own,
- * `quorate/NAME`. What only one of them needs is in a folder beside it.
+ * Lists the recipes. Each file directly in packages/recipes/src is published as `quorate/NAME`.
+ * Their internal modules are in subdirectories.
  */
 import { readdirSync } from 'node:fs';
 

@@ -1,7 +1,6 @@
 /**
- * Brings a checkout to the state in which its programs run: dependencies as the lock file has them,
- * sources compiled. Runs before `npm start`, `npm test` and `npm pack`; says what it does, and
- * nothing when there is nothing to do.
+ * Prepares a checkout: installs the dependencies in the lock file and builds the sources. It runs
+ * before `npm start`, `npm test` and `npm pack`, and is silent if everything is up to date.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, statSync } from 'node:fs';
@@ -14,7 +13,7 @@ const nodeMin = [20, 19];
 checkNode();
 if (mustInstall()) {
   say('installing dependencies (npm ci)');
-  // `npm pack --dry-run` passes its options on.
+  // `npm pack --dry-run` passes its options to nested npm commands, so override that one.
   run(...npm('ci', '--no-dry-run', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'));
 }
 if (!existsSync(join(root, 'packages', 'kvd', 'dist'))) say('building');
@@ -23,7 +22,7 @@ run(process.execPath, join(root, 'scripts', 'build.mjs'));
 function checkNode() {
   const [major, minor] = process.versions.node.split('.').map(Number);
   if (major > nodeMin[0] || (major === nodeMin[0] && minor >= nodeMin[1])) return;
-  fail(`Node.js ${nodeMin.join('.')} or newer is needed, this is ${process.version}`);
+  fail(`Node.js ${nodeMin.join('.')} or newer is required, but this is ${process.version}`);
 }
 
 /** npm writes node_modules/.package-lock.json at the end of every installation. */
@@ -32,18 +31,18 @@ function mustInstall() {
   return !existsSync(installed) || statSync(join(root, 'package-lock.json')).mtimeMs > statSync(installed).mtimeMs;
 }
 
-/** The npm that runs this script, else the one on the PATH. */
+/** Returns a command for the npm that started this script, or else for the one on the PATH. */
 function npm(...args) {
   const script = process.env.npm_execpath;
   if (script?.endsWith('.js')) return [process.execPath, script, ...args];
-  // On Windows it is a file for the shell.
+  // On Windows, npm is a batch file that needs a shell.
   return process.platform === 'win32' ? ['cmd', '/c', 'npm', ...args] : ['npm', ...args];
 }
 
 function run(program, ...args) {
   const { status, error } = spawnSync(program, args, { cwd: root, stdio: 'inherit' });
   if (error !== undefined) fail(`${program}: ${error.message}`);
-  if (status !== 0) fail(`"${[program, ...args].join(' ')}" ended with ${status}`);
+  if (status !== 0) fail(`"${[program, ...args].join(' ')}" exited with code ${status}`);
 }
 
 function say(text) {

@@ -1,7 +1,7 @@
 /**
- * A cluster of three members on loopback, as the README's first command: starts the built kvd three
- * times, waits until all are healthy, says how to talk to them, and stops all on Ctrl-C. Data and
- * logs stay in ./data. A member that ends by itself is reported and not started again.
+ * `npm start`: runs a three-member cluster on loopback. It waits until all members are healthy,
+ * prints how to connect, and stops them on Ctrl-C. Data and logs are kept in ./data. A member that
+ * exits is reported but not restarted.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -32,7 +32,7 @@ let stopping = false;
 
 const taken = await takenPorts();
 if (taken.length > 0) {
-  console.error(`start: in use already: ${taken.join(', ')} on 127.0.0.1; is another cluster running?`);
+  console.error(`start: ports already in use on 127.0.0.1: ${taken.join(', ')}; is another cluster running?`);
   process.exit(1);
 }
 mkdirSync(dataDir, { recursive: true, mode: 0o700 });
@@ -63,11 +63,11 @@ function launch(member) {
     ...['--listen-peer-urls', peerUrl, '--initial-advertise-peer-urls', peerUrl],
     ...['--initial-cluster', members.map((one) => `${one.name}=${one.peerUrl}`).join(',')],
     ...['--initial-cluster-token', 'quorate-start', '--log-outputs', log],
-    // The cluster has no users, so keep other web pages in the developer's browser out.
+    // Authentication is off, so block requests from other sites in the developer's browser.
     ...['--cors', 'self', '--host-whitelist', 'auto'],
   ];
-  // In a group of its own: Ctrl-C reaches this process alone, which then ends the members in good
-  // order.
+  // Use a separate process group, so that Ctrl-C reaches only this process, which then stops the
+  // members gracefully.
   const child = spawn(process.execPath, args, {
     cwd: root,
     stdio: ['ignore', 'ignore', 'inherit'],
@@ -82,9 +82,9 @@ function ended(member, how) {
   running.delete(member);
   if (!stopping) {
     console.error(
-      `start: member ${member.name} ended with ${how}; the end of ${member.log}:\n${lastLines(member.log)}`,
+      `start: member ${member.name} exited with ${how}; last lines of ${member.log}:\n${lastLines(member.log)}`,
     );
-    if (running.size > 0) console.error(`start: ${running.size} of ${members.length} members go on`);
+    if (running.size > 0) console.error(`start: ${running.size} of ${members.length} members are still running`);
   }
   if (running.size > 0) return;
   console.log('start: all members have stopped, the data stays in ./data');
@@ -99,7 +99,7 @@ async function healthy(member) {
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
   if (stopping) return;
-  console.error(`start: member ${member.name} is not healthy; its log is ${member.log}`);
+  console.error(`start: member ${member.name} did not become healthy; see ${member.log}`);
   process.exitCode = 1;
   await stop();
 }
@@ -124,8 +124,8 @@ Ctrl-C stops it; the data stays in ./data.`);
 }
 
 /**
- * The first call ends the members one after another, so that one that leads has somebody to hand
- * leadership to; a second call kills what still runs.
+ * Stops the members one at a time, so that the leader can transfer leadership. A second call kills
+ * the remaining ones.
  */
 async function stop() {
   if (stopping) {
@@ -146,6 +146,6 @@ function lastLines(path) {
   try {
     return readFileSync(path, 'utf8').trimEnd().split('\n').slice(-5).join('\n');
   } catch {
-    return '(there is none)';
+    return '(no log file)';
   }
 }

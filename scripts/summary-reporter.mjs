@@ -1,9 +1,8 @@
 /**
- * Vitest reporter: ends every test run with one line that counts, `N passed, N failed, N skipped`,
- * after the names of the tests that were skipped and that failed, each with its reason: of a long
- * output often only the end is kept. A file that could not be loaded and a hook that failed count as
- * failed, once each, beside the tests. Written when the process exits, so that nothing comes after
- * it.
+ * A vitest reporter that ends each run with the line `N passed, N failed, N skipped`. It lists
+ * skipped and failed tests with their reasons just before, because CI often keeps only the tail of
+ * a log. A file that fails to load and a failed hook each count as one failure. The summary is
+ * printed at process exit, so that it is always last.
  */
 export default class SummaryReporter {
   #text = '';
@@ -21,8 +20,7 @@ export default class SummaryReporter {
         count[state === 'passed' || state === 'failed' ? state : 'skipped']++;
       }
     }
-    // The runner itself calls the run failed (or it was interrupted) for a reason that is no test:
-    // no tests found, for example.
+    // The run can fail or be interrupted without any failed test, for example if no tests match.
     if (reason !== 'passed' && count.failed === 0) count.failed = 1;
     const skipped = modules.flatMap((module) => skippedIn(module.children));
     const failed = [...unhandledErrors.map(reasonOfFailure), ...modules.flatMap(failedIn)];
@@ -34,7 +32,7 @@ function listed(title, names) {
   return names.length === 0 ? '' : `\n${title}:\n${names.map((name) => `  ${name}`).join('\n')}\n`;
 }
 
-/** A line for each failed test, and for each file or suite with errors of its own. */
+/** Returns one line per failed test, and per file or suite that has its own errors. */
 function failedIn(module) {
   const { relativeModuleId: file, children } = module;
   const suites = [...children.allSuites()].map((suite) => [suite.fullName, suite.errors()]);
@@ -44,21 +42,18 @@ function failedIn(module) {
     .map(([name, errors]) => `${[file, name].filter(Boolean).join(' > ')}: ${reasonOfFailure(errors[0])}`);
 }
 
-/** The first line of its message, which may be as long as what was compared. */
+/** Returns the first line of an error message, truncated because it can include large values. */
 function reasonOfFailure({ message }) {
   return String(message).trim().split('\n')[0].slice(0, 200);
 }
 
-/**
- * The file itself and its suites, where they have errors of their own: failed to load, failed in a
- * hook.
- */
+/** Counts the file and its suites that have their own errors, such as a load or hook failure. */
 function brokenParts(module) {
   const suites = [...module.children.allSuites()];
   return [module, ...suites].filter((part) => part.errors().length > 0).length;
 }
 
-/** A line for each skipped test; for a suite of which nothing ran, one for all of it. */
+/** Returns one line per skipped test, or a single line for a suite that was skipped entirely. */
 function skippedIn(children) {
   return [...children].flatMap((child) => {
     if (child.type === 'test') return isSkipped(child) ? [`${child.fullName}${reasonOf([child])}`] : [];

@@ -1,10 +1,10 @@
-// A cable between two TAP devices on which packets take a while: delay NEAR FAR SOCKET.
+// Forwards packets between two TAP devices with a configurable delay: delay NEAR FAR SOCKET.
 //
-// On the socket, a line with a number sets how many microseconds packets wait from now on, in both
-// directions. The answer is "ok".
+// Writing a line with a number to SOCKET sets the delay in microseconds, in both directions. The
+// response is "ok".
 //
-// Timers of Go and of Node.js fire on whole milliseconds, which is longer than a packet takes in a
-// data centre: this waits in select, to the microsecond.
+// Go and Node.js timers have a resolution of 1 ms, which exceeds data center latency, so this program
+// waits in select with microsecond precision.
 package main
 
 import (
@@ -31,13 +31,13 @@ type packet struct {
 	bytes []byte
 }
 
-// direction is one way through the cable. Packets keep their order.
+// direction forwards packets one way and preserves their order.
 type direction struct {
 	from, to int
 	queue    []packet
 }
 
-// delayUs is how long packets wait.
+// delayUs is the current one-way delay.
 var delayUs int64
 
 func main() {
@@ -79,10 +79,10 @@ func serve(listener net.Listener) {
 	}
 }
 
-// carry makes raw system calls: around others, Go's runtime wakes a thread every 20 µs.
+// carry makes raw system calls: with regular ones, Go's runtime wakes a thread every 20 µs.
 func carry(ways []*direction) {
 	runtime.LockOSThread()
-	// Of this thread: else the kernel lets it sleep 50 µs longer, to wake it together with others.
+	// Reduce this thread's timer slack. By default, the kernel delays wakeups by up to 50 µs.
 	syscall.RawSyscall(syscall.SYS_PRCTL, setTimerSlack, 1, 0)
 	buffer := make([]byte, packetBytesMax)
 	for {
@@ -143,7 +143,7 @@ func (way *direction) take(buffer []byte) {
 	}
 }
 
-// deliver passes on what is due. One that the other side cannot take is lost, as on any cable.
+// deliver forwards the packets that are due, and drops any that the receiver cannot accept.
 func (way *direction) deliver() {
 	for len(way.queue) > 0 && !time.Now().Before(way.queue[0].due) {
 		bytes := way.queue[0].bytes

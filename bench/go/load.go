@@ -1,7 +1,6 @@
-// The load generator on etcd's own Go client, for those who want to see what their programs will:
-// callers with one call under way each, spread over connections. It is given its task as an
-// argument, and then a turn on each line of its standard input, whose result it answers on a line
-// of its standard output, as bench/src/load/load-process.ts says.
+// A closed-loop load generator that uses etcd's Go client, to show what Go applications will see.
+// Each caller has one request in flight, and callers are spread over connections. It implements the
+// stdin and stdout protocol of bench/src/load/load-process.ts.
 package main
 
 import (
@@ -46,10 +45,10 @@ type result struct {
 	Operations int     `json:"operations"`
 }
 
-// One of so many transactions of txn-mixed writes.
+// One in this many txn-mixed transactions is a write.
 const mixedWrites = 5
 
-// caller keeps what it measured to itself: no lock, and no shared memory, between two calls.
+// caller records its own measurements, so that callers share no locks or memory.
 type caller struct {
 	client     *clientv3.Client
 	tookMs     []float64
@@ -91,12 +90,12 @@ func prepare(text string) (*load, error) {
 		return nil, err
 	}
 	if task.Token != "" {
-		return nil, fmt.Errorf("the Go client is not given tokens")
+		return nil, fmt.Errorf("the Go load generator does not support --users")
 	}
 	switch task.Operation {
 	case "put", "range", "serializable-range", "txn-write", "txn-mixed":
 	default:
-		return nil, fmt.Errorf("no operation %q with the Go client", task.Operation)
+		return nil, fmt.Errorf("the Go load generator does not support operation %q", task.Operation)
 	}
 	security, err := securityOf(task)
 	if err != nil {
@@ -137,7 +136,7 @@ func securityOf(task task) (*tls.Config, error) {
 	return &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: trusted}, nil
 }
 
-// run returns when the last answer is there.
+// run returns once all requests have completed.
 func (l *load) run(turn turn) {
 	atomic.StoreInt32(&l.isOver, 0)
 	var underWay sync.WaitGroup
@@ -178,7 +177,7 @@ func (l *load) call(c *caller) {
 	}
 }
 
-// ask makes the same requests as bench/src/load/requests.ts.
+// ask sends the same requests as bench/src/load/requests.ts.
 func (l *load) ask(client *clientv3.Client, number uint64) error {
 	var bytes [8]byte
 	binary.BigEndian.PutUint64(bytes[:], number)
@@ -202,7 +201,7 @@ func (l *load) ask(client *clientv3.Client, number uint64) error {
 	return err
 }
 
-// result is of the measured parts of all turns so far.
+// result summarizes the measured parts of all turns so far.
 func (l *load) result() result {
 	var found result
 	var all []float64

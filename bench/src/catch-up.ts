@@ -1,11 +1,10 @@
 /**
- * A follower that comes back needs the whole store while callers go on writing: how long until it
- * is level, and what the callers and the leader's memory feel of it. For kvd and, where installed,
- * etcd.
+ * Measures how a follower catches up from a snapshot while clients keep writing: the time it takes,
+ * the effect on write latency, and the leader's memory use.
  *
  *   npm run bench -- catch-up [--store-mb 300] [--value-bytes 100,50000,1000000] [--writers 24] [--only kvd]
- *     [--written-bytes N]       size of the values written meanwhile; that of the store's unless given
- *     [--puts-per-second 3000]  all writers together, and no more than [--mb-per-second 8]
+ *     [--written-bytes N]       size of the values written during the test (default: --value-bytes)
+ *     [--puts-per-second 3000]  total rate of all writers, capped by [--mb-per-second 8]
  */
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,14 +1,14 @@
-/** The report of `npm run bench -- clients`: Node.js clients with the same server and load. */
+/** Formats the results of the `clients` benchmark. */
 import type { EmbeddedResult, EmbeddedTask, NodeClient } from './embedded-load.ts';
 import { count, times } from './format.ts';
 import { markdownTable } from './report.ts';
 
-/** Medians of one client for one load. */
+/** Median results of one client for one workload. */
 export interface ClientRow extends EmbeddedResult, Pick<EmbeddedTask, 'operation' | 'callers'> {
   readonly client: NodeClient;
 }
 
-/** What the first client had to do with the same load; ratios are to that. */
+/** Returns the first client's row for the same workload, which is the baseline for ratios. */
 function baseOf(rows: readonly ClientRow[], { operation, callers }: ClientRow): ClientRow {
   return rows.find((row) => row.operation === operation && row.callers === callers)!;
 }

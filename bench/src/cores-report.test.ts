@@ -7,19 +7,19 @@ const row = {
   figures: { etcd: { member: 0.0001, thread: 0.00003 }, kvd: { member: 0.00004, thread: 0.000025 } },
 };
 
-test('eight cores help etcd, and kvd only as far as its busiest thread goes', () => {
+test('scales etcd to eight cores and limits kvd to its busiest thread', () => {
   const most = ceilings(row);
   expect(most.etcd).toBeCloseTo(80_000);
   expect(most.kvd).toBeCloseTo(40_000);
   expect(formatCores({ rows: [row] }).split('\n')[2]).toBe('| puts | 100 / 30 | 40 / 25 | 80,000 | 44,341 | 40,000 |');
 });
 
-test('work of other threads is limited by how many kvd has', () => {
+test('limits kvd by its thread count when other threads do most of the work', () => {
   const lists = { load: 'lists', figures: { kvd: { member: 0.01, thread: 0.001 } } };
   expect(ceilings(lists).kvd).toBeCloseTo(500);
 });
 
-test('nothing is said of a server that was not measured', () => {
+test('prints dashes for a server that was not measured', () => {
   const alone = { load: 'lists', figures: { kvd: row.figures.kvd } };
   expect(ceilings(alone).etcd).toBe(undefined);
   expect(formatCores({ rows: [alone] }).split('\n')[2]).toBe('| lists | – | 40 / 25 | – | – | 40,000 |');

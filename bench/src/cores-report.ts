@@ -1,13 +1,13 @@
-/** What follows for machines with eight cores from the processor time of an operation. */
+/** Estimates throughput on eight-core hosts from the CPU time per operation. */
 import { markdownTable } from './report.ts';
 import type { Kind } from './servers.ts';
 import type { Busiest } from './thread-times.ts';
 
 export interface CoresRow {
   readonly load: string;
-  /** Operations a second that etcd's documentation reports. */
+  /** Operations per second according to etcd's documentation. */
   readonly documented?: number;
-  /** Processor seconds of an operation. */
+  /** CPU seconds per operation. */
   readonly figures: Readonly<Partial<Record<Kind, Busiest>>>;
 }
 
@@ -15,20 +15,20 @@ export interface CoresFindings {
   readonly takenAt: string;
   readonly node: string;
   readonly versions: Readonly<Partial<Record<Kind, string>>>;
-  /** For which each load but the lists was measured on each server. */
+  /** Measured time per server and workload, except for the list workload. */
   readonly seconds: number;
-  /** Of the processors, that other programs took meanwhile, from 0 to 1. */
+  /** Fraction of the host's CPU time that other processes used during the run. */
   readonly othersShare: number;
   readonly rows: readonly CoresRow[];
 }
 
 const cores = 8;
-/** The thread that serves, and those that read lists. */
+/** The main thread plus the threads that read large ranges. */
 const busyThreadsOfKvd = 5;
 
 /**
- * The most that members with a machine of eight cores each can do: etcd spreads its work over all
- * of them, kvd can do no more than its busiest thread, and has few threads.
+ * Returns the maximum throughput with eight cores per member. etcd can use all cores. kvd is
+ * limited by its busiest thread and by its number of threads.
  */
 export function ceilings({ figures: { etcd, kvd } }: CoresRow): Readonly<Record<Kind, number | undefined>> {
   return { etcd: etcd && cores / etcd.member, kvd: kvd && Math.min(1 / kvd.thread, busyThreadsOfKvd / kvd.member) };
@@ -53,7 +53,7 @@ function micros(seconds: number): string {
   return Math.round(seconds * 1e6).toLocaleString('en-US');
 }
 
-/** Two digits: an estimate has no more. */
+/** Rounds to two significant digits, because the value is only an estimate. */
 function rate(perSecond: number | undefined): string {
   return perSecond === undefined ? '–' : Number(perSecond.toPrecision(2)).toLocaleString('en-US');
 }

@@ -1,8 +1,7 @@
 /**
- * Processor time of the busiest thread and of the busiest member for an operation, under the loads
- * for which etcd's documentation has figures, and for long lists: what a server can do on machines
- * with more cores than this one follows from them. Processor time varies less than throughput
- * where others use the machine, too.
+ * Measures the CPU time per operation of the busiest thread and the busiest member, for large lists
+ * and for the workloads in etcd's documentation. From these it estimates throughput on hosts with
+ * more cores. On a shared host, CPU time also varies less than throughput.
  *
  *   npm run bench -- cores [--seconds 4] [--rounds 3] [--only kvd]
  */
@@ -29,7 +28,7 @@ const { values } = parseArgs({
 });
 
 const usual = { callers: 1_000, valueBytes: 256, watchers: 0 } as const;
-/** With what etcd's documentation reports of each: `cores-report.ts` names the page. */
+/** `documented` is the throughput that etcd's documentation reports for version 3.2. */
 const loads: readonly (Load & { readonly name: string; readonly documented: number })[] = [
   { ...usual, operation: 'put', over: 'leader', name: 'puts to the leader of 3 members', documented: 44_341 },
   { ...usual, operation: 'put', over: 'all', name: 'puts to all 3 members', documented: 50_104 },

@@ -1,10 +1,10 @@
 /**
- * Loaded into a server with --import: samples its main thread between two messages on the IPC
- * channel, and answers both.
+ * Preloaded into a server with --import. One IPC message starts the CPU profiler on the main
+ * thread, and the next stops it and returns the profile.
  */
 import { Session } from 'node:inspector/promises';
 
-/** Between two samples. */
+/** Sampling interval of the profiler. */
 const intervalMicros = 200;
 
 const session = new Session();
@@ -25,5 +25,5 @@ async function startOrStop(): Promise<void> {
 }
 
 process.on('message', () => void startOrStop());
-// Asking is no reason to stay.
+// The IPC channel must not keep the server alive.
 process.channel?.unref();

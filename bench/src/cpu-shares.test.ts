@@ -9,7 +9,7 @@ const frame = (functionName: string, url: string) => ({
   columnNumber: 0,
 });
 
-test('what C++ does counts for who called it, and time without work does not count', () => {
+test('attributes native code to its caller and excludes idle time', () => {
   const nodes = [
     { id: 1, callFrame: frame('(root)', ''), children: [2, 3, 5, 7, 8] },
     { id: 2, callFrame: frame('(idle)', '') },
@@ -32,8 +32,8 @@ test('what C++ does counts for who called it, and time without work does not cou
 
   expect(Object.fromEntries(timeByPlace(profile))).toEqual({
     rpc: 1 + 8,
-    'sockets, in the kernel': 2,
-    'files, in the kernel': 3,
+    'sockets (kernel)': 2,
+    'files (kernel)': 3,
     lmdb: 4,
     'garbage collector': 6,
   });

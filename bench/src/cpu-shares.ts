@@ -1,20 +1,18 @@
-/**
- * Where the time of a CPU profile went: by package of this project, by others, and by what the
- * kernel did for whom.
- */
+/** Breaks a CPU profile down by workspace package, third-party library and type of system call. */
 import { existsSync, readFileSync } from 'node:fs';
 import type { Profiler } from 'node:inspector';
 import { SourceMap, type SourceMapPayload } from 'node:module';
 
 type ProfileNode = Profiler.ProfileNode;
 
-/** Microseconds by place, without the time in which the thread had nothing to do. */
+/** Returns microseconds per component, excluding idle time. */
 export function timeByPlace({ nodes, samples = [], timeDeltas = [] }: Profiler.Profile): Map<string, number> {
   const places = placesOf(nodes);
   const times = new Map<string, number>();
   samples.forEach((id, i) => {
     const place = places.get(id)!;
-    // A sample stands for the time until the next one; a delta is the time since the one before.
+    // A sample covers the time until the next one, but each delta is the time since the previous
+    // one.
     if (place !== idle) times.set(place, (times.get(place) ?? 0) + (timeDeltas[i + 1] ?? 0));
   });
   return times;
@@ -32,17 +30,17 @@ function placeOf({ callFrame }: ProfileNode, caller: ProfileNode | undefined): s
   const { functionName, url } = callFrame;
   if (functionName === '(idle)') return idle;
   if (functionName === '(garbage collector)') return 'garbage collector';
-  if (functionName === '(program)') return 'Node and V8: what is not JavaScript';
-  // Functions of C++ have no file: their callers show what they do.
+  if (functionName === '(program)') return 'Node.js and V8 native code';
+  // Native functions have no source file, so attribute them to their caller.
   if (url === '' && caller !== undefined && caller.callFrame.url !== '')
     return nativePlaceOf(sourceOf(caller.callFrame));
   return scriptPlaceOf(sourceOf(callFrame));
 }
 
-/** By path of the program; undefined for files that were not bundled from several. */
+/** Source maps by bundle path. The value is undefined for a file without a map. */
 const maps = new Map<string, SourceMap | undefined>();
 
-/** The file that a function was written in. */
+/** Returns the original source file of a call frame. */
 function sourceOf({ url, lineNumber, columnNumber }: ProfileNode['callFrame']): string {
   if (!url.endsWith('.cjs')) return url;
   if (!maps.has(url)) maps.set(url, mapOf(`${url}.map`));
@@ -57,8 +55,8 @@ function mapOf(path: string): SourceMap | undefined {
 }
 
 function nativePlaceOf(callerUrl: string): string {
-  if (callerUrl === 'node:fs') return 'files, in the kernel';
-  if (/^node:(net|internal\/stream_base_commons)/.test(callerUrl)) return 'sockets, in the kernel';
+  if (callerUrl === 'node:fs') return 'files (kernel)';
+  if (/^node:(net|internal\/stream_base_commons)/.test(callerUrl)) return 'sockets (kernel)';
   return scriptPlaceOf(callerUrl);
 }
 
@@ -67,5 +65,5 @@ function scriptPlaceOf(url: string): string {
   if (foreign !== null) return foreign[1]!;
   const own = /packages\/([^/]+)\//.exec(url);
   if (own !== null) return own[1]!;
-  return 'Node: streams, buffers, timers';
+  return 'Node.js streams, buffers and timers';
 }

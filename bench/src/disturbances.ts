@@ -1,4 +1,4 @@
-/** The operations that may delay a member's answers, and the data that each of them needs. */
+/** Background operations that can delay a member's responses, and the data that each one needs. */
 import { Client } from '@quorate/client';
 import {
   CompactionRequest,
@@ -18,7 +18,7 @@ import { H2Connection } from './load/h2-connection.ts';
 import type { Server } from './servers.ts';
 import { openWatchers } from './watchers.ts';
 
-/** Runs `work` while puts are timed and event loops watched. May be called several times. */
+/** Runs `work` while recording put latency and event loop delay. Can be called more than once. */
 export type Watched = (work: () => Promise<void>) => Promise<void>;
 
 export interface Disturbance {
@@ -32,18 +32,18 @@ const watcherCount = 10_000;
 const leaseCount = 100_000;
 const putsPerTxn = 100;
 const txnsAtOnce = 8;
-/** Operations that can be repeated go on for this long. */
+/** Minimum time for which a repeatable operation runs. */
 const leastMs = 4_000;
 const compactions = 3;
 const leaderChanges = 6;
 const leaderStaysMs = 1_000;
-/** Time enough for followers to have granted what the leader has. */
+/** Time for followers to apply the leader's lease grants. */
 const settleMs = 2_000;
 
 const { kv, maintenance } = services;
 const allKeys = { key: Buffer.from('filled/'), rangeEnd: Buffer.from('filled0') } as const;
 
-/** Of one member that {@link fillKeys} filled. */
+/** Operations for a single member that was populated by {@link fillKeys}. */
 export const loneDisturbances: readonly Disturbance[] = [
   { name: 'none', run: (_server, watched) => watched(() => pause(leastMs)) },
   {
@@ -69,15 +69,13 @@ export const loneDisturbances: readonly Disturbance[] = [
   { name: '10,000 events/s to 10,000 watchers', run: watch },
 ];
 
-/** Of three members that {@link grantMany} gave leases. */
+/** Operations for three members that hold the leases from {@link grantMany}. */
 export const clusterDisturbances: readonly Disturbance[] = [
   { name: 'none, three members', run: (_server, watched) => watched(() => pause(leastMs)) },
   { name: 'leader changes with 100,000 leases', run: changeLeaders },
 ];
 
-/**
- * A key that {@link loneDisturbances} watch: the first of those that puts at an even rate write.
- */
+/** The key that the fan-out scenario watches. It is the first key that the paced writer updates. */
 const watchedKey: string = '\0'.repeat(8);
 
 export async function fillKeys(endpoint: string): Promise<void> {
@@ -112,7 +110,7 @@ function rangeOfAll(): RangeRequest {
   return RangeRequest.create({ ...allKeys });
 }
 
-/** Rejects when there is no answer but a failure. Returns the bytes of the answer. */
+/** Sends a request and returns the size of the response in bytes. Rejects if the call fails. */
 async function must(connection: H2Connection, path: string, request: Buffer): Promise<number> {
   const bytes = await connection.drain(path, request);
   if (bytes === 0) throw new Error(`${path} failed`);

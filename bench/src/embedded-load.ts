@@ -1,10 +1,10 @@
 /**
- * One measurement of what a Node.js service gets, in a process of its own: closed-loop callers of
- * an embedded member, or of a server through a client for Node.js. The task is the first argument,
- * the result one line of JSON.
+ * Child process that measures closed-loop callers in a Node.js service, against either an embedded
+ * member or a server. It takes the task as its first argument and prints the result as one line of
+ * JSON.
  *
- * Every call is its own promise, as a service would make it; keys have 8 bytes, values 256, 10,000
- * keys are used in turn.
+ * Each call creates its own promise, as in a real service. Callers cycle through 10,000 8-byte keys
+ * with 256-byte values.
  */
 import { performance } from 'node:perf_hooks';
 import { Client, grpcTransport } from '@quorate/client';
@@ -12,10 +12,10 @@ import { Etcd3 } from 'etcd3';
 import { open } from 'quorate';
 import { Histogram } from './load/histogram.ts';
 
-/** The npm client `etcd3`, ours, and ours over grpc-js. */
+/** The client under test: `etcd3`, ours with its own transport, or ours over grpc-js. */
 export type NodeClient = 'etcd3' | 'quorate' | 'quorate over grpc-js';
 
-/** One measurement: the member or client, the operation, and the load. */
+/** Describes one measurement: the member or client, the operation and the concurrency. */
 export interface EmbeddedTask {
   readonly subject: { readonly dataDir: string } | { readonly endpoint: string; readonly client: NodeClient };
   readonly operation: 'put' | 'get';
@@ -28,9 +28,7 @@ export interface EmbeddedResult {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /**
-   * Of this process: with an embedded member that is everything, with a client the client's half.
-   */
+  /** CPU time of this process. It includes the server's work only if the member is embedded. */
   readonly cpuMicrosPerOperation: number;
 }
 
@@ -78,7 +76,8 @@ async function run(task: EmbeddedTask): Promise<EmbeddedResult> {
   const subject = await subjectOf(task.subject);
   const call = (key: string): Promise<unknown> =>
     task.operation === 'put' ? subject.put(key, value) : subject.get(key);
-  // Node.js 24 closes a connection to which thousands of calls are written at once.
+  // Node.js 24 closes a connection that receives thousands of calls in one write, so fill in
+  // batches.
   for (let at = 0; at < keys.length; at += fillAtOnce) {
     await Promise.all(keys.slice(at, at + fillAtOnce).map((key) => subject.put(key, value)));
   }

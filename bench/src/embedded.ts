@@ -1,10 +1,11 @@
 /**
- * Compares a member embedded in a Node.js service with an etcd server used through the npm client
- * `etcd3`: one member each, in turns; medians over the rounds.
+ * Compares one member embedded in a Node.js process with one etcd member accessed through the
+ * `etcd3` client. The two alternate, and results are medians over the rounds.
  *
- *   npm run bench -- embedded [--operations put,get] [--callers 1,100,1000] [--seconds 4] [--rounds 3] [--only embedded] [--plain]
+ *   npm run bench -- embedded [--operations put,get] [--callers 1,100,1000] [--seconds 4] [--rounds 3]
+ *     [--only embedded] [--plain]
  *
- * Both processes are started as docs/embedding.md says for many writes; with `--plain` neither is.
+ * Both Node.js processes use the tuning from docs/embedding.md unless `--plain` is given.
  */
 import { execFile } from 'node:child_process';
 import { rmSync } from 'node:fs';
@@ -33,7 +34,7 @@ const { values } = parseArgs({
   },
 });
 
-/** How a process that writes much is best started: docs/embedding.md. */
+/** Node.js flags that docs/embedding.md recommends for write-heavy processes. */
 const heapFlags = ['--max-semi-space-size=64', '--heap-growing-percent=400'];
 const hugePages = { GLIBC_TUNABLES: 'glibc.malloc.hugetlb=1' };
 
@@ -61,7 +62,7 @@ async function measure(rival: Rival, load: Load): Promise<EmbeddedResult> {
   }
 }
 
-/** Medians of one rival for one load. */
+/** Median results of one setup for one workload. */
 export interface EmbeddedRow extends Load, EmbeddedResult {
   readonly rival: Rival;
 }
@@ -82,7 +83,7 @@ async function main(): Promise<void> {
   const rivals: Rival[] =
     values.only === 'embedded' || findEtcd() === undefined ? ['embedded'] : ['etcd with etcd3', 'embedded'];
   process.stdout.write(
-    '| operation | callers | | per second | p50 | p99 | CPU µs here | ratio |\n| - | - | - | - | - | - | - | - |\n',
+    '| operation | callers | setup | requests/s | p50 | p99 | process CPU (µs) | ratio |\n| - | - | - | - | - | - | - | - |\n',
   );
   const rows: EmbeddedRow[] = [];
   for (const operation of values.operations.split(',') as Load['operation'][]) {

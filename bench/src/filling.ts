@@ -1,35 +1,35 @@
-/** Filling a member with many keys, as many callers would. */
+/** Populates a member with many keys, using concurrent callers. */
 import { PutRequest, RequestOp, services, TxnRequest } from '@quorate/proto';
 import { H2Connection } from './load/h2-connection.ts';
 
 export interface Filling {
   readonly endpoint: string;
   /**
-   * The keys written are those with these numbers, in no order that a store could like: half-open.
+   * Writes the keys numbered [from, to) in a scattered order, which defeats locality in the store.
    */
   readonly from: number;
   readonly to: number;
-  /** How many puts; as many as there are keys unless said. Beyond that they begin again. */
+  /** Number of puts. Defaults to the number of keys; further puts overwrite keys. */
   readonly count?: number;
   readonly valueBytes: number;
-  /** Puts in a transaction; one put at a time unless said. */
+  /** Puts per transaction. By default, each put is a separate request. */
   readonly putsPerTxn?: number;
 }
 
 const connectionCount = 20;
 const callers = 500;
 /**
- * A stride that shares no factor with any decimal count of keys visits each once, far from the one
- * before.
+ * This stride is coprime with round key counts, so it visits every key once, each far from the
+ * previous one.
  */
 const stride = 611_953;
 
-/** A key of 32 bytes. */
+/** Returns the 32-byte key with this number. */
 export function keyOf(number: number): Buffer {
   return Buffer.from(`key/${String(number).padStart(28, '0')}`);
 }
 
-/** Puts the keys and resolves when all are acknowledged. Throws when one is refused. */
+/** Writes the keys and resolves once all puts are acknowledged. Rejects if one fails. */
 export async function fill(filling: Filling): Promise<void> {
   const { endpoint, from, to, count = to - from, valueBytes, putsPerTxn = 1 } = filling;
   const connections = await Promise.all(Array.from({ length: connectionCount }, () => H2Connection.open(endpoint)));
@@ -54,7 +54,7 @@ export async function fill(filling: Filling): Promise<void> {
             ? [put.path, PutRequest.encode(puts[0]!)]
             : [txn.path, TxnRequest.encode(TxnRequest.create({ success: puts.map(requestOf) }))];
         connection.call(path, request, (answered) => {
-          if (!answered) reject(new Error('a put was refused'));
+          if (!answered) reject(new Error('a put failed while populating the store'));
           else issue(connection);
         });
       };

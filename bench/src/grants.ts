@@ -1,10 +1,10 @@
-/** Very many leases, granted by a hundred callers over ten connections. */
+/** Grants a large number of leases from 100 concurrent callers. */
 import { LeaseGrantRequest, services } from '@quorate/proto';
 import type { H2Connection } from './load/h2-connection.ts';
 
 const callers = 100;
 
-/** Grants the leases 1 to `count`. Rejects when one is refused. */
+/** Grants leases with ids 1 to `count`. Rejects if a grant fails. */
 export async function grantLeases(
   connections: readonly H2Connection[],
   { count, ttl }: { readonly count: number; readonly ttl: number },

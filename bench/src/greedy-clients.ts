@@ -1,6 +1,6 @@
 /**
- * Measures the latency of callers while other clients open 200 backups that they do not read, and
- * ask for 50 hashes of the whole store at once, on a member that may have 512 file descriptors.
+ * Measures put latency while other clients hold 200 snapshot streams open without reading them and
+ * request 50 concurrent hashes of the store. The member is limited to 512 file descriptors.
  *
  *   npm run bench -- greedy-clients [--backups 200] [--hashes 50] [--store-mb 100] [--seconds 10]
  */
@@ -32,7 +32,7 @@ const flags = ['--name', 'm', '--data-dir', join(directory, 'm'), '--log-level',
 const limited = ['-c', 'ulimit -n 512 && exec "$@"', '-', command, ...args, ...flags];
 const member = spawn('bash', limited, { stdio: ['ignore', 'inherit', 'inherit'] });
 
-/** Puts one after the other, and how long each took, in milliseconds. */
+/** Sends sequential puts for `ms` and returns their sorted latencies in milliseconds. */
 async function putFor(client: Client, ms: number): Promise<number[]> {
   const tookMs: number[] = [];
   for (const endMs = performance.now() + ms; performance.now() < endMs; ) {
@@ -43,7 +43,9 @@ async function putFor(client: Client, ms: number): Promise<number[]> {
   return tookMs.sort((a, b) => a - b);
 }
 
-/** Takes the first message and reads no more; resolves with what became of the stream by then. */
+/**
+ * Opens a snapshot stream and stops reading after one message. Returns "open" or the error text.
+ */
 async function openBackup(): Promise<string> {
   const client = new Client({ endpoints: [endpoint] });
   try {

@@ -1,9 +1,9 @@
 /**
- * Measures the CPU time of a put as the store grows: one member is filled up to one size after the
- * other, and at each overwrites keys spread over the whole store; medians over the rounds. kvd and,
- * where installed, etcd.
+ * Measures CPU time per put and memory use as the store grows. One member is filled to each size in
+ * turn, and callers then overwrite keys across the whole store.
  *
- *   npm run bench -- growth [--sizes 10000,100000,1000000,5000000] [--puts 200000] [--rounds 3] [--value-bytes 256] [--only kvd]
+ *   npm run bench -- growth [--sizes 10000,100000,1000000,5000000] [--puts 200000] [--rounds 3]
+ *     [--value-bytes 256] [--only kvd]
  */
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -33,7 +33,7 @@ const rounds = Number(values.rounds);
 const valueBytes = Number(values['value-bytes']);
 const port = 25_990;
 
-/** A store of a size. */
+/** Results for one store size. */
 interface Sample {
   readonly kind: Kind;
   readonly keyCount: number;
@@ -50,8 +50,7 @@ async function measure(kind: Kind): Promise<Sample[]> {
   const { endpoint } = member;
   try {
     await member.start();
-    // So that the smallest store is not the one whose puts are of code that is still being
-    // compiled.
+    // Warm up first, so that JIT compilation does not distort the result for the smallest store.
     const smallest = Math.min(...sizes);
     await fill({ endpoint, from: 0, to: smallest, count: putCount, valueBytes });
     let filled = smallest;
@@ -96,7 +95,7 @@ const lines = samples.map((sample) => {
   ];
   return `| ${cells.join(' | ')} |`;
 });
-const head = '| | keys | CPU of a put | to the smallest | puts/s | resident |\n| --- | --- | --- | --- | --- | --- |';
+const head = '| server | keys | CPU per put | ratio to smallest | puts/s | RSS |\n| --- | --- | --- | --- | --- | --- |';
 process.stdout.write(`${head}\n${lines.join('\n')}\n`);
 const file = writeResults(values.output, { versions, valueBytes, putCount, rows: samples });
 process.stdout.write(`\nwritten to ${file}\n`);

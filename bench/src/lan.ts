@@ -1,7 +1,4 @@
-/**
- * Three hosts with a network between them on this machine (bench/lan.sh), and how long packets take
- * there.
- */
+/** Controls the simulated three-host network of bench/lan.sh and its packet delay. */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { connect } from 'node:net';
@@ -11,23 +8,23 @@ import { buildGo } from './go-program.ts';
 import { median } from './report.ts';
 import { type Host, root } from './servers.ts';
 
-/** Packets from and to the second and the third can be delayed. */
+/** The simulated hosts. Traffic to and from the second and third can be delayed. */
 export const hosts: readonly Host[] = [1, 2, 3].map((number) => ({
   address: `10.77.0.${number}`,
   prefix: ['ip', 'netns', 'exec', `host${number}`],
 }));
 const connectionsTimed = 21;
 
-/** Names the missing requirement of the simulated network; undefined when this machine has all. */
+/** Returns the requirement of the simulated network that this host lacks, if any. */
 export function missingForLan(): string | undefined {
-  if (process.getuid?.() !== 0) return 'root, to make network namespaces';
+  if (process.getuid?.() !== 0) return 'root, to create network namespaces';
   const absent = ['unshare', 'ip', 'go'].filter((name) => spawnSync('sh', ['-c', `command -v ${name}`]).status !== 0);
   return absent.length === 0 ? undefined : `${absent.join(', ')}: apt-get install iproute2 golang-go`;
 }
 
 /**
- * Runs a command on the network, which ends with it, and returns its exit code. The last argument
- * of the command is the directory for {@link delayHost}.
+ * Runs a command on a temporary simulated network and returns its exit code. Appends the directory
+ * for {@link delayHost} to the command's arguments.
  */
 export function runOnLan(command: readonly string[]): number {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-lan-'));
@@ -41,13 +38,13 @@ export function runOnLan(command: readonly string[]): number {
   }
 }
 
-/** From now on, packets from a host and to it take so long. */
+/** Sets the one-way delay of packets to and from a host. */
 export async function delayHost(directory: string, host: number, milliseconds: number): Promise<void> {
   const socket = connect(join(directory, `delay${host}`));
   socket.write(`${Math.round(milliseconds * 1_000)}\n`);
   let answer = '';
   for await (const chunk of socket) answer += String(chunk);
-  if (answer !== 'ok\n') throw new Error(`the cable of host ${host} does not answer`);
+  if (answer !== 'ok\n') throw new Error(`the delay process for host ${host} did not respond`);
 }
 
 /** Median time to open a TCP connection. */

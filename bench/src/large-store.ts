@@ -1,17 +1,17 @@
 /**
- * What handles a store as a whole, with a large one: starts after its values were overwritten, a new
- * member while callers write, backup and restore. Fills a single member once, and does the steps
- * asked for, in this order.
+ * Measures whole-store operations on a very large store: startup after its values were overwritten,
+ * adding a member under write load, and backup and restore. It fills one member once and runs the
+ * selected steps in that order.
  *
  *   npm run bench -- large-store [--store-mb 15000] [--steps starts,join,backups] [--only kvd]
- *     [--value-bytes 10000]   and half as many, and anything between
- *     [--overwrites 1]        times that the whole store is overwritten before a start, compacted after each half
- *     [--mb-per-second 10]    writes while the new member gets the store
- *     [--new-member DIR]      where the new member has its data: on a disk of its own, as a machine would have
- *     [--rounds 1]            restores of each program
- *     [--reuse]               go on with the member that a run with KEEP=1 has left
+ *     [--value-bytes 10000]   maximum value size; the minimum is half of it
+ *     [--overwrites 1]        full overwrites before the restarts, with a compaction after each half
+ *     [--mb-per-second 10]    write rate while the new member receives the snapshot
+ *     [--new-member DIR]      data directory of the new member, ideally on a separate disk
+ *     [--rounds 1]            number of restores with each tool
+ *     [--reuse]               reuse the data from a run with KEEP=1
  *
- * It takes three times the space of the store under --directory, and removes all of it.
+ * It needs three times the store's size under --directory, and deletes its data afterward.
  */
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -51,7 +51,7 @@ function tell(line: object): void {
   process.stdout.write(`${JSON.stringify(line)}\n`);
 }
 
-/** Overwrites half of the values, anywhere in the store, and forgets the old ones. */
+/** Overwrites half of the values, scattered across the store, and compacts the old versions. */
 async function overwriteHalf(client: Client, stored: StoredValues, isFirst: boolean): Promise<void> {
   const half = Math.floor(stored.count / 2);
   await writeRows(client, isFirst ? scattered(stored, 0, half) : scattered(stored, half, stored.count));

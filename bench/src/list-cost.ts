@@ -1,4 +1,4 @@
-/** Processor time that a long list costs a server. */
+/** Measures the CPU time that a server spends on a large range request. */
 import { Client } from '@quorate/client';
 import { PutRequest, RequestOp, services } from '@quorate/proto';
 import { H2Connection } from './load/h2-connection.ts';
@@ -7,15 +7,17 @@ import type { Server } from './servers.ts';
 import { type Busiest, ThreadTimes } from './thread-times.ts';
 
 export interface ListedKeys {
-  /** They begin with it, and a slash. */
+  /** The keys have the prefix `<name>/`. */
   readonly name: string;
   readonly count: number;
   readonly valueBytes: number;
 }
 
-/** Not measured: the thread that reads lists starts with the first ones, and V8 compiles. */
+/** Unmeasured lists that start the reader threads and trigger JIT compilation. */
 const warmUpLists = 200;
-/** A member commits to its store within so long, and reads from there afterwards. */
+/**
+ * Time within which a member commits writes to its store. Later reads are served from the store.
+ */
 const commitMs = 1_000;
 
 export async function fillKeys(server: Server, { name, count, valueBytes }: ListedKeys): Promise<void> {
@@ -33,15 +35,15 @@ export async function fillKeys(server: Server, { name, count, valueBytes }: List
   await new Promise((resolve) => setTimeout(resolve, commitMs));
 }
 
-/** Lists that are measured, and how many clients ask for them at once, two on each connection. */
+/** Number of lists to measure, and number of concurrent clients (two per connection). */
 export interface Listing {
   readonly lists: number;
   readonly clients: number;
 }
 
 /**
- * Writes the keys, lists them, and returns the seconds of one list. Of kvd, the thread is the main
- * one: there are more of those that read lists where there are more processors.
+ * Writes the keys, lists them, and returns the CPU seconds per list. For kvd, `thread` is the main
+ * thread, because the number of reader threads grows with the number of cores.
  */
 export async function costOfList(server: Server, keys: ListedKeys, { lists, clients }: Listing): Promise<Busiest> {
   await fillKeys(server, keys);
@@ -52,7 +54,7 @@ export async function costOfList(server: Server, keys: ListedKeys, { lists, clie
     const client = async (connection: H2Connection): Promise<void> => {
       while (left-- > 0) {
         const bytes = await connection.drain(services.kv.methods.range.path, listRequest(keys.name));
-        if (bytes < keys.count * keys.valueBytes) throw new Error('keys are missing');
+        if (bytes < keys.count * keys.valueBytes) throw new Error('the range response is missing keys');
       }
     };
     await Promise.all(Array.from({ length: clients }, (_, i) => client(connections[i >> 1]!)));

@@ -1,12 +1,11 @@
 /**
- * What a long list costs a server in processor time, and how long puts take beside clients that
- * list without pause. kvd and, where installed, etcd take turns, with the same puts; a server that
- * waits is suspended. Medians over the rounds.
+ * Measures the CPU time of a large range request, and put latency while other clients list
+ * continuously. The servers alternate, and results are medians over the rounds.
  *
  *   npm run bench -- lists [--keys 1000] [--value-bytes 5000] [--lists 1000] [--clients 20]
  *     [--listers 10] [--listed-mb 100] [--seconds 5] [--rounds 3] [--only kvd]
  *
- * Linux only. `--listers 0` leaves out the second part.
+ * Linux only. `--listers 0` skips the latency measurement.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -105,12 +104,12 @@ try {
   const head = [
     ...[
       '',
-      'a list: main thread (of etcd the busiest)',
+      'CPU per list: main thread (etcd: busiest)',
       'all threads',
-      'puts/s and p99 alone',
-      `beside ${values.listers} clients that list`,
+      'baseline puts/s, p99',
+      `with ${values.listers} listing clients`,
     ],
-    ...['p99 of usual', 'MB/s listed'],
+    ...['p99 ratio', 'MB/s listed'],
   ];
   const lines = [...found].map(([server, { cost, rounds }]) => lineOf(server, cost, rounds));
   process.stdout.write(`${markdownTable(head, lines)}\n`);

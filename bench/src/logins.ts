@@ -1,7 +1,7 @@
 /**
- * Measures the puts of 100 callers while users log in at an even rate: with a right password, as
- * after a restart, and with wrong ones, of which each has to be hashed. Turns without and with
- * logins alternate.
+ * Measures the puts of 100 callers while users log in at a fixed rate: first with the correct
+ * password, as after a restart, and then with wrong passwords, each of which must be hashed. Turns
+ * with and without logins alternate.
  *
  *   npm run bench -- logins [--logins 100] [--turns 5] [--seconds 2] [--only kvd]
  */
@@ -31,7 +31,7 @@ const measuredMs = Number(values.seconds) * 1_000;
 const basePort = 26_990;
 const load = { operation: 'put', callers: 100, over: 'leader', valueBytes: 256, watchers: 0 } as const;
 
-/** Logs in at the rate, whether or not those before were answered. */
+/** Sends logins at a fixed rate, without waiting for earlier ones to complete. */
 class Logins {
   readonly #client: Client;
   readonly #passwordOf: (n: number) => string;
@@ -47,7 +47,7 @@ class Logins {
     this.#timer = setInterval(() => this.#sendDue(), 1);
   }
 
-  /** Resolves when all are answered, with the answers and the median time. */
+  /** Waits for all logins, then returns their counts by outcome and their median latency. */
   async stop(): Promise<object> {
     clearInterval(this.#timer);
     await Promise.all(this.#sent);
@@ -67,7 +67,7 @@ class Logins {
   }
 }
 
-/** Puts in turns: without logins, and while users log in with passwords from `passwordOf`. */
+/** Measures puts in alternating turns, without logins and with logins that use `passwordOf`. */
 async function measure(server: Server, token: string, passwordOf: (n: number) => string): Promise<object> {
   const client = new Client({ endpoints: server.endpoints });
   const alone = new LoadProcess({ ...taskFor(server, load), token });
@@ -98,7 +98,7 @@ function figures({ perSecond, p50Ms, p99Ms }: LoadResult): object {
   return { perSecond: Math.round(perSecond), p50Ms: Number(p50Ms.toFixed(1)), p99Ms: Number(p99Ms.toFixed(1)) };
 }
 
-/** Heartbeats that the first member sent late, and elections that it saw, from its metrics. */
+/** Reads the first member's counts of late heartbeats and leader changes from its metrics. */
 async function heartbeats({ endpoints }: Server): Promise<{ readonly late: number; readonly elections: number }> {
   const metrics = await (await fetch(`http://${endpoints[0]}/metrics`)).text();
   const metric = (name: string): number => Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(metrics)?.[1] ?? 0);

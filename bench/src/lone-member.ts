@@ -1,7 +1,4 @@
-/**
- * One member on data of its own, which can be stopped, killed and started again, and is looked at
- * from outside.
- */
+/** Runs a single member that can be stopped, killed and restarted, and reports its resource use. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, mkdirSync, openSync, readdirSync, readFileSync, statSync } from 'node:fs';
@@ -9,21 +6,21 @@ import { Agent, get } from 'node:http';
 import { join } from 'node:path';
 import { type Kind, programOf } from './servers.ts';
 
-/** Memory of a process as Linux counts it, in bytes. */
+/** Memory use of a process in bytes, as reported by Linux. */
 export interface Memory {
   readonly resident: number;
   /**
-   * Of it, what no file backs: heaps. The rest are pages of the store and of programs, which the
-   * system can take back.
+   * Resident memory that is not file-backed, mainly heaps. The rest is mapped store and executable
+   * pages, which the kernel can reclaim.
    */
   readonly anonymous: number;
-  /** The most that was ever resident. */
+  /** Peak resident set size. */
   readonly peak: number;
 }
 
-/** Files of a member, as the file system counts them. */
+/** Disk space allocated to a member's files. */
 export interface Disk {
-  /** The store: lmdb's file here, bbolt's there. */
+  /** Size of the lmdb file for kvd, or the bbolt file for etcd. */
   readonly storeBytes: number;
   readonly totalBytes: number;
 }
@@ -32,7 +29,7 @@ export interface LoneMemberOptions {
   readonly kind: Kind;
   readonly directory: string;
   readonly port: number;
-  /** Flags for Node.js; none for etcd. */
+  /** Node.js flags. Ignored for etcd. */
   readonly nodeFlags?: readonly string[];
 }
 
@@ -42,7 +39,7 @@ const statBlockBytes = 512;
 /** Clock ticks per second of /proc/<pid>/stat. */
 const ticksPerSecond = 100;
 
-/** A member and its process, if one runs. */
+/** A member, and its process while one is running. */
 export class LoneMember {
   readonly endpoint: string;
   readonly #options: LoneMemberOptions;
@@ -55,7 +52,7 @@ export class LoneMember {
     mkdirSync(options.directory, { recursive: true });
   }
 
-  /** Starts a process and resolves when /health says yes, with the milliseconds since the start. */
+  /** Starts the process and waits until /health succeeds. Returns the elapsed milliseconds. */
   async start(): Promise<number> {
     const { kind, directory, port, nodeFlags = [] } = this.#options;
     const { command, args } = programOf(kind);
@@ -74,14 +71,14 @@ export class LoneMember {
     closeSync(log);
     this.#child = child;
     while (!(await this.#isHealthy())) {
-      if (child.exitCode !== null) throw new Error(`${kind} ended with ${child.exitCode}, see ${directory}/log`);
-      if (performance.now() - startedMs > healthyWithinMs) throw new Error(`${kind} does not become healthy`);
+      if (child.exitCode !== null) throw new Error(`${kind} exited with code ${child.exitCode}; see ${directory}/log`);
+      if (performance.now() - startedMs > healthyWithinMs) throw new Error(`timed out waiting for ${kind} to become healthy`);
       await new Promise((resolve) => setTimeout(resolve, pollMs));
     }
     return performance.now() - startedMs;
   }
 
-  /** Ends the process, by SIGTERM or SIGKILL, and waits until it is gone. */
+  /** Sends the signal and waits for the process to exit. */
   async end(signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
     const child = this.#child;
     if (child === undefined || child.exitCode !== null || child.signalCode !== null) return;
@@ -95,13 +92,13 @@ export class LoneMember {
     return { resident: bytes('VmRSS'), anonymous: bytes('RssAnon'), peak: bytes('VmHWM') };
   }
 
-  /** CPU seconds of the process so far, all threads. */
+  /** Returns the CPU seconds that all threads of the process have used. */
   cpuSeconds(): number {
     const fields = readFileSync(`/proc/${this.#child!.pid}/stat`, 'utf8').split(') ')[1]!.split(' ');
     return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
   }
 
-  /** Milliseconds for which the thread that serves had a processor so far. */
+  /** Returns the CPU milliseconds that the main thread has used. */
   mainThreadMs(): number {
     const { pid } = this.#child!;
     return Number(readFileSync(`/proc/${pid}/task/${pid}/schedstat`, 'latin1').split(' ', 1)[0]) / 1e6;

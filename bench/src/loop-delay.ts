@@ -1,8 +1,8 @@
-/** A server's own measure of its event loop, and what else benchmarks read off its metrics. */
+/** Reads a server's metrics, including its event loop delay. */
 
 /**
- * The upper bound of the bucket in which the 99th percentile lies, since an earlier reading; kvd
- * only.
+ * Estimates the p99 event loop delay since the previous reading, as the upper bound of its
+ * histogram bucket. Only kvd exports this metric.
  */
 export class LoopDelay {
   readonly #endpoint: string;
@@ -12,7 +12,7 @@ export class LoopDelay {
     this.#endpoint = endpoint;
   }
 
-  /** Milliseconds; undefined where the server does not tell. */
+  /** Returns milliseconds, or undefined if the server does not export the metric. */
   async p99Ms(): Promise<number | undefined> {
     const metrics = await metricsOf(this.#endpoint);
     const rows = [...metrics.matchAll(/^quorate_event_loop_delay_seconds_bucket\{le="([^"]+)"\} (\S+)$/gm)];
@@ -24,7 +24,7 @@ export class LoopDelay {
   }
 }
 
-/** The text of its metrics. */
+/** Fetches a server's metrics in Prometheus text format. */
 export async function metricsOf(endpoint: string): Promise<string> {
   return (await fetch(`http://${endpoint}/metrics`)).text();
 }

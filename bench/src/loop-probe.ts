@@ -1,20 +1,17 @@
 /**
- * Loaded into a server with --import: measures its event loop and reports on request, over the IPC
- * channel. The delay of turns includes the time for which the machine had no processor for them;
- * Linux reports how much of it they worked.
+ * Preloaded into a server with --import. Measures event loop delay and reports it over IPC on
+ * request. The delay includes time spent waiting for a CPU, so on Linux the probe also reports the
+ * main thread's actual CPU time.
  */
 import { openSync, readSync } from 'node:fs';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 
-/** Milliseconds since the last report; bytes of memory now. */
+/** Delays in milliseconds since the last report, and current memory use. */
 export interface LoopReport {
-  /** By which turns of the event loop were late. */
+  /** The 99th percentile of event loop delay. */
   readonly p99Ms: number;
   readonly maxMs: number;
-  /**
-   * The longest processor time of the loop's thread between two samples; 0 where the system does
-   * not report it.
-   */
+  /** Maximum CPU time of the main thread between two samples, or 0 if the OS does not report it. */
   readonly workMaxMs: number;
   readonly residentBytes: number;
 }
@@ -22,7 +19,7 @@ export interface LoopReport {
 const histogram = monitorEventLoopDelay({ resolution: 1 });
 histogram.enable();
 
-/** Of the main thread: nanoseconds on the processor, and others that are not needed. */
+/** The main thread's schedstat file, whose first field is its CPU time in nanoseconds. */
 const scheduled = openScheduled();
 const text = Buffer.alloc(128);
 let workedMs = 0;
@@ -32,7 +29,7 @@ function openScheduled(): number | undefined {
   try {
     return openSync(`/proc/self/task/${process.pid}/schedstat`, 'r');
   } catch {
-    // Not Linux, or without these figures.
+    // This is not Linux, or the kernel has no scheduler statistics.
     return undefined;
   }
 }
@@ -61,5 +58,5 @@ process.on('message', () => {
   workMaxMs = 0;
   process.send?.(report);
 });
-// Asking is no reason to stay.
+// The IPC channel must not keep the server alive.
 process.channel?.unref();

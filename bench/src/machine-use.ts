@@ -1,22 +1,24 @@
 /**
- * How much of the processors other programs took while a benchmark ran. Two rivals that take turns
- * do not meet the same neighbours, so the ratios of a disturbed run say nothing.
+ * Measures how much CPU other processes used during a benchmark. Servers that take turns see
+ * different interference, so ratios from a busy host are meaningless.
  */
 import { readFileSync } from 'node:fs';
 
-/** Above this, a run is disturbed. The system itself takes some for disks and sockets. */
+/**
+ * A run is invalid above this fraction. The kernel itself uses some CPU for disk and network I/O.
+ */
 export const othersShareMax = 0.1;
 
-/** Clock ticks since the machine started, all processors together. */
+/** Clock ticks since boot, summed over all CPUs. */
 export interface Ticks {
   readonly all: number;
-  /** Spent in processes. */
+  /** Ticks spent running processes. */
   readonly busy: number;
-  /** Of it, by this process and by all its descendants that have ended. */
+  /** The part of `busy` used by this process and its exited descendants. */
   readonly own: number;
 }
 
-/** From /proc/stat and /proc/self/stat, see proc(5). */
+/** Parses the contents of /proc/stat and /proc/self/stat; see proc(5). */
 export function ticksOf(machine: string, self: string): Ticks {
   const [user, nice, system, idle, ioWait, , , steal = 0] = machine
     .split('\n')[0]!
@@ -25,19 +27,19 @@ export function ticksOf(machine: string, self: string): Ticks {
     .slice(1)
     .map(Number);
   const busy = user! + nice! + system! + steal;
-  // The name of the program, in brackets, may hold spaces.
+  // The command name in parentheses can contain spaces.
   const fields = self.slice(self.lastIndexOf(')') + 2).split(' ');
   const own = fields.slice(11, 15).reduce((sum, text) => sum + Number(text), 0);
   return { all: busy + idle! + ioWait!, busy, own };
 }
 
-/** The share of all processors that others took between two readings, from 0 to 1. */
+/** Returns the fraction of total CPU time that other processes used between two readings. */
 export function othersShare(before: Ticks, after: Ticks): number {
   const others = after.busy - before.busy - (after.own - before.own);
   return Math.max(0, others) / Math.max(1, after.all - before.all);
 }
 
-/** A reading as of now. Processes that were started from here count once they have ended. */
+/** Takes a reading. Child processes count as our own only after they have exited. */
 export function readTicks(): Ticks {
   return ticksOf(readFileSync('/proc/stat', 'utf8'), readFileSync('/proc/self/stat', 'utf8'));
 }

@@ -1,10 +1,13 @@
 /**
- * The benchmark: kvd and, where installed, etcd take turns (A B A B) under the same load on the
- * same disk; medians and ratios are printed as a table and written as JSON. Every combination of
- * what the lists say is measured:
+ * The default benchmark. kvd and, if installed, etcd alternate under the same workload on the same
+ * disk. It measures every combination of the listed values, prints medians and ratios, and saves
+ * them as JSON.
  *
- *   npm run bench -- [--members 1,3] [--operations put,range,txn-mixed] [--callers 1,100,1000] [--over leader,all]
- *     [--values 256] [--watchers 0] [--seconds 4] [--rounds 3] [--only kvd] [--users] [--tls] [--cold] [--client go]
+ *   npm run bench -- [--members 1,3] [--operations put,range] [--callers 1,100,1000] [--over leader]
+ *     [--values 256] [--watchers 0] [--seconds 4] [--rounds 3] [--only kvd] [--users] [--tls] [--cold]
+ *     [--client go] [--directory DIR] [--output DIR]
+ *
+ * docs/internals/benchmarks.md describes each option.
  */
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -39,7 +42,7 @@ const { values } = parseArgs({
 const numbers = (list: string): number[] => list.split(',').map(Number);
 
 function loads(members: number): Load[] {
-  // One member is all there are.
+  // With one member, connecting to all members is the same as connecting to the leader.
   const overs = (members === 1 ? ['leader'] : values.over.split(',')) as Load['over'][];
   return overs.flatMap((over) =>
     (values.operations.split(',') as Operation[]).flatMap((operation) =>
@@ -52,11 +55,11 @@ function loads(members: number): Load[] {
   );
 }
 
-/** Undefined for this benchmark's own. Throws for a client that there is not. */
+/** Returns the load generator's command, or undefined for the built-in one. Throws if unknown. */
 function generatorOf(client: string): readonly string[] | undefined {
   if (client === 'own') return undefined;
   if (client === 'go') return goGenerator();
-  throw new Error(`--client is own or go, not ${client}`);
+  throw new Error(`--client must be "own" or "go", not "${client}"`);
 }
 
 const settings = {

@@ -1,7 +1,6 @@
 /**
- * Measures the costs of a million keys: memory after filling and after a start, bytes on the disk,
- * and the time from the start of the process to healthy, after a clean stop and after a kill. kvd
- * and, where installed, etcd, in turn on the same disk.
+ * Measures one member with a million keys: memory use after loading and after a restart, disk
+ * space, and startup time after a clean shutdown and after SIGKILL.
  *
  *   npm run bench -- memory [--keys 1000000] [--value-bytes 256] [--starts 3] [--only kvd] [--directory DIR]
  */
@@ -30,7 +29,9 @@ const keyCount = Number(values.keys);
 const valueBytes = Number(values['value-bytes']);
 const startCount = Number(values.starts);
 
-/** A process that has just worked gives memory back for a while: it is looked at after so long. */
+/**
+ * Time to wait before sampling memory, because a process keeps releasing it after a burst of work.
+ */
 const settleMs = 5_000;
 const port = 25_890;
 
@@ -89,24 +90,24 @@ const medianOf = (starts: readonly Start[], read: (start: Start) => number): num
 const megabytes = (bytes: number): string => `${Math.round(bytes / 1e6)} MB`;
 const seconds = (value: number): string => `${value.toFixed(2)} s`;
 
-/** The printed rows: the name of a figure, how it is read, how it is written. */
+/** Rows of the output table: a title, a function that reads the value, and a formatter. */
 const figures: readonly (readonly [string, (found: Findings) => number, (value: number) => string])[] = [
-  ['resident after filling', (found) => found.afterFill.resident, megabytes],
-  ['– of it anonymous', (found) => found.afterFill.anonymous, megabytes],
-  ['resident after a start', (found) => medianOf(found.cleanStarts, (start) => start.memory.resident), megabytes],
-  ['– of it anonymous', (found) => medianOf(found.cleanStarts, (start) => start.memory.anonymous), megabytes],
+  ['RSS after loading', (found) => found.afterFill.resident, megabytes],
+  ['– anonymous', (found) => found.afterFill.anonymous, megabytes],
+  ['RSS after a restart', (found) => medianOf(found.cleanStarts, (start) => start.memory.resident), megabytes],
+  ['– anonymous', (found) => medianOf(found.cleanStarts, (start) => start.memory.anonymous), megabytes],
   ['– peak', (found) => medianOf(found.cleanStarts, (start) => start.memory.peak), megabytes],
   ['store on disk', (found) => found.disk.storeBytes, megabytes],
   ['store, log and snapshots on disk', (found) => found.disk.totalBytes, megabytes],
-  ['start to healthy after a stop', (found) => medianOf(found.cleanStarts, (start) => start.healthyMs / 1000), seconds],
+  ['startup after a clean shutdown', (found) => medianOf(found.cleanStarts, (start) => start.healthyMs / 1000), seconds],
   ['– CPU', (found) => medianOf(found.cleanStarts, (start) => start.cpuSeconds), seconds],
   [
-    'start to healthy after SIGKILL',
+    'startup after SIGKILL',
     (found) => medianOf(found.killedStarts, (start) => start.healthyMs / 1000),
     seconds,
   ],
   ['– CPU', (found) => medianOf(found.killedStarts, (start) => start.cpuSeconds), seconds],
-  ['filling: CPU of a put', (found) => found.fillCpuMicrosPerPut, (value) => `${value.toFixed(1)} µs`],
+  ['CPU per put while loading', (found) => found.fillCpuMicrosPerPut, (value) => `${value.toFixed(1)} µs`],
 ];
 
 const found: Partial<Record<Kind, Findings>> = {};

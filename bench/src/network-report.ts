@@ -1,8 +1,8 @@
-/** The report of `npm run bench -- network`: latencies of a lone caller's puts, from samples to a table. */
+/** Summarizes and formats the results of the `network` benchmark. */
 import { groupBy, markdownTable, medians } from './report.ts';
 import type { Kind } from './servers.ts';
 
-/** Medians over the rounds, of one server. */
+/** Median results of one server over all rounds. */
 export interface NetworkFigures {
   readonly perSecond: number;
   readonly p50Ms: number;
@@ -12,7 +12,7 @@ export interface NetworkFigures {
 
 export interface NetworkSample extends NetworkFigures {
   readonly kind: Kind;
-  /** Describes the followers. */
+  /** Name of the scenario, which describes how the followers behave. */
   readonly name: string;
 }
 

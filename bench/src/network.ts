@@ -1,12 +1,11 @@
 /**
- * Measures the latency of a lone caller's puts where members have machines and a network of their
- * own: three members with 0.5 ms between the leader and its followers, then with one follower 20 ms
- * slower, then with one that stalls now and then. kvd and, where installed, etcd are on the same
- * hosts and take turns:
+ * Measures a single caller's put latency on three members with a one-way network delay of 0.5 ms.
+ * It then repeats the measurement with one follower 20 ms slower, and with one that stalls
+ * periodically.
  *
  *   npm run bench -- network [--rounds 3] [--seconds 20] [--only kvd]
  *
- * The hosts are network namespaces, which takes root, and Debian's Go for the delay of packets.
+ * It needs root to create network namespaces, and Go to build the packet delay tool.
  */
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -29,27 +28,27 @@ const { values } = parseArgs({
     only: { type: 'string' },
     directory: { type: 'string', default: join(tmpdir(), 'quorate-network') },
     output: { type: 'string', default: resultsDirectory },
-    // Given by this program to itself, which it runs again on the network.
+    // Internal option, set when this program reruns itself inside the simulated network.
     delays: { type: 'string' },
   },
 });
 
 const [leading, quick, other] = hosts as [Host, Host, Host];
-/** From one host to another, one way. */
+/** One-way delay between the leader and a follower. */
 const betweenMs = 0.5;
 const loneLoad: Load = { ...firstLoad, callers: 1 };
-/** Before each turn, time for all to notice what a follower is like now. */
+/** The ramp-up lets the cluster adapt to the follower's new delay before each measurement. */
 const turn = { runInMs: 300, measuredMs: 2_000 };
 /**
- * Before the first turn, for each caller. At a few hundred puts a second, V8 compiles for half a
- * minute, and its threads then take the processors from puts.
+ * Initial warm-up for each caller. At a few hundred puts/s, V8 keeps compiling for about 30 s, and
+ * its threads compete with the puts for CPU.
  */
 const warmingTurn = { runInMs: 10_000, measuredMs: 0 };
-/** Longer than any wait for a turn, which must not cause elections. */
+/** This exceeds the longest suspension between turns, so that suspending causes no elections. */
 const electionTimeoutMs = 5_000;
 const stall = { firstMs: 500, everyMs: 1_000, forMs: 200 };
 
-/** The behaviour of one follower; the other is always quick. */
+/** Describes how one follower behaves. The other follower is always fast. */
 interface Scene {
   readonly name: string;
   readonly slowerMs: number;
@@ -65,7 +64,7 @@ const scenes: readonly Scene[] = [
 const endpointOn = ({ endpoints }: Server, { address }: Host): string =>
   endpoints.find((endpoint) => endpoint.startsWith(`${address}:`))!;
 
-/** From there it is as far to both followers. */
+/** Moves leadership to the first host, which has the same delay to both followers. */
 async function leadFromFirstHost(server: Server): Promise<void> {
   const endpoint = endpointOn(server, leading);
   if (endpoint === server.endpoints[0]) return;
@@ -77,7 +76,7 @@ async function leadFromFirstHost(server: Server): Promise<void> {
   next.close();
 }
 
-/** A server, and a caller of it for each scene. */
+/** A cluster under test, with one caller per scenario. */
 class Contender {
   readonly #server: Server;
   readonly #callers: ReadonlyMap<Scene, LoadProcess>;
@@ -97,10 +96,10 @@ class Contender {
     return contender;
   }
 
-  /** The kernel accepts connections for a server that stands still. */
+  /** Works while the server is suspended, because the kernel still accepts connections. */
   async reportDistance(): Promise<void> {
     const toFollowerMs = await roundTripMs(endpointOn(this.#server, quick));
-    process.stderr.write(`${this.#server.kind}: ${toFollowerMs.toFixed(2)} ms to a follower and back\n`);
+    process.stderr.write(`${this.#server.kind}: ${toFollowerMs.toFixed(2)} ms round trip to a follower\n`);
   }
 
   async turn(scene: Scene): Promise<NetworkSample> {
@@ -151,7 +150,7 @@ async function measureRound(delays: string, kinds: readonly Kind[]): Promise<Net
         await delayHost(delays, 3, betweenMs + scene.slowerMs / 2);
         for (const contender of contenders) {
           const sample = await contender.turn(scene);
-          // Of all turns so far.
+          // Samples are cumulative, so keep only the latest.
           found.set(`${sample.kind} ${sample.name}`, sample);
         }
       }
@@ -176,7 +175,7 @@ async function measure(delays: string): Promise<void> {
 
 if (values.delays === undefined) {
   const missing = missingForLan();
-  if (missing !== undefined) process.stderr.write(`bench:network needs ${missing}\n`);
+  if (missing !== undefined) process.stderr.write(`the network benchmark needs ${missing}\n`);
   const command = [process.execPath, fileURLToPath(import.meta.url), ...process.argv.slice(2), '--delays'];
   process.exitCode = missing === undefined ? runOnLan(command) : 1;
 } else {

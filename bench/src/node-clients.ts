@@ -1,8 +1,9 @@
 /**
- * Compares the Node.js clients, ours and the npm client `etcd3`, with the same server and load, in
- * turns; medians over the rounds.
+ * Compares quorate/client with the `etcd3` client, using the same server and workload. The clients
+ * alternate, and results are medians over the rounds.
  *
- *   npm run bench -- clients [--server kvd] [--operations put,get] [--callers 1,100] [--seconds 4] [--rounds 5] [--clients etcd3,quorate]
+ *   npm run bench -- clients [--server kvd] [--operations put,get] [--callers 1,100] [--seconds 4]
+ *     [--rounds 5] [--clients etcd3,quorate]
  */
 import { execFile } from 'node:child_process';
 import { tmpdir } from 'node:os';
@@ -40,7 +41,7 @@ async function measure(endpoint: string, client: NodeClient, load: Load): Promis
   return JSON.parse(stdout) as EmbeddedResult;
 }
 
-/** Each client in turn, so that all of them meet the machine's moods. */
+/** Alternates between the clients, so that changes in the host's speed affect all of them. */
 async function compare(endpoint: string, clients: readonly NodeClient[], load: Load): Promise<ClientRow[]> {
   const results = new Map<NodeClient, EmbeddedResult[]>(clients.map((client) => [client, []]));
   for (let round = 0; round < Number(values.rounds); round++) {

@@ -1,30 +1,27 @@
-/**
- * From what puts and event loops met while something long was done to a table, each beside what is
- * usual.
- */
+/** Summarizes put latency and event loop delay during background work, relative to a baseline. */
 import { groupBy, markdownTable, medians } from './report.ts';
 import type { Kind } from './servers.ts';
 
-/** Measurements of a server during one operation. */
+/** Measurements of one server during one background operation. */
 export interface Findings {
   tookMs: number;
-  /** Of all members the longest; 0 for a server without such a loop. */
+  /** Highest p99 event loop delay of any member. It is 0 for etcd, which has no event loop. */
   loopP99Ms: number;
   loopMaxMs: number;
   /**
-   * The most that the loop's thread worked in one turn; what else it was late it waited, for a
-   * processor or a disk.
+   * Maximum CPU time of one event loop iteration. Any further delay was spent waiting for a CPU or
+   * the disk.
    */
   loopWorkMaxMs: number;
 }
 
 export interface PauseSample extends Readonly<Findings> {
   readonly kind: Kind;
-  /** Name of the operation. */
+  /** Name of the background operation. */
   readonly name: string;
   readonly puts: number;
   readonly failures: number;
-  /** Latency of puts, from when they were due. */
+  /** Median put latency, measured from each put's scheduled time. */
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly maxMs: number;
@@ -41,9 +38,9 @@ type Figure =
   | 'p99Ms'
   | 'maxMs';
 
-/** Medians over the rounds, of one server. */
+/** Median results of one server over all rounds. */
 export type PauseFigures = Readonly<Record<Figure, number>> & {
-  /** p99 over that of the row before which begins with "nothing". */
+  /** Ratio of this p99 to that of the preceding baseline row. */
   readonly p99Ratio: number;
 };
 
@@ -64,7 +61,7 @@ const fields: readonly Figure[] = [
   'maxMs',
 ];
 
-/** Rows that begin with this say what is usual for those that follow. */
+/** A row whose name has this prefix is the baseline for the rows that follow it. */
 const usualMark = 'none';
 
 export function summarizePauses(samples: readonly PauseSample[]): PauseRow[] {
@@ -86,8 +83,8 @@ export function summarizePauses(samples: readonly PauseSample[]): PauseRow[] {
 
 export function formatPauses(rows: readonly PauseRow[]): string {
   const head = [
-    ...['while', 'etcd put p50', 'p99', 'of usual', 'max', 'kvd put p50', 'p99', 'of usual', 'max'],
-    ...['event loop p99', 'max', 'most work in a turn'],
+    ...['background work', 'etcd put p50', 'p99', 'vs. baseline', 'max', 'kvd put p50', 'p99', 'vs. baseline', 'max'],
+    ...['event loop p99', 'max', 'max CPU per iteration'],
   ];
   const ms = (value: number): string => `${value.toFixed(value < 10 ? 1 : 0)} ms`;
   const putsOf = (figures: PauseFigures | undefined): string[] =>

@@ -1,8 +1,7 @@
 /**
- * Whether anything long that a member is asked to do holds up what else it has to do: how late its
- * event loop runs, which is how late its heartbeats may leave, and what puts at an even rate take,
- * beside what they usually take. kvd and, where installed, etcd in turn; medians over the rounds,
- * of the longest delays and times too.
+ * Measures how background work affects a member: its event loop delay, which also delays
+ * heartbeats, and the latency of fixed-rate puts relative to an idle baseline. All results,
+ * including maximums, are medians over the rounds.
  *
  *   npm run bench -- pauses [--rounds 3] [--per-second 500] [--while ranges] [--only kvd]
  */
@@ -30,17 +29,17 @@ const { values } = parseArgs({
     output: { type: 'string', default: resultsDirectory },
   },
 });
-/** Before anything is timed: programs that compile while they run are slow at first. */
+/** Warm-up before the first measurement, to exclude JIT compilation. */
 const warmUpMs = 5_000;
 const basePorts = { kvd: 23_590, etcd: 24_590 } as const;
 
-/** Puts at an even rate, counted while {@link watched} runs. */
+/** Controls the child process that sends puts at a fixed rate. */
 class Puts {
   readonly #child: ChildProcess;
 
   constructor(endpoint: string) {
     const perSecond = Number(values['per-second']);
-    // Each key is written once a second.
+    // Each key is written once per second.
     const task: PacedTask = { endpoint, perSecond, valueBytes: 256, keyCount: perSecond };
     const program = join(dirname(fileURLToPath(import.meta.url)), 'load', 'paced.js');
     const stdio = ['ignore', 'inherit', 'inherit', 'ipc'] as const;
@@ -79,7 +78,7 @@ async function measure(server: Server, puts: Puts, { name, run }: Disturbance): 
       findings.loopWorkMaxMs = Math.max(findings.loopWorkMaxMs, workMaxMs);
     }
   });
-  // Puts still under way when counting ends are counted too.
+  // Wait for puts that were still in flight when recording stopped.
   await pause(1_000);
   const { count, failures, p50Ms, p99Ms, maxMs } = await puts.report();
   return { kind: server.kind, name, ...findings, puts: count, failures, p50Ms, p99Ms, maxMs };
@@ -111,7 +110,7 @@ async function measureAll(
   return samples;
 }
 
-/** Turns without an operation are always measured: the others are compared with them. */
+/** Baseline scenarios always run, because the others are compared with them. */
 function isWanted({ name }: Disturbance): boolean {
   return name.startsWith('none') || name.includes(values.while);
 }

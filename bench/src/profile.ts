@@ -1,6 +1,6 @@
 /**
- * Where the time of kvd's main threads goes under a load, by package: shares, and microseconds of
- * an operation.
+ * Profiles the main thread of each kvd member under load, and reports CPU time per operation by
+ * package.
  *
  *   npm run bench -- profile [--members 3] [--operation put] [--callers 100] [--values 256]
  *     [--watchers 0] [--seconds 10] [--users] [--program path/to/another/bin/kvd.js]
@@ -49,7 +49,7 @@ try {
   await server.stop();
 }
 
-/** The rate that the server reaches under a load, and where its time goes. */
+/** Profiles the server under load, and returns its throughput and CPU breakdown as text. */
 async function profileUnder(task: LoadTask): Promise<string> {
   const generator = new LoadProcess(task);
   try {
@@ -57,13 +57,13 @@ async function profileUnder(task: LoadTask): Promise<string> {
     await server.ask();
     const { count, perSecond } = await generator.turn({ runInMs: 0, measuredMs: Number(values.seconds) * 1000 });
     const profiles = await server.ask<Profiler.Profile>();
-    return `${perSecond.toFixed(0)} a second\n\n${table(profiles.map(timeByPlace), count)}`;
+    return `${perSecond.toFixed(0)} requests/s\n\n${table(profiles.map(timeByPlace), count)}`;
   } finally {
     generator.close();
   }
 }
 
-/** Markdown: a row for each place, a column for each member, the leader's first. */
+/** Formats a Markdown table with one row per component and one column per member, leader first. */
 function table(members: readonly ReadonlyMap<string, number>[], operations: number): string {
   const total = (times: ReadonlyMap<string, number>): number =>
     [...times.values()].reduce((sum, time) => sum + time, 0);
@@ -75,7 +75,7 @@ function table(members: readonly ReadonlyMap<string, number>[], operations: numb
   const row = (name: string, cells: readonly string[]): string => `| ${[name, ...cells].join(' | ')} |`;
   return [
     row(
-      'of an operation',
+      'CPU per operation',
       members.map((_, i) => (i === 0 ? 'leader' : 'follower')),
     ),
     row(

@@ -1,6 +1,6 @@
 /**
- * Measures how late a member's event loop is while a range of very many keys is read, sorted,
- * streamed, or counted at an old revision.
+ * Measures a member's event loop delay while a very large range is read, sorted, streamed, or
+ * counted at an old revision.
  *
  *   npm run bench -- ranges [--keys 1000000] [--value-bytes 64]
  */
@@ -44,7 +44,7 @@ async function report(kvd: ChildProcess): Promise<LoopReport> {
   return (await once(kvd, 'message'))[0] as LoopReport;
 }
 
-/** Transactions of 100 puts, 16 at a time. */
+/** Populates the store with 16 concurrent transactions of 100 puts each. */
 async function fill(client: Client): Promise<void> {
   const perTxn = 100;
   let next = 0;
@@ -66,7 +66,7 @@ async function fill(client: Client): Promise<void> {
 
 async function streamAll(client: Client): Promise<void> {
   for await (const message of client.serverStream(services.kv.methods.rangeStream, RangeRequest.create(all))) {
-    if (message.rangeResponse === undefined) throw new Error('an empty message');
+    if (message.rangeResponse === undefined) throw new Error('the range stream returned an empty message');
   }
 }
 
@@ -92,7 +92,7 @@ async function main(): Promise<void> {
       ['counted at an old revision', () => range({ revision: old, countOnly: true })],
       ['all, streamed', () => streamAll(client)],
     ];
-    process.stdout.write('| range | takes | event loop p99 | max | resident |\n| --- | --- | --- | --- | --- |\n');
+    process.stdout.write('| range | duration | event loop delay p99 | max | RSS |\n| --- | --- | --- | --- | --- |\n');
     for (const [name, run] of cases) {
       await report(kvd);
       const beganMs = performance.now();

@@ -1,15 +1,15 @@
-/** From samples to a table: the median of each measurement per server, and kvd's ratio to etcd. */
+/** Summarizes samples as a table of medians per server, with the ratio of kvd to etcd. */
 import type { Kind } from './servers.ts';
 import type { Load, Sample } from './side-by-side.ts';
 
-/** Medians of one server for one load. */
+/** Median results of one server for one workload. */
 export interface LoadFigures {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /** Of all members. */
+  /** CPU time per operation, summed over all members. */
   readonly cpuMicrosPerOperation: number;
-  /** Of the busiest member, and of the busiest thread; runs of earlier versions lack them. */
+  /** CPU time of the busiest member and the busiest thread. Older results lack these fields. */
   readonly memberMicrosPerOperation?: number;
   readonly threadMicrosPerOperation?: number;
   readonly residentBytes: number;
@@ -19,9 +19,9 @@ export interface LoadFigures {
 export interface Row extends Load {
   readonly members: number;
   readonly figures: Readonly<Partial<Record<Kind, LoadFigures>>>;
-  /** Throughput of kvd over etcd's; above 1 is better. Undefined without etcd. */
+  /** kvd's throughput divided by etcd's; higher is better. Undefined if etcd was not measured. */
   readonly throughputRatio: number | undefined;
-  /** p99 of kvd over etcd's; below 1 is better. */
+  /** kvd's p99 divided by etcd's; lower is better. */
   readonly p99Ratio: number | undefined;
 }
 
@@ -57,7 +57,7 @@ function figuresOf(group: readonly Sample[], kind: Kind): LoadFigures | undefine
   );
 }
 
-/** In the order in which their names first occur. */
+/** Groups items by name, in order of first occurrence. */
 export function groupBy<T>(items: readonly T[], nameOf: (item: T) => string): Map<string, [T, ...T[]]> {
   const groups = new Map<string, [T, ...T[]]>();
   for (const item of items) {
@@ -68,7 +68,7 @@ export function groupBy<T>(items: readonly T[], nameOf: (item: T) => string): Ma
   return groups;
 }
 
-/** The median of each of `fields` over the measurements; undefined when there are none. */
+/** Returns the median of each field, or undefined if there are no measurements. */
 export function medians<Field extends string>(
   measurements: readonly Readonly<Record<Field, number>>[],
   fields: readonly Field[],
@@ -84,7 +84,6 @@ export function median(values: readonly number[]): number {
   return sorted.length % 2 === 1 ? sorted[middle]! : (sorted[middle - 1]! + sorted[middle]!) / 2;
 }
 
-/** A table in Markdown. */
 export function markdownTable(head: readonly string[], lines: readonly (readonly string[])[]): string {
   return [head, head.map(() => '---'), ...lines].map((cells) => `| ${cells.join(' | ')} |`).join('\n');
 }
@@ -93,7 +92,7 @@ export function formatTable(rows: readonly Row[]): string {
   const threadOf = (found: LoadFigures | undefined): string => found?.threadMicrosPerOperation?.toFixed(0) ?? '–';
   const hasThreads = rows.some(({ figures }) => (figures.kvd ?? figures.etcd)?.threadMicrosPerOperation !== undefined);
   const head = [
-    ...['members', 'operation', 'callers', 'of', 'value', 'watchers', 'etcd/s', 'kvd/s', 'ratio'],
+    ...['members', 'operation', 'callers', 'target', 'value', 'watchers', 'etcd/s', 'kvd/s', 'ratio'],
     ...['etcd p99', 'kvd p99', 'ratio', 'CPU µs/op, etcd / kvd'],
     ...(hasThreads ? ['busiest thread'] : []),
   ];
@@ -103,7 +102,7 @@ export function formatTable(rows: readonly Row[]): string {
       String(row.members),
       row.operation,
       String(row.callers),
-      row.over === 'leader' ? 'the leader' : 'all members',
+      row.over === 'leader' ? 'leader' : 'all members',
       `${row.valueBytes} B`,
       String(row.watchers),
       etcd === undefined ? '–' : etcd.perSecond.toFixed(0),

@@ -1,4 +1,4 @@
-/** The report of `restarts`: members that were killed and started again. */
+/** Formats the results of the `restarts` benchmark. */
 import { seconds } from './format.ts';
 import { groupBy, markdownTable, median } from './report.ts';
 import type { Kind } from './servers.ts';
@@ -6,9 +6,9 @@ import type { Kind } from './servers.ts';
 export interface Restart {
   readonly kind: Kind;
   readonly victim: 'leader' | 'follower';
-  /** From the start of the process until it is healthy. */
+  /** Time from process start until the member is healthy. */
   readonly healthyMs: number;
-  /** The longest time without an acknowledged write meanwhile. */
+  /** Longest interval without an acknowledged write during the restart. */
   readonly longestGapMs: number;
 }
 

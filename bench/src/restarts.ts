@@ -1,6 +1,6 @@
 /**
- * Measures the kill and immediate restart of one member of three: how long until it is healthy, and
- * the longest time in which no write was acknowledged. For kvd and, where installed, etcd, in turn.
+ * Kills one of three members and restarts it immediately. Measures the time until it is healthy,
+ * and the longest interval without an acknowledged write.
  *
  *   npm run bench -- restarts [--kills 10] [--rounds 2] [--only kvd] [--program other/kvd.js]
  */
@@ -29,13 +29,16 @@ const { values } = parseArgs({
   },
 });
 const basePort = 27_790;
-/** One put leaves so often, whatever became of those before: no caller's patience is measured. */
+/**
+ * Puts are sent at this interval without waiting for earlier ones, so that client timeouts do not
+ * affect the result.
+ */
 const putEveryMs = 5;
 const healthPollMs = 5;
-/** Between a member that is well again and the next kill. */
+/** Pause between a member's recovery and the next kill. */
 const restMs = 1_500;
 
-/** Puts at an even rate, to one member after the other. */
+/** Sends puts at a fixed rate, round-robin across the members. */
 class Puts {
   readonly #clients: readonly Client[];
   readonly #timer: ReturnType<typeof setInterval>;
@@ -48,7 +51,7 @@ class Puts {
     this.#timer = setInterval(() => this.#put(), putEveryMs);
   }
 
-  /** The longest time without an acknowledged write since the last call. */
+  /** Returns the longest interval without an acknowledged write since the last call. */
   takeLongestGapMs(): number {
     this.#acknowledged();
     const longestMs = this.#longestGapMs;

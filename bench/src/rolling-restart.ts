@@ -1,11 +1,11 @@
 /**
- * Three members with a large store are restarted one by one, as for an upgrade, while callers
- * overwrite its values: how long each is away, whether it is sent a whole state, and what the
- * callers feel of it. For kvd and, where installed, etcd.
+ * Performs a rolling restart of three members with a large store while callers overwrite its
+ * values. Reports each member's downtime, whether it needed a snapshot, and the effect on write
+ * latency.
  *
- *   npm run bench -- rolling-restart [--store-mb 5000] [--value-bytes 10000] [--mb-per-second 10] [--only kvd]
- *     [--signal SIGKILL]
- *     [--reuse]   go on with the members that a run with KEEP=1 has left
+ *   npm run bench -- rolling-restart [--store-mb 5000] [--value-bytes 10000] [--mb-per-second 10]
+ *     [--only kvd] [--signal SIGKILL]
+ *     [--reuse]   reuse the data from a run with KEEP=1
  */
 import { rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -38,9 +38,9 @@ const levelWithinMs = 900_000;
 const signal = values.signal as 'SIGTERM' | 'SIGKILL';
 
 interface Return {
-  /** Until it answers that it is healthy, from when its process is started. */
+  /** Seconds from process start until the member is healthy. */
   readonly healthyS: number;
-  /** Until it has what the others have. */
+  /** Seconds from process start until the member has caught up. */
   readonly levelS: number | 'never';
   readonly cpuS: number;
 }
@@ -56,7 +56,7 @@ async function restart(member: TrioMember, members: readonly TrioMember[]): Prom
   return { healthyS, levelS: isLevel ? sinceS() : 'never', cpuS };
 }
 
-/** Whole states that `members` have sent since their starts. */
+/** Returns the number of snapshots that `members` have sent since they started. */
 async function statesSentBy(members: readonly TrioMember[]): Promise<number> {
   const sent = await Promise.all(members.map((member) => metricOf(member, 'etcd_network_snapshot_send_success')));
   return sent.reduce<number>((sum, count) => sum + (count ?? 0), 0);

@@ -1,4 +1,4 @@
-/** Leases in great numbers: granted, renewed once each over ten streams, and left to end. */
+/** Grants many leases, renews each once over ten streams, and lets them expire. */
 import { LeaseKeepAliveRequest, services } from '@quorate/proto';
 import { grantLeases } from './grants.ts';
 import { H2Connection } from './load/h2-connection.ts';
@@ -7,11 +7,11 @@ import type { Server } from './servers.ts';
 
 const leaseTtlSeconds = 30;
 const connectionCount = 10;
-/** Renewals under way on one stream: what fits any server's window of flow control. */
+/** Renewals in flight per stream. This many fit into any server's flow-control window. */
 const renewalsUnderWay = 500;
 const expiryMs = 10_000;
 
-/** Figures by what they mean; undefined where the server does not tell. */
+/** Returns results by label. A value is undefined if the server does not export its metric. */
 export async function measureLeases(
   server: Server,
   count: number,
@@ -42,9 +42,9 @@ export async function measureLeases(
     'KiB per lease': (after.residentBytes - before.residentBytes) / 1024 / count,
     'renewed/s': (count / renewMs) * 1_000,
     'loop delay p99 ms while renewing': renewLoop,
-    'first end ms after its time': lateMs,
-    'ended/s': (expired * 1_000) / expiryMs,
-    'loop delay p99 ms while ending': endLoop,
+    'first expiry delay ms': lateMs,
+    'expired/s': (expired * 1_000) / expiryMs,
+    'loop delay p99 ms while expiring': endLoop,
     'resident MiB': server.usage().residentBytes / 1024 ** 2,
   };
 }

@@ -1,4 +1,4 @@
-/** Watch fan-out: one writer, and very many watchers of what it writes. */
+/** Measures watch fan-out, with one writer and many watchers of the same key. */
 import { PutRequest, services } from '@quorate/proto';
 import { H2Connection } from './load/h2-connection.ts';
 import { Histogram } from './load/histogram.ts';
@@ -6,7 +6,7 @@ import { LoopDelay } from './loop-delay.ts';
 import type { Kind, Server } from './servers.ts';
 import { openWatchers } from './watchers.ts';
 
-/** Of one server. Times are from a write until all watchers have it. */
+/** Results of one server. Latency is the time from a write until every watcher has received it. */
 export interface FanOut {
   readonly watchers: number;
   readonly createdPerSecond: number;
@@ -17,13 +17,13 @@ export interface FanOut {
   readonly bytesPerWatcher: number;
   readonly residentBytes: number;
   /**
-   * Upper bound of the bucket in which the 99th percentile lies; undefined where it is not
-   * reported.
+   * Upper bound of the histogram bucket that contains the p99 event loop delay, or undefined if the
+   * server does not export it.
    */
   readonly loopP99Ms: number | undefined;
 }
 
-/** Medians over the rounds. */
+/** Median results over all rounds. */
 export interface FanOutRow {
   readonly watchers: number;
   readonly figures: Readonly<Partial<Record<Kind, Omit<FanOut, 'watchers' | 'createdPerSecond' | 'loopP99Ms'>>>>;
@@ -32,8 +32,8 @@ export interface FanOutRow {
 const valueBytes = 100;
 
 /**
- * `watchers` watches on one key, which is written again when every watcher has been given what was
- * before: `writes` times to warm up, and as often to measure.
+ * Opens `watchers` watches on one key, and writes the key again each time all of them have received
+ * the previous event. Performs `writes` writes to warm up and as many to measure.
  */
 export async function measureFanOut(server: Server, watchers: number, writes: number): Promise<FanOut> {
   const endpoint = server.endpoints[0]!;

@@ -1,11 +1,11 @@
 /**
- * How watches and leases scale on one member, kvd and, where installed, etcd in turns:
+ * Measures how one member scales to large numbers of watches and leases.
  *
  *   npm run bench -- scale [watches=1000,10000] [leases=100000] [writes=200] [rounds=1] [only=kvd] [output=DIR]
  *
- * Watches: all on one key, each on a stream of its own, a hundred to a connection; the next write
- * starts when every watcher has been given the last one. Leases: granted by 100 callers, renewed
- * once each over ten streams, and left to expire for ten seconds.
+ * All watches are on one key, each on its own stream, with 100 streams per connection. Each write
+ * waits until every watcher has received the previous one. Leases are granted by 100 callers and
+ * renewed once over ten streams, and their expiry is then observed for ten seconds.
  */
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,7 +1,4 @@
-/**
- * Starts the kvd and etcd clusters that are compared, on the same disk, with the same settings,
- * mostly on loopback.
- */
+/** Starts the kvd and etcd clusters under test, with identical settings and on the same disk. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, existsSync, mkdirSync, openSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
@@ -10,12 +7,12 @@ import { fileURLToPath } from 'node:url';
 import type { Certificate } from './load/h2-connection.ts';
 
 const here = dirname(fileURLToPath(import.meta.url));
-/** The checkout this runs in. */
+/** Root directory of the repository. */
 export const root: string = dirname(dirname(dirname(here)));
 
 export type Kind = 'kvd' | 'etcd';
 
-/** CPU seconds and resident bytes of all members together. */
+/** CPU seconds and resident bytes, summed over all members. */
 export interface Usage {
   readonly cpuSeconds: number;
   readonly residentBytes: number;
@@ -24,34 +21,31 @@ export interface Usage {
 export interface Server {
   readonly kind: Kind;
   readonly version: string;
-  /** Client endpoints, the leader's first. */
+  /** Client endpoints, leader first. */
   readonly endpoints: readonly string[];
-  /** Of clients too, where all speak TLS. */
+  /** Certificate shared by members and clients when TLS is enabled. */
   readonly certificate: Certificate | undefined;
-  /** Of the members, the leader's first. */
+  /** Process ids of the members, leader first. */
   readonly pids: readonly number[];
   usage(): Usage;
-  /** Bytes of all data directories together, as the file system counts them. */
+  /** Returns the disk space allocated to all data directories. */
   diskBytes(): number;
-  /** Answers of the probe in each member, the leader's first; none from etcd. */
+  /** Queries the probe in each member and returns the reports, leader first. Empty for etcd. */
   ask<T>(): Promise<T[]>;
-  /** All members, or the one at an endpoint, stand still until {@link resume}, as with SIGSTOP. */
+  /** Sends SIGSTOP to all members, or only to the one at `endpoint`, until {@link resume}. */
   suspend(endpoint?: string): void;
   resume(endpoint?: string): void;
   stop(): Promise<void>;
 }
 
-/**
- * The newest etcd there is: one installed under /opt, else the system's. Undefined when there is
- * none.
- */
+/** Returns the path of the newest installed etcd, or undefined if there is none. */
 export function findEtcd(): string | undefined {
   for (const path of ['/opt/etcd-3.7/bin/etcd', '/opt/etcd/bin/etcd', '/usr/bin/etcd'])
     if (existsSync(path)) return path;
   return undefined;
 }
 
-/** The command that starts a server: for kvd the one of this checkout, or `program`. */
+/** Returns the command that starts a server. `program` overrides this checkout's kvd. */
 export function programOf(
   kind: Kind,
   program: string = join(root, 'packages', 'kvd', 'bin', 'kvd.js'),
@@ -60,7 +54,7 @@ export function programOf(
     return { command: process.execPath, args: [program], version: firstLine(process.execPath, [program, '--version']) };
   }
   const etcd = findEtcd();
-  if (etcd === undefined) throw new Error('no etcd on this machine');
+  if (etcd === undefined) throw new Error('etcd is not installed');
   return { command: etcd, args: [], version: firstLine(etcd, ['--version']) };
 }
 
@@ -70,32 +64,33 @@ function firstLine(command: string, args: readonly string[]): string {
 
 export interface ServerOptions {
   /**
-   * A module beside this one that each kvd loads first and that answers questions from within,
-   * which costs a little.
+   * A module to preload into each kvd that reports measurements over IPC. It adds a small overhead.
    */
   readonly probe?: 'loop-probe' | 'cpu-probe';
-  /** The kvd of another checkout. */
+  /** Path of the kvd of another checkout. */
   readonly program?: string | undefined;
-  /** Default: 1000, as both servers have it. */
+  /** Defaults to 1000, the default of both servers. */
   readonly electionTimeoutMs?: number;
-  /** Default: all members are on this machine's loopback. */
+  /** By default, all members listen on loopback. */
   readonly hosts?: readonly Host[];
-  /** Members and clients speak TLS, and all show this certificate. */
+  /** Enables mutual TLS, with this certificate for all members and clients. */
   readonly certificate?: Certificate | undefined;
 }
 
-/** Where a member runs. */
+/** The host on which a member runs. */
 export interface Host {
   readonly address: string;
-  /** Words that precede every command there. */
+  /** Command prefix that runs a program on this host. */
   readonly prefix: readonly string[];
 }
 
 const loopback: Host = { address: '127.0.0.1', prefix: [] };
-/** From a member's client port to the one on which it says, without TLS, how it is. */
+/** Offset from a member's client port to its plaintext metrics and health port. */
 const metricsPortOffset = 50;
 
-/** Starts `size` members with data under `directory` (emptied first) and waits until all serve. */
+/**
+ * Starts `size` members in `directory`, which is emptied first, and waits until all are healthy.
+ */
 export async function startServer(
   kind: Kind,
   size: number,
@@ -122,7 +117,7 @@ export async function startServer(
     await Promise.all(members.map((member, i) => serving(member.metrics, children[i]!)));
   } catch (error) {
     await stopAll(children);
-    throw new Error(`${kind} does not start: see the logs in ${directory}`, { cause: error });
+    throw new Error(`${kind} failed to start; see the logs in ${directory}`, { cause: error });
   }
   const ranked = await leaderFirst(members);
   const endpoints = ranked.map(({ client }) => client);
@@ -146,7 +141,7 @@ export async function startServer(
   };
 }
 
-/** A member and its addresses, each a host and a port. */
+/** A member's name and its addresses in host:port form. */
 interface Place {
   readonly name: string;
   readonly prefix: readonly string[];
@@ -189,7 +184,7 @@ function flagsOf(
   ];
 }
 
-/** Each side must show a certificate that the other trusts. */
+/** Returns the flags that require a trusted certificate from both sides of a connection. */
 function tlsFlags(whose: string, { certFile, keyFile }: Certificate): string[] {
   const files = [`--${whose}cert-file`, certFile, `--${whose}key-file`, keyFile, `--${whose}trusted-ca-file`, certFile];
   return [...files, `--${whose}client-cert-auth`];
@@ -200,7 +195,7 @@ async function answerOf<T>(child: ChildProcess): Promise<T> {
   return (await once(child, 'message'))[0] as T;
 }
 
-/** Bytes of one block in the results of stat. */
+/** Unit of the `blocks` field of stat, in bytes. */
 const statBlockBytes = 512;
 
 function diskBytesOf(directory: string): number {
@@ -208,21 +203,21 @@ function diskBytesOf(directory: string): number {
   for (const entry of readdirSync(directory, { withFileTypes: true })) {
     const path = join(directory, entry.name);
     if (entry.isDirectory()) bytes += diskBytesOf(path);
-    // A file may be gone again: a segment of a log, a temporary name.
+    // A WAL segment or temporary file may have been deleted since the directory was listed.
     else bytes += (statSync(path, { throwIfNoEntry: false })?.blocks ?? 0) * statBlockBytes;
   }
   return bytes;
 }
 
-/** Resolves when the member answers that it is healthy; rejects when it ends or takes too long. */
+/** Resolves when the member is healthy. Rejects if it exits or the wait times out. */
 async function serving(endpoint: string, child: ChildProcess): Promise<void> {
   const deadline = Date.now() + 30_000;
   for (;;) {
     const answer = await fetch(`http://${endpoint}/health`).catch(() => undefined);
-    // Another server on this port would answer for a member that has ended.
-    if (child.exitCode !== null) throw new Error(`the member at ${endpoint} has ended`);
+    // Check for an exit first, because another server on this port could have responded.
+    if (child.exitCode !== null) throw new Error(`the member at ${endpoint} exited during startup`);
     if (answer?.ok === true) return;
-    if (Date.now() > deadline) throw new Error(`${endpoint} does not serve`);
+    if (Date.now() > deadline) throw new Error(`timed out waiting for ${endpoint} to become healthy`);
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
 }

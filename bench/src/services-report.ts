@@ -1,14 +1,14 @@
-/** The report of `npm run bench -- services`: small services on three stores, from their findings to a table. */
+/** Formats the results of the `services` benchmark. */
 import { count, seconds } from './format.ts';
 import { markdownTable, median } from './report.ts';
 
 export interface Rate {
   readonly perSecond: number;
-  /** Processor time of one, of the service and all servers together. */
+  /** CPU time per operation, summed over the service and all servers. */
   readonly cpuMicros: number;
 }
 
-/** How fast locks are taken, jobs done, sessions written, settings changed. */
+/** Throughput of each of the four services. */
 export interface Measured {
   readonly lock: Rate;
   readonly queue: Rate;
@@ -16,40 +16,39 @@ export interface Measured {
   readonly settings: Rate;
 }
 
-/** What callers saw who wrote while the leader was killed. */
+/** What writers observed while the leader was killed. */
 export interface Failover {
-  /** The longest time without an acknowledged write. */
+  /** Longest interval without an acknowledged write. */
   readonly gapMs: number;
-  /** Calls that were rejected. */
+  /** Number of failed requests. */
   readonly failed: number;
-  /** Writes that were acknowledged. */
+  /** Number of acknowledged writes. */
   readonly written: number;
-  /** Those of them that were gone afterwards. */
+  /** Number of acknowledged writes that were missing afterward. */
   readonly lost: number;
 }
 
-/** Services written with one library. */
+/** Results of the services written with one library. */
 export interface ServicesRow {
   readonly library: string;
   readonly store: string;
-  /** Of code, by service. */
+  /** Lines of code per service. */
   readonly lines: Readonly<Record<keyof Measured, number>>;
-  /** What npm installs. */
+  /** Number of packages that npm installs. */
   readonly packages: number;
   readonly installedBytes: number;
-  /** The program of a server that has to run beside; undefined when there is none. */
+  /** Size of the separate server binary, or undefined if none is needed. */
   readonly serverBytes: number | undefined;
-  /** By round; without those that were not measured. */
+  /** Throughput in each round. Services that were not measured are omitted. */
   readonly rates: readonly Partial<Measured>[];
   readonly failovers: readonly Failover[];
 }
 
-/** The results of `npm run bench -- services`, which may be of another day than the other figures. */
 export interface ServicesFindings {
-  /** ISO 8601. */
+  /** Start time in ISO 8601 format. */
   readonly takenAt: string;
   readonly node: string;
-  /** The share of the processors that other programs took meanwhile, from 0 to 1. */
+  /** Fraction of the host's CPU time that other processes used during the run. */
   readonly othersShare: number;
   readonly rows: readonly ServicesRow[];
 }

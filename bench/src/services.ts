@@ -1,12 +1,11 @@
 /**
- * Compares small services written with ioredis, etcd3 and quorate: their length, what npm installs
- * for them, what they do in a second, and what callers see when the leader of the store is killed.
+ * Compares small services written with ioredis, etcd3 and quorate: lines of code, installed size,
+ * throughput, and what callers observe when the store's leader is killed.
  *
  *   npm run bench -- services [--rounds 3] [--only etcd3,quorate] [--speed queue,sessions]
  *
- * Needs `redis-server` and an etcd. Each library has three copies of its store on this machine, with
- * their defaults, one library after the other. `--speed=` measures none of the speeds, which say
- * nothing where other programs use the processors.
+ * It needs `redis-server` and etcd. Each library runs against three local replicas of its store.
+ * `--speed=` skips the throughput measurements, which are meaningless on a busy host.
  */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
@@ -36,10 +35,10 @@ const services = ['lock', 'queue', 'sessions', 'settings'] as const;
 
 interface Rival {
   readonly library: string;
-  /** The folder with its services, and the package that npm installs. */
+  /** Name of the directory with the library's services, and of its npm package. */
   readonly folder: 'ioredis' | 'etcd3' | 'quorate';
   readonly store: string;
-  /** The program of a server that is not in the package. */
+  /** Path of the server binary, if the package does not include the server. */
   readonly server?: string | undefined;
   start(directory: string, port: number): Promise<Cluster>;
 }
@@ -48,7 +47,7 @@ function rivals(): Rival[] {
   const redis = findRedis();
   const etcd = findEtcd();
   if (redis === undefined || etcd === undefined)
-    throw new Error('bench:services needs redis-server and etcd: apt-get install redis-server etcd-server');
+    throw new Error('the services benchmark needs redis-server and etcd: apt-get install redis-server etcd-server');
   const etcdName = programOf('etcd').version.replace(' Version:', '');
   return [
     { library: 'ioredis', folder: 'ioredis', store: `Redis ${redis.version}`, server: redis.path, start: startRedis },
@@ -71,7 +70,7 @@ function rivals(): Rival[] {
 
 const load = join(dirname(fileURLToPath(import.meta.url)), 'services', 'load.js');
 
-/** Runs a measurement; its process asks for the death of the leader when it is ready for that. */
+/** Runs one measurement in a child process, and kills the leader when the child requests it. */
 async function measure<Result>(folder: string, measurement: string, cluster: Cluster): Promise<Result> {
   const child = fork(load, [folder, measurement], {
     env: { ...process.env, ...cluster.env, SERVERS: cluster.pids.join() },
@@ -82,7 +81,7 @@ async function measure<Result>(folder: string, measurement: string, cluster: Clu
     else result = message as Result;
   });
   const [code] = await once(child, 'exit');
-  if (result === undefined) throw new Error(`${measurement} with ${folder} ended with ${code}`);
+  if (result === undefined) throw new Error(`the ${measurement} measurement with ${folder} exited with code ${code}`);
   return result;
 }
 
@@ -91,7 +90,7 @@ interface Round {
   readonly failover: Failover;
 }
 
-/** On a new cluster, whose leader is killed in the end. */
+/** Runs all measurements on a new cluster, ending with the failover test. */
 async function runRound({ folder, library, start }: Rival): Promise<Round> {
   const directory = join(values.directory, folder);
   const cluster = await start(directory, basePort);

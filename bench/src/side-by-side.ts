@@ -1,8 +1,7 @@
 /**
- * One load after the other on all servers: etcd and kvd run side by side on the same disk, each
- * with data of its own, and take turns of a second (A B A B). A waiting server is suspended, so it
- * takes nothing from the other. A machine that others share is twice as quick in one minute as in
- * the next; within two seconds it is mostly the same for both.
+ * Runs workloads against etcd and kvd on the same disk, alternating in one-second turns. The
+ * waiting server is suspended so that it uses no resources. A shared host's speed can double from
+ * one minute to the next, but rarely changes much within two seconds.
  */
 import { join } from 'node:path';
 import { makeCertificate } from './certificate.ts';
@@ -14,18 +13,18 @@ import { ThreadTimes } from './thread-times.ts';
 import { tokenOfUser } from './users.ts';
 import { openWatchers, type Watchers } from './watchers.ts';
 
-/** The requests of a measurement: operation, number of callers and their watches. */
+/** A workload: the operation, the concurrency, the value size and the number of watches. */
 export interface Load {
   readonly operation: Operation;
   readonly callers: number;
-  /** Members that the callers are connected to: the leader, or all in equal parts. */
+  /** Whether callers connect to the leader, or evenly to all members. */
   readonly over: 'leader' | 'all';
   readonly valueBytes: number;
-  /** Watches meanwhile: on keys without writes, and for `kubernetes` on those it writes. */
+  /** Number of open watches. They watch idle keys, except in the `kubernetes` workload. */
   readonly watchers: number;
 }
 
-/** Loads for a cluster of a size. */
+/** The workloads to run on a cluster of one size. */
 export interface Plan {
   readonly members: number;
   readonly loads: readonly Load[];
@@ -35,73 +34,63 @@ export interface Plan {
 export interface Sample extends LoadResult, Load {
   readonly kind: Kind;
   readonly members: number;
-  /** CPU microseconds of all members per operation. */
+  /** CPU microseconds per operation, summed over all members. */
   readonly cpuMicrosPerOperation: number;
-  /** Of the member that took most, and of the thread that did. */
+  /** CPU microseconds per operation of the busiest member and the busiest thread. */
   readonly memberMicrosPerOperation: number;
   readonly threadMicrosPerOperation: number;
-  /** Of all members, when the load ended. */
+  /** Total resident memory of all members at the end of the workload. */
   readonly residentBytes: number;
   readonly diskBytes: number;
 }
 
 export interface Settings {
   readonly kinds: readonly Kind[];
-  /**
-   * How often each load is measured, and puts of a lone caller {@link moreLoneRounds} times more.
-   */
+  /** Number of repetitions of each workload. Single-caller puts get {@link moreLoneRounds} more. */
   readonly rounds: number;
-  /** Turns of each server under each load, of a measured second each. */
+  /** Number of one-second turns per server and workload. */
   readonly seconds: number;
-  /** Where the servers keep their data. */
+  /** Parent directory of the servers' data directories. */
   readonly directory: string;
-  /** Authentication is on, and callers have the token of a user. */
+  /** Enables authentication. Callers send a user's token. */
   readonly withUsers?: boolean;
-  /** Members and callers speak TLS, and all show a certificate. */
+  /** Enables mutual TLS for members and callers. */
   readonly withTls?: boolean;
-  /**
-   * Each load meets servers that have just started, and is measured from the first call on, in one
-   * turn of all the seconds.
-   */
+  /** Starts new servers for each workload and measures it in a single turn, without a warm-up. */
   readonly isCold?: boolean;
-  /** Command of another load generator than this benchmark's. */
+  /** Command that starts an alternative load generator. */
   readonly generator?: readonly string[] | undefined;
 }
 
 /**
- * A server that has just started first takes this load, and then each load before it is measured,
- * for so long: both rivals warm up, one also compiles, and what a lone caller's requests run
- * through is not what those of a hundred do.
+ * The initial warm-up workload for a new server. Each workload also gets its own warm-up, because
+ * kvd is JIT-compiled and one caller exercises different code paths than a hundred.
  */
 export const firstLoad: Load = { operation: 'put', callers: 100, over: 'leader', valueBytes: 256, watchers: 0 };
 export const warmUpMs = 5_000;
-/** Many callers warm a server up sooner that has worked before. */
+/** A shorter warm-up suffices when many callers hit a server that has already handled load. */
 const crowdWarmUpMs = 2_000;
-/**
- * The work that a server still has from its last turn, and the start of all callers at once, are
- * not measured.
- */
+/** The ramp-up excludes leftover work from the previous turn and the burst as all callers start. */
 const measuredTurn: Turn = { runInMs: 150, measuredMs: 1_000 };
 const warmingTurn: Turn = { runInMs: 1_000, measuredMs: 0 };
-/** Longer than any wait for a turn, which must not cause elections. */
+/** This exceeds the longest suspension between turns, so that suspending causes no elections. */
 const electionTimeoutMs = 5_000;
 /**
- * Nothing hides a wait from a lone caller, so its figures vary most from one cluster to the next.
+ * Extra rounds for single-caller puts, which vary most because no concurrency hides their waits.
  */
 const moreLoneRounds = 2;
 const callersPerConnection = 10;
 const keyCount = 10_000;
 export const basePorts = { kvd: 23_790, etcd: 24_790 } as const;
 
-/** kvd, and etcd first where there is one; `only` leaves one of them. */
+/** Returns the servers to measure: `only` if given, otherwise etcd (if installed) and kvd. */
 export function rivals(only: string | undefined): Kind[] {
   if (only !== undefined) return [only as Kind];
   return findEtcd() === undefined ? ['kvd'] : ['etcd', 'kvd'];
 }
 
 /**
- * Measures `plan` in every round, on new servers each time. `versions` is given what each server
- * says of itself.
+ * Measures `plan` on new servers in each round, and records each server's version in `versions`.
  */
 export async function measurePlan(plan: Plan, settings: Settings, versions: Map<Kind, string>): Promise<Sample[]> {
   const samples: Sample[] = [];
@@ -171,18 +160,18 @@ function describe(sample: Sample): string {
 
 /** Settings of the load generator. */
 interface Callers {
-  /** Of the user on each server, where authentication is on. */
+  /** The user's auth token for each server, if authentication is enabled. */
   readonly tokens: Map<Server, string>;
   readonly generator: readonly string[] | undefined;
 }
 
-/** For how long a load warms the servers up, and the turns of each in which it is measured. */
+/** The warm-up time of a workload and the turns in which it is measured. */
 interface Course {
   readonly warmingMs: number;
   readonly turns: readonly Turn[];
 }
 
-/** All servers, stopped as they come, under one load. */
+/** Runs one workload on all servers. They are suspended before and after the call. */
 async function measure(
   servers: readonly Server[],
   callers: Callers,
@@ -202,7 +191,7 @@ async function measure(
   }
 }
 
-/** Gives every key a value of this size, which reads then find. */
+/** Writes a value of this size to every key, for the read workloads that follow. */
 async function fill(servers: readonly Server[], callers: Callers, valueBytes: number): Promise<void> {
   for (const server of servers) {
     const contender = await Contender.enter(server, { ...firstLoad, valueBytes }, callers);
@@ -216,7 +205,7 @@ async function fill(servers: readonly Server[], callers: Callers, valueBytes: nu
 
 type Findings = Omit<Sample, keyof Load | 'members'>;
 
-/** A server under a load, which runs in its turns alone. */
+/** A server under load. It runs only during its own turns. */
 class Contender {
   readonly #server: Server;
   readonly #watchers: Watchers;
@@ -236,7 +225,7 @@ class Contender {
   static async enter(server: Server, load: Load, { tokens, generator }: Callers): Promise<Contender> {
     server.resume();
     const task = { ...taskFor(server, load), token: tokens.get(server) };
-    // Those of Kubernetes are the load's own.
+    // The Kubernetes workload opens its own watches.
     const count = load.operation === 'kubernetes' ? 0 : load.watchers;
     const [endpoint] = server.endpoints as [string];
     const watchers = await openWatchers({ endpoint, credentials: task, count, keyOf: (i) => `idle/${i}` });
@@ -244,7 +233,7 @@ class Contender {
     return new Contender(server, new LoadProcess(task, generator), watchers);
   }
 
-  /** Resolves with how many operations there were in all turns. */
+  /** Runs one turn and resolves with the total number of operations so far. */
   async turn(turn: Turn): Promise<number> {
     this.#server.resume();
     const cpuSeconds = this.#server.usage().cpuSeconds;

@@ -1,16 +1,16 @@
-/** Callers that write at an even rate, however long each call takes, and what they feel of it. */
+/** Writes at a fixed rate and records the latency and outages that callers observe. */
 import { type Client, op } from '@quorate/client';
 import { sleep } from './trio-state.ts';
 
 export interface Writing {
   readonly writers: number;
-  /** All writers together. */
+  /** Total rate of all writers. */
   readonly perSecond: number;
-  /** What a writer puts at its call `i`. */
+  /** Returns the key and value of a writer's `i`th put. */
   readonly put: (writer: number, i: number) => { readonly key: string; readonly value: Buffer };
 }
 
-/** What callers saw for a while. */
+/** What callers observed during an interval. */
 export interface Felt {
   readonly perSecond: number;
   readonly p50Ms: number;
@@ -18,7 +18,7 @@ export interface Felt {
   readonly longestGapMs: number;
 }
 
-/** Callers that write in turn at a rate, and the times of their acknowledgements. */
+/** Staggered writers that share a target rate and record when each write is acknowledged. */
 export class SteadyWriters {
   readonly #client: Client;
   readonly #writing: Writing;
@@ -27,7 +27,7 @@ export class SteadyWriters {
   #isOver = false;
   #ackMs: number[] = [];
   #tookMs: number[] = [];
-  /** Puts that failed, by what the callers were told. */
+  /** Number of failed puts, by error message. */
   readonly errors: Record<string, number> = {};
 
   constructor(client: Client, writing: Writing) {
@@ -37,7 +37,7 @@ export class SteadyWriters {
     this.#running = Array.from({ length: writing.writers }, (_, i) => this.#write(i));
   }
 
-  /** Latencies and gaps that callers saw since the last call. */
+  /** Returns the throughput, latency and longest outage since the last call. */
   take(): Felt {
     const [acks, took] = [this.#ackMs, this.#tookMs.sort((a, b) => a - b)];
     this.#ackMs = acks.slice(-1);
@@ -63,7 +63,7 @@ export class SteadyWriters {
     for (let i = 0; !this.#isOver; i++) {
       await sleep(dueMs - performance.now());
       const startMs = performance.now();
-      // Not more than a second is made up for.
+      // Catch up on at most one second of missed writes.
       dueMs = Math.max(dueMs + this.#everyMs, startMs - 1_000);
       const { key, value } = this.#writing.put(writer, i);
       try {
@@ -78,20 +78,20 @@ export class SteadyWriters {
   }
 }
 
-/** Rows of a store, and the order in which they are written. */
+/** The rows of a store and the order in which to write them. */
 export interface Rows {
   readonly count: number;
   readonly valueAt: (number: number) => Buffer;
-  /** Which row is written as number `i`; the i-th unless said. */
+  /** Returns the number of the `i`th row to write. Defaults to sequential order. */
   readonly rowAt?: (i: number) => number;
 }
 
-/** The key of a store's row `number`. */
+/** Returns the key of the row with this number. */
 export function storeKey(number: number): string {
   return `store/${String(number).padStart(9, '0')}`;
 }
 
-/** Writes rows by transactions: small values put one by one would take most of an hour. */
+/** Writes rows in transactions. Individual puts of small values would take almost an hour. */
 export async function writeRows(client: Client, { count, valueAt, rowAt = (i) => i }: Rows): Promise<void> {
   const putsPerTxn = Math.min(100, Math.ceil(100_000 / valueAt(0).length));
   let next = 0;
@@ -102,7 +102,7 @@ export async function writeRows(client: Client, { count, valueAt, rowAt = (i) =>
   const run = async (): Promise<void> => {
     while (next < count) {
       const success = Array.from({ length: Math.min(putsPerTxn, count - next) }, putNext);
-      // A busy machine may depose the leader.
+      // Retry, because the leader can change on a busy host.
       for (let isDone = false; !isDone; ) {
         isDone = await client.kv.txn({ success }, { timeoutMs: 30_000 }).then(
           () => true,
@@ -111,6 +111,6 @@ export async function writeRows(client: Client, { count, valueAt, rowAt = (i) =>
       }
     }
   };
-  // Few at a time: what waits for the disk is in memory.
+  // Limit concurrency, because pending writes are held in memory.
   await Promise.all(Array.from({ length: 8 }, run));
 }

@@ -1,12 +1,12 @@
 import { expect, test } from 'vitest';
 import { secondsOf, ThreadTimes } from './thread-times.ts';
 
-test('time in the program and in the kernel counts, whatever the thread is called', () => {
+test('sums user and system time, even if the thread name contains parentheses', () => {
   const after = '1 1 1 0 -1 0 0 0 0 0 250 50 7 9 20 0';
   expect(secondsOf(`42 (a) b) S ${after}`)).toBe(3);
 });
 
-test.runIf(process.platform === 'linux')('what a thread took between begin and end counts, and no more', () => {
+test.runIf(process.platform === 'linux')('counts the CPU time used between begin and end', () => {
   const work = (ms: number): void => {
     const endMs = process.cpuUsage().user / 1_000 + ms;
     while (process.cpuUsage().user / 1_000 < endMs);

@@ -1,30 +1,30 @@
 /**
- * Which thread of a server is busiest, and for how long: a server cannot do more than its busiest
- * thread, however many processors a machine has. From /proc, see proc(5); Linux only.
+ * Measures the CPU time of a server's busiest thread, which limits its throughput on any number of
+ * cores. It reads /proc, so it works only on Linux; see proc(5).
  */
 import { readdirSync, readFileSync } from 'node:fs';
 
 /** Clock ticks per second of /proc/<pid>/stat. */
 const ticksPerSecond = 100;
 
-/** Processor seconds of the busiest one, each. */
+/** CPU seconds of the busiest thread and the busiest member. */
 export interface Busiest {
   readonly thread: number;
-  /** All threads of a member together. */
+  /** CPU seconds of all threads of the busiest member. */
   readonly member: number;
 }
 
-/** Processor seconds of a process or thread, in the text of its `stat`. */
+/** Parses the CPU seconds of a process or thread from its `stat` file. */
 export function secondsOf(stat: string): number {
-  // The name of the program, in brackets, may hold spaces.
+  // The command name in parentheses can contain spaces.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
   return (Number(fields[11]) + Number(fields[12])) / ticksPerSecond;
 }
 
-/** Adds up what the members of a server take in its turns. */
+/** Accumulates the CPU time that a cluster's members use during its turns. */
 export class ThreadTimes {
   readonly #pids: readonly number[];
-  /** By path below /proc. */
+  /** CPU seconds by path under /proc. */
   readonly #taken = new Map<string, number>();
   #before: ReadonlyMap<string, number> = new Map();
 
@@ -48,7 +48,7 @@ export class ThreadTimes {
     return { thread: most((path) => path.includes('task')), member: most((path) => !path.includes('task')) };
   }
 
-  /** Of the threads in which the members began; kvd serves in it. */
+  /** CPU seconds of the busiest main thread. kvd serves requests on its main thread. */
   get mainThread(): number {
     return Math.max(0, ...this.#pids.map((pid) => this.#taken.get(`${pid}/task/${pid}`) ?? 0));
   }
@@ -62,7 +62,7 @@ export class ThreadTimes {
   }
 }
 
-/** Nothing of a thread that has just ended. */
+/** Returns no entry for a thread that has just exited. */
 function secondsAt(path: string): [string, number][] {
   try {
     return [[path, secondsOf(readFileSync(`/proc/${path}/stat`, 'latin1'))]];

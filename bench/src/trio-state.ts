@@ -1,4 +1,4 @@
-/** What the members of a running cluster say of themselves: who leads, is healthy, level, equal. */
+/** Queries a running cluster for its leader, health, replication progress and consistency. */
 import type { Client } from '@quorate/client';
 import type { TrioMember } from './trio.ts';
 
@@ -16,7 +16,7 @@ export async function leaderOf(client: Client, members: readonly TrioMember[]): 
   }
 }
 
-/** Not by a client, which leaves a member alone for a while that it could not reach. */
+/** Uses plain HTTP, because the client backs off from a member that was unreachable. */
 async function ask({ endpoint }: TrioMember, path: string): Promise<string | undefined> {
   return fetch(`http://${endpoint}${path}`, { signal: AbortSignal.timeout(2_000) }).then(
     async (response) => (response.ok ? response.text() : undefined),
@@ -24,7 +24,7 @@ async function ask({ endpoint }: TrioMember, path: string): Promise<string | und
   );
 }
 
-/** Sum of a metric over its labels; undefined when the member does not answer. */
+/** Returns the sum of a metric over all labels, or undefined if the member does not respond. */
 export async function metricOf(member: TrioMember, name: string): Promise<number | undefined> {
   const text = await ask(member, '/metrics').catch(() => undefined);
   if (text === undefined) return undefined;
@@ -32,16 +32,16 @@ export async function metricOf(member: TrioMember, name: string): Promise<number
   return found.reduce((sum, [, value]) => sum + Number(value), 0);
 }
 
-/** Rejects after `withinMs`. */
+/** Waits until the member is healthy. Rejects after `withinMs`. */
 export async function untilHealthy(member: TrioMember, withinMs = 600_000): Promise<void> {
   const deadlineMs = performance.now() + withinMs;
   while ((await ask(member, '/health')) === undefined) {
-    if (performance.now() > deadlineMs) throw new Error(`${member.endpoint} does not become healthy`);
+    if (performance.now() > deadlineMs) throw new Error(`timed out waiting for ${member.endpoint} to become healthy`);
     await sleep(20);
   }
 }
 
-/** Level: it has applied what some other had applied a tenth of a second before. */
+/** Waits until the follower has applied what another member had applied 100 ms earlier. */
 export async function untilLevel(
   follower: TrioMember,
   members: readonly TrioMember[],

@@ -1,6 +1,5 @@
 /**
- * A cluster of three, or a single member, on loopback whose members are stopped and started one by
- * one, kvd or etcd with the same flags.
+ * Runs a kvd or etcd cluster on loopback whose members can be stopped and restarted individually.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,18 +7,18 @@ import { closeSync, mkdirSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { type Kind, programOf } from './servers.ts';
 
-/** More than any of these stores takes. */
+/** This quota exceeds the size of any benchmark's store. */
 const quotaBytes = 64 * 1024 ** 3;
 
 export interface TrioOptions {
   readonly kind: Kind;
-  /** Emptied first, unless {@link keepsData}. */
+  /** Data directory. It is emptied first unless {@link keepsData} is set. */
   readonly directory: string;
-  /** The members go on with what an earlier run has left there. */
+  /** Reuses the data from an earlier run. */
   readonly keepsData?: boolean;
   readonly port: number;
   readonly flags: readonly string[];
-  /** The kvd of another checkout. */
+  /** Path of the kvd of another checkout. */
   readonly program?: string | undefined;
 }
 
@@ -48,7 +47,7 @@ export class TrioMember {
     this.#child = this.#start();
   }
 
-  /** Seconds of the processors, and bytes read from files and sockets, since its start. */
+  /** Returns the CPU seconds used and the bytes read from files and sockets since startup. */
   usage(): { readonly cpuS: number; readonly readBytes: number } {
     const fields = readFileSync(`/proc/${this.pid}/stat`, 'utf8').split(') ')[1]!.split(' ');
     const io = readFileSync(`/proc/${this.pid}/io`, 'utf8');
@@ -59,8 +58,8 @@ export class TrioMember {
   }
 
   /**
-   * Bytes of memory that no file backs: the pages of the store itself are the system's to take
-   * back.
+   * Returns the anonymous resident bytes. Mapped store pages are excluded, because the kernel can
+   * reclaim them.
    */
   heapBytes(): number {
     const status = readFileSync(`/proc/${this.#child.pid}/status`, 'utf8');
@@ -71,7 +70,7 @@ export class TrioMember {
 /** Clock ticks per second of /proc/<pid>/stat. */
 const ticksPerSecond = 100;
 
-/** Starts three members, or `size`; they may not serve yet. */
+/** Starts `size` members without waiting for them to become healthy. */
 export function startTrio(options: TrioOptions, size = 3): TrioMember[] {
   const { directory, port, keepsData = false } = options;
   if (!keepsData) rmSync(directory, { recursive: true, force: true });
@@ -89,7 +88,7 @@ export function peerUrlOf(port: number, i: number): string {
   return `http://127.0.0.1:${port + 2 * i + 1}`;
 }
 
-/** Starts member `i` of `cluster`, whose members are given as `name=url`. */
+/** Starts member `i`. Each entry of `cluster` has the form `name=url`. */
 export function startMember(
   { kind, directory, port, flags, program }: TrioOptions,
   i: number,

@@ -1,20 +1,20 @@
-/** The usual client of a server, and callers where authentication is on. */
+/** Creates a regular client for a server, and sets up authentication for benchmarks. */
 import { readFileSync } from 'node:fs';
 import { Client } from '@quorate/client';
 import { AuthenticateRequest, services } from '@quorate/proto';
 import type { Server } from './servers.ts';
 
-/** A user that may read and write all keys. */
+/** A user with read and write access to all keys. */
 export const benchUser = { name: 'caller', password: 'bench' } as const;
 
-/** Connected to the member at `endpoint`, the leader unless said. */
+/** Returns a client for the member at `endpoint`, which defaults to the leader. */
 export function clientOf({ endpoints, certificate }: Server, endpoint: string = endpoints[0]!): Client {
   if (certificate === undefined) return new Client({ endpoints: [endpoint] });
   const cert = readFileSync(certificate.certFile);
   return new Client({ endpoints: [endpoint], tls: { ca: cert, cert, key: readFileSync(certificate.keyFile) } });
 }
 
-/** Turns authentication on and resolves with the token of {@link benchUser}. */
+/** Enables authentication and resolves with a token for {@link benchUser}. */
 export async function tokenOfUser(server: Server): Promise<string> {
   const { name, password } = benchUser;
   const client = clientOf(server);

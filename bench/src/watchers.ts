@@ -1,4 +1,4 @@
-/** Very many watches, each on a stream of its own, a hundred streams to a connection. */
+/** Opens many watches, each on its own stream, with 100 streams per connection. */
 import { endOfPrefix } from '@quorate/client/internal';
 import { services, WatchCreateRequest, WatchRequest } from '@quorate/proto';
 import { type Credentials, H2Connection } from './load/h2-connection.ts';
@@ -9,13 +9,13 @@ export interface Watchers {
   close(): void;
 }
 
-/** Resolves when all `count` are created; `onEvents` is called for every answer after that. */
+/** Resolves once all `count` watches are created. `onEvents` is called for each later response. */
 export async function openWatchers(watched: {
   readonly endpoint: string;
   readonly credentials?: Credentials;
   readonly count: number;
   readonly keyOf: (watcher: number) => string;
-  /** All keys that begin so, and their values before each change. */
+  /** Watches the key as a prefix, and requests the previous value with each event. */
   readonly ofPrefix?: boolean;
   readonly onEvents?: () => void;
 }): Promise<Watchers> {

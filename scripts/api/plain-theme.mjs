@@ -1,6 +1,6 @@
 /**
- * The look of the reference: short enough to read a class at a glance. The signature of a method
- * names all types, so they are not listed again below it.
+ * A compact TypeDoc theme for the API reference. A method's signature already shows all types, so
+ * they are not repeated below it.
  */
 import { Converter, ReflectionKind } from 'typedoc';
 import { MarkdownTheme, MarkdownThemeContext } from 'typedoc-plugin-markdown';
@@ -29,7 +29,7 @@ class PlainTheme extends MarkdownTheme {
 
 export function load({ converter, renderer }) {
   renderer.defineTheme('plain', PlainTheme);
-  // A message has its codec under the same name, which is not exported.
+  // Remove each message's codec type, which has the same name as the message but is not exported.
   converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => {
     for (const alias of project.getReflectionsByKind(ReflectionKind.TypeAlias)) {
       if (alias.type?.name === 'Codec') project.removeReflection(alias);

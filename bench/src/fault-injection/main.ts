@@ -1,10 +1,10 @@
 /**
- * Repeats all tests that look for a broken promise, with fresh seeds, for as long as it is told:
+ * Repeats the randomized safety tests with new seeds for the given time.
  *
- *   npm run proof -- [--minutes 60] [--seed <number>] [--only <part of a name>] [--write]
+ *   npm run fault-injection -- [--minutes 60] [--seed <number>] [--only <part of a name>] [--write]
  *
- * What each run printed is in bench/results/proof; a failed one names the command that repeats it.
- * `--write` makes docs/proof.md of the results.
+ * Each run's output is saved in bench/results/fault-injection, and failures are printed with the
+ * command that reproduces them. `--write` regenerates docs/fault-injection.md.
  */
 import { spawn } from 'node:child_process';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -24,7 +24,7 @@ const { values } = parseArgs({
     write: { type: 'boolean', default: false },
   },
 });
-/** Seeds that one run may use up. */
+/** Number of seeds reserved for each test run. */
 const seedsPerRun = 1_000;
 const logs = join(resultsDirectory, 'fault-injection');
 const commit = currentCommit();

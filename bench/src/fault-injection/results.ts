@@ -1,6 +1,6 @@
-/** What the runs of a part have come to, read from their output. */
+/** Aggregates the results of each scenario from the output of its test runs. */
 
-/** Numbers by what they count, and lists of times by what took them. */
+/** Counters and lists of durations, keyed by what they measure. */
 export interface Tally {
   readonly counts: Record<string, number>;
   readonly times: Record<string, number[]>;
@@ -10,13 +10,13 @@ export interface ScenarioResult extends Tally {
   readonly name: string;
   readonly detects: string;
   runs: number;
-  /** Runs that found something, each with the command that repeats it. */
+  /** The command that reproduces each failed run. */
   readonly failures: string[];
   seconds: number;
 }
 
 export interface FaultInjectionRun {
-  /** A day, as `2026-12-22`. */
+  /** Date of the run, such as `2026-12-22`. */
   readonly day: string;
   readonly machine: string;
   readonly version: string;
@@ -28,10 +28,10 @@ export interface FaultInjectionRun {
 
 const marked = /^(?:.*\s)?tally (\{.*\})$/gm;
 
-/** Tests that lack a program on this machine are named in the output, and counted here. */
+/** Matches the number of tests that were skipped, usually because a program is not installed. */
 const skipped = /(\d+) skipped$/m;
 
-/** Adds what `output` tells (test/support/tally.ts). */
+/** Adds the counters and durations that tests printed to `output` with `tally()`. */
 export function addTallies({ counts, times }: Tally, output: string): void {
   const skippedCount = Number(skipped.exec(output)?.[1] ?? 0);
   if (skippedCount > 0) counts['tests skipped'] = (counts['tests skipped'] ?? 0) + skippedCount;

@@ -1,17 +1,18 @@
-/** What `npm run proof` repeats, each time with fresh seeds. */
+/** The scenarios that `npm run fault-injection` repeats with new seeds. */
 
 export interface Scenario {
   readonly name: string;
-  /** What it would find, for the page. */
+  /** The violations that this scenario can detect, as shown on the results page. */
   readonly detects: string;
   readonly command: readonly string[];
   /**
-   * The variables that make a run of a minute or two with this seed. Without, one run is enough.
+   * Returns the environment variables for a run of one or two minutes with this seed. A scenario
+   * without settings runs only once.
    */
   readonly settings?: (seed: number) => Readonly<Record<string, number>>;
 }
 
-/** Tests of one project. */
+/** Returns the command that runs these files of one vitest project. */
 function tests(project: string, ...files: readonly string[]): readonly string[] {
   return ['npx', 'vitest', 'run', '--project', project, ...files];
 }

@@ -1,4 +1,4 @@
-/** Backup and restore of a large store: with kvctl, and the restore with etcdutl, too. */
+/** Measures backup and restore of a large store with kvctl, and restore with etcdutl. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, readFileSync, rmSync, statSync } from 'node:fs';
@@ -9,7 +9,7 @@ import type { TrioMember } from '../trio.ts';
 export interface Step {
   readonly step: string;
   readonly tookS: number;
-  /** Of the program itself. */
+  /** CPU seconds of the command itself. */
   readonly cpuS: number;
   readonly mb: number;
 }
@@ -19,8 +19,8 @@ const kvctl = [process.execPath, join(root, 'packages', 'kvctl', 'bin', 'kvctl.j
 const ticksPerSecond = 100;
 
 /**
- * Saves a backup, and restores it `rounds` times with each program, in turns. The member and its
- * data are gone then: they would take the space of what is restored.
+ * Saves a backup and restores it `rounds` times, alternating between the tools. Kills the member
+ * and deletes its data first, to free disk space for the restores.
  */
 export async function* backUpAndRestore(
   member: TrioMember,
@@ -29,7 +29,7 @@ export async function* backUpAndRestore(
   const backup = join(directory, 'backup.db');
   const before = member.usage().cpuS;
   yield await run('save', [...kvctl, '--endpoints', member.endpoint, 'snapshot', 'save', backup], backup);
-  yield { step: 'save, in the member', tookS: 0, cpuS: round(member.usage().cpuS - before), mb: 0 };
+  yield { step: 'save (server side)', tookS: 0, cpuS: round(member.usage().cpuS - before), mb: 0 };
   await member.kill();
   rmSync(dataDirectory, { recursive: true });
   const etcdutl = join(dirname(findEtcd() ?? ''), 'etcdutl');
@@ -44,7 +44,7 @@ export async function* backUpAndRestore(
   rmSync(backup);
 }
 
-/** Runs a program to its end; `file` is the backup that it writes or reads. */
+/** Runs a command to completion. `file` is the backup that it writes or reads. */
 async function run(step: string, [program, ...args]: string[], file: string): Promise<Step> {
   const [startedMs, cpuBefore] = [performance.now(), endedChildrenCpuS()];
   const child = spawn(program!, args, { stdio: ['ignore', 'ignore', 'pipe'] });
@@ -58,7 +58,7 @@ async function run(step: string, [program, ...args]: string[], file: string): Pr
   return { step, tookS, cpuS: round(endedChildrenCpuS() - cpuBefore), mb: Math.round(statSync(file).size / 1e6) };
 }
 
-/** Processor time of all programs that this one started and that have ended. */
+/** Returns the total CPU seconds of all child processes that have exited. */
 function endedChildrenCpuS(): number {
   const fields = readFileSync('/proc/self/stat', 'utf8').split(') ')[1]!.split(' ');
   return (Number(fields[13]) + Number(fields[14])) / ticksPerSecond;

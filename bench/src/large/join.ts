@@ -1,4 +1,4 @@
-/** A new member gets a large store while callers overwrite its values. */
+/** Measures how a new member receives a large store while callers overwrite its values. */
 import { constants, setPriority } from 'node:os';
 import type { Client } from '@quorate/client';
 import { type Felt, SteadyWriters } from '../steady-writers.ts';
@@ -8,7 +8,7 @@ import { overwriting, type StoredValues } from './values.ts';
 
 export interface Join {
   readonly levelS: number | 'never';
-  /** Whole states that it was sent. */
+  /** Number of snapshots sent to the new member. */
   readonly statesSent: number | undefined;
   readonly cpuS: number;
   readonly usual: Felt;
@@ -19,7 +19,7 @@ export interface Join {
 const usualMs = 20_000;
 const levelWithinMs = 1_800_000;
 
-/** Adds a second member as a learner, so that no write waits for it. */
+/** Adds a second member as a learner, so that writes never wait for it. */
 export async function join(
   client: Client,
   member: TrioMember,
@@ -37,7 +37,7 @@ export async function join(
   const flags = [...options.flags, '--initial-cluster-state', 'existing'];
   const cluster = [0, 1].map((i) => `${nameOf(i)}=${peerUrlOf(options.port, i)}`);
   const added = startMember({ ...options, flags }, 1, cluster);
-  // Its machine has processors of its own.
+  // In production, the new member would not compete with the leader for CPU.
   setPriority(added.pid, constants.priority.PRIORITY_LOW);
   try {
     const isLevel = await untilLevel(added, [member, added], levelWithinMs);

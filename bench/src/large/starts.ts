@@ -1,11 +1,11 @@
-/** How long a member with a large store takes until it is healthy, and what it reads for that. */
+/** Measures the startup time of a member with a large store, and how much it reads from disk. */
 import { execFileSync } from 'node:child_process';
 import type { TrioMember } from '../trio.ts';
 import { metricOf, untilHealthy } from '../trio-state.ts';
 
 export interface Start {
   readonly after: string;
-  /** Until its process had ended. */
+  /** Seconds from the signal until the process exited. */
   readonly stoppedS: number;
   readonly healthyS: number;
   readonly cpuS: number;
@@ -13,7 +13,7 @@ export interface Start {
   readonly inUseMb: number;
 }
 
-/** Ends the member, and starts it again. With `storeFile`, nothing of that is in memory then. */
+/** Stops and restarts the member. If `storeFile` is given, evicts it from the page cache first. */
 export async function startAfter(
   signal: 'SIGTERM' | 'SIGKILL',
   member: TrioMember,
@@ -22,7 +22,7 @@ export async function startAfter(
   const killedMs = performance.now();
   await member.kill(signal);
   const stoppedS = secondsSince(killedMs);
-  // Of this file alone: other programs keep theirs.
+  // Evict only this file, so that other processes keep their cached pages.
   if (storeFile !== undefined) execFileSync('dd', [`if=${storeFile}`, 'iflag=nocache', 'count=0', 'status=none']);
   const startedMs = performance.now();
   member.startAgain();
@@ -31,7 +31,7 @@ export async function startAfter(
   const { cpuS, readBytes } = member.usage();
   const inUseBytes = (await metricOf(member, 'etcd_mvcc_db_total_size_in_use_in_bytes')) ?? Number.NaN;
   return {
-    after: `${signal}${storeFile === undefined ? '' : ', nothing of the store in memory'}`,
+    after: `${signal}${storeFile === undefined ? '' : ', cold page cache'}`,
     stoppedS,
     healthyS,
     cpuS,

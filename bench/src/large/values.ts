@@ -1,16 +1,18 @@
-/** The values of a large store, and callers that overwrite them in no order a disk could like. */
+/**
+ * Generates the values of a large store, and a workload that overwrites them in scattered order.
+ */
 import { type Rows, storeKey, type Writing } from '../steady-writers.ts';
 
 export interface StoredValues extends Rows {
   readonly meanBytes: number;
 }
 
-/** Shares no factor with the numbers of rows that are asked for. */
+/** The stride is coprime with the row counts in use, so it visits every row once. */
 const stride = 611_953;
-/** Enough for the rate, also where three members share two processors. */
+/** This many writers sustain the target rate even when three members share two cores. */
 const writers = 200;
 
-/** Values of `valueBytes`, or half of it, or anything between, of `totalBytes` together. */
+/** Returns values between half of `valueBytes` and `valueBytes` long that total `totalBytes`. */
 export function valuesOf(totalBytes: number, valueBytes: number): StoredValues {
   const bytes = Buffer.alloc(valueBytes, 'v');
   const half = Math.floor(valueBytes / 2);
@@ -19,12 +21,12 @@ export function valuesOf(totalBytes: number, valueBytes: number): StoredValues {
   return { count: Math.ceil(totalBytes / meanBytes), meanBytes, valueAt };
 }
 
-/** The rows [from, to) of an order that no disk could like. */
+/** Returns rows [from, to) of a scattered order that defeats disk locality. */
 export function scattered({ count, valueAt }: Rows, from: number, to: number): Rows {
   return { count: to - from, valueAt, rowAt: (i) => ((from + i) * stride) % count };
 }
 
-/** Callers that overwrite values anywhere in the store at a rate. */
+/** Returns a workload that overwrites values across the whole store at a fixed rate. */
 export function overwriting({ count, meanBytes, valueAt }: StoredValues, mbPerSecond: number): Writing {
   let next = 0;
   return {

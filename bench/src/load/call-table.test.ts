@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { CallTable, type OnAnswer } from './call-table.ts';
 
-test('a table of calls gives each call once, to its stream alone, as a map does', () => {
+test('behaves like a Map: returns each call once, and only for its own stream', () => {
   fc.assert(
     fc.property(fc.array(fc.nat(400), { maxLength: 600 }), (ages) => {
       const table = new CallTable();
@@ -15,7 +15,7 @@ test('a table of calls gives each call once, to its stream alone, as a map does'
         table.add(next, known!);
         calls.set(next, known!);
         next += 2;
-        // One that is under way, was answered, or was never opened.
+        // Pick a stream that is in flight, already completed or never opened.
         const stream = Math.max(1, next + 20 - 2 * age);
         expect(table.take(stream)).toBe(calls.get(stream));
         calls.delete(stream);

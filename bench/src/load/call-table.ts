@@ -1,15 +1,15 @@
 /**
- * Calls under way by the number of their stream: a ring, since those of one connection lie close
- * together.
+ * In-flight calls by stream id. A ring buffer works because the ids of a connection's open streams
+ * are close together.
  */
 
-/** Called once, with whether the call was answered; false for a failure. */
+/** Called once when a call completes, with false if it failed. */
 export type OnAnswer = (answered: boolean) => void;
 
-/** Makes one request of a caller after the other; the next one follows on the answer. */
+/** Sends a caller's next request. It is called again after each response. */
 export type Caller = (onAnswer: OnAnswer) => void;
 
-/** A power of two, as all sizes of the ring. */
+/** Ring sizes are powers of two. */
 const smallestRing = 64;
 
 export class CallTable {
@@ -27,7 +27,7 @@ export class CallTable {
     this.#calls[at] = call;
   }
 
-  /** The call of a stream, which is forgotten; undefined when there is none any more. */
+  /** Removes and returns the call of a stream, or undefined if there is none. */
   take(stream: number): OnAnswer | undefined {
     const at = this.#at(stream);
     if (this.#streams[at] !== stream) return undefined;
@@ -36,7 +36,7 @@ export class CallTable {
     return call;
   }
 
-  /** Streams of clients have odd numbers. */
+  /** Client-initiated streams have odd ids, so the lowest bit is dropped. */
   #at(stream: number): number {
     return (stream >>> 1) & (this.#calls.length - 1);
   }

@@ -11,7 +11,7 @@ const answer = [
   frame(FrameType.ping, 0, 0, Buffer.from('12345678')),
 ];
 
-/** What a reader passes on that is given the answer in pieces of `size`, all in the same memory. */
+/** Feeds the frames to a reader in `size`-byte chunks of one reused buffer. Returns its events. */
 function read(size: number): string[] {
   const seen: string[] = [];
   let payload = '';
@@ -34,7 +34,7 @@ function read(size: number): string[] {
   return seen;
 }
 
-test('frames are passed on whole, wherever they are cut', () => {
+test('reassembles frames that are split at any byte', () => {
   for (let size = 1; size <= Buffer.concat(answer).length; size++) {
     expect(read(size), `in pieces of ${size} bytes`).toEqual([
       'frame 1: headers',
@@ -46,7 +46,7 @@ test('frames are passed on whole, wherever they are cut', () => {
   }
 });
 
-test('messages are counted when they are complete, wherever they are cut', () => {
+test('counts a message when its last byte arrives, wherever the stream is split', () => {
   const messages = Buffer.from([0, 0, 0, 0, 2, 7, 7, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, ...Buffer.alloc(256)]);
   for (let size = 1; size <= messages.length; size++) {
     const endedAt: number[] = [];

@@ -1,15 +1,15 @@
 /**
- * Takes apart what a server sends, while the memory that was read into may be used again: payloads
- * of DATA frames, which are nearly all of it, are passed on piece by piece and not copied.
+ * Parses HTTP/2 frames from a reused read buffer. DATA payloads, which are most of the traffic, are
+ * passed on in chunks without copying.
  */
 import { FrameType, frameHeaderBytes, windowMax } from './h2-frames.ts';
 
 export interface FrameListener {
-  /** A piece of a DATA frame's payload: `bytes` from `start` to `end`, only during this call. */
+  /** Receives bytes [start, end) of a DATA payload. They are valid only during this call. */
   onPayload(stream: number, bytes: Buffer, start: number, end: number): void;
-  /** Nothing is missing of a DATA frame with a payload of `length` any more. */
+  /** Called when a DATA frame with a payload of `length` bytes is complete. */
   onData(stream: number, flags: number, length: number): void;
-  /** Another frame: its header is in `bytes` at `at`, its payload ends at `end`. */
+  /** Receives any other frame. Its header starts at `at`, and its payload ends at `end`. */
   onFrame(bytes: Buffer, at: number, end: number): void;
 }
 
@@ -17,9 +17,9 @@ const nothing: Buffer = Buffer.alloc(0);
 
 export class FrameReader {
   readonly #listener: FrameListener;
-  /** The beginning of a frame that is passed on whole, or of a header. */
+  /** Buffered start of an incomplete frame header or non-DATA frame. */
   #beginning: Buffer = nothing;
-  /** The DATA frame under way, and what its payload lacks. */
+  /** The DATA frame being read, and how many of its payload bytes are still missing. */
   #stream = 0;
   #flags = 0;
   #length = 0;
@@ -49,7 +49,7 @@ export class FrameReader {
     this.#beginning = at === bytes.length ? nothing : Buffer.from(bytes.subarray(at));
   }
 
-  /** Passes on what is there of the payload that begins or goes on at `at`; returns its end. */
+  /** Passes on the available payload bytes starting at `at`, and returns the offset after them. */
   #readPayload(bytes: Buffer, at: number): number {
     const end = Math.min(at + this.#missing, bytes.length);
     this.#missing -= end - at;

@@ -1,7 +1,6 @@
 /**
- * The load generator: a number of callers, each with one call under way, spread over connections
- * and endpoints. They call when it is their server's turn, and between two turns nothing is under
- * way.
+ * Closed-loop load generator. Each caller has one request in flight, and callers are spread over
+ * connections and endpoints. They run only during their server's turn and drain between turns.
  */
 import type { Caller } from './call-table.ts';
 import { type Certificate, H2Connection } from './h2-connection.ts';
@@ -15,23 +14,23 @@ export interface LoadTask {
   readonly callers: number;
   readonly connections: number;
   readonly valueBytes: number;
-  /** Keys are this many, eight bytes each, used in turn. */
+  /** Number of 8-byte keys, which are used round-robin. */
   readonly keyCount: number;
-  /** Watches on the keys that are written; only of the operation that comes with some. */
+  /** Number of watches on the written keys. Only the `kubernetes` workload uses it. */
   readonly watchers: number;
-  /** Of the user that all callers are. */
+  /** Auth token that all callers send. */
   readonly token?: string | undefined;
-  /** Of servers and callers, where they speak TLS. */
+  /** Certificate shared by servers and callers when TLS is enabled. */
   readonly certificate?: Certificate | undefined;
 }
 
-/** One turn: all callers begin, are let run in, are measured, and have their last answers. */
+/** One turn: the callers start, ramp up for `runInMs`, are measured, and then drain. */
 export interface Turn {
   readonly runInMs: number;
   readonly measuredMs: number;
 }
 
-/** Of the measured parts of all turns so far. */
+/** Cumulative results of the measured parts of all turns so far. */
 export interface LoadResult {
   readonly perSecond: number;
   readonly count: number;
@@ -40,11 +39,11 @@ export interface LoadResult {
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly maxMs: number;
-  /** Of the whole turns, measured or not. */
+  /** Total number of operations, including unmeasured ones. */
   readonly operations: number;
 }
 
-/** Connects; the function returned takes one turn after the other. */
+/** Opens the connections and returns a function that runs one turn per call. */
 export async function prepareLoad(task: LoadTask): Promise<(turn: Turn) => Promise<LoadResult>> {
   const connections = await Promise.all(
     Array.from({ length: task.connections }, (_, i) =>

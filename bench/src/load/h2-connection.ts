@@ -1,10 +1,10 @@
 /**
- * One HTTP/2 connection that does nothing but gRPC calls, as cheaply as Node allows: requests are
- * written with prebuilt headers, answers are recognised by their frames. It exists so that the load
- * generator costs less than what it measures; it is used for every server alike.
+ * A minimal HTTP/2 client for gRPC calls. Requests use prebuilt headers, and responses are
+ * recognized by frame type alone. This keeps the load generator cheaper than the servers that it
+ * measures, and the same client is used for all of them.
  *
- * An answer with a DATA frame is a success; one that ends without is a failure (gRPC sends those as
- * headers only).
+ * A response with a DATA frame is a success. One without is a failure, because gRPC sends errors as
+ * trailers-only responses.
  */
 import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
@@ -14,35 +14,32 @@ import { type FrameListener, FrameReader } from './frame-reader.ts';
 import { Flag, FrameType, frame, frameHeaderBytes, framePayloadMax, windowMax, writeFrameHeader } from './h2-frames.ts';
 import { countMessages, prefixBytes } from './messages.ts';
 
-/** Bytes consumed after which the connection's window is topped up. */
+/** The connection's receive window is replenished after this many bytes. */
 const windowRefill = 1 << 28;
-/**
- * Requests gather in a piece of memory of this size, which is used again when the kernel has taken
- * it.
- */
+/** Size of the write buffer that batches requests. It is reused once the kernel has accepted it. */
 const chunkBytes = 1 << 16;
-/** As much is read at once, into memory that is used again. */
+/** Size of the reused read buffer. */
 const readBytes = 1 << 18;
 const nothing: Buffer = Buffer.alloc(0);
 
-/** A call with more than one answer, or one of any size. */
+/** A call with streamed or large responses. */
 interface LongCall {
-  /** A piece of the answers: `bytes` from `start` to `end`, only during this call. */
+  /** Receives response bytes [start, end). They are valid only during this call. */
   onBytes(bytes: Buffer, start: number, end: number): void;
   onEnd(): void;
 }
 
-/** Paths of a key and of its certificate, which is its own authority. */
+/** Paths of a private key and its self-signed certificate, which also serves as the CA. */
 export interface Certificate {
   readonly certFile: string;
   readonly keyFile: string;
 }
 
-/** How a caller shows who it is. */
+/** The credentials with which a caller authenticates. */
 export interface Credentials {
-  /** Goes with every call. */
+  /** Auth token sent with every call. */
   readonly token?: string | undefined;
-  /** Of the caller and of the server: they speak TLS. */
+  /** Enables TLS. The client and the server share this certificate. */
   readonly certificate?: Certificate | undefined;
 }
 
@@ -60,7 +57,7 @@ export class H2Connection {
   #reading = false;
   #flushScheduled = false;
   #sendWindow = 65_535;
-  /** Messages that wait for room in the send window, with their bytes that count towards it. */
+  /** Messages blocked by flow control, each with the number of window bytes that it needs. */
   #blocked: { readonly send: () => void; readonly cost: number }[] = [];
   #received = 0;
 
@@ -91,18 +88,21 @@ export class H2Connection {
   }
 
   /**
-   * Sends one request of less than 64 KiB, which fits a window of any server; calls of one turn
-   * leave in one write.
+   * Sends a unary request. It must be under 64 KiB to fit any server's stream window. Calls made in
+   * the same tick share one socket write.
    */
   call(path: string, message: Buffer, onAnswer: OnAnswer): void {
     const cost = prefixBytes + message.length;
     const headers = this.#headersOf(path);
-    // Not by #whenRoom: a function for each request would be made, and hardly one has to wait.
+    // Bypass #whenWindowAllows, which would allocate a closure per request although few have to
+    // wait.
     if (this.#takeRoom(cost)) this.#send(headers, message, onAnswer);
     else this.#blocked.push({ send: () => this.#send(headers, message, onAnswer), cost });
   }
 
-  /** Sends one request; resolves with its answer, of whatever size, or undefined for a failure. */
+  /**
+   * Sends a request and resolves with its response message, or with undefined if the call fails.
+   */
   async ask(path: string, message: Buffer): Promise<Buffer | undefined> {
     const pieces: Buffer[] = [];
     const bytes = await this.drain(path, message, (piece) => pieces.push(Buffer.from(piece)));
@@ -110,8 +110,8 @@ export class H2Connection {
   }
 
   /**
-   * Sends one request and reads its answers to the end, of whatever size; resolves with their
-   * number of bytes, which is 0 for a failure. What `onPiece` is given is overwritten afterwards.
+   * Sends a request and reads the response stream to its end. Resolves with the number of bytes
+   * received, which is 0 if the call failed. The buffer passed to `onPiece` is reused.
    */
   drain(path: string, message: Buffer, onPiece?: (piece: Buffer) => void): Promise<number> {
     return new Promise((resolve) => {
@@ -128,8 +128,8 @@ export class H2Connection {
   }
 
   /**
-   * Opens a call that goes on: `onAnswer` is called for each answer, the function returned sends a
-   * message.
+   * Opens a bidirectional stream and returns a function that sends a message on it. `onResponse` is
+   * called for each message received.
    */
   open(path: string, onAnswer: () => void): (message: Buffer) => void {
     const stream = this.#nextStream;
@@ -146,8 +146,8 @@ export class H2Connection {
   }
 
   /**
-   * Sends, or keeps for later what the window has no room for. Streams are numbered when they are
-   * sent, so in order.
+   * Sends now, or queues the send until the flow-control window allows it. Stream ids are assigned
+   * at send time, so they stay in order.
    */
   #whenRoom(cost: number, send: () => void): void {
     if (this.#takeRoom(cost)) send();
@@ -175,7 +175,7 @@ export class H2Connection {
     this.#writeMessage(stream, message, Flag.endStream);
   }
 
-  /** DATA frames of one message, the last with `lastFlags`. */
+  /** Writes one message as DATA frames and sets `lastFlags` on the last one. */
   #writeMessage(stream: number, message: Buffer, lastFlags: number): void {
     const length = prefixBytes + message.length;
     for (let from = 0; from < length; from += framePayloadMax) {
@@ -199,7 +199,7 @@ export class H2Connection {
     this.#chunk.set(bytes, at);
   }
 
-  /** Room for `count` bytes, less than a chunk, that leave at the end of the turn. */
+  /** Reserves `count` bytes (less than a chunk) in the write buffer and schedules a flush. */
   #reserve(count: number): number {
     if (this.#filled + count > this.#chunk.length) this.#flush();
     if (!this.#reading && !this.#flushScheduled) {
@@ -217,7 +217,7 @@ export class H2Connection {
   #flush(): void {
     if (this.#filled === 0) return;
     this.#socket.write(this.#filled === this.#chunk.length ? this.#chunk : this.#chunk.subarray(0, this.#filled));
-    // Bytes that the kernel has not taken yet must not be overwritten.
+    // The socket still references the buffer, so it must not be overwritten.
     if (this.#socket.writableLength > 0) this.#chunk = Buffer.allocUnsafeSlow(chunkBytes);
     this.#filled = 0;
   }
@@ -228,7 +228,7 @@ export class H2Connection {
     this.#write(frame(FrameType.windowUpdate, 0, 0, update));
   }
 
-  /** Literal headers without indexing: no state to keep, the same bytes every time. */
+  /** Encodes headers as HPACK literals without indexing, so the same bytes can be reused. */
   #headersOf(path: string): Buffer {
     const known = this.#headers.get(path);
     if (known !== undefined) return known;
@@ -279,7 +279,7 @@ export class H2Connection {
     };
   }
 
-  /** The frame in `bytes` from `at` to `end`, which is not DATA. */
+  /** Handles the non-DATA frame at bytes [at, end). */
   #onFrame(bytes: Buffer, at: number, end: number): void {
     const flags = bytes[at + 4]!;
     const stream = bytes.readUInt32BE(at + 5) & windowMax;
@@ -301,7 +301,7 @@ export class H2Connection {
         if (stream === 0) this.#onWindow(bytes.readUInt32BE(start) & windowMax);
         break;
       case FrameType.goAway:
-        throw new Error(`server ended the connection: ${bytes.toString('latin1', start + 8, end)}`);
+        throw new Error(`server sent GOAWAY: ${bytes.toString('latin1', start + 8, end)}`);
       default:
         break;
     }

@@ -1,4 +1,4 @@
-/** Frames of HTTP/2 as the load generator writes and knows them (RFC 9113, sections 4.1 and 6). */
+/** The HTTP/2 frames that the load generator uses (RFC 9113, sections 4.1 and 6). */
 
 export const FrameType = {
   data: 0,
@@ -12,7 +12,7 @@ export const FrameType = {
 } as const;
 export const Flag = { endStream: 1, ack: 1, endHeaders: 4 } as const;
 export const frameHeaderBytes = 9;
-/** The largest payload that every server takes. */
+/** The largest frame payload that every server must accept. */
 export const framePayloadMax = 16_384;
 export const windowMax = 0x7fff_ffff;
 

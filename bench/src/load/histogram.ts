@@ -1,6 +1,6 @@
 /**
- * Latencies in buckets of about 2 % width from a microsecond to minutes: exact enough for
- * percentiles, constant in memory.
+ * A fixed-size latency histogram. Its logarithmic buckets are about 2% wide and range from 1 µs to
+ * 100 s.
  */
 const bucketsPerDecade = 116;
 const decades = 8;
@@ -32,7 +32,7 @@ export class Histogram {
     return this.#maxMs;
   }
 
-  /** `share` in (0, 1]: 0.99 for the 99th percentile. */
+  /** Returns a percentile. `share` is in (0, 1], for example 0.99 for p99. */
   percentileMs(share: number): number {
     let left = Math.ceil(this.#total * share);
     for (let i = 0; i < this.#counts.length; i++) {

@@ -12,7 +12,7 @@ import { ObjectLife, Pages } from './kubernetes.ts';
 
 const header = (revision: number): ResponseHeader => ResponseHeader.create({ revision });
 
-test('an object is created, updated four times and deleted, each time at the revision it has', () => {
+test('creates an object, updates it four times and deletes it, comparing its revision each time', () => {
   const life = new ObjectLife((born) => ({ key: Buffer.from(`object-${born}`), value: Buffer.from('v') }));
   const asked: string[] = [];
   for (let revision = 11; revision <= 17; revision++) {
@@ -30,7 +30,7 @@ test('an object is created, updated four times and deleted, each time at the rev
   ]);
 });
 
-test('an object that is there already is written at its own revision', () => {
+test('retries at the current revision when the object already exists', () => {
   const life = new ObjectLife(() => ({ key: Buffer.from('k'), value: Buffer.from('v') }));
   const found = RangeResponse.create({ kvs: [KeyValue.create({ key: Buffer.from('k'), modRevision: 7 })] });
   const responses = [ResponseOp.create({ responseRange: found })];
@@ -39,7 +39,7 @@ test('an object that is there already is written at its own revision', () => {
   expect(TxnRequest.decode(life.next()).compare[0]!.modRevision).toBe(7);
 });
 
-test('a list goes on behind the last key of a page, at the revision of the first one, and begins again', () => {
+test("paginates after the last key at the first page's revision, then restarts the list", () => {
   const pages = new Pages('/a/');
   const asked: string[] = [];
   for (const [revision, last] of [

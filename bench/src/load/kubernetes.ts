@@ -1,7 +1,8 @@
 /**
- * The load of Kubernetes' API servers on etcd: objects are created, updated and deleted by
- * transactions that compare their revision, and listed 500 at a time at one revision. Each API
- * server watches each kind of object, and is sent an object's former value with every change.
+ * Imitates the load that Kubernetes API servers put on etcd. Objects are created, updated and
+ * deleted by transactions that compare their revision, and listed in pages of 500 at a fixed
+ * revision. Each API server watches every resource kind and receives the previous value with each
+ * event.
  */
 import { endOfPrefix } from '@quorate/client/internal';
 import {
@@ -21,13 +22,13 @@ import { openWatchers } from '../watchers.ts';
 import type { Caller } from './call-table.ts';
 import type { Credentials, H2Connection } from './h2-connection.ts';
 
-/** Every kind of object is watched by so many API servers. */
+/** Number of API servers that watch each resource kind. */
 const apiServers = 2;
 const updates = 4;
-/** One of so many requests is for a page of a list. */
+/** One in this many requests fetches a page of a list. */
 const requestsPerPage = 250;
 const pageSize = 500;
-/** Objects that are only listed. */
+/** Number of objects that are listed but never modified. */
 const listedObjects = 2_000;
 const listedPrefix = '/registry/listed/';
 const creatorsAtOnce = 20;
@@ -37,11 +38,11 @@ const { put, range, txn } = services.kv.methods;
 interface KubernetesTask extends Credentials {
   readonly endpoints: readonly string[];
   readonly watchers: number;
-  /** Of an object on average; they have from a third of it to five thirds. */
+  /** Mean object size. Sizes range from 1/3 to 5/3 of it. */
   readonly valueBytes: number;
 }
 
-/** A caller on each of `connections`. */
+/** Returns one caller for each entry of `connections`. */
 export async function kubernetesCallers(task: KubernetesTask, connections: readonly H2Connection[]): Promise<Caller[]> {
   const kinds = Math.max(1, Math.floor(task.watchers / apiServers));
   const prefixOf = (kind: number): string => `/registry/kind-${String(kind % kinds).padStart(4, '0')}/`;
@@ -69,10 +70,10 @@ export async function kubernetesCallers(task: KubernetesTask, connections: reado
   });
 }
 
-/** Requests that depend on the answer to the one before. */
+/** A sequence of requests in which each depends on the previous response. */
 interface Dialogue {
   readonly next: () => Buffer;
-  /** Takes the answer; whether it is what was hoped for. */
+  /** Processes a response and returns whether the request succeeded. */
   readonly answered: (answer: Buffer) => boolean;
 }
 
@@ -81,16 +82,16 @@ interface StoredObject {
   readonly value: Buffer;
 }
 
-/** An object is created, updated a few times and deleted, then comes the next. */
+/** Creates an object, updates it several times, deletes it, and moves on to the next object. */
 export class ObjectLife implements Dialogue {
   readonly #objectOf: (born: number) => StoredObject;
   #born = 0;
   #object: StoredObject;
-  /** Writes to the object so far, and the revision of the last one; 0 before it is created. */
+  /** Number of writes to the current object, and its mod revision (0 until it is created). */
   #writes = 0;
   #revision = 0;
 
-  /** `objectOf` makes the first object, the second, and so on. */
+  /** `objectOf(n)` returns the nth object, counting from 0. */
   constructor(objectOf: (born: number) => StoredObject) {
     this.#objectOf = objectOf;
     this.#object = objectOf(0);
@@ -115,7 +116,7 @@ export class ObjectLife implements Dialogue {
   readonly answered = (answer: Buffer): boolean => {
     const { succeeded, header, responses } = TxnResponse.decode(answer);
     if (!succeeded) {
-      // Another run of this benchmark left it.
+      // The object is left over from an earlier run of this benchmark.
       this.#revision = responses[0]?.responseRange?.kvs[0]?.modRevision ?? 0;
       return false;
     }
@@ -130,7 +131,7 @@ export class ObjectLife implements Dialogue {
   };
 }
 
-/** A list, page after page, all of them as of the first one; then the list again. */
+/** Pages through a list at the revision of its first page, then starts over. */
 export class Pages implements Dialogue {
   readonly #first: Buffer;
   readonly #rangeEnd: Buffer;
@@ -163,7 +164,7 @@ async function createListed(connection: H2Connection, valueBytes: number): Promi
       const number = next++;
       const key = Buffer.from(`${listedPrefix}object-${String(number).padStart(6, '0')}`);
       const request = PutRequest.encode(PutRequest.create({ key, value: objectValue(number, valueBytes) }));
-      if ((await connection.ask(put.path, request)) === undefined) throw new Error('an object was refused');
+      if ((await connection.ask(put.path, request)) === undefined) throw new Error('failed to create an object');
     }
   };
   await Promise.all(Array.from({ length: creatorsAtOnce }, creator));

@@ -1,4 +1,4 @@
-/** Starts clients that list without pause (`listers.ts`), and counts their lists. */
+/** Spawns clients that list keys continuously, and counts their completed lists. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -7,7 +7,7 @@ import { RangeRequest } from '@quorate/proto';
 export interface ListersTask {
   readonly endpoint: string;
   readonly count: number;
-  /** They list all keys that begin with it, and a slash. */
+  /** The clients list all keys with the prefix `<name>/`. */
   readonly name: string;
 }
 
@@ -18,7 +18,7 @@ export function listRequest(name: string): Buffer {
 }
 
 export class Listers {
-  /** Lists that were complete so far. */
+  /** Number of lists completed so far. */
   lists = 0;
   readonly #child: ChildProcess;
 
@@ -29,9 +29,9 @@ export class Listers {
     });
   }
 
-  /** Throws when they have ended by themselves. */
+  /** Kills the clients. Throws if their process has already exited. */
   end(): void {
-    if (this.#child.exitCode !== null) throw new Error('the clients that list have ended');
+    if (this.#child.exitCode !== null) throw new Error('the listing clients exited unexpectedly');
     this.#child.kill('SIGKILL');
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Clients that list the same keys without pause until the process is killed, each on a connection
- * of its own, and throw away what they get. Each list that was complete is a dot on the standard
- * output. They stand for clients on other machines, so they leave the processors to the servers.
+ * Child process whose clients list the same keys continuously, each on its own connection, and
+ * discard the responses. It prints a dot for each completed list. It runs at low priority because
+ * it represents clients on other hosts.
  */
 import { constants, setPriority } from 'node:os';
 import { services } from '@quorate/proto';
@@ -12,7 +12,7 @@ async function listForEver({ endpoint, name }: ListersTask): Promise<never> {
   const connection = await H2Connection.open(endpoint);
   const request = listRequest(name);
   for (;;) {
-    if ((await connection.drain(services.kv.methods.range.path, request)) === 0) throw new Error('a list failed');
+    if ((await connection.drain(services.kv.methods.range.path, request)) === 0) throw new Error('a range request failed');
     process.stdout.write('.');
   }
 }

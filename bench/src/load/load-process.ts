@@ -1,7 +1,7 @@
 /**
- * A load generator in a process of its own, so that it is not what is measured. It is given its
- * task as an argument, and then a turn on each line of its standard input, whose result it answers
- * on a line of its standard output.
+ * Runs a load generator in a child process, so that its work does not affect the measurement. The
+ * child takes its task as an argument, reads one turn per line from stdin, and writes one result
+ * per line to stdout.
  */
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { dirname, join } from 'node:path';
@@ -10,29 +10,29 @@ import type { Readable, Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import type { LoadResult, LoadTask, Turn } from './generator.ts';
 
-/** The command of this benchmark's own load generator. */
+/** Command that starts the built-in load generator. */
 const ownProgram: readonly string[] = [process.execPath, join(dirname(fileURLToPath(import.meta.url)), 'main.js')];
 
 export class LoadProcess {
   readonly #child: ChildProcessByStdio<Writable, Readable, null>;
   readonly #results: AsyncIterator<string>;
 
-  /** `program`: another generator that is spoken to in the same way. */
+  /** The optional command starts another generator that implements the same protocol. */
   constructor(task: LoadTask, [command, ...args]: readonly string[] = ownProgram) {
     this.#child = spawn(command!, [...args, JSON.stringify(task)], { stdio: ['pipe', 'pipe', 'inherit'] });
     this.#results = createInterface(this.#child.stdout)[Symbol.asyncIterator]();
-    // One that has ended is noticed by the answer that does not come.
+    // If the child exits, `turn` detects that from its closed stdout.
     this.#child.stdin.on('error', () => {});
   }
 
   /**
-   * Resolves when the last answer is there, with what all turns so far gave. Rejects when the
-   * generator ends.
+   * Runs one turn and resolves with the cumulative results once all requests have completed.
+   * Rejects if the generator exits.
    */
   async turn(turn: Turn): Promise<LoadResult> {
     this.#child.stdin.write(`${JSON.stringify(turn)}\n`);
     const { value, done } = await this.#results.next();
-    if (done === true) throw new Error('the load generator has ended');
+    if (done === true) throw new Error('the load generator exited unexpectedly');
     return JSON.parse(value) as LoadResult;
   }
 

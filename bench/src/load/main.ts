@@ -1,4 +1,4 @@
-/** The generator's process; {@link LoadProcess} says how it is spoken to. */
+/** Entry point of the load generator process. {@link LoadProcess} describes its protocol. */
 import { createInterface } from 'node:readline';
 import { leaveHeapRoom } from '@quorate/runtime';
 import { type LoadTask, prepareLoad, type Turn } from './generator.ts';

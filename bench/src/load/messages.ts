@@ -1,11 +1,11 @@
-/** Messages of gRPC in a stream of bytes (its "length-prefixed message"). */
+/** Counts length-prefixed gRPC messages in a byte stream. */
 
-/** Flag and length before a message. */
+/** Size of the compression flag and length that precede each message. */
 export const prefixBytes = 5;
 
 /**
- * Takes the bytes of a stream in pieces, `bytes` from `start` to `end`, and calls `onMessage` when
- * one is complete.
+ * Returns a function that consumes bytes [start, end) of a stream and calls `onMessage` for each
+ * complete message.
  */
 export function countMessages(onMessage: () => void): (bytes: Buffer, start: number, end: number) => void {
   let prefixSeen = 0;
@@ -14,7 +14,7 @@ export function countMessages(onMessage: () => void): (bytes: Buffer, start: num
   return (bytes, start, end) => {
     for (let at = start; at < end; ) {
       if (prefixSeen < prefixBytes) {
-        // The first byte is the flag.
+        // Skip the first byte, which is the compression flag.
         if (prefixSeen++ > 0) length = length * 256 + bytes[at]!;
         at++;
         missing = length;

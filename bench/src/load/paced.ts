@@ -1,8 +1,7 @@
 /**
- * Puts at an even rate, in a process of its own: each is timed from when it was due, so that one
- * that had to wait for its turn counts as late as its caller found it. The task is the first
- * argument. Messages on the IPC channel start counting, and ask for the results since the last
- * report.
+ * Child process that sends puts at a fixed rate. Latency is measured from each put's scheduled
+ * time, which avoids coordinated omission. The task is the first argument. IPC messages start and
+ * stop recording, and request the results since the last report.
  */
 import { H2Connection } from './h2-connection.ts';
 import { Histogram } from './histogram.ts';
@@ -16,8 +15,8 @@ export interface PacedTask {
 }
 
 /**
- * Messages to the generator. It counts the puts that are due between `count` and `pass`, also those
- * that are answered later.
+ * IPC commands for the generator. It records the puts scheduled between `count` and `pass`, even if
+ * they complete later.
  */
 export type PacedWord = 'count' | 'pass' | 'report';
 

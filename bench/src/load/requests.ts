@@ -1,6 +1,4 @@
-/**
- * The requests of the callers, encoded ahead and reused, so that the generator's own work is small.
- */
+/** Encodes requests in advance and reuses them, to keep the load generator's CPU use low. */
 import {
   Compare,
   CompareCompareResult,
@@ -13,22 +11,20 @@ import {
 } from '@quorate/proto';
 
 /**
- * Ranges are linearizable but where it says otherwise, and of one key. Transactions compare the
- * key's version and read the key; `txn-write` also puts it, `txn-mixed` in one of five.
+ * Ranges read one key and are linearizable unless named serializable. Transactions compare the
+ * key's version and read it. `txn-write` also puts the key, and `txn-mixed` does so 20% of the
+ * time.
  */
 export type PlainOperation = 'put' | 'range' | 'serializable-range' | 'txn-write' | 'txn-mixed';
-/** One of these operations, or the requests of {@link kubernetesCallers}. */
+/** A plain operation, or the workload of {@link kubernetesCallers}. */
 export type Operation = PlainOperation | 'kubernetes';
 
-/** One of so many transactions of `txn-mixed` writes. */
+/** One in this many `txn-mixed` transactions is a write. */
 const mixedWrites = 5;
-/** Larger than that all requests together must not be. */
+/** Maximum total size of the pre-encoded requests. */
 const requestBytesMax = 64 << 20;
 
-/**
- * `keyCount` keys of eight bytes, fewer when values are so large that the requests would not fit
- * into 64 MiB.
- */
+/** Encodes requests for `keyCount` 8-byte keys, or for fewer keys if they would exceed 64 MiB. */
 export function requests(load: {
   readonly operation: PlainOperation;
   readonly valueBytes: number;
@@ -66,7 +62,7 @@ function encode(operation: PlainOperation, { key, value, at }: { key: Buffer; va
       const requestRange = RangeRequest.create({ key });
       return TxnRequest.encode(
         TxnRequest.create({
-          // True of every key, one that is not there included.
+          // This comparison holds for every key, including a missing one.
           compare: [
             Compare.create({
               result: CompareCompareResult.GREATER,

@@ -1,4 +1,4 @@
-/** What the services run on: three copies of each store on loopback, of which the leader can be killed. */
+/** Starts three replicas of each store on loopback, with a way to kill the leader. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, mkdirSync, openSync, rmSync, writeFileSync } from 'node:fs';
@@ -10,9 +10,9 @@ import type { Kind } from '../servers.ts';
 import { startTrio, type TrioMember } from '../trio.ts';
 
 export interface Cluster {
-  /** For the processes with the services: how they connect. */
+  /** Environment variables that tell the services how to connect. */
   readonly env: NodeJS.ProcessEnv;
-  /** Of all its processes. */
+  /** Process ids of all servers in the cluster. */
   readonly pids: readonly number[];
   killLeader(): Promise<void>;
   stop(): Promise<void>;
@@ -20,10 +20,10 @@ export interface Cluster {
 
 const startLimitMs = 60_000;
 const pollMs = 50;
-/** As long as the members of the other stores wait for a sign of their leader; usual are 30 seconds. */
+/** Matches the election timeout of etcd and kvd. Sentinel's default is 30 seconds. */
 const sentinelPatienceMs = 1_000;
 
-/** The server of Redis on the PATH; undefined when there is none. */
+/** Returns the path and version of redis-server on the PATH, or undefined if it is missing. */
 export function findRedis(): { readonly path: string; readonly version: string } | undefined {
   const look = 'command -v redis-server && redis-server --version';
   const { stdout, status } = spawnSync('sh', ['-c', look], { encoding: 'utf8' });
@@ -31,7 +31,7 @@ export function findRedis(): { readonly path: string; readonly version: string }
   return { path: stdout.split('\n')[0]!, version: /v=(\S+)/.exec(stdout)![1]! };
 }
 
-/** A primary with two replicas and three sentinels, all with Redis' defaults. */
+/** Starts a Redis primary, two replicas and three sentinels. */
 export async function startRedis(directory: string, port: number): Promise<Cluster> {
   rmSync(directory, { recursive: true, force: true });
   mkdirSync(directory, { recursive: true });
@@ -59,13 +59,13 @@ export async function startRedis(directory: string, port: number): Promise<Clust
     await Promise.all(sentinelPorts.map((sentinelPort) => untilComplete(sentinelPort)));
   } catch (error) {
     await stop();
-    throw new Error(`Redis does not start: see the logs in ${directory}`, { cause: error });
+    throw new Error(`Redis failed to start; see the logs in ${directory}`, { cause: error });
   }
   const pids = [...sentinels, ...servers].map(({ pid }) => pid!);
   return { env: { PORTS: sentinelPorts.join() }, pids, killLeader: () => endAll([servers[0]!]), stop };
 }
 
-/** Resolves when both replicas have all that the primary has: a new one is sent it after five seconds. */
+/** Resolves when both replicas are in sync. Redis delays the initial sync by five seconds. */
 function untilReplicated(port: number): Promise<void> {
   return untilSaid(port, async (primary) => {
     const facts = await primary.info('replication');
@@ -73,7 +73,7 @@ function untilReplicated(port: number): Promise<void> {
   });
 }
 
-/** Resolves when a sentinel knows both replicas and both other sentinels. */
+/** Resolves when a sentinel has discovered both replicas and the other two sentinels. */
 function untilComplete(port: number): Promise<void> {
   return untilSaid(port, async (sentinel) => {
     const facts = (await sentinel.call('SENTINEL', 'MASTER', 'main')) as string[];
@@ -84,7 +84,7 @@ function untilComplete(port: number): Promise<void> {
 
 async function untilSaid(port: number, isDone: (server: Redis) => Promise<boolean>): Promise<void> {
   const server = new Redis({ port });
-  // Until it listens.
+  // Ignore connection errors until the server is listening.
   server.on('error', () => {});
   try {
     await within(startLimitMs, () => isDone(server));
@@ -93,12 +93,12 @@ async function untilSaid(port: number, isDone: (server: Redis) => Promise<boolea
   }
 }
 
-/** Three members of etcd or kvd. */
+/** Starts three etcd or kvd members. */
 export async function startMembers(kind: Kind, directory: string, port: number): Promise<Cluster> {
   return clusterOf(await servingTrio(kind, directory, port));
 }
 
-/** Two members of kvd; the third is to be inside of the process with the service. */
+/** Starts two kvd members. The third will be embedded in the service's process. */
 export async function startEmbedded(directory: string, port: number): Promise<Cluster> {
   const members = await servingTrio('kvd', directory, port);
   const third = members.pop()!;
@@ -115,7 +115,7 @@ async function servingTrio(kind: Kind, directory: string, port: number): Promise
     return members;
   } catch (error) {
     await stopMembers(members);
-    throw new Error(`${kind} does not start: see the logs in ${directory}`, { cause: error });
+    throw new Error(`${kind} failed to start; see the logs in ${directory}`, { cause: error });
   }
 }
 
@@ -156,7 +156,7 @@ async function stopMembers(members: readonly TrioMember[]): Promise<void> {
 async function within(limitMs: number, isDone: () => Promise<boolean>): Promise<void> {
   const untilMs = performance.now() + limitMs;
   while (!(await isDone())) {
-    if (performance.now() > untilMs) throw new Error(`not there after ${limitMs / 1_000} s`);
+    if (performance.now() > untilMs) throw new Error(`timed out after ${limitMs / 1_000} s waiting for the cluster`);
     await sleep(pollMs);
   }
 }

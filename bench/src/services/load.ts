@@ -1,5 +1,5 @@
 /**
- * One measurement of one of the services, in a process of its own, which reports to its parent:
+ * Child process that runs one measurement of one service and reports the result to its parent.
  *
  *   load.js ioredis|etcd3|quorate lock|queue|sessions|settings|failover
  */
@@ -14,12 +14,12 @@ const warmUpMs = 1_000;
 const measuredMs = 4_000;
 const [library, measurement] = process.argv.slice(2) as [string, keyof Measured | 'failover'];
 
-/** The service as this library has it. */
+/** Imports the selected library's implementation of a service. */
 function service<Service>(name: string): Promise<Service> {
   return import(`./${library}/${name}.js`) as Promise<Service>;
 }
 
-/** Microseconds of processor time that this process and the servers have used, counted in ticks of 10 ms. */
+/** Returns the CPU microseconds used by this process and the servers, at a resolution of 10 ms. */
 function cpuMicros(): number {
   const pids = ['self', ...env['SERVERS']!.split(',')];
   const ticks = pids.map((pid) => {
@@ -29,7 +29,7 @@ function cpuMicros(): number {
   return ticks.reduce((sum, own) => sum + own, 0) * 10_000;
 }
 
-/** How many calls end in a second when each caller makes the next one at once. */
+/** Measures the throughput and CPU cost of `call` with closed-loop callers. */
 async function rateOf(call: (caller: number) => Promise<unknown>): Promise<Rate> {
   const makeCalls = async (forMs: number): Promise<number> => {
     let count = 0;
@@ -81,15 +81,15 @@ const rates: Readonly<Record<keyof Measured, () => Promise<Rate>>> = {
 };
 
 const user = { name: 'Ada', roles: ['admin', 'editor'], cart: Array.from({ length: 5 }, (_, i) => ({ item: i })) };
-/** Every caller writes so often, whatever the server could do. */
+/** Each writer pauses this long between writes, regardless of the server's capacity. */
 const writeEveryMs = 5;
 const writers = 20;
 const beforeKillMs = 1_000;
-/** Long enough for the old leader's writes to be replaced by those of the new one. */
+/** This is long enough for the new leader to overwrite the old leader's unreplicated writes. */
 const afterKillMs = 10_000;
 const patienceMs = 60_000;
 
-/** Writes sessions while the leader is killed, and looks afterwards which of them are there. */
+/** Writes sessions while the leader is killed, then checks which acknowledged writes survived. */
 async function failover(): Promise<Failover> {
   const { get, set } = await service<Sessions>('sessions');
   const written: string[] = [];
@@ -139,5 +139,5 @@ async function failover(): Promise<Failover> {
 }
 
 const result = measurement === 'failover' ? await failover() : await rates[measurement]();
-// Workers and connections are not waited for.
+// Exit without waiting for workers and connections to close.
 process.send!(result, () => process.exit());

@@ -1,18 +1,18 @@
 /**
- * Four small services that many programs have. Each is written three times, as one would with
- * ioredis, with etcd3 and with quorate, and does the same: a lock does not outlive its process, the
- * job of a worker that died is done by another one, a session ends a day after its last use, and
- * changed settings reach every process.
+ * Interfaces of four common services, each implemented idiomatically with ioredis, etcd3 and
+ * quorate. All implementations behave alike: a lock is released when its process dies, a crashed
+ * worker's job is redelivered, a session expires a day after its last write, and changed settings
+ * reach every process.
  */
 
 export interface Lock {
-  /** Runs `work` while no other process does for this name; the signal tells of a lost lock. */
+  /** Runs `work` while holding the named lock. The signal is aborted if the lock is lost. */
   withLock(name: string, work: (signal: AbortSignal) => Promise<void>): Promise<void>;
 }
 
 export interface Queue {
   add(job: unknown): Promise<unknown>;
-  /** Does jobs from now on, `concurrency` at a time. */
+  /** Starts processing jobs, up to `concurrency` at a time. */
   work(handler: (job: unknown) => Promise<void>, concurrency: number): unknown;
 }
 
@@ -22,7 +22,7 @@ export interface Sessions {
 }
 
 export interface Settings {
-  /** In memory, and current within milliseconds after a change by any process. */
+  /** In-memory view that reflects a change from any process within milliseconds. */
   readonly settings: ReadonlyMap<string, unknown>;
   set(name: string, value: unknown): Promise<unknown>;
 }

@@ -1,11 +1,11 @@
-/** How large the services are: lines of their code, and what npm installs for them. */
+/** Measures the size of each service: its lines of code and its installed npm packages. */
 import { execFileSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { root } from '../servers.ts';
 
-/** Without comments and empty lines. */
+/** Counts the lines of a service, excluding comments and blank lines. */
 export function linesOf(library: string, service: string): number {
   const text = readFileSync(join(root, 'bench', 'src', 'services', library, `${service}.ts`), 'utf8');
   return text.split('\n').filter((line) => !/^\s*(?:$|\/\/|\/\*|\*)/.test(line)).length;
@@ -16,7 +16,7 @@ export interface Installation {
   readonly installedBytes: number;
 }
 
-/** Installs a package from npm, or this one, into a folder that is removed again. */
+/** Installs a library from npm, or this checkout, into a temporary directory and measures it. */
 export function installationOf(library: string): Installation {
   const folder = mkdtempSync(join(tmpdir(), 'quorate-sizes-'));
   const npm = (cwd: string, ...args: string[]): string => execFileSync('npm', args, { cwd, encoding: 'utf8' });
@@ -35,7 +35,7 @@ export function installationOf(library: string): Installation {
   }
 }
 
-/** The one that the services are measured with. */
+/** Returns the version of a library that the benchmark depends on. */
 function versionOf(library: string): string {
   const { dependencies } = JSON.parse(readFileSync(join(root, 'bench', 'package.json'), 'utf8')) as {
     dependencies: Record<string, string>;

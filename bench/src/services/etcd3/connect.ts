@@ -1,4 +1,4 @@
-/** The members of an etcd at the ports in `PORTS`. */
+/** Connects to the etcd members on the ports in `PORTS`. */
 import { env } from 'node:process';
 import { Etcd3 } from 'etcd3';
 

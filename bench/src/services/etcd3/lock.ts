@@ -1,4 +1,4 @@
-/** A lock: a key with a lease, which the library renews. Its own `lock()` does not wait. */
+/** A lock built on a key with an auto-renewed lease. etcd3's own `lock()` does not wait. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { etcd } from './connect.ts';
 

@@ -1,4 +1,4 @@
-/** A queue: a worker claims a job by a key with its lease, which ends when the worker dies. */
+/** A job queue. A worker claims a job with a leased key, which expires if the worker crashes. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { etcd } from './connect.ts';
@@ -26,7 +26,7 @@ async function attempt(key: string, job: string, lease: string, handler: (job: u
     await handler(JSON.parse(job));
     await etcd.delete().key(key);
   } catch (error) {
-    process.emitWarning(`the job ${key} has failed, and will be tried again: ${error}`);
+    process.emitWarning(`job ${key} failed and will be retried: ${error}`);
   }
   await etcd.delete().key(claim);
 }

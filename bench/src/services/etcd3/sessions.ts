@@ -1,4 +1,4 @@
-/** Sessions: keys with leases, a new one for each write. */
+/** A session store that attaches a new lease to each write. */
 import { etcd } from './connect.ts';
 
 const ttlSeconds = 24 * 3_600;

@@ -1,4 +1,4 @@
-/** Live settings: a copy of the keys, and a watch from then on. */
+/** Live settings, loaded once and kept current by a watch. */
 import { etcd } from './connect.ts';
 
 export const settings: Map<string, unknown> = new Map();

@@ -1,9 +1,9 @@
-/** The primary of a Redis whose sentinels are at the ports in `PORTS`. */
+/** Connects to the Redis primary through the sentinels on the ports in `PORTS`. */
 import { env } from 'node:process';
 import { Redis } from 'ioredis';
 
 const ports = env['PORTS']!.split(',').map(Number);
 
 export const redis: Redis = new Redis({ name: 'main', sentinels: ports.map((port) => ({ host: '127.0.0.1', port })) });
-// It connects again by itself.
+// ioredis reconnects automatically.
 redis.on('error', () => {});

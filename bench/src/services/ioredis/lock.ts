@@ -1,4 +1,4 @@
-/** A lock: a key that ends by itself, renewed and deleted by scripts that check whose it is. */
+/** A lock built on an expiring key. Lua scripts check the owner before renewing or releasing it. */
 import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { redis } from './connect.ts';

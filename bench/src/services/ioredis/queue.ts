@@ -1,9 +1,9 @@
-/** A queue: a stream, whose consumer group gives each job to one worker. */
+/** A job queue built on a stream, whose consumer group delivers each job to one worker. */
 import { randomUUID } from 'node:crypto';
 import { redis } from './connect.ts';
 
 type Entry = [id: string, fields: [name: string, value: string]];
-/** A job that is not done after this time is taken for one whose worker has died. */
+/** A job that is still pending after this time is assumed to belong to a crashed worker. */
 const abandonedMs = 60_000;
 
 export async function add(job: unknown): Promise<void> {
@@ -12,7 +12,7 @@ export async function add(job: unknown): Promise<void> {
 
 export async function work(handler: (job: unknown) => Promise<void>, concurrency: number): Promise<never> {
   const name = randomUUID();
-  // Who waits for jobs holds up all other calls of the connection.
+  // A blocking read would stall all other commands on the connection, so use a separate one.
   const waiting = redis.duplicate();
   await redis.xgroup('CREATE', 'jobs', 'workers', '0', 'MKSTREAM').catch((error: Error) => {
     if (!error.message.startsWith('BUSYGROUP')) throw error;
@@ -31,6 +31,6 @@ async function attempt([id, [, job]]: Entry, handler: (job: unknown) => Promise<
     await handler(JSON.parse(job));
     await redis.multi().xack('jobs', 'workers', id).xdel('jobs', id).exec();
   } catch (error) {
-    process.emitWarning(`the job ${id} has failed, and will be tried again: ${error}`);
+    process.emitWarning(`job ${id} failed and will be retried: ${error}`);
   }
 }

@@ -1,4 +1,4 @@
-/** Sessions: keys that end by themselves. */
+/** A session store built on keys with a TTL. */
 import { redis } from './connect.ts';
 
 const ttlSeconds = 24 * 3_600;

@@ -1,4 +1,4 @@
-/** Live settings: a hash, and a message to all processes for each change. */
+/** Live settings, stored in a hash. Each change is published to all processes. */
 import { redis } from './connect.ts';
 
 export const settings: Map<string, unknown> = new Map();
@@ -16,7 +16,7 @@ async function readAll(): Promise<void> {
   for (const [name, value] of Object.entries(await redis.hgetall('settings'))) settings.set(name, JSON.parse(value));
 }
 
-// A connection that listens can do nothing else, and misses messages while it is interrupted.
+// A subscriber connection cannot run other commands, and misses messages while disconnected.
 const listener = redis.duplicate();
 listener.on('message', (_channel, name) => read(name));
 await listener.subscribe('settings');

@@ -1,4 +1,4 @@
-/** The members of a kvd at the ports in `PORTS`, or a member in this process, as `MEMBER` says. */
+/** Opens an embedded member if `MEMBER` is set, or else connects to kvd on the ports in `PORTS`. */
 import { env } from 'node:process';
 import { Client } from '@quorate/client';
 import { open, type Quorate } from 'quorate';

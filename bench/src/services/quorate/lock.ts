@@ -1,4 +1,4 @@
-/** A lock. */
+/** A lock built on quorate's `withLock`. */
 import { db } from './connect.ts';
 
 export async function withLock(name: string, work: (signal: AbortSignal) => Promise<void>): Promise<void> {

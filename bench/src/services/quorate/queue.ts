@@ -1,4 +1,4 @@
-/** A queue. */
+/** A job queue built on quorate's `Queue`. */
 import { Queue, type Worker } from '@quorate/recipes/queue';
 import { db } from './connect.ts';
 

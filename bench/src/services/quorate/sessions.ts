@@ -1,4 +1,4 @@
-/** Sessions: keys that end by themselves. */
+/** A session store built on keys with a TTL. */
 import { db } from './connect.ts';
 
 const ttl = 24 * 3_600;

@@ -1,4 +1,4 @@
-/** Live settings. */
+/** Live settings built on quorate's `follow`. */
 import type { LiveMap } from '@quorate/client';
 import { db } from './connect.ts';
 
