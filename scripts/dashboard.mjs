@@ -5,7 +5,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { build } from 'rolldown';
-import { licencesOf } from './libraries.mjs';
+import { licensesOf } from './libraries.mjs';
 
 /** Files that are served unchanged. */
 const staticFiles = ['index.html', 'style.css', 'icon.svg'];
@@ -29,7 +29,7 @@ export async function bundleDashboard(directory) {
   const files = Object.fromEntries([
     ...staticFiles.map((name) => [name, readFileSync(join(source, name), 'utf8')]),
     ...output.map(({ fileName, code }) => [fileName, code]),
-    ['LICENCES.txt', licencesOf(output.flatMap(({ moduleIds = [] }) => moduleIds))],
+    ['LICENCES.txt', licensesOf(output.flatMap(({ moduleIds = [] }) => moduleIds))],
   ]);
   mkdirSync(target, { recursive: true });
   writeFileSync(join(target, dashboardModule), `export const pageFiles = ${JSON.stringify(files, undefined, 2)};\n`);

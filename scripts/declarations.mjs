@@ -26,9 +26,9 @@ export function copyDeclarations(libraries, target) {
     copied.add(file);
     const { text, imported } = withRelativePaths(file);
     waiting.push(...imported);
-    const place = join(target, placeOf(file));
-    mkdirSync(dirname(place), { recursive: true });
-    writeFileSync(place, text);
+    const destination = join(target, targetPathOf(file));
+    mkdirSync(dirname(destination), { recursive: true });
+    writeFileSync(destination, text);
   }
   writeFileSync(join(target, 'package.json'), '{ "type": "commonjs" }\n');
 }
@@ -38,7 +38,7 @@ function withRelativePaths(file) {
   const imported = [];
   const pathTo = (other) => {
     imported.push(other);
-    const path = relative(dirname(placeOf(file)), placeOf(other)).replaceAll(sep, '/');
+    const path = relative(dirname(targetPathOf(file)), targetPathOf(other)).replaceAll(sep, '/');
     return `'${path.startsWith('.') ? path : `./${path}`}'`.replace(/\.d\.ts'$/, ".js'");
   };
   const text = readFileSync(file, 'utf8')
@@ -70,9 +70,9 @@ function declaredBy(file, name) {
   const text = readFileSync(file, 'utf8');
   if ([...text.matchAll(declaration)].some(([, declared]) => declared === name)) return { file, name };
   for (const [, verb, , names, specifier] of text.matchAll(namedImport)) {
-    const passedOn = verb === 'export' && namesIn(names).find(({ alias }) => alias === name);
-    const from = passedOn && fileOf(file, specifier);
-    if (from) return declaredBy(from, passedOn.name);
+    const reexport = verb === 'export' && namesIn(names).find(({ alias }) => alias === name);
+    const from = reexport && fileOf(file, specifier);
+    if (from) return declaredBy(from, reexport.name);
   }
   for (const [, specifier] of text.matchAll(exportOfAll)) {
     const from = fileOf(file, specifier);
@@ -95,7 +95,7 @@ function fileOf(file, specifier) {
 }
 
 /** `packages/client/dist/kv.d.ts` becomes `client/kv.d.ts`. */
-function placeOf(file) {
+function targetPathOf(file) {
   const [name, , ...path] = relative(packages, file).split(sep);
   return join(name, ...path);
 }

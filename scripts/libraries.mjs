@@ -23,7 +23,7 @@ export function fileOf(library) {
 
 /** Writes the bundled libraries and their licenses to `directory`. */
 export async function bundleLibraries(directory) {
-  const entries = librariesInside.map(async (id) => [`\0${id}`, await passOn(id)]);
+  const entries = librariesInside.map(async (id) => [`\0${id}`, await wrapperOf(id)]);
   const texts = new Map([...(await Promise.all(entries)), [nothing, '']]);
   const { output } = await build({
     input: Object.fromEntries(librariesInside.map((id) => [basename(id), `\0${id}`])),
@@ -32,11 +32,11 @@ export async function bundleLibraries(directory) {
     output: { dir: directory, format: 'cjs', minify: true, entryFileNames: '[name].cjs', chunkFileNames: '[name].cjs' },
     logLevel: 'warn',
   });
-  writeFileSync(join(directory, 'LICENCES.txt'), licencesOf(output.flatMap(({ moduleIds = [] }) => moduleIds)));
+  writeFileSync(join(directory, 'LICENCES.txt'), licensesOf(output.flatMap(({ moduleIds = [] }) => moduleIds)));
 }
 
 /** Returns a wrapper module that gives a library named exports, even if it is CommonJS. */
-async function passOn(id) {
+async function wrapperOf(id) {
   const names = Object.keys(await import(id)).filter((name) => /^\w+$/.test(name) && name !== 'default');
   return `import * as library from '${id}';\nexport const { ${names} } = library;`;
 }
@@ -51,13 +51,13 @@ function resolve(texts, id) {
 }
 
 /** Returns the license texts of the packages that contain these modules. */
-export function licencesOf(modules) {
+export function licensesOf(modules) {
   const folders = modules.map((path) => /^.*node_modules[\\/](?:@[^\\/]+[\\/])?[^\\/]+/.exec(path)?.[0]);
   const used = [...new Set(folders)].filter((folder) => folder !== undefined).toSorted();
-  return used.map(licenceOf).join(`\n${'-'.repeat(80)}\n\n`);
+  return used.map(licenseOf).join(`\n${'-'.repeat(80)}\n\n`);
 }
 
-function licenceOf(folder) {
+function licenseOf(folder) {
   const { name, version, license } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
   const files = readdirSync(folder).filter((file) => /^(?:licen[cs]e|notice)/i.test(file));
   const texts = files.map((file) => readFileSync(join(folder, file), 'utf8').trim());

@@ -97,11 +97,11 @@ async function writePrograms() {
   const kvd = { ...inOneFile, plugins, output: { chunkFileNames: 'kvd-[name].cjs' } };
   await bundlePrograms({ kvd: sourceOf('kvd', 'main.ts') }, output, kvd);
   mkdirSync(join(output, 'bin'));
-  for (const name of ['kvd', 'kvctl']) writeStarter(name);
+  for (const name of ['kvd', 'kvctl']) writeLauncher(name);
 }
 
 /** Copies an executable's launcher script from its package and adjusts its paths. */
-function writeStarter(name) {
+function writeLauncher(name) {
   const text = readFileSync(join(packages, name, 'bin', `${name}.js`), 'utf8');
   const target = join(output, 'bin', `${name}.cjs`);
   writeFileSync(target, text.replaceAll('../dist/', '../').replace('../program.cjs', `../${name}.cjs`));

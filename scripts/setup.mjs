@@ -12,11 +12,11 @@ const nodeMin = [20, 19];
 
 checkNode();
 if (mustInstall()) {
-  say('installing dependencies (npm ci)');
+  log('installing dependencies (npm ci)');
   // `npm pack --dry-run` passes its options to nested npm commands, so override that one.
   run(...npm('ci', '--no-dry-run', '--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'));
 }
-if (!existsSync(join(root, 'packages', 'kvd', 'dist'))) say('building');
+if (!existsSync(join(root, 'packages', 'kvd', 'dist'))) log('building');
 run(process.execPath, join(root, 'scripts', 'build.mjs'));
 
 function checkNode() {
@@ -45,7 +45,7 @@ function run(program, ...args) {
   if (status !== 0) fail(`"${[program, ...args].join(' ')}" exited with code ${status}`);
 }
 
-function say(text) {
+function log(text) {
   console.log(`setup: ${text}`);
 }
 

@@ -75,14 +75,14 @@ function launch(member) {
     windowsHide: true,
   });
   running.set(member, child);
-  child.on('exit', (code, signal) => ended(member, code ?? signal));
+  child.on('exit', (code, signal) => onExit(member, code ?? signal));
 }
 
-function ended(member, how) {
+function onExit(member, status) {
   running.delete(member);
   if (!stopping) {
     console.error(
-      `start: member ${member.name} exited with ${how}; last lines of ${member.log}:\n${lastLines(member.log)}`,
+      `start: member ${member.name} exited with ${status}; last lines of ${member.log}:\n${lastLines(member.log)}`,
     );
     if (running.size > 0) console.error(`start: ${running.size} of ${members.length} members are still running`);
   }
@@ -94,8 +94,8 @@ function ended(member, how) {
 async function healthy(member) {
   const deadline = Date.now() + healthyWithinMs;
   while (running.has(member) && !stopping && Date.now() < deadline) {
-    const answer = await fetch(`${member.clientUrl}/health`).catch(() => undefined);
-    if (answer?.ok) return;
+    const response = await fetch(`${member.clientUrl}/health`).catch(() => undefined);
+    if (response?.ok) return;
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
   if (stopping) return;

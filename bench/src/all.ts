@@ -21,7 +21,7 @@ import { othersShare, readTicks } from './machine-use.ts';
 import { currentCommit, describeHardware, resultsDirectory } from './results.ts';
 import { programOf } from './servers.ts';
 import { findRedis } from './services/clusters.ts';
-import { rivals } from './side-by-side.ts';
+import { serversToCompare } from './side-by-side.ts';
 
 interface Step {
   /** Arguments of `npm run bench`, one string per run. */
@@ -104,7 +104,7 @@ function save(): void {
 }
 
 async function measure({ commands }: Step): Promise<Measurement> {
-  const servers = rivals(undefined).map((kind) => [kind, programOf(kind).version.split(' ').at(-1)]);
+  const servers = serversToCompare(undefined).map((kind) => [kind, programOf(kind).version.split(' ').at(-1)]);
   const versions = { ...Object.fromEntries(servers), node: process.versions.node };
   const origin = { takenAt: new Date().toISOString(), commit: currentCommit(), versions, hardware: describeHardware() };
   const before = readTicks();

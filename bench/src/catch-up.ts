@@ -12,10 +12,10 @@ import { join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { Client } from '@quorate/client';
 import type { Kind } from './servers.ts';
-import { rivals } from './side-by-side.ts';
+import { serversToCompare } from './side-by-side.ts';
 import { SteadyWriters, type Writing, writeRows } from './steady-writers.ts';
 import { startTrio, type TrioMember } from './trio.ts';
-import { areEqual, leaderOf, sleep, untilLevel } from './trio-state.ts';
+import { areEqual, leaderOf, sleep, untilCaughtUp } from './trio-state.ts';
 
 const { values } = parseArgs({
   options: {
@@ -35,7 +35,7 @@ const { values } = parseArgs({
 const storeBytes = Number(values['store-mb']) * 1e6;
 const writers = Number(values.writers);
 const usualMs = Number(values['usual-seconds']) * 1_000;
-const levelWithinMs = 300_000;
+const catchUpTimeoutMs = 300_000;
 const basePort = 26_790;
 
 /** Each writer has forty keys. */
@@ -66,8 +66,8 @@ async function measure(kind: Kind, valueBytes: number): Promise<object> {
     const [usual, usualBytes] = [load.take(), memory.take()];
     const { raftTerm } = await client.maintenance.status(leader.endpoint);
     const startMs = performance.now();
-    follower.startAgain();
-    const isLevel = await untilLevel(follower, members, levelWithinMs);
+    follower.restart();
+    const isCaughtUp = await untilCaughtUp(follower, members, catchUpTimeoutMs);
     const levelS = (performance.now() - startMs) / 1_000;
     const [meanwhile, bytes] = [load.take(), memory.take()];
     memory.stop();
@@ -77,14 +77,14 @@ async function measure(kind: Kind, valueBytes: number): Promise<object> {
       kind,
       storeMb: storeBytes / 1e6,
       valueBytes,
-      levelS: isLevel ? Number(levelS.toFixed(1)) : 'never',
+      levelS: isCaughtUp ? Number(levelS.toFixed(1)) : 'never',
       usual,
       meanwhile,
       errors: load.errors,
       elections: Number(after.raftTerm) - Number(raftTerm),
       usualMb: Math.round(usualBytes / 1e6),
       peakMb: Math.round(bytes / 1e6),
-      isEqual: isLevel && (await areEqual(client, members)),
+      isEqual: isCaughtUp && (await areEqual(client, members)),
     };
   } finally {
     client.close();
@@ -101,7 +101,7 @@ class PeakMemory {
 
   constructor(member: TrioMember) {
     this.#member = member;
-    this.#timer = setInterval(() => this.#look(), 100);
+    this.#timer = setInterval(() => this.#sample(), 100);
   }
 
   take(): number {
@@ -114,13 +114,13 @@ class PeakMemory {
     clearInterval(this.#timer);
   }
 
-  #look(): void {
+  #sample(): void {
     this.#bytes = Math.max(this.#bytes, this.#member.heapBytes());
   }
 }
 
 for (const valueBytes of values['value-bytes'].split(',').map(Number)) {
-  for (const kind of rivals(values.only)) {
+  for (const kind of serversToCompare(values.only)) {
     process.stdout.write(`${JSON.stringify(await measure(kind, valueBytes))}\n`);
   }
 }

@@ -14,7 +14,7 @@ import { othersShare, readTicks } from './machine-use.ts';
 import { type Row, summarize } from './report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import { type Kind, startServer } from './servers.ts';
-import { basePorts, type Load, measurePlan, rivals } from './side-by-side.ts';
+import { basePorts, type Load, measurePlan, serversToCompare } from './side-by-side.ts';
 import type { Busiest } from './thread-times.ts';
 
 const { values } = parseArgs({
@@ -59,7 +59,7 @@ function rowOf(row: Row): CoresRow {
   return { load: name, documented, figures: Object.fromEntries(figures) as CoresRow['figures'] };
 }
 
-const kinds = rivals(values.only);
+const kinds = serversToCompare(values.only);
 const [rounds, seconds] = [Number(values.rounds), Number(values.seconds)];
 const takenAt = new Date().toISOString();
 const before = readTicks();

@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest';
-import { timeByPlace } from './cpu-shares.ts';
+import { timeByComponent } from './cpu-shares.ts';
 
 const frame = (functionName: string, url: string) => ({
   functionName,
@@ -30,7 +30,7 @@ test('attributes native code to its caller and excludes idle time', () => {
     timeDeltas: [5, 50, 1, 2, 3, 4, 6, 8],
   };
 
-  expect(Object.fromEntries(timeByPlace(profile))).toEqual({
+  expect(Object.fromEntries(timeByComponent(profile))).toEqual({
     rpc: 1 + 8,
     'sockets (kernel)': 2,
     'files (kernel)': 3,

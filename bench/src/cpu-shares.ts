@@ -6,35 +6,35 @@ import { SourceMap, type SourceMapPayload } from 'node:module';
 type ProfileNode = Profiler.ProfileNode;
 
 /** Returns microseconds per component, excluding idle time. */
-export function timeByPlace({ nodes, samples = [], timeDeltas = [] }: Profiler.Profile): Map<string, number> {
-  const places = placesOf(nodes);
+export function timeByComponent({ nodes, samples = [], timeDeltas = [] }: Profiler.Profile): Map<string, number> {
+  const components = componentsOf(nodes);
   const times = new Map<string, number>();
   samples.forEach((id, i) => {
-    const place = places.get(id)!;
+    const component = components.get(id)!;
     // A sample covers the time until the next one, but each delta is the time since the previous
     // one.
-    if (place !== idle) times.set(place, (times.get(place) ?? 0) + (timeDeltas[i + 1] ?? 0));
+    if (component !== idle) times.set(component, (times.get(component) ?? 0) + (timeDeltas[i + 1] ?? 0));
   });
   return times;
 }
 
 const idle = 'idle';
 
-function placesOf(nodes: readonly ProfileNode[]): Map<number, string> {
+function componentsOf(nodes: readonly ProfileNode[]): Map<number, string> {
   const callers = new Map<number, ProfileNode>();
   for (const node of nodes) for (const child of node.children ?? []) callers.set(child, node);
-  return new Map(nodes.map((node) => [node.id, placeOf(node, callers.get(node.id))]));
+  return new Map(nodes.map((node) => [node.id, componentOf(node, callers.get(node.id))]));
 }
 
-function placeOf({ callFrame }: ProfileNode, caller: ProfileNode | undefined): string {
+function componentOf({ callFrame }: ProfileNode, caller: ProfileNode | undefined): string {
   const { functionName, url } = callFrame;
   if (functionName === '(idle)') return idle;
   if (functionName === '(garbage collector)') return 'garbage collector';
   if (functionName === '(program)') return 'Node.js and V8 native code';
   // Native functions have no source file, so attribute them to their caller.
   if (url === '' && caller !== undefined && caller.callFrame.url !== '')
-    return nativePlaceOf(sourceOf(caller.callFrame));
-  return scriptPlaceOf(sourceOf(callFrame));
+    return nativeComponentOf(sourceOf(caller.callFrame));
+  return scriptComponentOf(sourceOf(callFrame));
 }
 
 /** Source maps by bundle path. The value is undefined for a file without a map. */
@@ -54,13 +54,13 @@ function mapOf(path: string): SourceMap | undefined {
   return existsSync(path) ? new SourceMap(JSON.parse(readFileSync(path, 'utf8')) as SourceMapPayload) : undefined;
 }
 
-function nativePlaceOf(callerUrl: string): string {
+function nativeComponentOf(callerUrl: string): string {
   if (callerUrl === 'node:fs') return 'files (kernel)';
   if (/^node:(net|internal\/stream_base_commons)/.test(callerUrl)) return 'sockets (kernel)';
-  return scriptPlaceOf(callerUrl);
+  return scriptComponentOf(callerUrl);
 }
 
-function scriptPlaceOf(url: string): string {
+function scriptComponentOf(url: string): string {
   const foreign = /.*node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(url);
   if (foreign !== null) return foreign[1]!;
   const own = /packages\/([^/]+)\//.exec(url);

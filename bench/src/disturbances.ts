@@ -31,7 +31,7 @@ const valueBytes = 256;
 const watcherCount = 10_000;
 const leaseCount = 100_000;
 const putsPerTxn = 100;
-const txnsAtOnce = 8;
+const concurrentTxns = 8;
 /** Minimum time for which a repeatable operation runs. */
 const leastMs = 4_000;
 const compactions = 3;
@@ -93,7 +93,7 @@ export async function fillKeys(endpoint: string): Promise<void> {
       await must(connection, kv.methods.txn.path, TxnRequest.encode(TxnRequest.create({ success })));
     }
   };
-  await Promise.all(Array.from({ length: txnsAtOnce }, filler));
+  await Promise.all(Array.from({ length: concurrentTxns }, filler));
   connection.close();
 }
 

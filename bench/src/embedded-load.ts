@@ -40,7 +40,7 @@ interface Subject {
 
 const keys = Array.from({ length: 10_000 }, (_, i) => String(i).padStart(8, '0'));
 const value = Buffer.alloc(256, 'v');
-const fillAtOnce = 1_000;
+const fillBatchSize = 1_000;
 
 async function subjectOf(subject: EmbeddedTask['subject']): Promise<Subject> {
   if ('endpoint' in subject) return clientOf(subject.client, subject.endpoint);
@@ -78,8 +78,8 @@ async function run(task: EmbeddedTask): Promise<EmbeddedResult> {
     task.operation === 'put' ? subject.put(key, value) : subject.get(key);
   // Node.js 24 closes a connection that receives thousands of calls in one write, so fill in
   // batches.
-  for (let at = 0; at < keys.length; at += fillAtOnce) {
-    await Promise.all(keys.slice(at, at + fillAtOnce).map((key) => subject.put(key, value)));
+  for (let at = 0; at < keys.length; at += fillBatchSize) {
+    await Promise.all(keys.slice(at, at + fillBatchSize).map((key) => subject.put(key, value)));
   }
   const histogram = new Histogram();
   const fromMs = performance.now() + task.warmUpMs;

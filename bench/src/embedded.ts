@@ -38,7 +38,7 @@ const { values } = parseArgs({
 const heapFlags = ['--max-semi-space-size=64', '--heap-growing-percent=400'];
 const hugePages = { GLIBC_TUNABLES: 'glibc.malloc.hugetlb=1' };
 
-export type Rival = 'etcd with etcd3' | 'embedded';
+export type Setup = 'etcd with etcd3' | 'embedded';
 type Load = Pick<EmbeddedTask, 'operation' | 'callers'>;
 
 async function generate(subject: EmbeddedTask['subject'], load: Load): Promise<EmbeddedResult> {
@@ -50,7 +50,7 @@ async function generate(subject: EmbeddedTask['subject'], load: Load): Promise<E
   return JSON.parse(stdout) as EmbeddedResult;
 }
 
-async function measure(rival: Rival, load: Load): Promise<EmbeddedResult> {
+async function measure(rival: Setup, load: Load): Promise<EmbeddedResult> {
   const directory = join(values.directory, rival === 'embedded' ? 'embedded' : 'etcd');
   rmSync(directory, { recursive: true, force: true });
   if (rival === 'embedded') return generate({ dataDir: directory }, load);
@@ -64,14 +64,14 @@ async function measure(rival: Rival, load: Load): Promise<EmbeddedResult> {
 
 /** Median results of one setup for one workload. */
 export interface EmbeddedRow extends Load, EmbeddedResult {
-  readonly rival: Rival;
+  readonly rival: Setup;
 }
 
-function rowOf(load: Load, rival: Rival, results: readonly EmbeddedResult[]): EmbeddedRow {
+function rowOf(load: Load, rival: Setup, results: readonly EmbeddedResult[]): EmbeddedRow {
   return { ...load, rival, ...medians(results, ['perSecond', 'p50Ms', 'p99Ms', 'cpuMicrosPerOperation'])! };
 }
 
-function tell(row: EmbeddedRow, base: EmbeddedRow): void {
+function print(row: EmbeddedRow, base: EmbeddedRow): void {
   const times = `${row.p50Ms.toFixed(2)} ms | ${row.p99Ms.toFixed(2)} ms | ${row.cpuMicrosPerOperation.toFixed(1)}`;
   const ratio = (row.perSecond / base.perSecond).toFixed(2);
   process.stdout.write(
@@ -80,7 +80,7 @@ function tell(row: EmbeddedRow, base: EmbeddedRow): void {
 }
 
 async function main(): Promise<void> {
-  const rivals: Rival[] =
+  const setups: Setup[] =
     values.only === 'embedded' || findEtcd() === undefined ? ['embedded'] : ['etcd with etcd3', 'embedded'];
   process.stdout.write(
     '| operation | callers | setup | requests/s | p50 | p99 | process CPU (µs) | ratio |\n| - | - | - | - | - | - | - | - |\n',
@@ -89,12 +89,12 @@ async function main(): Promise<void> {
   for (const operation of values.operations.split(',') as Load['operation'][]) {
     for (const callers of values.callers.split(',').map(Number)) {
       const load = { operation, callers };
-      const results = new Map<Rival, EmbeddedResult[]>(rivals.map((rival) => [rival, []]));
+      const results = new Map<Setup, EmbeddedResult[]>(setups.map((rival) => [rival, []]));
       for (let round = 0; round < Number(values.rounds); round++) {
-        for (const rival of rivals) results.get(rival)!.push(await measure(rival, load));
+        for (const rival of setups) results.get(rival)!.push(await measure(rival, load));
       }
-      const own = rivals.map((rival) => rowOf(load, rival, results.get(rival)!));
-      for (const row of own) tell(row, own[0]!);
+      const own = setups.map((rival) => rowOf(load, rival, results.get(rival)!));
+      for (const row of own) print(row, own[0]!);
       rows.push(...own);
     }
   }

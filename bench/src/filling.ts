@@ -53,8 +53,8 @@ export async function fill(filling: Filling): Promise<void> {
           putsPerTxn === 1
             ? [put.path, PutRequest.encode(puts[0]!)]
             : [txn.path, TxnRequest.encode(TxnRequest.create({ success: puts.map(requestOf) }))];
-        connection.call(path, request, (answered) => {
-          if (!answered) reject(new Error('a put failed while populating the store'));
+        connection.call(path, request, (succeeded) => {
+          if (!succeeded) reject(new Error('a put failed while populating the store'));
           else issue(connection);
         });
       };

@@ -14,7 +14,7 @@ import { LoneMember, type Memory } from './lone-member.ts';
 import { medians } from './report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import { type Kind, programOf } from './servers.ts';
-import { rivals } from './side-by-side.ts';
+import { serversToCompare } from './side-by-side.ts';
 
 const { values } = parseArgs({
   options: {
@@ -79,7 +79,7 @@ async function measure(kind: Kind): Promise<Sample[]> {
 
 const versions: Partial<Record<Kind, string>> = {};
 const samples: Sample[] = [];
-for (const kind of rivals(values.only)) {
+for (const kind of serversToCompare(values.only)) {
   versions[kind] = programOf(kind).version;
   samples.push(...(await measure(kind)));
 }
@@ -95,7 +95,8 @@ const lines = samples.map((sample) => {
   ];
   return `| ${cells.join(' | ')} |`;
 });
-const head = '| server | keys | CPU per put | ratio to smallest | puts/s | RSS |\n| --- | --- | --- | --- | --- | --- |';
+const head =
+  '| server | keys | CPU per put | ratio to smallest | puts/s | RSS |\n| --- | --- | --- | --- | --- | --- |';
 process.stdout.write(`${head}\n${lines.join('\n')}\n`);
 const file = writeResults(values.output, { versions, valueBytes, putCount, rows: samples });
 process.stdout.write(`\nwritten to ${file}\n`);

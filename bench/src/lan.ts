@@ -42,9 +42,9 @@ export function runOnLan(command: readonly string[]): number {
 export async function delayHost(directory: string, host: number, milliseconds: number): Promise<void> {
   const socket = connect(join(directory, `delay${host}`));
   socket.write(`${Math.round(milliseconds * 1_000)}\n`);
-  let answer = '';
-  for await (const chunk of socket) answer += String(chunk);
-  if (answer !== 'ok\n') throw new Error(`the delay process for host ${host} did not respond`);
+  let response = '';
+  for await (const chunk of socket) response += String(chunk);
+  if (response !== 'ok\n') throw new Error(`the delay process for host ${host} did not respond`);
 }
 
 /** Median time to open a TCP connection. */

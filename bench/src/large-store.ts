@@ -23,7 +23,7 @@ import { join } from './large/join.ts';
 import { startAfter } from './large/starts.ts';
 import { type StoredValues, scattered, valuesOf } from './large/values.ts';
 import type { Kind } from './servers.ts';
-import { rivals } from './side-by-side.ts';
+import { serversToCompare } from './side-by-side.ts';
 import { writeRows } from './steady-writers.ts';
 import { nameOf, startTrio, type TrioMember } from './trio.ts';
 import { untilHealthy } from './trio-state.ts';
@@ -47,7 +47,7 @@ const { values } = parseArgs({
 const steps = values.steps.split(',');
 const basePort = 26_590;
 
-function tell(line: object): void {
+function print(line: object): void {
   process.stdout.write(`${JSON.stringify(line)}\n`);
 }
 
@@ -62,17 +62,17 @@ async function overwriteHalf(client: Client, stored: StoredValues, isFirst: bool
 async function measureStarts(client: Client, member: TrioMember, kind: Kind, file: string, stored: StoredValues) {
   const startedMs = performance.now();
   for (let i = 0; i < 2 * Number(values.overwrites); i++) await overwriteHalf(client, stored, i % 2 === 0);
-  tell({ kind, overwrites: values.overwrites, tookS: Math.round((performance.now() - startedMs) / 1_000) });
-  tell({ kind, ...(await startAfter('SIGTERM', member)) });
-  tell({ kind, ...(await startAfter('SIGKILL', member)) });
-  tell({ kind, ...(await startAfter('SIGTERM', member, file)) });
+  print({ kind, overwrites: values.overwrites, tookS: Math.round((performance.now() - startedMs) / 1_000) });
+  print({ kind, ...(await startAfter('SIGTERM', member)) });
+  print({ kind, ...(await startAfter('SIGKILL', member)) });
+  print({ kind, ...(await startAfter('SIGTERM', member, file)) });
 }
 
 async function measure(kind: Kind): Promise<void> {
   const directory = pathOf(values.directory, kind);
   const flags = values.flags.split(' ').filter((flag) => flag !== '');
-  const place = { kind, directory, port: basePort, flags, program: values.program, keepsData: values.reuse };
-  const [member] = startTrio(place, 1) as [TrioMember];
+  const cluster = { kind, directory, port: basePort, flags, program: values.program, keepsData: values.reuse };
+  const [member] = startTrio(cluster, 1) as [TrioMember];
   const client = new Client({ endpoints: [member.endpoint] });
   const stored = valuesOf(Number(values['store-mb']) * 1e6, Number(values['value-bytes']));
   const dataDirectory = pathOf(directory, nameOf(0));
@@ -81,16 +81,16 @@ async function measure(kind: Kind): Promise<void> {
     await untilHealthy(member);
     const startedMs = performance.now();
     if (!values.reuse) await writeRows(client, stored);
-    tell({ kind, storeMb: values['store-mb'], filledS: Math.round((performance.now() - startedMs) / 1_000) });
+    print({ kind, storeMb: values['store-mb'], filledS: Math.round((performance.now() - startedMs) / 1_000) });
     if (steps.includes('starts')) await measureStarts(client, member, kind, file, stored);
     if (steps.includes('join')) {
-      const newPlace = { ...place, directory: values['new-member'] ?? directory };
-      tell({ kind, ...(await join(client, member, newPlace, stored, Number(values['mb-per-second']))) });
-      rmSync(pathOf(newPlace.directory, nameOf(1)), { recursive: true });
+      const newMember = { ...cluster, directory: values['new-member'] ?? directory };
+      print({ kind, ...(await join(client, member, newMember, stored, Number(values['mb-per-second']))) });
+      rmSync(pathOf(newMember.directory, nameOf(1)), { recursive: true });
     }
     if (steps.includes('backups')) {
       const options = { directory, dataDirectory, rounds: Number(values.rounds) };
-      for await (const step of backUpAndRestore(member, options)) tell({ kind, ...step });
+      for await (const step of backUpAndRestore(member, options)) print({ kind, ...step });
     }
   } finally {
     client.close();
@@ -99,5 +99,5 @@ async function measure(kind: Kind): Promise<void> {
   }
 }
 
-for (const kind of rivals(values.only)) await measure(kind);
+for (const kind of serversToCompare(values.only)) await measure(kind);
 process.exit(0);

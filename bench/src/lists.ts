@@ -17,7 +17,7 @@ import { Listers } from './load/listers-process.ts';
 import { LoadProcess } from './load/load-process.ts';
 import { markdownTable, median } from './report.ts';
 import { type Server, startServer } from './servers.ts';
-import { basePorts, type Load, rivals, taskFor, warmUpMs } from './side-by-side.ts';
+import { basePorts, type Load, serversToCompare, taskFor, warmUpMs } from './side-by-side.ts';
 import type { Busiest } from './thread-times.ts';
 
 const { values } = parseArgs({
@@ -79,7 +79,7 @@ const directory = mkdtempSync(join(tmpdir(), 'quorate-lists-'));
 const servers: Server[] = [];
 const found = new Map<Server, { readonly cost: Busiest; readonly rounds: Round[] }>();
 try {
-  for (const kind of rivals(values.only)) {
+  for (const kind of serversToCompare(values.only)) {
     const server = await startServer(kind, 1, join(directory, kind), basePorts[kind]);
     servers.push(server);
     const keys = { name: 'list', count: Number(values.keys), valueBytes: Number(values['value-bytes']) };

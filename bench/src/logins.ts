@@ -14,7 +14,7 @@ import type { LoadResult } from './load/generator.ts';
 import { Histogram } from './load/histogram.ts';
 import { LoadProcess } from './load/load-process.ts';
 import { type Server, startServer } from './servers.ts';
-import { rivals, taskFor } from './side-by-side.ts';
+import { serversToCompare, taskFor } from './side-by-side.ts';
 import { benchUser, tokenOfUser } from './users.ts';
 
 const { values } = parseArgs({
@@ -38,7 +38,7 @@ class Logins {
   readonly #timer: ReturnType<typeof setInterval>;
   readonly #startMs = performance.now();
   readonly #tookMs = new Histogram();
-  readonly #answers: Record<string, number> = {};
+  readonly #outcomes: Record<string, number> = {};
   readonly #sent: Promise<void>[] = [];
 
   constructor(client: Client, passwordOf: (n: number) => string) {
@@ -51,7 +51,7 @@ class Logins {
   async stop(): Promise<object> {
     clearInterval(this.#timer);
     await Promise.all(this.#sent);
-    return { ...this.#answers, p50Ms: Math.round(this.#tookMs.percentileMs(0.5)) };
+    return { ...this.#outcomes, p50Ms: Math.round(this.#tookMs.percentileMs(0.5)) };
   }
 
   #sendDue(): void {
@@ -61,8 +61,8 @@ class Logins {
   async #send(): Promise<void> {
     const sentMs = performance.now();
     const login = { name: benchUser.name, password: this.#passwordOf(this.#sent.length) };
-    const answer = await this.#client.rpc.auth.authenticate(login, { timeoutMs: 60_000 }).then(() => 'ok', errorText);
-    this.#answers[answer] = (this.#answers[answer] ?? 0) + 1;
+    const outcome = await this.#client.rpc.auth.authenticate(login, { timeoutMs: 60_000 }).then(() => 'ok', errorText);
+    this.#outcomes[outcome] = (this.#outcomes[outcome] ?? 0) + 1;
     this.#tookMs.record(performance.now() - sentMs);
   }
 }
@@ -108,7 +108,7 @@ async function heartbeats({ endpoints }: Server): Promise<{ readonly late: numbe
   };
 }
 
-for (const kind of rivals(values.only)) {
+for (const kind of serversToCompare(values.only)) {
   const server = await startServer(kind, 3, join(values.directory, kind), basePort);
   try {
     const token = await tokenOfUser(server);

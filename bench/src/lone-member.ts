@@ -72,7 +72,8 @@ export class LoneMember {
     this.#child = child;
     while (!(await this.#isHealthy())) {
       if (child.exitCode !== null) throw new Error(`${kind} exited with code ${child.exitCode}; see ${directory}/log`);
-      if (performance.now() - startedMs > healthyWithinMs) throw new Error(`timed out waiting for ${kind} to become healthy`);
+      if (performance.now() - startedMs > healthyWithinMs)
+        throw new Error(`timed out waiting for ${kind} to become healthy`);
       await new Promise((resolve) => setTimeout(resolve, pollMs));
     }
     return performance.now() - startedMs;

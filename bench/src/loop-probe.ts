@@ -34,7 +34,7 @@ function openScheduled(): number | undefined {
   }
 }
 
-function look(file: number): void {
+function sample(file: number): void {
   const length = readSync(file, text, 0, text.length, 0);
   const nowMs = Number(text.toString('latin1', 0, text.indexOf(32) < 0 ? length : text.indexOf(32))) / 1e6;
   workMaxMs = Math.max(workMaxMs, nowMs - workedMs);
@@ -42,9 +42,9 @@ function look(file: number): void {
 }
 
 if (scheduled !== undefined) {
-  look(scheduled);
+  sample(scheduled);
   workMaxMs = 0;
-  setInterval(look, 1, scheduled).unref();
+  setInterval(sample, 1, scheduled).unref();
 }
 
 process.on('message', () => {

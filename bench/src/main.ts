@@ -17,7 +17,7 @@ import type { Operation } from './load/requests.ts';
 import { formatTable, type Row, summarize } from './report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import type { Kind } from './servers.ts';
-import { type Load, measurePlan, rivals, type Sample } from './side-by-side.ts';
+import { type Load, measurePlan, type Sample, serversToCompare } from './side-by-side.ts';
 
 const { values } = parseArgs({
   options: {
@@ -63,7 +63,7 @@ function generatorOf(client: string): readonly string[] | undefined {
 }
 
 const settings = {
-  kinds: rivals(values.only),
+  kinds: serversToCompare(values.only),
   rounds: Number(values.rounds),
   seconds: Number(values.seconds),
   directory: values.directory,

@@ -13,7 +13,7 @@ import { type Disk, LoneMember, type Memory } from './lone-member.ts';
 import { median } from './report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import { type Kind, programOf } from './servers.ts';
-import { rivals } from './side-by-side.ts';
+import { serversToCompare } from './side-by-side.ts';
 
 const { values } = parseArgs({
   options: {
@@ -99,20 +99,20 @@ const figures: readonly (readonly [string, (found: Findings) => number, (value: 
   ['– peak', (found) => medianOf(found.cleanStarts, (start) => start.memory.peak), megabytes],
   ['store on disk', (found) => found.disk.storeBytes, megabytes],
   ['store, log and snapshots on disk', (found) => found.disk.totalBytes, megabytes],
-  ['startup after a clean shutdown', (found) => medianOf(found.cleanStarts, (start) => start.healthyMs / 1000), seconds],
-  ['– CPU', (found) => medianOf(found.cleanStarts, (start) => start.cpuSeconds), seconds],
   [
-    'startup after SIGKILL',
-    (found) => medianOf(found.killedStarts, (start) => start.healthyMs / 1000),
+    'startup after a clean shutdown',
+    (found) => medianOf(found.cleanStarts, (start) => start.healthyMs / 1000),
     seconds,
   ],
+  ['– CPU', (found) => medianOf(found.cleanStarts, (start) => start.cpuSeconds), seconds],
+  ['startup after SIGKILL', (found) => medianOf(found.killedStarts, (start) => start.healthyMs / 1000), seconds],
   ['– CPU', (found) => medianOf(found.killedStarts, (start) => start.cpuSeconds), seconds],
   ['CPU per put while loading', (found) => found.fillCpuMicrosPerPut, (value) => `${value.toFixed(1)} µs`],
 ];
 
 const found: Partial<Record<Kind, Findings>> = {};
 const versions: Partial<Record<Kind, string>> = {};
-for (const kind of rivals(values.only)) {
+for (const kind of serversToCompare(values.only)) {
   versions[kind] = programOf(kind).version;
   process.stderr.write(`${kind}\n`);
   found[kind] = await measure(kind);

@@ -18,7 +18,7 @@ import { LoadProcess } from './load/load-process.ts';
 import { formatNetwork, type NetworkSample, summarizeNetwork } from './network-report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import { type Host, type Kind, type Server, startServer } from './servers.ts';
-import { basePorts, firstLoad, type Load, rivals, taskFor, warmUpMs } from './side-by-side.ts';
+import { basePorts, firstLoad, type Load, serversToCompare, taskFor, warmUpMs } from './side-by-side.ts';
 import { clientOf } from './users.ts';
 
 const { values } = parseArgs({
@@ -49,13 +49,13 @@ const electionTimeoutMs = 5_000;
 const stall = { firstMs: 500, everyMs: 1_000, forMs: 200 };
 
 /** Describes how one follower behaves. The other follower is always fast. */
-interface Scene {
+interface Scenario {
   readonly name: string;
   readonly slowerMs: number;
   readonly stalls: boolean;
 }
 
-const scenes: readonly Scene[] = [
+const scenarios: readonly Scenario[] = [
   { name: 'both fast', slowerMs: 0, stalls: false },
   { name: 'one 20 ms slower', slowerMs: 20, stalls: false },
   { name: `one stalls for ${stall.forMs} ms every second`, slowerMs: 0, stalls: true },
@@ -79,11 +79,11 @@ async function leadFromFirstHost(server: Server): Promise<void> {
 /** A cluster under test, with one caller per scenario. */
 class Contender {
   readonly #server: Server;
-  readonly #callers: ReadonlyMap<Scene, LoadProcess>;
+  readonly #callers: ReadonlyMap<Scenario, LoadProcess>;
 
   private constructor(server: Server) {
     this.#server = server;
-    this.#callers = new Map(scenes.map((scene) => [scene, this.#call(loneLoad)]));
+    this.#callers = new Map(scenarios.map((scenario) => [scenario, this.#call(loneLoad)]));
   }
 
   static async enter(kind: Kind): Promise<Contender> {
@@ -102,13 +102,13 @@ class Contender {
     process.stderr.write(`${this.#server.kind}: ${toFollowerMs.toFixed(2)} ms round trip to a follower\n`);
   }
 
-  async turn(scene: Scene): Promise<NetworkSample> {
+  async turn(scenario: Scenario): Promise<NetworkSample> {
     this.#server.resume();
-    const stalling = scene.stalls ? this.#stall() : undefined;
-    const { perSecond, p50Ms, p99Ms, maxMs } = await this.#callers.get(scene)!.turn(turn);
+    const stalling = scenario.stalls ? this.#stall() : undefined;
+    const { perSecond, p50Ms, p99Ms, maxMs } = await this.#callers.get(scenario)!.turn(turn);
     await stalling;
     this.#server.suspend();
-    return { kind: this.#server.kind, name: scene.name, perSecond, p50Ms, p99Ms, maxMs };
+    return { kind: this.#server.kind, name: scenario.name, perSecond, p50Ms, p99Ms, maxMs };
   }
 
   async leave(): Promise<void> {
@@ -146,10 +146,10 @@ async function measureRound(delays: string, kinds: readonly Kind[]): Promise<Net
     contenders.push(...(await Promise.all(kinds.map((kind) => Contender.enter(kind)))));
     for (const contender of contenders) await contender.reportDistance();
     for (let measuredMs = 0; measuredMs < Number(values.seconds) * 1_000; measuredMs += turn.measuredMs) {
-      for (const scene of scenes) {
-        await delayHost(delays, 3, betweenMs + scene.slowerMs / 2);
+      for (const scenario of scenarios) {
+        await delayHost(delays, 3, betweenMs + scenario.slowerMs / 2);
         for (const contender of contenders) {
-          const sample = await contender.turn(scene);
+          const sample = await contender.turn(scenario);
           // Samples are cumulative, so keep only the latest.
           found.set(`${sample.kind} ${sample.name}`, sample);
         }
@@ -166,7 +166,7 @@ async function measure(delays: string): Promise<void> {
   for (const host of [2, 3]) await delayHost(delays, host, betweenMs);
   const samples: NetworkSample[] = [];
   for (let round = 0; round < Number(values.rounds); round++) {
-    samples.push(...(await measureRound(delays, rivals(values.only))));
+    samples.push(...(await measureRound(delays, serversToCompare(values.only))));
   }
   const rows = summarizeNetwork(samples);
   process.stdout.write(`${formatNetwork(rows)}\n`);

@@ -45,7 +45,8 @@ test('labels a rerun step with its own commit and command, and leaves other step
 });
 
 test('rejects results from a busy host', () => {
-  const merge = (othersShare: number) => () => withMeasurements(published, { load: { ...published.load, othersShare } });
+  const merge = (othersShare: number) => () =>
+    withMeasurements(published, { load: { ...published.load, othersShare } });
   expect(merge(0.1)).not.toThrow();
   expect(merge(0.37)).toThrow('other processes used 37% of the CPU during step "load"');
 });

@@ -62,7 +62,7 @@ const fields: readonly Figure[] = [
 ];
 
 /** A row whose name has this prefix is the baseline for the rows that follow it. */
-const usualMark = 'none';
+const baselinePrefix = 'none';
 
 export function summarizePauses(samples: readonly PauseSample[]): PauseRow[] {
   const usual = new Map<Kind, number>();
@@ -74,7 +74,7 @@ export function summarizePauses(samples: readonly PauseSample[]): PauseRow[] {
         fields,
       );
       if (found === undefined) continue;
-      if (name.startsWith(usualMark)) usual.set(kind, found.p99Ms);
+      if (name.startsWith(baselinePrefix)) usual.set(kind, found.p99Ms);
       figures[kind] = { ...found, p99Ratio: found.p99Ms / usual.get(kind)! };
     }
     return { name, figures };

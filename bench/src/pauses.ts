@@ -12,12 +12,12 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
 import { clusterDisturbances, type Disturbance, fillKeys, grantMany, loneDisturbances, pause } from './disturbances.ts';
-import type { PacedReport, PacedTask, PacedWord } from './load/paced.ts';
+import type { PacedCommand, PacedReport, PacedTask } from './load/paced.ts';
 import type { LoopReport } from './loop-probe.ts';
 import { type Findings, formatPauses, type PauseSample, summarizePauses } from './pauses-report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import { type Kind, type Server, startServer } from './servers.ts';
-import { rivals } from './side-by-side.ts';
+import { serversToCompare } from './side-by-side.ts';
 
 const { values } = parseArgs({
   options: {
@@ -46,12 +46,12 @@ class Puts {
     this.#child = spawn(process.execPath, [program, JSON.stringify(task)], { stdio: [...stdio] });
   }
 
-  tell(word: PacedWord): void {
-    this.#child.send(word);
+  send(command: PacedCommand): void {
+    this.#child.send(command);
   }
 
   async report(): Promise<PacedReport> {
-    this.tell('report');
+    this.send('report');
     return (await once(this.#child, 'message'))[0] as PacedReport;
   }
 
@@ -66,13 +66,13 @@ async function measure(server: Server, puts: Puts, { name, run }: Disturbance): 
   await puts.report();
   const findings: Findings = { tookMs: 0, loopP99Ms: 0, loopMaxMs: 0, loopWorkMaxMs: 0 };
   await run(server, async (work) => {
-    await server.ask();
-    puts.tell('count');
+    await server.queryProbes();
+    puts.send('count');
     const startedMs = performance.now();
     await work();
-    puts.tell('pass');
+    puts.send('pass');
     findings.tookMs += performance.now() - startedMs;
-    for (const { p99Ms, maxMs, workMaxMs } of await server.ask<LoopReport>()) {
+    for (const { p99Ms, maxMs, workMaxMs } of await server.queryProbes<LoopReport>()) {
       findings.loopP99Ms = Math.max(findings.loopP99Ms, p99Ms);
       findings.loopMaxMs = Math.max(findings.loopMaxMs, maxMs);
       findings.loopWorkMaxMs = Math.max(findings.loopWorkMaxMs, workMaxMs);
@@ -116,7 +116,7 @@ function isWanted({ name }: Disturbance): boolean {
 }
 
 const samples: PauseSample[] = [];
-const kinds = rivals(values.only);
+const kinds = serversToCompare(values.only);
 const parts = [
   { members: 1, prepare: fillKeys, disturbances: loneDisturbances },
   { members: 3, prepare: grantMany, disturbances: clusterDisturbances },

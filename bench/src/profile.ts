@@ -9,7 +9,7 @@ import type { Profiler } from 'node:inspector';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { timeByPlace } from './cpu-shares.ts';
+import { timeByComponent } from './cpu-shares.ts';
 import type { LoadTask } from './load/generator.ts';
 import { LoadProcess } from './load/load-process.ts';
 import type { Operation } from './load/requests.ts';
@@ -54,10 +54,10 @@ async function profileUnder(task: LoadTask): Promise<string> {
   const generator = new LoadProcess(task);
   try {
     await generator.turn({ runInMs: warmUpMs, measuredMs: 0 });
-    await server.ask();
+    await server.queryProbes();
     const { count, perSecond } = await generator.turn({ runInMs: 0, measuredMs: Number(values.seconds) * 1000 });
-    const profiles = await server.ask<Profiler.Profile>();
-    return `${perSecond.toFixed(0)} requests/s\n\n${table(profiles.map(timeByPlace), count)}`;
+    const profiles = await server.queryProbes<Profiler.Profile>();
+    return `${perSecond.toFixed(0)} requests/s\n\n${table(profiles.map(timeByComponent), count)}`;
   } finally {
     generator.close();
   }
@@ -68,8 +68,8 @@ function table(members: readonly ReadonlyMap<string, number>[], operations: numb
   const total = (times: ReadonlyMap<string, number>): number =>
     [...times.values()].reduce((sum, time) => sum + time, 0);
   const sums = members.map(total);
-  const places = [...new Set(members.flatMap((times) => [...times.keys()]))];
-  places.sort((a, b) => (members[0]!.get(b) ?? 0) - (members[0]!.get(a) ?? 0));
+  const components = [...new Set(members.flatMap((times) => [...times.keys()]))];
+  components.sort((a, b) => (members[0]!.get(b) ?? 0) - (members[0]!.get(a) ?? 0));
   const cell = (time: number, sum: number): string =>
     `${(time / operations).toFixed(2)} µs, ${((100 * time) / sum).toFixed(0)} %`;
   const row = (name: string, cells: readonly string[]): string => `| ${[name, ...cells].join(' | ')} |`;
@@ -82,10 +82,10 @@ function table(members: readonly ReadonlyMap<string, number>[], operations: numb
       '---',
       members.map(() => '---'),
     ),
-    ...places.map((place) =>
+    ...components.map((component) =>
       row(
-        place,
-        members.map((times, i) => cell(times.get(place) ?? 0, sums[i]!)),
+        component,
+        members.map((times, i) => cell(times.get(component) ?? 0, sums[i]!)),
       ),
     ),
     row(

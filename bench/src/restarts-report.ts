@@ -20,8 +20,5 @@ export function formatRestarts(restarts: readonly Restart[]): string {
     spread(group.map(({ healthyMs }) => healthyMs)),
     spread(group.map(({ longestGapMs }) => longestGapMs)),
   ]);
-  return markdownTable(
-    ['server', 'killed', 'time to healthy, median (max)', 'write outage, median (max)'],
-    lines,
-  );
+  return markdownTable(['server', 'killed', 'time to healthy, median (max)', 'write outage, median (max)'], lines);
 }

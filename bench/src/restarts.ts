@@ -14,7 +14,7 @@ import { Client } from '@quorate/client';
 import { formatRestarts, type Restart } from './restarts-report.ts';
 import { resultsDirectory, writeResults } from './results.ts';
 import type { Kind } from './servers.ts';
-import { rivals } from './side-by-side.ts';
+import { serversToCompare } from './side-by-side.ts';
 import { startTrio, type TrioMember } from './trio.ts';
 
 const { values } = parseArgs({
@@ -81,7 +81,7 @@ class Puts {
 
 const agent = new Agent({ keepAlive: true });
 
-function ask(endpoint: string, path: string): Promise<string | undefined> {
+function httpGet(endpoint: string, path: string): Promise<string | undefined> {
   return new Promise((resolve) => {
     const request = get(`http://${endpoint}${path}`, { agent, timeout: 1_000 }, (response) => {
       let text = '';
@@ -97,13 +97,13 @@ function ask(endpoint: string, path: string): Promise<string | undefined> {
 }
 
 async function untilHealthy({ endpoint }: TrioMember): Promise<void> {
-  while ((await ask(endpoint, '/health')) === undefined) await sleep(healthPollMs);
+  while ((await httpGet(endpoint, '/health')) === undefined) await sleep(healthPollMs);
 }
 
 async function leaderOf(members: readonly TrioMember[]): Promise<TrioMember> {
   for (;;) {
     for (const member of members) {
-      const metrics = (await ask(member.endpoint, '/metrics')) ?? '';
+      const metrics = (await httpGet(member.endpoint, '/metrics')) ?? '';
       if (/^etcd_server_is_leader 1$/m.test(metrics)) return member;
     }
     await sleep(healthPollMs);
@@ -126,7 +126,7 @@ async function measure(kind: Kind): Promise<Restart[]> {
       puts.takeLongestGapMs();
       await member.kill();
       const startedMs = performance.now();
-      member.startAgain();
+      member.restart();
       await untilHealthy(member);
       const healthyMs = performance.now() - startedMs;
       await sleep(restMs);
@@ -146,7 +146,7 @@ async function measure(kind: Kind): Promise<Restart[]> {
 
 const restarts: Restart[] = [];
 for (let round = 0; round < Number(values.rounds); round++) {
-  for (const kind of rivals(values.only)) restarts.push(...(await measure(kind)));
+  for (const kind of serversToCompare(values.only)) restarts.push(...(await measure(kind)));
 }
 agent.destroy();
 process.stdout.write(`${formatRestarts(restarts)}\n\nwritten to ${writeResults(values.output, { rows: restarts })}\n`);

@@ -14,10 +14,10 @@ import { parseArgs } from 'node:util';
 import { Client } from '@quorate/client';
 import { overwriting, valuesOf } from './large/values.ts';
 import type { Kind } from './servers.ts';
-import { rivals } from './side-by-side.ts';
+import { serversToCompare } from './side-by-side.ts';
 import { SteadyWriters, writeRows } from './steady-writers.ts';
 import { startTrio, type TrioMember } from './trio.ts';
-import { areEqual, leaderOf, metricOf, sleep, untilHealthy, untilLevel } from './trio-state.ts';
+import { areEqual, leaderOf, metricOf, sleep, untilCaughtUp, untilHealthy } from './trio-state.ts';
 
 const { values } = parseArgs({
   options: {
@@ -34,10 +34,10 @@ const { values } = parseArgs({
 });
 const basePort = 26_690;
 const usualMs = 15_000;
-const levelWithinMs = 900_000;
+const catchUpTimeoutMs = 900_000;
 const signal = values.signal as 'SIGTERM' | 'SIGKILL';
 
-interface Return {
+interface RestartTimes {
   /** Seconds from process start until the member is healthy. */
   readonly healthyS: number;
   /** Seconds from process start until the member has caught up. */
@@ -45,24 +45,24 @@ interface Return {
   readonly cpuS: number;
 }
 
-async function restart(member: TrioMember, members: readonly TrioMember[]): Promise<Return> {
+async function restart(member: TrioMember, members: readonly TrioMember[]): Promise<RestartTimes> {
   await member.kill(signal);
   const startedMs = performance.now();
   const sinceS = (): number => Number(((performance.now() - startedMs) / 1_000).toFixed(1));
-  member.startAgain();
+  member.restart();
   await untilHealthy(member);
   const [healthyS, { cpuS }] = [sinceS(), member.usage()];
-  const isLevel = await untilLevel(member, members, levelWithinMs);
-  return { healthyS, levelS: isLevel ? sinceS() : 'never', cpuS };
+  const isCaughtUp = await untilCaughtUp(member, members, catchUpTimeoutMs);
+  return { healthyS, levelS: isCaughtUp ? sinceS() : 'never', cpuS };
 }
 
 /** Returns the number of snapshots that `members` have sent since they started. */
-async function statesSentBy(members: readonly TrioMember[]): Promise<number> {
+async function snapshotsSentBy(members: readonly TrioMember[]): Promise<number> {
   const sent = await Promise.all(members.map((member) => metricOf(member, 'etcd_network_snapshot_send_success')));
   return sent.reduce<number>((sum, count) => sum + (count ?? 0), 0);
 }
 
-function tell(line: object): void {
+function print(line: object): void {
   process.stdout.write(`${JSON.stringify(line)}\n`);
 }
 
@@ -83,23 +83,23 @@ async function measure(kind: Kind): Promise<void> {
     await leaderOf(client, members);
     const filledMs = performance.now();
     if (!values.reuse) await writeRows(client, stored);
-    tell({ kind, filledS: Math.round((performance.now() - filledMs) / 1_000) });
+    print({ kind, filledS: Math.round((performance.now() - filledMs) / 1_000) });
     const leader = await leaderOf(client, members);
     const inTurn = [...members.filter((member) => member !== leader), leader];
-    for (const member of members) await untilLevel(member, members, levelWithinMs);
-    tell({ kind, writes: 'none', ...(await restart(inTurn[0]!, members)) });
+    for (const member of members) await untilCaughtUp(member, members, catchUpTimeoutMs);
+    print({ kind, writes: 'none', ...(await restart(inTurn[0]!, members)) });
     const load = new SteadyWriters(client, overwriting(stored, Number(values['mb-per-second'])));
     await sleep(usualMs);
-    tell({ kind, usual: load.take() });
+    print({ kind, usual: load.take() });
     for (const member of inTurn) {
       const others = members.filter((one) => one !== member);
-      const sentBefore = await statesSentBy(others);
+      const sentBefore = await snapshotsSentBy(others);
       const back = await restart(member, members);
-      const statesSent = (await statesSentBy(others)) - sentBefore;
-      tell({ kind, wasLeader: member === leader, statesSent, ...back, felt: load.take() });
+      const statesSent = (await snapshotsSentBy(others)) - sentBefore;
+      print({ kind, wasLeader: member === leader, statesSent, ...back, felt: load.take() });
     }
     await load.stop();
-    tell({ kind, errors: load.errors, isEqual: await areEqual(client, members) });
+    print({ kind, errors: load.errors, isEqual: await areEqual(client, members) });
   } finally {
     client.close();
     await Promise.all(members.map((member) => member.kill()));
@@ -107,5 +107,5 @@ async function measure(kind: Kind): Promise<void> {
   }
 }
 
-for (const kind of rivals(values.only)) await measure(kind);
+for (const kind of serversToCompare(values.only)) await measure(kind);
 process.exit(0);

@@ -8,7 +8,7 @@ import type { Server } from './servers.ts';
 const leaseTtlSeconds = 30;
 const connectionCount = 10;
 /** Renewals in flight per stream. This many fit into any server's flow-control window. */
-const renewalsUnderWay = 500;
+const renewalsInFlight = 500;
 const expiryMs = 10_000;
 
 /** Returns results by label. A value is undefined if the server does not export its metric. */
@@ -51,18 +51,18 @@ export async function measureLeases(
 
 function renewAll(connections: readonly H2Connection[], count: number): Promise<void> {
   return new Promise((resolve) => {
-    let answers = 0;
+    let responses = 0;
     let next = 0;
     for (const connection of connections) {
       const send = connection.open(services.lease.methods.leaseKeepAlive.path, () => {
-        if (++answers === count) resolve();
+        if (++responses === count) resolve();
         renewNext();
       });
       const renewNext = (): void => {
         if (next === count) return;
         send(LeaseKeepAliveRequest.encode(LeaseKeepAliveRequest.create({ id: BigInt(++next) })));
       };
-      for (let i = 0; i < renewalsUnderWay; i++) renewNext();
+      for (let i = 0; i < renewalsInFlight; i++) renewNext();
     }
   });
 }

@@ -14,7 +14,7 @@ import { resultsDirectory, writeResults } from './results.ts';
 import { measureLeases } from './scale-leases.ts';
 import { type FanOut, type FanOutRow, measureFanOut } from './scale-watches.ts';
 import { type Kind, startServer } from './servers.ts';
-import { rivals } from './side-by-side.ts';
+import { serversToCompare } from './side-by-side.ts';
 
 const options = new Map([
   ['watches', '1000,10000'],
@@ -28,7 +28,7 @@ const basePorts = { kvd: 23_690, etcd: 24_690 } as const;
 const numbers = (name: string): number[] => (options.get(name) ?? '').split(',').map(Number).filter(Boolean);
 const fanOuts: (FanOut & { readonly kind: Kind })[] = [];
 
-function tell(kind: Kind, what: string, figures: Readonly<Record<string, number | undefined>>): void {
+function print(kind: Kind, what: string, figures: Readonly<Record<string, number | undefined>>): void {
   const text = Object.entries(figures).map(([name, value]) => {
     return `${name} ${value === undefined ? 'unknown' : Number(value.toPrecision(3))}`;
   });
@@ -41,9 +41,9 @@ async function round(kind: Kind): Promise<void> {
     for (const count of numbers('watches')) {
       const fanOut = await measureFanOut(server, count, numbers('writes')[0]!);
       fanOuts.push({ ...fanOut, kind });
-      tell(kind, `${count} watchers`, { ...fanOut });
+      print(kind, `${count} watchers`, { ...fanOut });
     }
-    for (const count of numbers('leases')) tell(kind, `${count} leases`, await measureLeases(server, count));
+    for (const count of numbers('leases')) print(kind, `${count} leases`, await measureLeases(server, count));
   } finally {
     await server.stop();
   }
@@ -71,7 +71,7 @@ function fanOutRows(): FanOutRow[] {
 }
 
 for (let i = 0; i < numbers('rounds')[0]!; i++) {
-  for (const kind of rivals(options.get('only'))) await round(kind);
+  for (const kind of serversToCompare(options.get('only'))) await round(kind);
 }
 const file = writeResults(options.get('output')!, { rows: fanOutRows() });
 process.stdout.write(`written to ${file}\n`);

@@ -31,7 +31,7 @@ export interface Server {
   /** Returns the disk space allocated to all data directories. */
   diskBytes(): number;
   /** Queries the probe in each member and returns the reports, leader first. Empty for etcd. */
-  ask<T>(): Promise<T[]>;
+  queryProbes<T>(): Promise<T[]>;
   /** Sends SIGSTOP to all members, or only to the one at `endpoint`, until {@link resume}. */
   suspend(endpoint?: string): void;
   resume(endpoint?: string): void;
@@ -102,7 +102,7 @@ export async function startServer(
   const { command, args, version } = programOf(kind, options.program);
   rmSync(directory, { recursive: true, force: true });
   mkdirSync(directory, { recursive: true });
-  const members = placesOf(size, basePort, options.hosts);
+  const members = addressesOf(size, basePort, options.hosts);
   const children = members.map((member) => {
     const log = openSync(join(directory, `${member.name}.log`), 'a');
     const preload = isProbed ? ['--import', join(here, `${options.probe}.js`)] : [];
@@ -136,13 +136,13 @@ export async function startServer(
     pids: byLeader.map(({ pid }) => pid!),
     usage: () => usageOf(children),
     diskBytes: () => diskBytesOf(directory),
-    ask: <T>() => Promise.all(isProbed ? byLeader.map((child) => answerOf<T>(child)) : []),
+    queryProbes: <T>() => Promise.all(isProbed ? byLeader.map((child) => reportOf<T>(child)) : []),
     stop: () => stopAll(children),
   };
 }
 
 /** A member's name and its addresses in host:port form. */
-interface Place {
+interface MemberAddresses {
   readonly name: string;
   readonly prefix: readonly string[];
   readonly client: string;
@@ -150,7 +150,7 @@ interface Place {
   readonly metrics: string;
 }
 
-function placesOf(size: number, basePort: number, hosts: readonly Host[] = []): Place[] {
+function addressesOf(size: number, basePort: number, hosts: readonly Host[] = []): MemberAddresses[] {
   return Array.from({ length: size }, (_, i) => {
     const { address, prefix } = hosts[i] ?? loopback;
     const port = basePort + 2 * i;
@@ -165,8 +165,8 @@ function placesOf(size: number, basePort: number, hosts: readonly Host[] = []): 
 }
 
 function flagsOf(
-  { name, client, peer, metrics }: Place,
-  members: readonly Place[],
+  { name, client, peer, metrics }: MemberAddresses,
+  members: readonly MemberAddresses[],
   directory: string,
   { electionTimeoutMs = 1_000, certificate }: ServerOptions,
 ): string[] {
@@ -180,17 +180,24 @@ function flagsOf(
     ...['--listen-metrics-urls', `http://${metrics}`],
     ...['--initial-cluster', cluster, '--quota-backend-bytes', String(8 * 1024 ** 3)],
     ...['--election-timeout', String(electionTimeoutMs)],
-    ...(certificate === undefined ? [] : ['', 'peer-'].flatMap((whose) => tlsFlags(whose, certificate))),
+    ...(certificate === undefined ? [] : ['', 'peer-'].flatMap((prefix) => tlsFlags(prefix, certificate))),
   ];
 }
 
 /** Returns the flags that require a trusted certificate from both sides of a connection. */
-function tlsFlags(whose: string, { certFile, keyFile }: Certificate): string[] {
-  const files = [`--${whose}cert-file`, certFile, `--${whose}key-file`, keyFile, `--${whose}trusted-ca-file`, certFile];
-  return [...files, `--${whose}client-cert-auth`];
+function tlsFlags(prefix: string, { certFile, keyFile }: Certificate): string[] {
+  const files = [
+    `--${prefix}cert-file`,
+    certFile,
+    `--${prefix}key-file`,
+    keyFile,
+    `--${prefix}trusted-ca-file`,
+    certFile,
+  ];
+  return [...files, `--${prefix}client-cert-auth`];
 }
 
-async function answerOf<T>(child: ChildProcess): Promise<T> {
+async function reportOf<T>(child: ChildProcess): Promise<T> {
   child.send('report');
   return (await once(child, 'message'))[0] as T;
 }
@@ -213,16 +220,16 @@ function diskBytesOf(directory: string): number {
 async function serving(endpoint: string, child: ChildProcess): Promise<void> {
   const deadline = Date.now() + 30_000;
   for (;;) {
-    const answer = await fetch(`http://${endpoint}/health`).catch(() => undefined);
+    const response = await fetch(`http://${endpoint}/health`).catch(() => undefined);
     // Check for an exit first, because another server on this port could have responded.
     if (child.exitCode !== null) throw new Error(`the member at ${endpoint} exited during startup`);
-    if (answer?.ok === true) return;
+    if (response?.ok === true) return;
     if (Date.now() > deadline) throw new Error(`timed out waiting for ${endpoint} to become healthy`);
     await new Promise((resolve) => setTimeout(resolve, 50));
   }
 }
 
-async function leaderFirst(members: readonly Place[]): Promise<Place[]> {
+async function leaderFirst(members: readonly MemberAddresses[]): Promise<MemberAddresses[]> {
   const leading = await Promise.all(
     members.map(async ({ metrics }) => {
       const text = await (await fetch(`http://${metrics}/metrics`)).text();

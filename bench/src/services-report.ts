@@ -86,7 +86,10 @@ export function formatServiceRates(rows: readonly ServicesRow[]): string {
 
 function tableOf(rows: readonly ServicesRow[], lines: readonly Line[]): string {
   const head = ['library', ...rows.map(({ library }) => library)];
-  return markdownTable(head, lines.map(([title, cell]) => [title, ...rows.map(cell)]));
+  return markdownTable(
+    head,
+    lines.map(([title, cell]) => [title, ...rows.map(cell)]),
+  );
 }
 
 function rateLines(rows: readonly ServicesRow[]): Line[] {

@@ -33,7 +33,7 @@ const { values } = parseArgs({
 const basePort = 27_900;
 const services = ['lock', 'queue', 'sessions', 'settings'] as const;
 
-interface Rival {
+interface Setup {
   readonly library: string;
   /** Name of the directory with the library's services, and of its npm package. */
   readonly folder: 'ioredis' | 'etcd3' | 'quorate';
@@ -43,7 +43,7 @@ interface Rival {
   start(directory: string, port: number): Promise<Cluster>;
 }
 
-function rivals(): Rival[] {
+function setups(): Setup[] {
   const redis = findRedis();
   const etcd = findEtcd();
   if (redis === undefined || etcd === undefined)
@@ -91,7 +91,7 @@ interface Round {
 }
 
 /** Runs all measurements on a new cluster, ending with the failover test. */
-async function runRound({ folder, library, start }: Rival): Promise<Round> {
+async function runRound({ folder, library, start }: Setup): Promise<Round> {
   const directory = join(values.directory, folder);
   const cluster = await start(directory, basePort);
   try {
@@ -110,8 +110,8 @@ async function runRound({ folder, library, start }: Rival): Promise<Round> {
 
 const takenAt = new Date().toISOString();
 const before = readTicks();
-const compared = rivals().filter(({ library }) => values.only?.split(',').includes(library) ?? true);
-const rounds = new Map<Rival, Round[]>(compared.map((rival) => [rival, []]));
+const compared = setups().filter(({ library }) => values.only?.split(',').includes(library) ?? true);
+const rounds = new Map<Setup, Round[]>(compared.map((rival) => [rival, []]));
 for (let i = 0; i < Number(values.rounds); i++) {
   for (const rival of compared) rounds.get(rival)!.push(await runRound(rival));
 }

@@ -69,7 +69,7 @@ export interface Settings {
 export const firstLoad: Load = { operation: 'put', callers: 100, over: 'leader', valueBytes: 256, watchers: 0 };
 export const warmUpMs = 5_000;
 /** A shorter warm-up suffices when many callers hit a server that has already handled load. */
-const crowdWarmUpMs = 2_000;
+const concurrentWarmUpMs = 2_000;
 /** The ramp-up excludes leftover work from the previous turn and the burst as all callers start. */
 const measuredTurn: Turn = { runInMs: 150, measuredMs: 1_000 };
 const warmingTurn: Turn = { runInMs: 1_000, measuredMs: 0 };
@@ -84,7 +84,7 @@ const keyCount = 10_000;
 export const basePorts = { kvd: 23_790, etcd: 24_790 } as const;
 
 /** Returns the servers to measure: `only` if given, otherwise etcd (if installed) and kvd. */
-export function rivals(only: string | undefined): Kind[] {
+export function serversToCompare(only: string | undefined): Kind[] {
   if (only !== undefined) return [only as Kind];
   return findEtcd() === undefined ? ['kvd'] : ['etcd', 'kvd'];
 }
@@ -126,10 +126,10 @@ async function measureOnNewServers(
     for (const load of loads) {
       if (!isCold && isRead(load) && load.valueBytes !== valueBytes) await fill(servers, callers, load.valueBytes);
       ({ valueBytes } = load);
-      const course = isCold
+      const schedule = isCold
         ? { warmingMs: 0, turns: [{ runInMs: 0, measuredMs: seconds * 1_000 }] }
-        : { warmingMs: load.callers === 1 ? warmUpMs : crowdWarmUpMs, turns: Array(seconds).fill(measuredTurn) };
-      for (const findings of await measure(servers, callers, load, course)) {
+        : { warmingMs: load.callers === 1 ? warmUpMs : concurrentWarmUpMs, turns: Array(seconds).fill(measuredTurn) };
+      for (const findings of await measure(servers, callers, load, schedule)) {
         const sample = { ...findings, ...load, members };
         samples.push(sample);
         process.stderr.write(`${describe(sample)}\n`);
@@ -166,7 +166,7 @@ interface Callers {
 }
 
 /** The warm-up time of a workload and the turns in which it is measured. */
-interface Course {
+interface Schedule {
   readonly warmingMs: number;
   readonly turns: readonly Turn[];
 }
@@ -176,7 +176,7 @@ async function measure(
   servers: readonly Server[],
   callers: Callers,
   load: Load,
-  { warmingMs, turns }: Course,
+  { warmingMs, turns }: Schedule,
 ): Promise<Findings[]> {
   const contenders: Contender[] = [];
   try {

@@ -11,7 +11,7 @@ export interface Writing {
 }
 
 /** What callers observed during an interval. */
-export interface Felt {
+export interface ObservedLatency {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
@@ -38,7 +38,7 @@ export class SteadyWriters {
   }
 
   /** Returns the throughput, latency and longest outage since the last call. */
-  take(): Felt {
+  take(): ObservedLatency {
     const [acks, took] = [this.#ackMs, this.#tookMs.sort((a, b) => a - b)];
     this.#ackMs = acks.slice(-1);
     this.#tookMs = [];

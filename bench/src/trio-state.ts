@@ -17,7 +17,7 @@ export async function leaderOf(client: Client, members: readonly TrioMember[]): 
 }
 
 /** Uses plain HTTP, because the client backs off from a member that was unreachable. */
-async function ask({ endpoint }: TrioMember, path: string): Promise<string | undefined> {
+async function httpGet({ endpoint }: TrioMember, path: string): Promise<string | undefined> {
   return fetch(`http://${endpoint}${path}`, { signal: AbortSignal.timeout(2_000) }).then(
     async (response) => (response.ok ? response.text() : undefined),
     () => undefined,
@@ -26,7 +26,7 @@ async function ask({ endpoint }: TrioMember, path: string): Promise<string | und
 
 /** Returns the sum of a metric over all labels, or undefined if the member does not respond. */
 export async function metricOf(member: TrioMember, name: string): Promise<number | undefined> {
-  const text = await ask(member, '/metrics').catch(() => undefined);
+  const text = await httpGet(member, '/metrics').catch(() => undefined);
   if (text === undefined) return undefined;
   const found = [...text.matchAll(new RegExp(`^${name}(?:\\{[^}]*\\})? (\\S+)$`, 'gm'))];
   return found.reduce((sum, [, value]) => sum + Number(value), 0);
@@ -35,14 +35,14 @@ export async function metricOf(member: TrioMember, name: string): Promise<number
 /** Waits until the member is healthy. Rejects after `withinMs`. */
 export async function untilHealthy(member: TrioMember, withinMs = 600_000): Promise<void> {
   const deadlineMs = performance.now() + withinMs;
-  while ((await ask(member, '/health')) === undefined) {
+  while ((await httpGet(member, '/health')) === undefined) {
     if (performance.now() > deadlineMs) throw new Error(`timed out waiting for ${member.endpoint} to become healthy`);
     await sleep(20);
   }
 }
 
 /** Waits until the follower has applied what another member had applied 100 ms earlier. */
-export async function untilLevel(
+export async function untilCaughtUp(
   follower: TrioMember,
   members: readonly TrioMember[],
   withinMs: number,

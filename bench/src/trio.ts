@@ -43,7 +43,7 @@ export class TrioMember {
     await once(this.#child, 'exit');
   }
 
-  startAgain(): void {
+  restart(): void {
     this.#child = this.#start();
   }
 
@@ -75,9 +75,9 @@ export function startTrio(options: TrioOptions, size = 3): TrioMember[] {
   const { directory, port, keepsData = false } = options;
   if (!keepsData) rmSync(directory, { recursive: true, force: true });
   mkdirSync(directory, { recursive: true });
-  const places = Array.from({ length: size }, (_, i) => i);
-  const cluster = places.map((i) => `${nameOf(i)}=${peerUrlOf(port, i)}`);
-  return places.map((i) => startMember(options, i, cluster));
+  const indexes = Array.from({ length: size }, (_, i) => i);
+  const cluster = indexes.map((i) => `${nameOf(i)}=${peerUrlOf(port, i)}`);
+  return indexes.map((i) => startMember(options, i, cluster));
 }
 
 export function nameOf(i: number): string {

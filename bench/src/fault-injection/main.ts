@@ -13,8 +13,8 @@ import { parseArgs } from 'node:util';
 import { currentCommit, describeHardware, resultsDirectory } from '../results.ts';
 import { root } from '../servers.ts';
 import { resultsPage } from './page.ts';
+import { addTallies, type FaultInjectionRun, type ScenarioResult } from './results.ts';
 import { type Scenario, scenarios } from './scenarios.ts';
-import { addTallies, type ScenarioResult, type FaultInjectionRun } from './results.ts';
 
 const { values } = parseArgs({
   options: {

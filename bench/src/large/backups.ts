@@ -46,20 +46,20 @@ export async function* backUpAndRestore(
 
 /** Runs a command to completion. `file` is the backup that it writes or reads. */
 async function run(step: string, [program, ...args]: string[], file: string): Promise<Step> {
-  const [startedMs, cpuBefore] = [performance.now(), endedChildrenCpuS()];
+  const [startedMs, cpuBefore] = [performance.now(), exitedChildrenCpuS()];
   const child = spawn(program!, args, { stdio: ['ignore', 'ignore', 'pipe'] });
-  let complaint = '';
+  let stderr = '';
   child.stderr.on('data', (piece: Buffer) => {
-    complaint = (complaint + String(piece)).slice(-2_000);
+    stderr = (stderr + String(piece)).slice(-2_000);
   });
   const [code] = await once(child, 'close');
-  if (code !== 0) throw new Error(`${step}: ${complaint}`);
+  if (code !== 0) throw new Error(`${step}: ${stderr}`);
   const tookS = round((performance.now() - startedMs) / 1_000);
-  return { step, tookS, cpuS: round(endedChildrenCpuS() - cpuBefore), mb: Math.round(statSync(file).size / 1e6) };
+  return { step, tookS, cpuS: round(exitedChildrenCpuS() - cpuBefore), mb: Math.round(statSync(file).size / 1e6) };
 }
 
 /** Returns the total CPU seconds of all child processes that have exited. */
-function endedChildrenCpuS(): number {
+function exitedChildrenCpuS(): number {
   const fields = readFileSync('/proc/self/stat', 'utf8').split(') ')[1]!.split(' ');
   return (Number(fields[13]) + Number(fields[14])) / ticksPerSecond;
 }

@@ -1,9 +1,9 @@
 /** Measures how a new member receives a large store while callers overwrite its values. */
 import { constants, setPriority } from 'node:os';
 import type { Client } from '@quorate/client';
-import { type Felt, SteadyWriters } from '../steady-writers.ts';
+import { type ObservedLatency, SteadyWriters } from '../steady-writers.ts';
 import { nameOf, peerUrlOf, startMember, type TrioMember, type TrioOptions } from '../trio.ts';
-import { metricOf, sleep, untilLevel } from '../trio-state.ts';
+import { metricOf, sleep, untilCaughtUp } from '../trio-state.ts';
 import { overwriting, type StoredValues } from './values.ts';
 
 export interface Join {
@@ -11,13 +11,13 @@ export interface Join {
   /** Number of snapshots sent to the new member. */
   readonly statesSent: number | undefined;
   readonly cpuS: number;
-  readonly usual: Felt;
-  readonly meanwhile: Felt;
+  readonly usual: ObservedLatency;
+  readonly meanwhile: ObservedLatency;
   readonly errors: Readonly<Record<string, number>>;
 }
 
 const usualMs = 20_000;
-const levelWithinMs = 1_800_000;
+const catchUpTimeoutMs = 1_800_000;
 
 /** Adds a second member as a learner, so that writes never wait for it. */
 export async function join(
@@ -40,8 +40,8 @@ export async function join(
   // In production, the new member would not compete with the leader for CPU.
   setPriority(added.pid, constants.priority.PRIORITY_LOW);
   try {
-    const isLevel = await untilLevel(added, [member, added], levelWithinMs);
-    const levelS = isLevel ? Math.round((performance.now() - startedMs) / 1_000) : 'never';
+    const isCaughtUp = await untilCaughtUp(added, [member, added], catchUpTimeoutMs);
+    const levelS = isCaughtUp ? Math.round((performance.now() - startedMs) / 1_000) : 'never';
     const meanwhile = load.take();
     const statesSent = await metricOf(member, 'etcd_network_snapshot_send_success');
     await load.stop();

@@ -25,7 +25,7 @@ export async function startAfter(
   // Evict only this file, so that other processes keep their cached pages.
   if (storeFile !== undefined) execFileSync('dd', [`if=${storeFile}`, 'iflag=nocache', 'count=0', 'status=none']);
   const startedMs = performance.now();
-  member.startAgain();
+  member.restart();
   await untilHealthy(member);
   const healthyS = secondsSince(startedMs);
   const { cpuS, readBytes } = member.usage();

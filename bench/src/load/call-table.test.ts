@@ -1,12 +1,12 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { CallTable, type OnAnswer } from './call-table.ts';
+import { CallTable, type OnResponse } from './call-table.ts';
 
 test('behaves like a Map: returns each call once, and only for its own stream', () => {
   fc.assert(
     fc.property(fc.array(fc.nat(400), { maxLength: 600 }), (ages) => {
       const table = new CallTable();
-      const calls = new Map<number, OnAnswer>();
+      const calls = new Map<number, OnResponse>();
       let next = 1;
       for (const age of ages) {
         table.add(next, () => {});

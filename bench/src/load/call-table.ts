@@ -4,19 +4,19 @@
  */
 
 /** Called once when a call completes, with false if it failed. */
-export type OnAnswer = (answered: boolean) => void;
+export type OnResponse = (succeeded: boolean) => void;
 
 /** Sends a caller's next request. It is called again after each response. */
-export type Caller = (onAnswer: OnAnswer) => void;
+export type Caller = (onResponse: OnResponse) => void;
 
 /** Ring sizes are powers of two. */
 const smallestRing = 64;
 
 export class CallTable {
   #streams = new Uint32Array(smallestRing);
-  #calls: (OnAnswer | undefined)[] = new Array(smallestRing).fill(undefined);
+  #calls: (OnResponse | undefined)[] = new Array(smallestRing).fill(undefined);
 
-  add(stream: number, call: OnAnswer): void {
+  add(stream: number, call: OnResponse): void {
     const at = this.#at(stream);
     if (this.#calls[at] !== undefined) {
       this.#grow();
@@ -28,7 +28,7 @@ export class CallTable {
   }
 
   /** Removes and returns the call of a stream, or undefined if there is none. */
-  take(stream: number): OnAnswer | undefined {
+  take(stream: number): OnResponse | undefined {
     const at = this.#at(stream);
     if (this.#streams[at] !== stream) return undefined;
     const call = this.#calls[at];

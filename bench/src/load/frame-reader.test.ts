@@ -3,7 +3,7 @@ import { FrameReader } from './frame-reader.ts';
 import { Flag, FrameType, frame } from './h2-frames.ts';
 import { countMessages } from './messages.ts';
 
-const answer = [
+const frames = [
   frame(FrameType.headers, Flag.endHeaders, 3, Buffer.from('headers')),
   frame(FrameType.data, 0, 3, Buffer.from('one')),
   frame(FrameType.data, 0, 5, Buffer.alloc(0)),
@@ -25,7 +25,7 @@ function read(size: number): string[] {
     },
     onFrame: (bytes, at, end) => seen.push(`frame ${bytes[at + 3]}: ${bytes.toString('latin1', at + 9, end)}`),
   });
-  const bytes = Buffer.concat(answer);
+  const bytes = Buffer.concat(frames);
   const memory = Buffer.alloc(size);
   for (let at = 0; at < bytes.length; at += size) {
     const count = bytes.copy(memory, 0, at, at + size);
@@ -35,7 +35,7 @@ function read(size: number): string[] {
 }
 
 test('reassembles frames that are split at any byte', () => {
-  for (let size = 1; size <= Buffer.concat(answer).length; size++) {
+  for (let size = 1; size <= Buffer.concat(frames).length; size++) {
     expect(read(size), `in pieces of ${size} bytes`).toEqual([
       'frame 1: headers',
       'DATA of 3, flags 0, 3 bytes: one',

@@ -52,29 +52,29 @@ export async function prepareLoad(task: LoadTask): Promise<(turn: Turn) => Promi
   );
   const callers = await callersOf(task, connections);
   const histogram = new Histogram();
-  const state = { isMeasuring: false, isOver: false, underWay: 0, failures: 0, operations: 0, measuredMs: 0 };
-  let onLastAnswer: () => void = () => {};
+  const state = { isMeasuring: false, isOver: false, inFlight: 0, failures: 0, operations: 0, measuredMs: 0 };
+  let onDrained: () => void = () => {};
 
   const begin = (call: Caller): void => {
     let startedMs = performance.now();
-    const onAnswer = (answered: boolean): void => {
+    const onResponse = (succeeded: boolean): void => {
       const nowMs = performance.now();
       state.operations++;
       if (state.isMeasuring) {
-        if (answered) histogram.record(nowMs - startedMs);
+        if (succeeded) histogram.record(nowMs - startedMs);
         else state.failures++;
       }
       startedMs = nowMs;
-      if (!state.isOver) call(onAnswer);
-      else if (--state.underWay === 0) onLastAnswer();
+      if (!state.isOver) call(onResponse);
+      else if (--state.inFlight === 0) onDrained();
     };
-    call(onAnswer);
+    call(onResponse);
   };
 
   return async ({ runInMs, measuredMs }) => {
-    const lastAnswer = new Promise<void>((resolve) => (onLastAnswer = resolve));
+    const drained = new Promise<void>((resolve) => (onDrained = resolve));
     state.isOver = false;
-    state.underWay = task.callers;
+    state.inFlight = task.callers;
     for (const call of callers) begin(call);
     await delay(runInMs);
     state.isMeasuring = measuredMs > 0;
@@ -83,7 +83,7 @@ export async function prepareLoad(task: LoadTask): Promise<(turn: Turn) => Promi
     if (state.isMeasuring) state.measuredMs += performance.now() - beganMs;
     state.isMeasuring = false;
     state.isOver = true;
-    await lastAnswer;
+    await drained;
     return {
       perSecond: (histogram.count * 1000) / state.measuredMs,
       count: histogram.count,
@@ -98,10 +98,10 @@ export async function prepareLoad(task: LoadTask): Promise<(turn: Turn) => Promi
 }
 
 async function callersOf(task: LoadTask, connections: readonly H2Connection[]): Promise<Caller[]> {
-  const places = Array.from({ length: task.callers }, (_, i) => connections[i % connections.length]!);
-  if (task.operation === 'kubernetes') return kubernetesCallers(task, places);
+  const callerConnections = Array.from({ length: task.callers }, (_, i) => connections[i % connections.length]!);
+  if (task.operation === 'kubernetes') return kubernetesCallers(task, callerConnections);
   const { path, next } = requests({ ...task, operation: task.operation });
-  return places.map((connection) => (onAnswer) => connection.call(path, next(), onAnswer));
+  return callerConnections.map((connection) => (onResponse) => connection.call(path, next(), onResponse));
 }
 
 function delay(ms: number): Promise<void> {

@@ -9,7 +9,7 @@
 import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectSecurely } from 'node:tls';
-import { CallTable, type OnAnswer } from './call-table.ts';
+import { CallTable, type OnResponse } from './call-table.ts';
 import { type FrameListener, FrameReader } from './frame-reader.ts';
 import { Flag, FrameType, frame, frameHeaderBytes, framePayloadMax, windowMax, writeFrameHeader } from './h2-frames.ts';
 import { countMessages, prefixBytes } from './messages.ts';
@@ -66,9 +66,9 @@ export class H2Connection {
     const { certificate } = credentials;
     const buffer = Buffer.allocUnsafeSlow(readBytes);
     const onread = { buffer, callback: (count: number): boolean => this.#onBytes(buffer.subarray(0, count)) };
-    const place = { host, port: Number(port), onread };
+    const target = { host, port: Number(port), onread };
     this.#socket =
-      certificate === undefined ? connect(place) : connectSecurely({ ...place, ...secureOptions(certificate) });
+      certificate === undefined ? connect(target) : connectSecurely({ ...target, ...secureOptions(certificate) });
     this.#authority = endpoint;
     this.#credentials = credentials;
     this.#socket.setNoDelay(true);
@@ -91,19 +91,19 @@ export class H2Connection {
    * Sends a unary request. It must be under 64 KiB to fit any server's stream window. Calls made in
    * the same tick share one socket write.
    */
-  call(path: string, message: Buffer, onAnswer: OnAnswer): void {
+  call(path: string, message: Buffer, onResponse: OnResponse): void {
     const cost = prefixBytes + message.length;
     const headers = this.#headersOf(path);
     // Bypass #whenWindowAllows, which would allocate a closure per request although few have to
     // wait.
-    if (this.#takeRoom(cost)) this.#send(headers, message, onAnswer);
-    else this.#blocked.push({ send: () => this.#send(headers, message, onAnswer), cost });
+    if (this.#consumeWindow(cost)) this.#send(headers, message, onResponse);
+    else this.#blocked.push({ send: () => this.#send(headers, message, onResponse), cost });
   }
 
   /**
    * Sends a request and resolves with its response message, or with undefined if the call fails.
    */
-  async ask(path: string, message: Buffer): Promise<Buffer | undefined> {
+  async request(path: string, message: Buffer): Promise<Buffer | undefined> {
     const pieces: Buffer[] = [];
     const bytes = await this.drain(path, message, (piece) => pieces.push(Buffer.from(piece)));
     return bytes === 0 ? undefined : Buffer.concat(pieces).subarray(prefixBytes);
@@ -120,7 +120,7 @@ export class H2Connection {
         count += end - start;
         onPiece?.(bytes.subarray(start, end));
       };
-      this.#whenRoom(prefixBytes + message.length, () => {
+      this.#whenWindowAllows(prefixBytes + message.length, () => {
         this.#longCalls.set(this.#nextStream, { onBytes, onEnd: () => resolve(count) });
         this.#send(this.#headersOf(path), message, () => {});
       });
@@ -131,13 +131,13 @@ export class H2Connection {
    * Opens a bidirectional stream and returns a function that sends a message on it. `onResponse` is
    * called for each message received.
    */
-  open(path: string, onAnswer: () => void): (message: Buffer) => void {
+  open(path: string, onResponse: () => void): (message: Buffer) => void {
     const stream = this.#nextStream;
     this.#nextStream += 2;
-    this.#longCalls.set(stream, { onBytes: countMessages(onAnswer), onEnd: () => {} });
+    this.#longCalls.set(stream, { onBytes: countMessages(onResponse), onEnd: () => {} });
     this.#write(frame(FrameType.headers, Flag.endHeaders, stream, this.#headersOf(path)));
     return (message) => {
-      this.#whenRoom(prefixBytes + message.length, () => this.#writeMessage(stream, message, 0));
+      this.#whenWindowAllows(prefixBytes + message.length, () => this.#writeMessage(stream, message, 0));
     };
   }
 
@@ -149,21 +149,21 @@ export class H2Connection {
    * Sends now, or queues the send until the flow-control window allows it. Stream ids are assigned
    * at send time, so they stay in order.
    */
-  #whenRoom(cost: number, send: () => void): void {
-    if (this.#takeRoom(cost)) send();
+  #whenWindowAllows(cost: number, send: () => void): void {
+    if (this.#consumeWindow(cost)) send();
     else this.#blocked.push({ send, cost });
   }
 
-  #takeRoom(cost: number): boolean {
+  #consumeWindow(cost: number): boolean {
     if (this.#blocked.length > 0 || this.#sendWindow < cost) return false;
     this.#sendWindow -= cost;
     return true;
   }
 
-  #send(headers: Buffer, message: Buffer, onAnswer: OnAnswer): void {
+  #send(headers: Buffer, message: Buffer, onResponse: OnResponse): void {
     const stream = this.#nextStream;
     this.#nextStream += 2;
-    this.#calls.add(stream, onAnswer);
+    this.#calls.add(stream, onResponse);
     const at = this.#reserve(frameHeaderBytes + headers.length);
     writeFrameHeader(this.#chunk, at, {
       length: headers.length,

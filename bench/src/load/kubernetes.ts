@@ -31,7 +31,7 @@ const pageSize = 500;
 /** Number of objects that are listed but never modified. */
 const listedObjects = 2_000;
 const listedPrefix = '/registry/listed/';
-const creatorsAtOnce = 20;
+const concurrentCreators = 20;
 
 const { put, range, txn } = services.kv.methods;
 
@@ -57,24 +57,26 @@ export async function kubernetesCallers(task: KubernetesTask, connections: reado
   await createListed(connections[0]!, valueBytes);
   let requests = 0;
   return connections.map((connection, caller) => {
-    const life = new ObjectLife((born) => ({
-      key: Buffer.from(`${prefixOf(caller + born)}default/object-${caller}`),
-      value: objectValue(caller + born, valueBytes),
+    const lifecycle = new ObjectLifecycle((generation) => ({
+      key: Buffer.from(`${prefixOf(caller + generation)}default/object-${caller}`),
+      value: objectValue(caller + generation, valueBytes),
     }));
     const pages = new Pages(listedPrefix);
-    return (onAnswer) => {
+    return (onResponse) => {
       const isPage = ++requests % requestsPerPage === 0;
-      const [path, { next, answered }] = isPage ? [range.path, pages] : [txn.path, life];
-      void connection.ask(path, next()).then((answer) => onAnswer(answer !== undefined && answered(answer)));
+      const [path, { next, handleResponse }] = isPage ? [range.path, pages] : [txn.path, lifecycle];
+      void connection
+        .request(path, next())
+        .then((response) => onResponse(response !== undefined && handleResponse(response)));
     };
   });
 }
 
 /** A sequence of requests in which each depends on the previous response. */
-interface Dialogue {
+interface RequestSequence {
   readonly next: () => Buffer;
   /** Processes a response and returns whether the request succeeded. */
-  readonly answered: (answer: Buffer) => boolean;
+  readonly handleResponse: (response: Buffer) => boolean;
 }
 
 interface StoredObject {
@@ -83,16 +85,16 @@ interface StoredObject {
 }
 
 /** Creates an object, updates it several times, deletes it, and moves on to the next object. */
-export class ObjectLife implements Dialogue {
-  readonly #objectOf: (born: number) => StoredObject;
-  #born = 0;
+export class ObjectLifecycle implements RequestSequence {
+  readonly #objectOf: (generation: number) => StoredObject;
+  #generation = 0;
   #object: StoredObject;
   /** Number of writes to the current object, and its mod revision (0 until it is created). */
   #writes = 0;
   #revision = 0;
 
   /** `objectOf(n)` returns the nth object, counting from 0. */
-  constructor(objectOf: (born: number) => StoredObject) {
+  constructor(objectOf: (generation: number) => StoredObject) {
     this.#objectOf = objectOf;
     this.#object = objectOf(0);
   }
@@ -113,15 +115,15 @@ export class ObjectLife implements Dialogue {
     return TxnRequest.encode(TxnRequest.create({ compare: [compare], success: [change], failure }));
   };
 
-  readonly answered = (answer: Buffer): boolean => {
-    const { succeeded, header, responses } = TxnResponse.decode(answer);
+  readonly handleResponse = (response: Buffer): boolean => {
+    const { succeeded, header, responses } = TxnResponse.decode(response);
     if (!succeeded) {
       // The object is left over from an earlier run of this benchmark.
       this.#revision = responses[0]?.responseRange?.kvs[0]?.modRevision ?? 0;
       return false;
     }
     if (this.#writes++ > updates) {
-      this.#object = this.#objectOf(++this.#born);
+      this.#object = this.#objectOf(++this.#generation);
       this.#writes = 0;
       this.#revision = 0;
     } else {
@@ -132,7 +134,7 @@ export class ObjectLife implements Dialogue {
 }
 
 /** Pages through a list at the revision of its first page, then starts over. */
-export class Pages implements Dialogue {
+export class Pages implements RequestSequence {
   readonly #first: Buffer;
   readonly #rangeEnd: Buffer;
   #key: Buffer;
@@ -149,8 +151,8 @@ export class Pages implements Dialogue {
     return RangeRequest.encode(RangeRequest.create({ key, rangeEnd, limit: pageSize, revision }));
   };
 
-  readonly answered = (answer: Buffer): boolean => {
-    const { kvs, more, header } = RangeResponse.decode(answer);
+  readonly handleResponse = (response: Buffer): boolean => {
+    const { kvs, more, header } = RangeResponse.decode(response);
     this.#revision = !more ? 0 : this.#revision === 0 ? header!.revision : this.#revision;
     this.#key = more ? Buffer.concat([kvs.at(-1)!.key, Buffer.alloc(1)]) : this.#first;
     return kvs.length > 0;
@@ -164,10 +166,10 @@ async function createListed(connection: H2Connection, valueBytes: number): Promi
       const number = next++;
       const key = Buffer.from(`${listedPrefix}object-${String(number).padStart(6, '0')}`);
       const request = PutRequest.encode(PutRequest.create({ key, value: objectValue(number, valueBytes) }));
-      if ((await connection.ask(put.path, request)) === undefined) throw new Error('failed to create an object');
+      if ((await connection.request(put.path, request)) === undefined) throw new Error('failed to create an object');
     }
   };
-  await Promise.all(Array.from({ length: creatorsAtOnce }, creator));
+  await Promise.all(Array.from({ length: concurrentCreators }, creator));
 }
 
 function objectValue(number: number, meanBytes: number): Buffer {

@@ -12,7 +12,8 @@ async function listForEver({ endpoint, name }: ListersTask): Promise<never> {
   const connection = await H2Connection.open(endpoint);
   const request = listRequest(name);
   for (;;) {
-    if ((await connection.drain(services.kv.methods.range.path, request)) === 0) throw new Error('a range request failed');
+    if ((await connection.drain(services.kv.methods.range.path, request)) === 0)
+      throw new Error('a range request failed');
     process.stdout.write('.');
   }
 }

@@ -18,7 +18,7 @@ export interface PacedTask {
  * IPC commands for the generator. It records the puts scheduled between `count` and `pass`, even if
  * they complete later.
  */
-export type PacedWord = 'count' | 'pass' | 'report';
+export type PacedCommand = 'count' | 'pass' | 'report';
 
 export interface PacedReport {
   readonly count: number;
@@ -36,9 +36,9 @@ async function run(task: PacedTask): Promise<void> {
   );
   const { path, next } = requests({ ...task, operation: 'put' });
   const counted = { histogram: new Histogram(), failures: 0, isCounting: false };
-  process.on('message', (word: PacedWord) => {
-    if (word === 'report') process.send?.(take(counted));
-    else counted.isCounting = word === 'count';
+  process.on('message', (command: PacedCommand) => {
+    if (command === 'report') process.send?.(take(counted));
+    else counted.isCounting = command === 'count';
   });
   process.once('disconnect', () => process.exit(0));
   const startMs = performance.now();
@@ -47,9 +47,9 @@ async function run(task: PacedTask): Promise<void> {
     const nowMs = performance.now();
     for (let dueMs = dueAt(sent); dueMs <= nowMs; dueMs = dueAt(sent)) {
       const { isCounting } = counted;
-      connections[sent++ % connectionCount]!.call(path, next(), (answered) => {
+      connections[sent++ % connectionCount]!.call(path, next(), (succeeded) => {
         if (!isCounting) return;
-        if (!answered) counted.failures++;
+        if (!succeeded) counted.failures++;
         else counted.histogram.record(performance.now() - dueMs);
       });
     }

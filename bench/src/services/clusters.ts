@@ -21,12 +21,12 @@ export interface Cluster {
 const startLimitMs = 60_000;
 const pollMs = 50;
 /** Matches the election timeout of etcd and kvd. Sentinel's default is 30 seconds. */
-const sentinelPatienceMs = 1_000;
+const sentinelDownAfterMs = 1_000;
 
 /** Returns the path and version of redis-server on the PATH, or undefined if it is missing. */
 export function findRedis(): { readonly path: string; readonly version: string } | undefined {
-  const look = 'command -v redis-server && redis-server --version';
-  const { stdout, status } = spawnSync('sh', ['-c', look], { encoding: 'utf8' });
+  const command = 'command -v redis-server && redis-server --version';
+  const { stdout, status } = spawnSync('sh', ['-c', command], { encoding: 'utf8' });
   if (status !== 0) return undefined;
   return { path: stdout.split('\n')[0]!, version: /v=(\S+)/.exec(stdout)![1]! };
 }
@@ -37,8 +37,8 @@ export async function startRedis(directory: string, port: number): Promise<Clust
   mkdirSync(directory, { recursive: true });
   const run = (name: string, ...args: string[]): ChildProcess => {
     const log = openSync(join(directory, `${name}.log`), 'a');
-    const place = ['--bind', '127.0.0.1', '--dir', directory, '--dbfilename', `${name}.rdb`];
-    const child = spawn('redis-server', [...args, ...place], { stdio: ['ignore', log, log] });
+    const options = ['--bind', '127.0.0.1', '--dir', directory, '--dbfilename', `${name}.rdb`];
+    const child = spawn('redis-server', [...args, ...options], { stdio: ['ignore', log, log] });
     closeSync(log);
     return child;
   };
@@ -49,11 +49,11 @@ export async function startRedis(directory: string, port: number): Promise<Clust
   const sentinelPorts = [3, 4, 5].map((i) => port + i);
   const sentinels = sentinelPorts.map((sentinelPort) => {
     const file = join(directory, `sentinel-${sentinelPort}.conf`);
-    const patience = `sentinel down-after-milliseconds main ${sentinelPatienceMs}`;
-    writeFileSync(file, `port ${sentinelPort}\nsentinel monitor main 127.0.0.1 ${port} 2\n${patience}\n`);
+    const downAfter = `sentinel down-after-milliseconds main ${sentinelDownAfterMs}`;
+    writeFileSync(file, `port ${sentinelPort}\nsentinel monitor main 127.0.0.1 ${port} 2\n${downAfter}\n`);
     return run(`sentinel-${sentinelPort}`, file, '--sentinel');
   });
-  const stop = (): Promise<void> => endAll([...sentinels, ...servers]);
+  const stop = (): Promise<void> => killAll([...sentinels, ...servers]);
   try {
     await untilReplicated(port);
     await Promise.all(sentinelPorts.map((sentinelPort) => untilComplete(sentinelPort)));
@@ -62,27 +62,27 @@ export async function startRedis(directory: string, port: number): Promise<Clust
     throw new Error(`Redis failed to start; see the logs in ${directory}`, { cause: error });
   }
   const pids = [...sentinels, ...servers].map(({ pid }) => pid!);
-  return { env: { PORTS: sentinelPorts.join() }, pids, killLeader: () => endAll([servers[0]!]), stop };
+  return { env: { PORTS: sentinelPorts.join() }, pids, killLeader: () => killAll([servers[0]!]), stop };
 }
 
 /** Resolves when both replicas are in sync. Redis delays the initial sync by five seconds. */
 function untilReplicated(port: number): Promise<void> {
-  return untilSaid(port, async (primary) => {
-    const facts = await primary.info('replication');
-    return facts.match(/state=online/g)?.length === 2;
+  return pollRedis(port, async (primary) => {
+    const info = await primary.info('replication');
+    return info.match(/state=online/g)?.length === 2;
   });
 }
 
 /** Resolves when a sentinel has discovered both replicas and the other two sentinels. */
 function untilComplete(port: number): Promise<void> {
-  return untilSaid(port, async (sentinel) => {
-    const facts = (await sentinel.call('SENTINEL', 'MASTER', 'main')) as string[];
-    const number = (name: string): number => Number(facts[facts.indexOf(name) + 1]);
+  return pollRedis(port, async (sentinel) => {
+    const info = (await sentinel.call('SENTINEL', 'MASTER', 'main')) as string[];
+    const number = (name: string): number => Number(info[info.indexOf(name) + 1]);
     return number('num-slaves') === 2 && number('num-other-sentinels') === 2;
   });
 }
 
-async function untilSaid(port: number, isDone: (server: Redis) => Promise<boolean>): Promise<void> {
+async function pollRedis(port: number, isDone: (server: Redis) => Promise<boolean>): Promise<void> {
   const server = new Redis({ port });
   // Ignore connection errors until the server is listening.
   server.on('error', () => {});
@@ -161,7 +161,7 @@ async function within(limitMs: number, isDone: () => Promise<boolean>): Promise<
   }
 }
 
-async function endAll(children: readonly ChildProcess[]): Promise<void> {
+async function killAll(children: readonly ChildProcess[]): Promise<void> {
   await Promise.all(
     children.map(async (child) => {
       if (child.exitCode !== null || child.signalCode !== null) return;

@@ -87,7 +87,7 @@ const writers = 20;
 const beforeKillMs = 1_000;
 /** This is long enough for the new leader to overwrite the old leader's unreplicated writes. */
 const afterKillMs = 10_000;
-const patienceMs = 60_000;
+const recoveryTimeoutMs = 60_000;
 
 /** Writes sessions while the leader is killed, then checks which acknowledged writes survived. */
 async function failover(): Promise<Failover> {
@@ -118,7 +118,7 @@ async function failover(): Promise<Failover> {
   const killedMs = performance.now();
   process.send!('kill');
   const isServing = (): boolean => performance.now() - killedMs > afterKillMs && performance.now() - lastMs < 1_000;
-  while (!isServing() && performance.now() - killedMs < patienceMs) await sleep(100);
+  while (!isServing() && performance.now() - killedMs < recoveryTimeoutMs) await sleep(100);
   isOver = true;
   await writing;
   const find = async (id: string): Promise<unknown> => {

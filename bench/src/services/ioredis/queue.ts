@@ -17,10 +17,10 @@ export async function work(handler: (job: unknown) => Promise<void>, concurrency
   await redis.xgroup('CREATE', 'jobs', 'workers', '0', 'MKSTREAM').catch((error: Error) => {
     if (!error.message.startsWith('BUSYGROUP')) throw error;
   });
-  const place = ['GROUP', 'workers', name, 'COUNT', concurrency, 'BLOCK', 1_000, 'STREAMS', 'jobs', '>'] as const;
+  const options = ['GROUP', 'workers', name, 'COUNT', concurrency, 'BLOCK', 1_000, 'STREAMS', 'jobs', '>'] as const;
   for (;;) {
     const [, abandoned] = await waiting.xautoclaim('jobs', 'workers', name, abandonedMs, '0', 'COUNT', concurrency);
-    const streams = (await waiting.xreadgroup(...place)) as [name: string, Entry[]][] | null;
+    const streams = (await waiting.xreadgroup(...options)) as [name: string, Entry[]][] | null;
     const jobs = [...(abandoned as Entry[]), ...(streams?.[0]?.[1] ?? [])];
     await Promise.all(jobs.map((job) => attempt(job, handler)));
   }
