@@ -11,7 +11,7 @@ import { deleteKey, readKey, type Version } from '../keys/version.ts';
 import { urlOf } from '../route.ts';
 import type { ByteString } from '../text/bytes.ts';
 import { count, size } from '../text/format.ts';
-import { plain } from '../text/visible.ts';
+import { commandLine } from '../text/shell.ts';
 import { KeyHistory } from './key-history.tsx';
 import { revisionOf, stateText } from './key-url.ts';
 import { Value } from './value.tsx';
@@ -131,7 +131,7 @@ function deletion({ key, revision }: Version): Action {
         the next compaction.
       </p>
     ),
-    command: () => `kvctl del '${plain(key)}'`,
+    command: () => commandLine('kvctl del', key),
     run: async () => {
       await deleteKey(key, revision);
       return '1 key deleted.';

@@ -11,7 +11,7 @@ import { countPrefix, deletePrefix, writeKey } from '../keys/version.ts';
 import type { Query } from '../route.ts';
 import { type ByteString, fromText, toText } from '../text/bytes.ts';
 import { counted } from '../text/format.ts';
-import { plain } from '../text/visible.ts';
+import { commandLine } from '../text/shell.ts';
 import { KeyDetail } from './key-detail.tsx';
 import { KeySearch } from './key-search.tsx';
 import { filterOf, type KeyFilter, keysUrl, revisionOf } from './key-url.ts';
@@ -226,7 +226,7 @@ function deletion(prefix: ByteString, amount: number): Action {
         values remain in the history until the next compaction.
       </p>
     ),
-    command: () => `kvctl del --prefix '${plain(prefix)}'`,
+    command: () => commandLine('kvctl del --prefix', prefix),
     run: async () => `${counted(await deletePrefix(prefix), 'key')} deleted.`,
   };
 }

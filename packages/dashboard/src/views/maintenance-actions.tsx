@@ -1,11 +1,13 @@
 /** Cluster maintenance actions: compaction, alarms, defragmentation, snapshots and membership. */
+
 import { call, stream } from '../api/gateway.ts';
 import type { Header, Member } from '../api/messages.ts';
 import type { Action } from '../components/action.tsx';
 import { Code } from '../components/text.tsx';
 import type { MemberStatus } from '../live/members.ts';
-import { fromBase64, toArray } from '../text/bytes.ts';
+import { fromBase64, fromText, toArray } from '../text/bytes.ts';
 import { count, counted, size } from '../text/format.ts';
+import { shellQuote } from '../text/shell.ts';
 
 /** Compacts the history, by default up to `revision`, the current revision. */
 export function compaction(revision: number): Action {
@@ -165,7 +167,8 @@ export const addMember: Action = {
       Start kvd on the new host with <Code text="--initial-cluster-state existing" /> and a new data directory.
     </p>
   ),
-  command: ({ url, kind }) => `kvctl member add NAME --peer-urls=${url}${kind === 'learner' ? ' --learner' : ''}`,
+  command: ({ url = '', kind }) =>
+    `kvctl member add NAME --peer-urls=${shellQuote(fromText(url))}${kind === 'learner' ? ' --learner' : ''}`,
   run: async ({ url, kind }) => {
     const request = { peerURLs: [url], isLearner: kind === 'learner' };
     await call<{ header: Header; member: Member }>('cluster/member/add', request);

@@ -2,6 +2,7 @@
 import { call } from '../api/gateway.ts';
 import type { Action, Field } from '../components/action.tsx';
 import { fromText, prefixRange, toBase64 } from '../text/bytes.ts';
+import { commandLine } from '../text/shell.ts';
 import { plain } from '../text/visible.ts';
 import type { Permission } from './permissions.ts';
 import { rangeOf } from './permissions.ts';
@@ -14,7 +15,7 @@ export const addUser: Action = {
   verb: 'Add user',
   fields: [nameField('Name'), passwordField],
   effect: () => <p>A new user has no permissions until it is granted a role.</p>,
-  command: ({ name }) => `kvctl user add ${name}`,
+  command: ({ name = '' }) => commandLine('kvctl user add', fromText(name)),
   run: async ({ name, password }) => {
     await call('auth/user/add', { name, password, options: { no_password: false } });
     return `Added user ${name}.`;
@@ -27,7 +28,7 @@ export function changePassword(user: string): Action {
     verb: 'Change password',
     fields: [passwordField],
     effect: () => <p>Clients can no longer log in with the old password.</p>,
-    command: () => `kvctl user passwd ${user}`,
+    command: () => commandLine('kvctl user passwd', fromText(user)),
     run: async ({ password }) => {
       await call('auth/user/changepw', { name: user, password });
       return `Changed the password of ${user}.`;
@@ -41,7 +42,7 @@ export function deleteUser(user: string): Action {
     verb: 'Delete user',
     isDestructive: true,
     effect: () => <p>Clients can no longer authenticate as {user}.</p>,
-    command: () => `kvctl user delete ${user}`,
+    command: () => commandLine('kvctl user delete', fromText(user)),
     run: async () => {
       await call('auth/user/delete', { name: user });
       return `Deleted user ${user}.`;
@@ -61,7 +62,7 @@ export function grantRole(user: string, roles: readonly string[]): Action {
           : `${user} immediately gets the permissions of role ${role}.`}
       </p>
     ),
-    command: ({ role }) => `kvctl user grant-role ${user} ${role}`,
+    command: ({ role = '' }) => commandLine('kvctl user grant-role', fromText(user), fromText(role)),
     run: async ({ role }) => {
       await call('auth/user/grant', { user, role });
       return `Granted role ${role} to ${user}.`;
@@ -75,7 +76,7 @@ export function revokeRole(user: string, role: string): Action {
     verb: 'Revoke role',
     isDestructive: true,
     effect: () => <p>{user} immediately loses the permissions that only this role grants.</p>,
-    command: () => `kvctl user revoke-role ${user} ${role}`,
+    command: () => commandLine('kvctl user revoke-role', fromText(user), fromText(role)),
     run: async () => {
       await call('auth/user/revoke', { name: user, role });
       return `Revoked role ${role} from ${user}.`;
@@ -88,7 +89,7 @@ export const addRole: Action = {
   verb: 'Add role',
   fields: [nameField('Name')],
   effect: () => <p>A new role has no permissions until you grant some.</p>,
-  command: ({ name }) => `kvctl role add ${name}`,
+  command: ({ name = '' }) => commandLine('kvctl role add', fromText(name)),
   run: async ({ name }) => {
     await call('auth/role/add', { name });
     return `Added role ${name}.`;
@@ -101,7 +102,7 @@ export function deleteRole(role: string): Action {
     verb: 'Delete role',
     isDestructive: true,
     effect: () => <p>All users with this role lose its permissions.</p>,
-    command: () => `kvctl role delete ${role}`,
+    command: () => commandLine('kvctl role delete', fromText(role)),
     run: async () => {
       await call('auth/role/delete', { role });
       return `Deleted role ${role}.`;
@@ -126,8 +127,8 @@ export function grantKeys(role: string): Action {
       },
     ],
     effect: () => <p>This takes effect immediately for all users with the role.</p>,
-    command: ({ prefix, kind = '' }) =>
-      `kvctl role grant-permission --prefix=true ${role} ${kind.toLowerCase()} '${prefix}'`,
+    command: ({ prefix = '', kind = '' }) =>
+      commandLine('kvctl role grant-permission --prefix=true', fromText(role), kind.toLowerCase(), fromText(prefix)),
     run: async ({ prefix = '', kind }) => {
       await call('auth/role/grant', { name: role, perm: { permType: kind, ...prefixRange(fromText(prefix)) } });
       return `Granted the permission to ${role}.`;
@@ -143,7 +144,7 @@ export function revokeKeys(role: string, permission: Permission): Action {
     verb: 'Revoke',
     isDestructive: true,
     effect: () => <p>This takes effect immediately for all users with the role.</p>,
-    command: () => `kvctl role revoke-permission ${isPrefix ? '--prefix=true ' : ''}${role} '${plain(key)}'`,
+    command: () => commandLine(`kvctl role revoke-permission${isPrefix ? ' --prefix=true' : ''}`, fromText(role), key),
     run: async () => {
       const { key: start = toBase64(''), range_end = '' } = permission;
       await call('auth/role/revoke', { role, key: start, range_end });
