@@ -104,7 +104,7 @@ test('the secret of a cluster is introduced, required and changed without a writ
   write('c', secrets.old);
   const outdated = { members, peerSecretFile: fileOf('c') };
   await expect(open({ name: 'c', dataDir: join(directory, 'c'), cluster: outdated, timeoutMs: 3_000 })).rejects.toThrow(
-    'no majority of the cluster was available',
+    'no quorum was available',
   );
   const joining = { name: 'c', dataDir: join(directory, 'new'), cluster: { members, state: 'existing' } } as const;
   await expect(open(joining)).rejects.toThrow(`${members.a}: this member requires the secret of the cluster`);

@@ -1,6 +1,6 @@
 /**
- * All names that released versions of `quorate` exported: this file does not compile when one is gone.
- * A release adds those that are new in it.
+ * Every export of `quorate` in any release. This file fails to compile if one is removed. Add new
+ * exports at each release.
  */
 export type {
   Access,

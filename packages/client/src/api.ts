@@ -1,4 +1,4 @@
-/** Names for messages and constants of the API that programs need, such as `EventType`. */
+/** Public names for the API's messages and constants, such as `EventType`. */
 import {
   AlarmType as AlarmTypes,
   type Event,
@@ -11,25 +11,27 @@ import {
 } from '@quorate/proto';
 import type { Caller, CallOptions } from './call.ts';
 
-/** The kind of a change: `event.type === EventType.PUT`. */
+/** The type of a watch event: `event.type === EventType.PUT`. */
 export const EventType: { readonly PUT: 0; readonly DELETE: 1 } = EventEventType;
 export type EventType = (typeof EventType)[keyof typeof EventType];
 
-/** Why a member refuses requests. */
+/** The type of an alarm. A member rejects some requests while an alarm is active. */
 export const AlarmType: { readonly NONE: 0; readonly NOSPACE: 1; readonly CORRUPT: 2 } = AlarmTypes;
 export type AlarmType = (typeof AlarmType)[keyof typeof AlarmType];
 
-/** gRPC's statuses: `error.status === StatusCode.UNAVAILABLE`. */
+/** gRPC status codes: `error.status === StatusCode.UNAVAILABLE`. */
 export const StatusCode: typeof Status = Status;
 export type StatusCode = StatusNumber;
 
 /**
- * An answer of a member. All of them say from whom they come, and at which revision; only the parts
- * of a transaction do not. What a member leaves out is 0 in the header.
+ * A response whose header is always present. The header identifies the member and the store
+ * revision; fields that the member omitted are 0. Only responses nested in a transaction lack one.
  */
 export type ResponseWithHeader<Response> = Response & { header: ResponseHeader };
 
-/** A call whose answer has a header: a caller fills in one that is missing. */
+/**
+ * Makes a unary call and types its response as having a header, which `Caller` fills in if missing.
+ */
 export function ask<Request, Response>(
   caller: Caller,
   method: MethodInfo<Request, Response, false, false>,
@@ -39,9 +41,7 @@ export function ask<Request, Response>(
   return caller.unary(method, request, call) as Promise<ResponseWithHeader<Response>>;
 }
 
-/**
- * An event as watches give it: with the key, of which a delete has the name and the revision only.
- */
+/** A watch event. For a delete, `kv` contains only the key and the revision. */
 export interface WatchEvent extends Event {
   kv: KeyValue;
 }

@@ -19,7 +19,7 @@ async function increment(atomic: Atomic, key: string): Promise<number> {
 }
 
 describe('atomically', () => {
-  test('atomically gives its options to each call that it makes', async () => {
+  test('atomically passes its options to every call', async () => {
     const { client } = setup();
     const unary = client.unary.bind(client);
     const calls: unknown[] = [];
@@ -29,11 +29,11 @@ describe('atomically', () => {
     };
     const increase = (atomic: Atomic) => increment(atomic, 'k').then(() => atomic.put('t', '', { ttl: 60 }));
     await atomically(client, increase, { timeoutMs: 60_000, retry: 'always', prefetch: ['p'] });
-    // The keys known before, the key that is read, the lease, and the transaction.
+    // The prefetch, the read, the lease grant and the commit.
     expect(calls).toEqual(Array.from({ length: 4 }, () => [60_000, 'always']));
   });
 
-  test('atomically refuses a write that comes after its function has returned', async () => {
+  test('atomically rejects a write made after its callback has returned', async () => {
     const { client } = setup();
     let late: Atomic | undefined;
     await atomically(client, async (atomic) => {
@@ -44,7 +44,7 @@ describe('atomically', () => {
     expect(() => late!.delete('k')).toThrow('await each call');
   });
 
-  test('atomically writes everything in one revision, and returns what the function returned', async () => {
+  test('atomically commits all writes in one revision and returns the result of the callback', async () => {
     const { cluster, client } = setup();
     cluster.put('gone', 'x');
     const result = await atomically(client, async (atomic) => {
@@ -57,7 +57,7 @@ describe('atomically', () => {
     expect(cluster.revision).toBe(3);
   });
 
-  test('a transaction reads and writes JSON and text, with a time to live if wanted', async () => {
+  test('a transaction reads and writes JSON and text, with an optional TTL', async () => {
     const { cluster, clock, client } = setup();
     await client.json.put('user/1', { name: 'ada', logins: 1 });
     let runs = 0;
@@ -75,7 +75,7 @@ describe('atomically', () => {
       'ada',
       { 'user/1': '{"name":"ada","logins":8}', code: '4711', seen: 'true' },
     ]);
-    // That of the first run, which wrote nothing, has ended.
+    // The lease of the first attempt, which wrote nothing, was revoked.
     expect(cluster.leases.size).toBe(1);
     cluster.endLease([...cluster.leases.keys()][0]!);
     expect(Object.keys(cluster.state)).toEqual(['user/1']);
@@ -85,7 +85,7 @@ describe('atomically', () => {
     await expect(put({ ttl: 5, lease: 7n })).rejects.toThrow('ttl makes a lease of its own');
   });
 
-  test('keys with a time to live stay when the outcome of the commit is unknown', async () => {
+  test('keys with a TTL are kept when the outcome of the commit is unknown', async () => {
     const { cluster, clock, client } = setup();
     const faults: Fault[] = ['none', 'after'];
     cluster.fault = () => faults.shift() ?? 'none';
@@ -97,7 +97,7 @@ describe('atomically', () => {
     expect(cluster.state).toEqual({ a: '1', b: '2' });
   });
 
-  test('the function runs again when a key that it read has changed', async () => {
+  test('reruns the callback when a key that it read has changed', async () => {
     const { cluster, client } = setup();
     let runs = 0;
     const result = await atomically(client, async (atomic) => {
@@ -109,7 +109,7 @@ describe('atomically', () => {
     expect([runs, result, cluster.state]).toEqual([3, 21, { n: '21' }]);
   });
 
-  test('the function of each of many callers who change one key at once runs twice at most', async () => {
+  test('runs each callback at most twice when many callers update one key concurrently', async () => {
     const { cluster, client } = setup();
     let runs = 0;
     const one = (_: unknown, i: number): Promise<number> =>
@@ -138,7 +138,7 @@ describe('atomically', () => {
     expect(seen).toEqual(['11', '22']);
   });
 
-  test('prefetched keys, and after a conflict those that were read, come with one request', async () => {
+  test('fetches prefetched keys, and the read set after a conflict, in one request', async () => {
     const { cluster, client } = setup();
     cluster.put('a', '1');
     cluster.put('b', '2');
@@ -155,7 +155,7 @@ describe('atomically', () => {
     expect(cluster.network.seen.map(({ path }) => path.split('/')[2])).toEqual(['Txn', 'Txn', 'Txn']);
   });
 
-  test('a transaction begins anew when its revision was compacted away', async () => {
+  test('restarts a transaction whose revision was compacted', async () => {
     const { cluster, client } = setup();
     cluster.put('a', '1');
     let runs = 0;
@@ -178,7 +178,7 @@ describe('atomically', () => {
     expect(revisions).toEqual([2, 0]);
   });
 
-  test('a transaction can put a key under a lease', async () => {
+  test('a transaction can attach a key to a lease', async () => {
     const { cluster, client } = setup();
     const { id } = await client.lease.grant(60);
     await atomically(client, async (atomic) => atomic.put('k', 'v', { lease: id }));
@@ -196,7 +196,7 @@ describe('atomically', () => {
     expect(cluster.state).toEqual({});
   });
 
-  test('a transaction writes nothing when its function throws', async () => {
+  test('a transaction writes nothing when its callback throws', async () => {
     const { cluster, client } = setup();
     const failing = atomically(client, async (atomic) => {
       await increment(atomic, 'n');
@@ -206,13 +206,13 @@ describe('atomically', () => {
     expect(cluster.state).toEqual({});
   });
 
-  test('a transaction that does nothing makes no call', async () => {
+  test('an empty transaction sends no request', async () => {
     const { cluster, client } = setup();
     expect(await atomically(client, async () => 7)).toBe(7);
     expect(cluster.network.seen).toEqual([]);
   });
 
-  test('a commit whose outcome is unknown is repeated only with retry "always"', async () => {
+  test('retries a commit with an unknown outcome only with retry "always"', async () => {
     const { cluster, clock, client } = setup();
     const faults = ['after' as const];
     cluster.fault = () => faults.pop() ?? 'none';
@@ -226,7 +226,7 @@ describe('atomically', () => {
     expect(cluster.state).toEqual({ n: '3' });
   });
 
-  test('a transaction ends with its signal, and with its time, however often there are conflicts', async () => {
+  test('a transaction honors its signal and timeout under repeated conflicts', async () => {
     const { cluster, clock, client } = setup();
     const abort = new AbortController();
     const contended = async (atomic: Atomic): Promise<void> => {
@@ -241,7 +241,7 @@ describe('atomically', () => {
     expect(aborted).toMatchObject({ reason: { message: 'enough' } });
   });
 
-  test('a transaction whose function waits for something else ends in time, and writes nothing', async () => {
+  test('a transaction whose callback is blocked times out and writes nothing', async () => {
     const { cluster, clock, client } = setup();
     const stuck = async (atomic: Atomic): Promise<void> => {
       atomic.put('n', '1');
@@ -256,13 +256,13 @@ describe('atomically', () => {
 });
 
 describe('isolation', () => {
-  test('an unknown isolation is refused', async () => {
+  test('rejects an unknown isolation level', async () => {
     const isolation = 'snapshot' as Isolation;
     const refused = atomically(setup().client, async () => 1, { isolation });
     await expect(refused).rejects.toThrow('isolation must be one of serializableSnapshot,');
   });
 
-  /** Runs once with a change in between; how often the function ran. */
+  /** Runs a transaction with a concurrent write, and returns the number of attempts. */
   async function runs(isolation: Isolation, change: (cluster: MiniCluster) => void): Promise<number> {
     const { cluster, client } = setup();
     cluster.put('read', '1');
@@ -288,7 +288,7 @@ describe('isolation', () => {
     ['repeatableReads', 2, 1],
     ['readCommitted', 1, 1],
   ] as const)(
-    'with %s, the function runs %i times when a read key changes, %i when a written one does',
+    'with %s, the callback runs %i times when a read key changes and %i when a written key does',
     async (isolation, read, written) => {
       expect(await runs(isolation, (cluster) => cluster.put('read', '2'))).toBe(read);
       expect(await runs(isolation, (cluster) => cluster.put('written', '2'))).toBe(written);
@@ -296,7 +296,7 @@ describe('isolation', () => {
   );
 
   test.each(['repeatableReads', 'readCommitted'] as const)(
-    'with %s, a key is read once, as it is at that time',
+    'with %s, each key is read once, at the latest revision',
     async (isolation) => {
       const { cluster, client } = setup();
       cluster.put('a', '1');
@@ -316,7 +316,7 @@ describe('isolation', () => {
   );
 
   test.each(['serializableSnapshot', 'serializable', 'repeatableReads'] as const)(
-    'with %s, money that is moved at random keeps its sum',
+    'with %s, random transfers preserve the total balance',
     async (isolation) => {
       await fc.assert(
         fc.asyncProperty(fc.integer(), async (seed) => {
@@ -348,7 +348,7 @@ describe('isolation', () => {
   );
 });
 
-test('does not retry a compacted error that comes from the function itself', async () => {
+test('does not retry a compacted error thrown by the callback itself', async () => {
   const cluster = new MiniCluster();
   const client = cluster.client();
   for (const value of ['1', '2']) cluster.put('k', value);

@@ -1,7 +1,7 @@
 /**
- * Software transactional memory, as clientv3/concurrency has it: a function reads and writes keys
- * as if it were alone, and runs again after a conflict. What it wrote is put in place by one
- * transaction that checks what it read.
+ * Software transactional memory, modeled on clientv3/concurrency. The callback's writes are
+ * buffered and committed in one transaction that validates its reads. A conflict reruns the
+ * callback.
  */
 import { type Key, keyFromBytes, keyToBytes, unlessAborted } from '@quorate/base';
 import { type Compare, type KeyValue, PutRequest, RequestOp, type TxnResponse } from '@quorate/proto';
@@ -19,64 +19,78 @@ import { compare, op } from './txn.ts';
 import { jsonCodec, readValue, textCodec, type ValueCodec } from './value-codec.ts';
 
 /**
- * `serializableSnapshot`: all reads are of one revision, and neither what was read nor what is
- * written has changed since · `serializable`: all reads are of one revision, and what was read has
- * not changed since · `repeatableReads`: reads are of different moments, and what was read has not
- * changed since · `readCommitted`: reads are of different moments, and nothing is checked.
+ * Isolation level of {@link atomically}.
+ *
+ * - `serializableSnapshot`: reads see one revision; the commit fails if a key that was read or
+ *   written has changed since.
+ * - `serializable`: reads see one revision; the commit fails if a key that was read has changed.
+ * - `repeatableReads`: reads may see different revisions; the commit fails if a key that was read
+ *   has changed.
+ * - `readCommitted`: reads may see different revisions, and the commit checks nothing.
  */
 export type Isolation = (typeof isolations)[number];
 
 const isolations = ['serializableSnapshot', 'serializable', 'repeatableReads', 'readCommitted'] as const;
 
-/** How to run a function atomically; the limits are for all its runs. */
+/** Options of {@link atomically}. The timeout and signal cover all attempts. */
 export interface AtomicOptions extends Limits {
-  /** Default `serializableSnapshot`. */
+  /** Isolation level. Default: `serializableSnapshot`. */
   readonly isolation?: Isolation;
-  /** Keys that will be read, fetched in one request before the first run. */
+  /** Keys to fetch in one request before the first attempt. */
   readonly prefetch?: readonly Bytes[];
   /**
-   * `always`: a commit whose outcome is unknown is tried again. When it had taken effect, the check
-   * fails and the function runs once more on its own result. Default `safe`: such a commit rejects
-   * with RpcError.
+   * With `always`, a commit whose outcome is unknown is retried. If it had succeeded, the retry
+   * conflicts and the callback runs again on its own result. With the default, `safe`, such a
+   * commit rejects with RpcError.
    */
   readonly retry?: RetryMode;
 }
 
-/** How to write a key in a transaction. */
+/** Options for writing a key inside {@link atomically}. */
 export interface AtomicPutOptions extends Pick<PutOptions, 'lease' | 'ignoreLease'> {
-  /** Seconds after which the key is deleted, unless it was written again; instead of `lease`. */
+  /**
+   * Time to live in seconds: the key expires unless it is overwritten. Cannot be combined with
+   * `lease`.
+   */
   readonly ttl?: number;
 }
 
-/** Values of one kind, as {@link Values} has them outside of transactions. */
+/** Typed access to values inside a transaction, the counterpart of {@link Values}. */
 export interface AtomicValues<Base> {
-  /** The value; undefined when there is no such key. Sees the function's own writes. */
+  /**
+   * Returns the value, or undefined if the key does not exist. Sees the transaction's own writes.
+   */
   get<Value extends Base = Base>(key: Bytes): Promise<Value | undefined>;
-  /** Writes a value, once the transaction takes effect. */
+  /** Writes a value when the transaction commits. */
   put<Value extends Base = Base>(key: Bytes, value: Value, options?: AtomicPutOptions): void;
 }
 
-/** Reads and writes of one transaction; of no use after the function has returned. */
+/** The reads and writes of one transaction. Valid only until the callback returns. */
 export interface Atomic {
-  /** Values as JSON: `await atomic.json.get<User>('user/1')`. */
+  /** Reads and writes JSON values: `await atomic.json.get<User>('user/1')`. */
   readonly json: AtomicValues<unknown>;
-  /** Values as strings. */
+  /** Reads and writes string values. */
   readonly text: AtomicValues<string>;
-  /** The value; undefined when there is no such key. Sees the function's own writes. */
+  /**
+   * Returns the value, or undefined if the key does not exist. Sees the transaction's own writes.
+   */
   get(key: Bytes): Promise<Buffer | undefined>;
-  /** The revision that last changed the key, 0 when there is none; own writes are not counted. */
+  /**
+   * Returns the key's mod revision, or 0 if it does not exist. Ignores the transaction's own
+   * writes.
+   */
   revision(key: Bytes): Promise<number>;
-  /** Writes a key, once the transaction takes effect. */
+  /** Writes a key when the transaction commits. */
   put(key: Bytes, value: Bytes, options?: AtomicPutOptions): void;
-  /** Deletes a key, once the transaction takes effect. */
+  /** Deletes a key when the transaction commits. */
   delete(key: Bytes): void;
 }
 
 /**
- * Reads and changes keys in one transaction. `body` runs again whenever a key that it read was
- * changed meanwhile; resolves with what its last run returned. It must have no other effects than
- * through what it is given. When it throws, nothing is written. Transactions of one client that met
- * a conflict go one after the other, key by key.
+ * Runs `body` as an optimistic transaction and resolves with its result. `body` runs again whenever
+ * a key that it read was modified concurrently, so it must have no side effects other than through
+ * its argument. If it throws, nothing is written. After a conflict, a client runs its transactions
+ * on the same key one at a time.
  *
  * @example
  * ```ts
@@ -98,7 +112,7 @@ export async function atomically<T>(
     throw new TypeError(`isolation must be one of ${isolations.join(', ')}, not ${JSON.stringify(isolation)}`);
   const run = async (signal: AbortSignal): Promise<T> => {
     const call: CallOptions = { signal, timeoutMs, retry };
-    // To read again is harmless.
+    // Reads are always safe to retry.
     const reading: CallOptions = retry === 'never' ? { ...call, retry: 'safe' } : call;
     const keys = [...new Set(prefetch.map((key) => keyFromBytes(toBuffer(key))))];
     let turn: Turn | undefined;
@@ -121,7 +135,8 @@ export async function atomically<T>(
       turn?.end();
     }
   };
-  // The function may wait for something that knows nothing of the signal. It writes nothing then.
+  // The callback may be blocked on something that ignores the signal. Its writes are then
+  // discarded.
   return within(space, options, (signal) => unlessAborted(run(signal), signal));
 }
 
@@ -132,9 +147,9 @@ const atomicNames: OptionTable<AtomicOptions> = {
   ...limitNames,
 };
 
-/** Keys read at one revision. */
+/** Keys read at a single revision. */
 interface Snapshot {
-  /** 0 before anything was read. */
+  /** The revision of the reads, or 0 before the first one. */
   readonly revision: number;
   readonly pairs: ReadonlyMap<Key, KeyValue | undefined>;
 }
@@ -155,9 +170,9 @@ function snapshotOf(keys: readonly Key[], { header, responses }: TxnResponse): S
 
 interface Write {
   readonly op: RequestOp;
-  /** Seconds; the operation gets its lease when it is sent. */
+  /** TTL in seconds. The lease is attached at commit time. */
   readonly ttl?: number | undefined;
-  /** Undefined for a deletion. */
+  /** The new value, or undefined for a delete. */
   readonly value: Buffer | undefined;
 }
 
@@ -166,28 +181,31 @@ function opOf({ op, ttl }: Write, leases: ReadonlyMap<number, bigint>): RequestO
   return RequestOp.create({ requestPut: PutRequest.create({ ...op.requestPut, lease: leases.get(ttl)! }) });
 }
 
-/** One run of the function. */
+/** One attempt of a transaction. */
 class Run implements Atomic {
   readonly json: AtomicValues<unknown> = this.#valuesOf(jsonCodec);
   readonly text: AtomicValues<string> = this.#valuesOf(textCodec);
   readonly #space: Space;
   readonly #isolation: Isolation;
-  /** How to read. */
+  /** Call options for reads. */
   readonly #reading: CallOptions;
-  /** Fetched before this run, and of the same revision as its reads if that matters. */
+  /**
+   * Keys fetched before this attempt. Under serializable isolation, later reads use their revision.
+   */
   readonly #known: Snapshot;
   readonly #reads = new Map<Key, KeyValue | undefined>();
   readonly #writes = new Map<Key, Write>();
-  /** Reads that did not come back: two reads of a key are one. */
+  /** Reads in flight, so that concurrent reads of a key share one request. */
   readonly #fetches = new Map<Key, Promise<KeyValue | undefined>>();
-  /** The revision of the first read, and when reads are of one revision the one of all. */
+  /** Revision of the first read. Under serializable isolation, all reads use it. */
   #revision: number;
-  /** The first read, which decides about the revision of the others. */
+  /** The first read, which determines the revision of the others. */
   #first: Promise<unknown> | undefined;
-  /** The function has returned. */
+  /** True once the callback has returned. */
   #isOver = false;
   /**
-   * One of this run's reads hit a compaction. The function's own `compacted` errors are permanent.
+   * True if a read of this attempt hit a compaction. The callback's own `compacted` errors are not
+   * retried.
    */
   #wasCompacted = false;
 
@@ -199,15 +217,12 @@ class Run implements Atomic {
     this.#revision = options.known.revision;
   }
 
-  /** All that were read or written. */
+  /** All keys that were read or written. */
   get keys(): ReadonlySet<Key> {
     return new Set([...this.#reads.keys(), ...this.#writes.keys()]);
   }
 
-  /**
-   * Runs the function and returns its result; `stale` when the revision was compacted away
-   * meanwhile.
-   */
+  /** Runs the callback. Returns its result, or `stale` if the read revision was compacted. */
   async try<T>(body: (atomic: Atomic) => Promise<T>): Promise<{ readonly returned: T } | 'stale'> {
     try {
       return { returned: await body(this) };
@@ -241,7 +256,7 @@ class Run implements Atomic {
     this.#writes.set(keyFromBytes(toBuffer(key)), { op: op.delete(key), value: undefined });
   }
 
-  /** Undefined when the writes took effect, otherwise what was read, as it is now. */
+  /** Commits the writes. Returns undefined on success, or the current read set after a conflict. */
   async commit(call: CallOptions): Promise<Snapshot | undefined> {
     this.#isOver = true;
     const keys = [...this.#reads.keys()];
@@ -252,7 +267,7 @@ class Run implements Atomic {
     else {
       await underLeases(this.#space, ttls, call, async (leases) => {
         response = await this.#send(keys, leases, call);
-        // An earlier attempt may have taken effect, and this one have met its result.
+        // A retry may have conflicted with its own first attempt, whose keys need the leases.
         return response.succeeded || call.retry === 'always';
       });
     }
@@ -261,14 +276,14 @@ class Run implements Atomic {
 
   #send(reads: readonly Key[], leases: ReadonlyMap<number, bigint>, call: CallOptions): Promise<TxnResponse> {
     const success = [...this.#writes.values()].map((write) => opOf(write, leases));
-    // Read at once what the next run will read.
+    // On conflict, fetch the read set for the next attempt in the same request.
     const failure = reads.map((key) => op.get(keyToBytes(key)));
     return this.#space.kv.txn({ compare: this.#checks(), success, failure }, call);
   }
 
-  /** A write that comes too late would be lost without a word. */
+  /** Rejects writes after the callback has returned, which would otherwise be silently lost. */
   #mustRun(): void {
-    if (this.#isOver) throw new Error('the function of atomically has returned before this write: await each call');
+    if (this.#isOver) throw new Error('write after the callback of atomically has returned: await each call');
   }
 
   #valuesOf<Base>(codec: ValueCodec<Base>): AtomicValues<Base> {

@@ -20,7 +20,7 @@ function setup() {
   return { clock, network, auth: client.auth, requests };
 }
 
-test('a permission is for a key, a range, a prefix, or all keys', async () => {
+test('grants a permission on a key, a range, a prefix or all keys', async () => {
   const { clock, auth, requests } = setup();
   await clock.outcome(auth.roleGrantPermission('r', 'READ', 'a'));
   await clock.outcome(auth.roleGrantPermission('r', 'WRITE', 'a', { end: 'c' }));
@@ -42,7 +42,7 @@ test('a permission is for a key, a range, a prefix, or all keys', async () => {
   expect([revoked.role, `${revoked.key}`, `${revoked.rangeEnd}`]).toEqual(['r', 'a/', 'a0']);
 });
 
-test('an access or a range that does not exist is refused, and nothing is granted', async () => {
+test('rejects an invalid access type or range without granting anything', async () => {
   const { clock, auth, network } = setup();
   const granted = auth.roleGrantPermission('r', 'read' as 'READ', 'a');
   expect(await clock.outcome(granted)).toMatchObject({ reason: { message: /^access must be one of READ, WRITE/ } });
@@ -51,7 +51,7 @@ test('an access or a range that does not exist is refused, and nothing is grante
   expect(network.seen).toEqual([]);
 });
 
-test('a user is made with a password, or for a certificate', async () => {
+test('creates a user with or without a password', async () => {
   const { clock, auth, requests } = setup();
   await clock.outcome(auth.userAdd('ann', 'secret'));
   await clock.outcome(auth.userAdd('service'));
@@ -62,7 +62,7 @@ test('a user is made with a password, or for a certificate', async () => {
   ]);
 });
 
-test('a member that refuses has answered, and keeps its connection', async () => {
+test('keeps the connection to a member that denies a request', async () => {
   const { clock, auth, network } = setup();
   network.behaviour.set('a:1', { status: Status.PERMISSION_DENIED, details: 'etcdserver: permission denied' });
   for (let i = 0; i < 3; i += 1) {

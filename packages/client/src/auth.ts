@@ -1,4 +1,4 @@
-/** The Auth service: users, their roles, and what roles may do with which keys. */
+/** The Auth service: users, roles and key permissions. */
 import {
   type AuthDisableResponse,
   type AuthEnableResponse,
@@ -27,12 +27,12 @@ import { type KeyRange, keyRange, numberOf, rangeNames } from './ranges.ts';
 
 const { methods } = services.auth;
 
-/** A role's access to keys: READ, WRITE or READWRITE. */
+/** The access that a permission grants: READ, WRITE or READWRITE. */
 export type Access = keyof typeof PermissionType;
 
 /**
- * Users, their roles, and which keys a role may read or write. While authentication is on, only a
- * user with the role `root` may change them; all users may look at themselves.
+ * Manages users, roles and key permissions. While authentication is enabled, changes require the
+ * `root` role; any user may read their own account.
  *
  * @example
  * ```ts
@@ -50,24 +50,24 @@ export class Auth {
     this.#caller = caller;
   }
 
-  /** Turns authentication on: callers have to log in. Needs a user `root` with the role `root`. */
+  /** Enables authentication. Requires a user `root` with the role `root`. */
   enable(call?: CallOptions): Promise<ResponseWithHeader<AuthEnableResponse>> {
     return ask(this.#caller, methods.authEnable, {}, call);
   }
 
-  /** Turns authentication off: everybody may do everything. */
+  /** Disables authentication, which gives every client full access. */
   disable(call?: CallOptions): Promise<ResponseWithHeader<AuthDisableResponse>> {
     return ask(this.#caller, methods.authDisable, {}, call);
   }
 
-  /** Tells whether authentication is on, and how often users and roles were changed. */
+  /** Returns whether authentication is enabled, and the auth revision. */
   status(call?: CallOptions): Promise<ResponseWithHeader<AuthStatusResponse>> {
     return ask(this.#caller, methods.authStatus, {}, call);
   }
 
   /**
-   * Adds a user without roles. One without a password can only log in with a certificate, whose
-   * common name is the name of the user.
+   * Adds a user with no roles. A user without a password can authenticate only with a client
+   * certificate whose common name is the user name.
    */
   userAdd(name: string, password?: string, call?: CallOptions): Promise<ResponseWithHeader<AuthUserAddResponse>> {
     const options = { noPassword: password === undefined };
@@ -89,7 +89,7 @@ export class Auth {
     return ask(this.#caller, methods.userList, {}, call);
   }
 
-  /** Changes the password of a user, who has to log in again. */
+  /** Changes a user's password. The user has to log in again. */
   userChangePassword(
     name: string,
     password: string,
@@ -98,7 +98,7 @@ export class Auth {
     return ask(this.#caller, methods.userChangePassword, { name, password }, call);
   }
 
-  /** Gives a role to a user. */
+  /** Grants a role to a user. */
   userGrantRole(
     user: string,
     role: string,
@@ -107,7 +107,7 @@ export class Auth {
     return ask(this.#caller, methods.userGrantRole, { user, role }, call);
   }
 
-  /** Takes a role from a user. */
+  /** Revokes a role from a user. */
   userRevokeRole(
     name: string,
     role: string,
@@ -116,17 +116,17 @@ export class Auth {
     return ask(this.#caller, methods.userRevokeRole, { name, role }, call);
   }
 
-  /** Adds a role, which may do nothing yet. */
+  /** Adds a role with no permissions. */
   roleAdd(name: string, call?: CallOptions): Promise<ResponseWithHeader<AuthRoleAddResponse>> {
     return ask(this.#caller, methods.roleAdd, { name }, call);
   }
 
-  /** Deletes a role, and takes it from its users. */
+  /** Deletes a role and revokes it from all users. */
   roleDelete(role: string, call?: CallOptions): Promise<ResponseWithHeader<AuthRoleDeleteResponse>> {
     return ask(this.#caller, methods.roleDelete, { role }, call);
   }
 
-  /** Lists what a role may do. */
+  /** Lists the permissions of a role. */
   roleGet(role: string, call?: CallOptions): Promise<ResponseWithHeader<AuthRoleGetResponse>> {
     return ask(this.#caller, methods.roleGet, { role }, call);
   }
@@ -137,8 +137,8 @@ export class Auth {
   }
 
   /**
-   * Lets a role read or write a key or a range of keys, such as all with a prefix:
-   * `{ prefix: true }`. Replaces what the role may do with exactly this key or range.
+   * Grants a role access to a key or a range, such as `{ prefix: true }`. Replaces any permission
+   * that the role has on exactly this key or range.
    */
   async roleGrantPermission(
     name: string,
@@ -152,7 +152,7 @@ export class Auth {
     return ask(this.#caller, methods.roleGrantPermission, { name, perm }, call);
   }
 
-  /** Takes back what was granted for exactly this key or range. */
+  /** Revokes a role's permission on exactly this key or range. */
   async roleRevokePermission(
     role: string,
     key: Bytes,

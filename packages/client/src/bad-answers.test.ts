@@ -1,6 +1,6 @@
 /**
- * Errors when a member, or a proxy before it, does not answer as gRPC does: the same over every
- * transport. A failed write may only be called unsent when it was.
+ * Every transport must report the same errors when a member or proxy violates the gRPC protocol. A
+ * failed write may be reported as unsent only if it was never sent.
  */
 import { createServer, type Http2Server, type ServerHttp2Stream } from 'node:http2';
 import { type AddressInfo, createServer as createTcpServer, type Server, type Socket } from 'node:net';
@@ -15,7 +15,7 @@ import { http2Channel } from './http2-transport.ts';
 import { type GrpcOptions, settingsOf } from './transport-options.ts';
 
 const transports: Readonly<Record<string, (options: GrpcOptions) => OpenChannel>> = {
-  'HTTP/2 of our own': (options) => (endpoint) => http2Channel(endpoint, settingsOf(options)),
+  'built-in HTTP/2': (options) => (endpoint) => http2Channel(endpoint, settingsOf(options)),
   'grpc-js': grpcTransport,
 };
 
@@ -32,7 +32,7 @@ async function listening(server: Http2Server | Server): Promise<number> {
   return (server.address() as AddressInfo).port;
 }
 
-/** Has every call handled by `answer`. */
+/** Starts a server that handles every call with the given function. */
 async function serve(answer: (stream: ServerHttp2Stream) => void): Promise<number> {
   const server = createServer();
   server.on('session', (session) => {
@@ -47,7 +47,7 @@ async function serve(answer: (stream: ServerHttp2Stream) => void): Promise<numbe
   return listening(server);
 }
 
-/** Has every connection handled by `answer`. */
+/** Starts a server that handles every connection with the given function. */
 async function serveBytes(answer: (socket: Socket) => void): Promise<number> {
   const server = createTcpServer((socket) => {
     cleanups.push(() => socket.destroy());
@@ -65,7 +65,7 @@ function message(content: Buffer, flag = 0): Buffer {
 
 const grpc = { ':status': 200, 'content-type': 'application/grpc' };
 
-/** An answer with `body`, then trailers. */
+/** Responds with `body`, followed by trailers. */
 function reply(stream: ServerHttp2Stream, body: Buffer, trailers: object = { 'grpc-status': '0' }, head = {}): void {
   stream.respond({ ...grpc, ...head }, { waitForTrailers: true });
   stream.on('wantTrailers', () => stream.sendTrailers({ ...trailers }));
@@ -97,17 +97,17 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
 
   test.each<[string, (stream: ServerHttp2Stream) => void, Told]>([
     [
-      'a status alone',
+      'a trailers-only response',
       (stream) => stream.respond({ ...grpc, 'grpc-status': '9', 'grpc-message': 'no %C3%A4' }, { endStream: true }),
       { status: Status.FAILED_PRECONDITION, details: 'no ä' },
     ],
     [
-      'a proxy without a server',
+      'a proxy without an upstream',
       (stream) => stream.respond({ ':status': 503 }, { endStream: true }),
       { status: Status.UNAVAILABLE, details: 'Received HTTP status code 503' },
     ],
     [
-      'a page of a proxy',
+      'an error page from a proxy',
       (stream) => {
         stream.respond({ ':status': 502, 'content-type': 'text/html' });
         stream.end('<html>bad gateway</html>');
@@ -115,7 +115,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       { status: Status.UNAVAILABLE, details: 'Received HTTP status code 502' },
     ],
     [
-      'a port of something else',
+      'a server that is not gRPC',
       (stream) => stream.respond({ ':status': 404 }, { endStream: true }),
       { status: Status.UNIMPLEMENTED, details: 'Received HTTP status code 404' },
     ],
@@ -138,37 +138,37 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       { status: Status.UNIMPLEMENTED, details: 'No message received' },
     ],
     [
-      'a message larger than allowed',
+      'an oversized message',
       (stream) => reply(stream, message(Buffer.alloc(1_001))),
       { status: Status.RESOURCE_EXHAUSTED, details: 'Received message larger than max (1001 vs 1000)' },
     ],
     [
-      'a compressed message larger than allowed',
+      'an oversized compressed message',
       (stream) => reply(stream, message(gzipSync(Buffer.alloc(100_000)), 1), undefined, { 'grpc-encoding': 'gzip' }),
       {
         status: Status.RESOURCE_EXHAUSTED,
         details: 'Received message that decompresses to a size larger than 1000',
       },
     ],
-    ['a reset with an error', (stream) => stream.close(2), rstStream(2, ' (Internal server error)')],
-    ['a reset for another reason', (stream) => stream.close(3), rstStream(3)],
+    ['a stream reset with an internal error', (stream) => stream.close(2), rstStream(2, ' (Internal server error)')],
+    ['a stream reset with another code', (stream) => stream.close(3), rstStream(3)],
     [
-      'a member that goes down',
+      'a member that shuts down',
       (stream) => stream.close(8),
       { status: Status.UNAVAILABLE, details: 'the member ended the call' },
     ],
     [
-      'a member that is too busy',
+      'an overloaded member',
       (stream) => stream.close(11),
       { status: Status.RESOURCE_EXHAUSTED, details: 'Bandwidth exhausted or memory limit exceeded' },
     ],
     [
-      'a refused stream, refused again',
+      'a stream that is refused twice',
       (stream) => stream.close(7),
       { status: Status.UNAVAILABLE, details: 'Stream refused by server', sent: false },
     ],
     [
-      'a connection that ends',
+      'a dropped connection',
       (stream) => stream.session?.destroy(),
       { status: Status.UNAVAILABLE, details: 'Connection dropped' },
     ],
@@ -180,7 +180,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
   test.each([
     ['gzip', gzipSync],
     ['deflate', deflateSync],
-  ])('answers compressed with %s are read', async (encoding, compress) => {
+  ])('decodes responses compressed with %s', async (encoding, compress) => {
     const port = await serve((stream) =>
       reply(stream, message(compress('hello'), 1), undefined, { 'grpc-encoding': encoding }),
     );
@@ -192,7 +192,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
     expect(answer.toString()).toBe('hello');
   });
 
-  test('a call whose stream was refused is made again', async () => {
+  test('retries a call whose stream was refused', async () => {
     let calls = 0;
     const port = await serve((stream) => {
       calls += 1;
@@ -207,7 +207,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
     expect(answer.toString()).toBe('second');
   });
 
-  test('more calls than the member takes at a time wait for their turn', async () => {
+  test('queues calls beyond the concurrent stream limit of the member', async () => {
     const server = createServer({ settings: { maxConcurrentStreams: 3 } });
     let atOnce = 0;
     let most = 0;
@@ -236,9 +236,9 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       (socket) => socket.once('data', () => socket.end('HTTP/1.1 400 Bad Request\r\ncontent-length: 0\r\n\r\n')),
       /^(?:Failed to connect|Protocol error)/,
     ],
-    ['somebody who hangs up', (socket) => socket.destroy(), /closed at once|ECONNRESET/],
-    ['somebody who answers in TLS', (socket) => socket.end(Buffer.from('15030100020246', 'hex')), /TLS|Protocol error/],
-  ])('%s in place of a member: the call was not sent', async (_case, answer, details) => {
+    ['a server that closes the connection', (socket) => socket.destroy(), /closed immediately|ECONNRESET/],
+    ['a TLS server', (socket) => socket.end(Buffer.from('15030100020246', 'hex')), /TLS|Protocol error/],
+  ])('reports the call as unsent when the endpoint is %s', async (_case, answer, details) => {
     const error = await told(open(await serveBytes(answer)));
     expect(error).toEqual({ status: Status.UNAVAILABLE, sent: false, details: expect.stringMatching(details) });
   });

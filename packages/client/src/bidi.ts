@@ -1,7 +1,7 @@
 /**
- * Streams in both directions as the client offers them: messages instead of bytes, errors as
- * callers see them, what the endpoint did reported to the pool. Closing the client ends them all,
- * which is how everything built on them learns of it.
+ * Wraps the transport's bidirectional streams: decodes messages, translates errors, and reports
+ * endpoint health to the pool. Closing the client ends every stream, which is how watches and
+ * keep-alives learn of it.
  */
 import { type MethodInfo, Status } from '@quorate/proto';
 import type { BidiCall } from './call.ts';
@@ -13,7 +13,7 @@ import type { Claim, Identity } from './login.ts';
 
 type Bidi<Request, Response> = MethodInfo<Request, Response, true, true>;
 
-/** A stream, the endpoint it is on, and what its pool ended it for. */
+/** An open stream, its endpoint, and the reason if it was interrupted. */
 interface Opened {
   readonly slot: Slot;
   readonly claim: Claim;
@@ -22,7 +22,7 @@ interface Opened {
   brokenBy: unknown;
 }
 
-/** The streams of one client. */
+/** The bidirectional streams of one client. */
 export class BidiStreams {
   readonly #pool: EndpointPool;
   readonly #identity: Identity;
@@ -34,7 +34,7 @@ export class BidiStreams {
     this.#identity = identity;
   }
 
-  /** Takes over a stream that was just begun on `slot`. */
+  /** Takes ownership of a stream that was just opened on `slot`. */
   adopt<Request, Response>(
     method: Bidi<Request, Response>,
     { slot, claim, stream }: Pick<Opened, 'slot' | 'claim' | 'stream'>,
@@ -60,7 +60,7 @@ export class BidiStreams {
     };
   }
 
-  /** Ends all streams; their readers get an error that the client is closed. */
+  /** Cancels all streams. Their readers get a ClosedError. */
   close(): void {
     this.#closed = true;
     for (const stream of [...this.#open]) stream.cancel();
@@ -77,7 +77,7 @@ export class BidiStreams {
         try {
           yield method.response.decode(bytes);
         } finally {
-          // Unless the reader found a refusal in it.
+          // The token was valid unless the reader found an auth error in the response.
           if (opened.brokenBy === undefined) this.#identity.accepted(claim);
         }
       }
@@ -98,18 +98,18 @@ export class BidiStreams {
   }
 }
 
-/** Ends a stream that may go on elsewhere. */
+/** Interrupts a stream so that its owner can resume on another endpoint. */
 function breakOff(opened: Opened, reason: unknown): void {
   opened.brokenBy = reason;
   opened.stream.cancel();
 }
 
-/** The same stream may be begun again at once, and has another token then. */
+/** A retryable error: the stream can be reopened immediately with a new token. */
 function tokenEnded(endpoint: string): RpcError {
-  return new RpcError({ status: Status.UNAVAILABLE, details: 'the token has ended', endpoint, sent: true });
+  return new RpcError({ status: Status.UNAVAILABLE, details: 'the auth token has expired', endpoint, sent: true });
 }
 
-/** True when another member, or the same one later, may do better. */
+/** Returns true if a retry may succeed, on another member or later on the same one. */
 export function isConnectionLost(failure: unknown): boolean {
   return failure instanceof RpcError && (failure.status === Status.UNAVAILABLE || failure.status === Status.INTERNAL);
 }

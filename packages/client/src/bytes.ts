@@ -1,28 +1,28 @@
-/** Turns keys and values that callers give, as text or bytes, into Buffers. */
+/** Converts keys and values, given as strings or bytes, to Buffers. */
 import { keyFromBytes, keyToBytes, prefixEnd } from '@quorate/base';
 
-/** Bytes as they are, or text that stands for its UTF-8 bytes. */
+/** A key or value: raw bytes, or a string that is encoded as UTF-8. */
 export type Bytes = string | Uint8Array;
 
-/** The start or the end of "everything": as a key the smallest one, as a range end "no end". */
+/** The key `\0`: the smallest possible key, or, as a range end, no upper bound. */
 export const zeroKey: Buffer = Buffer.from([0]);
 
 /**
- * Text is encoded as UTF-8; a Buffer passes through without a copy, so it must not change while a
- * call uses it. Throws TypeError for what is neither, by the name of the argument.
+ * Encodes strings as UTF-8. Bytes are not copied, so they must not change during a call. Throws a
+ * TypeError that names the argument for any other type.
  */
 export function toBuffer(bytes: Bytes, name: string = 'key'): Buffer {
   if (typeof bytes === 'string') return bytes.length <= shortLength ? shortText(bytes) : Buffer.from(bytes);
   if (Buffer.isBuffer(bytes)) return bytes;
   if (!ArrayBuffer.isView(bytes)) {
-    throw new TypeError(`${name} must be text or bytes, not ${bytes === null ? 'null' : typeof bytes}`);
+    throw new TypeError(`${name} must be a string or bytes, not ${bytes === null ? 'null' : typeof bytes}`);
   }
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
 /**
- * Keys are short and mostly ASCII, which takes half the time when it is copied here (31 in place of
- * 68 ns for 8 characters).
+ * Strings up to this length are copied in JavaScript, which is twice as fast for short ASCII keys
+ * (31 ns instead of 68 ns for 8 characters).
  */
 const shortLength = 32;
 
@@ -37,8 +37,7 @@ function shortText(text: string): Buffer {
 }
 
 /**
- * The range end that makes `key` a prefix query; {@link zeroKey} when nothing is greater than the
- * prefix.
+ * Returns the range end for a prefix query, or {@link zeroKey} if the prefix has no upper bound.
  */
 export function endOfPrefix(key: Bytes): Buffer {
   return keyToBytes(prefixEnd(keyFromBytes(toBuffer(key))));

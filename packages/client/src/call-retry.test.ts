@@ -9,7 +9,7 @@ function failed(status: number, sent: boolean): RpcError {
 }
 
 describe('isRead', () => {
-  test('methods that only read, and methods that may write, are told apart whatever their request', () => {
+  test('classifies methods that always read and methods that may write', () => {
     const methods = Object.values(services).flatMap((service) => Object.values<AnyMethod>(service.methods));
     const requests = { action: 1, success: [op.put('k', 'v')], failure: [] };
     expect(methods.filter((method) => isRead(method, requests)).map((method) => method.name)).toEqual(
@@ -46,7 +46,7 @@ describe('isRead', () => {
     expect(isRead(txn, nested(op.put('k', 'v')))).toBe(false);
   });
 
-  test('listing alarms is a read, raising and lifting them are not', () => {
+  test('listing alarms is a read, but activating and disarming them are not', () => {
     const { alarm } = services.maintenance.methods;
     expect([0, 1, 2].map((action) => isRead(alarm, { action }))).toEqual([true, false, false]);
   });
@@ -56,21 +56,21 @@ describe('mayRepeat', () => {
   const write = { mode: 'safe', isRead: false } as const;
   const read = { mode: 'safe', isRead: true } as const;
 
-  test('a write is repeated only when it was not sent', () => {
+  test('retries a write only if it was not sent', () => {
     expect(mayRepeat(failed(Status.UNAVAILABLE, false), write)).toBe(true);
     expect(mayRepeat(failed(Status.UNAVAILABLE, true), write)).toBe(false);
   });
 
-  test('a read is repeated whenever no member could serve it', () => {
+  test('retries a read whenever the member is unavailable', () => {
     expect(mayRepeat(failed(Status.UNAVAILABLE, true), read)).toBe(true);
   });
 
-  test('a caller can allow that a write happens twice, and forbid all repeats', () => {
+  test('retry "always" retries sent writes, and "never" disables retries', () => {
     expect(mayRepeat(failed(Status.UNAVAILABLE, true), { mode: 'always', isRead: false })).toBe(true);
     expect(mayRepeat(failed(Status.UNAVAILABLE, false), { mode: 'never', isRead: true })).toBe(false);
   });
 
-  test('a call that a member answered is not repeated', () => {
+  test('does not retry an error returned by a member', () => {
     for (const status of Object.values(Status).filter((code) => code !== Status.UNAVAILABLE)) {
       expect(mayRepeat(failed(status, true), { mode: 'always', isRead: true })).toBe(false);
     }

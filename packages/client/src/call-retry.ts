@@ -1,8 +1,7 @@
 /**
- * Decides whether a failed call may be repeated; `calls.ts` repeats it, and `endpoint-pool.ts` says
- * where and after what pause. Reads may be. A write is retried only if its request provably never
- * left this process: after any other failure its outcome is unknown, and only the caller knows
- * whether repeating it is right.
+ * Decides whether a failed call may be retried. Reads always may. A write is retried only if its
+ * request provably never left this process: after any other failure its outcome is unknown, and
+ * only the caller knows whether a retry is safe.
  */
 import {
   type AnyMethod,
@@ -16,30 +15,33 @@ import {
 import { RpcError } from './errors.ts';
 
 /**
- * `safe`: retries reads, and writes whose request was never sent · `always`: retries all, so that a
- * write may happen more than once · `never`: makes one attempt.
+ * Retry policy of a call.
+ *
+ * - `safe`: retries reads, and writes that were never sent.
+ * - `always`: retries every call, so a write may be applied more than once.
+ * - `never`: makes a single attempt.
  */
 export type RetryMode = 'safe' | 'always' | 'never';
 
 const alarmGet = 0;
 
-/** True when the call changes nothing, so that doing it twice is the same as doing it once. */
+/** Returns true if the request changes nothing and is therefore safe to retry. */
 export function isRead({ effect, path }: AnyMethod, request: unknown): boolean {
   if (effect !== 'byRequest') return effect === 'read';
   if (path === services.kv.methods.txn.path) return isReadOnlyTxn(request as TxnRequest);
   return path === services.maintenance.methods.alarm.path && (request as { action: number }).action === alarmGet;
 }
 
-/** May the call be made again after this failure of one attempt? Answers of a server are final. */
+/** Returns true if the call may be retried. Only UNAVAILABLE errors are retryable. */
 export function mayRepeat(failure: unknown, call: { mode: RetryMode; isRead: boolean }): boolean {
-  // A member in this process answers with a KvError, one behind a connection with an RpcError.
+  // An embedded member fails with a KvError, and a remote one with an RpcError.
   if (!(failure instanceof RpcError || failure instanceof KvError)) return false;
   if (failure.status !== Status.UNAVAILABLE || call.mode === 'never') return false;
   const isUnsent = failure instanceof RpcError && !failure.sent;
   return isUnsent || call.isRead || call.mode === 'always';
 }
 
-/** A learner refuses what voters do before anything happens: another member may do it. */
+/** A learner rejects requests for voters without executing them, so another member can be tried. */
 export function isRefusedByLearner(failure: unknown): boolean {
   return failure instanceof RpcError && kvErrorCodeOf(failure.details) === 'learner';
 }

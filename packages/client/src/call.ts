@@ -1,7 +1,4 @@
-/**
- * The options of one call (`timeoutMs`, `signal`, `retry`, `endpoint`, `requireLeader`), and the
- * narrow view of the client that the services are built on.
- */
+/** Per-call options, and the `Caller` interface on which the services are built. */
 import type { Clock } from '@quorate/base';
 import type { KvError, MethodInfo } from '@quorate/proto';
 import type { RetryMode } from './call-retry.ts';
@@ -9,20 +6,20 @@ import type { OptionTable } from './check-options.ts';
 import type { Turns } from './conflict-turns.ts';
 import type { SharedLeases } from './ttl-leases.ts';
 
-/** Limits of one call. */
+/** Options that apply to a single call. */
 export interface CallOptions {
   /**
-   * Milliseconds for everything: finding a member, attempts, pauses. `Infinity` waits as long as it
-   * takes.
+   * Total timeout in milliseconds, including connecting, retries and backoff. `Infinity` disables
+   * it.
    */
   readonly timeoutMs?: number | undefined;
-  /** Aborting rejects with the signal's reason; a write under way may still happen. */
+  /** Aborts the call with the signal's reason. A write in flight may still be applied. */
   readonly signal?: AbortSignal | undefined;
-  /** Default `safe`: reads are repeated, writes only if provably not sent. */
+  /** Retry policy. Default: `safe`, which retries reads, and writes that were never sent. */
   readonly retry?: RetryMode;
-  /** Asks this endpoint and no other; it need not be one of the client's. */
+  /** Sends the call only to this endpoint, which need not be in the client's list. */
   readonly endpoint?: string;
-  /** Fails at once with noLeader when the member sees no leader (metadata `hasleader`). */
+  /** Fails immediately with `noLeader` if the member has no leader (the `hasleader` metadata). */
   readonly requireLeader?: boolean;
 }
 
@@ -35,55 +32,56 @@ export const callNames: OptionTable<CallOptions> = {
 };
 
 /**
- * The options of a call. Where it has none, those among the options of the operation, before which
- * only the compiler warns: `kv.get('k', { timeoutMs: 500 })`.
+ * Returns `call`, or else the call options found in the operation's options. Only the type checker
+ * rejects `kv.get('k', { timeoutMs: 500 })`.
  */
 export function callAmong(options: object | undefined, call: CallOptions | undefined): CallOptions | undefined {
-  // A program in JavaScript may pass null for none.
+  // JavaScript callers may pass null.
   if (call || !options) return call ?? undefined;
   const names = Object.keys(options).filter((name) => name in callNames);
   if (names.length === 0) return undefined;
   return Object.fromEntries(names.map((name) => [name, (options as Record<string, unknown>)[name]]));
 }
 
-/** A call with a stream in both directions, to one member. */
+/** A bidirectional streaming call to one member. */
 export interface BidiCall<Request, Response> {
-  /** The member it goes to. */
+  /** The endpoint that serves the call. */
   readonly endpoint: string;
   /**
-   * Answers in order. Rejects with KvError, RpcError or the signal's reason; leaving the loop
-   * cancels the call.
+   * The responses, in order. Rejects with KvError, RpcError or the signal's reason. Leaving the
+   * loop cancels the call.
    */
   readonly responses: AsyncGenerator<Response, void, undefined>;
-  /** Queues a request; ignored once the call is over. */
+  /** Queues a request. Does nothing after the call has ended. */
   send(request: Partial<Request>): void;
   /**
-   * Ends the call; `responses` ends without an error. With a reason, the endpoint is left alone for
-   * a while because of it.
+   * Cancels the call; `responses` ends without an error. Passing a failure also makes the client
+   * back off from the endpoint.
    */
   cancel(blame?: unknown): void;
   /**
-   * For a member that refuses the caller's token in an answer. True when the next call has another
-   * one; `responses` then fails as if the connection was lost.
+   * Reports an auth error found in a response. Returns true if the next call will use a new token;
+   * `responses` then fails as if the connection had been lost.
    */
   refused?(refusal: KvError): boolean;
 }
 
-/** Makes calls: the client, or a stand-in in tests. */
+/** Sends RPCs. Implemented by the client, embedded members and test doubles. */
 export interface Caller {
-  /** Clock of its timers. */
+  /** Clock for timeouts and backoff. */
   readonly clock: Clock;
-  /** Those that calls are spread over. */
+  /** The endpoints across which calls are balanced. */
   readonly endpoints: readonly string[];
-  /** Shared by all transactions that go through it. Default: its own for each {@link Kv}. */
+  /** Conflict queues shared by all transactions of this caller. Default: one set per `Kv`. */
   readonly turns?: Turns;
-  /** Of keys with a time to live. Default: its own for each {@link Lease}. */
+  /** Leases shared by keys with a TTL. Default: one set per `Lease`. */
   readonly sharedLeases?: SharedLeases;
-  /** True if responses are known to have no size limit below that of gRPC. Default false. */
+  /** True if responses are known to have no size limit below gRPC's. Default: false. */
   readonly acceptsLargeResponses?: boolean;
   /**
-   * Makes a call with one request and one answer: of a method with streams, the first one. Rejects
-   * with KvError, RpcError or the signal's reason; see {@link CallOptions.retry} for repeats.
+   * Sends one request and returns the response, or the first response of a streaming method.
+   * Rejects with KvError, RpcError or the signal's reason. See {@link CallOptions.retry} for
+   * retries.
    */
   unary<Request, Response>(
     method: MethodInfo<Request, Response, boolean, boolean>,
@@ -91,8 +89,8 @@ export interface Caller {
     options?: CallOptions,
   ): Promise<Response>;
   /**
-   * Makes a call that answers with a stream. Leaving the loop early cancels it. It is repeated like
-   * a unary call until the first message has come, and never after.
+   * Makes a server-streaming call. Leaving the loop early cancels it. It is retried like a unary
+   * call until the first message arrives, and never afterward.
    */
   serverStream<Request, Response>(
     method: MethodInfo<Request, Response, false, true>,
@@ -100,9 +98,9 @@ export interface Caller {
     options?: CallOptions,
   ): AsyncGenerator<Response, void, undefined>;
   /**
-   * Begins a stream on a member that can be reached, and never repeats it: only who uses it knows
-   * where to go on. Without `timeoutMs` it has no deadline, and looks for a member for minutes
-   * before it rejects.
+   * Opens a bidirectional stream on a reachable member. It is never retried, because only its owner
+   * knows where to resume. Without `timeoutMs` it has no deadline, and tries to connect for several
+   * minutes before it rejects.
    */
   bidiStream<Request, Response>(
     method: MethodInfo<Request, Response, true, true>,

@@ -9,10 +9,10 @@ const refused = [
   ['a value', (client: Client) => client.json.get('')],
   ['a transaction', (client: Client) => client.kv.txn({ success: [op.put('', '')] })],
   ['a lease', (client: Client) => client.lease.revoke(7n)],
-  ['a method of the API', (client: Client) => client.rpc.maintenance.defragment({})],
+  ['a raw RPC', (client: Client) => client.rpc.maintenance.defragment({})],
 ] as const;
 
-test.each(refused)('a refused call about %s names the lines of its caller', async (_name, call) => {
+test.each(refused)('the stack trace of a rejected call for %s includes the caller', async (_name, call) => {
   const cluster = new MiniCluster();
   async function saveOrder(): Promise<void> {
     await call(cluster.client());
@@ -21,7 +21,7 @@ test.each(refused)('a refused call about %s names the lines of its caller', asyn
   expect(outcome).toMatchObject({ reason: { stack: expect.stringMatching(/saveOrder .*caller-stack\.test\.ts/) } });
 });
 
-test('a broken connection and a refused watch name the lines of the caller, too', async () => {
+test('the stack traces of connection errors and rejected watches include the caller', async () => {
   const cluster = new MiniCluster();
   const client = cluster.client();
   cluster.fault = () => 'after';
@@ -41,7 +41,7 @@ test('a broken connection and a refused watch name the lines of the caller, too'
   });
 });
 
-test('an error of the program keeps its stack', async () => {
+test('an application error keeps its stack trace', async () => {
   const client = new MiniCluster().client();
   const reason = new Error('enough');
   const { stack } = reason;

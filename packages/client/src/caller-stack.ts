@@ -1,25 +1,25 @@
 /**
- * Puts the program's own lines into the stack of errors. An answer of the store has no stack,
- * because a server may make thousands a second, and an error of a connection has that of a socket's
- * callback. Only calls that fail pay for a better one.
+ * Adds the application's frames to the stack traces of errors. A KvError has no stack trace,
+ * because a server may create thousands per second, and a connection error has that of a socket
+ * callback. Only failed calls pay for the capture.
  */
 import { KvError } from '@quorate/proto';
 import { ClosedError, RpcError } from './errors.ts';
 
-/** Gives the error the stack of now; for functions that their callers await. */
+/** Captures the current async stack trace in the error. Use it in functions that are awaited. */
 export function withStack<E>(error: E): E {
-  // One ClosedError may end many calls.
+  // One ClosedError may be shared by many calls.
   const isOurs = error instanceof KvError || (error instanceof RpcError && !(error instanceof ClosedError));
   if (isOurs) Error.captureStackTrace(error, withStack);
   return error;
 }
 
 /**
- * Rejects with the error, which has the stack of who waits by then. For a promise that is settled
- * by a callback: resolve it with this one.
+ * Rejects with the error after capturing the stack trace of the awaiting caller. Callback-based
+ * code resolves its promise with this one instead of rejecting it.
  */
 export async function failedCall(error: unknown): Promise<never> {
-  // After two turns, whoever awaits the promise that was resolved with this one awaits this one.
+  // After two microtasks, the promise that was resolved with this one has chained to it.
   await undefined;
   await undefined;
   throw withStack(error);

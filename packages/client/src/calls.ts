@@ -1,7 +1,4 @@
-/**
- * The calls of a client, from the message to the answer: which member is asked, when the client
- * logs in, what is repeated and until when.
- */
+/** Runs a client's calls: endpoint selection, login, retries and deadlines. */
 import type { Clock } from '@quorate/base';
 import { KvError, type MethodInfo, ResponseHeader, Status, services } from '@quorate/proto';
 import { BidiStreams, isConnectionLost } from './bidi.ts';
@@ -24,13 +21,13 @@ import { grpcBytesMax } from './transport-options.ts';
 import { SharedLeases } from './ttl-leases.ts';
 
 const attemptsMax = 100;
-/** How long a call without a time limit looks for an endpoint that can be reached. */
+/** How long a call without a timeout waits for a reachable endpoint. */
 const reachMaxMs = 10_000;
-/** How long members are asked why a call was not answered. */
+/** Maximum time spent diagnosing a timeout. */
 const explainMaxMs = 250;
 const { authenticate } = services.auth.methods;
 
-/** A call on its way: what all its attempts share. */
+/** State shared by all attempts of a call. */
 interface Call {
   readonly path: string;
   readonly bytes: Buffer;
@@ -41,10 +38,10 @@ interface Call {
   readonly isRead: boolean;
 }
 
-/** One attempt of a call. */
+/** Makes one attempt of a call. */
 type Ask<Answer> = (slot: Slot, call: Call, attempt: Attempt) => Promise<Answer>;
 
-/** Makes the calls of one client. */
+/** Runs the calls of one client. */
 export class Calls implements Caller {
   readonly clock: Clock;
   readonly turns: Turns = new Turns();
@@ -56,16 +53,16 @@ export class Calls implements Caller {
   readonly #logger: ClientOptions['logger'];
   readonly #timeoutMs: number | undefined;
   readonly #requestBytesMax: number;
-  /** Being found out: calls that are late together share it. */
+  /** The diagnosis in progress, shared by calls that time out together. */
   #explanation: Promise<string> | undefined;
 
   constructor(options: ClientOptions) {
     this.clock = options.clock ?? systemClock;
     this.sharedLeases = new SharedLeases(this.clock);
-    // A custom transport has its own limit, which is unknown here.
+    // A custom transport has its own size limit, which is unknown here.
     this.acceptsLargeResponses = !options.transport && (options.responseBytesMax ?? grpcBytesMax) >= grpcBytesMax;
     this.#logger = options.logger;
-    // A program in JavaScript may pass null for none.
+    // JavaScript callers may pass null.
     this.#timeoutMs = options.timeoutMs ?? undefined;
     this.#requestBytesMax = options.requestBytesMax ?? 2 * 1024 * 1024;
     this.#pool = new EndpointPool({
@@ -77,7 +74,7 @@ export class Calls implements Caller {
       onFailure: (endpoint, error) =>
         this.#logger?.debug('endpoint failed', { endpoint: endpoint.text, error: String(error) }),
       onOutage: (endpoint, error) =>
-        this.#logger?.warn('no endpoint answers', { endpoint: endpoint.text, error: errorText(error) }),
+        this.#logger?.warn('no endpoint is reachable', { endpoint: endpoint.text, error: errorText(error) }),
     });
     this.#identity = new Identity(options, this.clock, (name, password, limits) =>
       this.#authenticate(name, password, limits),
@@ -93,7 +90,7 @@ export class Calls implements Caller {
     await this.#identity.find({ timeoutMs: this.#timeoutMs, ...limits });
   }
 
-  // Not async, so that an answer reaches its caller before what the member sent after it.
+  // Not async, so that a response reaches its caller before messages that the member sent later.
   unary<Request, Response>(
     method: MethodInfo<Request, Response, boolean, boolean>,
     request: Partial<Request>,
@@ -124,7 +121,7 @@ export class Calls implements Caller {
     method: MethodInfo<Request, Response, true, true>,
     options: CallOptions = {},
   ): Promise<BidiCall<Request, Response>> {
-    // Only who uses a stream knows how long it is worth looking for a member.
+    // The default timeout does not apply: only the stream's owner knows how long to wait.
     const { patience, only } = this.#terms(options, options.timeoutMs ?? Number.POSITIVE_INFINITY);
     options.signal?.throwIfAborted();
     const claim = this.#identity.claim ?? (await this.#logIn({ patience }));
@@ -138,7 +135,7 @@ export class Calls implements Caller {
     this.#streams.close();
   }
 
-  /** Makes attempts until one succeeds or the call may not be repeated. */
+  /** Makes attempts until one succeeds or the failure is not retryable. */
   async #repeat<Answer, Result>(
     start: () => Call,
     ask: Ask<Answer>,
@@ -211,7 +208,7 @@ export class Calls implements Caller {
     };
   }
 
-  /** Undefined when the client has to log in first. */
+  /** Returns the credentials for the call, or undefined if the client has to log in first. */
   #claimOf({ path }: Call): Claim | undefined {
     return path === authenticate.path ? nobody : this.#identity.claim;
   }
@@ -241,11 +238,10 @@ export class Calls implements Caller {
   }
 
   /**
-   * A late answer has a reason that members know: they are asked for it, for a tenth of the time
-   * that the call took.
+   * Adds the status of the members to a timeout error, spending at most 10% of the call's duration.
    */
   async #explain(failure: RpcError, { call, tookMs }: { call: Call; tookMs: number }): Promise<RpcError> {
-    // Members tell nothing to whom they do not know.
+    // Status requests need a login.
     if (call.path === statusPath || this.#identity.claim === undefined) return failure;
     const timeoutMs = Math.min(tookMs / 10, explainMaxMs);
     const endpoints = call.only === undefined ? this.endpoints : [call.only.endpoint.text];
@@ -266,10 +262,7 @@ export class Calls implements Caller {
   }
 }
 
-/**
- * Of an answer without a header, the header has its defaults, as protobuf has it of all that is
- * missing.
- */
+/** Fills in a missing header with default values, as protobuf does for other missing fields. */
 function withHeader<Response>(response: Response): Response {
   const answer = response as { header?: ResponseHeader | undefined };
   if (answer.header === undefined && 'header' in answer) answer.header = ResponseHeader.create();
@@ -278,7 +271,7 @@ function withHeader<Response>(response: Response): Response {
 
 const onlyAnswer: Ask<Buffer> = ({ channel }, { path, bytes }, attempt) => channel!.unary(path, bytes, attempt);
 
-/** For a method with streams. */
+/** Sends one request on a bidirectional stream and returns the first response. */
 const firstAnswer: Ask<Buffer> = async ({ channel, endpoint }, { path, bytes }, attempt) => {
   const stream = channel!.bidiStream(path, attempt);
   stream.send(bytes);
@@ -286,7 +279,9 @@ const firstAnswer: Ask<Buffer> = async ({ channel, endpoint }, { path, bytes }, 
   throw endedByMember(endpoint.text);
 };
 
-/** Resolves with the first message: until then, the stream may be begun again elsewhere. */
+/**
+ * Resolves with the first message. Until it arrives, the stream can be retried on another endpoint.
+ */
 const beginStream: Ask<{ answers: AsyncIterator<Buffer>; first: IteratorResult<Buffer> }> = async (
   { channel },
   { path, bytes },
@@ -296,7 +291,7 @@ const beginStream: Ask<{ answers: AsyncIterator<Buffer>; first: IteratorResult<B
   return { answers, first: await answers.next() };
 };
 
-/** A refusal shows that the member is there. */
+/** Returns true for an error response, which shows that the member is reachable. */
 function isAnswer(failure: unknown): boolean {
   return failure instanceof RpcError && failure.sent && !isConnectionLost(failure) && !isLate(failure);
 }

@@ -1,52 +1,52 @@
 /**
- * The interface between the client and its transports: bytes to one endpoint and back. Production
- * uses HTTP/2; a simulator can put its own network here and run the client unchanged.
+ * The interface between the client and its transports, which carry encoded messages to one
+ * endpoint. Production uses HTTP/2; the simulator substitutes its own network.
  */
 import type { Endpoint } from './endpoint.ts';
 import type { AsyncReader } from './mailbox.ts';
 
-/** Limits of one attempt. */
+/** Timeout, signal and metadata of one attempt. */
 export interface Attempt {
-  /** Milliseconds from now; undefined waits for ever. */
+  /** Timeout in milliseconds, or undefined for none. */
   readonly timeoutMs: number | undefined;
   readonly signal: AbortSignal | undefined;
-  /** Sent as request metadata; names in lower case. */
+  /** Request metadata, with lowercase names. */
   readonly metadata: Readonly<Record<string, string>>;
 }
 
-/** A call with a stream in both directions. */
+/** A bidirectional stream of encoded messages. */
 export interface BidiStream {
   /**
-   * Answers in order; ends with the stream, throws RpcError or the signal's reason. The transport
-   * reads ahead about a megabyte. Leaving the loop cancels the call.
+   * The responses, in order. Throws RpcError or the signal's reason. The transport buffers about 1
+   * MiB. Leaving the loop cancels the call.
    */
   readonly responses: AsyncReader<Buffer>;
-  /** Queues a request; ignored once the call is over. Callers bound what they send themselves. */
+  /** Queues a request, unless the call has ended. Callers must bound what they send. */
   send(request: Buffer): void;
-  /** No more requests; answers may still come. */
+  /** Half-closes the stream. Responses may still arrive. */
   end(): void;
-  /** Ends the call; `responses` ends without an error. */
+  /** Cancels the call; `responses` ends without an error. */
   cancel(): void;
 }
 
-/** A connection to one endpoint that re-establishes itself. All calls fail with RpcError. */
+/** A connection to one endpoint that reconnects automatically. Calls fail with RpcError. */
 export interface Channel {
-  /** True when a call would be sent at once. */
+  /** True if a call would be sent immediately. */
   readonly isConnected: boolean;
   /**
-   * Connects unless connected. Resolves when the outcome is known, whatever it is: a call made then
-   * is either sent or fails at once with `sent: false`. Rejects with RpcError only when `timeoutMs`
-   * passed first, and with the signal's reason.
+   * Connects if necessary. Resolves when the attempt has succeeded or failed: the next call is then
+   * either sent or fails immediately with `sent: false`. Rejects only with an RpcError after
+   * `timeoutMs`, or with the signal's reason.
    */
   connect(timeoutMs: number, signal: AbortSignal | undefined): Promise<void>;
   unary(path: string, request: Buffer, attempt: Attempt): Promise<Buffer>;
-  /** Ends with the stream; leaving the loop early cancels the call. */
+  /** Makes a server-streaming call. Leaving the loop early cancels it. */
   serverStream(path: string, request: Buffer, attempt: Attempt): AsyncIterable<Buffer>;
-  /** Begins a call on a channel that was connected before; its responses report errors. */
+  /** Opens a stream after `connect` has been called. Errors are reported through its responses. */
   bidiStream(path: string, attempt: Attempt): BidiStream;
-  /** No new calls; running ones finish, attempts to connect end. */
+  /** Rejects new calls and stops connecting. Calls in flight complete. */
   close(): void;
 }
 
-/** Makes channels; must not connect yet. */
+/** Creates a channel without connecting it. */
 export type OpenChannel = (endpoint: Endpoint) => Channel;

@@ -14,13 +14,13 @@ import { Session } from './session.ts';
 import { MiniCluster } from './testing/mini-cluster.ts';
 import { watchRequest } from './watch.ts';
 
-describe('a request', () => {
-  test('a request with text in place of a number is refused', () => {
+describe('request validation', () => {
+  test('rejects a string in a numeric field', () => {
     const given = { ttl: '1h' } as object;
     expect(() => requestOf(LeaseGrantRequest, given)).toThrow("LeaseGrantRequest.ttl must be a number, not '1h'");
   });
 
-  test('a request with the right names is left as it is', () => {
+  test('returns a valid request unchanged', () => {
     const request = { ttl: 5, id: 1n };
     expect(requestOf(LeaseGrantRequest, request)).toBe(request);
   });
@@ -28,11 +28,11 @@ describe('a request', () => {
   test.each([
     { ID: 1n, TTL: 5 },
     { Id: 1n, Ttl: 5 },
-  ])('a request may spell ids as the API does: %o', (given) => {
+  ])('accepts the API spelling of id fields: %o', (given) => {
     expect(requestOf(LeaseGrantRequest, given as object)).toEqual({ id: 1n, ttl: 5 });
   });
 
-  test('the names in nested messages are understood, too', () => {
+  test('normalizes field names in nested messages', () => {
     const given = { success: [{ request_put: { key: toBuffer('k'), lease: 1n } }] } as object;
     const put = PutRequest.create({ key: toBuffer('k'), lease: 1n });
     expect(requestOf(TxnRequest, given)).toEqual({ success: [{ requestPut: put }] });
@@ -42,11 +42,11 @@ describe('a request', () => {
     [{ success: [Promise.resolve()] }, 'success takes a RequestOp, not a promise of one'],
     [{ success: { requestPut: {} } }, 'success must be a list, not object'],
     [{ compare: [{ lease: 5 }] }, 'lease must be a bigint, such as 5n, not 5'],
-  ])('a wrong part of a request is refused with what it must be (%#)', (given, message) => {
+  ])('rejects an invalid field and names the expected type (%#)', (given, message) => {
     expect(() => requestOf(TxnRequest, given as object)).toThrow(message);
   });
 
-  test('a request with an unknown name is refused, with the names there are', () => {
+  test('rejects an unknown field and lists the valid ones', () => {
     const given = { compares: [] } as object;
     expect(() => requestOf(TxnRequest, given)).toThrow(
       'TxnRequest has no field "compares"; it has compare, success, failure',
@@ -54,14 +54,14 @@ describe('a request', () => {
   });
 });
 
-test('a misspelt option is refused with its right name, an unrelated one is allowed', () => {
+test('suggests the correct name for a misspelled option and allows unrelated options', () => {
   expect(() => checkNames('a call', { timeout: 5 }, { timeoutMs: true })).toThrow(
     'a call has no option "timeout"; it is called timeoutMs',
   );
   checkNames('a call', { traceId: 'x' }, { timeoutMs: true });
 });
 
-/** Calls as a program without types makes them. */
+/** Calls as untyped JavaScript would make them. */
 const loose = new MiniCluster().client() as unknown as Record<
   'kv' | 'text' | 'lease' | 'maintenance' | 'cluster',
   Record<string, (...given: unknown[]) => Promise<unknown>>
@@ -95,23 +95,23 @@ test.each([
   [() => loose.maintenance['moveLeader']!(5), 'targetID must be a bigint, such as 5n, not 5'],
   [() => loose.cluster['memberAdd']!('http://a:1'), "peerURLs must be a list, such as ['http://10.0.0.1:2380']"],
   [() => loose.cluster['memberAdd']!([], { islearner: true }), 'memberAdd has no option "islearner"'],
-])('a call that would do something else than was asked for is refused (%#)', async (call, message) => {
+])('rejects options that would be ignored or misinterpreted (%#)', async (call, message) => {
   await expect(call()).rejects.toThrow(message);
 });
 
-test('null stands for no options', async () => {
+test('accepts null as the options', async () => {
   await loose.kv['put']!('a', 'b', null);
   expect(await loose.kv['get']!('a', {}, null)).toMatchObject({ count: 1 });
 });
 
-test('limits of a call are found among the options of the operation, where the compiler does not allow them', async () => {
+test('honors call options passed among the options of the operation', async () => {
   const signal = AbortSignal.abort(new Error('before'));
   await expect(loose.kv['get']!('a', { prefix: true, signal })).rejects.toThrow('before');
   await expect(loose.kv['put']!('a', 'b', { signal })).rejects.toThrow('before');
   await expect(loose.lease['grant']!(5, { signal })).rejects.toThrow('before');
 });
 
-test('any number of calls share a signal, and locks a session, without a warning of a leak', async () => {
+test('many calls can share a signal, and many locks a session, without a listener leak warning', async () => {
   const warnings: Error[] = [];
   const warned = (warning: Error): unknown => warnings.push(warning);
   process.on('warning', warned);
@@ -130,7 +130,7 @@ test('any number of calls share a signal, and locks a session, without a warning
   await session.close();
 });
 
-test('an id may be text, as JSON has it', async () => {
+test('accepts an id as a string, as in JSON', async () => {
   const cluster = new MiniCluster();
   const client = cluster.client();
   const { id } = JSON.parse(JSON.stringify(await client.lease.grant(9)));
@@ -151,12 +151,12 @@ test.each([
   ['-5', -5n],
   ['', undefined],
   ['948512b2b616b9d5a', undefined],
-])('the text %j is read as an id', (text, id) => {
+])('parses %j as an id', (text, id) => {
   if (id === undefined) expect(() => idOf('id', text)).toThrow(TypeError);
   else expect(idOf('id', text)).toBe(id);
 });
 
-test('misspelt options of locks, elections, sessions and mirrors are refused, too', async () => {
+test('rejects misspelled options of locks, elections, sessions and mirrors', async () => {
   const client = new MiniCluster().client();
   const wrong = { timeout: 300 } as object;
   const session = await Session.open(client);
@@ -170,37 +170,37 @@ test('misspelt options of locks, elections, sessions and mirrors are refused, to
   await session.close();
 });
 
-test('a watch refuses options that it does not have', () => {
+test('rejects unknown watch options', () => {
   const watch = (options: object) => () => watchRequest('a', options);
   expect(watch({ startRevision: Number.NaN })).toThrow('startRevision must be a number, not NaN');
   expect(watch({ revision: 5 })).toThrow('watch has no option "revision"; it has prefix,');
 });
 
-test('Infinity as a limit means none', () => {
+test('treats a limit of Infinity as no limit', () => {
   expect(rangeRequest('k', { limit: Number.POSITIVE_INFINITY }).limit).toBe(0);
 });
 
-test('values of the wrong kind are refused by the name of their option', () => {
+test('names the option whose value has the wrong type', () => {
   expect(new Client().endpoints).toEqual(['127.0.0.1:2379']);
   const given = (options: unknown) => () => new Client(options as ClientOptions);
   expect(given('127.0.0.1:2379')).toThrow("Client takes its options as an object, not '127.0.0.1:2379'");
-  // Such as a variable that is not set.
+  // For example, an environment variable that is not set.
   expect(given({ endpoints: undefined })).toThrow('endpoints must be a list');
   expect(() => new Client({ endpoints: '127.0.0.1:1' } as unknown as ClientOptions)).toThrow(
     'endpoints must be a list',
   );
   const client = (options: object) => () => new Client({ endpoints: ['a:1'], ...options });
   expect(client({ timeoutMs: '5s' })).toThrow("timeoutMs must be a number, not '5s'");
-  expect(client({ username: 'ann', password: 4711 })).toThrow('password must be text, not a number');
-  expect(client({ logger: { info: () => {} } })).toThrow('logger needs functions debug, info, warn and error');
-  expect(client({ tls: { cert: '-----BEGIN' } })).toThrow('tls.cert and tls.key belong together: tls.key is missing');
+  expect(client({ username: 'ann', password: 4711 })).toThrow('password must be a string, not a number');
+  expect(client({ logger: { info: () => {} } })).toThrow('logger must have the methods debug, info, warn and error');
+  expect(client({ tls: { cert: '-----BEGIN' } })).toThrow('tls.cert and tls.key must be set together: tls.key is missing');
   expect(() => rangeRequest('k', { order: 'asc' } as unknown as GetOptions)).toThrow(
     'order must be one of NONE, ASCEND, DESCEND, not "asc"',
   );
-  expect(() => toBuffer(5 as unknown as string, 'value')).toThrow('value must be text or bytes, not number');
+  expect(() => toBuffer(5 as unknown as string, 'value')).toThrow('value must be a string or bytes, not number');
 });
 
-test('answers survive JSON.stringify, ids as text', () => {
+test('responses can be serialized with JSON.stringify, with ids as strings', () => {
   const answer = PutResponse.create({
     header: ResponseHeader.create({ clusterId: 1n, memberId: 2n ** 63n, revision: 3, raftTerm: 4 }),
   });
@@ -209,14 +209,14 @@ test('answers survive JSON.stringify, ids as text', () => {
   });
 });
 
-test('a session, a lock and TLS say what they need', async () => {
+test('explains invalid arguments of sessions, locks and TLS', async () => {
   const wrong = { client: {} } as unknown as Client;
   await expect(Session.open(wrong)).rejects.toThrow('a session needs a client: Session.open(client)');
   expect(() => new Mutex(wrong as unknown as Session, 'x')).toThrow('a lock or an election needs a session');
-  expect(() => grpcTransport({ tls: { ca: 'ca.pem' } })).toThrow('tls.ca must be PEM text, what the file holds');
+  expect(() => grpcTransport({ tls: { ca: 'ca.pem' } })).toThrow('tls.ca must be the contents of a PEM file');
 });
 
-test('rejects extra arguments by the name of the method', async () => {
+test('rejects extra arguments and names the method', async () => {
   const client = new MiniCluster().client();
   const extra = { timeoutMs: 5 } as never;
   await expect(client.json.get('k', {}, extra)).rejects.toThrow(

@@ -1,26 +1,27 @@
 /**
- * Checks the options and arguments of the client's functions: unknown names, near misses, wrong
- * types. What the compiler does not see, because the program is in JavaScript or its types are
- * wide, is refused with the right name, or understood where both spellings are in use: nothing that
- * was asked for is silently left out.
+ * Validates options and arguments at runtime, for JavaScript callers and loosely typed objects.
+ * Misspelled names and wrong types are rejected, and common alternative spellings are accepted, so
+ * that no option is silently ignored.
  */
 import { setMaxListeners } from 'node:events';
 import { inspect } from 'node:util';
 import { parseId } from '@quorate/base';
 import type { Codec, FieldInfo } from '@quorate/proto';
 
-/** What the value of an option must be: a list has the words there are; `true`: anything. */
+/**
+ * The expected type of an option. An array lists the allowed strings, and `true` allows anything.
+ */
 type OptionKind = 'number' | 'flag' | 'signal' | readonly string[] | true;
 
-/** The options there are, each with what its value must be. */
+/** Maps each option name to its expected type. */
 export type OptionTable<Options> = Readonly<Record<keyof Options, OptionKind>>;
 
 type AnyOptions = Readonly<Record<string, unknown>>;
 
 /**
- * Throws TypeError for a value of the wrong kind, for an option that is another one misspelled
- * (`datadir`, `timeout`), and for one that `elsewhere` has. Unknown options are allowed: the object
- * may serve other functions too.
+ * Throws TypeError for a value of the wrong type, a misspelled option (`datadir`, `timeout`), or an
+ * option listed in `elsewhere`. Other unknown options are allowed, because the object may be shared
+ * with other functions.
  */
 export function checkNames(what: string, options: object, known: AnyOptions, elsewhere?: AnyOptions): void {
   if (!isObject(options)) throw noObject(what, options);
@@ -28,7 +29,7 @@ export function checkNames(what: string, options: object, known: AnyOptions, els
     const kind = known[name];
     if (kind !== undefined) {
       const value = (options as AnyOptions)[name];
-      // For a limit of any kind, Infinity means none.
+      // Infinity disables any limit.
       if (kind === 'number' && value !== Number.POSITIVE_INFINITY) checkNumber(name, value);
       else if (kind === 'flag') checkFlag(name, value);
       else if (kind === 'signal') acceptSignal(name, value);
@@ -43,7 +44,7 @@ export function checkNames(what: string, options: object, known: AnyOptions, els
   }
 }
 
-/** As {@link checkNames}, but unknown options are errors. */
+/** Like {@link checkNames}, but rejects all unknown options. */
 export function checkOnly(what: string, options: unknown, known: AnyOptions): void {
   if (!isObject(options)) throw noObject(what, options);
   checkNames(what, options, known, options as AnyOptions);
@@ -62,7 +63,7 @@ export function checkArgumentCount(signature: string, extra: readonly unknown[])
   throw new TypeError(`${signature} got an unexpected extra argument: ${shown}`);
 }
 
-/** Throws TypeError for what cannot be sent as a number. Absent is fine. */
+/** Throws TypeError unless the value is absent or can be sent as a number. */
 export function checkNumber(name: string, value: unknown): void {
   if (!isNumber(value)) throw new TypeError(`${name} must be a number, not ${inspect(value)}`);
 }
@@ -82,8 +83,8 @@ function checkWord(name: string, value: unknown, words: readonly string[]): void
 }
 
 /**
- * Throws TypeError for what is no signal. Any number of calls may share one: Node.js 20 warns of a
- * leak when there are more than ten, newer versions do not.
+ * Throws TypeError unless the value is absent or an AbortSignal. Removes the signal's listener
+ * limit, because Node.js 20 warns of a leak when more than ten calls share it.
  */
 export function acceptSignal(name: string, signal: unknown): void {
   if (isAbsent(signal)) return;
@@ -92,17 +93,17 @@ export function acceptSignal(name: string, signal: unknown): void {
   try {
     setMaxListeners(0, signal as AbortSignal);
   } catch {
-    // A signal of another library, such as jsdom's, does not warn.
+    // Signals from other libraries, such as jsdom, have no listener limit.
   }
 }
 
 /**
- * An id of a member or a lease, or its text: decimal as in JSON, or hexadecimal as commands and
- * logs print it. Digits alone are decimal; `0x` before them says otherwise.
+ * A member or lease id: a bigint, a decimal string as in JSON, or a hexadecimal string as in logs
+ * and command output. A string of digits is decimal unless it starts with `0x`.
  */
 export type Id = bigint | string;
 
-/** Throws TypeError for what is no id. */
+/** Parses an id. Throws TypeError if it is invalid. */
 export function idOf(name: string, id: unknown): bigint {
   if (typeof id === 'bigint') return id;
   if (typeof id === 'string') {
@@ -122,9 +123,8 @@ function isAbsent(value: unknown): boolean {
 }
 
 /**
- * The fields of a request under their own names: `ID`, `memberID` and `lease_id` are understood
- * beside `id`, `memberId` and `leaseId`. Throws TypeError for what is no field, or no number where
- * one belongs.
+ * Normalizes the field names of a request: `ID`, `memberID` and `lease_id` are accepted for `id`,
+ * `memberId` and `leaseId`. Throws TypeError for an unknown field or an invalid number.
  */
 export function requestOf<T>(codec: Codec<T>, given: Partial<T>): Partial<T> {
   let request: Partial<T> = given;
@@ -172,7 +172,7 @@ function nested(field: FieldInfo, value: unknown): unknown {
   return own.every((one, i) => one === value[i]) ? value : own;
 }
 
-/** With its defaults, which codecs fill in for the outermost message only. */
+/** Fills in the defaults of a nested message, which codecs do only for the outermost one. */
 function wholeMessage({ property, message }: FieldInfo, value: unknown): unknown {
   if (!isObject(value)) return value;
   const codec = message!();
@@ -189,13 +189,13 @@ function isObject(value: unknown): value is object {
   return typeof value === 'object' && value !== null;
 }
 
-/** The same but for its spelling, its beginning, or one letter. */
+/** Returns true if `name` equals `known`, is a prefix of it, or differs by one typo. */
 function isMeant(name: string, known: string): boolean {
   if (name === known) return true;
   return name.length >= 3 && (known.startsWith(name) || (name.length >= 4 && isOneLetterOff(name, known)));
 }
 
-/** One letter too many, missing or wrong, or two that changed places. */
+/** Detects one inserted, deleted or replaced letter, or two transposed letters. */
 function isOneLetterOff(name: string, known: string): boolean {
   const most = Math.min(name.length, known.length);
   let start = 0;

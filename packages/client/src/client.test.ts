@@ -20,7 +20,7 @@ const rangeAnswer = RangeResponse.encode(RangeResponse.create({ header, count: 1
 const dropped = { status: Status.UNAVAILABLE, details: 'Connection dropped' } as const;
 
 describe('a call', () => {
-  test('a call sends an encoded request and returns the decoded answer', async () => {
+  test('sends an encoded request and returns the decoded response', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
     network.behaviour.set('a:1', putAnswer);
     const result = await clock.outcome(client.kv.put('k', 'v', { prevKv: true }));
@@ -37,7 +37,7 @@ describe('a call', () => {
     expect(network.seen[1]!.request).toEqual(network.seen[0]!.request);
   });
 
-  test('a program that replaces a method of the client sees all calls', async () => {
+  test('an overridden client method intercepts all calls', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
     network.behaviour.set('a:1', rangeAnswer);
     const unary = vi.spyOn(client, 'unary');
@@ -47,7 +47,7 @@ describe('a call', () => {
     expect(unary).toHaveBeenCalledTimes(3);
   });
 
-  test('what a learner refuses is asked of another member, and its refusal is told when there is none', async () => {
+  test('retries on another member when a learner rejects a call, and reports the error if there is none', async () => {
     const refused = { status: Status.UNAVAILABLE, details: 'etcdserver: rpc not supported for learner' } as const;
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
     network.behaviour.set('a:1', refused).set('b:1', putAnswer);
@@ -59,7 +59,7 @@ describe('a call', () => {
     expect(alone.at()).toEqual(['a:1']);
   });
 
-  test('a call asks the member for a leader only with requireLeader', async () => {
+  test('sends the hasleader metadata only with requireLeader', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
     network.behaviour.set('a:1', rangeAnswer);
     await clock.outcome(client.kv.get('k', {}, { requireLeader: true }));
@@ -67,7 +67,7 @@ describe('a call', () => {
     expect(network.seen.map((seen) => seen.attempt.metadata)).toEqual([{ hasleader: 'true' }, {}]);
   });
 
-  test('a call tells the transport how much of its time is left', async () => {
+  test('passes the remaining timeout to the transport', async () => {
     const { clock, network, client } = fakeClient(['a:1'], { timeoutMs: 900 });
     network.behaviour.set('a:1', rangeAnswer);
     await clock.outcome(client.kv.get('k'));
@@ -75,7 +75,7 @@ describe('a call', () => {
     expect(network.seen.map((seen) => seen.attempt.timeoutMs)).toEqual([900, 100]);
   });
 
-  test("an answer of etcd's becomes KvError, with the transport's error as cause", async () => {
+  test('converts an etcd error to a KvError with the transport error as its cause', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
     network.behaviour.set('a:1', {
       status: Status.OUT_OF_RANGE,
@@ -86,7 +86,7 @@ describe('a call', () => {
     expect(error).toMatchObject({ code: 'compacted', cause: { endpoint: 'a:1', status: Status.OUT_OF_RANGE } });
   });
 
-  test('a request larger than the limit is refused before anything is sent', async () => {
+  test('rejects an oversized request before sending it', async () => {
     const { clock, network, client } = fakeClient(['a:1'], { requestBytesMax: 10 });
     const error = await rejection(clock, client.kv.put('k', 'x'.repeat(10)));
     expect(error).toMatchObject({
@@ -99,7 +99,7 @@ describe('a call', () => {
 });
 
 describe('endpoints', () => {
-  test('endpoints are used in turn', async () => {
+  test('balances calls round robin across endpoints', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1', 'c:1']);
     for (const endpoint of client.endpoints) network.behaviour.set(endpoint, rangeAnswer);
     for (let i = 0; i < 6; i += 1) await clock.outcome(client.kv.get('k'));
@@ -107,7 +107,7 @@ describe('endpoints', () => {
     expect(network.dialled).toEqual(['a:1', 'b:1', 'c:1']);
   });
 
-  test('endpoints that refuse connections are skipped, also by writes, and tried again later', async () => {
+  test('skips endpoints that refuse connections, even for writes, and retries them later', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
     network.behaviour.set('b:1', putAnswer);
     for (let i = 0; i < 3; i += 1) await clock.outcome(client.kv.put('k', 'v'));
@@ -119,7 +119,7 @@ describe('endpoints', () => {
     expect(at().slice(3).sort()).toEqual(['a:1', 'b:1']);
   });
 
-  test('an endpoint that does not answer the dial delays no call while another one answers', async () => {
+  test('an unresponsive endpoint delays no call while another one is connected', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1'], { dialTimeoutMs: 200 });
     network.behaviour.set('a:1', 'blackhole').set('b:1', putAnswer);
     const result = await clock.outcome(client.kv.put('k', 'v', {}, { timeoutMs: 1_000 }));
@@ -128,7 +128,7 @@ describe('endpoints', () => {
     expect(clock.nowMs()).toBe(0);
   });
 
-  test('an endpoint that fails many calls at once is left alone for one short while only', async () => {
+  test('concurrent failures on an endpoint count as one for its backoff', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
     network.behaviour.set('a:1', dropped).set('b:1', rangeAnswer);
     await clock.outcome(Promise.all(Array.from({ length: 200 }, () => client.kv.get('k'))));
@@ -139,7 +139,7 @@ describe('endpoints', () => {
     expect(at().slice(before).sort()).toEqual(['a:1', 'b:1']);
   });
 
-  test('a named endpoint gets the call and no other does, even when it is not in the list', async () => {
+  test('sends a call only to the given endpoint, even if it is not in the list', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
     for (const endpoint of ['a:1', 'b:1', 'c:1']) network.behaviour.set(endpoint, Buffer.alloc(0));
     await clock.outcome(client.maintenance.status('b:1'));
@@ -151,21 +151,21 @@ describe('endpoints', () => {
     expect(network.closed.sort()).toEqual(['b:1', 'c:1']);
   });
 
-  test('a client without an endpoint, or with one that is written wrongly, is refused', () => {
+  test('rejects an empty endpoint list and a malformed endpoint', () => {
     expect(() => fakeClient([])).toThrow('etcdclient: no available endpoints');
     expect(() => fakeClient(['nowhere'])).toThrow('invalid endpoint "nowhere": expected host:port');
   });
 });
 
 describe('repeats', () => {
-  test('a read whose connection breaks is made again elsewhere', async () => {
+  test('retries a read on another endpoint when the connection breaks', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
     network.behaviour.set('a:1', dropped).set('b:1', rangeAnswer);
     expect(await clock.outcome(client.kv.get('k'))).toMatchObject({ value: { count: 1 } });
     expect(at()).toEqual(['a:1', 'b:1']);
   });
 
-  test('a write whose connection breaks is not made again, and says that it may have happened', async () => {
+  test('does not retry a write when the connection breaks, and reports it as sent', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
     network.behaviour.set('a:1', dropped).set('b:1', putAnswer);
     const error = await rejection(clock, client.kv.put('k', 'v'));
@@ -174,7 +174,7 @@ describe('repeats', () => {
     expect(at()).toEqual(['a:1']);
   });
 
-  test('a write is made again when the caller accepts doubles', async () => {
+  test('retries a sent write with retry "always"', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
     network.behaviour.set('a:1', dropped).set('b:1', putAnswer);
     expect(await clock.outcome(client.kv.put('k', 'v', {}, { retry: 'always' }))).toMatchObject({
@@ -183,12 +183,12 @@ describe('repeats', () => {
     expect(at()).toEqual(['a:1', 'b:1']);
   });
 
-  test('a call with retry "never" is not repeated, not even after a refused connection', async () => {
+  test('makes one attempt with retry "never", even if the connection is refused', async () => {
     const { clock, client } = fakeClient(['a:1']);
     expect(await rejection(clock, client.kv.get('k', {}, { retry: 'never' }))).toMatchObject({ sent: false });
   });
 
-  test('pauses between attempts grow up to three seconds, until the time of the call is up', async () => {
+  test('backs off up to three seconds between attempts until the call times out', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
     const error = await rejection(clock, client.kv.get('k', {}, { timeoutMs: 20_000 }));
     expect(error).toMatchObject({
@@ -203,7 +203,7 @@ describe('repeats', () => {
     expect(network.dialled.length).toBeLessThan(25);
   });
 
-  test('the error of a late call tells which members answer, and that none sees a leader', async () => {
+  test('a timeout error reports which members are reachable and that none has a leader', async () => {
     const { clock, network, client } = fakeClient(['a:1', 'b:1']);
     network.behaviour.set('a:1', StatusResponse.encode(StatusResponse.create({ header, leader: 0n })));
     network.isUnanswered = (path) => path.endsWith('/Put');
@@ -215,8 +215,8 @@ describe('repeats', () => {
         status: Status.DEADLINE_EXCEEDED,
         details: 'context deadline exceeded',
         message:
-          'context deadline exceeded: the cluster has no leader; a:1 answers and sees no leader, ' +
-          'b:1 does not answer (connect ECONNREFUSED b:1)',
+          'context deadline exceeded: the cluster has no leader; a:1 is reachable but has no leader, ' +
+          'b:1 is unreachable (connect ECONNREFUSED b:1)',
         sent: true,
       });
     }
@@ -224,7 +224,7 @@ describe('repeats', () => {
     expect(network.seen.filter(({ path }) => path.endsWith('/Status'))).toHaveLength(1);
   });
 
-  test('a call without a time limit gives up after ten seconds without a member, and says why', async () => {
+  test('a call without a timeout fails with the reason after ten seconds without a reachable member', async () => {
     const { clock, client } = fakeClient(['a:1']);
     const error = await rejection(clock, client.kv.get('k'));
     expect(error).toMatchObject({
@@ -236,7 +236,7 @@ describe('repeats', () => {
     expect(clock.nowMs()).toBe(10_000);
   });
 
-  test('a time limit may be text, as a variable of the environment is', async () => {
+  test('accepts a timeout given as a string, as from an environment variable', async () => {
     const timeoutMs = '3000' as unknown as number;
     for (const [options, call] of [
       [{ timeoutMs }, {}],
@@ -248,7 +248,7 @@ describe('repeats', () => {
     }
   });
 
-  test('an error of the client itself, such as a wrong certificate, is told to the caller', async () => {
+  test('reports a client-side error such as an invalid certificate', async () => {
     const transport = (): never => {
       throw new Error('key values mismatch');
     };
@@ -258,7 +258,7 @@ describe('repeats', () => {
     expect(late).toMatchObject({ message: 'context deadline exceeded: a:1: key values mismatch' });
   });
 
-  test('a call that may take for ever outlives a long outage', async () => {
+  test('a call with an infinite timeout survives a long outage', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
     clock.after(60_000, () => network.behaviour.set('a:1', rangeAnswer));
     const patient = client.kv.get('k', {}, { timeoutMs: Number.POSITIVE_INFINITY });
@@ -273,7 +273,7 @@ describe('repeats', () => {
   });
 });
 
-test('a named endpoint that cannot serve a read is asked again after pauses, not in a tight loop', async () => {
+test('backs off between retries of a read on a given endpoint', async () => {
   const { clock, network, client } = fakeClient(['a:1']);
   network.behaviour.set('a:1', { status: Status.UNAVAILABLE, details: 'etcdserver: no leader' });
   const error = await rejection(clock, client.kv.get('k', {}, { endpoint: 'a:1', timeoutMs: 5_000 }));
@@ -283,14 +283,14 @@ test('a named endpoint that cannot serve a read is asked again after pauses, not
 });
 
 describe('cancelling', () => {
-  test('a call that was aborted before it began is never made', async () => {
+  test('does not send a call whose signal is already aborted', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
     const reason = new Error('enough');
     expect(await rejection(clock, client.kv.get('k', {}, { signal: AbortSignal.abort(reason) }))).toBe(reason);
     expect(network.dialled).toEqual([]);
   });
 
-  test('a pause between attempts ends with the signal', async () => {
+  test('the signal interrupts the backoff between attempts', async () => {
     const { clock, client } = fakeClient(['a:1']);
     const abort = new AbortController();
     clock.after(120, () => abort.abort(new Error('enough')));
@@ -299,7 +299,7 @@ describe('cancelling', () => {
     expect(clock.nowMs()).toBe(120);
   });
 
-  test('a closed client makes no calls', async () => {
+  test('a closed client rejects calls', async () => {
     const { clock, client } = fakeClient(['a:1']);
     client.close();
     expect(await rejection(clock, client.kv.get('k'))).toMatchObject({ message: 'the client is closed', sent: false });
@@ -313,13 +313,13 @@ describe('streams', () => {
     return numbers;
   }
 
-  test('messages of a stream come decoded and in order', async () => {
+  test('delivers stream messages decoded and in order', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
     network.behaviour.set('a:1', Buffer.from([3, 2, 1]));
     expect(await clock.outcome(collect(client.maintenance.snapshot()))).toMatchObject({ value: [3, 2, 1] });
   });
 
-  test('a stream that could not begin is begun at another endpoint', async () => {
+  test('retries a stream that failed to open on another endpoint', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1', 'c:1']);
     network.behaviour.set('b:1', dropped).set('c:1', Buffer.from([1]));
     expect(await clock.outcome(collect(client.maintenance.snapshot()))).toMatchObject({ value: [1] });
@@ -327,10 +327,10 @@ describe('streams', () => {
   });
 });
 
-describe('streams in both directions', () => {
+describe('bidirectional streams', () => {
   const { leaseKeepAlive } = leaseService.methods;
 
-  test('streams in both directions take endpoints in turn, and leave one alone whose connection broke', async () => {
+  test('balances bidirectional streams across endpoints and avoids one whose connection broke', async () => {
     const { clock, network, client } = fakeClient(['a:1', 'b:1']);
     for (const endpoint of client.endpoints) network.behaviour.set(endpoint, rangeAnswer);
     network.serveStream = (stream) => {
@@ -343,7 +343,7 @@ describe('streams in both directions', () => {
     expect(others.map(({ endpoint }) => endpoint)).toEqual(['b:1', 'b:1']);
   });
 
-  test('an endpoint is left alone when the user of a stream complains of it', async () => {
+  test('backs off from an endpoint when a stream is canceled with a failure', async () => {
     const { network, client } = fakeClient(['a:1', 'b:1']);
     for (const endpoint of client.endpoints) network.behaviour.set(endpoint, rangeAnswer);
     (await client.bidiStream(leaseKeepAlive)).cancel(new Error('too slow'));
@@ -352,7 +352,7 @@ describe('streams in both directions', () => {
     expect(others.map(({ endpoint }) => endpoint)).toEqual(['b:1', 'b:1']);
   });
 
-  test('a stream in both directions has no deadline unless it is given one', async () => {
+  test('a bidirectional stream has no deadline by default', async () => {
     const { network, client } = fakeClient(['a:1'], { timeoutMs: 500 });
     network.behaviour.set('a:1', rangeAnswer);
     await client.bidiStream(leaseKeepAlive);
@@ -363,7 +363,7 @@ describe('streams in both directions', () => {
     ]);
   });
 
-  test('streams end when the client is closed, and none begins after', async () => {
+  test('closing the client ends its streams and rejects new ones', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
     network.behaviour.set('a:1', rangeAnswer);
     const call = await client.bidiStream(leaseKeepAlive);
@@ -376,7 +376,7 @@ describe('streams in both directions', () => {
     expect(network.openStreams.size).toBe(0);
   });
 
-  test('a pause between attempts ends when the client is closed', async () => {
+  test('closing the client interrupts the backoff between attempts', async () => {
     const { clock, network, client } = fakeClient(['a:1'], { dialTimeoutMs: 1_000 });
     network.behaviour.set('a:1', 'blackhole');
     const waiting = client.bidiStream(leaseKeepAlive);
@@ -388,7 +388,7 @@ describe('streams in both directions', () => {
   });
 });
 
-test('memberList is linearizable unless told otherwise', async () => {
+test('memberList is linearizable by default', async () => {
   const { clock, network, client } = fakeClient(['a:1']);
   network.behaviour.set('a:1', MemberListResponse.encode(MemberListResponse.create({ header })));
   await clock.outcome(client.cluster.memberList());

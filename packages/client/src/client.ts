@@ -1,4 +1,4 @@
-/** The client of a cluster: all services through one connection to each member. */
+/** The cluster client, which offers all services over one connection per member. */
 import type { MethodInfo } from '@quorate/proto';
 import type { BidiCall, Caller, CallOptions } from './call.ts';
 import { Calls } from './calls.ts';
@@ -7,7 +7,7 @@ import { Services } from './services.ts';
 import type { Limits } from './time-limits.ts';
 
 /**
- * A client of one cluster. Connects at the first call.
+ * A client for one cluster. It connects on the first call.
  *
  * @example
  * ```ts
@@ -20,8 +20,8 @@ export class Client extends Services implements Caller {
   readonly #calls: Calls;
 
   /**
-   * Connects to this machine unless there are `endpoints`. Throws EndpointError, TypeError for an
-   * option that is wrong, and Error when the list of endpoints is empty.
+   * Creates a client for `endpoints`, or for localhost by default. Throws EndpointError for a
+   * malformed endpoint, TypeError for an invalid option, and Error for an empty endpoint list.
    */
   constructor(options: Omit<ClientOptions, 'endpoints'> & Partial<Pick<ClientOptions, 'endpoints'>> = {}) {
     const calls = new Calls(checkedOptions(options));
@@ -32,7 +32,7 @@ export class Client extends Services implements Caller {
       turns,
       sharedLeases,
       acceptsLargeResponses,
-      // Programs may replace these methods, to trace calls for example.
+      // Applications may override these methods, for example to trace calls.
       unary: (method, request, call) => this.unary(method, request, call),
       serverStream: (method, request, call) => this.serverStream(method, request, call),
       bidiStream: (method, call) => this.bidiStream(method, call),
@@ -40,7 +40,7 @@ export class Client extends Services implements Caller {
     this.#calls = calls;
   }
 
-  /** As given to the constructor. */
+  /** The endpoints passed to the constructor. */
   get endpoints(): readonly string[] {
     return this.#calls.endpoints;
   }
@@ -51,7 +51,7 @@ export class Client extends Services implements Caller {
   }
 
   /**
-   * Logs in now instead of at the first call, and so checks the password. Does nothing when the
+   * Logs in now instead of on the first call, which verifies the password. Does nothing if the
    * client has no password.
    */
   login(options?: Limits): Promise<void> {
@@ -82,14 +82,14 @@ export class Client extends Services implements Caller {
   }
 
   /**
-   * Refuses new calls, ends watches and automatic keep-alives; other calls that run finish. Leases
-   * are not revoked.
+   * Closes the client: rejects new calls, and ends watches and keep-alives. Other calls in flight
+   * complete. Leases are not revoked.
    */
   close(): void {
     this.#calls.close();
   }
 
-  /** As {@link close}, for `await using`. */
+  /** Closes the client at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.close();
   }

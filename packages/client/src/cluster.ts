@@ -14,7 +14,7 @@ import { checkNames, type Id, idOf } from './check-options.ts';
 const { memberAdd, memberList, memberPromote, memberRemove, memberUpdate } = clusterService.methods;
 
 /**
- * The members of the cluster.
+ * Manages cluster membership.
  *
  * @example
  * ```ts
@@ -31,8 +31,8 @@ export class Cluster {
   }
 
   /**
-   * Lists the members. With `linearizable: false`, the member that is asked answers from its own
-   * state, which may be old, and also without a majority.
+   * Lists the members. With `linearizable: false`, the member responds from its local state, which
+   * works without a quorum but may be stale.
    */
   async memberList(
     options: { readonly linearizable?: boolean } = {},
@@ -44,8 +44,8 @@ export class Cluster {
   }
 
   /**
-   * Adds a member, which is to be started then. With `isLearner`, it has no vote until
-   * {@link memberPromote}: the way to add a member without a risk for the others.
+   * Adds a member, which you then start. With `isLearner`, it does not vote until
+   * {@link memberPromote}, so adding it cannot endanger the quorum.
    */
   async memberAdd(
     peerURLs: readonly string[],
@@ -56,12 +56,12 @@ export class Cluster {
     return ask(this.#caller, memberAdd, { ...options, peerURLs: listOf(peerURLs) }, callAmong(options, call));
   }
 
-  /** Removes a member, which then stops. */
+  /** Removes a member from the cluster. The removed member stops. */
   async memberRemove(id: Id, call?: CallOptions): Promise<ResponseWithHeader<MemberRemoveResponse>> {
     return ask(this.#caller, memberRemove, { id: idOf('id', id) }, call);
   }
 
-  /** Changes the URLs at which the other members reach a member. */
+  /** Changes the peer URLs of a member. */
   async memberUpdate(
     id: Id,
     peerURLs: readonly string[],
@@ -70,13 +70,13 @@ export class Cluster {
     return ask(this.#caller, memberUpdate, { id: idOf('id', id), peerURLs: listOf(peerURLs) }, call);
   }
 
-  /** Gives a learner its vote. Rejects as long as the learner lags behind. */
+  /** Promotes a learner to a voter. Rejects until the learner has caught up. */
   async memberPromote(id: Id, call?: CallOptions): Promise<ResponseWithHeader<MemberPromoteResponse>> {
     return ask(this.#caller, memberPromote, { id: idOf('id', id) }, call);
   }
 }
 
-/** Text alone would become a list of its characters. */
+/** Copies the URLs. Rejects a bare string, which would be spread into characters. */
 function listOf(peerURLs: readonly string[]): string[] {
   if (Array.isArray(peerURLs)) return [...peerURLs];
   throw new TypeError("peerURLs must be a list, such as ['http://10.0.0.1:2380']");

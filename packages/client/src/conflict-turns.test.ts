@@ -14,7 +14,7 @@ function setUp() {
   return { clock, turns, came, take };
 }
 
-test('turns come in order for each key, and other keys do not wait', async () => {
+test('serializes callers per key in FIFO order without blocking other keys', async () => {
   const { clock, turns, came, take } = setUp();
   const first = await take('first', 'ab');
   void take('second', 'bc');
@@ -27,7 +27,7 @@ test('turns come in order for each key, and other keys do not wait', async () =>
   expect(came).toEqual(['first', 'in a namespace', 'second']);
 });
 
-test('a caller that gives up lets nobody past the one whose turn it is', async () => {
+test('an aborted waiter does not let later ones overtake the current holder', async () => {
   const { clock, came, take } = setUp();
   const abort = new AbortController();
   const first = await take('first', 'a');
@@ -42,7 +42,7 @@ test('a caller that gives up lets nobody past the one whose turn it is', async (
   expect(came).toEqual(['first', 'last']);
 });
 
-test('a turn that does not end holds nobody up for long', async () => {
+test('a turn that is never ended expires', async () => {
   const { clock, came, take } = setUp();
   await take('waits for the other', 'a');
   void take('other', 'a');

@@ -1,28 +1,27 @@
 /**
- * Lets transactions that met a conflict run one after the other. Run all at once again, one of them
- * succeeds and the others run once more: n transactions of one key take n²/2 runs. One after the
- * other they take two runs each. Only speed depends on it: the reads of a transaction are checked
- * when it commits, whatever else runs.
+ * Serializes transactions that have conflicted. If n transactions on one key all retry
+ * concurrently, only one succeeds per round, for n²/2 attempts in total; serialized, they take two
+ * attempts each. This affects only performance, because every commit still validates its reads.
  */
 import { type Clock, Deferred, type Key, unlessAborted } from '@quorate/base';
 import type { Space } from './space.ts';
 import { type GuardedWrite, StarvationGuard } from './starvation-guard.ts';
 
 /**
- * Milliseconds after which the next one goes, although this one is not through. It may be waiting
- * for the next one: its function may run a transaction of its own.
+ * Maximum duration of a turn. It prevents a deadlock when a transaction's callback runs another
+ * transaction on the same key.
  */
 const turnMsMax = 1_000;
 
-/** A turn that has come. */
+/** A transaction's turn to run. */
 export interface Turn {
-  /** Whether others went before, who have probably changed the keys. */
+  /** True if other transactions ran first, and so have probably changed the keys. */
   readonly hasWaited: boolean;
-  /** Lets the next one go. */
+  /** Lets the next transaction run. */
   end(): void;
 }
 
-/** The queues of one client, one for each key. */
+/** A client's per-key queues of conflicting transactions. */
 export class Turns {
   /** For each key with a queue, resolves when its last transaction has finished. */
   readonly #queues: Map<Key, Promise<void>>;
@@ -39,17 +38,17 @@ export class Turns {
     this.#guard = guard;
   }
 
-  /** The same queues for callers whose keys lack `prefix`. */
+  /** Returns a view of the same queues for a namespace with the given prefix. */
   under(prefix: Key): Turns {
     return new Turns(this.#queues, this.#prefix + prefix, this.#guard);
   }
 
-  /** Starts a write of `key` that takes turns with the writers in other processes. */
+  /** Starts a write of `key` that is protected from starvation by writers in other processes. */
   guard(space: Space, key: Key): GuardedWrite {
     return this.#guard.begin(space, this.#prefix + key);
   }
 
-  /** Waits behind all that are queued for one of the keys. Rejects with the signal's reason. */
+  /** Waits for all transactions queued on any of the keys. Rejects with the signal's reason. */
   async take(keys: Iterable<Key>, { clock, signal }: { clock: Clock; signal: AbortSignal }): Promise<Turn> {
     signal.throwIfAborted();
     const names = Array.from(keys, (key) => this.#prefix + key);
@@ -64,7 +63,7 @@ export class Turns {
     try {
       if (before.length > 0) await unlessAborted(come, signal);
     } catch (error) {
-      // Callers behind this one still wait for those before it.
+      // Later transactions must still wait for the earlier ones.
       void come.then(end);
       throw error;
     }

@@ -1,17 +1,14 @@
-/**
- * The texts for connections that failed. Both transports say it in the same words, with a hint
- * where only one side speaks TLS.
- */
+/** Connection error messages shared by both transports, with a hint when only one side uses TLS. */
 import { openSslReason } from '@quorate/base';
 
-/** For a connection without TLS that was closed before the first word of HTTP/2. */
+/** Message for a plaintext connection that was closed before the first HTTP/2 frame. */
 export const closedAtOnce =
-  'the connection was closed at once: if the endpoint speaks TLS, write it with https:// or set tls';
+  'the connection was closed immediately: if the endpoint uses TLS, use https:// or set tls';
 
-/** From the message of a socket's error. */
+/** Builds the message for a failed connection from the socket's error message. */
 export function connectionFailure(message: string): string {
   const reason = openSslReason(message) ?? message;
   return /wrong version number|packet length too long/.test(reason)
-    ? `${reason}: the endpoint does not speak TLS, write it with http://`
+    ? `${reason}: the endpoint does not use TLS; use http://`
     : reason;
 }

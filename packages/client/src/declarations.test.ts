@@ -1,9 +1,9 @@
-/** Programs compile the declarations with their own TypeScript, which may be as old as 5.2. */
+/** Applications compile the declarations with their own TypeScript, which may be as old as 5.2. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 
-test('no declaration has a type that came with TypeScript 5.6', () => {
+test('declarations use no type introduced in TypeScript 5.6', () => {
   const packages = join(import.meta.dirname, '..', '..');
   const names = ['client', 'standby'].flatMap((name) =>
     readdirSync(join(packages, name, 'src'), { recursive: true, encoding: 'utf8' }).map((file) =>

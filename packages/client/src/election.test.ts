@@ -24,8 +24,8 @@ function observed(election: Election, signal?: AbortSignal): { readonly values: 
   return seen;
 }
 
-describe('an election', () => {
-  test('the first candidate is elected, then the next one', async () => {
+describe('Election', () => {
+  test('elects candidates in the order in which they campaign', async () => {
     const { clock, elections } = await setup(2);
     await expect(elections[0]!.leader()).rejects.toMatchObject({ code: 'electionNoLeader' });
     await elections[0]!.campaign('a');
@@ -43,7 +43,7 @@ describe('an election', () => {
     expect(elections.map((election) => election.isLeader)).toEqual([false, true]);
   });
 
-  test('the next candidate is elected when the session of the leader ends; the old leader can change nothing', async () => {
+  test('elects the next candidate when the session of the leader expires, and fences the old leader', async () => {
     const { cluster, clock, sessions, elections } = await setup(2);
     await elections[0]!.campaign('a');
     const campaign = elections[1]!.campaign('b');
@@ -55,7 +55,7 @@ describe('an election', () => {
     expect(cluster.state).toEqual({ [`post/${sessions[1]!.lease.toString(16)}`]: 'b' });
   });
 
-  test('a leader can change its value, and stand again with another one', async () => {
+  test('a leader can proclaim a value and campaign again with another one', async () => {
     const { elections } = await setup(1);
     await expect(elections[0]!.proclaim('x')).rejects.toMatchObject({ code: 'electionNotLeader' });
     await elections[0]!.campaign('a');
@@ -75,7 +75,7 @@ describe('an election', () => {
     await again.resign();
   });
 
-  test('a candidate that gives up leaves no key', async () => {
+  test('an aborted campaign leaves no key', async () => {
     const { cluster, clock, elections } = await setup(2);
     await elections[0]!.campaign('a');
     const result = await clock.outcome(elections[1]!.campaign('b', { timeoutMs: 1_000 }));
@@ -87,7 +87,7 @@ describe('an election', () => {
     expect(cluster.watches.watchCount).toBe(0);
   });
 
-  test('an observer sees each leader, its values, and the leaders after it', async () => {
+  test('observe yields every leader and each of its values', async () => {
     const { cluster, clock, sessions, elections } = await setup(3);
     const seen = observed(elections[2]!);
     await clock.run(1);
@@ -95,7 +95,7 @@ describe('an election', () => {
     await clock.run(1);
     const campaign = elections[1]!.campaign('b');
     await clock.run(1);
-    // Later than the next leader's key, which is older but newer as a leader.
+    // This write has a higher revision than the next leader's key.
     await elections[0]!.proclaim('a2');
     await clock.run(1);
     cluster.endLease(sessions[0]!.lease);
@@ -108,7 +108,7 @@ describe('an election', () => {
     expect(seen.values).toEqual(['a', 'a2', 'b', 'c']);
   });
 
-  test('an observer sees all values of a leader, also when they come in one update', async () => {
+  test('observe yields every value of a leader when several arrive in one update', async () => {
     const { cluster, elections } = await setup(1);
     const { serveStream } = cluster.network;
     cluster.network.serveStream = (stream) => {
@@ -126,7 +126,7 @@ describe('an election', () => {
     expect(seen).toEqual(['a 0', 'b 0']);
   });
 
-  test('an observer goes on after breaks and compaction, and stops with its signal', async () => {
+  test('observe survives broken streams and compaction, and stops on abort', async () => {
     const { cluster, clock, elections } = await setup(1);
     const abort = new AbortController();
     const seen = observed(elections[0]!, abort.signal);

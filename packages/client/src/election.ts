@@ -1,7 +1,4 @@
-/**
- * Elections: one of several sessions leads, as clientv3/concurrency has it; the order of
- * candidates: `lock-queue.ts`.
- */
+/** Leader election among sessions, compatible with clientv3/concurrency. */
 import { inspect } from 'node:util';
 import {
   type Compare,
@@ -22,15 +19,15 @@ import { type Limits, withDefaultTimeout, within } from './time-limits.ts';
 import { compare, op } from './txn.ts';
 import type { WatchOptions } from './watch.ts';
 
-/** The current leader of an election, as {@link Election.observe} reports it. */
+/** The current leader of an election, as reported by {@link Election.observe}. */
 export interface LeaderUpdate {
   readonly kv: KeyValue;
-  /** Of the answer that contained it. */
+  /** Header of the response that contained the leader's key. */
   readonly header: ResponseHeader;
 }
 
 /**
- * An election: one of the sessions that stand in it is the leader.
+ * Leader election: one of the campaigning sessions is the leader at a time.
  *
  * @example
  * ```ts
@@ -43,18 +40,21 @@ export class Election {
   readonly #session: Contender;
   readonly #queue: Queue;
   #position: QueuePosition | undefined;
-  /** Begun to resign: another may be elected, although the answer is still to come. */
+  /**
+   * True once `resign` has started. Another candidate may be elected before the response arrives.
+   */
   #isLeaving = false;
   #header: ResponseHeader | undefined;
 
-  /** Elections of one name are the same election. */
+  /** Creates a handle for the election `name`. Handles with the same name share one election. */
   constructor(session: Contender, name: Bytes) {
     this.#session = session;
     this.#queue = new Queue(session, name);
   }
 
   /**
-   * Goes on with an election that this session has won before; `leader` is what {@link position} gave.
+   * Resumes an election that this session has already won. `leader` is its earlier
+   * {@link position}.
    */
   static resume(session: Contender, name: Bytes, leader: QueuePosition): Election {
     const election = new Election(session, name);
@@ -63,7 +63,8 @@ export class Election {
   }
 
   /**
-   * Key and revision that stand for the leadership; undefined when this session was not elected.
+   * The key and revision that represent the leadership, or undefined if this session is not the
+   * leader.
    */
   get position(): QueuePosition | undefined {
     return this.#position;
@@ -75,21 +76,25 @@ export class Election {
   }
 
   /**
-   * Of the newest answer to {@link proclaim}, {@link resign}, {@link leader}, or to
-   * {@link campaign} when it took its position; undefined before there was one.
+   * Header of the latest response to {@link proclaim}, {@link resign} or {@link leader}, or of the
+   * response that queued a successful {@link campaign}. Undefined before the first one.
    */
   get header(): ResponseHeader | undefined {
     return this.#header;
   }
 
-  /** True while this session is elected as far as is known here, and lives for sure. */
+  /**
+   * True while this session is the leader according to local state, and its lease is known to be
+   * alive.
+   */
   get isLeader(): boolean {
     return this.#position !== undefined && !this.#isLeaving && this.#session.isAlive;
   }
 
   /**
-   * Stands for election and resolves when elected. Rejects with the signal's reason, a deadline
-   * error, what ended the session, or what a call failed with; by then the candidacy is withdrawn.
+   * Campaigns for leadership and resolves when elected. If the signal is aborted, the timeout
+   * passes, the session ends or a request fails, it withdraws the candidacy and rejects with that
+   * reason.
    */
   async campaign(value: Bytes, limits: Limits = {}): Promise<void> {
     const { space, done } = this.#session;
@@ -119,8 +124,8 @@ export class Election {
   }
 
   /**
-   * A comparison for transactions: true as long as this session is elected. Throws
-   * electionNotLeader when it is not as far as is known here.
+   * Returns a transaction comparison that holds while this session is the leader. Throws
+   * `electionNotLeader` if it is already known not to be.
    */
   isOwner(): Compare {
     if (this.#position === undefined) throw withStack(new KvError('electionNotLeader'));
@@ -128,8 +133,8 @@ export class Election {
   }
 
   /**
-   * Gives the leader another value without another election. Throws electionNotLeader when this
-   * session is not elected.
+   * Updates the leader's value without a new election. Rejects with `electionNotLeader` if this
+   * session is not the leader.
    */
   async proclaim(value: Bytes, limits: Limits = {}): Promise<void> {
     const position = this.#position;
@@ -139,7 +144,7 @@ export class Election {
     );
   }
 
-  /** Lets another be elected; nothing when this session is not elected. */
+  /** Gives up leadership. Does nothing if this session is not the leader. */
   async resign(limits: Limits = {}): Promise<void> {
     const position = this.#position;
     if (position === undefined) return;
@@ -150,7 +155,7 @@ export class Election {
     this.#position = undefined;
   }
 
-  /** The leader's key and value. Throws electionNoLeader when there is none. */
+  /** Returns the leader's key and value. Rejects with `electionNoLeader` if there is none. */
   async leader(limits: Limits = {}): Promise<KeyValue> {
     const { kv, header } = await within(this.#session.space, limits, (signal) => this.#look({ signal }));
     this.#header = header;
@@ -159,9 +164,9 @@ export class Election {
   }
 
   /**
-   * The leader now and whenever it or its value changes, in order; a leader of a moment may be left
-   * out. Ends by leaving the loop, by the signal, with an error, and without one when the client is
-   * closed.
+   * Yields the current leader, then each change of leader or value, in order. A short-lived leader
+   * may be skipped. Rejects when the signal is aborted or a request fails, and ends normally when
+   * the client is closed.
    */
   async *observe({ signal }: { readonly signal?: AbortSignal } = {}): AsyncGenerator<LeaderUpdate, void, undefined> {
     const abort = signal === undefined ? {} : { signal };
@@ -172,8 +177,8 @@ export class Election {
           kv === undefined ? await this.#firstPut({ startRevision: header.revision + 1, ...abort }) : { kv, header };
         if (found === undefined) continue;
         const leader = found.kv;
-        // A leader may be seen again after compaction. Revisions do not tell: a new leader's may be
-        // the older one.
+        // The same leader may be seen again after a compaction. Revision order cannot detect that,
+        // because a new leader's key may have an older revision.
         if (last?.modRevision !== leader.modRevision || !last.key.equals(leader.key)) yield found;
         last = leader;
         const since = Math.max(header.revision, leader.modRevision) + 1;
@@ -212,16 +217,16 @@ export class Election {
     return { kv: kvs[0], header };
   }
 
-  /** The first candidate; undefined when the client is closed. */
+  /** Waits for the first candidate. Returns undefined if the client is closed. */
   async #firstPut(options: WatchOptions): Promise<LeaderUpdate | undefined> {
     for await (const { kv, header } of this.#puts(this.#queue.prefix, { prefix: true, noDelete: true, ...options })) {
-      // As etcd's: the update may hold later revisions.
+      // Report the event's revision, as etcd does: the update may contain later ones.
       return { kv, header: { ...header, revision: kv.modRevision } };
     }
     return undefined;
   }
 
-  /** What is put, until something is deleted. */
+  /** Yields put events until the first delete event. */
   async *#puts(key: Buffer, options: WatchOptions): AsyncGenerator<LeaderUpdate, void, undefined> {
     for await (const update of this.#session.space.watch(key, options)) {
       if (update.kind !== 'events') continue;

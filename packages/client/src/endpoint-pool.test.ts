@@ -6,7 +6,7 @@ import { fakeClient, rejection } from './testing/fake-client.ts';
 
 const rangeAnswer = RangeResponse.encode(RangeResponse.create({ header: ResponseHeader.create({ revision: 7 }) }));
 
-describe('an endpoint that hangs', () => {
+describe('an unresponsive endpoint', () => {
   function frozen() {
     const world = fakeClient(['a:1', 'b:1'], { dialTimeoutMs: 2_000 });
     for (const endpoint of ['a:1', 'b:1']) world.network.behaviour.set(endpoint, rangeAnswer);
@@ -14,7 +14,7 @@ describe('an endpoint that hangs', () => {
     return { ...world, read };
   }
 
-  test('an endpoint that hangs gets no calls after one time-out, and some again when it answers', async () => {
+  test('gets no calls after one timeout, until it responds again', async () => {
     const { clock, network, read, at } = frozen();
     for (let i = 0; i < 2; i += 1) await read(1_000);
     network.behaviour.set('a:1', 'frozen');
@@ -31,7 +31,7 @@ describe('an endpoint that hangs', () => {
     expect(at().slice(before)).toContain('a:1');
   });
 
-  test('calls without a time-out find out that an endpoint hangs, too', async () => {
+  test('is also detected by calls without a timeout', async () => {
     const { clock, network, client, read, at } = frozen();
     for (let i = 0; i < 2; i += 1) await read(1_000);
     network.behaviour.set('a:1', 'frozen');
@@ -42,7 +42,7 @@ describe('an endpoint that hangs', () => {
     expect(at().slice(before)).toEqual(Array.from({ length: 10 }, () => 'b:1'));
   });
 
-  test('an endpoint that hangs loses its streams, so that they go on elsewhere', async () => {
+  test('has its streams interrupted so that they resume elsewhere', async () => {
     const { clock, network, client, read } = frozen();
     const stream = await client.bidiStream(leaseService.methods.leaseKeepAlive);
     expect(stream.endpoint).toBe('a:1');
@@ -55,7 +55,7 @@ describe('an endpoint that hangs', () => {
   });
 });
 
-test('a client that was closed connects no more, whatever runs into its time-out', async () => {
+test('a closed client does not reconnect when a call times out', async () => {
   const { clock, network, client } = fakeClient(['a:1', 'b:1']);
   for (const endpoint of ['a:1', 'b:1']) network.behaviour.set(endpoint, 'serves');
   for (let i = 0; i < 2; i += 1) await clock.outcome(client.kv.get('k'));
@@ -69,7 +69,7 @@ test('a client that was closed connects no more, whatever runs into its time-out
   expect(network.closed).toHaveLength(2);
 });
 
-test('an outage of all endpoints is logged once, with the reason', async () => {
+test('logs an outage of all endpoints once, with the reason', async () => {
   const warnings: unknown[] = [];
   const silent = (): void => {};
   const logger: Logger = {
@@ -82,6 +82,6 @@ test('an outage of all endpoints is logged once, with the reason', async () => {
   const { clock, client } = fakeClient(['a:1', 'b:1'], { logger });
   await rejection(clock, client.kv.get('k'));
   expect(warnings).toEqual([
-    ['no endpoint answers', { endpoint: expect.any(String), error: expect.stringContaining('ECONNREFUSED') }],
+    ['no endpoint is reachable', { endpoint: expect.any(String), error: expect.stringContaining('ECONNREFUSED') }],
   ]);
 });

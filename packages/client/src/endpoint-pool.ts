@@ -1,9 +1,8 @@
 /**
- * Chooses the endpoint of each call, and connects again to those that failed, after pauses that
- * grow. Calls go round robin over the endpoints that are connected. Connections are made in the
- * background, to all endpoints at the first call, so that one that does not answer delays no call
- * while another does. One that fails is left alone for a while that doubles with every failure; one
- * that is silent gets no calls until a new connection shows that it is there.
+ * Balances calls round robin across the connected endpoints. The first call connects to all of them
+ * in the background, so an unresponsive endpoint delays no call while another one works. A failed
+ * endpoint is retried with exponential backoff, and an unresponsive one gets no calls until a new
+ * connection succeeds.
  */
 import type { Clock, Random } from '@quorate/base';
 import { Status } from '@quorate/proto';
@@ -11,36 +10,36 @@ import type { Channel, OpenChannel } from './channel.ts';
 import type { Endpoint } from './endpoint.ts';
 import { ClosedError, deadlineError, RpcError } from './errors.ts';
 
-/** One endpoint, its connection and how it has been doing. */
+/** An endpoint with its connection and health. */
 export interface Slot {
   readonly endpoint: Endpoint;
-  /** Opened at first use. */
+  /** The channel, opened on first use. */
   channel: Channel | undefined;
   isDialling: boolean;
-  /** Connections that were tried so far. */
+  /** Number of connection attempts so far. */
   dials: number;
-  /** Connections that did not come about since the last one that did. */
+  /** Number of consecutive failed connection attempts. */
   misses: number;
   failures: number;
-  /** On the clock's nowMs; in the past for an endpoint that works. */
+  /** Monotonic time at which the backoff ends. It is in the past for a healthy endpoint. */
   downUntilMs: number;
-  /** When the first call since the last answer was made; undefined when none was. */
+  /** Start time of the first call since the last response, or undefined if there was none. */
   unansweredSinceMs: number | undefined;
   lastError: unknown;
-  /** Each ends a stream that is on its connection, for the given reason. */
+  /** Callbacks that interrupt the streams on this connection. */
   readonly streams: Set<(reason: unknown) => void>;
 }
 
 /**
- * How long a call waits for a connection. Without limits: until every endpoint failed
- * {@link roundsMax} times, unless it is endless.
+ * Limits on how long a call waits for a connection. Unless `isEndless` is set, the call also fails
+ * after {@link roundsMax} attempts per endpoint.
  */
 export interface Patience {
-  /** When the call's time is up, on the clock's nowMs. */
+  /** The call's deadline in monotonic time. */
   readonly deadlineMs: number | undefined;
-  /** When to give up if no endpoint can be reached; the call itself may take longer. */
+  /** Deadline for reaching an endpoint. The call itself may take longer. */
   readonly reachByMs: number | undefined;
-  /** The caller asked to wait as long as it takes. */
+  /** True if the caller passed an infinite timeout. */
   readonly isEndless?: boolean;
   readonly signal: AbortSignal | undefined;
 }
@@ -53,10 +52,7 @@ export interface PoolOptions {
   readonly dialTimeoutMs: number;
   /** Called for every failed connection and call. */
   readonly onFailure: (endpoint: Endpoint, error: unknown) => void;
-  /**
-   * Called once when no endpoint can be reached at the second try, and again after one has
-   * answered.
-   */
+  /** Called once per outage, when every endpoint has failed two connection attempts in a row. */
   readonly onOutage: (endpoint: Endpoint, error: unknown) => void;
 }
 
@@ -67,9 +63,9 @@ const roundsMax = 100;
 export class EndpointPool {
   readonly #options: PoolOptions;
   readonly #slots: readonly Slot[];
-  /** Slots of endpoints outside the list. */
+  /** Slots for endpoints outside the configured list. */
   readonly #others: Slot[] = [];
-  /** Called when a connection was tried, with the slot if that was refused. */
+  /** Callbacks to run after each connection attempt. They receive the slot if it was refused. */
   readonly #wakers = new Set<(refused: Slot | undefined) => void>();
   #cursor = 0;
   #isOut = false;
@@ -84,10 +80,7 @@ export class EndpointPool {
     return this.#slots.map((slot) => slot.endpoint);
   }
 
-  /**
-   * The slot of one endpoint, for calls that are about one member; it need not be in the list calls
-   * are spread over.
-   */
+  /** Returns the slot for a specific endpoint, which need not be in the configured list. */
   slotOf(endpoint: Endpoint): Slot {
     const same = (slot: Slot): boolean => slot.endpoint.text === endpoint.text;
     const known = this.#slots.find(same) ?? this.#others.find(same);
@@ -98,8 +91,8 @@ export class EndpointPool {
   }
 
   /**
-   * The next slot that is connected, for a call that is made at once; undefined when
-   * {@link acquire} has to be asked. Has those that it passes over connected in the background.
+   * Returns the next connected slot, or undefined if the caller has to use {@link acquire}. Starts
+   * connecting the slots that it skips.
    */
   ready(only: Slot | undefined): Slot | undefined {
     if (this.#closed) return undefined;
@@ -111,7 +104,7 @@ export class EndpointPool {
       if (slot.downUntilMs > now) continue;
       if (now - (slot.unansweredSinceMs ?? now) > this.#options.dialTimeoutMs) this.silent(slot);
       if (slot.channel?.isConnected === true) {
-        // A call about one endpoint does not count in the turn of the others.
+        // Calls to a specific endpoint do not advance the round robin.
         if (only === undefined) this.#cursor = (first + i + 1) % slots.length;
         slot.unansweredSinceMs ??= now;
         return slot;
@@ -122,8 +115,8 @@ export class EndpointPool {
   }
 
   /**
-   * A slot whose channel is connected or will say at once why not. Rejects with RpcError when
-   * patience ends first.
+   * Resolves with a slot whose channel is connected or will fail immediately with the reason.
+   * Rejects with RpcError when a deadline passes first.
    */
   async acquire(only: Slot | undefined, patience: Patience): Promise<Slot> {
     const slots = only === undefined ? this.#slots : [only];
@@ -134,26 +127,24 @@ export class EndpointPool {
       const connected = this.ready(only);
       if (connected !== undefined) return connected;
       const refused = await this.#change(slots, patience);
-      // Without another endpoint, the call is made there: it fails at once with the reason.
+      // If no other endpoint is connected, use the refused one so that the call fails with the
+      // reason.
       if (refused !== undefined && !this.#closed) return this.ready(only) ?? refused;
     }
   }
 
-  /**
-   * Leaves the endpoint alone for a while: 50 ms at first, up to 3 s, of which up to half is given
-   * back by chance.
-   */
+  /** Backs off from the endpoint, for 50 ms at first and up to 3 s, less up to 50% jitter. */
   failed(slot: Slot, error: unknown): void {
     slot.lastError = error;
     this.#options.onFailure(slot.endpoint, error);
     this.#rest(slot);
-    // The first refusal may be that of a member that is just being started.
+    // A single refused connection may only mean that the member is starting.
     if (this.#isOut || !this.#slots.every(({ misses }) => misses > 1)) return;
     this.#isOut = true;
     this.#options.onOutage(slot.endpoint, error);
   }
 
-  /** The endpoint answered. */
+  /** Records a response from the endpoint. */
   worked(slot: Slot): void {
     slot.failures = 0;
     slot.downUntilMs = 0;
@@ -162,19 +153,19 @@ export class EndpointPool {
   }
 
   /**
-   * The endpoint did not answer: it gets no calls before a new connection is made. Calls under way
-   * may still be answered.
+   * Replaces the connection to an unresponsive endpoint, which gets no calls until the new one is
+   * ready. Calls in flight may still complete.
    */
   silent(slot: Slot): void {
     slot.unansweredSinceMs = undefined;
-    // Calls outlive a client that was closed: nobody would close a connection that is made for one.
+    // Calls can outlive a closed client, and a connection opened for them would leak.
     if (slot.isDialling || this.#closed) return;
     slot.channel?.close();
     slot.channel = undefined;
     this.#dial(slot);
   }
 
-  /** Closes all connections. Callers that wait for one get an error. */
+  /** Closes all connections and rejects the calls that are waiting for one. */
   close(): void {
     this.#closed = true;
     this.#wake(undefined);
@@ -183,11 +174,11 @@ export class EndpointPool {
 
   #rest(slot: Slot): void {
     const { clock, random } = this.#options;
-    // Many calls under way fail together when a member goes; that is one failure, not many.
+    // All calls in flight fail together when a member goes down. Count them as one failure.
     if (slot.downUntilMs > clock.nowMs()) return;
     const downMs = Math.min(downMinMs * 2 ** slot.failures, downMaxMs);
     slot.failures += 1;
-    // Jitter, so that clients that lost the same member do not all come back at once.
+    // Jitter keeps clients that lost the same member from reconnecting simultaneously.
     slot.downUntilMs = clock.nowMs() + downMs * (0.5 + random.below(1_000) / 2_000);
   }
 
@@ -209,12 +200,12 @@ export class EndpointPool {
     slot.isDialling = false;
     slot.misses = outcome === 'connected' ? 0 : slot.misses + 1;
     if (this.#closed) return;
-    // The next call that finds no other endpoint gets the reason.
+    // A call that finds no other endpoint will report the reason.
     if (outcome === 'refused') this.#rest(slot);
     if (outcome === 'silent') this.failed(slot, error);
     if (outcome !== 'connected') {
-      // Streams still open belong to an earlier connection, which has fallen silent.
-      const lost = unreachable(slot.endpoint.text, 'the member does not answer');
+      // Any open streams belong to the previous, unresponsive connection.
+      const lost = unreachable(slot.endpoint.text, 'the member is not responding');
       for (const end of [...slot.streams]) end(lost);
     }
     this.#wake(outcome === 'refused' ? slot : undefined);
@@ -239,14 +230,14 @@ export class EndpointPool {
     if (reachByMs !== undefined && reachByMs <= now) throw this.#unreachable(slots);
   }
 
-  /** Why none of them can be reached: what the last one that failed said. */
+  /** Builds the error for unreachable endpoints from the most recent failure. */
   #unreachable(slots: readonly Slot[]): RpcError {
     const failed = slots.filter((slot) => slot.failures > 0).sort((a, b) => b.downUntilMs - a.downUntilMs)[0];
     const { endpoint, lastError } = failed ?? slots[0]!;
     return unreachable(endpoint.text, reasonOf(lastError));
   }
 
-  /** Resolves when a connection was tried or a pause is over; with a slot if that was refused. */
+  /** Resolves when a connection attempt or a backoff ends, with the slot if it was refused. */
   #change(slots: readonly Slot[], { deadlineMs, reachByMs, signal }: Patience): Promise<Slot | undefined> {
     const { clock } = this.#options;
     const never = Number.POSITIVE_INFINITY;
@@ -283,7 +274,7 @@ function trouble({ endpoint, lastError }: Slot): string {
   return `${endpoint.text}: ${reasonOf(lastError)}`;
 }
 
-/** Other errors are about this side, such as a key that does not fit its certificate. */
+/** Errors other than RpcError are local, such as a key that does not match its certificate. */
 function reasonOf(error: unknown): string {
   if (error instanceof RpcError) return error.details;
   return error instanceof Error ? error.message : 'no connection yet';

@@ -16,7 +16,7 @@ describe('parseEndpoint', () => {
     ['unix:/run/etcd.sock', { host: '/run/etcd.sock', port: 0, security: 'either' }, 'unix:/run/etcd.sock'],
     ['unix://localhost:42', { host: 'localhost:42', port: 0, security: 'either' }, 'unix:localhost:42'],
     ['unixs:///run/etcd.sock', { host: '/run/etcd.sock', port: 0, security: 'tls' }, 'unix:/run/etcd.sock'],
-  ] as const)('parseEndpoint reads %s', (text, parsed, target) => {
+  ] as const)('parseEndpoint parses %s', (text, parsed, target) => {
     expect(parseEndpoint(text)).toEqual({ text, ...parsed });
     expect(grpcTarget(parseEndpoint(text))).toBe(target);
   });
@@ -30,11 +30,11 @@ describe('parseEndpoint', () => {
     ['localhost:0', 'port out of range'],
     ['localhost:65536', 'port out of range'],
     ['ftp://localhost:21', 'unknown scheme ftp'],
-  ])('parseEndpoint refuses %j', (text, reason) => {
+  ])('parseEndpoint rejects %j', (text, reason) => {
     expect(() => parseEndpoint(text)).toThrow(new EndpointError(text, reason));
   });
 
-  test('parseEndpoint throws EndpointError and nothing else', () => {
+  test('parseEndpoint throws only EndpointError', () => {
     fc.assert(
       fc.property(fc.string(), (text) => {
         try {
@@ -47,7 +47,7 @@ describe('parseEndpoint', () => {
   });
 });
 
-test('only addresses of this machine are loopback', () => {
+test('isLoopback is true only for local addresses', () => {
   const loopback = ['127.0.0.1:1', '127.3.2.1:1', 'localhost:1', '[::1]:1', 'unix:///a'];
   const remote = ['10.0.0.1:1', '[fe80::1]:1', 'localhost.example:1', '1.127.0.0:1'];
   expect(loopback.map(parseEndpoint).filter(isLoopback)).toHaveLength(loopback.length);

@@ -1,24 +1,26 @@
 /**
- * Where a member listens, in the forms etcd's tools accept: `host:port`, `:port` on this machine,
- * `http://host:port`, `https://host:port`, `unix:///path`, `unixs:///path`. The scheme decides
- * about TLS; without one the client's TLS settings do.
+ * Parses endpoints in the forms that etcd's tools accept: `host:port`, `:port` for localhost,
+ * `http://host:port`, `https://host:port`, `unix:///path` and `unixs:///path`. The scheme
+ * determines whether TLS is used; without one, the client's TLS options do.
  */
 
-/** `plain`: never TLS · `tls`: always · `either`: TLS if the client was given TLS settings. */
+/**
+ * Whether to use TLS: never (`plain`), always (`tls`), or if the client has TLS options (`either`).
+ */
 export type Security = 'plain' | 'tls' | 'either';
 
-/** One parsed endpoint. */
+/** A parsed endpoint. */
 export interface Endpoint {
-  /** As the user wrote it; names the endpoint in results and errors. */
+  /** The endpoint as the user wrote it, for results and errors. */
   readonly text: string;
-  /** Host without brackets, or the path of a socket. */
+  /** Host without brackets, or the path of a Unix socket. */
   readonly host: string;
-  /** 0 for a socket. */
+  /** TCP port, or 0 for a Unix socket. */
   readonly port: number;
   readonly security: Security;
 }
 
-/** An endpoint is not written as `host:port` or one of the other forms. */
+/** Thrown for an endpoint that is not `host:port` or another supported form. */
 export class EndpointError extends Error {
   readonly endpoint: string;
 
@@ -36,7 +38,7 @@ const securityByScheme: Readonly<Record<string, Security>> = {
   unixs: 'tls',
 };
 
-/** Throws EndpointError. */
+/** Parses an endpoint. Throws EndpointError if it is malformed. */
 export function parseEndpoint(written: string): Endpoint {
   const text = written.trim();
   const socket = /^(unixs?):(?:\/\/)?(.+)$/.exec(text);
@@ -49,13 +51,13 @@ export function parseEndpoint(written: string): Endpoint {
   return { text, ...hostAndPort(text, schemed[2]!), security };
 }
 
-/** The target name of an endpoint for grpc-js. */
+/** Returns the grpc-js target name of an endpoint. */
 export function grpcTarget(endpoint: Pick<Endpoint, 'host' | 'port'>): string {
   if (endpoint.port === 0) return `unix:${endpoint.host}`;
   return `dns:${endpoint.host.includes(':') ? `[${endpoint.host}]` : endpoint.host}:${endpoint.port}`;
 }
 
-/** True when traffic to it stays on this machine, so that a proxy is never asked for it. */
+/** Returns true for a local endpoint, which is never reached through a proxy. */
 export function isLoopback({ host, port }: Endpoint): boolean {
   return port === 0 || host === 'localhost' || host === '::1' || host.startsWith('127.');
 }

@@ -7,25 +7,25 @@ function failure(status: number, details: string): RpcError {
 }
 
 describe('publicError', () => {
-  test("a failure with one of etcd's texts becomes a KvError, whatever its status", () => {
+  test('converts a failure with an etcd error message to a KvError, regardless of its status', () => {
     for (const [code, { message }] of Object.entries(kvErrors)) {
       expect(publicError(failure(Status.UNKNOWN, message))).toMatchObject({ name: 'KvError', code, message });
     }
   });
 
-  test('a failure with another text stays an RpcError with its status', () => {
+  test('keeps any other failure as an RpcError with its status', () => {
     const error = failure(Status.UNAVAILABLE, 'read ECONNRESET');
     expect(publicError(error)).toBe(error);
   });
 
-  test('an error that is no failed call stays what it is', () => {
+  test('leaves errors other than RpcError unchanged', () => {
     const reason = new Error('aborted by the caller');
     expect(publicError(reason)).toBe(reason);
   });
 });
 
 describe('errorText', () => {
-  test('errorText words errors as etcd does', () => {
+  test('errorText formats errors as etcd does', () => {
     expect(errorText(new KvError('compacted'))).toBe('etcdserver: mvcc: required revision has been compacted');
     expect(errorText(deadlineError({ endpoint: '', sent: false }))).toBe('context deadline exceeded');
     expect(errorText(failure(Status.INTERNAL, 'boom'))).toBe('rpc error: code = Internal desc = boom');

@@ -1,30 +1,29 @@
 /**
- * The errors that calls reject with, such as `RpcError`, `CompactedError` and `LeaseLostError`. A
- * text etcd knows becomes its KvError, whatever status it came with; everything else is an RpcError
- * that keeps status and text. What matters most after a failed write is whether it may have
- * happened: `sent` says when it cannot.
+ * The errors with which calls reject. A known etcd error message becomes a KvError regardless of
+ * its status. Any other failure is an RpcError, whose `sent` field shows whether a write may have
+ * been applied.
  */
 import { formatRpcError, KvError, kvErrorCodeOf, ResponseHeader, Status, type StatusCode } from '@quorate/proto';
 
-/** Where and how a call failed. */
+/** Details of a failed call. */
 export interface RpcFailure {
   readonly status: StatusCode;
-  /** The server's or the transport's text. */
+  /** The error message from the server or the transport. */
   readonly details: string;
-  /** The endpoint as configured; empty when none was reached. */
+  /** The endpoint as configured, or an empty string if none was reached. */
   readonly endpoint: string;
   /** False only when the request provably never left this process. */
   readonly sent: boolean;
 }
 
-/** More about a failure for people: stands in the error's message, behind the details. */
+/** A human-readable explanation that is appended to the error message. */
 interface Explained {
   readonly explanation?: string | undefined;
 }
 
 /**
- * A call failed with something other than one of etcd's errors: no member could be reached, say, or
- * time was up.
+ * A call failed with something other than an etcd error, such as a timeout or an unreachable
+ * cluster.
  */
 export class RpcError extends Error implements RpcFailure {
   readonly status: StatusCode;
@@ -44,8 +43,9 @@ export class RpcError extends Error implements RpcFailure {
 }
 
 /**
- * The client, or the embedded member, was closed before the call was answered; a write may have
- * happened. Loops over watches, keep-alives and leaders end without it.
+ * The client or embedded member was closed before the call completed, so a write may have been
+ * applied. Loops over watches, keep-alives and election leaders end normally instead of throwing
+ * it.
  */
 export class ClosedError extends RpcError {
   constructor({ details = 'the client is closed', sent = false }: { details?: string; sent?: boolean } = {}) {
@@ -54,14 +54,17 @@ export class ClosedError extends RpcError {
   }
 }
 
-/** A watch cannot go on: what it would be given next was compacted away. */
+/** A watch cannot continue because its next revision has been compacted. */
 export class CompactedError extends KvError {
   /**
    * The oldest available revision. To recover, read the state again, and watch from the revision
    * after that read.
    */
   readonly compactRevision: number;
-  /** Of the response that ended the watch: which member, in which term; its revision is 0. */
+  /**
+   * Header of the response that canceled the watch. It identifies the member and term; its revision
+   * is 0.
+   */
   readonly header: ResponseHeader;
 
   constructor(compactRevision: number, header: ResponseHeader = ResponseHeader.create()) {
@@ -73,36 +76,37 @@ export class CompactedError extends KvError {
 }
 
 /**
- * A watch cannot go on: the store lost its data, or was restored from an older backup. What helps
- * is the same as after a compaction: read the state again, and watch from the revision after that.
+ * A watch cannot continue because the cluster was wiped or restored from an older backup. Recover
+ * as after a compaction: read the state again, and watch from the revision after that read.
  */
 export class StoreReplacedError extends CompactedError {
   constructor(header: ResponseHeader, seenRevision: number) {
     super(1, header);
     this.name = 'StoreReplacedError';
     const now = `it is at revision ${header.revision}, and was at ${seenRevision}`;
-    this.message = `the store is another one, or was restored from an older backup: ${now}`;
+    this.message = `the cluster was wiped or restored from an older backup: ${now}`;
   }
 }
 
-/** A member refused or ended a watch for a reason that is none of etcd's errors. */
+/** A member rejected or canceled a watch for a reason that is not a known etcd error. */
 export class WatchCanceledError extends Error {
-  /** As the member put it; may be empty. */
+  /** The reason given by the member. It may be empty. */
   readonly reason: string;
 
   constructor(reason: string) {
-    super(reason === '' ? 'the member cancelled the watch' : reason);
+    super(reason === '' ? 'the member canceled the watch' : reason);
     this.name = 'WatchCanceledError';
     this.reason = reason;
   }
 }
 
-/** A lease has ended, or may have ended for all this process can know. */
+/** A lease has ended, or can no longer be assumed to be alive. */
 export class LeaseLostError extends Error {
   readonly lease: bigint;
   /**
-   * `gone`: a member said so · `expired`: no renewal was acknowledged within its time, by the local
-   * clock; `cause` is what renewals were refused with, if they were.
+   * `gone` if a member reported that the lease does not exist. `expired` if no renewal was
+   * acknowledged within the TTL by the local clock; `cause` is then the error that renewals were
+   * rejected with, if any.
    */
   readonly kind: 'gone' | 'expired';
   /** @deprecated Use {@link kind}. */
@@ -117,10 +121,10 @@ export class LeaseLostError extends Error {
   }
 }
 
-/** The text for "time is up", the same as etcd's clients print. */
+/** The timeout message, identical to that of etcd's clients. */
 export const deadlineText = 'context deadline exceeded';
 
-/** Time was up before an answer came; `cause` is the last thing that went wrong on the way. */
+/** Creates a timeout error. `cause` is the last failure before the deadline. */
 export function deadlineError(
   failure: Explained & { readonly endpoint: string; readonly sent: boolean; readonly cause?: unknown },
 ): RpcError {
@@ -131,31 +135,33 @@ export function deadlineError(
   );
 }
 
-/** No connection came about in time. */
+/** Creates the error for a connection attempt that timed out. */
 export function dialTimeout(endpoint: string, timeoutMs: number): RpcError {
   const details = `no connection within ${Math.round(timeoutMs)} ms`;
   return new RpcError({ status: Status.UNAVAILABLE, details, endpoint, sent: false });
 }
 
-/** The member ended a call without an answer, as one does that goes down. */
+/**
+ * Creates the error for a call that the member ended without a response, as it does on shutdown.
+ */
 export function endedByMember(endpoint: string, cause?: unknown): RpcError {
   const details = 'the member ended the call';
   return new RpcError({ status: Status.UNAVAILABLE, details, endpoint, sent: true }, { cause });
 }
 
-/** True when this side gave up waiting for an answer. */
+/** Returns true for a client-side timeout. */
 export function isLate(failure: unknown): boolean {
   return failure instanceof RpcError && failure.details === deadlineText;
 }
 
-/** The error a caller sees: KvError for texts of etcd, otherwise the RpcError itself. */
+/** Converts an RpcError with a known etcd message to a KvError. Returns other errors unchanged. */
 export function publicError(error: unknown): unknown {
   if (!(error instanceof RpcError)) return error;
   const code = kvErrorCodeOf(error.details);
   return code === undefined ? error : new KvError(code, { cause: error });
 }
 
-/** One line for people, the way etcd's tools word it. */
+/** Formats an error on one line, as etcd's tools do. */
 export function errorText(error: unknown): string {
   if (error instanceof KvError) return error.message;
   if (error instanceof RpcError) {

@@ -1,10 +1,8 @@
 /**
- * The transport over @grpc/grpc-js: one HTTP/2 connection per endpoint and client, raw Buffers in
- * and out (the codecs live a layer above). Turns grpc-js' errors into RpcError and decides whether
- * a failed request was provably never sent.
+ * The @grpc/grpc-js transport, which carries encoded messages over HTTP/2. It converts grpc-js
+ * errors to RpcError and determines whether a failed request was provably never sent.
  *
- * grpc-js is loaded with the first connection: its modules take 40 ms, and who embeds a member or
- * asks a command for help has none.
+ * grpc-js takes 40 ms to load, so it is imported on the first connection.
  */
 import { isIP } from 'node:net';
 import type * as GrpcJs from '@grpc/grpc-js';
@@ -21,13 +19,16 @@ import { ReadAhead } from './read-ahead.ts';
 import { systemEnvironment } from './system.ts';
 import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from './transport-options.ts';
 
-/** Channels over grpc-js with these settings. */
+/** Returns a transport based on @grpc/grpc-js, for the client's `transport` option. */
 export function grpcTransport(options: GrpcOptions = {}): OpenChannel {
   const settings = settingsOf(options);
   return (endpoint) => new LazyChannel(() => grpcChannel(endpoint, settings));
 }
 
-/** Loads grpc-js. Rejects with TypeError for a proxy that is none, with Error for certificates. */
+/**
+ * Loads grpc-js and creates a channel. Rejects with TypeError for an invalid proxy, and with Error
+ * for invalid certificates.
+ */
 export async function grpcChannel(endpoint: Endpoint, settings: TransportSettings): Promise<Channel> {
   return new GrpcChannel(await import('@grpc/grpc-js'), endpoint, settings);
 }
@@ -54,7 +55,7 @@ class GrpcChannel implements Channel {
     this.#connections = new GrpcConnections(() => new grpc.Client(grpcTarget(proxy ?? endpoint), credentials, options));
   }
 
-  /** For everything but unary calls. */
+  /** The connection used for everything except unary calls. */
   get #client(): Client {
     return this.#connections.first;
   }
@@ -71,7 +72,7 @@ class GrpcChannel implements Channel {
       const abort = (): void => reject(signal?.reason);
       const look = (error?: Error): void => {
         if (signal?.aborted === true) return;
-        // Asking a closed channel to connect would have it do so.
+        // A closed channel would still connect if asked to.
         const state = error === undefined ? channel.getConnectivityState(!this.#isClosed) : undefined;
         if (state === connectivityState.CONNECTING || state === connectivityState.IDLE) {
           channel.watchConnectivityState(state, deadline, look);
@@ -161,7 +162,7 @@ class GrpcChannel implements Channel {
     const status = (error.code ?? Status.UNKNOWN) as StatusCode;
     const sent = !neverSent(error);
     if (status === Status.DEADLINE_EXCEEDED) return deadlineError({ endpoint, sent, cause: error });
-    // Nobody here cancelled.
+    // The client did not cancel the call, so the member did.
     if (status === Status.CANCELLED && error.details === 'Call cancelled') return endedByMember(endpoint, error);
     const details = sent ? error.details : this.#reasonOf(error.details);
     return new RpcError({ status, details, endpoint, sent }, { cause: error });
@@ -169,9 +170,9 @@ class GrpcChannel implements Channel {
 
   #reasonOf(details: string): string {
     const reason = connectionFailure(lastErrorOf(details));
-    // grpc-js' text for a connection that was closed before a word of HTTP/2 came.
+    // grpc-js reports this when the connection closes before the first HTTP/2 frame.
     if (!this.#isSecure && reason.startsWith('Failed to connect')) return closedAtOnce;
-    // grpc-js keeps to itself what a proxy answered.
+    // grpc-js does not expose the proxy's response.
     if (reason !== 'undefined' || this.#proxy === undefined) return reason;
     return `no connection through the proxy ${this.#proxy.host}:${this.#proxy.port}`;
   }
@@ -183,7 +184,7 @@ class GrpcChannel implements Channel {
   }
 }
 
-/** Also when it was aborted between the decision to make a call and the call. */
+/** Calls `cancel` on abort, or immediately if the signal is already aborted. */
 function onAbort(signal: AbortSignal | undefined, cancel: () => void): void {
   if (signal?.aborted === true) cancel();
   else signal?.addEventListener('abort', cancel, { once: true });
@@ -194,8 +195,8 @@ function asIs(bytes: Buffer): Buffer {
 }
 
 /**
- * grpc-js fails a call before it has a connection with one of these texts, and only then; a refused
- * stream is one the server promises not to have looked at (RFC 9113, 8.7).
+ * grpc-js uses these messages only for calls that fail before it has a connection, and for refused
+ * streams, which the server guarantees it did not process (RFC 9113, section 8.7).
  */
 function neverSent({ code, details }: ServiceError): boolean {
   return (
@@ -205,8 +206,8 @@ function neverSent({ code, details }: ServiceError): boolean {
 }
 
 /**
- * Drops grpc-js' framing around the reason: "No connection established. Last error: Error: X.
- * Resolution note: ".
+ * Extracts X from the grpc-js message "No connection established. Last error: Error: X. Resolution
+ * note: ".
  */
 function lastErrorOf(details: string): string {
   return /Last error: (?:Error: )?(.*?)\. Resolution note:/s.exec(details)?.[1] ?? details;
@@ -225,24 +226,21 @@ function channelOptions(settings: TransportSettings): ChannelOptions {
     'grpc.max_receive_message_length': responseBytesMax,
     // The client checks request sizes itself, before anything is sent.
     'grpc.max_send_message_length': -1,
-    // A member that restarts is back within seconds; the default of up to two minutes would outlive
-    // every caller's patience.
+    // A restarting member is back within seconds. The default backoff of up to two minutes would
+    // exceed most timeouts.
     'grpc.initial_reconnect_backoff_ms': 100,
     'grpc.max_reconnect_backoff_ms': 2_000,
-    // Clients in one process must not share connections: closing one, or its keepalive, is its own
-    // business.
+    // Clients in one process must not share connections, because each has its own lifetime and
+    // keepalive settings.
     'grpc.use_local_subchannel_pool': 1,
     'grpc.service_config_disable_resolution': 1,
     'grpc.enable_channelz': 0,
-    // grpc-js reads other variables than etcd's clients do.
+    // grpc-js reads different proxy environment variables than etcd's clients do.
     'grpc.enable_http_proxy': 0,
   };
 }
 
-/**
- * The options that grpc-js derives from its own proxy variables: it connects to the proxy, which
- * opens a tunnel to the endpoint.
- */
+/** Returns the options that make grpc-js tunnel to the endpoint through an HTTP proxy. */
 function throughProxy({ credentials }: ProxyAddress, endpoint: Endpoint): ChannelOptions {
   const target = grpcTarget(endpoint);
   return {
@@ -271,8 +269,8 @@ function credentialsFor(
 }
 
 /**
- * TLS names servers in its handshake, but not by address (RFC 6066, section 3): Node.js warns when
- * one is given, and grpc-js always gives one. The certificate is checked against the host.
+ * Disables SNI, which must not contain an IP address (RFC 6066, section 3): grpc-js always sets it,
+ * and Node.js then warns. The certificate is still verified against the host.
  */
 function withoutServerName(secure: GrpcJs.ChannelCredentials): GrpcJs.ChannelCredentials {
   const create = secure._createSecureConnector.bind(secure);

@@ -1,13 +1,13 @@
 /**
- * The connections of grpc-js to one endpoint: one, and more for as long as more unary calls wait
- * for their answers than one can take. Calls that wait behind others could wait for good: some end
- * only when a later one did something, as a lock that is waited for.
+ * The grpc-js connections to one endpoint. Extra connections are opened while more unary calls are
+ * in flight than one can carry. Queuing them instead could deadlock, because a call such as a lock
+ * request may depend on a later call.
  */
 import type { Client } from '@grpc/grpc-js';
 
 /**
- * Node.js 24 closes a connection on which more than 5,000 frames wait to be written, as those of
- * calls above the server's limit of concurrent streams do.
+ * Maximum unary calls per connection. Node.js 24 closes a connection with more than 5,000 pending
+ * frames, and calls above the server's concurrent stream limit count toward that.
  */
 const callsMax = 4_000;
 
@@ -17,7 +17,7 @@ interface Connection {
 }
 
 export class GrpcConnections {
-  /** Kept until all are closed. */
+  /** The permanent connection, which stays open until `close`. */
   readonly first: Client;
   readonly #open: () => Client;
   readonly #connections: Connection[];
@@ -28,7 +28,7 @@ export class GrpcConnections {
     this.#connections = [{ client: this.first, callCount: 0 }];
   }
 
-  /** Begins a unary call, which must call `onEnd` once when it is over. */
+  /** Starts a unary call, which must call `onEnd` exactly once when it completes. */
   begin<T>(call: (client: Client, onEnd: () => void) => T): T {
     const connection = this.#connections.find(({ callCount }) => callCount < callsMax) ?? this.#add();
     connection.callCount++;

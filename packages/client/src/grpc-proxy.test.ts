@@ -10,16 +10,14 @@ afterEach(() => {
   for (const cleanup of cleanups.splice(0).reverse()) cleanup();
 });
 
-/** A member that answers every read; returns its port. */
+/** Starts a member that responds to every read, and returns its port. */
 async function member(): Promise<number> {
   const { server, port } = await startRangeServer();
   cleanups.push(() => server.forceShutdown());
   return port;
 }
 
-/**
- * Leads every tunnel to `port`, or refuses them without one. `asked` is where clients want to go.
- */
+/** Tunnels every request to `port`, or rejects it if there is none. `asked` records the targets. */
 async function proxy(port: number | undefined): Promise<{ url: string; asked: (string | undefined)[] }> {
   const asked: (string | undefined)[] = [];
   const server: HttpServer = createServer();
@@ -42,7 +40,7 @@ async function proxy(port: number | undefined): Promise<{ url: string; asked: (s
   return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, asked };
 }
 
-/** For a name that does not exist, so that only the proxy can be reached. */
+/** Uses a host name that does not resolve, so that it is reachable only through the proxy. */
 function clientBehind(url: string): Client {
   process.env['HTTPS_PROXY'] = url;
   cleanups.push(() => delete process.env['HTTPS_PROXY']);
@@ -51,13 +49,13 @@ function clientBehind(url: string): Client {
   return client;
 }
 
-test('a client reaches a member through the proxy of its environment', async () => {
+test('connects through the proxy set in the environment', async () => {
   const { url, asked } = await proxy(await member());
   expect((await clientBehind(url).kv.get('k')).kvs).toEqual([]);
   expect(asked).toEqual(['db.invalid:2379']);
 });
 
-test('a proxy that refuses is named', async () => {
+test('names the proxy when it rejects the tunnel', async () => {
   const { url } = await proxy(undefined);
   const refused = clientBehind(url).kv.get('k', {}, { retry: 'never' });
   await expect(refused).rejects.toMatchObject({

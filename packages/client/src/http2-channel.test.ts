@@ -8,7 +8,7 @@ import { expect, test, vi } from 'vitest';
 import { parseEndpoint } from './endpoint.ts';
 import { Http2Channel } from './http2-channel.ts';
 
-test('a server that was pinged too often is pinged half as often from then on', async () => {
+test('doubles the ping interval after the server reports too many pings', async () => {
   const clock = new ManualClock();
   const server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -42,7 +42,7 @@ test('a server that was pinged too often is pinged half as often from then on', 
   clock.advance(1_999);
   await new Promise((resolve) => second.ping(resolve));
   expect(pings).toBe(0);
-  // The server's own ping was heard, so the interval begins again.
+  // The server's own ping counts as traffic and restarts the interval.
   const pingedLater = once(second, 'ping');
   clock.advance(2_000);
   await pingedLater;

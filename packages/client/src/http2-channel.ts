@@ -1,7 +1,7 @@
 /**
- * The transport over the HTTP/2 that members speak among themselves: one connection per endpoint
- * and client, raw Buffers in and out (the codecs live a layer above). Errors have the statuses and
- * texts of grpc-js, which programs know.
+ * The built-in transport, which carries encoded messages over the same HTTP/2 implementation that
+ * members use. Its errors have the same statuses and messages as those of grpc-js, for
+ * compatibility.
  */
 import { Status } from '@quorate/proto';
 import {
@@ -20,15 +20,15 @@ import { deadlineError, dialTimeout, endedByMember, RpcError } from './errors.ts
 import { ReadAhead } from './read-ahead.ts';
 import { systemClock } from './system.ts';
 
-/** Options of the connection, beside the callbacks of the channel. */
+/** Connection options, excluding the callbacks that the channel supplies. */
 export interface Http2Parts {
   readonly options: Omit<ConnectOptions, 'onReady' | 'onClosed' | 'onTooManyPings'>;
   readonly limits: H2Limits;
-  /** For people, why a connection did not come about. */
+  /** Builds the error message for a failed connection attempt. */
   readonly explain: (reason: string, error: Error | undefined) => string;
 }
 
-/** A call right after a refused connection is not worth another one, milliseconds. */
+/** Calls within this many milliseconds of a refused connection fail without reconnecting. */
 const refusedMs = 50;
 
 export class Http2Channel implements Channel {
@@ -37,12 +37,12 @@ export class Http2Channel implements Channel {
   #connection: RpcConnection | undefined;
   #isReady = false;
   #isClosed = false;
-  /** Why there is no connection. */
+  /** Reason why there is no connection. */
   #refusal = 'the channel is closed';
   #refusedAtMs = Number.NEGATIVE_INFINITY;
-  /** Grows when the server says that it is pinged too often. */
+  /** Doubles whenever the server reports too many pings. */
   #pingIntervalMs: number;
-  /** Called when the outcome of a connection is known. */
+  /** Callbacks to run when a connection attempt ends. */
   readonly #wakers = new Set<() => void>();
 
   constructor(endpoint: Endpoint, parts: Http2Parts) {
@@ -127,7 +127,9 @@ export class Http2Channel implements Channel {
     this.#connection = connection;
   }
 
-  /** The connection takes no more calls; it ends those under way itself. */
+  /**
+   * Handles a connection that accepts no more calls. The connection itself ends those in flight.
+   */
   #lost(connection: RpcConnection, reason: string, error: Error | undefined): void {
     if (this.#connection !== connection) return;
     this.#connection = undefined;
@@ -145,7 +147,7 @@ export class Http2Channel implements Channel {
     for (const wake of [...this.#wakers]) wake();
   }
 
-  /** Connects for a call; resolves to what the call has left of its limits. */
+  /** Connects for a call, and resolves with the attempt adjusted to its remaining timeout. */
   async #reach(attempt: Attempt): Promise<Attempt> {
     const { timeoutMs, signal } = attempt;
     const endpoint = this.#endpoint.text;
@@ -185,7 +187,7 @@ export class Http2Channel implements Channel {
 
   readonly #answered = (answer: Answer, status: RpcStatus, end: CallEnd): void => {
     const { attempt, question } = answer;
-    // Requests that the member did not process are sent once more, as every library of gRPC does.
+    // Retry once if the member did not process the request, like gRPC's transparent retry.
     if (end === 'untouched' && !answer.isRepeated && attempt.signal?.aborted !== true) {
       answer.isRepeated = true;
       this.#askLater(answer);
@@ -234,7 +236,7 @@ export class Http2Channel implements Channel {
   }
 }
 
-/** The question behind a promise. */
+/** A request and the callbacks that settle its promise. */
 interface Question {
   readonly path: string;
   readonly request: Buffer;
@@ -242,9 +244,7 @@ interface Question {
   readonly reject: (error: unknown) => void;
 }
 
-/**
- * A call with one answer. Fields are private by keyword and not by #, which costs less per object.
- */
+/** A unary call. It uses `private` instead of `#` fields, which cost more per object. */
 class Answer implements CallListener {
   readonly question: Question;
   attempt: Attempt;
@@ -260,7 +260,7 @@ class Answer implements CallListener {
     this.failed = failed;
   }
 
-  /** Has the signal end the call. */
+  /** Cancels the call when the signal is aborted. */
   cancelWith(signal: AbortSignal, call: RpcCall): void {
     const cancel = (): void => call.cancel();
     if (signal.aborted) cancel();
@@ -286,7 +286,7 @@ class Answer implements CallListener {
 const noMessage: RpcStatus = { code: Status.UNIMPLEMENTED, message: 'No message received' };
 const tooManyMessages: RpcStatus = { code: Status.UNIMPLEMENTED, message: 'Too many responses received' };
 
-/** The error text of grpc-js for an error found on this side. */
+/** Translates a client-side error to the message that grpc-js would report. */
 function detailsOf(message: string, end: CallEnd): string {
   if (end === 'untouched') return 'Stream refused by server';
   if (end === 'lost') return /^(?:read|write) E/.test(message) ? message : 'Connection dropped';

@@ -7,7 +7,7 @@ import { http2Channel } from './http2-transport.ts';
 import { ca, serverCert, serverKey } from './testing/certificates.ts';
 import { settingsOf } from './transport-options.ts';
 
-test('a member that wants to negotiate TLS again is refused', async () => {
+test('rejects TLS renegotiation by the member', async () => {
   const server = createServer({ cert: serverCert, key: serverKey, maxVersion: 'TLSv1.2', ALPNProtocols: ['h2'] });
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const { port } = server.address() as AddressInfo;
@@ -18,7 +18,7 @@ test('a member that wants to negotiate TLS again is refused', async () => {
   await once(member, 'data');
   const refused = new Promise((resolve) => member.once('error', resolve));
   member.renegotiate({}, () => {
-    // The error tells.
+    // The resulting error is checked below.
   });
   expect(await refused).toMatchObject({ code: 'ERR_SSL_NO_RENEGOTIATION' });
   end.abort();

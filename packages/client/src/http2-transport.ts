@@ -1,4 +1,4 @@
-/** Channels over this project's own HTTP/2 client: their settings, TLS, and why they fail. */
+/** Configures channels of the built-in HTTP/2 transport, including TLS and error messages. */
 import { silentLogger } from '@quorate/base';
 import { backgroundClock } from '@quorate/base/node';
 import { h2ClientContext, h2ConnectOptions, h2Limits, type SecureOptions } from '@quorate/rpc/client';
@@ -8,10 +8,10 @@ import { type Endpoint, grpcTarget } from './endpoint.ts';
 import { Http2Channel } from './http2-channel.ts';
 import { isSecure, type TlsOptions, type TransportSettings } from './transport-options.ts';
 
-/** A connection that takes longer is replaced; calls time out earlier. */
+/** A connection attempt is abandoned after this long. Calls time out earlier. */
 const connectTimeoutMs = 20_000;
 
-/** Throws Error for certificates that cannot be used. */
+/** Creates a channel. Throws if the certificates are invalid. */
 export function http2Channel(endpoint: Endpoint, settings: TransportSettings): Channel {
   const { keepaliveTimeMs, keepaliveTimeoutMs, responseBytesMax } = settings;
   const tls = isSecure(endpoint, settings) ? secureOptions(settings.tls) : undefined;
@@ -27,7 +27,7 @@ export function http2Channel(endpoint: Endpoint, settings: TransportSettings): C
       connectTimeoutMs,
       sleepsWhenIdle: true,
     },
-    // A program has room for the answers that it asked for.
+    // A client does not limit the memory of responses that it has requested.
     limits: { ...h2Limits, heldBytesMax: Number.POSITIVE_INFINITY },
     explain: (reason, error) => explain(endpoint, tls !== undefined, reason, error),
   });
@@ -46,7 +46,7 @@ function explain(endpoint: Endpoint, secure: boolean, reason: string, error: Err
   if ((error as NodeJS.ErrnoException).syscall === 'getaddrinfo') {
     return `Name resolution failed for target ${grpcTarget(endpoint)}`;
   }
-  // A name with several addresses has an error for each.
+  // A host name with several addresses yields one error per address.
   const { message } = error instanceof AggregateError ? (error.errors.at(-1) as Error) : error;
   return connectionFailure(message);
 }

@@ -1,5 +1,5 @@
 /**
- * The client of a cluster, as `quorate/client` and `quorate` export it.
+ * The cluster client, exported by `quorate/client` and `quorate`.
  *
  * @module client
  */

@@ -1,4 +1,4 @@
-/** Parts of the client for other packages of this repository; programs need none of them. */
+/** Client internals for the other packages in this repository. Not part of the public API. */
 
 export { endOfPrefix, toBuffer } from './bytes.ts';
 export { type BidiCall, type Caller, callNames } from './call.ts';

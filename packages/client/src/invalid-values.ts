@@ -1,17 +1,17 @@
 /**
- * Reports stored values that cannot be read, such as broken JSON, so that loops over others go on.
+ * Reports stored values that cannot be decoded, such as malformed JSON, without ending the loop.
  */
 import { errorText } from './errors.ts';
 import { callListener, warn } from './listener.ts';
 
-/** Of one loop; a prefix may have thousands of values that are of another kind. */
+/** Maximum warnings per loop. A prefix may contain thousands of values in another format. */
 const warningsMax = 10;
 
 export class InvalidValues {
   readonly #onInvalid: ((error: unknown) => void) | undefined;
   #warnings = 0;
 
-  /** Without a function, there are a few warnings of the process. */
+  /** Without a callback, the first few errors are emitted as process warnings. */
   constructor(onInvalid: ((error: unknown) => void) | undefined) {
     this.#onInvalid = onInvalid;
   }
@@ -19,6 +19,6 @@ export class InvalidValues {
   report(error: unknown): void {
     if (this.#onInvalid !== undefined) callListener(this.#onInvalid, error);
     else if (++this.#warnings < warningsMax) warn(errorText(error));
-    else if (this.#warnings === warningsMax) warn(`${errorText(error)}; onInvalid is told of further ones`);
+    else if (this.#warnings === warningsMax) warn(`${errorText(error)}; set onInvalid to receive further errors`);
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Keeps one lease alive: decides when it is renewed, which is every third of its TTL, and when it
- * counts as lost; this ends sessions, with the locks and elections that depend on them. Two
- * callers that keep the same lease share one renewal.
+ * Keeps one lease alive by renewing it every third of its TTL, and decides when it is lost, which
+ * ends the sessions, locks and elections that depend on it. Callers that keep the same lease alive
+ * share its renewals.
  */
 import type { Clock, Timer } from '@quorate/base';
 import type { LeaseKeepAliveResponse } from '@quorate/proto';
@@ -9,78 +9,83 @@ import { ClosedError, LeaseLostError } from './errors.ts';
 import { callListener } from './listener.ts';
 import { Mailbox } from './mailbox.ts';
 
-/** How to keep a lease alive. */
+/** Options of {@link Lease.keepAlive}. */
 export interface KeepAliveOptions {
   /**
-   * Until when the lease lives for sure, in milliseconds of the client's clock: when its grant was
-   * sent plus its TTL. Not known by default, and then the lease is not called alive before the
-   * first renewal was answered.
+   * Time until which the lease is known to be alive, in milliseconds on the client's monotonic
+   * clock: the time at which its grant was sent plus its TTL. Without it, the lease is not
+   * considered alive until the first renewal is acknowledged.
    */
   readonly validUntilMs?: number;
-  /** Aborting stops the renewals; who reads the answers gets the signal's reason. */
+  /** Stops the renewals when aborted. A reader of the responses gets the signal's reason. */
   readonly signal?: AbortSignal;
   /**
-   * Called when renewing is refused, for example because the password was changed, and with
-   * undefined when it works again. Renewing is tried again until the lease's time is up.
+   * Called with the error when a renewal is rejected, for example after a password change, and with
+   * undefined on recovery. Renewals are retried until the lease expires.
    */
   readonly onProblem?: (problem: unknown) => void;
 }
 
 /**
- * A lease that is kept alive. May be read: gives the answers to renewals (the newest 16 that were
- * not read), ends when stopped or the client is closed, and fails with LeaseLostError when the
- * lease is lost.
+ * A lease that is being renewed. Iterating over it yields the renewal responses, of which the
+ * newest 16 are buffered. Iteration ends when it is stopped or the client is closed, and throws
+ * LeaseLostError when the lease is lost.
  */
 export interface KeepAlive extends AsyncIterable<LeaseKeepAliveResponse> {
   readonly id: bigint;
   /**
-   * True when the lease is certainly alive now. Checks the wall clock too: the monotonic one stops
-   * while a machine sleeps, but its leases expire. A wall clock put forward makes this false until
-   * the next renewal.
+   * True if the lease is certainly alive now. This also checks the wall clock, because the
+   * monotonic clock stops while the host is suspended. If the wall clock jumps forward, this is
+   * false until the next renewal.
    */
   readonly isAlive: boolean;
-  /** Until when, in milliseconds of the client's clock; undefined before anything is known. */
+  /**
+   * Time until which the lease is known to be alive, in milliseconds on the client's monotonic
+   * clock, or undefined if that is not known yet.
+   */
   readonly validUntilMs: number | undefined;
   /**
-   * Aborted as soon as the lease is lost, or can be kept no more. The reason is LeaseLostError, or
-   * ClosedError when the client was closed; what the first renewal was refused with, when nothing
-   * is known of the lease. Not aborted by {@link stop}.
+   * Aborted as soon as the lease is lost or can no longer be renewed, but not by {@link stop}. The
+   * reason is a LeaseLostError, a ClosedError if the client was closed, or the error of the first
+   * renewal if the lease's expiry was still unknown.
    */
   readonly lost: AbortSignal;
-  /** Stops renewing; the lease ends with its TTL. */
+  /** Stops renewing the lease, which then expires after its TTL. */
   stop(): void;
 }
 
-/** Answers kept for a reader that is late. */
+/** Maximum responses buffered for a slow reader. */
 const answersMax = 16;
 /**
- * How long a renewal may stay unanswered, however long the lease: longer than a member looks for a
- * leader.
+ * Maximum wait for a renewal response, regardless of the TTL. It is longer than a member waits for
+ * a leader.
  */
 const answerMaxMs = 10_000;
 
-/** The stream shared by all renewals, as one renewal sees it. */
+/** A renewal's interface to the shared keep-alive stream. */
 export interface RenewalHost {
-  /** False when there is no stream now; then the next stream renews. */
+  /**
+   * Sends a renewal. Returns false if there is no stream; the next stream then renews the lease.
+   */
   send(): boolean;
   stalled(): void;
   over(): void;
 }
 
-/** One lease: when it was renewed, when it has to be again. */
+/** The renewal schedule and expiry of one lease. */
 export class LeaseRenewal {
   readonly id: bigint;
   readonly clock: Clock;
   readonly holders: Set<Holder> = new Set();
   readonly #host: RenewalHost;
   validUntilMs: number | undefined;
-  /** The same moment on the clock of the wall. */
+  /** `validUntilMs` in wall-clock time. */
   #validUntilWallMs = 0;
-  /** A third of the TTL, or as much as is known of it. */
+  /** Renewal interval: a third of the TTL, or an estimate until the TTL is known. */
   pauseMs: number = answerMaxMs;
-  /** Why it was not renewed last; undefined when it was. */
+  /** Error of the last renewal, or undefined if it succeeded. */
   #refusal: unknown;
-  /** When the renewal under way was sent; undefined when none is. */
+  /** Send time of the renewal in flight, or undefined if there is none. */
   #sentMs: number | undefined;
   #next: Timer | undefined;
   #end: Timer | undefined;
@@ -91,18 +96,18 @@ export class LeaseRenewal {
     this.#host = host;
   }
 
-  /** True when it lives for sure, by both clocks. */
+  /** True if the lease is alive by both the monotonic and the wall clock. */
   get isAlive(): boolean {
     const { clock, validUntilMs } = this;
     return validUntilMs !== undefined && clock.nowMs() < validUntilMs && clock.wallMs() < this.#validUntilWallMs;
   }
 
-  /** True when it was renewed and will be again. */
+  /** True if a renewal is scheduled or in flight. */
   get isWaiting(): boolean {
     return this.#next !== undefined;
   }
 
-  /** Nothing when one is under way or there is no stream. */
+  /** Sends a renewal, unless one is in flight or there is no stream. */
   renew(): void {
     if (this.#sentMs !== undefined || !this.#host.send()) return;
     this.#sentMs = this.clock.nowMs();
@@ -121,13 +126,13 @@ export class LeaseRenewal {
     const ttlMs = response.ttl * 1_000;
     this.pauseMs = ttlMs / 3;
     this.#lives(sentMs + ttlMs);
-    // An answer may come so late that the lease is lost already.
+    // The response may have arrived after the lease expired.
     if (this.holders.size === 0) return;
     for (const holder of this.holders) holder.answered(response);
     this.#after(Math.max(sentMs + this.pauseMs - this.clock.nowMs(), 0), () => this.renew());
   }
 
-  /** It lives until then, as its grant told. */
+  /** Records the expiry time known from the grant. */
   granted(untilMs: number): void {
     const leftMs = untilMs - this.clock.nowMs();
     if (this.validUntilMs === undefined) this.pauseMs = Math.min(this.pauseMs, Math.max(leftMs, 0) / 3);
@@ -140,7 +145,7 @@ export class LeaseRenewal {
     this.#next = undefined;
   }
 
-  /** It may be renewed later, if it is known to live until then. */
+  /** Handles a rejected renewal, which is retried only if the lease's expiry time is known. */
   refused(refusal: unknown): void {
     if (refusal instanceof ClosedError || this.validUntilMs === undefined) this.fail(refusal);
     else this.#problem(refusal);
@@ -189,7 +194,7 @@ export class LeaseRenewal {
   }
 }
 
-/** One caller's interest in a lease. */
+/** One caller's handle to a lease that is being renewed. */
 export class Holder implements KeepAlive {
   readonly onProblem: KeepAliveOptions['onProblem'];
   readonly #renewal: LeaseRenewal;
@@ -217,7 +222,8 @@ export class Holder implements KeepAlive {
   }
 
   get isAlive(): boolean {
-    // Asked of the clocks: a process that was stopped finds out here before its timers run.
+    // Check the clocks directly, because a process that was paused gets here before its timers
+    // fire.
     return !this.#lost.signal.aborted && this.#renewal.isAlive;
   }
 

@@ -1,7 +1,4 @@
-/**
- * The KV service: get, put, delete, transactions, compaction; typed values are in `values.ts`.
- * Every method is one call; the messages themselves are in `client.rpc.kv`.
- */
+/** The KV service: get, put, delete, transactions and compaction. Each method makes one call. */
 import {
   type CompactionResponse,
   type DeleteRangeResponse,
@@ -29,7 +26,8 @@ import type { Transaction } from './txn.ts';
 const { range, rangeStream, put, deleteRange, txn, compact } = kvService.methods;
 
 /**
- * Reads and writes keys. Keys and values are text (UTF-8) or bytes; answers have bytes.
+ * Reads and writes keys. Keys and values are passed as UTF-8 strings or bytes, and returned as
+ * bytes.
  *
  * @example
  * ```ts
@@ -39,7 +37,7 @@ const { range, rangeStream, put, deleteRange, txn, compact } = kvService.methods
  * ```
  */
 export class Kv {
-  /** @internal Of transactions that met a conflict. */
+  /** @internal Queues for transactions that have conflicted. */
   readonly turns: Turns;
   readonly #caller: Caller;
 
@@ -59,9 +57,10 @@ export class Kv {
   }
 
   /**
-   * Reads keys in parts, so that nobody holds a large range as a whole: each part has the next keys
-   * in `kvs`, and the last one the header, `count` and `more`. All are of one revision. Keys come
-   * in their own order; another one and filters by revision are refused. Of etcd, 3.7 has it.
+   * Streams a range in chunks, so that neither side holds all of it in memory. Each chunk has the
+   * next keys in `kvs`, and the last one has the header, `count` and `more`. All chunks are from
+   * one revision, in key order; other sort orders and revision filters are rejected. With etcd,
+   * this requires version 3.7.
    *
    * @example
    * ```ts
@@ -90,7 +89,7 @@ export class Kv {
     }
   }
 
-  /** Deletes a key or a range of keys; deleting nothing is no error. */
+  /** Deletes a key or a range of keys. Succeeds even if no key matches. */
   delete(key: Bytes, options?: DeleteOptions, call?: CallOptions): Promise<ResponseWithHeader<DeleteRangeResponse>> {
     try {
       return ask(this.#caller, deleteRange, deleteRequest(key, options), callAmong(options, call));
@@ -100,7 +99,8 @@ export class Kv {
   }
 
   /**
-   * All comparisons true: `success`, otherwise `failure`; the parts come from `compare` and `op`.
+   * Runs `success` if all comparisons hold, and `failure` otherwise. Build the request with
+   * `compare` and `op`.
    */
   async txn(request: Transaction, call?: CallOptions, ...extra: never[]): Promise<ResponseWithHeader<TxnResponse>> {
     checkArgumentCount('txn(request, options)', extra);
@@ -108,8 +108,8 @@ export class Kv {
   }
 
   /**
-   * Forgets history before `revision`. With `physical`, answers only when the space is free for
-   * reuse.
+   * Discards the history before `revision`. With `physical`, resolves only when the space can be
+   * reused.
    */
   async compact(
     revision: number,

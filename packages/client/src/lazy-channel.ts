@@ -1,6 +1,6 @@
 /**
- * A channel whose transport is loaded when it is first connected, so that a program that connects
- * to nothing does not load it.
+ * A channel that loads its transport on first use, so that a process that never connects does not
+ * pay for it.
  */
 import type { Attempt, BidiStream, Channel } from './channel.ts';
 
@@ -34,7 +34,7 @@ export class LazyChannel implements Channel {
   }
 
   bidiStream(path: string, attempt: Attempt): BidiStream {
-    if (this.#channel === undefined) throw new Error('a channel has to be connected before its first stream');
+    if (this.#channel === undefined) throw new Error('a channel must be connected before its first stream');
     return this.#channel.bidiStream(path, attempt);
   }
 

@@ -1,13 +1,10 @@
 /**
- * Sends the renewals of all leases of a client over one stream; when each is due, and when it
- * counts as lost: `keep-alive.ts`. A stream that breaks, or on which a renewal stays unanswered
- * for a third of its TTL, is replaced by one to another endpoint, where all are renewed at once. A
- * refusal, of a login for example, does not end a lease either: renewing is tried again until its
- * time is up.
+ * Sends all lease renewals of a client over one stream. If the stream breaks, or a renewal gets no
+ * response for a third of its TTL, all leases are renewed immediately on another endpoint. A
+ * rejection, such as a failed login, is retried until the lease expires.
  *
- * A lease counts as alive until its TTL has passed since the last answered renewal was *sent*, by
- * the local clock. A member may count longer; then the lease is called lost although it lingers,
- * never the other way round.
+ * A lease is considered alive for its TTL after the last acknowledged renewal was *sent*, by the
+ * local clock. It may therefore be reported lost while it still exists, but never the reverse.
  */
 import { KvError, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse, leaseService } from '@quorate/proto';
 import { isConnectionLost } from './bidi.ts';
@@ -20,17 +17,17 @@ type Call = BidiCall<LeaseKeepAliveRequest, LeaseKeepAliveResponse>;
 
 const { leaseKeepAlive } = leaseService.methods;
 
-/** Logins are expensive for the members, so a refused one is not tried again more often. */
+/** Maximum delay after a rejection. It is long because logins are expensive for the members. */
 const retryMaxMs = 5_000;
 
-/** The renewals of one client. */
+/** The lease renewals of one client. */
 export class LeaseRenewals {
   readonly #caller: Caller;
   readonly #leases = new Map<bigint, LeaseRenewal>();
   #call: Call | undefined;
   #isRunning = false;
   #attempt = new AbortController();
-  /** Renewals were refused, and are tried again when this attempt is over. */
+  /** True while waiting to retry after a rejection. */
   #isRefused = false;
 
   constructor(caller: Caller) {
@@ -49,11 +46,11 @@ export class LeaseRenewals {
       this.#leases.set(id, renewal);
     }
     const holder = new Holder(renewal, options);
-    // It may have been too late for this lease when it was given to us.
+    // The lease may already have expired.
     if (holder.lost.aborted) return holder;
     if (!renewal.isWaiting) renewal.renew();
     if (!this.#isRunning) void this.#run();
-    // Its time may be up before that of those that wait.
+    // Retry now, because the new lease may expire sooner than the others.
     else if (this.#isRefused) this.#attempt.abort();
     return holder;
   }
@@ -70,7 +67,7 @@ export class LeaseRenewals {
     this.#isRunning = false;
   }
 
-  /** Resolves when renewing is worth another attempt. */
+  /** Reports a rejection to all leases, and resolves when it is time to retry. */
   async #refused(failure: unknown): Promise<void> {
     for (const lease of [...this.#leases.values()]) lease.refused(failure);
     const delayMs = Math.min(retryMaxMs, ...[...this.#leases.values()].map(({ pauseMs }) => pauseMs / 3));
@@ -79,13 +76,11 @@ export class LeaseRenewals {
     this.#isRefused = false;
   }
 
-  /**
-   * Runs one stream; returns the reason for its end, undefined when no lease needed it any more.
-   */
+  /** Runs one stream. Returns the error that ended it, or undefined if no lease is left. */
   async #serve(): Promise<unknown> {
     const { signal } = this.#attempt;
     try {
-      // A member without a leader cannot renew: another may see one.
+      // A member without a leader cannot renew leases, but another member may have one.
       const call = await this.#caller.bidiStream(leaseKeepAlive, { signal, requireLeader: true });
       this.#call = call;
       for (const lease of this.#leases.values()) lease.renew();
@@ -104,7 +99,7 @@ export class LeaseRenewals {
     return this.#call !== undefined;
   }
 
-  /** The loop over its responses ends, and goes on with another stream. */
+  /** Cancels the stalled stream, which makes `#run` open another one. */
   #stalled(): void {
     const call = this.#call;
     if (call === undefined) return;

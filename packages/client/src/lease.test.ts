@@ -33,7 +33,7 @@ function setup(endpoints: readonly string[] = ['a:1', 'b:1', 'c:1']) {
 
 const header = ResponseHeader.create({ revision: 1 });
 
-describe('calls about a lease', () => {
+describe('lease calls', () => {
   test('grant, revoke, timeToLive and list send and return the right messages', async () => {
     const { clock, network, client } = setup(['a:1']);
     const answer = (bytes: Buffer): void => void network.behaviour.set('a:1', bytes);
@@ -58,8 +58,8 @@ describe('calls about a lease', () => {
   });
 });
 
-describe('renewing once', () => {
-  test('keepAliveOnce returns the TTL and leaves no stream', async () => {
+describe('keepAliveOnce', () => {
+  test('keepAliveOnce returns the TTL and closes its stream', async () => {
     const { clock, network, members, client } = setup();
     members.ttls.set(7n, 60);
     expect(await clock.outcome(client.lease.keepAliveOnce(7n))).toMatchObject({ value: { id: 7n, ttl: 60 } });
@@ -67,14 +67,14 @@ describe('renewing once', () => {
     expect(network.openStreams.size).toBe(0);
   });
 
-  test('keepAliveOnce rejects with leaseNotFound for a lease that has ended', async () => {
+  test('keepAliveOnce rejects with leaseNotFound for an expired lease', async () => {
     const { clock, client } = setup();
     const result = await clock.outcome(client.lease.keepAliveOnce(7n));
     expect(result).toMatchObject({ status: 'rejected', reason: new KvError('leaseNotFound') });
   });
 
   test.each(['Connection dropped', 'etcdserver: no leader'])(
-    'keepAliveOnce asks another endpoint after "%s"',
+    'keepAliveOnce retries on another endpoint after "%s"',
     async (details) => {
       const { clock, network, members, client } = setup();
       members.ttls.set(7n, 60);
@@ -89,7 +89,7 @@ describe('renewing once', () => {
     },
   );
 
-  test('keepAliveOnce ends with its time, and with its signal', async () => {
+  test('keepAliveOnce honors its timeout and signal', async () => {
     const { clock, network, client } = setup();
     network.serveStream = (stream) => stream.fail(Status.UNAVAILABLE, 'etcdserver: no leader');
     expect(await clock.outcome(client.lease.keepAliveOnce(7n, { timeoutMs: 2_000 }))).toMatchObject({
@@ -104,8 +104,8 @@ describe('renewing once', () => {
   });
 });
 
-describe('keeping alive', () => {
-  test('keepAlive renews at once and then every third of the TTL', async () => {
+describe('keepAlive', () => {
+  test('keepAlive renews immediately and then every third of the TTL', async () => {
     const { clock, members, client } = setup();
     members.ttls.set(7n, 6);
     const alive = client.lease.keepAlive(7n);
@@ -116,7 +116,7 @@ describe('keeping alive', () => {
     expect(alive.validUntilMs).toBe(12_000);
   });
 
-  test('all leases of a client are renewed over one stream, which asks for a leader', async () => {
+  test('renews all leases of a client over one stream that requires a leader', async () => {
     const { clock, network, members, client } = setup();
     for (const id of [1n, 2n, 3n]) {
       members.ttls.set(id, 6);
@@ -128,7 +128,7 @@ describe('keeping alive', () => {
     expect(members.streams[0]!.attempt.metadata).toEqual({ hasleader: 'true' });
   });
 
-  test('a lease that is kept alive twice is renewed once', async () => {
+  test('renews a lease once when two callers keep it alive', async () => {
     const { clock, members, client } = setup();
     members.ttls.set(7n, 6);
     const [one, two] = [client.lease.keepAlive(7n), client.lease.keepAlive(7n)];
@@ -143,7 +143,7 @@ describe('keeping alive', () => {
     expect(members.log).toHaveLength(3);
   });
 
-  test('renewals go on at once on another endpoint when the stream breaks', async () => {
+  test('resumes renewals immediately on another endpoint when the stream breaks', async () => {
     const { clock, members, client } = setup();
     members.ttls.set(7n, 6);
     const alive = client.lease.keepAlive(7n);
@@ -156,7 +156,7 @@ describe('keeping alive', () => {
     expect(alive.lost.aborted).toBe(false);
   });
 
-  test('a member that does not answer renewals is left before the lease ends', async () => {
+  test('fails over from an unresponsive member before the lease expires', async () => {
     const { clock, members, client } = setup();
     members.ttls.set(7n, 6);
     const alive = client.lease.keepAlive(7n);
@@ -172,8 +172,8 @@ describe('keeping alive', () => {
   });
 
   test.each([
-    ['knows from the grant how long a member may take', { validUntilMs: 3_000 }, 1_000],
-    ['does not wait for a third of a long TTL', {}, 10_000],
+    ['derives the response timeout from the grant', { validUntilMs: 3_000 }, 1_000],
+    ['caps the response timeout for a long TTL', {}, 10_000],
   ])('%s', async (_name, options, leftMs) => {
     const { clock, members, client } = setup();
     members.ttls.set(7n, 3_600);
@@ -186,7 +186,7 @@ describe('keeping alive', () => {
     ]);
   });
 
-  test('a lease is lost when a member says that it is gone', async () => {
+  test('reports a lease as lost when a member says that it does not exist', async () => {
     const { clock, network, members, client } = setup();
     members.ttls.set(7n, 6);
     const alive = client.lease.keepAlive(7n);
@@ -200,7 +200,7 @@ describe('keeping alive', () => {
     expect(clock.timerCount).toBe(0);
   });
 
-  test('who revokes a lease has the answer before the lease is lost, when both come together', async () => {
+  test('resolves revoke before reporting the loss when both responses arrive together', async () => {
     const answer = new Deferred<Buffer>();
     const responses = new Mailbox<Buffer>();
     const stream = { responses, send: () => {}, end: () => {}, cancel: () => responses.end() };
@@ -221,7 +221,7 @@ describe('keeping alive', () => {
     expect(alive.lost.aborted).toBe(true);
   });
 
-  test('a lease is lost when its time is over by the local clock and no member answered', async () => {
+  test('reports a lease as lost when it expires by the local clock without a response', async () => {
     const { clock, members, client } = setup();
     members.ttls.set(7n, 6);
     members.delayMs = 100;
@@ -230,13 +230,13 @@ describe('keeping alive', () => {
     for (const endpoint of client.endpoints) members.mute.add(endpoint);
     await clock.run(4_900);
     expect([alive.isAlive, alive.lost.aborted]).toEqual([true, false]);
-    // Six seconds after the renewal that was answered had been sent, not after its answer had come.
+    // Six seconds after the acknowledged renewal was sent, not after its response arrived.
     await clock.run(100);
     expect(alive.lost.reason).toMatchObject({ kind: 'expired' });
     expect(alive.isAlive).toBe(false);
   });
 
-  test('a lease is not called alive in a process that was stopped beyond its TTL, before any timer ran', async () => {
+  test('isAlive is false after the process was paused beyond the TTL, before any timer fires', async () => {
     const { clock, members, client } = setup();
     members.ttls.set(7n, 6);
     const alive = client.lease.keepAlive(7n);
@@ -245,7 +245,7 @@ describe('keeping alive', () => {
     expect(alive.isAlive).toBe(false);
   });
 
-  test('a lease is not called alive on a machine that slept beyond its TTL, before it was renewed', async () => {
+  test('isAlive is false after the host was suspended beyond the TTL, until the next renewal', async () => {
     const { clock, members, client } = setup();
     members.ttls.set(7n, 6);
     const alive = client.lease.keepAlive(7n);
@@ -257,7 +257,7 @@ describe('keeping alive', () => {
     expect(alive.isAlive).toBe(true);
   });
 
-  test('the end of a lease is known from its grant on', async () => {
+  test('tracks the expiry of a lease from its grant', async () => {
     const { clock, network, client } = setup();
     for (const endpoint of client.endpoints) network.behaviour.set(endpoint, 'refused');
     const alive = client.lease.keepAlive(7n, { validUntilMs: 5_000 });
@@ -269,7 +269,7 @@ describe('keeping alive', () => {
     expect(clock.timerCount).toBe(0);
   });
 
-  describe('when members refuse to renew', () => {
+  describe('rejected renewals', () => {
     function refusing(ttls: Readonly<Record<string, number>>) {
       const world = setup();
       for (const id in ttls) world.members.ttls.set(BigInt(id), ttls[id]!);
@@ -284,7 +284,7 @@ describe('keeping alive', () => {
       return { ...world, refuse };
     }
 
-    test('a refused renewal does not end a lease, and its reason is told', async () => {
+    test('reports a rejected renewal without losing the lease', async () => {
       const { clock, client, refuse } = refusing({ 7: 6 });
       const problems: unknown[] = [];
       const alive = client.lease.keepAlive(7n, { onProblem: (problem) => problems.push(problem) });
@@ -299,7 +299,7 @@ describe('keeping alive', () => {
       expect(problems[0]).toMatchObject({ code: 'permissionDenied' });
     });
 
-    test('a lease whose renewals are refused is lost when its time is up, with the refusal as cause', async () => {
+    test('loses the lease at its expiry, with the rejection as the cause', async () => {
       const { clock, client, refuse } = refusing({ 7: 6 });
       const alive = client.lease.keepAlive(7n);
       await clock.run(1_000);
@@ -312,7 +312,7 @@ describe('keeping alive', () => {
       expect(clock.timerCount).toBe(0);
     });
 
-    test('a refused renewal ends a lease of which nothing is known', async () => {
+    test('loses a lease with an unknown expiry at the first rejection', async () => {
       const { clock, client, refuse } = refusing({});
       refuse(true);
       const alive = client.lease.keepAlive(7n);
@@ -320,7 +320,7 @@ describe('keeping alive', () => {
       expect(alive.lost.reason).toMatchObject({ code: 'permissionDenied' });
     });
 
-    test('a short lease does not wait for the next attempt of long ones', async () => {
+    test('a short lease does not wait for the retry delay of long ones', async () => {
       const { clock, members, client, refuse } = refusing({ 7: 60, 8: 2 });
       refuse(true);
       client.lease.keepAlive(7n, { validUntilMs: 60_000 });
@@ -333,7 +333,7 @@ describe('keeping alive', () => {
     });
   });
 
-  test('a reader of a keep-alive gets the newest answers, and then the end or the loss', async () => {
+  test('a keep-alive yields the newest responses, then ends or throws the loss', async () => {
     const { clock, members, client } = setup();
     members.ttls.set(7n, 3);
     members.ttls.set(8n, 3);
@@ -351,7 +351,7 @@ describe('keeping alive', () => {
     expect(await clock.outcome(read(lost))).toMatchObject({ reason: new LeaseLostError(8n, 'gone') });
   });
 
-  test('renewals stop with their signal, and with the client', async () => {
+  test('renewals stop when the signal is aborted or the client is closed', async () => {
     const { clock, network, members, client } = setup();
     for (const id of [7n, 8n]) members.ttls.set(id, 6);
     const abort = new AbortController();
@@ -372,7 +372,7 @@ describe('keeping alive', () => {
     expect(network.openStreams.size).toBe(0);
   });
 
-  test('a lease that a member may have ended is never called alive, whatever breaks', async () => {
+  test('never reports a possibly expired lease as alive under random faults', async () => {
     const faults = fc.record({
       afterMs: fc.nat(3_000),
       what: fc.constantFrom('cut', 'mute', 'unmute', 'refuse', 'accept', 'slow', 'quick'),

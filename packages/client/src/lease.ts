@@ -22,8 +22,8 @@ const { leaseGrant, leaseRevoke, leaseTimeToLive, leaseLeases, leaseKeepAlive } 
 const keepAliveNames: OptionTable<KeepAliveOptions> = { validUntilMs: 'number', signal: 'signal', onProblem: true };
 
 /**
- * Leases: the keys that are bound to one are deleted when its time is up, unless it is renewed.
- * Simpler forms are `ttl` of {@link Values.put}, {@link Session} and {@link withLock}.
+ * Manages leases. Keys attached to a lease are deleted when it expires or is revoked. For common
+ * cases, use the `ttl` option of {@link Values.put}, {@link Session} or {@link withLock}.
  *
  * @example
  * ```ts
@@ -34,7 +34,7 @@ const keepAliveNames: OptionTable<KeepAliveOptions> = { validUntilMs: 'number', 
  * ```
  */
 export class Lease {
-  /** @internal Of keys with a time to live. */
+  /** @internal Leases shared by keys with a TTL. */
   readonly shared: SharedLeases;
   readonly #caller: Caller;
   readonly #renewals: LeaseRenewals;
@@ -47,11 +47,11 @@ export class Lease {
   }
 
   /**
-   * Creates a lease of `ttl` seconds; the response contains its actual TTL, which may be longer.
-   * With `id` 0n, the default, the member chooses one.
+   * Grants a lease of `ttl` seconds. The response contains the actual TTL, which may be longer.
+   * With the default `id` of 0n, the member chooses the id.
    *
-   * A lease restarts with its whole TTL when the cluster gets another leader or its only member
-   * restarts, as in etcd; leases of more than five minutes keep their remaining time.
+   * As in etcd, the TTL restarts after a leader change or a restart of a single-member cluster.
+   * Leases longer than five minutes keep their remaining time.
    */
   async grant(
     ttl: number,
@@ -64,15 +64,15 @@ export class Lease {
     return ask(this.#caller, leaseGrant, { ...id, ttl }, callAmong(options, call));
   }
 
-  /** Ends a lease now, which deletes its keys. */
+  /** Revokes a lease, which deletes its keys. */
   async revoke(id: Id, call?: CallOptions, ...extra: never[]): Promise<ResponseWithHeader<LeaseRevokeResponse>> {
     checkArgumentCount('revoke(id, options)', extra);
     return ask(this.#caller, leaseRevoke, { id: idOf('id', id) }, call);
   }
 
   /**
-   * Tells how many seconds a lease has left, and with `keys` which keys are bound to it. `ttl` is
-   * -1 when there is no such lease.
+   * Returns the remaining TTL of a lease in seconds, or -1 if it does not exist. With `keys`, also
+   * lists the attached keys.
    */
   async timeToLive(
     id: Id,
@@ -89,8 +89,8 @@ export class Lease {
   }
 
   /**
-   * Renews a lease once. Rejects with leaseNotFound when it has ended. Renewing twice is renewing
-   * once, so it is repeated on other endpoints after a failure unless `retry` is `never`.
+   * Renews a lease once. Rejects with `leaseNotFound` if it has expired or was revoked. Renewal is
+   * idempotent, so it is retried on other endpoints unless `retry` is `never`.
    */
   async keepAliveOnce(id: Id, call?: CallOptions): Promise<LeaseKeepAliveResponse> {
     const retry = call?.retry === 'never' ? 'never' : 'always';

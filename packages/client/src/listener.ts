@@ -1,10 +1,10 @@
-/** Calls the program's own listeners, and warns those that gave none. */
+/** Calls application listeners, and emits process warnings when there are none. */
 import { emitWarning } from 'node:process';
 import { nodeClock } from '@quorate/base/node';
 
 /**
- * Calls a listener, if there is one. What it throws is an uncaught exception, as for a listener of
- * an EventEmitter, and keeps nothing here from going on.
+ * Calls a listener, if there is one. An error that it throws becomes an uncaught exception, as with
+ * an EventEmitter, and does not interrupt the caller.
  */
 export function callListener<Args extends unknown[]>(
   listener: ((...args: Args) => void) | undefined,
@@ -19,7 +19,7 @@ export function callListener<Args extends unknown[]>(
   }
 }
 
-/** For what the program should know, and gave no function to be told by. */
+/** Emits a process warning for a problem that the application has no callback for. */
 export function warn(text: string): void {
   emitWarning(text, 'QuorateWarning');
 }

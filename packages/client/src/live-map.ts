@@ -1,4 +1,4 @@
-/** A copy of the keys under a prefix that follows the store, read as a Map. */
+/** A read-only Map that mirrors the keys under a prefix. */
 import { inspect } from 'node:util';
 import { type KeyValue, KvError, Status } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
@@ -9,40 +9,41 @@ import { type KeyCopy, LiveRange } from './live-range.ts';
 import type { Space } from './space.ts';
 import type { Limits } from './time-limits.ts';
 
-/** A change of a {@link LiveMap}. Without a value, the key was deleted. */
+/** A change to a {@link LiveMap}. `value` is undefined if the key was deleted. */
 export interface MapChange<Value> {
   readonly key: string;
   readonly value: Value | undefined;
   readonly previous: Value | undefined;
 }
 
-/** How to follow keys. */
+/** Options of {@link Values.follow}. */
 export interface LiveMapOptions<Value> {
-  /** Only the key with exactly this name, not those that begin with it. */
+  /** Matches only this exact key instead of treating it as a prefix. */
   readonly exact?: boolean;
   /**
-   * Makes what the map holds from what is stored, such as `schema.parse`. When it throws, the value
-   * is invalid.
+   * Validates or transforms each decoded value, for example with `schema.parse`. If it throws, the
+   * value is invalid.
    */
   parse?(value: unknown): Value;
   /**
-   * Limits the wait for the first values, in milliseconds; default: as other calls. With
-   * `Infinity`, a program can start before the store does.
+   * Timeout of the initial load in milliseconds. Default: the same as for other calls. With
+   * `Infinity`, the application can start before the cluster does.
    */
   readonly timeoutMs?: number;
-  /** Called after each change, not for the initial keys. */
+  /** Called after each change, but not for the initial keys. */
   readonly onChange?: (change: MapChange<Value>) => void;
   /**
-   * Called with the error of an invalid value; the map keeps the last valid one. Default: a process
-   * warning.
+   * Called with the error for an invalid value. The map keeps the key's last valid value. Default:
+   * emits a process warning.
    */
   readonly onInvalid?: (error: unknown) => void;
   /**
-   * Called when the map cannot be kept current, and with undefined when it is again. Default: a
-   * process warning for a refusal, such as that of a login; outages are waited for.
+   * Called with the error when the map cannot be updated, and with undefined on recovery. Default:
+   * emits a process warning for a rejection, such as a failed login, and silently waits out
+   * outages.
    */
   readonly onProblem?: (problem: unknown) => void;
-  /** Aborting closes the map. */
+  /** Closes the map when aborted. */
   readonly signal?: AbortSignal;
 }
 
@@ -51,15 +52,15 @@ interface Source<Value> {
   readonly read: (kv: KeyValue) => Value;
 }
 
-/** For a page of large values. */
+/** Timeout of each read, long enough for a page of large values. */
 const answerMaxMs = 30_000;
 const silenceMaxMs = 30_000;
 
-/** What a method of a Map returns: MapIterator, which TypeScript before 5.6 does not know. */
+/** The iterator type of a Map method. TypeScript before 5.6 has no `MapIterator`. */
 type Iteration<Value, Method extends 'keys' | 'values' | 'entries'> = ReturnType<ReadonlyMap<string, Value>[Method]>;
 
 /**
- * The keys that begin with a prefix and their values, kept up to date: read it as any `Map`.
+ * A read-only `Map` of the keys under a prefix, kept up to date by a watch.
  *
  * @example
  * ```ts
@@ -74,9 +75,9 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
   readonly #done = new AbortController();
   readonly #range: LiveRange;
   readonly #invalid: InvalidValues;
-  /** It holds all that there was when it was opened. */
+  /** True once the initial load has completed. */
   #isOpen = false;
-  /** Reported last; undefined when all is well. */
+  /** The last reported problem, or undefined if there is none. */
   #problem: string | undefined;
 
   private constructor(space: Space, options: LiveMapOptions<Value> & Source<Value>) {
@@ -91,11 +92,11 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
       answerMaxMs,
       silenceMaxMs,
     });
-    // For console.log.
+    // Show the entries in console.log.
     Object.defineProperty(this, inspect.custom, { value: () => this.#values });
   }
 
-  /** @internal Use {@link Values.follow}. Resolves when the map holds all that there is. */
+  /** @internal Use {@link Values.follow}. Resolves when the initial load has completed. */
   static async open<Value>(space: Space, options: LiveMapOptions<Value> & Source<Value>): Promise<LiveMap<Value>> {
     const { signal, timeoutMs } = options;
     signal?.throwIfAborted();
@@ -114,54 +115,54 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
     return map;
   }
 
-  /** Aborted when the map is no longer kept current: it or the client was closed. */
+  /** Aborted when the map stops updating because it or the client was closed. */
   get done(): AbortSignal {
     return this.#done.signal;
   }
 
-  /** How many keys there are. */
+  /** The number of keys. */
   get size(): number {
     return this.#values.size;
   }
 
-  /** The value of a key; undefined when there is none. */
+  /** Returns the value of a key, or undefined if it does not exist. */
   get(key: string): Value | undefined {
     return this.#values.get(key);
   }
 
-  /** Whether there is such a key. */
+  /** Returns true if the key exists. */
   has(key: string): boolean {
     return this.#values.has(key);
   }
 
-  /** The keys, in no order. */
+  /** Iterates over the keys, in no particular order. */
   keys(): Iteration<Value, 'keys'> {
     return this.#values.keys();
   }
 
-  /** The values, in no order. */
+  /** Iterates over the values, in no particular order. */
   values(): Iteration<Value, 'values'> {
     return this.#values.values();
   }
 
-  /** The keys with their values, in no order. */
+  /** Iterates over the key-value pairs, in no particular order. */
   entries(): Iteration<Value, 'entries'> {
     return this.#values.entries();
   }
 
-  /** As {@link entries}. */
+  /** Iterates over the key-value pairs, like {@link entries}. */
   [Symbol.iterator](): Iteration<Value, 'entries'> {
     return this.#values.entries();
   }
 
-  /** Calls a function with each value. */
+  /** Calls `callback` for each entry. */
   forEach(callback: (value: Value, key: string, map: ReadonlyMap<string, Value>) => void): void {
     for (const [key, value] of this.#values) callback(value, key, this);
   }
 
   /**
-   * Resolves when the map holds everything that was written before the call, by whomever. It costs
-   * one small request, whatever the size of the map.
+   * Resolves when the map reflects every write that any client completed before the call. It costs
+   * one small request, regardless of the map's size.
    *
    * @example
    * ```js
@@ -173,7 +174,7 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
     return this.#range.sync(options);
   }
 
-  /** Stops following; what the map holds stays readable. */
+  /** Stops updating the map. Its contents remain readable. */
   close(): void {
     this.#done.abort();
   }
@@ -211,12 +212,12 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
 
   #report(problem: unknown): void {
     const text = problem === undefined ? undefined : errorText(problem);
-    // It is tried again and again.
+    // Retries produce the same error repeatedly.
     if (text === this.#problem) return;
     this.#problem = text;
     const { onProblem, prefix } = this.#options;
     if (onProblem !== undefined) callListener(onProblem, problem);
     else if (problem instanceof KvError && problem.status !== Status.UNAVAILABLE)
-      warn(`the keys that begin with ${inspect(String(prefix))} cannot be followed now: ${text}`);
+      warn(`cannot follow the keys with the prefix ${inspect(String(prefix))}: ${text}`);
   }
 }

@@ -22,7 +22,7 @@ export class LiveRange extends RangeFollower {
   readonly #space: Space;
   readonly #copy: KeyCopy;
   readonly #options: RangeFollowerOptions;
-  /** The revision that last wrote each key. */
+  /** The mod revision of each key. */
   readonly #revisions = new Map<string, number>();
 
   constructor(space: Space, copy: KeyCopy, options: RangeFollowerOptions) {

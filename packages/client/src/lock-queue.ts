@@ -1,7 +1,7 @@
 /**
- * The queue behind locks and elections: each contender puts a key under a common prefix, bound to
- * its session's lease, and the key that was created first is at the front. Each watches only the
- * key before its own, so that the end of one wakes one other.
+ * The queue behind locks and elections. Each contender puts a key under a common prefix, attached
+ * to its session's lease, and the oldest key is at the front. Each contender watches only its
+ * predecessor, so a release wakes a single waiter.
  */
 import { inspect } from 'node:util';
 import type { Compare, KeyValue, ResponseHeader } from '@quorate/proto';
@@ -14,17 +14,17 @@ import { type Contender, SessionExpiredError } from './session.ts';
 import type { Space } from './space.ts';
 import { compare, op } from './txn.ts';
 
-/** A position in a queue: the key, and the revision that created it. */
+/** A position in the queue of a lock or an election: a key and its create revision. */
 export interface QueuePosition {
   readonly key: Buffer;
   readonly revision: number;
 }
 
-/** A position just taken, and its state at that time. */
+/** A newly acquired position and its state at that time. */
 export interface Taken extends QueuePosition {
-  /** The value when the session had this position already; undefined when it is new. */
+  /** The previous value if the session already had this position, otherwise undefined. */
   readonly oldValue: Buffer | undefined;
-  /** True when it is this position's turn. */
+  /** True if the position is at the front of the queue. */
   readonly isFirst: boolean;
   readonly header: ResponseHeader;
 }
@@ -50,16 +50,16 @@ export class LockNameConflictError extends Error {
 // Not `keysOnly`: etcd may leave the lease out of such a response.
 const oldest: GetOptions = { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1 };
 
-/** How long taking a key back may take after its owner gave up. */
+/** Timeout for deleting the key of a contender that has given up. */
 const giveUpMs = 5_000;
 
 /** The queue of all contenders for one name. */
 export class Queue {
   readonly #session: Contender;
-  /** Name and a slash, so that no name is the beginning of another. */
+  /** The name followed by a slash, so that `a` does not match `ab`. */
   readonly #prefix: Buffer;
   readonly key: Buffer;
-  /** Taken last; undefined while it is not known whether there is one. */
+  /** The last acquired position, or undefined while it is unknown whether there is one. */
   #taken: QueuePosition | undefined;
 
   constructor(session: Contender, name: Bytes) {
@@ -67,12 +67,12 @@ export class Queue {
       throw new TypeError('a lock or an election needs a session: Session.open(client)');
     this.#session = session;
     this.#prefix = Buffer.concat([toBuffer(name), Buffer.from('/')]);
-    // As Go prints an int64 in hex, because all clients of a line make their keys alike: ids may be
-    // negative.
+    // Format the id as Go prints an int64 in hex, possibly negative, to match the keys of etcd's
+    // clients.
     this.key = Buffer.concat([this.#prefix, Buffer.from(BigInt.asIntN(64, session.lease).toString(16))]);
   }
 
-  /** The name, for messages. */
+  /** The name of the lock or election, for error messages. */
   get name(): string {
     return this.#prefix.subarray(0, -1).toString();
   }
@@ -82,10 +82,9 @@ export class Queue {
   }
 
   /**
-   * Takes a position for the session, or finds it taken by the session already. Hence it may be
-   * repeated when its outcome is unknown. The one thing left to chance: a first attempt that takes
-   * effect after a second one was answered and its position given back leaves a key, which ends
-   * with the session. `limits` are those of the request.
+   * Enqueues the session, or finds its existing position. This is idempotent, so it is retried when
+   * its outcome is unknown. In the worst case, a delayed first attempt is applied after the
+   * position was released, and leaves a key that expires with the session.
    */
   async take(value: Bytes, limits: CallOptions): Promise<Taken> {
     const { key } = this;
@@ -114,7 +113,7 @@ export class Queue {
     };
   }
 
-  /** Resolves when no position before this one is left. */
+  /** Resolves when no earlier position remains in the queue. */
   async waitForTurn({ revision }: QueuePosition, signal: AbortSignal): Promise<void> {
     const { space } = this.#session;
     for (;;) {
@@ -137,14 +136,19 @@ export class Queue {
     }
   }
 
-  /** Rejects with SessionExpiredError when the key is gone, or was created again further behind. */
+  /**
+   * Verifies that the position still exists. Rejects with SessionExpiredError if its key was
+   * deleted or recreated.
+   */
   async mustStand({ key, revision }: QueuePosition, signal: AbortSignal): Promise<ResponseHeader> {
     const { kvs, header } = await this.#session.space.kv.get(key, { keysOnly: true }, patiently(signal));
     if (kvs[0]?.createRevision !== revision) throw withStack(new SessionExpiredError());
     return header;
   }
 
-  /** Gives a position back, if it is still there. Deletes no other, so it may be repeated. */
+  /**
+   * Releases a position if it still exists. It never deletes a later one, so it is safe to retry.
+   */
   async give(position: QueuePosition, call: CallOptions): Promise<ResponseHeader> {
     const { header } = await this.#session.space.kv.txn(
       { compare: [isHeld(position)], success: [op.delete(position.key)] },
@@ -154,8 +158,7 @@ export class Queue {
   }
 
   /**
-   * Takes back what an attempt that was given up may have left. What this cannot reach ends with
-   * the session.
+   * Deletes any key left by an abandoned attempt. If that fails, the key expires with the session.
    */
   async withdraw(): Promise<void> {
     const limit: CallOptions = { timeoutMs: giveUpMs };
@@ -163,7 +166,7 @@ export class Queue {
       const position = this.#taken ?? (await this.#find(limit));
       if (position !== undefined) await this.give(position, limit);
     } catch {
-      // The caller gets the reason for giving up, not this error; the key is bound to the lease.
+      // The caller reports the original error instead. The key expires with its lease.
     }
   }
 
@@ -198,14 +201,15 @@ export class Queue {
 }
 
 /**
- * For calls while waiting in the queue: the end of the session is the limit, not that of an outage.
+ * Returns options without a timeout, for waiters that must survive outages until their session
+ * ends.
  */
 export function patiently(signal: AbortSignal | undefined): CallOptions {
   const timeoutMs = Number.POSITIVE_INFINITY;
   return signal === undefined ? { timeoutMs } : { timeoutMs, signal };
 }
 
-/** True in a transaction as long as the position is held. */
+/** Returns a comparison that is true while the position is held. */
 export function isHeld({ key, revision }: QueuePosition): Compare {
   return compare.createRevision(key, '=', revision);
 }
@@ -220,7 +224,7 @@ async function deleted(
       if (kind === 'events') return;
     }
   } catch (error) {
-    // The caller reads the key again and finds out whether it is deleted.
+    // The caller reads the key again to check whether it was deleted.
     if (!(error instanceof CompactedError)) throw error;
   }
 }

@@ -11,7 +11,9 @@ const authenticatePath = services.auth.methods.authenticate.path;
 const watchPath = services.watch.methods.watch.path;
 const ann = { username: 'ann', password: 'pAsSwOrD' };
 
-/** A cluster whose authentication is on: it knows one user and the tokens it gave. */
+/**
+ * A cluster with authentication enabled, which has one user and tracks the tokens it has issued.
+ */
 class Guarded extends MiniCluster {
   isOn = true;
   logins = 0;
@@ -32,7 +34,7 @@ class Guarded extends MiniCluster {
       const { onRequest } = stream;
       stream.onRequest = (request) => {
         const refusal = this.#refusalOf(stream.attempt.metadata);
-        // Members refuse a watch in its own answer, and end other streams.
+        // Members reject a watch in its create response, and fail other streams.
         const { status, message } = new KvError(refusal ?? 'invalidAuthToken');
         this.watches.refusal = refusal === undefined ? undefined : `rpc error: code = X desc = ${message}`;
         if (refusal === undefined || stream.path === watchPath) onRequest(request);
@@ -69,7 +71,7 @@ function refused(endpoint: string, code: KvErrorCode): RpcError {
   return new RpcError({ status, details: message, endpoint, sent: true });
 }
 
-test('calls made together share one login, and one more when their token has ended', async () => {
+test('concurrent calls share one login, and one more after their token expires', async () => {
   const cluster = new Guarded();
   const client = cluster.as(ann);
   const puts = () => Promise.all(['a', 'b', 'c', 'd'].map((key) => client.kv.put(key, '1')));
@@ -78,11 +80,11 @@ test('calls made together share one login, and one more when their token has end
   cluster.tokens.clear();
   expect((await cluster.clock.outcome(puts())).status).toBe('fulfilled');
   expect(cluster.logins).toBe(2);
-  // A write that was refused did not happen.
+  // The rejected write was not applied.
   expect(cluster.revision).toBe(9);
 });
 
-test('a wrong password is told by name, once for all who wait, and is in no error or inspection', async () => {
+test('reports a wrong password to all waiting calls after one login, without exposing it', async () => {
   const cluster = new Guarded();
   const client = cluster.as({ username: 'ann', password: 'sEcReT' });
   const calls = Promise.allSettled([client.kv.get('a'), client.kv.put('a', '1'), client.lease.grant(5)]);
@@ -93,7 +95,7 @@ test('a wrong password is told by name, once for all who wait, and is in no erro
   expect(inspect([client, outcome], { depth: 20, showHidden: true })).not.toContain('sEcReT');
 });
 
-test('a user does no harm where authentication is off, and logs in when it is turned on', async () => {
+test('a client with credentials works while authentication is disabled, and logs in once it is enabled', async () => {
   const cluster = new Guarded();
   cluster.isOn = false;
   const client = cluster.as(ann);
@@ -103,7 +105,7 @@ test('a user does no harm where authentication is off, and logs in when it is tu
   expect(cluster.logins).toBe(2);
 });
 
-test('a token made elsewhere is sent as it is, and cannot be renewed', async () => {
+test('sends an externally issued token unchanged and does not renew it', async () => {
   const cluster = new Guarded();
   cluster.tokens.add('made-elsewhere');
   const client = cluster.as({ token: 'made-elsewhere' });
@@ -113,14 +115,14 @@ test('a token made elsewhere is sent as it is, and cannot be renewed', async () 
   expect(cluster.logins).toBe(0);
 });
 
-test('a client with half a user, or with one under another option, is refused', () => {
+test('rejects incomplete credentials and the auth option', () => {
   const cluster = new Guarded();
   const unset: string | undefined = undefined;
   expect(() => cluster.as({ username: 'ann', password: unset! })).toThrow('password is undefined');
   expect(() => cluster.as({ auth: ann } as object)).toThrow('Client has no option "auth"; it has endpoints,');
 });
 
-test('tokens that are refused at once are not renewed for ever', async () => {
+test('limits logins when new tokens are rejected immediately', async () => {
   const cluster = new Guarded();
   cluster.tokens.add = () => cluster.tokens;
   const client = cluster.as(ann);
@@ -130,7 +132,7 @@ test('tokens that are refused at once are not renewed for ever', async () => {
   expect(cluster.logins).toBeLessThan(20);
 });
 
-test('a caller with a certificate asks again when users were changed meanwhile', async () => {
+test('a client with a certificate retries after a concurrent auth change', async () => {
   const cluster = new Guarded();
   cluster.isOn = false;
   const old = new KvError('authOldRevision');
@@ -145,7 +147,7 @@ test('a caller with a certificate asks again when users were changed meanwhile',
   expect(refusals).toBeGreaterThan(980);
 });
 
-test('a call that waits for the login of another one logs in itself when that one gives up', async () => {
+test('a call waiting for a shared login logs in itself when the first caller gives up', async () => {
   const cluster = new Guarded();
   const client = cluster.as(ann);
   cluster.network.isUnanswered = () => cluster.network.seen.length === 1;
@@ -155,7 +157,7 @@ test('a call that waits for the login of another one logs in itself when that on
   expect((await cluster.clock.outcome(patient)).status).toBe('fulfilled');
 });
 
-test('a watch outlives its token: it goes on where it was when another watch is refused', async () => {
+test('a watch resumes with a new token when the old one is rejected for another watch', async () => {
   const cluster = new Guarded();
   const client = cluster.as(ann);
   const events: string[] = [];
@@ -178,7 +180,7 @@ test('a watch outlives its token: it goes on where it was when another watch is 
   expect(cluster.logins).toBe(11);
 });
 
-test('a lease is kept alive with new tokens', async () => {
+test('keeps a lease alive across token renewals', async () => {
   const cluster = new Guarded();
   const client = cluster.as(ann);
   const granted = client.lease.grant(9);

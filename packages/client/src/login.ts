@@ -1,7 +1,7 @@
 /**
- * Logs in with user and password, and again when a member refuses the token. A client logs in at
- * its first call and sends the token with all others. A token is refused when it expired, the
- * member was restarted or users have changed. Calls that need a login at the same time share one.
+ * Logs in with a user name and password on the first call, and again whenever a member rejects the
+ * token, which happens after it expires, the member restarts or users change. Concurrent calls
+ * share one login.
  */
 import { type Clock, unlessAborted } from '@quorate/base';
 import { KvError, type KvErrorCode, kvErrorCodeOf } from '@quorate/proto';
@@ -12,34 +12,36 @@ import { type Limits, within } from './time-limits.ts';
  * Credentials for a cluster with authentication. They are ignored if authentication is disabled.
  */
 export interface UserOptions {
-  /** Logs in with the password (etcdctl --user). */
+  /** The user to log in as, together with `password` (etcdctl --user). */
   readonly username?: string;
   /** The password of `username`. */
   readonly password?: string;
   /**
-   * A token that was made elsewhere, such as a JWT, in place of name and password. The client
-   * cannot renew it.
+   * An externally issued token, such as a JWT, to use instead of a user name and password. The
+   * client cannot renew it.
    */
   readonly token?: string;
 }
 
-/** Request metadata that names the caller. */
+/** Request metadata that identifies the caller. */
 export type Claim = Readonly<{ token?: string }>;
 
-/** Asks a member for a token; undefined when authentication is off. */
+/** Requests a token from a member. Resolves with undefined if authentication is disabled. */
 export type Authenticate = (name: string, password: string, limits: Limits) => Promise<string | undefined>;
 
-/** Why a login failed. */
+/** A failed login. */
 interface LoginFailure {
   readonly error: unknown;
-  /** False when only its caller had no more time: others may try. */
+  /** False if only the initiating call timed out or was aborted, so that other calls may retry. */
   readonly isForAll: boolean;
 }
 
-/** Callers without a token. */
+/** Metadata of a caller without a token. */
 export const nobody: Claim = {};
 
-/** New tokens that may be refused one after the other, as happens while users are changed. */
+/**
+ * Maximum consecutive new tokens that may be rejected, which happens while users are being changed.
+ */
 const refusedMax = 5;
 
 export class Identity {
@@ -51,21 +53,21 @@ export class Identity {
 
   constructor({ username = '', password = '', token }: UserOptions, clock: Clock, authenticate: Authenticate) {
     this.#clock = clock;
-    // As with etcd's client, a name without a password is ignored.
+    // Like etcd's client, ignore a user name without a password.
     const hasPassword = username !== '' && password !== '' && token === undefined;
-    // In bytes, which heap snapshots do not contain: people pass those on when they look for a
-    // leak.
+    // Keep the password in a Buffer, whose contents do not appear in heap snapshots that users may
+    // share.
     const secret = Buffer.from(password);
     if (hasPassword) this.#logIn = (limits) => authenticate(username, secret.toString(), limits);
     else this.#claim = token === undefined ? nobody : { token };
   }
 
-  /** Credentials for the next call; undefined when {@link find} has to be asked. */
+  /** Credentials for the next call, or undefined if {@link find} has to log in first. */
   get claim(): Claim | undefined {
     return this.#claim;
   }
 
-  /** Logs in, or waits for a login under way. Rejects as the call Authenticate does. */
+  /** Logs in, or joins a login in progress. Rejects with the error of the Authenticate call. */
   async find(limits: Limits): Promise<Claim> {
     while (this.#claim === undefined) {
       const isOwn = this.#login === undefined;
@@ -76,7 +78,9 @@ export class Identity {
     return this.#claim;
   }
 
-  /** True when a member refused `claim`, and the call may be made again with what is found then. */
+  /**
+   * Returns true if a member rejected `claim` and the call may be retried with fresh credentials.
+   */
   isStale(claim: Claim, failure: unknown): boolean {
     if (!this.#mayAskAgain(claim, codeOf(failure))) return false;
     if (claim !== this.#claim) return true;
@@ -85,7 +89,7 @@ export class Identity {
     return this.#refused <= refusedMax;
   }
 
-  /** A member did what it was asked on behalf of the caller. */
+  /** Records that a member accepted the credentials. */
   accepted(claim: Claim): void {
     if (claim === this.#claim) this.#refused = 0;
   }
@@ -94,16 +98,17 @@ export class Identity {
     return within({ clock: this.#clock }, limits, (signal) => unlessAborted(login, signal));
   }
 
-  /** Whether the member refused the call for its caller only, and may not do so next time. */
+  /** Returns true for an auth error that a retry may resolve. */
   #mayAskAgain({ token }: Claim, code: KvErrorCode | undefined): boolean {
-    // Users were changed meanwhile. Who is known by a certificate has no token to renew.
+    // Users changed concurrently. A client authenticated by certificate has no token to renew.
     if (code === 'authOldRevision') return token === undefined || this.#logIn !== undefined;
-    // Said to callers without a token; with one it is about the name in a request.
+    // Without a token this error means "not logged in". With one, it refers to a name in the
+    // request.
     if (code === 'userEmpty') return token === undefined && this.#logIn !== undefined;
     return code === 'invalidAuthToken' && this.#logIn !== undefined;
   }
 
-  /** Never rejects. */
+  /** Logs in. Resolves with the failure instead of rejecting. */
   async #begin(limits: Limits): Promise<LoginFailure | undefined> {
     try {
       const token = await this.#logIn!(limits);

@@ -2,8 +2,8 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { Mailbox } from './mailbox.ts';
 
-describe('a mailbox', () => {
-  test('a reader gets all items in order, whether it asks before or after they come', async () => {
+describe('Mailbox', () => {
+  test('delivers all items in order, whether they are read before or after they arrive', async () => {
     await fc.assert(
       fc.asyncProperty(fc.array(fc.boolean(), { maxLength: 60 }), async (steps) => {
         const mailbox = new Mailbox<number>();
@@ -25,7 +25,7 @@ describe('a mailbox', () => {
     );
   });
 
-  test('a reader gets all items before a failure, and the failure once', async () => {
+  test('delivers buffered items before a failure, and throws the failure once', async () => {
     const mailbox = new Mailbox<number>();
     mailbox.push(1);
     mailbox.fail(new Error('no'));
@@ -43,7 +43,7 @@ describe('a mailbox', () => {
     expect(await mailbox.next()).toMatchObject({ done: true });
   });
 
-  test('waiting items are dropped when the mailbox is aborted or its reader leaves', async () => {
+  test('drops buffered items on abort and when the reader leaves', async () => {
     const left: string[] = [];
     const [aborted, abandoned] = ['aborted', 'abandoned'].map(
       (name) => new Mailbox<number>({ onLeave: () => left.push(name) }),
@@ -59,7 +59,7 @@ describe('a mailbox', () => {
     expect(left).toEqual(['abandoned']);
   });
 
-  test('a mailbox reports each item that is taken, and can drop the oldest', async () => {
+  test('reports each item that is read, and can drop the oldest', async () => {
     const taken: number[] = [];
     const mailbox = new Mailbox<number>({ onTake: (item) => taken.push(item) });
     const waiting = mailbox.next();

@@ -1,31 +1,27 @@
 /**
- * A queue between one producer that does not wait and one reader that does: messages of a stream
- * stay here until the reader asks for them. It has no limit of its own; the producer watches
- * {@link Mailbox.length} or what {@link MailboxOptions.onTake} reports.
+ * An async queue between a non-blocking producer and one reader. It is unbounded: the producer
+ * applies backpressure based on {@link Mailbox.length} or {@link MailboxOptions.onTake}.
  */
 import { Fifo } from '@quorate/base';
 import { failedCall } from './caller-stack.ts';
 
 /**
- * Something to read with one `for await`. The same as AsyncIterableIterator with `undefined` for
- * its end, which only TypeScript 5.6 and newer can say.
+ * An async iterator for a single `for await` loop. It is equivalent to `AsyncIterableIterator<T,
+ * undefined>`, which requires TypeScript 5.6.
  */
 export interface AsyncReader<T> {
   /** Waits for the next item. */
   next(): Promise<IteratorResult<T, undefined>>;
   /** Called when a `for await` loop is left early. */
   return?(): Promise<IteratorResult<T, undefined>>;
-  /** For `for await`. */
+  /** Returns the iterator itself, for `for await`. */
   [Symbol.asyncIterator](): this;
 }
 
 export interface MailboxOptions<T> {
-  /** The reader was handed this item. */
+  /** Called when the reader receives an item. */
   readonly onTake?: (item: T) => void;
-  /**
-   * The reader left: nothing more will be asked for. Called at most once, and not when the producer
-   * ended first.
-   */
+  /** Called at most once, when the reader stops early. Not called if the producer ended first. */
   readonly onLeave?: () => void;
 }
 
@@ -33,7 +29,7 @@ type End = { readonly failed: false } | { readonly failed: true; readonly error:
 
 type Waiter<T> = (result: IteratorResult<T, undefined> | Promise<never>) => void;
 
-/** Items in order, then the end or the failure (thrown once). */
+/** Yields items in order, then ends or throws the failure once. */
 export class Mailbox<T> implements AsyncReader<T> {
   readonly #options: MailboxOptions<T>;
   #items = new Fifo<T>();
@@ -44,17 +40,17 @@ export class Mailbox<T> implements AsyncReader<T> {
     this.#options = options;
   }
 
-  /** Items that wait for the reader. */
+  /** Number of buffered items. */
   get length(): number {
     return this.#items.length;
   }
 
-  /** True once nothing more can be put in. */
+  /** True once the mailbox accepts no more items. */
   get hasEnded(): boolean {
     return this.#end !== undefined;
   }
 
-  /** Ignored after the end. */
+  /** Adds an item, unless the mailbox has ended. */
   push(item: T): void {
     if (this.#end !== undefined) return;
     const waiter = this.#waiters.shift();
@@ -66,23 +62,23 @@ export class Mailbox<T> implements AsyncReader<T> {
     this.#options.onTake?.(item);
   }
 
-  /** The reader gets what is there, then the end. */
+  /** Ends the iteration after the buffered items. */
   end(): void {
     this.#finish({ failed: false });
   }
 
-  /** The reader gets what is there, then the error. */
+  /** Throws the error to the reader after the buffered items. */
   fail(error: unknown): void {
     this.#finish({ failed: true, error });
   }
 
-  /** The reader gets the error next; what is there is dropped. */
+  /** Drops the buffered items and throws the error to the reader. */
   abort(error: unknown): void {
     this.#clear();
     this.#finish({ failed: true, error });
   }
 
-  /** The reader gets the end next; what is there is dropped. */
+  /** Drops the buffered items and ends the iteration. */
   drop(): void {
     this.#clear();
     this.#finish({ failed: false });

@@ -11,7 +11,7 @@ function snapshotOf(pieces: () => AsyncIterable<string>): Maintenance {
   return new Maintenance({ serverStream } as unknown as Caller);
 }
 
-test('a snapshot is a stream of its bytes, which fails as the call does', async () => {
+test('snapshotStream yields the bytes of the snapshot and propagates errors', async () => {
   const read: Buffer[] = [];
   const reader = async (bytes: AsyncIterable<Buffer>): Promise<void> => {
     for await (const piece of bytes) read.push(piece);

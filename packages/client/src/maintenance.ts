@@ -1,7 +1,6 @@
 /**
- * The Maintenance service: status, alarms, defragmentation, backups, hashes, a change of leader,
- * downgrades. Calls about one member take its endpoint, which may be left out where there is but
- * one, as for an embedded member; calls about the cluster do not.
+ * The Maintenance service: status, alarms, defragmentation, snapshots, hashes, leader transfer and
+ * downgrades.
  */
 import { Readable } from 'node:stream';
 import {
@@ -24,7 +23,8 @@ import { type Id, idOf, requestOf } from './check-options.ts';
 const { alarm, defragment, downgrade, hashKV, moveLeader, snapshot, status } = maintenanceService.methods;
 
 /**
- * Health, space and backups. A call about one member takes the endpoint of that member.
+ * Status, alarms, defragmentation and backups. Methods that target one member take its endpoint,
+ * which is optional if there is only one, as with an embedded member.
  *
  * @example
  * ```ts
@@ -42,29 +42,23 @@ export class Maintenance {
     this.#caller = caller;
   }
 
-  /**
-   * Tells the version, sizes, leader and position in the log of one member, as that member knows
-   * them.
-   */
+  /** Returns a member's version, database size, log position and view of the leader. */
   async status(endpoint?: string, call?: CallOptions): Promise<StatusResponse> {
     return this.#caller.unary(status, {}, { ...call, endpoint: endpoint ?? this.#onlyEndpoint() });
   }
 
-  /** Lists the alarms, which restrict what may be written. */
+  /** Lists the active alarms, which restrict writes. */
   alarmList(call?: CallOptions): Promise<AlarmResponse> {
     return this.#caller.unary(alarm, { action: AlarmRequestAlarmAction.GET }, call);
   }
 
-  /** Ends one alarm of one member. The answer lists what was ended. */
+  /** Disarms one alarm of one member. The response lists the disarmed alarms. */
   async alarmDisarm(member: AlarmMember, call?: CallOptions): Promise<AlarmResponse> {
     const { memberID, alarm: type } = AlarmMember.create(requestOf(AlarmMember, member));
     return this.#caller.unary(alarm, { action: AlarmRequestAlarmAction.DEACTIVATE, memberID, alarm: type }, call);
   }
 
-  /**
-   * Ends all alarms, one after the other, and returns those that were ended. Stops at the first
-   * failure.
-   */
+  /** Disarms all alarms in sequence and returns them. Stops at the first failure. */
   async alarmDisarmAll(call?: CallOptions): Promise<AlarmMember[]> {
     const { alarms } = await this.alarmList(call);
     const lifted: AlarmMember[] = [];
@@ -76,27 +70,28 @@ export class Maintenance {
   }
 
   /**
-   * Computes a hash of all keys up to `revision` (0: all) on one member. It is equal on all members
-   * unless one is damaged.
+   * Hashes a member's keys up to `revision`, or all of them for 0. Different hashes on two members
+   * indicate corruption.
    */
   async hashKv(endpoint?: string, revision = 0, call?: CallOptions): Promise<HashKVResponse> {
     return this.#caller.unary(hashKV, { revision }, { ...call, endpoint: endpoint ?? this.#onlyEndpoint() });
   }
 
-  /** Makes the database file of one member as small as its content. */
+  /** Shrinks a member's database file by releasing its free space. */
   async defragment(endpoint?: string, call?: CallOptions): Promise<DefragmentResponse> {
     return this.#caller.unary(defragment, {}, { ...call, endpoint: endpoint ?? this.#onlyEndpoint() });
   }
 
   /**
-   * Reads a backup of the database, in pieces. The last 32 bytes are the SHA-256 of all before.
+   * Streams a snapshot of the database in chunks. The last 32 bytes are the SHA-256 of the
+   * preceding data.
    */
   snapshot(call?: CallOptions): AsyncGenerator<SnapshotResponse, void, undefined> {
     return this.#caller.serverStream(snapshot, {}, call);
   }
 
   /**
-   * Reads a backup as a stream of bytes.
+   * Returns a snapshot of the database as a readable byte stream.
    *
    * @example
    * ```ts
@@ -108,24 +103,24 @@ export class Maintenance {
   }
 
   /**
-   * Makes another member the leader. Only the present leader can do that: give its endpoint in
-   * `call`.
+   * Transfers leadership to another member. The request must go to the current leader, so set its
+   * endpoint in `call`.
    */
   async moveLeader(targetID: Id, call?: CallOptions): Promise<MoveLeaderResponse> {
     return this.#caller.unary(moveLeader, { targetID: idOf('targetID', targetID) }, call);
   }
 
-  /** Checks whether the cluster could be downgraded to `version`, and rejects when not. */
+  /** Rejects unless the cluster can be downgraded to `version`. */
   downgradeValidate(version: string, call?: CallOptions): Promise<DowngradeResponse> {
     return this.#caller.unary(downgrade, { action: DowngradeRequestDowngradeAction.VALIDATE, version }, call);
   }
 
-  /** Begins a downgrade of the cluster to `version`, one minor version below its own. */
+  /** Starts a downgrade to `version`, which must be one minor version below the cluster's. */
   downgradeEnable(version: string, call?: CallOptions): Promise<DowngradeResponse> {
     return this.#caller.unary(downgrade, { action: DowngradeRequestDowngradeAction.ENABLE, version }, call);
   }
 
-  /** Ends a downgrade; the cluster's version rises again to what its members run. */
+  /** Cancels a downgrade. The cluster version returns to the version that its members run. */
   downgradeCancel(call?: CallOptions): Promise<DowngradeResponse> {
     return this.#caller.unary(downgrade, { action: DowngradeRequestDowngradeAction.CANCEL }, call);
   }

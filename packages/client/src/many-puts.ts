@@ -1,12 +1,12 @@
-/** Writing very many keys: as many at a time as members take in together. */
+/** Writes many keys with bounded concurrency. */
 import { Notifier } from '@quorate/base';
 
-/** Writes under way. */
+/** Maximum writes in flight. */
 const underWayMax = 1_000;
 
 /**
- * Calls `put` for each entry. Rejects with the error of the first that fails, when all that were
- * begun have ended; the rest is not begun.
+ * Calls `put` for each entry. After a failure it starts no more writes, waits for those in flight,
+ * and rejects with the first error.
  */
 export async function putMany<Entry>(
   entries: Iterable<Entry> | AsyncIterable<Entry>,

@@ -1,6 +1,6 @@
 /**
- * The messages of the etcd API: what `rpc` takes, and what members answer. They are described with
- * the methods that have them.
+ * The request and response messages of the etcd API, as used by `rpc`. They are documented with the
+ * methods that use them.
  *
  * @module messages
  */

@@ -3,8 +3,8 @@ import { describe, expect, test } from 'vitest';
 import { Mirror } from './mirror.ts';
 import { MiniCluster } from './testing/mini-cluster.ts';
 
-describe('a mirror', () => {
-  test('a mirror has all keys of one revision and every change after it, whatever happens meanwhile', async () => {
+describe('Mirror', () => {
+  test('yields all keys at one revision and every later change, despite concurrent writes', async () => {
     const keys = fc.constantFrom('a', 'b', 'c', 'd', 'e', '-a', '-b', '-c');
     await fc.assert(
       fc.asyncProperty(
@@ -52,12 +52,12 @@ describe('a mirror', () => {
     );
   });
 
-  test('a mirror without a revision has to be read before it can be followed', async () => {
+  test('requires base() before updates() when no revision is given', async () => {
     const cluster = new MiniCluster();
     cluster.put('a', '1');
     cluster.put('a', '2');
     const client = cluster.client();
-    expect(() => new Mirror(client).updates()).toThrow('the base has to be read before the updates');
+    expect(() => new Mirror(client).updates()).toThrow('base() must be read before updates()');
     const updates = new Mirror(client, { revision: 2 }).updates();
     expect(await updates.next()).toMatchObject({ value: { events: [{ kv: { modRevision: 3 } }] } });
     updates.cancel();
@@ -66,7 +66,7 @@ describe('a mirror', () => {
     expect(empty.revision).toBe(3);
   });
 
-  test('a mirror whose revision is compacted away says so', async () => {
+  test('fails with compacted when its revision has been compacted', async () => {
     const cluster = new MiniCluster();
     for (const key of ['a', 'b', 'c']) cluster.put(key, '1');
     const base = new Mirror(cluster.client(), { pageKeys: 1 }).base();

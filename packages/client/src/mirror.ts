@@ -1,4 +1,4 @@
-/** Copies a range of keys elsewhere and keeps the copy current, as clientv3/mirror has it. */
+/** Replicates a range of keys to another destination, like clientv3/mirror. */
 import type { KeyValue, RangeResponse } from '@quorate/proto';
 import type { ResponseWithHeader } from './api.ts';
 import { type Bytes, endOfPrefix, toBuffer, zeroKey } from './bytes.ts';
@@ -7,22 +7,22 @@ import { checkNames, type OptionTable } from './check-options.ts';
 import type { Space } from './space.ts';
 import type { Watcher, WatchOptions } from './watch.ts';
 
-/** Keys and revision to mirror, and the size of requests. */
+/** Options of {@link Mirror}. */
 export interface MirrorOptions {
-  /** Only keys that begin so; default all. */
+  /** Mirrors only the keys with this prefix. Default: all keys. */
   readonly prefix?: Bytes;
-  /** Mirror the state of this revision and what came after; 0, the default: of now. */
+  /** Revision of the initial copy. Default: 0, the current revision. */
   readonly revision?: number;
-  /** Keys per request, 1,000 by default. */
+  /** Number of keys per request. Default: 1,000. */
   readonly pageKeys?: number;
 }
 
 const mirrorNames: OptionTable<MirrorOptions> = { prefix: true, revision: 'number', pageKeys: 'number' };
 
 /**
- * Copies a range of keys and keeps the copy current: read {@link base} to its end, then
- * {@link updates}. Together they have every state of the keys from one revision on. When either
- * fails with `compacted`, start a new copy.
+ * Copies a range of keys and follows its changes. Read {@link base} to the end, then
+ * {@link updates}; together they cover every state from one revision on. If either fails with
+ * `compacted`, start a new mirror.
  */
 export class Mirror {
   readonly #space: Space;
@@ -39,12 +39,12 @@ export class Mirror {
     this.#pageKeys = pageKeys;
   }
 
-  /** The revision of the base; 0 before the first page, if none was given. */
+  /** The revision of the initial copy. If none was given, it is 0 until the first page is read. */
   get revision(): number {
     return this.#revision;
   }
 
-  /** All keys at one revision in pages, in the order of keys. */
+  /** Yields all keys at one revision, in pages and in key order. */
   async *base(call: CallOptions = {}): AsyncGenerator<readonly KeyValue[], void, undefined> {
     const range = { prefix: this.#prefix, revision: this.#revision, pageKeys: this.#pageKeys };
     for await (const { kvs, header } of pagesOf(this.#space, range, call)) {
@@ -54,30 +54,31 @@ export class Mirror {
   }
 
   /**
-   * Everything after the base's revision. Throws when the base was not begun and no revision was
-   * given.
+   * Watches all changes after the base revision. Throws if no revision was given and {@link base}
+   * has not been started.
    */
   updates(options: Omit<WatchOptions, 'prefix' | 'end' | 'fromKey' | 'startRevision'> = {}): Watcher {
-    if (this.#revision === 0) throw new Error('the base has to be read before the updates');
+    if (this.#revision === 0) throw new Error('base() must be read before updates()');
     return this.#space.watch(this.#prefix, { ...options, prefix: true, startRevision: this.#revision + 1 });
   }
 }
 
 const noKey = Buffer.alloc(0);
 
-/** Which keys to read, and how many at a time. */
+/** The range and page size of a paginated read. */
 export interface PageOptions extends Required<Pick<MirrorOptions, 'revision' | 'pageKeys'>> {
   readonly prefix: Buffer;
-  /** Only keys before this one. */
+  /** Exclusive upper bound of the keys. */
   readonly end?: Buffer | undefined;
-  /** Only keys behind this one; empty, the default: all. */
+  /** Exclusive lower bound of the keys. Default: empty, for no bound. */
   readonly after?: Buffer;
-  /** Highest number of keys in all pages; 0 means all. */
+  /** Maximum total number of keys, or 0 for no limit. */
   readonly limit?: number;
 }
 
 /**
- * Keys in pages, in their order and at one revision: that of the first answer, if none is given.
+ * Reads a range in pages, in key order and at one revision, which defaults to that of the first
+ * page.
  */
 export async function* pagesOf(
   space: Space,
@@ -98,7 +99,7 @@ export async function* pagesOf(
   }
 }
 
-/** The smallest key behind this one. */
+/** Returns the smallest key greater than `key`. */
 function successorOf(key: Buffer): Buffer {
   return Buffer.concat([key, zeroKey]);
 }

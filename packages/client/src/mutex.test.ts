@@ -17,7 +17,7 @@ async function setup(count = 3) {
   return { cluster, clock: cluster.clock, client, sessions, mutexes };
 }
 
-/** Whether a promise has settled, and how. */
+/** Tracks whether a promise has resolved or rejected. */
 function watched(promise: Promise<unknown>): { state: string } {
   const seen = { state: 'waiting' };
   promise.then(
@@ -31,8 +31,8 @@ function watched(promise: Promise<unknown>): { state: string } {
   return seen;
 }
 
-describe('a lock', () => {
-  test('a lock has one holder at a time, in the order of asking', async () => {
+describe('Mutex', () => {
+  test('grants the lock to one holder at a time, in FIFO order', async () => {
     const { clock, mutexes } = await setup();
     const states: { state: string }[] = [];
     for (const mutex of mutexes) {
@@ -49,20 +49,20 @@ describe('a lock', () => {
     expect(states[2]!.state).toBe('held');
   });
 
-  test('the key of a lock is its name, a slash, and the lease in base 16', async () => {
+  test('names its key after the lock and the lease id in hexadecimal', async () => {
     const { sessions, mutexes, cluster } = await setup(1);
     await mutexes[0]!.lock();
     expect(Object.keys(cluster.state)).toEqual([`lock/${sessions[0]!.lease.toString(16)}`]);
     expect(mutexes[0]!.key.toString()).toBe(`lock/${sessions[0]!.lease.toString(16)}`);
   });
 
-  test('the value of a lock tells people which program holds it', async () => {
+  test('stores the host and process of the holder as its value', async () => {
     const { mutexes, cluster } = await setup(1);
     await mutexes[0]!.lock();
     expect(Object.values(cluster.state)).toEqual([`${hostname()}, process ${pid}`]);
   });
 
-  test('a lock passes on when the session of its holder ends', async () => {
+  test('passes the lock on when the session of the holder expires', async () => {
     const { cluster, clock, sessions, mutexes } = await setup(2);
     await mutexes[0]!.lock();
     const next = watched(mutexes[1]!.lock());
@@ -72,7 +72,7 @@ describe('a lock', () => {
     expect(next.state).toBe('held');
   });
 
-  test('a session that ended before its turn does not get the lock', async () => {
+  test('does not grant the lock to a session that expired while waiting', async () => {
     const { cluster, clock, sessions, mutexes } = await setup(2);
     await mutexes[0]!.lock();
     const next = watched(mutexes[1]!.lock());
@@ -84,7 +84,7 @@ describe('a lock', () => {
     expect(mutexes[1]!.isHeld).toBe(false);
   });
 
-  test('a position that was lost in the queue does not take a later one of the same session with it', async () => {
+  test('cleanup of a lost position does not delete a later one of the same session', async () => {
     const { clock, client, sessions, mutexes } = await setup(2);
     await mutexes[0]!.lock();
     const lost = watched(mutexes[1]!.lock());
@@ -98,13 +98,13 @@ describe('a lock', () => {
     expect((await client.kv.get(mutexes[1]!.key)).count).toBe(1);
   });
 
-  test('a session that is over gets no lock', async () => {
+  test('does not grant the lock to an ended session', async () => {
     const { sessions, mutexes } = await setup(1);
     await sessions[0]!.close();
     await expect(mutexes[0]!.lock()).rejects.toThrow('the session is closed');
   });
 
-  test('a caller that gives up leaves the queue of the lock', async () => {
+  test('removes a waiter from the queue when it gives up', async () => {
     const { cluster, clock, mutexes } = await setup(3);
     await mutexes[0]!.lock();
     const abort = new AbortController();
@@ -121,7 +121,7 @@ describe('a lock', () => {
     expect(cluster.watches.watchCount).toBe(0);
   });
 
-  test('tryLock takes a free lock, and returns false for a held one', async () => {
+  test('tryLock acquires a free lock and returns false for a held one', async () => {
     const { cluster, mutexes } = await setup(2);
     expect(await mutexes[0]!.tryLock()).toBe(true);
     expect(await mutexes[1]!.tryLock()).toBe(false);
@@ -130,7 +130,7 @@ describe('a lock', () => {
     expect(await mutexes[1]!.tryLock()).toBe(true);
   });
 
-  test('tryLock does not wait for the end of an outage', async () => {
+  test('tryLock does not wait out an outage', async () => {
     const cluster = new MiniCluster();
     const { clock, network } = cluster;
     const client = cluster.client({ timeoutMs: 500 });
@@ -138,11 +138,11 @@ describe('a lock', () => {
     for (const endpoint of client.endpoints) network.behaviour.set(endpoint, 'refused');
     const beganMs = clock.nowMs();
     expect(await clock.outcome(mutex.tryLock())).toMatchObject({ reason: { status: Status.DEADLINE_EXCEEDED } });
-    // Another five seconds are for giving up what an attempt may have left.
+    // Cleaning up after the attempt takes another five seconds.
     expect(clock.nowMs() - beganMs).toBe(5_500);
   });
 
-  test('a lock is taken and given back although answers are lost', async () => {
+  test('acquires and releases the lock despite lost responses', async () => {
     const { cluster, mutexes } = await setup(2);
     const faults: Fault[] = ['after', 'before', 'none'];
     cluster.fault = () => faults.shift() ?? 'none';
@@ -164,7 +164,7 @@ describe('a lock', () => {
     expect((await client.kv.txn(guarded)).succeeded).toBe(false);
   });
 
-  test('a lock that was given back between looking and watching is not waited for', async () => {
+  test('notices a release between the read and the watch', async () => {
     const { cluster, clock, sessions, mutexes } = await setup(2);
     await mutexes[0]!.lock();
     const { serveStream } = cluster.network;
@@ -177,7 +177,7 @@ describe('a lock', () => {
     expect(next.state).toBe('held');
   });
 
-  test('a lock is still got when the watched revision is compacted away', async () => {
+  test('acquires the lock when the watched revision is compacted', async () => {
     const { cluster, clock, mutexes } = await setup(2);
     await mutexes[0]!.lock();
     let isFirst = true;
@@ -198,7 +198,7 @@ describe('a lock', () => {
     expect(next.state).toBe('held');
   });
 
-  test('a lock never has two holders, whatever sessions end and answers are lost', async () => {
+  test('never has two holders, despite expiring sessions and lost responses', async () => {
     await fc.assert(
       fc.asyncProperty(fc.integer(), fc.array(fc.nat(11), { minLength: 5, maxLength: 40 }), async (seed, plan) => {
         const { cluster, clock, sessions, mutexes } = await setup(4);
@@ -213,7 +213,7 @@ describe('a lock', () => {
             else if (kind === 0) await mutex.lock({ timeoutMs: 5_000 });
             else await mutex.tryLock({ timeoutMs: 5_000 });
           } catch {
-            // Losing a session or running out of time is not what this is about.
+            // Lost sessions and timeouts are expected in this test.
           }
           doing[i] = false;
         };

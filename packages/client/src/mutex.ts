@@ -1,7 +1,4 @@
-/**
- * Locks: taking, trying and releasing one; who is next: `lock-queue.ts`; how a loss is noticed:
- * `session.ts`, `keep-alive.ts`.
- */
+/** A distributed lock that belongs to a session. */
 import { inspect } from 'node:util';
 import type { Compare, ResponseHeader } from '@quorate/proto';
 import type { Bytes } from './bytes.ts';
@@ -11,9 +8,9 @@ import type { Contender } from './session.ts';
 import { type Limits, withDefaultTimeout, within } from './time-limits.ts';
 
 /**
- * A lock that one session at a time holds. {@link withLock} is the simpler form. A holder that was
- * stopped for longer than its lease lives does not know that it lost the lock: what must not happen
- * without it goes into a transaction with {@link isOwner} among its comparisons.
+ * A distributed lock that one session holds at a time. {@link withLock} is simpler to use. A holder
+ * that is paused for longer than its TTL loses the lock without noticing, so guard critical writes
+ * with a transaction that includes {@link isOwner}.
  */
 export class Mutex {
   readonly #session: Contender;
@@ -21,24 +18,26 @@ export class Mutex {
   /** The held position in the queue, until it is known to be deleted. */
   #position: QueuePosition | undefined;
   /**
-   * Unlocking has begun: another session may hold the lock already, although the answer is still to
-   * come.
+   * True once `unlock` has started. Another session may acquire the lock before the response
+   * arrives.
    */
   #isLeaving = false;
   #header: ResponseHeader | undefined;
 
-  /** Mutexes of one session with one name are the same lock. */
+  /**
+   * Creates a handle for the lock `name`. Handles with the same session and name share ownership.
+   */
   constructor(session: Contender, name: Bytes) {
     this.#session = session;
     this.#queue = new Queue(session, name);
   }
 
-  /** The key that stands for the lock while it is held or waited for. */
+  /** The key that represents this session while it holds or waits for the lock. */
   get key(): Buffer {
     return this.#queue.key;
   }
 
-  /** Of the answer that gave the lock; undefined before there was one. */
+  /** Header of the response that acquired the lock, or undefined before that. */
   get header(): ResponseHeader | undefined {
     return this.#header;
   }
@@ -51,15 +50,15 @@ export class Mutex {
     return this.#position?.revision;
   }
 
-  /** True while this object holds the lock and its session lives for sure. */
+  /** True while this object holds the lock and its session is known to be alive. */
   get isHeld(): boolean {
     return this.#position !== undefined && !this.#isLeaving && this.#session.isAlive;
   }
 
   /**
-   * Resolves when the lock is held, first come, first served. Rejects with the signal's reason, a
-   * deadline error, what ended the session, or what a call failed with; by then the position in
-   * the queue is given up. With `timeoutMs: 0`, it acquires a free lock and rejects for a held one.
+   * Acquires the lock, in FIFO order. If the signal is aborted, the timeout passes, the session
+   * ends or a request fails, it leaves the queue and rejects with that reason. With `timeoutMs: 0`,
+   * it acquires a free lock and rejects for a held one.
    */
   async lock(limits: Limits = {}): Promise<void> {
     if (limits?.timeoutMs === 0) {
@@ -68,14 +67,14 @@ export class Mutex {
     }
     await this.#giveUpUnless(limits, async (signal) => {
       const position = await this.#queue.take(this.#session.owner ?? '', patiently(signal));
-      // An earlier position that is not this one was lost.
+      // A different earlier position has been lost.
       if (this.#position?.revision !== position.revision) this.#position = undefined;
       if (!position.isFirst) await this.#queue.waitForTurn(position, signal);
       this.#hold(position, position.isFirst ? position.header : await this.#queue.mustStand(position, signal));
     });
   }
 
-  /** Takes the lock if it is free; returns false otherwise. Rejects without a quorum. */
+  /** Acquires the lock if it is free, and returns whether it did. Rejects without a quorum. */
   async tryLock(limits: Limits = {}): Promise<boolean> {
     return this.#giveUpUnless(withDefaultTimeout(limits), async (signal) => {
       const position = await this.#queue.take(this.#session.owner ?? '', { signal });
@@ -86,8 +85,8 @@ export class Mutex {
   }
 
   /**
-   * Gives the lock back. Throws when it is not held, but not when its session has lost it. After a
-   * failure it may be given back or not: unlock again, or let the session end.
+   * Releases the lock. Rejects if it is not held, but succeeds if the session has lost it. After a
+   * failure the lock may still be held: call `unlock` again, or end the session.
    */
   async unlock(limits: Limits = {}): Promise<void> {
     const position = this.#mustHold();
@@ -97,8 +96,8 @@ export class Mutex {
   }
 
   /**
-   * A comparison for transactions: true as long as the lock is held. Throws when it is not held as
-   * far as is known here.
+   * Returns a transaction comparison that holds while the lock is held. Throws if this object has
+   * not acquired the lock, or has released it.
    */
   isOwner(): Compare {
     return isHeld(this.#mustHold());

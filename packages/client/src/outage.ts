@@ -1,4 +1,4 @@
-/** Explains why a call was not answered in time, such as by a missing leader. */
+/** Diagnoses a timeout, for example one caused by a missing leader. */
 import { maintenanceService } from '@quorate/proto';
 import type { Caller } from './call.ts';
 import { RpcError } from './errors.ts';
@@ -7,7 +7,7 @@ const { status } = maintenanceService.methods;
 
 export const statusPath: string = status.path;
 
-/** Asks each endpoint whether it sees a leader. One sentence for people; never rejects. */
+/** Queries the status of each endpoint and returns a one-line summary. Never rejects. */
 export async function explainOutage(caller: Caller, endpoints: readonly string[], timeoutMs: number): Promise<string> {
   const leaders = new Set<boolean>();
   const found = await Promise.all(
@@ -15,9 +15,9 @@ export async function explainOutage(caller: Caller, endpoints: readonly string[]
       try {
         const { leader } = await caller.unary(status, {}, { endpoint, timeoutMs, retry: 'never' });
         leaders.add(leader !== 0n);
-        return `${endpoint} answers${leader === 0n ? ' and sees no leader' : ''}`;
+        return `${endpoint} is reachable${leader === 0n ? ' but has no leader' : ''}`;
       } catch (error) {
-        return `${endpoint} does not answer (${error instanceof RpcError ? error.details : String(error)})`;
+        return `${endpoint} is unreachable (${error instanceof RpcError ? error.details : String(error)})`;
       }
     }),
   );

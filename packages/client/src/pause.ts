@@ -1,4 +1,4 @@
-/** How long to wait before another attempt, and waiting. */
+/** Delays between retries. */
 import type { Clock } from '@quorate/base';
 import { KvError, Status } from '@quorate/proto';
 
@@ -17,8 +17,8 @@ export function pause(clock: Clock, delayMs: number, signal: AbortSignal | undef
 }
 
 /**
- * Milliseconds until something that failed is tried again. A refusal, such as that of a login,
- * lasts for a while, and logins are expensive for the store.
+ * Returns the delay in milliseconds before a background task retries. It is longer after a
+ * rejection, such as a failed login, which tends to persist and is expensive for the cluster.
  */
 export function retryDelayMs(failure: unknown): number {
   return failure instanceof KvError && failure.status !== Status.UNAVAILABLE ? 5_000 : 1_000;

@@ -14,8 +14,8 @@ function setup(prefix: string | Buffer = 'ns/') {
 
 const names = (kvs: readonly { key: Buffer }[]): string[] => kvs.map(({ key }) => key.toString());
 
-describe('a namespace', () => {
-  test('a namespace has its keys to itself', async () => {
+describe('Namespace', () => {
+  test('isolates the keys of a namespace', async () => {
     const { cluster, space } = setup();
     cluster.put('a', 'outside');
     await space.kv.put('a', '1');
@@ -26,7 +26,7 @@ describe('a namespace', () => {
     expect(cluster.state).toEqual({ a: 'outside' });
   });
 
-  test('a range in a namespace ends where its prefix ends', async () => {
+  test('limits an open-ended range to the prefix', async () => {
     const { cluster, space } = setup();
     for (const key of ['ns', 'ns/', 'ns/a', 'ns/b', 'ns/c', 'ns0', 'z']) cluster.put(key, 'v');
     const get = async (...args: Parameters<typeof space.kv.get>): Promise<string[]> =>
@@ -50,7 +50,7 @@ describe('a namespace', () => {
     expect(RangeRequest.decode(cluster.network.seen[0]!.request).rangeEnd).toEqual(end);
   });
 
-  test('a namespace refuses the empty key as members do', async () => {
+  test('rejects the empty key, as members do', async () => {
     const { cluster, space } = setup();
     const empty = { code: 'emptyKey' };
     await expect(space.kv.get('')).rejects.toMatchObject(empty);
@@ -61,7 +61,7 @@ describe('a namespace', () => {
     expect(cluster.network.seen).toEqual([]);
   });
 
-  test('transactions in a namespace are translated at every depth', async () => {
+  test('translates nested transactions at every depth', async () => {
     const { cluster, space } = setup();
     const all = compare.version('b', '>', 0);
     const response = await space.kv.txn({
@@ -80,14 +80,14 @@ describe('a namespace', () => {
     expect(asked.success[2]!.requestTxn!.compare[0]!.key.toString()).toBe('ns/b');
   });
 
-  test('the end of a compared range is translated', async () => {
+  test('translates the range end of a comparison', async () => {
     const { cluster, space } = setup();
     await space.kv.txn({ compare: [{ ...compare.version('a', '=', 0), rangeEnd: Buffer.from([0]) }] });
     const [asked] = TxnRequest.decode(cluster.network.seen[0]!.request).compare;
     expect([asked!.key.toString(), asked!.rangeEnd.toString()]).toEqual(['ns/a', 'ns0']);
   });
 
-  test('a watch in a namespace gets keys without the prefix, also after a break', async () => {
+  test('strips the prefix from watch events, also after a reconnect', async () => {
     const { cluster, clock, space } = setup();
     const watcher = space.watch('', { prefix: true, prevKv: true });
     const updates: WatchUpdate[] = [];
@@ -110,7 +110,7 @@ describe('a namespace', () => {
     ]);
   });
 
-  test('a namespace can watch one key, all from a key on, and everything', async () => {
+  test('watches a single key, an open-ended range and all keys', async () => {
     const { cluster, clock, space } = setup();
     for (const watch of [space.watch('k'), space.watch('k', { fromKey: true }), space.watch('', { prefix: true })]) {
       watch.created.catch(() => {});
@@ -128,7 +128,7 @@ describe('a namespace', () => {
     ]);
   });
 
-  test('a namespace shows of a lease its own keys only', async () => {
+  test('lists only the keys of a lease that are in the namespace', async () => {
     const { cluster, client, space } = setup();
     const { id } = await space.lease.grant(60);
     await client.kv.put('outside', 'v', { lease: id });
@@ -138,7 +138,7 @@ describe('a namespace', () => {
     expect((await space.lease.keepAliveOnce(id)).ttl).toBe(60);
   });
 
-  test('a namespace within a namespace has both prefixes', async () => {
+  test('a nested namespace applies both prefixes', async () => {
     const { cluster, space } = setup();
     const inner = space.namespace('in/');
     await inner.kv.put('k', 'v');
@@ -146,7 +146,7 @@ describe('a namespace', () => {
     expect(names((await space.kv.get('', { prefix: true })).kvs)).toEqual(['in/k']);
   });
 
-  test('locks of a namespace have their keys in it', async () => {
+  test('keeps lock keys inside the namespace', async () => {
     const { cluster, clock, client, space } = setup();
     const [inside, outside] = await Promise.all([Session.open(space), Session.open(client)]);
     await new Mutex(outside, 'lock').lock();

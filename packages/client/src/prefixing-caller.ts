@@ -1,6 +1,6 @@
 /**
- * Namespaces: a prefix is put before every key on its way to the members and taken off on the way
- * back, as clientv3/namespace has it. What recipes build on a namespace stays in it.
+ * Implements namespaces, like clientv3/namespace: adds a prefix to every key in a request, and
+ * strips it from responses. Recipes built on a namespace stay inside it.
  */
 import { type Clock, keyFromBytes } from '@quorate/base';
 import type { MethodInfo } from '@quorate/proto';

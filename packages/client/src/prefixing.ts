@@ -1,8 +1,7 @@
 /**
- * Namespaces, request by request: where the prefix goes in each message, and what happens to the
- * ends of ranges. Ranges need care at their ends: "no end" becomes the end of the prefix, and the
- * empty key, which stands for the first one in some requests and is refused in others, must not
- * become the prefix itself, which is a key outside.
+ * Translates messages for a namespace. Range bounds need care: an open end becomes the end of the
+ * prefix, and the empty key, which means the first key in some requests and is invalid in others,
+ * must not become the bare prefix, which lies outside the namespace.
  */
 import { keyFromBytes, keyToBytes, prefixEnd } from '@quorate/base';
 import { type AnyMethod, type Codec, type FieldInfo, KvError, WatchCreateRequest } from '@quorate/proto';
@@ -14,10 +13,13 @@ export interface Translation {
   readonly response: (prefix: Prefix, response: unknown) => unknown;
 }
 
-/** Throws TypeError for a method that a namespace cannot offer: its calls would get out of it. */
+/**
+ * Returns the translation for a method. Throws TypeError if its calls could escape the namespace.
+ */
 export function translationOf({ path, namesKeys, request, response }: AnyMethod): Translation {
   if (!namesKeys) return untouched;
-  // Locks and elections name keys in ways of their own. In a namespace they are made of its calls.
+  // The Lock and Election services encode keys differently. Namespaces use the client-side
+  // versions.
   if (!path.startsWith('/etcdserverpb.')) throw new TypeError(`a namespace does not offer ${path}`);
   return { request: translator(request, inward), response: translator(response, outward) };
 }
@@ -26,16 +28,16 @@ const untouched: Translation = { request: (_prefix, request) => request, respons
 
 type Translator = (prefix: Prefix, value: unknown) => unknown;
 
-/** To the members, or back. */
+/** The translation rules for either requests or responses. */
 interface Direction {
-  /** What becomes of fields of bytes, by their names in the .proto files. */
+  /** Translations of bytes fields, by their names in the .proto files. */
   readonly rules: Readonly<Record<string, (prefix: Prefix, bytes: never, message: string) => unknown>>;
   readonly translators: Map<Codec<unknown>, Translator>;
 }
 
 const inward: Direction = {
   rules: {
-    // Members take the empty key of a watch for the first key there can be.
+    // Members treat the empty key of a watch as the smallest possible key.
     key: (prefix, key: Buffer, message) =>
       prefix.key(key.length === 0 && message === WatchCreateRequest.name ? zeroKey : key),
     range_end: (prefix, end: Buffer) => prefix.end(end),
@@ -45,13 +47,15 @@ const inward: Direction = {
 const outward: Direction = {
   rules: {
     key: (prefix, key: Buffer) => prefix.without(key),
-    // A lease may hold keys of others, which are none of ours.
+    // A lease may also have keys outside the namespace.
     keys: (prefix, keys: readonly Buffer[]) => keys.filter((key) => prefix.owns(key)).map((key) => prefix.without(key)),
   },
   translators: new Map(),
 };
 
-/** Follows the declaration of a message. Throws TypeError for bytes of which no rule is known. */
+/**
+ * Builds a translator from a message's schema. Throws TypeError for a bytes field without a rule.
+ */
 function translator(codec: Codec<unknown>, direction: Direction): Translator {
   const known = direction.translators.get(codec);
   if (known !== undefined) return known;
@@ -64,7 +68,7 @@ function translator(codec: Codec<unknown>, direction: Direction): Translator {
     }
     return codec.create(changed);
   };
-  // Before its fields: a transaction may hold another one.
+  // Register the translator before visiting the fields, because transactions are recursive.
   direction.translators.set(codec, translate);
   try {
     for (const field of codec.fields) {
@@ -72,7 +76,7 @@ function translator(codec: Codec<unknown>, direction: Direction): Translator {
       if (change !== undefined) changes.push([field.property, change]);
     }
   } catch (error) {
-    // What is half done must not be used.
+    // Discard the partially built translators.
     direction.translators.clear();
     throw error;
   }
@@ -95,25 +99,28 @@ function changeOf(
   return (prefix, bytes) => rule(prefix, bytes as never, of);
 }
 
-/** Bytes before keys. */
+/** The key prefix of a namespace. */
 export class Prefix {
   readonly #bytes: Buffer;
-  /** Behind all keys that begin with it. */
+  /** Exclusive end of the prefix range. */
   readonly #end: Buffer;
 
   constructor(bytes: Buffer) {
-    // Its own copy: it is used as long as the namespace lives.
+    // Copy the bytes, because they are used for the lifetime of the namespace.
     this.#bytes = Buffer.from(bytes);
     this.#end = keyToBytes(prefixEnd(keyFromBytes(bytes)));
   }
 
-  /** Throws emptyKey, as members do of the empty key. */
+  /** Adds the prefix to a key. Throws `emptyKey` for the empty key, as members do. */
   key(key: Buffer): Buffer {
     if (key.length === 0) throw new KvError('emptyKey');
     return Buffer.concat([this.#bytes, key]);
   }
 
-  /** Empty stays empty (a single key), and no end becomes the end of the prefix. */
+  /**
+   * Translates a range end. An empty one (a single key) stays empty, and an open one becomes the
+   * end of the prefix.
+   */
   end(end: Buffer): Buffer {
     if (end.length === 0) return end;
     return end.equals(zeroKey) ? this.#end : Buffer.concat([this.#bytes, end]);

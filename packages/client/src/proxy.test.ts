@@ -7,17 +7,17 @@ const HTTPS_PROXY = 'http://proxy.example:3128';
 
 test.each<[string, ProxyVariables & Record<string, string>, unknown]>([
   ['capitals', { HTTPS_PROXY }, proxy],
-  ['small letters', { https_proxy: HTTPS_PROXY }, proxy],
-  ['no scheme', { HTTPS_PROXY: 'proxy.example:3128' }, proxy],
-  ['a user', { HTTPS_PROXY: 'http://me:s%40fe@proxy.example' }, { ...proxy, port: 80, credentials: 'me:s@fe' }],
-  ['http_proxy alone, which is for other things', { http_proxy: HTTPS_PROXY, HTTP_PROXY: HTTPS_PROXY }, undefined],
+  ['a lowercase variable', { https_proxy: HTTPS_PROXY }, proxy],
+  ['a URL without a scheme', { HTTPS_PROXY: 'proxy.example:3128' }, proxy],
+  ['a URL with credentials', { HTTPS_PROXY: 'http://me:s%40fe@proxy.example' }, { ...proxy, port: 80, credentials: 'me:s@fe' }],
+  ['only http_proxy, which is ignored', { http_proxy: HTTPS_PROXY, HTTP_PROXY: HTTPS_PROXY }, undefined],
   ['nothing', {}, undefined],
-])('the proxy is found by %s', (_how, env, expected) => {
+])('resolves the proxy from %s', (_how, env, expected) => {
   expect(proxyOf(parseEndpoint('db.example:2379'), env)).toEqual(expected);
 });
 
 test.each(['127.0.0.1:2379', 'localhost:2379', '[::1]:2379', 'unix:///run/db'])(
-  'an endpoint at %s needs no proxy',
+  'bypasses the proxy for an endpoint at %s',
   (endpoint) => {
     expect(proxyOf(parseEndpoint(endpoint), { HTTPS_PROXY })).toBeUndefined();
   },
@@ -39,13 +39,13 @@ test.each([
   ['10.1.2.3:2379', '10.2.0.0/16,2.3', false],
   ['[fd00::5]:2379', 'fd00::/8', true],
   ['[fd00::5]:2379', 'fd00::5', true],
-])('the proxy is left out for %s with NO_PROXY=%s: %s', (endpoint, list, isLeftOut) => {
+])('bypasses the proxy for %s with NO_PROXY=%s: %s', (endpoint, list, isLeftOut) => {
   for (const name of ['NO_PROXY', 'no_proxy']) {
     expect(proxyOf(parseEndpoint(endpoint), { HTTPS_PROXY, [name]: list }) === undefined).toBe(isLeftOut);
   }
 });
 
-test('a variable that is no proxy is refused by its name', () => {
+test('rejects an invalid proxy URL and names the environment variable', () => {
   const env = { HTTPS_PROXY: 'socks5://proxy.example' };
   expect(() => proxyOf(parseEndpoint('db.example:1'), env)).toThrow('HTTPS_PROXY is not http://host:port');
 });

@@ -1,19 +1,19 @@
 /**
- * Which proxy leads to an endpoint, by the environment variables that etcd's own clients read, and
- * as they read them: `HTTPS_PROXY` and `NO_PROXY`, in capitals or not, and never `http_proxy`.
+ * Selects the proxy for an endpoint as etcd's clients do: from `HTTPS_PROXY` and `NO_PROXY`, in
+ * uppercase or lowercase, and never from `http_proxy`.
  */
 import { BlockList, isIP } from 'node:net';
 import { type Endpoint, isLoopback } from './endpoint.ts';
 
-/** An HTTP proxy that is asked for a tunnel. */
+/** An HTTP CONNECT proxy. */
 export interface ProxyAddress {
   readonly host: string;
   readonly port: number;
-  /** `user:password`, if it wants to know who asks. */
+  /** `user:password`, if the proxy requires authentication. */
   readonly credentials: string | undefined;
 }
 
-/** Environment variables that tell of proxies. */
+/** Environment variables that configure proxies. */
 export interface ProxyVariables {
   readonly HTTPS_PROXY?: string | undefined;
   readonly https_proxy?: string | undefined;
@@ -22,8 +22,8 @@ export interface ProxyVariables {
 }
 
 /**
- * Undefined: connect without a proxy. Throws TypeError for a variable that is no URL of an HTTP
- * proxy.
+ * Returns the proxy for an endpoint, or undefined to connect directly. Throws TypeError if
+ * `HTTPS_PROXY` is not an HTTP URL.
  */
 export function proxyOf(endpoint: Endpoint, env: ProxyVariables): ProxyAddress | undefined {
   const text = env.HTTPS_PROXY || env.https_proxy;
@@ -43,8 +43,8 @@ export function proxyOf(endpoint: Endpoint, env: ProxyVariables): ProxyAddress |
 }
 
 /**
- * `*`, an address, a range of addresses, or a domain that stands for itself and what is below it;
- * with a port or for all.
+ * Matches a `NO_PROXY` entry: `*`, an IP address, a CIDR range, or a domain including its
+ * subdomains, with an optional port.
  */
 function isExcepted({ host, port }: Endpoint, exception: string): boolean {
   if (exception === '*') return true;

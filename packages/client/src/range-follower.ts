@@ -117,7 +117,7 @@ export class RangeFollower {
   /** Fetches the cluster's current header with a small linearizable read inside the range. */
   async currentHeader(call: CallOptions): Promise<ResponseHeader> {
     const { prefix } = this.#options;
-    // A range read counts all of its keys, so a single key is read where there is one.
+    // A range read counts all of its keys, so read a single key where possible.
     const range = prefix.length === 0 ? this.#range : {};
     return (await this.#space.kv.get(prefix, { ...range, limit: 1, keysOnly: true }, call)).header;
   }

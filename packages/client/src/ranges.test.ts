@@ -5,16 +5,16 @@ import { deleteRequest, putRequest, rangeRequest } from './ranges.ts';
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) };
 
 describe('key ranges', () => {
-  test('a key alone has no range end', () => {
+  test('a single key has no range end', () => {
     expect(rangeRequest('k')).toMatchObject({ key: Buffer.from('k'), rangeEnd: Buffer.alloc(0) });
   });
 
-  test('text is UTF-8, bytes are bytes', () => {
+  test('encodes strings as UTF-8 and passes bytes through', () => {
     expect(rangeRequest('é').key).toEqual(Buffer.from([0xc3, 0xa9]));
     expect(rangeRequest(new Uint8Array([0xff, 0])).key).toEqual(Buffer.from([0xff, 0]));
   });
 
-  test('a prefix ends where its last byte grows, with carry', () => {
+  test('computes the end of a prefix by incrementing its last byte, with carry', () => {
     expect(rangeRequest('ab', { prefix: true }).rangeEnd).toEqual(Buffer.from('ac'));
     expect(deleteRequest(Buffer.from([1, 0xff]), { prefix: true }).rangeEnd).toEqual(Buffer.from([2]));
     expect(rangeRequest(Buffer.from([0xff]), { prefix: true }).rangeEnd).toEqual(Buffer.from([0]));
@@ -26,11 +26,11 @@ describe('key ranges', () => {
     expect(deleteRequest('', { prefix: true })).toMatchObject(all);
   });
 
-  test('fromKey means a range without an end', () => {
+  test('fromKey selects an open-ended range', () => {
     expect(deleteRequest('k', { fromKey: true })).toMatchObject({ key: Buffer.from('k'), rangeEnd: Buffer.from([0]) });
   });
 
-  test('a prefix range holds exactly the keys that begin with the prefix', () => {
+  test('a prefix range contains exactly the keys with that prefix', () => {
     const bytes = fc.uint8Array({ minLength: 1, maxLength: 4 }).map((array) => Buffer.from(array));
     fc.assert(
       fc.property(bytes, bytes, (prefix, key) => {
@@ -44,7 +44,7 @@ describe('key ranges', () => {
 });
 
 describe('range requests', () => {
-  test('ascending order of keys is left to the index, so that a limit stays cheap', () => {
+  test('omits an ascending key sort, so that a limit stays cheap', () => {
     expect(rangeRequest('k', { sortBy: 'KEY', order: 'ASCEND' }).sortOrder).toBe(0);
     expect(rangeRequest('k', { sortBy: 'KEY', order: 'DESCEND' }).sortOrder).toBe(2);
     expect(rangeRequest('k', { sortBy: 'VALUE', order: 'ASCEND' })).toMatchObject({ sortTarget: 4, sortOrder: 1 });

@@ -1,7 +1,6 @@
 /**
- * Makes the messages of get, put and delete from options such as `prefix`, `limit` and `sortOrder`.
- * Pure; used by `Kv`, by transactions and by the command line, so that `prefix` and `fromKey` mean
- * the same everywhere.
+ * Builds get, put and delete requests from options such as `prefix` and `limit`. `Kv`, transactions
+ * and kvctl share these functions, so the options mean the same everywhere.
  */
 import {
   DeleteRangeRequest,
@@ -13,68 +12,68 @@ import {
 import { type Bytes, endOfPrefix, toBuffer, zeroKey } from './bytes.ts';
 import { checkNames, idOf, type OptionTable } from './check-options.ts';
 
-/** Which keys beside the one given. At most one of the three. */
+/** Extends a key to a range. Set at most one of these options. */
 export interface KeyRange {
-  /** All keys that begin with the key; with an empty key, all keys. */
+  /** Selects all keys with the given key as their prefix. An empty key selects all keys. */
   readonly prefix?: boolean;
-  /** All keys at or after the key. */
+  /** Selects all keys greater than or equal to the given key. */
   readonly fromKey?: boolean;
-  /** All keys from the key up to this one, which is not included. */
+  /** Selects the keys from the given key up to, but not including, this one. */
   readonly end?: Bytes;
 }
 
-/** By what the keys of an answer are sorted. */
+/** The field by which results are sorted. */
 export type SortTarget = keyof typeof RangeRequestSortTarget;
-/** The direction in which the keys of an answer are sorted. */
+/** The direction in which results are sorted. */
 export type SortOrder = keyof typeof RangeRequestSortOrder;
 
-/** Keys to read, with revision, order and limit. */
+/** Options for reading keys. */
 export interface GetOptions extends KeyRange {
-  /** Highest number of keys returned; 0 means all. */
+  /** Maximum number of keys to return, or 0 for no limit. */
   readonly limit?: number;
-  /** Read as of this revision; 0 means now. */
+  /** Revision to read at, or 0 for the current one. */
   readonly revision?: number;
-  /** Default: by key. */
+  /** Field to sort by. Default: `KEY`. */
   readonly sortBy?: SortTarget;
   readonly order?: SortOrder;
-  /** Answered from the member's own state, possibly stale, also without a quorum. */
+  /** Reads the member's local state, which works without a quorum but may be stale. */
   readonly serializable?: boolean;
-  /** Leaves out the values. */
+  /** Returns the keys without their values. */
   readonly keysOnly?: boolean;
-  /** Only counts the keys. */
+  /** Returns only the number of keys. */
   readonly countOnly?: boolean;
-  /** Only keys that were last written at this revision or later. */
+  /** Returns only keys last modified at or after this revision. */
   readonly minModRevision?: number;
-  /** Only keys that were last written at this revision or before. */
+  /** Returns only keys last modified at or before this revision. */
   readonly maxModRevision?: number;
-  /** Only keys that were created at this revision or later. */
+  /** Returns only keys created at or after this revision. */
   readonly minCreateRevision?: number;
-  /** Only keys that were created at this revision or before. */
+  /** Returns only keys created at or before this revision. */
   readonly maxCreateRevision?: number;
 }
 
-/** How to write a key. */
+/** Options for writing a key. */
 export interface PutOptions {
   /**
-   * The key is deleted when this lease ends. A put without it takes the key off the lease it had,
-   * unless `ignoreLease` is set.
+   * Attaches the key to this lease, so that it is deleted when the lease ends. A put without
+   * `lease` detaches the key from its lease, unless `ignoreLease` is set.
    */
   readonly lease?: bigint;
-  /** Answer with what was there before. */
+  /** Returns the previous key-value pair. */
   readonly prevKv?: boolean;
-  /** Keep the value of an existing key; the one given must be empty. */
+  /** Keeps the value of an existing key. The given value must be empty. */
   readonly ignoreValue?: boolean;
-  /** Keep the lease of an existing key. */
+  /** Keeps the lease of an existing key. */
   readonly ignoreLease?: boolean;
 }
 
-/** Which keys to delete. */
+/** Options for deleting keys. */
 export interface DeleteOptions extends KeyRange {
-  /** Answer with what was deleted. */
+  /** Returns the deleted key-value pairs. */
   readonly prevKv?: boolean;
 }
 
-/** The request of a read. */
+/** Builds a range request. */
 export function rangeRequest(key: Bytes, options: GetOptions = {}): RangeRequest {
   checkNames('get', options, getNames, operationNames);
   const { prefix, fromKey, end, sortBy = 'KEY', order = 'NONE', limit = 0, ...fields } = options;
@@ -83,15 +82,15 @@ export function rangeRequest(key: Bytes, options: GetOptions = {}): RangeRequest
     limit: limit === Number.POSITIVE_INFINITY ? 0 : limit,
     ...keyRange(key, { prefix, fromKey, end }),
     sortTarget: numberOf('sortBy', sortBy, RangeRequestSortTarget),
-    // Keys come in ascending order anyway; asking for it would make the server collect all of them
-    // before it applies the limit.
+    // Keys are in ascending order anyway. An explicit sort would make the server collect all of
+    // them before applying the limit.
     sortOrder: numberOf('order', sortBy === 'KEY' && order === 'ASCEND' ? 'NONE' : order, RangeRequestSortOrder),
   });
 }
 
-/** The request of a put. */
+/** Builds a put request. */
 export function putRequest(key: Bytes, value: Bytes, options?: PutOptions): PutRequest {
-  // A program in JavaScript may pass null for no options.
+  // JavaScript callers may pass null.
   if (options !== undefined && options !== null) checkNames('put', options, putNames, operationNames);
   const request = PutRequest.create(options);
   if (typeof request.lease !== 'bigint') request.lease = idOf('lease', request.lease);
@@ -100,7 +99,7 @@ export function putRequest(key: Bytes, value: Bytes, options?: PutOptions): PutR
   return request;
 }
 
-/** The request of a delete. */
+/** Builds a delete request. */
 export function deleteRequest(key: Bytes, options: DeleteOptions = {}): DeleteRangeRequest {
   checkNames('delete', options, deleteNames, operationNames);
   const { prevKv, ...range } = options;
@@ -130,8 +129,8 @@ const getNames: OptionTable<GetOptions> = {
   maxCreateRevision: 'number',
 };
 /**
- * Options that change what an operation does: one that does not have them would do something else
- * than it was asked for.
+ * Options that change the meaning of an operation. Operations that do not support one reject it
+ * instead of ignoring it.
  */
 export const operationNames: OptionTable<GetOptions & PutOptions & { readonly ttl: number }> = {
   ...getNames,
@@ -139,7 +138,7 @@ export const operationNames: OptionTable<GetOptions & PutOptions & { readonly tt
   ttl: true,
 };
 
-/** The number that stands for a word. Throws TypeError for another word. */
+/** Returns the numeric value of an enum name. Throws TypeError for an unknown name. */
 export function numberOf<Word extends string>(
   option: string,
   word: Word,
@@ -150,7 +149,7 @@ export function numberOf<Word extends string>(
   throw new TypeError(`${option} must be one of ${Object.keys(table).join(', ')}, not ${JSON.stringify(word)}`);
 }
 
-/** The fields `key` and `range_end` of a request. */
+/** Returns the `key` and `range_end` fields of a request. */
 export function keyRange(
   key: Bytes,
   { prefix, fromKey, end }: { [Name in keyof KeyRange]: KeyRange[Name] | undefined },

@@ -1,15 +1,15 @@
 /**
- * Limits how much of a stream's answers waits for its reader. Beyond a bound the call is paused,
- * and more stays with the member, by HTTP/2's flow control.
+ * Bounds the responses buffered for a stream's reader. At the limit, the call is paused and HTTP/2
+ * flow control holds back the member.
  */
 import { Mailbox } from './mailbox.ts';
 
-/** Bytes of answers that may wait, and one answer more. */
+/** Maximum buffered bytes. One response may exceed it. */
 const waitingBytesMax = 1024 * 1024;
-/** Memory of an answer beside its content. */
+/** Estimated memory overhead per response. */
 const overheadBytes = 200;
 
-/** The call that answers. */
+/** Flow control of a streaming call. */
 export interface AnsweringCall {
   pause(): void;
   resume(): void;
@@ -21,13 +21,13 @@ export class ReadAhead {
   readonly #call: () => AnsweringCall | undefined;
   #waitingBytes = 0;
 
-  /** `call` is asked when there is something to tell it; undefined: it never began. */
+  /** `call` is evaluated lazily, and returns undefined if the call never started. */
   constructor(call: () => AnsweringCall | undefined) {
     this.#call = call;
     this.responses = new Mailbox({ onTake: (answer) => this.#taken(answer), onLeave: () => call()?.cancel() });
   }
 
-  /** Takes an answer of the call. */
+  /** Buffers a response. */
   push(answer: Buffer): void {
     this.#waitingBytes += answer.length + overheadBytes;
     this.responses.push(answer);

@@ -1,7 +1,4 @@
-/**
- * The services of a cluster in convenient form, as everything has them that can make calls:
- * clients, embedded members, namespaces.
- */
+/** The high-level API shared by clients, embedded members and namespaces. */
 import type { Clock } from '@quorate/base';
 import { maintenanceService, type StatusResponse } from '@quorate/proto';
 import { Auth } from './auth.ts';
@@ -24,7 +21,7 @@ export class KeyServices extends ValueSpace {
   readonly kv: Kv;
   /** Grants, renews and revokes leases. */
   readonly lease: Lease;
-  /** The source of time of all timers. */
+  /** The clock used for all timers. */
   readonly clock: Clock;
   readonly #caller: Caller;
   readonly #watches: Watches;
@@ -40,8 +37,8 @@ export class KeyServices extends ValueSpace {
   }
 
   /**
-   * Watches a key, or with `prefix: true` all keys that begin with it, from now on or from a
-   * revision; see {@link Watcher}. Throws the signal's reason.
+   * Watches a key, or a prefix with `prefix: true`, from now on or from a given revision. See
+   * {@link Watcher}. Throws the signal's reason if it is already aborted.
    *
    * @example
    * ```ts
@@ -59,30 +56,30 @@ export class KeyServices extends ValueSpace {
     return this.#caller.unary(maintenanceService.methods.status, {});
   }
 
-  /** The keys that begin with `prefix`, without it, as if they were all there are. */
+  /** Returns a view of the keys under `prefix`, with the prefix removed. */
   namespace(prefix: Bytes): Namespace {
     return new Namespace(this.#caller, prefix);
   }
 }
 
 /**
- * The keys that begin with a prefix, without it. Leases are not divided: their ids are those of the
- * cluster. Watches share streams with one another, not with those outside.
+ * A view of the keys under a prefix, with the prefix removed. Lease ids remain cluster-wide.
+ * Watches in a namespace share their own streams.
  */
 export class Namespace extends KeyServices {
-  /** `caller` is a client, say, or another namespace. */
+  /** Creates a namespace on top of `caller`, such as a client. */
   constructor(caller: Caller, prefix: Bytes) {
     super(new PrefixingCaller(caller, toBuffer(prefix)));
   }
 }
 
-/** All services. */
+/** All services of a cluster. */
 export class Services extends KeyServices {
-  /** Lists and changes the members. */
+  /** Manages cluster membership. */
   readonly cluster: Cluster;
-  /** Health, space and backups. */
+  /** Status, alarms, defragmentation and backups. */
   readonly maintenance: Maintenance;
-  /** Users, roles and what they may do. */
+  /** Manages users, roles and permissions. */
   readonly auth: Auth;
   /** Every unary method of every service: `client.rpc.lease.leaseGrant({ ttl: 10 })`. */
   readonly rpc: Stubs;
@@ -97,11 +94,11 @@ export class Services extends KeyServices {
   }
 
   /**
-   * Writes a backup of the whole store to a new file, from which `kvctl snapshot restore` and
-   * etcd's tools make a cluster. The file has its name only when all of it is on the disk.
+   * Saves a snapshot of the whole store to a new file, which `kvctl snapshot restore` and etcd's
+   * tools can restore. The file gets its final name only when it is complete and durable.
    */
   async backup(file: string, call?: CallOptions): Promise<void> {
     const { path } = await saveSnapshot(file, () => this.maintenance.snapshot(call));
-    if (path !== file) throw new Error(`the backup is in ${path}: its file system refused to rename it`);
+    if (path !== file) throw new Error(`the backup was saved as ${path} because the file system could not rename it`);
   }
 }

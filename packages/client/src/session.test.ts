@@ -10,7 +10,7 @@ function setup() {
 }
 
 describe('a session', () => {
-  test('the lease of a session lives as long as the session', async () => {
+  test('keeps its lease alive until it is closed', async () => {
     const { cluster, clock, client } = setup();
     const session = await Session.open(client, { ttl: 6 });
     expect(cluster.leases.get(session.lease)).toBe(6);
@@ -26,7 +26,7 @@ describe('a session', () => {
     expect(clock.timerCount).toBe(0);
   });
 
-  test('a session is over when its lease is', async () => {
+  test('ends when its lease is lost', async () => {
     const { cluster, clock, client } = setup();
     const session = await Session.open(client, { ttl: 6 });
     cluster.endLease(session.lease);
@@ -35,7 +35,7 @@ describe('a session', () => {
     expect(session.isAlive).toBe(false);
   });
 
-  test('a session is over when nobody answers for the TTL since the grant was sent', async () => {
+  test('ends when no member responds within the TTL after the grant was sent', async () => {
     const { cluster, clock, client } = setup();
     cluster.network.serveStream = () => {};
     const session = await Session.open(client, { ttl: 6 });
@@ -45,7 +45,7 @@ describe('a session', () => {
     expect(session.done.reason).toEqual(new LeaseLostError(session.lease, 'expired'));
   });
 
-  test('a session can take over a lease that exists', async () => {
+  test('can adopt an existing lease', async () => {
     const { clock, client } = setup();
     const { id } = await client.lease.grant(6);
     const session = await Session.open(client, { lease: id });
@@ -58,7 +58,7 @@ describe('a session', () => {
     expect((await client.lease.timeToLive(id)).ttl).toBe(6);
   });
 
-  test('a session can be closed twice, after its lease has ended, and although the answer is lost', async () => {
+  test('close succeeds twice, after the lease has expired, and when the response is lost', async () => {
     const { cluster, clock, client } = setup();
     const session = await Session.open(client);
     const faults: Fault[] = ['after'];
@@ -70,10 +70,10 @@ describe('a session', () => {
     expect(await clock.outcome(session.close({ timeoutMs: 100 }))).toMatchObject({ status: 'rejected' });
   });
 
-  test('a session is closed within the time limit of its client, and without one within 15 seconds', async () => {
+  test('close honors the timeout of the client, or 15 seconds by default', async () => {
     const { cluster, clock } = setup();
     for (const [options, tookMs] of [
-      // With the time that the client takes to find out why there was no answer.
+      // This includes the time that the client spends diagnosing the timeout.
       [{ timeoutMs: 500 }, 550],
       [{}, 15_250],
     ] as const) {
@@ -87,7 +87,7 @@ describe('a session', () => {
     }
   });
 
-  test('a session has one lease, although the answer to its grant is lost or late', async () => {
+  test('grants only one lease when the response is lost or late', async () => {
     const { cluster, clock, client } = setup();
     const faults: Fault[] = ['after', 'before'];
     cluster.fault = () => faults.pop() ?? 'none';

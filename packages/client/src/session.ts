@@ -1,7 +1,4 @@
-/**
- * Sessions: a lease that is kept alive, with a TTL of 60 seconds unless another is given, and what
- * ends with it, such as locks and candidacies; how its loss is noticed: `keep-alive.ts`.
- */
+/** A session is a lease that is kept alive. Locks and election candidacies end with it. */
 import { KvError, type KvErrorCode } from '@quorate/proto';
 import { checkNames, type OptionTable } from './check-options.ts';
 import type { KeepAlive } from './keep-alive.ts';
@@ -9,25 +6,27 @@ import type { Space } from './space.ts';
 import { newLeaseId, programName } from './system.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from './time-limits.ts';
 
-/** How to open a session; the limits are for opening it. */
+/** Options of {@link Session.open}. The timeout and signal apply only to opening the session. */
 export interface SessionOptions extends Limits {
-  /** Seconds after the death of this process until others may take what it holds; default 60. */
+  /** TTL in seconds: how long the session's locks outlive a crash of this process. Default: 60. */
   readonly ttl?: number;
-  /** An existing lease instead of a new one. */
+  /** An existing lease to use instead of granting a new one. */
   readonly lease?: bigint;
 }
 
-/** The owner of locks and candidacies: a {@link Session}, or a member on behalf of its caller. */
+/**
+ * The owner of locks and candidacies: a {@link Session}, or a member acting for a remote client.
+ */
 export interface Contender {
-  /** Where its keys are. */
+  /** The client or namespace that stores its keys. */
   readonly space: Space;
-  /** Its keys are bound to this lease. */
+  /** The lease to which its keys are attached. */
   readonly lease: bigint;
-  /** Tells people who it is: the value of its locks. Default: none. */
+  /** Human-readable owner, stored as the value of its locks. Default: none. */
   readonly owner?: string;
-  /** Aborted when it must let go of what it holds, and stop waiting. */
+  /** Aborted when it must stop using its locks and stop waiting for others. */
   readonly done: AbortSignal;
-  /** False when the lease may have ended, for all that is known here. */
+  /** False if the lease may have expired. */
   readonly isAlive: boolean;
   /**
    * Waits behind ordinary keys under a lock's name instead of failing, as etcd's Lock service does.
@@ -35,7 +34,9 @@ export interface Contender {
   readonly waitsForAnyKey?: boolean;
 }
 
-/** The lease ended while its owner waited for a lock or an election; a `leaseNotFound`. */
+/**
+ * The session's lease ended while it waited for a lock or an election. Its code is `leaseNotFound`.
+ */
 export class SessionExpiredError extends KvError {
   constructor() {
     super('leaseNotFound');
@@ -43,7 +44,7 @@ export class SessionExpiredError extends KvError {
   }
 }
 
-/** The reason of {@link Session.done} when the owner itself closed the session. */
+/** The abort reason of {@link Session.done} when the application closed the session. */
 export class SessionClosedError extends Error {
   constructor() {
     super('the session is closed');
@@ -55,8 +56,8 @@ const ttlDefault = 60;
 const sessionNames: OptionTable<SessionOptions> = { ...limitNames, ttl: 'number', lease: true };
 
 /**
- * A lease that is kept alive. Locks and candidacies belong to a session and end with it, at the
- * latest `ttl` seconds after the death of this process.
+ * A lease that is kept alive automatically. Locks and election candidacies belong to a session and
+ * end with it, at most `ttl` seconds after this process dies.
  *
  * @example
  * ```ts
@@ -71,7 +72,7 @@ export class Session implements Contender {
   readonly space: Space;
   readonly lease: bigint;
   /**
-   * This program, as people find it in the value of its locks: machine and process, such as `web-1,
+   * The host and process id that are stored as the value of this session's locks, such as `web-1,
    * process 4711`.
    */
   readonly owner: string = programName();
@@ -88,8 +89,8 @@ export class Session implements Contender {
   }
 
   /**
-   * Resolves when the lease is there and known to live; rejects as grant does, or with
-   * leaseNotFound for a given lease.
+   * Opens a session, and resolves when its lease is known to be alive. Rejects if the grant fails,
+   * or with `leaseNotFound` if the given lease does not exist.
    */
   static async open(space: Space, options: SessionOptions = {}): Promise<Session> {
     if (typeof space?.lease?.grant !== 'function')
@@ -102,35 +103,35 @@ export class Session implements Contender {
   }
 
   /**
-   * Aborted when the session is over: the reason is LeaseLostError, or SessionClosedError after
-   * {@link close} and {@link orphan}. Holders of locks must stop their work at once then, without
+   * Aborted when the session ends. The reason is a LeaseLostError, or a SessionClosedError after
+   * {@link close} or {@link orphan}. Lock holders must then stop their work immediately, without
    * another call.
    */
   get done(): AbortSignal {
     return this.#done.signal;
   }
 
-  /** True when the lease lives for sure, now. */
+  /** True if the lease is certainly alive now. */
   get isAlive(): boolean {
     return !this.done.aborted && this.#keepAlive.isAlive;
   }
 
-  /** Stops renewing: what is held is held until the lease has run out. */
+  /** Stops renewing the lease without revoking it. Locks remain held until it expires. */
   orphan(): void {
     this.#keepAlive.stop();
     this.#done.abort(new SessionClosedError());
   }
 
   /**
-   * Ends the lease and with it all that is held; fine when it has ended already. What fails here
-   * ends with the lease's time.
+   * Revokes the lease, which releases all locks. Succeeds if the lease has already ended. If the
+   * request fails, the lease expires after its TTL.
    */
   async close(limits: Limits = {}): Promise<void> {
     this.orphan();
     try {
-      // Revoking twice is revoking once.
+      // Revoking is idempotent.
       const revoke = (call: Limits) => this.space.lease.revoke(this.lease, { ...call, retry: 'always' });
-      // Not as the limit of the call: that would take the place of the client's own.
+      // Passing the default as the call's timeout would override the client's own.
       if (limits.timeoutMs !== undefined) await revoke(limits);
       else await within(this.space, withDefaultTimeout(limits), (signal) => revoke({ signal }));
     } catch (error) {
@@ -139,15 +140,15 @@ export class Session implements Contender {
   }
 }
 
-/** A lease, and until when it lives for sure. */
+/** A lease and the time until which it is known to be alive. */
 interface KnownLease {
   readonly id: bigint;
   readonly validUntilMs: number;
 }
 
 /**
- * Grants one lease, however often it has to be asked for: members refuse an id that exists. One
- * that may have ended before the answer came is renewed, or replaced.
+ * Grants exactly one lease despite retries, by choosing its id here: members reject a duplicate id.
+ * A lease that may have expired before the response arrived is renewed or replaced.
  */
 async function grantLease(space: Space, ttl: number, call: Limits): Promise<KnownLease> {
   for (;;) {
@@ -158,7 +159,7 @@ async function grantLease(space: Space, ttl: number, call: Limits): Promise<Know
       const validUntilMs = sentMs + granted.ttl * 1_000;
       if (space.clock.nowMs() < validUntilMs) return { id, validUntilMs };
     } catch (error) {
-      // An attempt that was not answered took effect.
+      // An earlier attempt succeeded, but its response was lost.
       if (!hasCode(error, 'leaseExist')) throw error;
     }
     try {

@@ -1,9 +1,9 @@
-/** Ends watches on members that hang: nobody would hear of changes, and nothing would fail. */
+/** Detects watches on hung members, which would otherwise deliver no events and never fail. */
 import type { Timer } from '@quorate/base';
 import type { Space } from './space.ts';
 import type { Watcher } from './watch.ts';
 
-/** Cancels a watch that does not even answer questions. */
+/** Cancels a watch whose member does not respond to progress requests. */
 export class Silence {
   isTooLong = false;
   readonly #watcher: Watcher;

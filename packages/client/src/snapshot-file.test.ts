@@ -30,13 +30,13 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-/** A file system that answers these calls with an error. */
+/** Makes the given file system calls fail. */
 function refuse(code: string, ...calls: readonly ('link' | 'rename' | 'unlink')[]): void {
   for (const call of calls) vi.spyOn(files, call).mockRejectedValue(Object.assign(new Error(code), { code }));
   syncBuiltinESMExports();
 }
 
-/** A file system that cannot sync directories, or nothing at all. */
+/** Simulates a file system that cannot sync directories, or cannot sync at all. */
 function refuseToSync(code: string, isRefused: (stats: Stats) => boolean): void {
   const { fsync } = fs;
   vi.spyOn(fs, 'fsync').mockImplementation((fd, done) => {
@@ -50,7 +50,7 @@ const content = Buffer.alloc(4 * 512, 'content');
 const sha256 = (bytes: Buffer): Buffer => createHash('sha256').update(bytes).digest();
 const whole = Buffer.concat([content, sha256(content)]);
 
-/** A stream of these blobs; an error ends it early. */
+/** Streams the given blobs, and throws any error among them. */
 async function* stream(...blobs: (Buffer | Error)[]): AsyncGenerator<SnapshotResponse> {
   for (const blob of blobs) {
     if (blob instanceof Error) throw blob;
@@ -58,8 +58,8 @@ async function* stream(...blobs: (Buffer | Error)[]): AsyncGenerator<SnapshotRes
   }
 }
 
-describe('a snapshot', { timeout: 60_000 }, () => {
-  test('a snapshot that is whole has its name, for its owner only, and nothing else is left', async () => {
+describe('saveSnapshot', { timeout: 60_000 }, () => {
+  test('saves a complete snapshot under its final name, readable only by its owner', async () => {
     const blobs = [content.subarray(0, 700), content.subarray(700), sha256(content)];
     expect(await saveSnapshot(path, () => stream(...blobs))).toEqual({
       path,
@@ -72,17 +72,17 @@ describe('a snapshot', { timeout: 60_000 }, () => {
   });
 
   test.each([
-    ['damaged on its way', [content, sha256(content.subarray(1))], /^expected sha256 [0-9a-f]{64}, got [0-9a-f]{64}/],
-    ['without a checksum', [content], 'sha256 checksum not found [bytes: 2048]'],
-    ['cut in its checksum', [content, sha256(content).subarray(1)], 'sha256 checksum not found [bytes: 2079]'],
+    ['corrupted in transit', [content, sha256(content.subarray(1))], /^expected sha256 [0-9a-f]{64}, got [0-9a-f]{64}/],
+    ['missing its checksum', [content], 'sha256 checksum not found [bytes: 2048]'],
+    ['truncated inside its checksum', [content, sha256(content).subarray(1)], 'sha256 checksum not found [bytes: 2079]'],
     ['empty', [], 'sha256 checksum not found [bytes: 0]'],
-    ['cut off by an error', [content, new Error('the member went away')], 'the member went away'],
-  ])('a snapshot that is %s leaves nothing behind', async (_, blobs, message) => {
+    ['interrupted by an error', [content, new Error('the member went away')], 'the member went away'],
+  ])('leaves no file for a snapshot that is %s', async (_, blobs, message) => {
     await expect(saveSnapshot(path, () => stream(...blobs))).rejects.toThrow(message);
     expect(readdirSync(directory)).toEqual([]);
   });
 
-  test('a snapshot does not take the name of anything that exists, and does not begin then', async () => {
+  test('rejects an existing path before starting the download', async () => {
     writeFileSync(path, 'older');
     const asked = (): never => expect.unreachable('asked for');
     await expect(saveSnapshot(path, asked)).rejects.toThrow(`${path} already exists and is not overwritten`);
@@ -93,16 +93,16 @@ describe('a snapshot', { timeout: 60_000 }, () => {
     expect(readdirSync(directory)).toEqual(['backup.db', 'link.db']);
   });
 
-  test('a snapshot does not take a name that came into being meanwhile', async () => {
+  test('does not overwrite a file created during the download', async () => {
     async function* late(): AsyncGenerator<SnapshotResponse> {
       yield* stream(content);
       writeFileSync(path, 'other');
       yield* stream(sha256(content));
     }
-    const message = `${path} came to exist meanwhile and is not overwritten; see ${path}.part`;
+    const message = `${path} was created during the download and is not overwritten; see ${path}.part`;
     await expect(saveSnapshot(path, late)).rejects.toThrow(message);
     expect(readFileSync(path, 'utf8')).toBe('other');
-    // What is whole is kept.
+    // The complete snapshot is kept.
     expect(readFileSync(`${path}.part`)).toEqual(whole);
     rmSync(path);
     rmSync(`${path}.part`);
@@ -112,7 +112,7 @@ describe('a snapshot', { timeout: 60_000 }, () => {
   });
 
   test.each(['ENOTSUP', 'EPERM', 'ENOSYS', 'EACCES'])(
-    'a snapshot is saved where links are refused with %s',
+    'saves a snapshot when hard links fail with %s',
     async (code) => {
       refuse(code, 'link');
       expect(await saveSnapshot(path, () => stream(content, sha256(content)))).toMatchObject({ path });
@@ -121,7 +121,7 @@ describe('a snapshot', { timeout: 60_000 }, () => {
     },
   );
 
-  test('a snapshot is saved where nothing can be deleted, and keeps its first name as well', async () => {
+  test('keeps the temporary name too when files cannot be deleted', async () => {
     refuse('EPERM', 'unlink');
     expect(await saveSnapshot(path, () => stream(content, sha256(content)))).toMatchObject({ path });
     expect(readFileSync(path)).toEqual(whole);
@@ -129,7 +129,7 @@ describe('a snapshot', { timeout: 60_000 }, () => {
     await expect(saveSnapshot(cut, () => stream(content))).rejects.toThrow('sha256 checksum not found');
   });
 
-  test('a snapshot says where it is when it can get no other name', async () => {
+  test('reports the temporary path when the file cannot be renamed', async () => {
     refuse('EPERM', 'link', 'rename', 'unlink');
     expect(await saveSnapshot(path, () => stream(content, sha256(content)))).toMatchObject({ path: `${path}.part` });
     expect(readFileSync(`${path}.part`)).toEqual(whole);
@@ -138,28 +138,28 @@ describe('a snapshot', { timeout: 60_000 }, () => {
   test.each([
     ['directories cannot be synced', (stats: Stats) => stats.isDirectory()],
     ['nothing can be synced', () => true],
-  ])('a snapshot is saved where %s', async (_, isRefused) => {
+  ])('saves a snapshot when %s', async (_, isRefused) => {
     refuseToSync('EINVAL', isRefused);
     await saveSnapshot(path, () => stream(content, sha256(content)));
     expect(readdirSync(directory)).toEqual(['backup.db']);
   });
 
-  test('a snapshot is not saved on a disk that fails to write it', async () => {
+  test('fails when the disk reports a write error', async () => {
     refuseToSync('EIO', (stats) => stats.isFile());
     await expect(saveSnapshot(path, () => stream(content, sha256(content)))).rejects.toThrow('EIO');
     expect(readdirSync(directory)).toEqual([]);
   });
 
-  test('a snapshot is not written into the file of another save', async () => {
+  test('does not write to the temporary file of another save', async () => {
     writeFileSync(`${path}.part`, 'theirs');
     await expect(saveSnapshot(path, () => stream(content, sha256(content)))).rejects.toThrow(
-      `could not open ${path}.part (another save is running, or one was ended; remove it when none runs)`,
+      `could not open ${path}.part (another save is running or was interrupted; remove the file if none is running)`,
     );
     expect(readFileSync(`${path}.part`, 'utf8')).toBe('theirs');
   });
 });
 
-test('a backup for a pipe comes without its checksum when that does not fit', async () => {
+test('receiveSnapshot withholds a checksum that does not match', async () => {
   const received = async (...blobs: readonly Buffer[]): Promise<Buffer> => {
     const pieces: Buffer[] = [];
     const write = async (bytes: Buffer): Promise<void> => void pieces.push(bytes);

@@ -1,8 +1,7 @@
 /**
- * Saves a backup to a file, whole or not at all. A file has its name only when all of it is on the
- * disk and fits its SHA-256; until then it is `NAME.part`. Nothing that is there is ever
- * overwritten, and from the moment a file is whole nothing deletes it, whatever its file system
- * refuses.
+ * Saves a snapshot to a file atomically. It is written as `NAME.part`, and gets its final name only
+ * when it is durable and matches its SHA-256. Existing files are never overwritten, and a complete
+ * snapshot is never deleted, even if a later file operation fails.
  */
 import { type FileHandle, link, lstat, open, rename, unlink } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -12,13 +11,13 @@ import type { SnapshotResponse } from '@quorate/proto';
 import { type ReceivedSnapshot, receiveSnapshot } from './received-snapshot.ts';
 
 export interface SavedSnapshot extends ReceivedSnapshot {
-  /** Where it is: `NAME.part` where the file system renames nothing. */
+  /** Path of the file. It is `NAME.part` if the file system cannot rename files. */
   readonly path: string;
 }
 
 /**
- * Writes what `fetch` yields to `path`, telling `onBytes` how much it is so far. Rejects, with
- * nothing left behind where it can be deleted, when it cannot be written or is not whole.
+ * Writes the snapshot from `fetch` to `path`, reporting progress to `onBytes`. If it cannot be
+ * written or is incomplete, rejects and tries to delete the partial file.
  */
 export async function saveSnapshot(
   path: string,
@@ -39,27 +38,28 @@ export async function saveSnapshot(
     throw error;
   }
   const isNamed = await giveName(part, path);
-  // The file is whole, whether or not its folder can be read and synced.
+  // The file is complete even if its directory cannot be opened or synced.
   await syncPath(dirname(path)).catch(() => {});
   return { ...received, path: isNamed ? path : part };
 }
 
 /**
- * Names a whole file. By a link, because a rename would replace what came to be there meanwhile;
- * where there are no links (SMB, exFAT, many that run in user space) by a rename after a look.
- * Resolves to false when the file keeps its name, and rejects when the new one is taken.
+ * Gives a complete file its final name. It uses a hard link, because a rename would replace a file
+ * created in the meantime. Without hard links (SMB, exFAT, many FUSE file systems), it checks and
+ * then renames. Resolves with false if the file keeps its temporary name, and rejects if the final
+ * name is taken.
  */
 async function giveName(part: string, path: string): Promise<boolean> {
   try {
     await link(part, path);
   } catch {
-    if (await exists(path)) throw new Error(`${path} came to exist meanwhile and is not overwritten; see ${part}`);
+    if (await exists(path)) throw new Error(`${path} was created during the download and is not overwritten; see ${part}`);
     return rename(part, path).then(
       () => true,
       () => false,
     );
   }
-  // Where nothing can be deleted, the file keeps its first name as well.
+  // If files cannot be deleted, the temporary name remains too.
   await unlink(part).catch(() => {});
   return true;
 }
@@ -69,7 +69,7 @@ async function openPart(part: string): Promise<FileHandle> {
     return await open(part, 'wx', 0o600);
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
-    const reason = code === 'EEXIST' ? 'another save is running, or one was ended; remove it when none runs' : message;
+    const reason = code === 'EEXIST' ? 'another save is running or was interrupted; remove the file if none is running' : message;
     throw new Error(`could not open ${part} (${reason})`, { cause: error });
   }
 }
@@ -90,7 +90,7 @@ async function exists(path: string): Promise<boolean> {
   }
 }
 
-/** A file system without such a call writes in its own time. */
+/** Syncs the file, unless its file system does not support fsync. */
 async function syncIfPossible(file: FileHandle): Promise<void> {
   try {
     await syncOpen(file.fd);

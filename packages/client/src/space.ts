@@ -1,6 +1,5 @@
 /**
- * The interface that sessions, locks, elections, transactional memory and mirrors are built on: a
- * client, or a namespace of one.
+ * The interface on which sessions, locks, elections, transactional memory and mirrors are built.
  */
 import type { Clock } from '@quorate/base';
 import type { Bytes } from './bytes.ts';
@@ -8,7 +7,9 @@ import type { Kv } from './kv.ts';
 import type { Lease } from './lease.ts';
 import type { Watcher, WatchOptions } from './watch.ts';
 
-/** Keys, watches of keys, and leases. */
+/**
+ * Access to keys, watches and leases, as provided by a client, an embedded member or a namespace.
+ */
 export interface Space {
   readonly kv: Kv;
   readonly lease: Lease;

@@ -31,7 +31,7 @@ const contendedWrites = 32;
 /** When this many keys are tracked, all are forgotten. */
 const keysMax = 10_000;
 
-/** What one client knows about contention for a key. */
+/** A client's record of contention for one key. */
 interface Contention {
   writes: number;
   /** Value of `writes` up to which every write checks for a claim. */

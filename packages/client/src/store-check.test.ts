@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest';
 import { CompactedError, StoreReplacedError } from './errors.ts';
 import { MiniCluster } from './testing/mini-cluster.ts';
 
-/** A store at revision 5, and a watch of its keys that has seen that. */
+/** Creates a store at revision 5, and a watch that has seen that revision. */
 async function watched() {
   const cluster = new MiniCluster();
   const client = cluster.client();
@@ -24,8 +24,8 @@ async function watched() {
   return { cluster, client, events, reads, error: () => error };
 }
 
-describe('a watch', () => {
-  test('a watch ends with StoreReplacedError when the store has lost its data', async () => {
+describe('detection of a replaced store', () => {
+  test('a watch fails with StoreReplacedError when the cluster was wiped', async () => {
     const { cluster, error } = await watched();
     cluster.wipe();
     cluster.put('k/a', 'new');
@@ -36,7 +36,7 @@ describe('a watch', () => {
     expect(cluster.clock.timerCount).toBe(0);
   });
 
-  test('a watch ends when it meets another cluster, also one with more revisions', async () => {
+  test('a watch fails when it reaches a different cluster, even one at a higher revision', async () => {
     const { cluster, error } = await watched();
     cluster.watches.clusterId = 2n;
     for (let i = 0; i < 9; i += 1) cluster.put('other', '');
@@ -45,7 +45,7 @@ describe('a watch', () => {
     expect(error()).toBeInstanceOf(StoreReplacedError);
   });
 
-  test('a watch goes on at a member that lags behind, after one question', async () => {
+  test('a watch resumes on a lagging member after one linearizable read', async () => {
     const { cluster, events, reads, error } = await watched();
     for (const endpoint of ['a:1', 'b:1', 'c:1']) cluster.watches.stalled.set(endpoint, 3);
     cluster.watches.cut();
@@ -57,7 +57,7 @@ describe('a watch', () => {
     expect(events).toEqual(['k/e@6']);
   });
 
-  test('a watch asks again when the members cannot tell yet whether the store is the same', async () => {
+  test('a watch retries the linearizable read when it fails', async () => {
     const { cluster, error } = await watched();
     cluster.wipe();
     cluster.network.isUnanswered = (path) => path.endsWith('/Range');
@@ -69,7 +69,7 @@ describe('a watch', () => {
   });
 });
 
-test('a live map holds what is in a store that was begun anew, also where revisions are the same', async () => {
+test('a live map reloads after the cluster was wiped, even if the revisions match', async () => {
   const { cluster, client } = await watched();
   const map = await client.text.follow('k/');
   cluster.wipe();

@@ -1,8 +1,8 @@
 /**
- * Finds watches that would wait for ever, because the store lost its data or was restored from an
- * older backup. A member accepts them at a revision below one that they were told before. A member
- * that lags behind looks the same, so a linearizable read decides, one for all watches that ask at
- * the same time.
+ * Detects watches that would wait forever because the cluster was wiped or restored from an older
+ * backup. The symptom is that a member accepts a watch at a lower revision than the watch has
+ * already seen. A lagging member looks the same, so one linearizable read decides for all affected
+ * watches.
  */
 import { kvService, type ResponseHeader } from '@quorate/proto';
 import { ask } from './api.ts';
@@ -12,24 +12,26 @@ import { pause, retryDelayMs } from './pause.ts';
 import type { WatchState } from './watch-state.ts';
 
 const { range } = kvService.methods;
-/** How long one member may take to answer. */
+/** Timeout of the linearizable read. */
 const answerMaxMs = 5_000;
 
-/** Whether two answers are of different clusters. Those of etcd's proxy may not say. */
+/**
+ * Returns true if two headers are from different clusters. etcd's proxy may omit the cluster id.
+ */
 export function areOfTwoClusters(one: ResponseHeader, other: ResponseHeader): boolean {
   return one.clusterId !== other.clusterId && one.clusterId !== 0n && other.clusterId !== 0n;
 }
 
-/** Told of a watch that has seen a revision which the store has not; `header` is of its answer. */
+/** Called for a watch that has seen a revision beyond the store's current one in `header`. */
 type OnOlder = (watch: WatchState, seenRevision: number, header: ResponseHeader) => void;
 
 export class StoreCheck {
   readonly #caller: Caller;
   readonly #onOlder: OnOlder;
-  /** The revision that each watch has seen. */
+  /** The watches to verify, with the revision that each has seen. */
   #doubts = new Map<WatchState, number>();
   #isAsking = false;
-  /** Of the stream on which the watches were accepted. */
+  /** Aborted when the stream that accepted the watches ends. */
   #stream = new AbortController();
 
   constructor(caller: Caller, onOlder: OnOlder) {
@@ -42,7 +44,7 @@ export class StoreCheck {
     if (!this.#isAsking) void this.#run();
   }
 
-  /** The watches will be accepted elsewhere. */
+  /** Abandons the pending checks, because the watches will be recreated on another stream. */
   forget(): void {
     this.#doubts.clear();
     this.#stream.abort();
@@ -58,7 +60,7 @@ export class StoreCheck {
       try {
         const header = await this.#look([...asked.keys()][0]!, signal);
         for (const [watch, seen] of signal.aborted ? [] : asked) {
-          // No store is at revision 0: the answer did not say.
+          // No store is at revision 0, so 0 means that the response omitted the revision.
           if (header.revision !== 0 && header.revision < seen) this.#onOlder(watch, seen, header);
         }
       } catch (error) {
@@ -71,7 +73,7 @@ export class StoreCheck {
     this.#isAsking = false;
   }
 
-  /** The state of the store now. Reads a key that the user of the watch may read. */
+  /** Fetches the current header by reading the watched range, which the user has permission for. */
   async #look(watch: WatchState, signal: AbortSignal): Promise<ResponseHeader> {
     const { key, rangeEnd } = watch.createRequest();
     const call = { timeoutMs: answerMaxMs, signal };

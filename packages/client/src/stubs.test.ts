@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { type AnyMethod, services } from '@quorate/proto';
 import { expect, test } from 'vitest';
 
-test('every method about keys, leases, members, users and maintenance has a function beside its stub', () => {
+test('every KV, lease, cluster, auth and maintenance RPC has a high-level method', () => {
   const directory = import.meta.dirname;
   const files = readdirSync(directory).filter((name) => name.endsWith('.ts') && !name.endsWith('.test.ts'));
   const sources = files.map((name) => readFileSync(join(directory, name), 'utf8')).join('\n');
@@ -12,6 +12,6 @@ test('every method about keys, leases, members, users and maintenance has a func
   const { auth, cluster, kv, lease, maintenance } = services;
   const all = [auth, cluster, kv, lease, maintenance].flatMap(({ methods }) => Object.entries<AnyMethod>(methods));
   const missing = all.filter(([name]) => !names.has(name)).map(([, { path }]) => path);
-  // Clients log in by themselves, and hashKV tells more than the hash of the whole store.
+  // Clients log in automatically, and hashKV supersedes the hash of the whole store.
   expect(missing).toEqual(['/etcdserverpb.Auth/Authenticate', '/etcdserverpb.Maintenance/Hash']);
 });

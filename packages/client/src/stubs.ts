@@ -1,12 +1,12 @@
 /**
- * `client.rpc`: every unary method of every service, with the plain messages of the API. So
+ * Builds `client.rpc`, which exposes every unary method with the API's raw messages. For example,
  * `client.rpc.kv.put({ key, value })` returns a PutResponse.
  */
 import { type AnyMethod, type MethodInfo, services } from '@quorate/proto';
 import type { Caller, CallOptions } from './call.ts';
 import { requestOf } from './check-options.ts';
 
-/** One method as a function; fields left out of the request have their defaults. */
+/** An RPC as a function. Omitted request fields take their default values. */
 type Stub<Method> =
   Method extends MethodInfo<infer Request, infer Response, false, false>
     ? (request: Partial<Request>, options?: CallOptions) => Promise<Response>
@@ -26,7 +26,7 @@ export type Stubs = {
   readonly [Name in Exclude<keyof typeof services, 'peer'>]: ServiceStubs<(typeof services)[Name]['methods']>;
 };
 
-/** Makes the stubs of all public services. */
+/** Creates the stubs of all public services. */
 export function stubsOf(caller: Caller): Stubs {
   const stubs: Record<string, Record<string, unknown>> = {};
   for (const [name, service] of Object.entries(services)) {

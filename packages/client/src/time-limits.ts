@@ -1,21 +1,21 @@
-/** `timeoutMs` and `signal` for operations that take several calls. */
+/** Timeouts and cancellation for operations that make several calls. */
 import { type Clock, withSignal } from '@quorate/base';
 import { acceptSignal, checkNames, type OptionTable } from './check-options.ts';
 import { deadlineError } from './errors.ts';
 
-/** How long something that takes several calls may take. */
+/** Timeout and cancellation of an operation that may make several calls. */
 export interface Limits {
-  /** Milliseconds for everything. */
+  /** Total timeout in milliseconds. */
   readonly timeoutMs?: number | undefined;
-  /** Aborting rejects with the signal's reason. */
+  /** Aborts the operation with the signal's reason. */
   readonly signal?: AbortSignal | undefined;
 }
 
 export const limitNames: OptionTable<Limits> = { timeoutMs: 'number', signal: 'signal' };
 
 /**
- * Default timeout of operations that retry their writes but must fail without a quorum. It is
- * longer than a client looks for a member, so that the error can say why none was found.
+ * Default timeout of operations that retry their writes but must fail without a quorum. It exceeds
+ * the time that a client spends trying to connect, so that the error can include the cause.
  */
 const outageTimeoutMs = 15_000;
 
@@ -33,7 +33,7 @@ interface Scope {
 }
 
 /**
- * Runs `body` with a signal that is aborted by the signal or the time-out of `limits`, or by one of
+ * Runs `body` with a signal that is aborted by the timeout or signal in `limits`, or by any of
  * `others`.
  */
 export async function within<T>(

@@ -1,41 +1,43 @@
-/** Options of connections: TLS, pings (`keepaliveTimeMs`), the largest response. */
+/** Connection options: TLS, keepalive pings and the maximum response size. */
 import type { Endpoint } from './endpoint.ts';
 
 /**
- * Certificates as PEM text, what their files hold. Empty settings mean: TLS with the system's
- * roots.
+ * TLS options. Certificates and keys are PEM contents, not paths. An empty object enables TLS with
+ * the system's root certificates.
  */
 export interface TlsOptions {
-  /** Trusted authorities instead of the system's (etcdctl --cacert). */
+  /** CA certificates to trust instead of the system's (etcdctl --cacert). */
   readonly ca?: string | Buffer;
-  /** Client certificate (--cert) and its key (--key): both or none. */
+  /**
+   * Client certificate (etcdctl --cert). It must be set together with its private `key` (--key).
+   */
   readonly cert?: string | Buffer;
   readonly key?: string | Buffer;
   /** Accepts any server certificate (--insecure-skip-tls-verify). For tests only. */
   readonly skipVerify?: boolean;
-  /** The name that server certificates must be valid for, instead of the endpoint's host. */
+  /** The name to verify the server certificate against, instead of the endpoint's host. */
   readonly serverName?: string;
 }
 
-/** Options of a transport, with etcd's defaults. */
+/** Transport options. The defaults match etcd's. */
 export interface GrpcOptions {
   /**
-   * Used for endpoints without a scheme, and with https. Undefined: plain, and the system's roots
-   * with https.
+   * TLS options for `https` endpoints and those without a scheme. If omitted, `https` endpoints use
+   * the system's root certificates, and those without a scheme use plaintext.
    */
   readonly tls?: TlsOptions;
   /**
-   * Milliseconds without traffic before a ping. Below 10 s is raised to 10 s, as Go's client does;
-   * servers forbid more.
+   * Idle time in milliseconds before a keepalive ping. Values below 10 s are raised to 10 s, as in
+   * the Go client, because servers reject more frequent pings.
    */
   readonly keepaliveTimeMs?: number;
-  /** Milliseconds an unanswered ping may take before the connection is given up. */
+  /** Time in milliseconds to wait for a ping response before closing the connection. */
   readonly keepaliveTimeoutMs?: number;
-  /** Largest response; default 2^31-1 bytes. */
+  /** Maximum response size in bytes. Default: 2^31 - 1. */
   readonly responseBytesMax?: number;
 }
 
-/** Size of the largest gRPC message. */
+/** Maximum size of a gRPC message. */
 export const grpcBytesMax: number = 2 ** 31 - 1;
 
 const keepaliveTimeMinMs = 10_000;
@@ -46,8 +48,8 @@ export interface TransportSettings extends Required<Omit<GrpcOptions, 'tls'>> {
 }
 
 /**
- * Throws TypeError for certificates that are none. Takes what transports need and no more: the
- * options of a client have its password.
+ * Fills in the defaults, and throws TypeError for invalid certificates. It copies only the
+ * transport's options, because the client's options also contain the password.
  */
 export function settingsOf(options: GrpcOptions): TransportSettings {
   checkPem(options.tls);
@@ -59,22 +61,23 @@ export function settingsOf(options: GrpcOptions): TransportSettings {
   };
 }
 
-/** Whether connections to the endpoint use TLS. */
+/** Returns true if connections to the endpoint use TLS. */
 export function isSecure({ security }: Endpoint, { tls }: Pick<TransportSettings, 'tls'>): boolean {
   return security === 'tls' || (security === 'either' && tls !== undefined);
 }
 
 /**
- * A path in place of what the file holds would only show as a connection that never comes about.
+ * Rejects a path in place of PEM contents, which would otherwise surface only as a connection
+ * failure.
  */
 function checkPem(tls: TlsOptions = {}): void {
   if ((tls.cert === undefined) !== (tls.key === undefined))
     throw new TypeError(
-      `tls.cert and tls.key belong together: tls.${tls.key === undefined ? 'key' : 'cert'} is missing`,
+      `tls.cert and tls.key must be set together: tls.${tls.key === undefined ? 'key' : 'cert'} is missing`,
     );
   for (const name of ['ca', 'cert', 'key'] as const) {
     const pem = tls[name];
     if (typeof pem !== 'string' || pem.includes('-----BEGIN')) continue;
-    throw new TypeError(`tls.${name} must be PEM text, what the file holds, not its path`);
+    throw new TypeError(`tls.${name} must be the contents of a PEM file, not its path`);
   }
 }

@@ -1,4 +1,4 @@
-/** Tests every transport against a server on grpc-js. */
+/** Tests every transport against a grpc-js server. */
 import { createServer, type Server as TcpServer } from 'node:net';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
@@ -27,7 +27,7 @@ type Stream = (call: ServerWritableStream<Buffer, Buffer>) => void;
 type Bidi = (call: ServerDuplexStream<Buffer, Buffer>) => void;
 
 const transports: Readonly<Record<string, (options?: GrpcOptions) => OpenChannel>> = {
-  'HTTP/2 of our own':
+  'built-in HTTP/2':
     (options = {}) =>
     (endpoint) =>
       http2Channel(endpoint, settingsOf(options)),
@@ -72,7 +72,7 @@ async function refusal(promise: Promise<unknown>): Promise<unknown> {
   );
 }
 
-/** A free port: its listener was just closed. */
+/** Returns a free port by opening and closing a listener. */
 async function freePort(): Promise<number> {
   const server = await listen();
   const { port } = server.address() as { port: number };
@@ -88,7 +88,7 @@ async function listen(): Promise<TcpServer> {
   return server;
 }
 
-/** Writes a message so many times, as fast as it is taken, and ends the call. */
+/** Writes a message repeatedly, respecting backpressure, and then ends the call. */
 function writeAll(
   call: ServerWritableStream<Buffer, Buffer> | ServerDuplexStream<Buffer, Buffer>,
   message: Buffer,
@@ -110,17 +110,17 @@ function writeAll(
   more();
 }
 
-/** Bytes outside the heap of what can still be reached. */
+/** Returns the off-heap bytes that are still reachable. */
 function buffersInUse(): number {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
-  // The second collection frees what the first one found.
+  // The second collection frees the buffers that the first one found unreachable.
   collect();
   collect();
   return process.memoryUsage().arrayBuffers;
 }
 
-/** Connections to `port` that would keep this process from ending. */
+/** Finds connections to `port` that would keep this process alive. */
 function socketsAwaited(port: number): number {
   const { _getActiveHandles: handles } = process as unknown as { _getActiveHandles(): { remotePort?: number }[] };
   return handles().filter(({ remotePort }) => remotePort === port).length;
@@ -134,7 +134,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
   }
 
   describe('unary calls', () => {
-    test('thousands of calls can run at once, also where a server takes fewer', async () => {
+    test('runs thousands of concurrent calls, even above the stream limit of the server', async () => {
       const { port } = await serve({ unary: echo }, { streamsMax: 100 });
       const channel = open(`127.0.0.1:${port}`);
       const answers = await Promise.all(Array.from({ length: 8_000 }, () => ask(channel, { timeoutMs: undefined })));
@@ -148,32 +148,32 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(await ask(open(`127.0.0.1:${port}`), { metadata: { hasleader: 'true' } })).toBe('true');
     });
 
-    test("an error keeps the server's status and text", async () => {
+    test("an error keeps the server's status and message", async () => {
       const { port } = await serve({ unary: (_call, reply) => reply({ code: 11, details: 'etcdserver: é' }) });
       const error = await refusal(ask(open(`127.0.0.1:${port}`)));
       expect(error).toBeInstanceOf(RpcError);
       expect(error).toMatchObject({ status: 11, details: 'etcdserver: é', sent: true, endpoint: `127.0.0.1:${port}` });
     });
 
-    test('a call to a port where nobody listens was not sent, and says why', async () => {
+    test('reports a call to a closed port as unsent, with the reason', async () => {
       const port = await freePort();
       const error = await refusal(ask(open(`127.0.0.1:${port}`)));
       expect(error).toMatchObject({ status: Status.UNAVAILABLE, sent: false });
       expect((error as RpcError).details).toContain(`ECONNREFUSED 127.0.0.1:${port}`);
     });
 
-    test('a call to an unknown name was not sent', async () => {
+    test('reports a call to an unresolvable host as unsent', async () => {
       const error = await refusal(ask(open('no-such-host.invalid:2379')));
       expect(error).toMatchObject({ status: Status.UNAVAILABLE, sent: false });
     });
 
-    test('a call whose server dies meanwhile may have happened', async () => {
+    test('reports a call as sent when the server dies during it', async () => {
       const { port, server } = await serve({ unary: () => server.forceShutdown() });
       const error = await refusal(ask(open(`127.0.0.1:${port}`)));
       expect(error).toMatchObject({ status: Status.UNAVAILABLE, sent: true });
     });
 
-    test('a call ends with its time', async () => {
+    test('a call honors its timeout', async () => {
       const { port } = await serve({ unary: () => {} });
       const channel = open(`127.0.0.1:${port}`);
       await channel.connect(10_000, undefined);
@@ -185,7 +185,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       });
     });
 
-    test("a call ends with its signal and the signal's reason, and the server learns it", async () => {
+    test("aborting a call rejects with the signal's reason and cancels it on the server", async () => {
       const abort = new AbortController();
       const cancelled = new Promise<void>((resolve) => {
         void serve({
@@ -213,13 +213,13 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(await ask(channel)).toBe('got x');
     });
 
-    test('connect resolves when the connection is refused: the next call has the error', async () => {
+    test('connect resolves when the connection is refused, and the next call reports the error', async () => {
       const channel = open(`127.0.0.1:${await freePort()}`);
       await channel.connect(10_000, undefined);
       expect(channel.isConnected).toBe(false);
     });
 
-    test('connect gives up on a host that accepts and stays silent', async () => {
+    test('connect times out on a host that accepts the connection but never responds', async () => {
       const silent = await listen();
       cleanups.push(() => silent.close());
       const { port } = silent.address() as { port: number };
@@ -227,7 +227,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(error).toMatchObject({ status: Status.UNAVAILABLE, sent: false, message: 'no connection within 50 ms' });
     });
 
-    test('connect ends when the channel is closed', async () => {
+    test('connect settles when the channel is closed', async () => {
       const silent = await listen();
       cleanups.push(() => silent.close());
       const { port } = silent.address() as { port: number };
@@ -240,7 +240,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(channel.isConnected).toBe(false);
     });
 
-    test('connect ends with its signal', async () => {
+    test('connect honors its signal', async () => {
       const silent = await listen();
       cleanups.push(() => silent.close());
       const { port } = silent.address() as { port: number };
@@ -248,7 +248,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(error).toMatchObject({ name: 'TimeoutError' });
     });
 
-    test('a connection keeps the process alive during calls only', async () => {
+    test('a connection keeps the process alive only during calls', async () => {
       const calls: (() => void)[] = [];
       const { port } = await serve({ unary: (call, reply) => void calls.push(() => echo(call, reply)) });
       const channel = open(`127.0.0.1:${port}`);
@@ -262,7 +262,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       await vi.waitFor(() => expect(socketsAwaited(port)).toBe(0), 10_000);
     });
 
-    test('calls work over a socket file', async () => {
+    test('calls work over a Unix socket', async () => {
       const path = `/tmp/quorate-client-${process.pid}.sock`;
       await serve({ unary: echo }, { address: `unix:${path}` });
       expect(await ask(open(`unix://${path}`))).toBe('got x');
@@ -275,7 +275,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       call.end();
     };
 
-    test('the messages of a stream come whole and in order', async () => {
+    test('delivers stream messages intact and in order', async () => {
       const { port } = await serve({ stream: count });
       const seen: number[] = [];
       for await (const bytes of open(`127.0.0.1:${port}`).serverStream('/test/Stream', Buffer.alloc(0), patient)) {
@@ -284,7 +284,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(seen).toEqual([0, 1, 2]);
     });
 
-    test('messages that a slow reader has taken are not kept', async () => {
+    test('frees the messages that a slow reader has consumed', async () => {
       const answer = Buffer.alloc(32 * 1024);
       const total = 600;
       const { port } = await serve({ stream: (call) => writeAll(call, answer, total) });
@@ -293,7 +293,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       let most = 0;
       const attempt = { ...patient, timeoutMs: undefined };
       for await (const _bytes of open(`127.0.0.1:${port}`).serverStream('/test/Stream', Buffer.alloc(0), attempt)) {
-        // More comes in a turn than is taken, so something always waits.
+        // Messages arrive faster than they are read, so the buffer is never empty.
         await new Promise(setImmediate);
         read += 1;
         if (read % (total / 4) === 0) most = Math.max(most, buffersInUse() - before);
@@ -302,7 +302,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(most).toBeLessThan((total * answer.length) / 2);
     });
 
-    test('a stream is cancelled when its reader leaves', async () => {
+    test('cancels a stream when its reader leaves', async () => {
       let left: () => void = () => {};
       const cancelled = new Promise<void>((resolve) => {
         left = resolve;
@@ -318,7 +318,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       await cancelled;
     });
 
-    test('a stream fails with status and text', async () => {
+    test('a failed stream reports its status and message', async () => {
       const { port } = await serve({
         stream: (call) => {
           call.emit('error', { code: Status.UNAVAILABLE, details: 'etcdserver: no leader' });
@@ -331,7 +331,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
     });
   });
 
-  describe('streams in both directions', () => {
+  describe('bidirectional streams', () => {
     async function connect(bidi: Bidi, attempt: Partial<Attempt> = {}) {
       const { port } = await serve({ bidi });
       const channel = open(`127.0.0.1:${port}`);
@@ -344,7 +344,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       call.on('end', () => call.end());
     };
 
-    test('a stream in both directions carries requests and answers, and ends when both sides have ended it', async () => {
+    test('a bidirectional stream carries requests and responses until both sides close it', async () => {
       const stream = await connect(mirror);
       const seen: string[] = [];
       stream.send(Buffer.from('a'));
@@ -357,7 +357,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       stream.send(Buffer.from('ignored'));
     });
 
-    test('a stream in both directions gives what came before it failed, then status and text', async () => {
+    test('a failed bidirectional stream delivers earlier responses before its error', async () => {
       const stream = await connect((call) => {
         call.write(Buffer.from('a'));
         call.on('data', () => call.emit('error', { code: Status.UNAVAILABLE, details: 'etcdserver: no leader' }));
@@ -367,14 +367,14 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(await refusal(stream.responses.next())).toMatchObject({ sent: true, details: 'etcdserver: no leader' });
     });
 
-    test('a stream that cannot be begun was not sent', async () => {
+    test('reports a stream that cannot be opened as unsent', async () => {
       const channel = open(`127.0.0.1:${await freePort()}`);
       await channel.connect(10_000, undefined);
       const { responses } = channel.bidiStream('/test/Bidi', patient);
       expect(await refusal(responses.next())).toMatchObject({ status: Status.UNAVAILABLE, sent: false });
     });
 
-    test.each(['cancel', 'leave', 'abort'] as const)('a stream ends at the member on %s', async (how) => {
+    test.each(['cancel', 'leave', 'abort'] as const)('cancels the stream on the member after %s', async (how) => {
       let left: () => void = () => {};
       const cancelled = new Promise<void>((resolve) => {
         left = resolve;
@@ -396,12 +396,12 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       await cancelled;
     });
 
-    test('a stream with an aborted signal is over at once', async () => {
+    test('a stream with an aborted signal fails immediately', async () => {
       const stream = await connect(mirror, { signal: AbortSignal.abort(new Error('enough')) });
       expect(await refusal(stream.responses.next())).toMatchObject({ message: 'enough' });
     });
 
-    test('messages that nobody reads stay with the member', async () => {
+    test('flow control holds back unread messages on the member', async () => {
       let written = 0;
       const total = 400;
       const stream = await connect((call) => {
@@ -411,7 +411,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       });
       let read = 1;
       await stream.responses.next();
-      // Everything that is under way arrives; the rest waits for the reader.
+      // Messages in flight arrive, and the rest wait for the reader.
       let before = 0;
       while (before !== written) {
         before = written;
@@ -427,14 +427,14 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
     const pair = { cert_chain: Buffer.from(serverCert), private_key: Buffer.from(serverKey) };
     const trusting = { ca: Buffer.from(ca) };
 
-    test('a client with the authority connects, by scheme or by settings', async () => {
+    test('connects with the right CA, whether TLS is enabled by the scheme or by options', async () => {
       const credentials = ServerCredentials.createSsl(null, [pair]);
       const { port } = await serve({ unary: echo }, { credentials });
       expect(await ask(open(`https://localhost:${port}`, { tls: trusting }))).toBe('got x');
       expect(await ask(open(`localhost:${port}`, { tls: trusting }))).toBe('got x');
     });
 
-    test('an unknown authority is refused unless verification is switched off', async () => {
+    test('rejects an unknown CA unless verification is disabled', async () => {
       const credentials = ServerCredentials.createSsl(null, [pair]);
       const { port } = await serve({ unary: echo }, { credentials });
       const error = await refusal(ask(open(`https://localhost:${port}`)));
@@ -443,7 +443,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(await ask(open(`https://localhost:${port}`, { tls: { skipVerify: true } }))).toBe('got x');
     });
 
-    test('the certificate is checked against another name than the host when one is given', async () => {
+    test('verifies the certificate against serverName instead of the host', async () => {
       const credentials = ServerCredentials.createSsl(null, [pair]);
       const { port } = await serve({ unary: echo }, { credentials, address: '127.0.0.2:0' });
       const asked = (serverName: string) =>
@@ -453,7 +453,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(error.details).toMatch(/example\.com/);
     });
 
-    test('a client certificate is shown when given, and missed when not', async () => {
+    test('presents a client certificate, and fails without a required one', async () => {
       const credentials = ServerCredentials.createSsl(Buffer.from(ca), [pair], true);
       const { port } = await serve({ unary: echo }, { credentials });
       const tls = { ...trusting, cert: Buffer.from(clientCert), key: Buffer.from(clientKey) };
@@ -463,7 +463,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       });
     });
 
-    test('a client with TLS at a plain port, and the reverse, are told so', async () => {
+    test('explains a TLS client on a plaintext port, and the reverse', async () => {
       const plain = await serve({ unary: echo });
       const secure = await serve({ unary: echo }, { credentials: ServerCredentials.createSsl(null, [pair]) });
       const reasons = await Promise.all(
@@ -473,12 +473,12 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
         }),
       );
       expect(reasons).toEqual([
-        expect.stringContaining('the endpoint does not speak TLS, write it with http://'),
-        expect.stringContaining('if the endpoint speaks TLS, write it with https:// or set tls'),
+        expect.stringContaining('the endpoint does not use TLS; use http://'),
+        expect.stringContaining('if the endpoint uses TLS, use https:// or set tls'),
       ]);
     });
 
-    test('a handshake with an address names no server, and checks the certificate all the same', async () => {
+    test('sends no SNI for an IP address, but still verifies the certificate', async () => {
       const names: unknown[] = [];
       const warned = vi.spyOn(process, 'emitWarning').mockImplementation((...warning) => void names.push(warning));
       const credentials = ServerCredentials.createSsl(null, [pair]);
@@ -491,13 +491,13 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(names).toEqual([]);
     });
 
-    test('an endpoint with http is plain, whatever the settings', async () => {
+    test('an http endpoint uses plaintext regardless of the TLS options', async () => {
       const { port } = await serve({ unary: echo });
       expect(await ask(open(`http://127.0.0.1:${port}`, { tls: trusting }))).toBe('got x');
     });
   });
 
-  test('a client over this transport moves on from a dead member to a living one', async () => {
+  test('a client fails over from a dead member to a live one', async () => {
     const { server, port } = await startRangeServer({ header: ResponseHeader.create({ revision: 4 }) });
     cleanups.push(() => server.forceShutdown());
     const endpoints = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${port}`];

@@ -1,7 +1,6 @@
 /**
- * Chooses the transport of a client: HTTP/2 of our own, or grpc-js where that can more, as with a
- * proxy. Each is loaded with the first connection that needs it: who embeds a member or asks a
- * command for help has none.
+ * Selects a client's transport: the built-in HTTP/2 implementation, or grpc-js for features that it
+ * lacks, such as proxies. Each is loaded by the first connection that needs it.
  */
 import type { OpenChannel } from './channel.ts';
 import type { Endpoint } from './endpoint.ts';
@@ -11,7 +10,7 @@ import { proxyOf } from './proxy.ts';
 import { systemEnvironment } from './system.ts';
 import { type GrpcOptions, isSecure, settingsOf, type TransportSettings } from './transport-options.ts';
 
-/** Throws TypeError for certificates that are none. */
+/** Returns the default transport. Throws TypeError for invalid certificates. */
 export function defaultTransport(options: GrpcOptions): OpenChannel {
   const settings = settingsOf(options);
   return (endpoint) =>
@@ -23,8 +22,8 @@ export function defaultTransport(options: GrpcOptions): OpenChannel {
 }
 
 /**
- * For connections through a proxy, and for programs that set up TLS by the variables of grpc-js.
- * Throws TypeError for a proxy that is none.
+ * Returns true if the connection uses a proxy, or TLS configured through the environment variables
+ * of grpc-js. Throws TypeError for an invalid proxy.
  */
 function needsGrpcJs(endpoint: Endpoint, settings: TransportSettings): boolean {
   if (proxyOf(endpoint, systemEnvironment) !== undefined) return true;

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { type Fault, MiniCluster } from './testing/mini-cluster.ts';
 
-/** When each lease ends, by its id. */
+/** Expiry time by lease id. */
 function endsOf(cluster: MiniCluster): Map<bigint, number> {
   const ends = new Map<bigint, number>();
   cluster.onGrant = (id, ttl) => ends.set(id, cluster.clock.nowMs() + ttl * 1_000);
@@ -13,7 +13,7 @@ async function leaseOf(client: ReturnType<MiniCluster['client']>, key: string): 
   return (await client.kv.get(key)).kvs[0]!.lease;
 }
 
-test('keys that are written again and again need a few leases, in all namespaces together', async () => {
+test('repeated writes with a TTL share a few leases across all namespaces', async () => {
   const cluster = new MiniCluster();
   const client = cluster.client();
   for (let i = 0; i < 3_000; i += 1) {
@@ -23,7 +23,7 @@ test('keys that are written again and again need a few leases, in all namespaces
   expect(cluster.leases.size).toBe(10 + 3);
 });
 
-test('a few keys end on time, many at most a twentieth later, and none earlier', async () => {
+test('a few keys expire on time, many keys up to 5% late, and none early', async () => {
   const write = fc.record({ ttl: fc.constantFrom(2, 19, 20, 59.5, 60, 61, 600, 604), pauseMs: fc.nat(5_000) });
   await fc.assert(
     fc.asyncProperty(fc.array(write, { minLength: 1, maxLength: 80 }), async (writes) => {
@@ -43,7 +43,7 @@ test('a few keys end on time, many at most a twentieth later, and none earlier',
   );
 });
 
-test('a shared lease that was revoked is replaced', async () => {
+test('replaces a shared lease that was revoked', async () => {
   const cluster = new MiniCluster();
   const client = cluster.client();
   for (let i = 0; i < 12; i += 1) await client.text.put(`k/${i}`, 'v', { ttl: 600 });
@@ -55,7 +55,7 @@ test('a shared lease that was revoked is replaced', async () => {
   expect(await leaseOf(client, 'k/12')).not.toBe(shared);
 });
 
-test('many keys at once share a lease whose grant is under way; who gives up leaves the others alone', async () => {
+test('concurrent puts share a pending grant, and aborting one does not affect the others', async () => {
   const cluster = new MiniCluster();
   const client = cluster.client();
   const end = new AbortController();
@@ -68,7 +68,7 @@ test('many keys at once share a lease whose grant is under way; who gives up lea
   expect(cluster.leases.size).toBe(11);
 });
 
-test('a call that is to be repeated is, also while it waits for a lease that many share', async () => {
+test('retries a call with retry "always" while it waits for a shared lease', async () => {
   const cluster = new MiniCluster();
   const client = cluster.client();
   let failures = 0;

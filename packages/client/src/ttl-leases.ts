@@ -1,8 +1,8 @@
 /**
- * The leases under keys that are put with a `ttl`; they are never renewed, `touch` in `values.ts`
- * puts a key under another one. A few keys have one each, which ends on time. When a program writes
- * many that are to end at about the same time, they share leases that end a little later: a lease
- * for each would fill the memory of the members until its time is up.
+ * Manages the leases of keys that are written with a `ttl`. These leases are never renewed; `touch`
+ * moves a key to a new one. The first few keys get a lease each and expire on time. When many keys
+ * expire at about the same time, they share leases that expire slightly later, because one lease
+ * per key would waste the members' memory.
  */
 import { inspect } from 'node:util';
 import { type Clock, unlessAborted } from '@quorate/base';
@@ -14,11 +14,11 @@ import type { Lease } from './lease.ts';
 import type { Space } from './space.ts';
 import { within } from './time-limits.ts';
 
-/** The part of its time by which a key may end later. */
+/** Maximum fraction of its TTL by which a key may expire late. */
 const laterMax = 0.05;
 /** Keys get a lease each until this many expire at about the same time. */
 const ownMax = 10;
-/** All keys of a lease are deleted at once. */
+/** Maximum keys per lease. They are all deleted in one step when it expires. */
 const keysMax = 1_000;
 const knownMax = 50;
 
@@ -30,22 +30,23 @@ type Leased = Pick<Space, 'lease' | 'clock'>;
 export interface SharedLease {
   readonly granted: Promise<bigint>;
   /**
-   * Until when it lives for sure, by both clocks: the first stands still while a machine sleeps.
+   * Time until which the lease is certainly alive, on both clocks. The monotonic clock stops while
+   * the host is suspended.
    */
   readonly untilMs: number;
   readonly untilWallMs: number;
-  /** 1 for a lease that is not shared. */
+  /** Maximum number of keys. It is 1 for a lease that is not shared. */
   readonly keysMax: number;
-  /** Put under it, or about to be. */
+  /** Number of keys that are attached or about to be. */
   keyCount: number;
-  /** How it is granted; undefined once it is. */
+  /** Options of the pending grant, or undefined once it has completed. */
   asked: CallOptions | undefined;
 }
 
-/** The leases of one client. */
+/** The TTL leases of one client. */
 export class SharedLeases {
   readonly #clock: Clock;
-  /** Granted last; the newest first. */
+  /** Recently granted leases, newest first. */
   #known: SharedLease[] = [];
 
   constructor(clock: Clock) {
@@ -53,8 +54,8 @@ export class SharedLeases {
   }
 
   /**
-   * One that lives for `ttl` seconds from now, granted as `call` says: calls that are to be
-   * repeated do not wait for the grant of one that is not.
+   * Returns a lease that lives at least `ttl` seconds. A pending grant is shared only by calls with
+   * the same options, so that a call with retries never depends on one without.
    */
   take(lease: Lease, ttl: number, call: CallOptions): SharedLease {
     const seconds = Math.ceil(ttl);
@@ -79,7 +80,7 @@ export class SharedLeases {
     return made;
   }
 
-  /** Gives it to no further key. */
+  /** Stops assigning keys to the lease. */
   forget(lease: SharedLease): void {
     this.#known = this.#known.filter((known) => known !== lease);
   }
@@ -107,7 +108,9 @@ export class SharedLeases {
   }
 }
 
-/** How to ask for a lease that several calls wait for, each for as long as it may take. */
+/**
+ * Returns the options for a shared grant. Each waiting call enforces its own timeout and signal.
+ */
 function sharedTerms({ signal: _, timeoutMs, ...call }: CallOptions): CallOptions {
   return timeoutMs === undefined ? call : { ...call, timeoutMs: Number.POSITIVE_INFINITY };
 }
@@ -116,16 +119,16 @@ function isSame(a: CallOptions, b: CallOptions): boolean {
   return a === b || termNames.every((name) => a[name] === b[name]);
 }
 
-/** Throws TypeError for what is no time to live. */
+/** Throws TypeError unless `ttl` is a positive finite number. */
 export function checkTtl(ttl: unknown): void {
   if (typeof ttl === 'number' && ttl > 0 && Number.isFinite(ttl)) return;
   throw new TypeError(`ttl must be a number of seconds above 0, not ${inspect(ttl)}`);
 }
 
 /**
- * Calls `write` with a lease for each time to live. Resolves as it does: whether the leases may be
- * in use. Ends them when they are certainly not; after a write whose outcome is unknown, ending
- * them could delete a part of what it wrote.
+ * Calls `write` with a lease for each TTL, and returns its result: whether the leases may be in
+ * use. Revokes them only if they are certainly unused, because after a write with an unknown
+ * outcome that could delete part of its data.
  */
 export async function underLeases(
   space: Leased,
@@ -145,7 +148,7 @@ export async function underLeases(
     } catch (error) {
       // After a retry, a rejection says nothing about the earlier attempts.
       if (isRefusal(error) && call.retry !== 'always') isUsed = false;
-      // One that was shared may have been revoked by somebody else, or lost with its store.
+      // A shared lease may have been revoked by another client, or lost when the cluster was wiped.
       const old = [...taken.values()].filter(({ keyCount }) => keyCount > 1);
       if (old.length === 0 || !(error instanceof KvError && error.code === 'leaseNotFound')) throw error;
       for (const lease of old) space.lease.shared.forget(lease);
@@ -155,7 +158,7 @@ export async function underLeases(
   }
 }
 
-/** Waits for the grant, which others may wait for too, no longer than the call may take. */
+/** Waits for a possibly shared grant, within the call's timeout. */
 async function idOf({ clock }: Leased, { granted }: SharedLease, { timeoutMs, signal }: CallOptions): Promise<bigint> {
   try {
     return await within({ clock }, { timeoutMs, signal }, (end) => unlessAborted(granted, end));
@@ -174,7 +177,7 @@ async function giveBack({ lease }: Leased, taken: SharedLease, call: CallOptions
   await taken.granted.then((id) => lease.revoke(id, call)).catch(() => undefined);
 }
 
-/** True when nothing was written for certain. */
+/** Returns true if the error proves that nothing was written. */
 function isRefusal(error: unknown): boolean {
   if (error instanceof KvError) return error.status !== Status.UNAVAILABLE;
   return error instanceof RpcError && !error.sent;

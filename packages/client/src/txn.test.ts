@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { MiniCluster } from './testing/mini-cluster.ts';
 import { type CompareOperator, compare, op } from './txn.ts';
 
-test('comparisons set the one field of their target', () => {
+test('a comparison sets only the field of its target', () => {
   expect(compare.version('k', '=', 1)).toMatchObject({ target: 0, result: 0, version: 1, value: undefined });
   expect(compare.createRevision('k', '>', 2)).toMatchObject({ target: 1, result: 1, createRevision: 2 });
   expect(compare.modRevision('k', '<', 3)).toMatchObject({ target: 2, result: 2, modRevision: 3 });
@@ -11,7 +11,7 @@ test('comparisons set the one field of their target', () => {
   expect(compare.lease('k', '=', 4n)).toMatchObject({ target: 4, lease: 4n, key: Buffer.from('k') });
 });
 
-test('an operator that is none is refused, not taken for =', () => {
+test('rejects an unknown operator instead of treating it as =', () => {
   for (const operator of ['>=', '!==', 'toString'] as unknown as CompareOperator[]) {
     expect(() => compare.version('k', operator, 1)).toThrow(
       `a comparison must be one of =, !=, <, >, not "${operator}"`,
@@ -20,12 +20,12 @@ test('an operator that is none is refused, not taken for =', () => {
   expect(compare.version('k', '==' as CompareOperator, 1).result).toBe(0);
 });
 
-test('comparing with zero is sent, not left out', () => {
+test('encodes a comparison with zero explicitly', () => {
   const sent = TxnRequest.decode(TxnRequest.encode(TxnRequest.create({ compare: [compare.version('k', '=', 0)] })));
   expect(sent.compare[0]!.version).toBe(0);
 });
 
-test('operations carry their request, transactions nest', () => {
+test('wraps requests in operations and nests transactions', () => {
   const nested = op.txn({ success: [op.delete('a', { prefix: true, prevKv: true })], failure: [op.get('b')] });
   const sent = TxnRequest.decode(TxnRequest.encode(TxnRequest.create({ success: [op.put('k', 'v'), nested] })));
   expect(sent.success[0]!.requestPut).toMatchObject({ key: Buffer.from('k'), value: Buffer.from('v') });

@@ -1,7 +1,4 @@
-/**
- * Builds the parts of a transaction: `{ compare: [compare.version('k', '=', 0)], success:
- * [op.put('k', 'v')] }`.
- */
+/** Builders for the comparisons and operations of a transaction. */
 import { Compare, CompareCompareResult, CompareCompareTarget, RequestOp, TxnRequest } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
 import {
@@ -13,7 +10,7 @@ import {
   rangeRequest,
 } from './ranges.ts';
 
-/** How the stored number or value must relate to the one given. */
+/** The required relation between the stored value and the given one. */
 export type CompareOperator = '=' | '!=' | '<' | '>';
 
 /** The comparisons and operations of a transaction, built with {@link compare} and {@link op}. */
@@ -28,7 +25,7 @@ export interface Transaction {
 
 const results: Readonly<Record<string, number>> = {
   '=': CompareCompareResult.EQUAL,
-  // Not for the compiler, but there are programs in JavaScript that have them.
+  // Not in the type, but accepted because JavaScript callers use them.
   '==': CompareCompareResult.EQUAL,
   '===': CompareCompareResult.EQUAL,
   '!=': CompareCompareResult.NOT_EQUAL,
@@ -39,8 +36,8 @@ const results: Readonly<Record<string, number>> = {
 type Numeric = (key: Bytes, operator: CompareOperator, number: number) => Compare;
 
 /**
- * Conditions of a transaction. Of a key that does not exist, all numbers are 0, and a comparison of
- * its value is false.
+ * Builds the conditions of a transaction. For a missing key, all numbers are 0, and any comparison
+ * of its value is false.
  *
  * @example
  * ```ts
@@ -52,15 +49,15 @@ type Numeric = (key: Bytes, operator: CompareOperator, number: number) => Compar
  * ```
  */
 export const compare: {
-  /** How often the key was written since it was created. */
+  /** Compares the key's version, the number of writes since its creation. */
   readonly version: Numeric;
-  /** The revision at which the key was created. */
+  /** Compares the revision at which the key was created. */
   readonly createRevision: Numeric;
-  /** The revision at which the key was last written. */
+  /** Compares the revision at which the key was last modified. */
   readonly modRevision: Numeric;
-  /** The value, compared byte by byte. */
+  /** Compares the key's value bytewise. */
   readonly value: (key: Bytes, operator: CompareOperator, value: Bytes) => Compare;
-  /** The lease that the key is bound to; 0n for none. */
+  /** Compares the id of the key's lease, which is 0n if it has none. */
   readonly lease: (key: Bytes, operator: CompareOperator, lease: bigint) => Compare;
 } = {
   version: (key, operator, version) => make(key, operator, { target: CompareCompareTarget.VERSION, version }),
@@ -71,7 +68,7 @@ export const compare: {
   lease: (key, operator, lease) => make(key, operator, { target: CompareCompareTarget.LEASE, lease }),
 };
 
-/** Operations of a transaction; see {@link compare}. */
+/** Builds the operations of a transaction. See {@link compare} for an example. */
 export const op: {
   /** Reads a key or a range of keys. */
   readonly get: (key: Bytes, options?: GetOptions) => RequestOp;
@@ -79,7 +76,7 @@ export const op: {
   readonly put: (key: Bytes, value: Bytes, options?: PutOptions) => RequestOp;
   /** Deletes a key or a range of keys. */
   readonly delete: (key: Bytes, options?: DeleteOptions) => RequestOp;
-  /** A transaction within the transaction. */
+  /** Runs a nested transaction. */
   readonly txn: (txn: Transaction) => RequestOp;
 } = {
   get: (key, options) => RequestOp.create({ requestRange: rangeRequest(key, options) }),

@@ -2,15 +2,15 @@
 import type { KeyValue } from '@quorate/proto';
 import type { Bytes } from './bytes.ts';
 
-/** How values are stored. */
+/** Converts values to and from their stored form. */
 export interface ValueCodec<Base> {
-  /** The bytes or text to store. */
+  /** Returns the bytes or string to store. */
   encode(value: Base): Bytes;
-  /** Reads a stored value. Throws when the bytes are none. */
+  /** Decodes a stored value. Throws if it is malformed. */
   decode(bytes: Buffer): Base;
 }
 
-/** UTF-8. */
+/** Stores strings as UTF-8. */
 export const textCodec: ValueCodec<string> = { encode: (value) => value, decode: (bytes) => bytes.toString() };
 
 export const bytesCodec: ValueCodec<Uint8Array> = { encode: (value) => value, decode: (bytes) => bytes };
@@ -18,16 +18,19 @@ export const bytesCodec: ValueCodec<Uint8Array> = { encode: (value) => value, de
 export const jsonCodec: ValueCodec<unknown> = {
   encode: (value) => {
     const encoded = JSON.stringify(value) as string | undefined;
-    if (encoded === undefined) throw new TypeError(`there is no JSON for a value of type ${typeof value}`);
+    if (encoded === undefined) throw new TypeError(`cannot encode a value of type ${typeof value} as JSON`);
     return encoded;
   },
   decode: (bytes) => JSON.parse(bytes.toString()),
 };
 
-/** What is stored under a key is not what it is read as, such as JSON; `cause` says why. */
+/**
+ * A stored value cannot be decoded, for example because it is not valid JSON. `cause` has the
+ * reason.
+ */
 export class InvalidValueError extends Error {
   readonly key: string;
-  /** The revision that last wrote the key, to replace the value under that condition. */
+  /** The key's mod revision. Pass it as `ifRevision` to replace the value safely. */
   readonly revision: number | undefined;
 
   constructor(key: string, cause: unknown, revision?: number) {
@@ -38,7 +41,7 @@ export class InvalidValueError extends Error {
   }
 }
 
-/** The value of a key, as `parse` makes it. Throws {@link InvalidValueError}. */
+/** Decodes a key's value and applies `parse`. Throws {@link InvalidValueError}. */
 export function readValue<Base, Value = Base>(
   codec: ValueCodec<Base>,
   { key, value, modRevision }: Pick<KeyValue, 'key' | 'value'> & Partial<Pick<KeyValue, 'modRevision'>>,

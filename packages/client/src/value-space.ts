@@ -1,7 +1,4 @@
-/**
- * The base of clients, embedded members and namespaces: typed values (`text`, `json`, `bytes`) and
- * locks.
- */
+/** Typed values (`text`, `json`, `bytes`) and locks on top of a `Space`. */
 import type { Clock } from '@quorate/base';
 import type { Bytes } from './bytes.ts';
 import type { Kv } from './kv.ts';
@@ -12,25 +9,23 @@ import { Values } from './values.ts';
 import type { Watcher, WatchOptions } from './watch.ts';
 import { type HeldLock, type LockOptions, type TryLockResult, tryWithLock, withLock } from './with-lock.ts';
 
-/** What clients, embedded members and namespaces have in common. */
+/** The base class of clients, embedded members and namespaces. */
 export abstract class ValueSpace implements Space {
   abstract readonly kv: Kv;
   abstract readonly lease: Lease;
   abstract readonly clock: Clock;
 
-  /** Values as strings: `await db.text.get('greeting')`. */
+  /** Reads and writes string values: `await db.text.get('greeting')`. */
   readonly text: Values<string> = new Values(this, textCodec);
-  /** Values as JSON: `await db.json.get<User>('user/1')`. */
+  /** Reads and writes JSON values: `await db.json.get<User>('user/1')`. */
   readonly json: Values<unknown> = new Values(this, jsonCodec);
-  /** Values as they are. */
+  /** Reads and writes binary values. */
   readonly bytes: Values<Uint8Array> = new Values(this, bytesCodec);
 
   /** Watches a key or a range of keys. */
   abstract watch(key: Bytes, options?: WatchOptions): Watcher;
 
-  /**
-   * Runs `body` while no other process holds the lock `name`; see the function {@link withLock}.
-   */
+  /** Runs `body` while holding the lock `name`. See the function {@link withLock}. */
   withLock<Result>(
     name: Bytes,
     body: (lock: HeldLock) => Result | Promise<Result>,

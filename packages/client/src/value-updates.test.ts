@@ -21,17 +21,17 @@ function withLatency({ clock }: MiniCluster, client: Client, oneWayMs: number): 
 
 const plusOne = (count = 0): number => count + 1;
 
-describe('updates of a value', () => {
-  test('updates that meet are one write, and each caller gets its own result', async () => {
+describe('Values.update', () => {
+  test('batches concurrent updates into one write and returns each caller its own result', async () => {
     const { cluster, client } = setUp();
     const first = client.json.update<number>('n', plusOne);
     const others = Array.from({ length: 99 }, () => client.json.update<number>('n', plusOne));
     expect(await Promise.all([first, ...others])).toEqual(Array.from({ length: 100 }, (_, i) => i + 1));
-    // Those that came while the first one was under way.
+    // The second write contains the updates that arrived during the first.
     expect([cluster.state, cluster.revision]).toEqual([{ n: '100' }, 3]);
   });
 
-  test('an update gives its calls the time that its callers have', async () => {
+  test('passes the timeout of the caller to every call', async () => {
     const { client } = setUp();
     const unary = client.unary.bind(client);
     const given: unknown[] = [];
@@ -40,7 +40,7 @@ describe('updates of a value', () => {
       return unary(method, request, call);
     };
     await client.json.update('n', plusOne, { timeoutMs: 60_000, ttl: 60 });
-    // The value, the lease, and the transaction.
+    // The read, the lease grant and the transaction.
     expect(given).toEqual([60_000, 60_000, 60_000]);
   });
 
@@ -104,7 +104,7 @@ describe('updates of a value', () => {
     expect([tookMs.filter((ms) => ms > 0), cluster.state]).toEqual([[1_000], { n: '20' }]);
   });
 
-  test('an update runs again on what somebody else has written meanwhile', async () => {
+  test('reruns an update on the value that another client wrote concurrently', async () => {
     const { cluster, client } = setUp();
     cluster.put('n', '1');
     const seen: unknown[] = [];
@@ -115,7 +115,7 @@ describe('updates of a value', () => {
     expect([seen, result, cluster.state]).toEqual([[1, 7], 8, { n: '8' }]);
   });
 
-  test('an update may change the object that it gets: others do not see it', async () => {
+  test('an update may mutate its argument without affecting other updates', async () => {
     const { cluster, client } = setUp();
     const add =
       (name: string) =>
@@ -129,7 +129,7 @@ describe('updates of a value', () => {
     expect(cluster.state).toEqual({ names: '["a","b"]' });
   });
 
-  test('an update that throws writes nothing, and only for a reason that is still true', async () => {
+  test('an update that throws writes nothing, and rejects only if it saw the current value', async () => {
     const { cluster, client } = setUp();
     cluster.put('seats', '1');
     const take = (onNone = (): void => {}): Promise<number> =>
@@ -138,7 +138,8 @@ describe('updates of a value', () => {
         onNone();
         throw new Error('sold out');
       });
-    // The second one first gets what the first one left, of which somebody else knows better.
+    // The second update first sees the result of the first, which another client has since
+    // overwritten.
     const both = [take(), take(() => cluster.put('seats', '5'))];
     expect(await Promise.all(both)).toEqual([0, 4]);
     cluster.put('seats', '0');
@@ -146,7 +147,7 @@ describe('updates of a value', () => {
     expect(cluster.state).toEqual({ seats: '0' });
   });
 
-  test('a key keeps its time to live, unless the update gives it another one', async () => {
+  test('keeps the TTL of a key unless the update sets a new one', async () => {
     const { cluster, client } = setUp();
     await client.json.put('n', 1, { ttl: 30 });
     await client.json.update<number>('n', plusOne);
@@ -157,7 +158,7 @@ describe('updates of a value', () => {
     expect([cluster.leases.get(after!.lease), cluster.state]).toEqual([60, { n: '3' }]);
   });
 
-  test('an aborted update that waits is not made, and holds up no other', async () => {
+  test('skips an aborted update without delaying the others', async () => {
     const { cluster, client } = setUp();
     const controller = new AbortController();
     const first = client.json.update<number>('n', plusOne);
@@ -167,14 +168,14 @@ describe('updates of a value', () => {
     expect([await first, await client.json.update<number>('n', plusOne), cluster.state]).toEqual([1, 2, { n: '2' }]);
   });
 
-  test('wrong arguments are refused', async () => {
+  test('rejects invalid arguments', async () => {
     const { client } = setUp();
     await expect(client.json.update('n', 5 as never)).rejects.toThrow('update takes a function');
     await expect(client.json.update('n', plusOne as never, { ttl: 0 })).rejects.toThrow('ttl must be a number');
-    await expect(client.json.update('n', (() => undefined) as never)).rejects.toThrow('there is no JSON');
+    await expect(client.json.update('n', (() => undefined) as never)).rejects.toThrow('cannot encode a value');
   });
 
-  test('no update of several clients is lost or made twice, whatever is refused on its way', async () => {
+  test('applies every update from several clients exactly once under rejected requests', async () => {
     await fc.assert(
       fc.asyncProperty(fc.integer(), async (seed) => {
         const cluster = new MiniCluster();

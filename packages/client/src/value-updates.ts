@@ -1,7 +1,7 @@
 /**
- * Read-modify-write of single values, such as counters, by compare-and-swap. Each process batches
- * concurrent updates of a key into one write; `starvation-guard.ts` shares the key fairly between
- * processes.
+ * Read-modify-write of single values, such as counters, using compare-and-swap. Each process
+ * batches concurrent updates of a key into one write, and a starvation guard shares the key fairly
+ * between processes.
  */
 import { Deferred, type Key, keyFromBytes, keyToBytes, unlessAborted } from '@quorate/base';
 import type { KeyValue, TxnResponse } from '@quorate/proto';
@@ -13,31 +13,35 @@ import { underLeases } from './ttl-leases.ts';
 import { compare, op } from './txn.ts';
 import { readValue, type ValueCodec } from './value-codec.ts';
 
-/** Makes the new value of a key from the present one; undefined when there is none. */
+/**
+ * Computes a key's new value from its current one, which is undefined if the key does not exist.
+ */
 export type Change<Value> = (value: Value | undefined) => Value | Promise<Value>;
 
-/** How to change a value. */
+/** Options of {@link Values.update}. */
 export interface UpdateOptions extends Limits {
-  /** Seconds after which the key is deleted. Without it, the key keeps the time to live it has. */
+  /** Time to live in seconds. If omitted, the key keeps its current TTL. */
   readonly ttl?: number;
 }
 
-/** Somebody who waits for a change. */
+/** An update whose caller is waiting for the result. */
 interface Waiting<Base> {
   readonly change: Change<Base>;
   readonly ttl: number | undefined;
   readonly timeoutMs: number | undefined;
   readonly done: Deferred<Base>;
-  /** Nobody waits any more, so it need not be made. */
+  /** True if the caller has stopped waiting, so the update can be skipped. */
   isLeft: boolean;
 }
 
-/** What is stored under a key. */
+/** The stored state of a key. */
 interface Present {
-  /** Undefined when there is no such key. */
+  /** The value, or undefined if the key does not exist. */
   readonly value: Buffer | undefined;
   readonly revision: number;
-  /** It was read after the changes were asked for, and not only written by those before. */
+  /**
+   * True if it was read after the updates were requested, rather than cached from an earlier write.
+   */
   readonly isFresh: boolean;
 }
 
@@ -56,20 +60,18 @@ interface Batch<Base> {
   changes: Waiting<Base>[];
 }
 
-/**
- * A retry takes in newer updates only below this size, because each retry runs all of them again.
- */
+/** A retry adds newer updates to its batch only below this size, because it reruns all of them. */
 const refillBelow = 1_000;
-/** How long an update without a timeout may take in a batch whose other updates have one. */
+/** Timeout of an update that has none, in a batch whose other updates do. */
 const defaultTimeoutMs = 10_000;
 
 type Outcome<Base> = { readonly value: Base } | { readonly error: unknown };
 
-/** The changes of one client. */
+/** The pending updates of one client. */
 export class ValueUpdates<Base> {
   readonly #space: Space;
   readonly #codec: ValueCodec<Base>;
-  /** By key; there while changes of it are under way. */
+  /** Queued updates by key. An entry exists only while the key is being updated. */
   readonly #queues = new Map<Key, Waiting<Base>[]>();
 
   constructor(space: Space, codec: ValueCodec<Base>) {
@@ -77,7 +79,7 @@ export class ValueUpdates<Base> {
     this.#codec = codec;
   }
 
-  /** Resolves with the value that `change` made, once it is stored. */
+  /** Resolves with the result of `change` once it is stored. */
   async update(key: Bytes, change: Change<Base>, { ttl, ...limits }: UpdateOptions): Promise<Base> {
     limits.signal?.throwIfAborted();
     const waiting: Waiting<Base> = { change, ttl, timeoutMs: limits.timeoutMs, done: new Deferred(), isLeft: false };
@@ -158,7 +160,10 @@ export class ValueUpdates<Base> {
     }
   }
 
-  /** The outcome of each change, and the bytes to store; undefined when all have thrown. */
+  /**
+   * Runs the changes. Returns their outcomes and the value to store, which is undefined if all
+   * threw.
+   */
   async #apply(
     key: Buffer,
     changes: readonly Waiting<Base>[],
@@ -169,7 +174,7 @@ export class ValueUpdates<Base> {
     const outcomes: Outcome<Base>[] = [];
     for (const { change } of changes) {
       try {
-        // Read anew for each, who may change the object that it gets.
+        // Decode the value for each change, because a change may mutate its argument.
         const changed = await change(value === undefined ? undefined : readValue(this.#codec, { key, value }));
         value = toBuffer(this.#codec.encode(changed), 'value');
         isChanged = true;
@@ -205,7 +210,7 @@ export class ValueUpdates<Base> {
   }
 }
 
-/** Takes in the next queued updates that have the batch's TTL. Returns whether there were any. */
+/** Adds the next queued updates that have the batch's TTL. Returns true if there were any. */
 function refill<Base>(batch: Batch<Base>): boolean {
   const { queue, changes, ttl } = batch;
   const end = changes.length >= refillBelow ? 0 : queue.findIndex((waiting) => waiting.ttl !== ttl);

@@ -1,6 +1,4 @@
-/**
- * Changes of values as they happen: a watch whose events are read one by one, with their values.
- */
+/** A watch that yields individual events with decoded values. */
 import { Fifo } from '@quorate/base';
 import { EventEventType, type KeyValue } from '@quorate/proto';
 import type { WatchEvent } from './api.ts';
@@ -8,32 +6,32 @@ import { InvalidValues } from './invalid-values.ts';
 import type { AsyncReader } from './mailbox.ts';
 import type { Watcher, WatchOptions } from './watch.ts';
 
-/** A change of a key. */
+/** A put or delete of a key. */
 export interface ValueChange<Value> {
   readonly key: string;
-  /** Undefined when the key was deleted. */
+  /** The new value, or undefined if the key was deleted. */
   readonly value: Value | undefined;
-  /** The revision of the store that it made. */
+  /** The store revision of the change. */
   readonly revision: number;
 }
 
-/** From where on to watch values. */
+/** Options of {@link Values.watch}. */
 export interface ValueWatchOptions extends Pick<WatchOptions, 'startRevision' | 'signal'> {
-  /** Only the key with exactly this name, not those that begin with it. */
+  /** Matches only this exact key instead of treating it as a prefix. */
   readonly exact?: boolean;
   /**
-   * Called with the error of a value that cannot be read, which is passed over. Default: a process
-   * warning.
+   * Called with the error for a value that cannot be decoded, which is then skipped. Default: emits
+   * a process warning.
    */
   readonly onInvalid?: (error: unknown) => void;
 }
 
 /**
- * A running watch of values. Read it with one `for await`; leaving the loop ends it. What ends a
- * {@link Watcher} ends it, too.
+ * A running watch of decoded values. Read it with one `for await` loop; leaving the loop cancels
+ * it. It ends under the same conditions as a {@link Watcher}.
  */
 export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
-  /** Resolves when every change from now on will be seen. */
+  /** Resolves when the watch is established, so that no later change is missed. */
   readonly created: Promise<void>;
   readonly #watcher: Watcher;
   readonly #read: (kv: KeyValue) => Value;
@@ -46,7 +44,7 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
     this.#read = read;
     this.#invalid = new InvalidValues(onInvalid);
     this.created = watcher.created.then(() => undefined);
-    // Whoever reads hears of it.
+    // The reader gets the same error.
     this.created.catch(() => undefined);
   }
 
@@ -66,7 +64,7 @@ export class ValueWatcher<Value> implements AsyncReader<ValueChange<Value>> {
     return { done: true, value: undefined };
   }
 
-  /** Ends the watch. */
+  /** Cancels the watch. */
   cancel(): void {
     this.#watcher.cancel();
   }

@@ -22,7 +22,7 @@ function setUp() {
 }
 
 describe('values', () => {
-  test('text, JSON and bytes are read as they were written', async () => {
+  test('round-trips text, JSON and bytes', async () => {
     const { text, json, bytes } = setUp();
     await text.put('t', 'grün');
     await json.put<User>('user/1', { name: 'Ada' });
@@ -35,15 +35,15 @@ describe('values', () => {
     expect(await text.delete('t')).toBe(false);
   });
 
-  test('a value that is no JSON is refused when written, and named when read', async () => {
+  test('rejects a value that is not JSON on write, and names its key on read', async () => {
     const { text, json } = setUp();
-    await expect(json.put('k', undefined)).rejects.toThrow('there is no JSON for a value of type undefined');
+    await expect(json.put('k', undefined)).rejects.toThrow('cannot encode a value of type undefined as JSON');
     await text.put('k', '{');
     await expect(json.get('k')).rejects.toThrow('the value of "k" cannot be read');
     await expect(json.get('k')).rejects.toMatchObject({ name: 'InvalidValueError', key: 'k' });
   });
 
-  test('a key with a time to live has a lease of that time, and a failed put leaves none behind', async () => {
+  test('a put with a TTL grants a matching lease, and a failed put leaves none behind', async () => {
     const { cluster, client, text } = setUp();
     await text.put('k', 'v', { ttl: 30 });
     const lease = (await client.kv.get('k')).kvs[0]!.lease;
@@ -67,7 +67,7 @@ describe('values', () => {
 });
 
 describe('create', () => {
-  test('create puts a key only if there is none, and tells whether it did', async () => {
+  test('create writes only a missing key, and returns whether it did', async () => {
     const { cluster, client, text } = setUp();
     expect(await text.create('lock', 'me', { ttl: 30 })).toBe(true);
     expect(await text.create('lock', 'you', { ttl: 60 })).toBe(false);
@@ -77,8 +77,8 @@ describe('create', () => {
   });
 });
 
-describe('values that others may change', () => {
-  test('a value is written or deleted only if nobody has changed it meanwhile', async () => {
+describe('conditional writes', () => {
+  test('ifRevision writes or deletes only an unchanged value', async () => {
     const { cluster, json } = setUp();
     const absent = await json.entry('page');
     expect(absent).toEqual({ value: undefined, revision: 0 });
@@ -90,7 +90,7 @@ describe('values that others may change', () => {
     expect(await json.delete('page', { ifRevision: revision })).toBe(false);
     expect(await json.delete('page', { ifRevision: cluster.revision })).toBe(true);
     expect(await json.delete('page', { ifRevision: 0 })).toBe(false);
-    // A condition that got lost is no change without one.
+    // An undefined condition must not become an unconditional write.
     for (const ifRevision of [undefined, null, 1.5, -1, '7'] as unknown[] as number[]) {
       await expect(json.put('page', 'x', { ifRevision })).rejects.toThrow(
         'ifRevision must be the revision of an entry',
@@ -100,7 +100,7 @@ describe('values that others may change', () => {
     expect(await json.get('page')).toBeUndefined();
   });
 
-  test('save returns the revision at which it wrote, and none when somebody else was quicker', async () => {
+  test('save returns the revision of its write, or undefined after a conflict', async () => {
     const { cluster, json } = setUp();
     const first = await json.save('page', 'one', { ifRevision: 0 });
     expect(first).toBe((await json.entry('page')).revision);
@@ -111,7 +111,7 @@ describe('values that others may change', () => {
     await expect(json.save('page', 'x', { ifRevision: undefined } as never)).rejects.toThrow('ifRevision must be');
   });
 
-  test('touch gives a key another time to live and leaves its value', async () => {
+  test('touch sets a new TTL and keeps the value', async () => {
     const { cluster, client, text } = setUp();
     await text.put('session', 'ada', { ttl: 30 });
     expect(await text.touch('session', { ttl: 60 })).toBe(true);
@@ -122,8 +122,8 @@ describe('values that others may change', () => {
   });
 });
 
-describe('many values', () => {
-  test('a value that is no JSON ends a scan, unless onInvalid takes it, and can be replaced by its revision', async () => {
+describe('bulk operations', () => {
+  test('invalid JSON fails a scan unless onInvalid is set, and can be replaced using its revision', async () => {
     const { json, text } = setUp();
     await json.put('a', 1);
     await text.put('b', '{');
@@ -140,7 +140,7 @@ describe('many values', () => {
     expect(await json.put('b', 2, { ifRevision: revision! })).toBe(true);
   });
 
-  test('putAll writes what a map, an array or a generator has', async () => {
+  test('putAll writes the entries of a map, an array or a generator', async () => {
     const { cluster, json, text } = setUp();
     await json.putAll(new Map([['a', 1]]));
     await text.putAll([['b', 'x']], { ttl: 30 });
@@ -158,11 +158,11 @@ describe('many values', () => {
     function* endless(): Generator<[string, unknown]> {
       for (;;) yield [`k${read++}`, read === 3 ? undefined : 1];
     }
-    await expect(json.putAll(endless())).rejects.toThrow('there is no JSON');
+    await expect(json.putAll(endless())).rejects.toThrow('cannot encode a value');
     expect(read).toBeLessThan(2_000);
   });
 
-  test('pages are maps of at most that many keys, all of one revision', async () => {
+  test('pages yields maps of limited size, all at one revision', async () => {
     const { text } = setUp();
     await text.putAll(['p/1', 'p/2', 'p/3'].map((key) => [key, key]));
     const pages: string[][] = [];
@@ -175,8 +175,8 @@ describe('many values', () => {
   });
 });
 
-describe('a watch of values', () => {
-  test('a watch of values gives each change with its value, and passes over what cannot be read', async () => {
+describe('Values.watch', () => {
+  test('yields each change with its value, and skips values that cannot be decoded', async () => {
     const { cluster, json, text } = setUp();
     const errors: string[] = [];
     const watcher = json.watch<number>('job/', { onInvalid: (error) => errors.push((error as Error).message) });
@@ -201,7 +201,7 @@ describe('a watch of values', () => {
     expect(await watcher.next()).toEqual({ done: true, value: undefined });
   });
 
-  test('a watch of values goes on from a revision, and says when that was compacted', async () => {
+  test('starts at a given revision, and fails if it was compacted', async () => {
     const { cluster, json } = setUp();
     await json.put('job/1', 1);
     const { revision } = await json.entry('job/1');
@@ -215,7 +215,7 @@ describe('a watch of values', () => {
 });
 
 describe('pages', () => {
-  test.each([1, 2, 1_000])('a scan after a key goes on behind it, %i keys at a time', async (pageKeys) => {
+  test.each([1, 2, 1_000])('scan resumes after a given key, %i keys at a time', async (pageKeys) => {
     const { text } = setUp();
     for (const key of ['a', 'n/', 'n/1', 'n/2', 'n/3', 'n/4', 'o']) await text.put(key, key);
     const keys = async (options: ScanOptions) => [...(await text.map('n/', { ...options, pageKeys })).keys()];
@@ -227,18 +227,18 @@ describe('pages', () => {
   });
 });
 
-test('an unknown option is refused', async () => {
+test('rejects unknown options', async () => {
   const { text } = setUp();
   const wrong = (options: unknown): object => options as object;
   await expect(text.put('k', 'v', wrong({ EX: 30 }))).rejects.toThrow('put has no option "EX"; it has');
   await expect(text.put('k', 'v', wrong(30))).rejects.toThrow('put takes its options as an object, not 30');
   await expect(text.map('p/', wrong({ offset: 2 }))).rejects.toThrow('scan has no option "offset"');
-  await expect(text.map('p/', { after: '1' })).rejects.toThrow("after must be a whole key, which begins with 'p/'");
-  await expect(text.map('p/', { limit: -1 })).rejects.toThrow('limit must be a count, not -1');
+  await expect(text.map('p/', { after: '1' })).rejects.toThrow("after must be a full key that starts with 'p/'");
+  await expect(text.map('p/', { limit: -1 })).rejects.toThrow('limit must be a non-negative integer, not -1');
   expect(await text.map('p/', { limit: Number.POSITIVE_INFINITY })).toEqual(new Map());
 });
 
-describe('a live map', () => {
+describe('LiveMap', () => {
   async function followed(options: { onInvalid?: (error: unknown) => void } = {}) {
     const parts = setUp();
     await parts.json.put('f/a', 1);
@@ -247,7 +247,7 @@ describe('a live map', () => {
     return { ...parts, map, changes };
   }
 
-  test('a live map can hold one key alone, and only what a schema takes', async () => {
+  test('follows a single key, and keeps only values that pass parse', async () => {
     const { cluster, json } = setUp();
     const errors: unknown[] = [];
     const parse = (value: unknown): number => {
@@ -272,7 +272,7 @@ describe('a live map', () => {
     map.close();
   });
 
-  test('a live map holds what there is, follows every change and tells it', async () => {
+  test('loads the existing keys, then applies and reports every change', async () => {
     const { cluster, json, map, changes } = await followed();
     expect([...map]).toEqual([['f/a', 1]]);
     expect(inspect(map)).toBe("Map(1) { 'f/a' => 1 }");
@@ -292,7 +292,7 @@ describe('a live map', () => {
     expect(map.get('f/a')).toBe(3);
   });
 
-  test('a live map reads all again when what it missed was compacted away, and tells only what changed', async () => {
+  test('reloads when missed events were compacted, and reports only the differences', async () => {
     const { cluster, json, map, changes } = await followed();
     await json.put('f/same', 1);
     await cluster.clock.run(10);
@@ -313,7 +313,7 @@ describe('a live map', () => {
     ]);
   });
 
-  test('a live map is read again when history is compacted between two of its pages', async () => {
+  test('restarts its load when history is compacted between two pages', async () => {
     const { cluster, json } = setUp();
     for (let i = 0; i <= 1_000; i += 1) cluster.put(`f/${i}`, '1');
     let reads = 0;
@@ -327,7 +327,7 @@ describe('a live map', () => {
     map.close();
   });
 
-  test('a live map keeps the last value that could be read, and tells of one that cannot', async () => {
+  test('keeps the last valid value and reports an invalid one', async () => {
     const errors: unknown[] = [];
     const { cluster, text, json, map } = await followed({ onInvalid: (error) => errors.push(error) });
     await text.put('f/a', '{');
@@ -340,7 +340,7 @@ describe('a live map', () => {
     expect(errors).toMatchObject([{ message: expect.stringContaining('"f/a" cannot be read') }]);
   });
 
-  test('sync() waits for all that was written before, by one small request', async () => {
+  test('sync() waits for all earlier writes with one small request', async () => {
     const { cluster, json, map } = await followed();
     for (const endpoint of ['a:1', 'b:1', 'c:1']) cluster.watches.stalled.set(endpoint, 2);
     await json.put('f/a', 2);
@@ -357,12 +357,12 @@ describe('a live map', () => {
     await cluster.clock.run(1_000);
     await synced;
     expect([map.get('f/a'), asked() - before]).toEqual([2, 1]);
-    // Changes of other keys do not reach the map, but the answer that it is current does.
+    // Changes to other keys produce no events, so the map relies on a progress notification.
     await json.put('other', 1);
     await Promise.all([map.sync(), cluster.clock.run(1_000)]);
   });
 
-  test('any number of callers may wait for sync()', async () => {
+  test('sync() supports many concurrent callers', async () => {
     const { cluster, json, map } = await followed();
     const warnings: Error[] = [];
     const listen = (warning: Error): void => void warnings.push(warning);
@@ -382,7 +382,7 @@ describe('a live map', () => {
     }
   });
 
-  test('sync() reads all again when the store has lost its data', async () => {
+  test('sync() reloads when the cluster was wiped', async () => {
     const { cluster, json, map } = await followed();
     for (let i = 0; i < 5; i++) await json.put('f/b', i);
     await cluster.clock.run(10);
@@ -392,7 +392,7 @@ describe('a live map', () => {
     expect([...map]).toEqual([['f/a', 7]]);
   });
 
-  test('sync() ends with the map, and keeps to its time', async () => {
+  test('sync() rejects when the map is closed, and honors its timeout', async () => {
     const { cluster, json, map } = await followed();
     for (const endpoint of ['a:1', 'b:1', 'c:1']) cluster.watches.stalled.set(endpoint, 2);
     await json.put('f/a', 2);
@@ -406,7 +406,7 @@ describe('a live map', () => {
     await expect(map.sync()).rejects.toThrow();
   });
 
-  test('a live map without onInvalid warns of the first values that cannot be read', async () => {
+  test('warns about the first few invalid values when onInvalid is not set', async () => {
     const { cluster, text, json } = setUp();
     const warnings: string[] = [];
     const listen = ({ message }: Error): void => void warnings.push(message);
@@ -419,13 +419,13 @@ describe('a live map', () => {
       expect([...map]).toEqual([['f/a', 1]]);
       await new Promise((resolve) => process.nextTick(resolve));
       expect(warnings).toHaveLength(10);
-      expect(warnings.at(-1)).toMatch(/cannot be read: .*; onInvalid is told of further ones$/);
+      expect(warnings.at(-1)).toMatch(/cannot be read: .*; set onInvalid to receive further errors$/);
     } finally {
       process.off('warning', listen);
     }
   });
 
-  test('a live map goes on after an exception of its listener, which is an uncaught one', async () => {
+  test('keeps following when a listener throws, and rethrows the error as uncaught', async () => {
     const { cluster, json } = setUp();
     const thrown = new Error('a bug');
     const map = await json.follow('f/', {
@@ -442,7 +442,7 @@ describe('a live map', () => {
     expect([...map.keys()]).toEqual(['f/a', 'f/b']);
   });
 
-  test('a live map tells when it is refused, and goes on when it is not any more', async () => {
+  test('reports a rejection, and recovers once requests succeed again', async () => {
     const problems: unknown[] = [];
     const { cluster, json } = setUp();
     const map = await json.follow('f/', { onProblem: (problem) => problems.push(problem) });
@@ -459,7 +459,7 @@ describe('a live map', () => {
   });
 });
 
-/** The exception that ends the process, but for the test runner. */
+/** Captures the uncaught exception that would end the process outside the test runner. */
 async function uncaughtException(body: () => Promise<void>): Promise<unknown> {
   const listeners = process.listeners('uncaughtException');
   process.removeAllListeners('uncaughtException');

@@ -1,6 +1,6 @@
 /**
- * Typed values (`text`, `json`, `bytes`): get, put with a `ttl` or `ifRevision`, `touch` to renew
- * the time to live, update, scan, watch; how they are encoded: `value-codec.ts`.
+ * Typed access to values (`text`, `json`, `bytes`), with TTLs, conditional writes, atomic updates,
+ * scans and watches.
  */
 import { inspect } from 'node:util';
 import type { Compare, KeyValue } from '@quorate/proto';
@@ -20,60 +20,61 @@ import { readValue, type ValueCodec } from './value-codec.ts';
 import { type Change, type UpdateOptions, ValueUpdates } from './value-updates.ts';
 import { ValueWatcher, type ValueWatchOptions } from './value-watcher.ts';
 
-/** A value with its place in history. */
+/** A value and its revision. */
 export interface Entry<Value> {
-  /** Undefined when there is no such key. */
+  /** The value, or undefined if the key does not exist. */
   readonly value: Value | undefined;
-  /** The revision that last wrote the key; 0 when there is none. */
+  /** The key's mod revision, or 0 if it does not exist. */
   readonly revision: number;
 }
 
-/** Which value a key must have for a change of it. */
+/** The condition of a compare-and-swap. */
 export interface IfRevision {
   /**
-   * Only if the key was last written at this revision, as {@link Values.entry} tells it; 0: only if
-   * there is no such key.
+   * Applies the change only if this is the key's mod revision, as returned by {@link Values.entry}.
+   * 0 requires that the key does not exist.
    */
   readonly ifRevision: number;
 }
 
-/** How to write a value. */
+/** Options for writing a value. */
 export interface PutValueOptions extends CallOptions {
   /**
-   * Seconds after which the key is deleted, unless it was written again; a put without `ttl` keeps
-   * it for good. At least 2 (one and a half election time-outs). When a program writes many keys
-   * that are to end at about the same time, they end up to 5 % later, because they share leases.
-   * The time restarts when the cluster gets another leader or its only member restarts, as in etcd:
-   * where the exact time matters, store it in the value, and let readers check it.
+   * Time to live in seconds: the key expires unless it is overwritten. A put without `ttl` makes
+   * the key permanent. The effective minimum is 2 (1.5 election timeouts). Many keys that expire at
+   * about the same time share leases, and may expire up to 5% late.
+   *
+   * As in etcd, the TTL restarts after a leader change or a restart of a single-member cluster. If
+   * the exact time matters, store it in the value and check it on read.
    */
   readonly ttl?: number;
 }
 
-/** Which keys to read, and how. */
+/** Options of {@link Values.scan} and {@link Values.map}. */
 export interface ScanOptions extends CallOptions, Pick<MirrorOptions, 'pageKeys'> {
-  /** What the keys were at this revision; 0, the default: now. */
+  /** Revision to read at. Default: 0, the current revision. */
   readonly revision?: number;
-  /** Only keys behind this one: the last of the page before. */
+  /** Returns only keys after this one, such as the last key of the previous page. */
   readonly after?: Bytes | undefined;
-  /** Highest number of keys; 0, the default, means all. */
+  /** Maximum number of keys. Default: 0, for no limit. */
   readonly limit?: number;
   /**
-   * Called with the error of a value that cannot be read, which is passed over. Default: the scan
-   * ends with that error.
+   * Called with the error for a value that cannot be decoded, which is then skipped. Default: the
+   * scan fails with that error.
    */
   readonly onInvalid?: ((error: unknown) => void) | undefined;
 }
 
-/** Which keys to read page by page, and how. */
+/** Options of {@link Values.pages}. */
 export interface PagesOptions extends Omit<ScanOptions, 'pageKeys'> {
-  /** Keys of a page; default 1,000. */
+  /** Number of keys per page. Default: 1,000. */
   readonly limit?: number;
 }
 
-/** Returns the revision at which it wrote; undefined when it did not. */
+/** Performs a write and returns its revision, or undefined if its condition failed. */
 type Write = (lease: { readonly lease?: bigint }, call: CallOptions) => Promise<number | undefined>;
 
-/** As JSON.parse, a change of JSON need not name the type: `(count = 0) => count + 1`. */
+/** Like JSON.parse, a JSON update needs no type argument: `(count = 0) => count + 1`. */
 // biome-ignore lint/suspicious/noExplicitAny: a parameter of type unknown would need a cast.
 type Unchecked<Base> = unknown extends Base ? any : Base;
 
@@ -105,8 +106,8 @@ const scanNames: OptionTable<ScanOptions> = {
 };
 
 /**
- * Short ways to read and write values of one kind: text, JSON or bytes. A call may name the type of
- * the value, which is not checked.
+ * Reads and writes values in one format: text, JSON or bytes. A type argument describes the value,
+ * but is not checked at runtime.
  *
  * @example
  * ```ts
@@ -127,7 +128,7 @@ export class Values<Base> {
     this.#updates = new ValueUpdates(space, codec);
   }
 
-  /** The value of a key; undefined when there is none. */
+  /** Returns the value of a key, or undefined if it does not exist. */
   async get<Value extends Base = Base>(key: Bytes, call?: CallOptions, ...extra: never[]): Promise<Value | undefined> {
     checkArgumentCount('get(key, options)', extra);
     if (call !== undefined) checkOnly('get', call, callNames);
@@ -136,8 +137,7 @@ export class Values<Base> {
   }
 
   /**
-   * The value of a key with its revision, for a change that is to happen only if nobody else
-   * changes the key meanwhile.
+   * Returns the value of a key with its revision, for a later compare-and-swap.
    *
    * @example
    * ```ts
@@ -154,9 +154,7 @@ export class Values<Base> {
       : { value: this.#read<Value>(kvs[0]), revision: kvs[0].modRevision };
   }
 
-  /**
-   * Writes a value, with `ifRevision` only under that condition; then it returns whether it did.
-   */
+  /** Writes a value. With `ifRevision`, it writes conditionally and returns whether it did. */
   put<Value extends Base = Base>(key: Bytes, value: Value, options: PutValueOptions & IfRevision): Promise<boolean>;
   put<Value extends Base = Base>(key: Bytes, value: Value, options?: PutValueOptions): Promise<void>;
   put<Value extends Base = Base>(
@@ -176,8 +174,8 @@ export class Values<Base> {
   }
 
   /**
-   * Writes a value as {@link put} does, and returns the revision at which it was written; undefined
-   * when `ifRevision` kept it from being written.
+   * Writes a value like {@link put}, and returns the revision of the write, or undefined if the
+   * `ifRevision` condition failed.
    *
    * @example
    * ```ts
@@ -203,9 +201,8 @@ export class Values<Base> {
   }
 
   /**
-   * Writes many values, a thousand at a time: those of a Map, an array of pairs, or what a
-   * generator yields, each key once. Rejects with the first error; others may have been written
-   * then.
+   * Writes the entries of a Map, an array of pairs or a generator, up to 1,000 at a time. Keys must
+   * be unique. Rejects with the first error, in which case other entries may have been written.
    *
    * @example
    * ```ts
@@ -222,10 +219,10 @@ export class Values<Base> {
   }
 
   /**
-   * Makes a new value from the present one, and returns it once it is stored. `change` runs again
-   * when somebody else has changed the key meanwhile, so it must have no other effects; when it
-   * throws, the key stays as it is. Changes of one key that are made at the same time are written
-   * together, so that a program can count tens of thousands of events a second.
+   * Atomically replaces a value with the result of `change`, and returns it once it is stored.
+   * `change` runs again if another client modifies the key concurrently, so it must have no side
+   * effects. If it throws, the key is unchanged. Concurrent updates of a key are batched into one
+   * write, so a process can count tens of thousands of events per second.
    *
    * @example
    * ```ts
@@ -240,15 +237,13 @@ export class Values<Base> {
   ): Promise<Value> {
     checkArgumentCount('update(key, change, options)', extra);
     checkOnly('update', options, updateNames);
-    if (typeof change !== 'function') throw new TypeError('update takes a function that makes the new value');
+    if (typeof change !== 'function') throw new TypeError('update takes a function that returns the new value');
     if (options.ttl !== undefined) checkTtl(options.ttl);
     const changed = this.#updates.update(key, (value) => change(value as Value | undefined), options);
     return changed as Promise<Value>;
   }
 
-  /**
-   * Gives a key another time to live, with the value it has. Returns whether there is such a key.
-   */
+  /** Sets a new time to live and keeps the key's value. Returns whether the key exists. */
   async touch(
     key: Bytes,
     options: PutValueOptions & Required<Pick<PutValueOptions, 'ttl'>>,
@@ -273,7 +268,7 @@ export class Values<Base> {
     return (await this.#putIf(compare.version(key, '=', 0), key, this.#codec.encode(value), options)) !== undefined;
   }
 
-  /** Deletes a key, with `ifRevision` only under that condition. Returns whether it did. */
+  /** Deletes a key, conditionally if `ifRevision` is set. Returns whether it was deleted. */
   async delete(key: Bytes, options: CallOptions & Partial<IfRevision> = {}, ...extra: never[]): Promise<boolean> {
     checkArgumentCount('delete(key, options)', extra);
     checkOnly('delete', options, ifRevisionNames);
@@ -284,7 +279,7 @@ export class Values<Base> {
     return (await this.#space.kv.txn({ compare: isSame, success: [op.delete(key)] }, call)).succeeded;
   }
 
-  /** Reads all keys that begin with `prefix`, at one revision. */
+  /** Reads all keys under `prefix` into a Map, at one revision. */
   async map<Value extends Base = Base>(
     prefix: Bytes,
     options: ScanOptions = {},
@@ -297,8 +292,8 @@ export class Values<Base> {
   }
 
   /**
-   * Reads the keys that begin with `prefix` one by one, however many there are: in pages, all at
-   * one revision, in the order of keys.
+   * Iterates over the keys under `prefix` in key order. It reads them in pages at one revision, so
+   * the range can be of any size.
    */
   async *scan<Value extends Base = Base>(
     prefix: Bytes,
@@ -309,11 +304,11 @@ export class Values<Base> {
     checkOnly('scan', options, scanNames);
     const { revision = 0, pageKeys = 1_000, after = '', limit = 0, onInvalid, ...call } = options;
     const range = { prefix: toBuffer(prefix), revision, pageKeys, after: toBuffer(after, 'after'), limit };
-    // A caller that passes only the rest of a key would get the first page for ever.
+    // A caller that passes only the suffix of a key would get the first page forever.
     if (range.after.length > 0 && range.after.compare(range.prefix) < 0)
-      throw new TypeError(`after must be a whole key, which begins with ${inspect(String(range.prefix))}`);
+      throw new TypeError(`after must be a full key that starts with ${inspect(String(range.prefix))}`);
     if (!(Number.isInteger(limit) && limit >= 0) && limit !== Number.POSITIVE_INFINITY)
-      throw new TypeError(`limit must be a count, not ${inspect(limit)}`);
+      throw new TypeError(`limit must be a non-negative integer, not ${inspect(limit)}`);
     for await (const { kvs } of pagesOf(this.#space, range, call)) {
       for (const kv of kvs) {
         let value: Value;
@@ -330,7 +325,7 @@ export class Values<Base> {
   }
 
   /**
-   * Reads the keys that begin with `prefix` page by page, as maps, all at one revision.
+   * Iterates over the keys under `prefix` as one Map per page, all at one revision.
    *
    * @example
    * ```ts
@@ -356,8 +351,8 @@ export class Values<Base> {
   }
 
   /**
-   * Watches the keys that begin with `prefix` from now on, or from a revision; a key that was
-   * deleted has no value.
+   * Watches the keys under `prefix`, from now on or from a given revision. The value of a deleted
+   * key is undefined.
    *
    * @example
    * ```ts
@@ -379,7 +374,7 @@ export class Values<Base> {
   }
 
   /**
-   * Reads all keys that begin with `prefix` into a map that is kept up to date until it is closed.
+   * Reads all keys under `prefix` into a map that stays up to date until it is closed.
    *
    * @example
    * ```ts
@@ -400,7 +395,7 @@ export class Values<Base> {
     return LiveMap.open(this.#space, { ...options, prefix, read });
   }
 
-  /** Puts a key if the comparison is true. Returns the revision then, and undefined otherwise. */
+  /** Puts a key if the condition holds. Returns the revision of the write, or undefined. */
   #putIf(
     condition: Compare,
     key: Bytes,
@@ -416,8 +411,7 @@ export class Values<Base> {
   }
 
   /**
-   * Calls `write` with the lease that the time to live needs, and ends the lease when nothing was
-   * written.
+   * Calls `write` with a lease for the TTL, if any, and revokes the lease if nothing was written.
    */
   async #write(options: PutValueOptions, write: Write): Promise<number | undefined> {
     checkOnly('put', options, putNames);
@@ -439,12 +433,12 @@ export class Values<Base> {
 }
 
 /**
- * The condition of a change; undefined when it has none. A condition that got lost on its way, such
- * as a header that is missing, must not become a change without one.
+ * Returns `ifRevision`, or undefined if the option is absent. An explicit undefined, such as from a
+ * missing HTTP header, is rejected so that the write does not become unconditional.
  */
 function revisionOf(options: Partial<IfRevision>): number | undefined {
   if (!Object.hasOwn(options, 'ifRevision')) return undefined;
   const { ifRevision } = options;
   if (Number.isSafeInteger(ifRevision) && ifRevision! >= 0) return ifRevision;
-  throw new TypeError(`ifRevision must be the revision of an entry, or left out, not ${inspect(ifRevision)}`);
+  throw new TypeError(`ifRevision must be the revision of an entry, or omitted, not ${inspect(ifRevision)}`);
 }

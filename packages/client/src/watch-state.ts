@@ -1,10 +1,9 @@
 /**
- * One watch: from which revision it continues after a broken stream, and how many updates wait for
- * its reader. Knows nothing of streams.
+ * The state of one watch, independent of streams: its resume revision and its buffered updates.
  *
- * Where it goes on moves only with whole revisions. Of a response in fragments, all but the newest
- * revision is whole at once; that one is kept until the last fragment, and dropped when the stream
- * breaks before, because it will come again.
+ * The resume revision advances only past complete revisions. In a fragmented response, the newest
+ * revision is held until the last fragment arrives. It is dropped if the stream breaks first,
+ * because it will be sent again.
  */
 import { Deferred } from '@quorate/base';
 import { type Event, type KeyValue, ResponseHeader, WatchCreateRequest, type WatchResponse } from '@quorate/proto';
@@ -14,20 +13,20 @@ import { ClosedError } from './errors.ts';
 import { Mailbox } from './mailbox.ts';
 import { type Watcher, type WatchOptions, type WatchUpdate, watchRequest } from './watch.ts';
 
-/** The stream of a watch, as the watch sees it. */
+/** A watch's interface to its shared stream. */
 export interface WatchHost {
   readonly fragmentByDefault: boolean;
-  /** Too much waits for the reader: ask for nothing until {@link drained}. */
+  /** Suspends the watch because its buffer is full, until {@link drained} is called. */
   full(watch: WatchState): void;
   drained(watch: WatchState): void;
-  /** It wants a progress response. */
+  /** Requests a progress response for the watch. */
   wantsProgress(watch: WatchState): void;
-  /** Its reader needs nothing more. */
+  /** Removes a watch whose reader has stopped. */
   left(watch: WatchState): void;
 }
 
 const bufferBytesDefault = 8 * 1024 * 1024;
-/** Rough memory cost of an event or another update beside its bytes. */
+/** Estimated memory overhead per event or update. */
 const overheadBytes = 200;
 
 export class WatchState implements Watcher {
@@ -38,13 +37,13 @@ export class WatchState implements Watcher {
   readonly #updates: Mailbox<WatchUpdate>;
   readonly #created = new Deferred<ResponseHeader>();
   readonly #abort = (): void => this.#end((updates) => updates.abort(this.#options.signal?.reason));
-  /** Of the events that were given to the reader's queue. */
+  /** Revision of the last event queued for the reader. */
   #lastRevision = 0;
-  /** The answer of a member with the highest revision. */
+  /** The response header with the highest revision so far. */
   #newest: ResponseHeader | undefined;
-  /** Where a new stream has to start; 0: from now on. */
+  /** Revision at which to resume on a new stream, or 0 for the current one. */
   #nextRevision: number;
-  /** Events of the newest revision of a response whose fragments have not all come. */
+  /** Events of the newest revision in a fragmented response that is still incomplete. */
   #partial: Event[] = [];
   #wasCreated = false;
   #wantsProgress = false;
@@ -65,30 +64,30 @@ export class WatchState implements Watcher {
     return this.#created.promise;
   }
 
-  /** True when it wants nothing from members, because too much waits for the reader. */
+  /** True while the watch is suspended because its buffer is full. */
   get isFull(): boolean {
     return this.#isFull;
   }
 
-  /** True while a progress response is asked for and did not come. */
+  /** True while a progress request is outstanding. */
   get isCurious(): boolean {
     return this.#wantsProgress;
   }
 
-  /** The state of the store that it was told of last; undefined before a member accepted it. */
+  /** The newest header that the watch has seen, or undefined before a member has accepted it. */
   get newest(): ResponseHeader | undefined {
     return this.#newest;
   }
 
-  /** The request that makes a member go on where this watch is. */
+  /** Returns the request that resumes this watch at its current position. */
   createRequest(): WatchCreateRequest {
     return WatchCreateRequest.create({ ...this.#request, startRevision: this.#nextRevision });
   }
 
-  /** A member accepted it. */
+  /** Records that a member accepted the watch. */
   accept(header: ResponseHeader | undefined): void {
     const known = this.#see(header);
-    // "From now on" was said once: after a break it means from then on.
+    // Pin "now" to a revision, so that the watch misses nothing when it resumes.
     if (this.#nextRevision === 0) this.#nextRevision = known.revision + 1;
     if (this.#wasCreated) return;
     this.#wasCreated = true;
@@ -96,7 +95,7 @@ export class WatchState implements Watcher {
     if (this.#options.createdNotify === true) this.#give({ kind: 'created', header: known });
   }
 
-  /** Takes events, or a progress notification of its own. */
+  /** Handles a response with events, or a progress notification for this watch. */
   receive(response: WatchResponse): void {
     const header = this.#see(response.header);
     if (response.events.length === 0 && !response.fragment && this.#partial.length === 0) {
@@ -106,7 +105,7 @@ export class WatchState implements Watcher {
     this.#take(header, this.#whole(response));
   }
 
-  /** Everything on the stream up to the header's revision was given. */
+  /** Handles a stream-wide progress response: all events up to its revision have been delivered. */
   streamProgress(header: ResponseHeader | undefined): void {
     const known = this.#see(header);
     this.#moveTo(known.revision + 1);
@@ -115,7 +114,7 @@ export class WatchState implements Watcher {
     this.#give({ kind: 'progress', header: known });
   }
 
-  /** The stream it was on is no more. */
+  /** Discards incomplete fragments when the watch leaves its stream. */
   detach(): void {
     this.#partial = [];
   }
@@ -130,10 +129,7 @@ export class WatchState implements Watcher {
     }
   }
 
-  /**
-   * Ends it for good; without an error for its reader when that error is that the client was
-   * closed.
-   */
+  /** Ends the watch permanently. For a ClosedError, the reader's loop ends without an error. */
   fail(error: unknown): void {
     this.#finish();
     this.#created.reject(error);
@@ -174,7 +170,7 @@ export class WatchState implements Watcher {
     this.#give({ kind: 'progress', header });
   }
 
-  /** The events of the response, and of fragments before it, that make up whole revisions. */
+  /** Returns the events of complete revisions, including those from earlier fragments. */
   #whole({ events, fragment }: WatchResponse): Event[] {
     const all = this.#partial.length === 0 ? events : [...this.#partial, ...events];
     const newest = revisionOf(all.at(-1));
@@ -187,11 +183,11 @@ export class WatchState implements Watcher {
     if (events.length === 0) return;
     this.#lastRevision = revisionOf(events.at(-1));
     this.#moveTo(this.#lastRevision + 1);
-    // Members send no event without its key.
+    // Members always include `kv` in an event.
     this.#give({ kind: 'events', header, events: events as WatchEvent[] });
   }
 
-  /** Into the reader's queue; everything in it counts, also progress that nobody reads. */
+  /** Queues an update for the reader. Progress updates count toward the buffer limit too. */
   #give(update: WatchUpdate): void {
     this.#bufferedBytes += sizeOf(update);
     this.#updates.push(update);
@@ -206,7 +202,7 @@ export class WatchState implements Watcher {
 
   #taken(update: WatchUpdate): void {
     this.#bufferedBytes -= sizeOf(update);
-    // Half empty, so that a reader that is always a little late does not come and go with every
+    // Resume at half capacity, so that a slightly slow reader does not recreate the watch on every
     // update.
     if (!this.#isFull || this.#bufferedBytes > this.#bufferBytesMax / 2) return;
     this.#isFull = false;

@@ -1,13 +1,11 @@
 /**
- * The streams that watches share: opens them again when they break, and tells what a member's
- * refusal means to each watch. All watches of a client are on one stream, or on two if some want a
- * leader: the metadata that asks for it is the stream's. When a stream breaks, all its watches are
- * created again on the next one, each at its position.
+ * Multiplexes a client's watches over one stream, plus a second one for watches that require a
+ * leader, because that is stream metadata. When a stream breaks, its watches are recreated on a new
+ * one at their resume revisions.
  *
- * Members answer create requests in their order, so answers are matched with requests by order; a
- * refusal carries no id that could be used. A watch that lets its reader catch up is cancelled at
- * the member and created again later, so the ids of a stream come and go; responses for a former id
- * are dropped.
+ * Create responses are matched to requests by order, because a rejection carries no watch id. A
+ * watch with a slow reader is canceled on the member and recreated later with a new id; responses
+ * for its old id are dropped.
  */
 import type { Timer } from '@quorate/base';
 import {
@@ -32,10 +30,10 @@ type Call = BidiCall<WatchRequest, WatchResponse>;
 
 const { watch: watchMethod } = watchService.methods;
 
-/** How long no create request may be answered before the watches go to another endpoint. */
+/** How long to wait for a create response before moving the watches to another endpoint. */
 const answerMaxMs = 5_000;
 
-/** Addresses the whole stream, or no watch at all. */
+/** The watch id of a response that addresses the whole stream, or no watch. */
 const noWatch = -1n;
 
 /** The watches of one client. */
@@ -62,22 +60,21 @@ class SharedStream implements WatchHost {
   readonly #requireLeader: boolean;
   readonly #watches = new Set<WatchState>();
   /**
-   * Those that a member was asked to create and did not answer yet, in order; undefined when they
-   * were given up meanwhile.
+   * Watches awaiting a create response, in order. An entry is undefined if its watch was withdrawn.
    */
   readonly #pending: (WatchState | undefined)[] = [];
   readonly #byId = new Map<bigint, WatchState>();
   readonly #ids = new Map<WatchState, bigint>();
-  /** Endpoints that saw no leader since a watch last worked. */
+  /** Endpoints that reported no leader since the last create response. */
   readonly #leaderless = new Set<string>();
-  /** All endpoints had their turn, and saw no leader or could not be reached. */
+  /** True when every endpoint has reported no leader or was unreachable. */
   #isLeaderless = false;
   #call: Call | undefined;
-  /** Runs out when create requests stay unanswered. */
+  /** Fires when a create response is overdue. */
   #overdue: Timer | undefined;
   #isRunning = false;
   readonly #check: StoreCheck;
-  /** Ends the attempt to get a stream when there is no watch any more. */
+  /** Aborts the current stream or connection attempt when no watches remain. */
   #attempt = new AbortController();
 
   constructor(caller: Caller, requireLeader: boolean) {
@@ -114,7 +111,7 @@ class SharedStream implements WatchHost {
     if (this.#watches.size === 0) this.#attempt.abort();
   }
 
-  /** Opens one stream after the other as long as there are watches. */
+  /** Reopens the stream for as long as there are watches. */
   async #run(): Promise<void> {
     this.#isRunning = true;
     while (this.#watches.size > 0) {
@@ -131,10 +128,7 @@ class SharedStream implements WatchHost {
     this.#isRunning = false;
   }
 
-  /**
-   * Runs one stream from its first request to its end; returns the reason, undefined if no watch
-   * was left.
-   */
+  /** Runs one stream. Returns the error that ended it, or undefined if no watch is left. */
   async #serve(): Promise<unknown> {
     const { signal } = this.#attempt;
     let call: Call | undefined;
@@ -147,15 +141,15 @@ class SharedStream implements WatchHost {
       if (call !== undefined && isNoLeader(error)) this.#noLeaderAt(call.endpoint);
       return error;
     }
-    // Members have no reason to end it; one that does is left for another.
+    // A healthy member never ends the stream, so move to another one.
     const failure = endedByMember(call.endpoint);
     call.cancel(failure);
     return failure;
   }
 
   /**
-   * Endpoints are tried in turn: when one is tried again, all others were, or could not be reached
-   * a moment ago.
+   * Endpoints are tried round robin, so a repeated one means that all others have no leader or are
+   * unreachable.
    */
   #noLeaderAt(endpoint: string): void {
     this.#isLeaderless = this.#leaderless.has(endpoint);
@@ -189,12 +183,12 @@ class SharedStream implements WatchHost {
     this.#overdue ??= this.#caller.clock.after(answerMaxMs, () => this.#silent());
   }
 
-  /** The loop over its responses ends, and goes on with another stream. */
+  /** Cancels the stalled stream, which makes `#run` open another one. */
   #silent(): void {
     this.#call?.cancel(deadlineError({ endpoint: this.#call.endpoint, sent: true }));
   }
 
-  /** Has the member forget the watch, now or as soon as its id is known. */
+  /** Cancels the watch on the member, now or as soon as its id is known. */
   #withdraw(watch: WatchState): void {
     watch.detach();
     const place = this.#pending.indexOf(watch);
@@ -249,7 +243,7 @@ class SharedStream implements WatchHost {
     else if (header.revision < newest.revision) this.#check.doubt(watch, newest.revision);
   }
 
-  /** What the watch waits for will not come from this store. */
+  /** Fails a watch because the cluster was wiped or restored. */
   #replaced(watch: WatchState, seenRevision: number, header: ResponseHeader): void {
     if (!this.#watches.delete(watch)) return;
     this.#withdraw(watch);
@@ -259,7 +253,7 @@ class SharedStream implements WatchHost {
 
   #refuse(watch: WatchState, response: WatchResponse): void {
     const reason = refusal(response);
-    // The watch is created again on the next stream.
+    // The watch will be recreated on the next stream.
     if (reason instanceof KvError && this.#call?.refused?.(reason) === true) return;
     const id = this.#ids.get(watch);
     if (id !== undefined) this.#byId.delete(id);
@@ -273,7 +267,7 @@ class SharedStream implements WatchHost {
     if (isNoLeader(failure)) return !this.#requireLeader || !this.#isLeaderless;
     if (isConnectionLost(failure)) return true;
     if (!(failure instanceof KvError)) return false;
-    // A member that goes down cancels the watches of its clients.
+    // A member cancels its watches when it shuts down.
     return failure.status === Status.UNAVAILABLE || failure.code === 'watchCanceled';
   }
 
@@ -294,7 +288,7 @@ function isNoLeader(failure: unknown): boolean {
   return failure instanceof KvError && failure.code === 'noLeader';
 }
 
-/** Why a member ended or did not begin a watch. */
+/** Returns the error for a watch that a member rejected or canceled. */
 function refusal({ header, compactRevision, cancelReason }: WatchResponse): Error {
   if (compactRevision !== 0) return new CompactedError(compactRevision, header);
   const text = cancelReason.replace(/^rpc error: code = \w+ desc = /, '');

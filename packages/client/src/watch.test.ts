@@ -18,7 +18,7 @@ function setup(endpoints: readonly string[] = ['a:1', 'b:1']) {
   return { clock, network, members, client };
 }
 
-/** Reads in the background, as far as it is let. */
+/** Reads a watch in the background, as far as the test allows. */
 class Reader {
   readonly updates: WatchUpdate[] = [];
   outcome: 'reading' | 'ended' | { readonly error: unknown } = 'reading';
@@ -29,12 +29,12 @@ class Reader {
     void this.read(count);
   }
 
-  /** `key@revision`, deletions with a minus in front. */
+  /** Events as `key@revision`, with a leading minus for deletes. */
   get events(): string[] {
     return this.updates.flatMap((update) => (update.kind === 'events' ? update.events.map(nameOf) : []));
   }
 
-  /** Events of each update together. */
+  /** Events grouped by update. */
   get batches(): string[] {
     return this.updates.flatMap((update) => (update.kind === 'events' ? [update.events.map(nameOf).join(' ')] : []));
   }
@@ -63,8 +63,8 @@ function nameOf({ type, kv }: { type: number; kv: { key: Buffer; modRevision: nu
   return `${type === 1 ? '-' : ''}${kv!.key.toString()}@${kv!.modRevision}`;
 }
 
-describe('a watch', () => {
-  test('a watch gives all changes from now on, in order', async () => {
+describe('watch', () => {
+  test('delivers all new changes in order', async () => {
     const { clock, members, client } = setup();
     members.commit('k');
     const watcher = client.watch('k');
@@ -78,7 +78,7 @@ describe('a watch', () => {
     expect(await watcher.created).toMatchObject({ revision: 2 });
   });
 
-  test('a watch from a revision gives first what happened since then', async () => {
+  test('replays past events from the start revision', async () => {
     const { clock, members, client } = setup();
     members.commit('a1');
     members.commit('a2');
@@ -90,7 +90,7 @@ describe('a watch', () => {
     expect(reader.events).toEqual(['a2@3', 'a1@5']);
   });
 
-  test('the options of a watch are sent to the member', async () => {
+  test('sends its options to the member', async () => {
     const { clock, members, client } = setup();
     client.watch('k', { prevKv: true, noPut: true, progressNotify: true, startRevision: 9 });
     client.watch('k', { noDelete: true, fragment: false, fromKey: true });
@@ -101,7 +101,7 @@ describe('a watch', () => {
     ]);
   });
 
-  test('watches share one stream, which ends with the last one', async () => {
+  test('watches share one stream, which closes with the last of them', async () => {
     const { clock, network, members, client } = setup();
     const watchers = ['a', 'b', 'c'].map((key) => client.watch(key));
     const readers = watchers.map((watcher) => new Reader(watcher));
@@ -121,7 +121,7 @@ describe('a watch', () => {
     expect(clock.timerCount).toBe(0);
   });
 
-  test('a watch begins a new stream after the last one was left', async () => {
+  test('opens a new stream for a watch after the previous one has closed', async () => {
     const { clock, members, client } = setup();
     client.watch('k').cancel();
     const reader = new Reader(client.watch('k'));
@@ -132,7 +132,7 @@ describe('a watch', () => {
     expect(members.watchCount).toBe(1);
   });
 
-  test('a watch that is cancelled before the member has answered is taken back when it has', async () => {
+  test('cancels a watch on the member when it was canceled before its create response', async () => {
     const { clock, network, members, client } = setup();
     const kept = new Reader(client.watch('kept'));
     await clock.run(1);
@@ -147,7 +147,7 @@ describe('a watch', () => {
     await expect(watcher.created).rejects.toThrow('cancelled');
   });
 
-  test('a watch ends with the loop that reads it', async () => {
+  test('leaving the loop cancels the watch', async () => {
     const { clock, network, members, client } = setup();
     const read = async (): Promise<number> => {
       for await (const update of client.watch('k')) return update.header.revision;
@@ -161,7 +161,7 @@ describe('a watch', () => {
     expect(network.openStreams.size).toBe(0);
   });
 
-  test('a watch with createdNotify tells once that it was created', async () => {
+  test('createdNotify delivers exactly one created update', async () => {
     const { clock, members, client } = setup();
     const reader = new Reader(client.watch('k', { createdNotify: true }));
     await clock.run(1);
@@ -174,7 +174,7 @@ describe('a watch', () => {
 });
 
 describe('progress', () => {
-  test('an update of the progress comes when asked for, behind the events', async () => {
+  test('delivers a requested progress update after the preceding events', async () => {
     const { clock, members, client } = setup();
     const watcher = client.watch('k');
     const reader = new Reader(watcher);
@@ -187,7 +187,7 @@ describe('progress', () => {
     expect(silent.kinds).toEqual(['events 2']);
   });
 
-  test('progress that is asked for before there is a stream is asked for on the first one', async () => {
+  test('sends an early progress request once the stream is open', async () => {
     const { clock, client } = setup();
     const watcher = client.watch('k');
     const reader = new Reader(watcher);
@@ -196,7 +196,7 @@ describe('progress', () => {
     expect(reader.kinds).toEqual(['progress 1']);
   });
 
-  test('a watch goes on from its progress, so that compaction before it does no harm', async () => {
+  test('resumes from its last progress update, so earlier compactions do not affect it', async () => {
     const { clock, members, client } = setup();
     const reader = new Reader(client.watch('k', { startRevision: 1, progressNotify: true }));
     await clock.run(1);
@@ -212,8 +212,8 @@ describe('progress', () => {
   });
 });
 
-describe('a break', () => {
-  test('a watch goes on at another endpoint after a break, at the next revision', async () => {
+describe('broken streams', () => {
+  test('resumes at the next revision on another endpoint', async () => {
     const { clock, members, client } = setup();
     const reader = new Reader(client.watch('k', { startRevision: 1 }));
     await clock.run(1);
@@ -228,7 +228,7 @@ describe('a break', () => {
     expect(members.streams[0]!.endpoint).not.toBe(before);
   });
 
-  test('a watch that began "now" gets what happened during a break', async () => {
+  test('a watch without a start revision receives the events written while it was disconnected', async () => {
     const { clock, members, client } = setup();
     members.commit('k');
     const reader = new Reader(client.watch('k'));
@@ -272,7 +272,7 @@ describe('a break', () => {
     [{}, { fragment: true }, true],
     [{ responseBytesMax: 4_000_000 }, {}, true],
     [{ responseBytesMax: 4_000_000 }, { fragment: false }, false],
-  ])('a client with %j and a watch with %j asks for fragments: %s', async (clientOptions, options, fragment) => {
+  ])('a client with %j and a watch with %j requests fragments: %s', async (clientOptions, options, fragment) => {
     const { clock, members, client: connected } = setup();
     // The default transport is configured, but the fake network carries the stream.
     const client = new Client({ endpoints: ['a:1'], clock, ...clientOptions });
@@ -283,7 +283,7 @@ describe('a break', () => {
     expect(members.creates.map(({ request }) => request.fragment)).toEqual([fragment, fragment]);
   });
 
-  test('a watch gives nothing twice at a member that is behind', async () => {
+  test('delivers no duplicates from a lagging member', async () => {
     const { clock, members, client } = setup();
     const reader = new Reader(client.watch('k', { startRevision: 1 }));
     await clock.run(1);
@@ -300,7 +300,7 @@ describe('a break', () => {
     expect(reader.events).toEqual(['k@2', 'k@3', 'k@4']);
   });
 
-  test('a watch gives nothing twice at a member that repeats events', async () => {
+  test('delivers no duplicates from a member that resends events', async () => {
     const { clock, members, client } = setup();
     const reader = new Reader(client.watch('k', { startRevision: 1 }));
     await clock.run(1);
@@ -317,7 +317,7 @@ describe('a break', () => {
     ['etcdserver: server stopped', Status.UNAVAILABLE],
     ['etcdserver: no leader', Status.UNAVAILABLE],
     ['Received RST_STREAM with code 2', Status.INTERNAL],
-  ] as const)('a watch goes on after a stream that ended with "%s"', async (details, status) => {
+  ] as const)('resumes after a stream fails with "%s"', async (details, status) => {
     const { clock, members, client } = setup();
     const reader = new Reader(client.watch('k'));
     await clock.run(1);
@@ -328,7 +328,7 @@ describe('a break', () => {
     expect(reader.events).toEqual(['k@2']);
   });
 
-  test('a watch goes on after a stream that ended without an error', async () => {
+  test('resumes after a stream ends without an error', async () => {
     const { clock, members, client } = setup(['a:1']);
     const reader = new Reader(client.watch('k'));
     await clock.run(1);
@@ -339,7 +339,7 @@ describe('a break', () => {
     expect(reader.events).toEqual(['k@2']);
   });
 
-  test('a watch outlives an outage, however long', async () => {
+  test('survives an outage of any length', async () => {
     const { clock, network, members, client } = setup();
     const reader = new Reader(client.watch('k'));
     await clock.run(1);
@@ -352,7 +352,7 @@ describe('a break', () => {
     expect(reader.events).toEqual(['k@2']);
   });
 
-  test('a watch ends when its permission is withdrawn', async () => {
+  test('fails when its permission is revoked', async () => {
     const { clock, members, client } = setup();
     const reader = new Reader(client.watch('k'));
     await clock.run(1);
@@ -366,13 +366,12 @@ describe('a break', () => {
     maxLength: 12,
   });
 
-  test('a watch gives the same events wherever its streams break, also amid the fragments of a revision', async () => {
+  test('delivers the same events wherever its streams break, even between fragments', async () => {
     await fc.assert(
       fc.asyncProperty(
         revisions,
         fc.record({
-          // How many revisions there are before the watch begins, and how many responses lie
-          // between two breaks.
+          // The number of revisions before the watch starts, and of responses between two breaks.
           before: fc.nat(12),
           breaks: fc.array(fc.nat(6), { maxLength: 8 }),
           fragmentEvents: fc.array(fc.integer({ min: 1, max: 3 }), { minLength: 1, maxLength: 5 }),
@@ -423,7 +422,7 @@ describe('a break', () => {
 });
 
 describe('many watches on one stream', () => {
-  test('each of many watches on one stream gets its own events, whichever come and go, and whatever breaks', async () => {
+  test('each watch gets exactly its own events while watches are added and removed and streams break', async () => {
     const step = fc.oneof(
       fc.record({ kind: fc.constant('commit' as const), keys: fc.array(fc.nat(3), { minLength: 1, maxLength: 3 }) }),
       fc.record({ kind: fc.constant('watch' as const), key: fc.nat(3), back: fc.nat(4) }),
@@ -468,7 +467,7 @@ describe('many watches on one stream', () => {
 });
 
 describe('a slow reader', () => {
-  test('events that a slow reader does not take stay with the members, and others are served meanwhile', async () => {
+  test('leaves unread events on the members and keeps serving other watches', async () => {
     const { clock, members, client } = setup();
     const slow = new Reader(client.watch('k', { bufferBytesMax: 1_000 }), 0);
     const quick = new Reader(client.watch('k'));
@@ -485,7 +484,7 @@ describe('a slow reader', () => {
     expect(members.watchCount).toBe(2);
   });
 
-  test('updates of the progress do not pile up before a slow reader', async () => {
+  test('bounds the progress updates buffered for a slow reader', async () => {
     const { clock, members, client } = setup();
     const reader = new Reader(client.watch('k', { progressNotify: true, bufferBytesMax: 1_000 }), 0);
     await clock.run(1);
@@ -498,7 +497,7 @@ describe('a slow reader', () => {
     expect(reader.kinds.length).toBeLessThan(10);
   });
 
-  test('a slow reader that comes back after compaction is told so, behind what it was given', async () => {
+  test('a slow reader gets its buffered events before the compaction error', async () => {
     const { clock, members, client } = setup();
     const reader = new Reader(client.watch('k', { bufferBytesMax: 1_000 }), 0);
     await clock.run(1);
@@ -512,8 +511,8 @@ describe('a slow reader', () => {
   });
 });
 
-describe('the end', () => {
-  test('a watch that ends by compaction tells the oldest revision', async () => {
+describe('termination', () => {
+  test('a compacted watch reports the oldest available revision', async () => {
     const { clock, members, client } = setup();
     for (let i = 0; i < 5; i += 1) members.commit('k');
     members.compactRevision = 4;
@@ -530,7 +529,7 @@ describe('the end', () => {
   test.each([
     ['rpc error: code = PermissionDenied desc = etcdserver: permission denied', new KvError('permissionDenied')],
     ['mvcc: watcher range is empty', new WatchCanceledError('mvcc: watcher range is empty')],
-  ])('a watch that is refused tells why: %s', async (reason, error) => {
+  ])('a rejected watch reports the reason: %s', async (reason, error) => {
     const { clock, members, client } = setup();
     const kept = new Reader(client.watch('k'));
     await clock.run(1);
@@ -545,7 +544,7 @@ describe('the end', () => {
     expect(kept.events).toEqual(['k@2']);
   });
 
-  test("a watch that ends with its signal gives the signal's reason at once", async () => {
+  test("an aborted watch immediately throws the signal's reason", async () => {
     const { clock, network, client } = setup();
     const abort = new AbortController();
     const reader = new Reader(client.watch('k', { signal: abort.signal }));
@@ -557,7 +556,7 @@ describe('the end', () => {
     expect(() => client.watch('k', { signal: abort.signal })).toThrow('enough');
   });
 
-  test('a watch that ends with its signal during an outage leaves nothing behind', async () => {
+  test('a watch aborted during an outage leaks nothing', async () => {
     const { clock, network, client } = setup(['a:1']);
     network.behaviour.set('a:1', 'refused');
     const abort = new AbortController();
@@ -570,7 +569,7 @@ describe('the end', () => {
   });
 
   test.each(['refused', Buffer.alloc(0)])(
-    'a watch ends without an error when the client is closed, whether connected or not',
+    'ends without an error when the client is closed, whether connected or not',
     async (behaviour) => {
       const { clock, network, client } = setup(['a:1']);
       network.behaviour.set('a:1', behaviour as 'refused');
@@ -593,7 +592,7 @@ describe('the end', () => {
 });
 
 describe('with requireLeader', () => {
-  test('a watch with requireLeader has a stream of its own', async () => {
+  test('a watch with requireLeader uses a separate stream', async () => {
     const { clock, members, client } = setup();
     client.watch('k');
     client.watch('k', { requireLeader: true });
@@ -603,7 +602,7 @@ describe('with requireLeader', () => {
     expect(asked).toEqual(expect.arrayContaining([{}, { hasleader: 'true' }]));
   });
 
-  test('a watch with requireLeader leaves a member that sees no leader for one that does', async () => {
+  test('a watch with requireLeader moves from a member without a leader to one that has a leader', async () => {
     const { clock, members, client } = setup();
     const reader = new Reader(client.watch('k', { requireLeader: true }));
     await clock.run(1);
@@ -615,7 +614,7 @@ describe('with requireLeader', () => {
   });
 
   test.each([0, 1, 2])(
-    'a watch with requireLeader ends when no endpoint sees a leader, %i of three being down',
+    'a watch with requireLeader fails when no endpoint has a leader, with %i of three down',
     async (down) => {
       const { clock, network, client } = setup(['a:1', 'b:1', 'c:1']);
       for (const endpoint of client.endpoints.slice(0, down)) network.behaviour.set(endpoint, 'refused');

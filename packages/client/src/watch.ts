@@ -1,7 +1,4 @@
-/**
- * The options and updates of watches; `watch-streams.ts` sends them, `watch-state.ts` lets one go
- * on after a broken stream.
- */
+/** The public types of watches, and the create request built from their options. */
 import { type ResponseHeader, WatchCreateRequest, WatchCreateRequestFilterType } from '@quorate/proto';
 import type { WatchEvent } from './api.ts';
 import { type Bytes, toBuffer } from './bytes.ts';
@@ -9,29 +6,28 @@ import { checkNames, type OptionTable } from './check-options.ts';
 import type { AsyncReader } from './mailbox.ts';
 import { type KeyRange, operationNames, rangeNames, rangeRequest } from './ranges.ts';
 
-/** Keys to watch, and options of the watch. */
+/** The range and options of a watch. */
 export interface WatchOptions extends KeyRange {
   /**
-   * The first revision to deliver; 0 (the default) means from now on: from the revision of
-   * {@link Watcher.created} plus one.
+   * The first revision to deliver. Default: 0, the revision after that of {@link Watcher.created}.
    */
   readonly startRevision?: number;
-  /** Give with each event what was there before. */
+  /** Includes the previous key-value pair in each event. */
   readonly prevKv?: boolean;
-  /** Leave out puts, or deletes. */
+  /** Filters out put events. `noDelete` does the same for deletes. */
   readonly noPut?: boolean;
   readonly noDelete?: boolean;
   /**
-   * Ask for a progress update now and then (kvd --watch-progress-notify-interval) while nothing
-   * happens.
+   * Requests periodic progress updates while there are no events (kvd
+   * --watch-progress-notify-interval).
    */
   readonly progressNotify?: boolean;
-  /** Begin with an update that says that the watch was accepted. */
+  /** Delivers a `created` update when the watch is accepted. */
   readonly createdNotify?: boolean;
   /**
-   * A member that sees no leader is left for another one; when all endpoints in turn see none or
-   * cannot be reached, the watch ends with noLeader. Default false: a watch stays with its member
-   * and is silent meanwhile, as etcd's is.
+   * Moves the watch away from a member that has no leader, and fails it with `noLeader` if every
+   * endpoint has none or is unreachable. Default: false; as in etcd, the watch stays on its member
+   * and receives nothing until there is a leader.
    */
   readonly requireLeader?: boolean;
   /**
@@ -47,47 +43,46 @@ export interface WatchOptions extends KeyRange {
    */
   readonly shouldResume?: () => boolean;
   /**
-   * About how many bytes may wait for the reader before events are left with the members; default 8
-   * MiB.
+   * Approximate limit on the bytes buffered for a slow reader. Further events stay on the members
+   * until it catches up. Default: 8 MiB.
    */
   readonly bufferBytesMax?: number;
-  /** Aborting ends the watch at once: the reader gets the signal's reason. */
+  /** Ends the watch immediately when aborted. The reader gets the signal's reason. */
   readonly signal?: AbortSignal;
 }
 
-/** An update of a watch. `header` is the member's: its revision is at least that of the events. */
+/** An update from a watch. The revision in its `header` is at least that of its events. */
 export type WatchUpdate =
   /**
-   * The watch is known to a member; only with {@link WatchOptions.createdNotify}, and only once.
+   * A member accepted the watch. Delivered once, and only with {@link WatchOptions.createdNotify}.
    */
   | { readonly kind: 'created'; readonly header: ResponseHeader }
-  /** Events in order of revisions; those of one revision are never spread over two updates. */
+  /** Events in revision order. The events of one revision are never split across updates. */
   | { readonly kind: 'events'; readonly header: ResponseHeader; readonly events: readonly WatchEvent[] }
-  /** Everything up to `header.revision` was given. */
+  /** All events up to `header.revision` have been delivered. */
   | { readonly kind: 'progress'; readonly header: ResponseHeader };
 
 /**
- * A running watch. Read it with one `for await`; leaving the loop cancels it. It outlives members:
- * after a break it goes on at the next revision on another endpoint, with nothing missing, doubled,
- * out of order or split. It ends with CompactedError when what comes next was compacted away, with
- * KvError or WatchCanceledError when a member refuses it, and without an error when the client is
- * closed.
+ * A running watch. Read it with one `for await` loop; leaving the loop cancels it. If its
+ * connection breaks, it resumes on another endpoint without losing, duplicating or reordering
+ * events, or splitting a revision. It throws CompactedError if its next revision was compacted, and
+ * KvError or WatchCanceledError if a member rejects it. It ends normally when the client is closed.
  *
- * A reader that is slow costs bounded memory: beyond {@link WatchOptions.bufferBytesMax} (and one
- * response) the events stay with the members and are asked for again when the reader has caught up.
+ * A slow reader uses bounded memory: beyond {@link WatchOptions.bufferBytesMax} plus one response,
+ * events stay on the members and are requested again when the reader catches up.
  */
 export interface Watcher extends AsyncReader<WatchUpdate> {
   /**
-   * Resolves when a member first accepted the watch, with its header; rejects when that never
-   * happens, with ClosedError after a close.
+   * Resolves with the response header when a member first accepts the watch. Rejects if the watch
+   * ends before that, with ClosedError if the client was closed.
    */
   readonly created: Promise<ResponseHeader>;
   /**
-   * Asks for a progress update. Members answer only when all watches of a stream are up to date and
-   * forget the question otherwise, so there may be none.
+   * Requests a progress update. Members ignore the request unless all watches on the stream are
+   * caught up, so an update is not guaranteed.
    */
   requestProgress(): void;
-  /** Ends the watch: the reader gets nothing more, not even what waits for it. */
+  /** Cancels the watch and discards its buffered updates. */
   cancel(): void;
 }
 

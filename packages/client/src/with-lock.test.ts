@@ -9,7 +9,7 @@ import { MiniCluster } from './testing/mini-cluster.ts';
 import { op } from './txn.ts';
 import { withLock } from './with-lock.ts';
 
-test('withLock runs one function at a time, and gives the lock back when it ends or throws', async () => {
+test('withLock runs one callback at a time, and releases the lock when it returns or throws', async () => {
   const cluster = new MiniCluster();
   const client = cluster.client();
   const order: string[] = [];
@@ -24,14 +24,14 @@ test('withLock runs one function at a time, and gives the lock back when it ends
   const settled = Promise.allSettled(all);
   await cluster.clock.run(5_000);
   expect((await settled).map(({ status }) => status)).toEqual(['fulfilled', 'rejected', 'fulfilled']);
-  // They begin together, so who is first is left open.
+  // They start concurrently, so either may go first.
   const names = order.filter((step) => step.endsWith(' begins')).map((step) => step[0]!);
   expect(order).toEqual(names.flatMap((name) => [`${name} begins`, `${name} ends`]));
   expect(names.sort()).toEqual(['a', 'b', 'c']);
   expect(cluster.leases.size).toBe(0);
 });
 
-test('a function that loses the lock is told, and so is its caller; its transactions fail', async () => {
+test('losing the lock aborts the callback, fails its transactions and rejects the call', async () => {
   const cluster = new MiniCluster();
   const client = cluster.client();
   const held = withLock(client, 'lock', async ({ signal, isOwner }) => {
@@ -46,7 +46,7 @@ test('a function that loses the lock is told, and so is its caller; its transact
   await refused;
 });
 
-test('one time limit holds for opening the session and for the lock', async () => {
+test('one timeout covers both opening the session and acquiring the lock', async () => {
   const cluster = new MiniCluster();
   const { clock } = cluster;
   const client = cluster.client();
@@ -64,7 +64,7 @@ test('one time limit holds for opening the session and for the lock', async () =
   expect(cluster.leases.size).toBe(1);
 });
 
-test('a lease that ends while its owner waits for the lock is replaced, and the wait goes on', async () => {
+test('replaces a lease that expires while waiting for the lock, and keeps waiting', async () => {
   const cluster = new MiniCluster();
   const { clock } = cluster;
   const client = cluster.client();
@@ -81,7 +81,7 @@ test('a lease that ends while its owner waits for the lock is replaced, and the 
   expect(await clock.outcome(waiting)).toEqual({ status: 'fulfilled', value: 'held' });
 });
 
-test('waiting for a lock outlasts an outage of an hour', async () => {
+test('waiting for a lock survives a one-hour outage', async () => {
   const cluster = new MiniCluster();
   const { clock, network } = cluster;
   const client = cluster.client();
@@ -163,7 +163,7 @@ test.each([{}, { ttl: 600 }])('rejects a name that has an ordinary key under it:
 test.each([
   ['deletes', { status: 'fulfilled', value: 'held' }],
   ['leaves', { status: 'rejected', reason: { key: 'job/progress' } }],
-])('a waiter finds out after the release that the holder %s its key under the lock', async (what, expected) => {
+])('a waiter checks after the release whether the holder %s its key under the lock', async (what, expected) => {
   const cluster = new MiniCluster();
   const client = cluster.client();
   const holder = new Mutex(await Session.open(client), 'job');
@@ -191,11 +191,11 @@ test('a delayed cleanup of a failed attempt does not release a lock that was acq
 
 const own = new Error('the disk of the reports is full');
 test.each<[string, (signal: AbortSignal) => Promise<unknown>, unknown]>([
-  ['a function of Node.js', (signal) => once(new EventTarget(), 'never', { signal }), 'the reason'],
+  ['a Node.js API', (signal) => once(new EventTarget(), 'never', { signal }), 'the reason'],
   ['a library without a cause', (signal) => aborted(signal, new DOMException('stopped', 'AbortError')), 'the reason'],
   ['the body itself', (signal) => aborted(signal, own), own],
   ['another signal', (signal) => aborted(signal, new DOMException('x', { name: 'AbortError', cause: own })), 'its own'],
-])('who loses the lock gets the reason, or the error of its own: %s', async (_who, body, expected) => {
+])('a lost lock rejects with the abort reason unless the callback has its own error: %s', async (_who, body, expected) => {
   for (const end of ['lease', 'client'] as const) {
     const cluster = new MiniCluster();
     const client = cluster.client();

@@ -9,13 +9,16 @@ import { Session } from './session.ts';
 import type { Space } from './space.ts';
 import { type Limits, limitNames, withDefaultTimeout, within } from './time-limits.ts';
 
-/** The limits are for getting the lock, its session included, not for the function. */
+/**
+ * Options of {@link withLock}. The timeout and signal apply to opening the session and acquiring
+ * the lock, not to the callback.
+ */
 export interface LockOptions extends Limits {
-  /** Seconds after the death of this process until others get the lock; default 10. */
+  /** TTL in seconds: how long the lock outlives a crash of this process. Default: 10. */
   readonly ttl?: number;
 }
 
-/** How long giving a lock back may take: without an answer, it ends with its lease. */
+/** Timeout for releasing a lock. If it passes, the lock expires with its lease. */
 const closeMaxMs = 5_000;
 
 /**
@@ -26,9 +29,11 @@ const cleanupWaitMs = 250;
 
 const lockNames: OptionTable<LockOptions> = { ...limitNames, ttl: 'number' };
 
-/** A lock while it is held. */
+/** The lock that is passed to the callback of {@link withLock}. */
 export interface HeldLock {
-  /** Aborted when the lock is lost, for example because no member could be reached for too long. */
+  /**
+   * Aborted when the lock is lost, for example because the cluster was unreachable for too long.
+   */
   readonly signal: AbortSignal;
   /**
    * The fencing token: higher for each later holder of the lock. Pass it to other systems so that
@@ -36,13 +41,13 @@ export interface HeldLock {
    */
   readonly token: number;
   /**
-   * A comparison for transactions that must not happen without the lock:
-   * `txn({ compare: [lock.isOwner()], … })`.
+   * Returns a transaction comparison that holds while the lock is held: `txn({ compare:
+   * [lock.isOwner()], … })`.
    */
   isOwner(): Compare;
 }
 
-/** The outcome of {@link tryWithLock}: what the function returned, if the lock was free. */
+/** The result of {@link tryWithLock}, with the callback's return value if the lock was acquired. */
 export type TryLockResult<Result> =
   | { readonly isAcquired: true; readonly value: Result }
   | { readonly isAcquired: false; readonly value?: undefined };
@@ -53,10 +58,10 @@ interface Acquired {
 }
 
 /**
- * Waits for the lock `name` as long as it takes, outages included, runs `body` and gives the lock
- * back. Settles as `body` does; when the lock was lost before `body` had ended, and that has no
- * error of its own, rejects with the reason of the signal. With `timeoutMs: 0`, it acquires a free
- * lock and rejects for a held one.
+ * Acquires the lock `name`, runs `body`, and releases the lock. By default it waits indefinitely,
+ * even through outages. It returns or throws what `body` does, but rejects with the abort reason if
+ * the lock was lost before `body` finished without an error of its own. With `timeoutMs: 0`, it
+ * acquires a free lock and rejects for a held one.
  *
  * @example
  * ```ts
@@ -103,7 +108,7 @@ export async function tryWithLock<Result>(
 }
 
 function checkArguments(what: string, body: unknown, options: LockOptions, extra: readonly unknown[]): void {
-  if (typeof body !== 'function') throw new TypeError(`${what} takes a function behind the name of the lock`);
+  if (typeof body !== 'function') throw new TypeError(`${what} takes a function after the name of the lock`);
   checkNames(what, options, lockNames);
   checkArgumentCount(`${what}(name, body, options)`, extra);
 }
@@ -167,7 +172,7 @@ async function run<Result>(
   }
 }
 
-/** Ends the lease, and the lock with it. Nobody waits for that when the lease was lost before. */
+/** Revokes the lease, which releases the lock. Does not wait if the lease was already lost. */
 async function end(session: Session): Promise<void> {
   const isLost = session.done.aborted;
   const closing = session.close({ timeoutMs: closeMaxMs }).catch(() => undefined);
@@ -179,8 +184,8 @@ function isLeaseLost(error: unknown): boolean {
 }
 
 /**
- * Whether something rejected because of the signal. Functions of Node.js reject with an AbortError
- * that has the signal's reason as its cause, others with one that has none.
+ * Returns true if the error was caused by the signal. Node.js APIs reject with an AbortError whose
+ * cause is the signal's reason; other libraries set no cause.
  */
 function isAbortBy({ aborted, reason }: AbortSignal, error: unknown): boolean {
   const { name, cause } = (error ?? {}) as Partial<Error>;

@@ -2,7 +2,7 @@ import { Client } from '@quorate/client';
 import { expect, test } from 'vitest';
 import { open } from './index.ts';
 
-test('the program that opened a member may do everything, clients what their user may', async () => {
+test('the embedding process has full access, and clients are limited to their permissions', async () => {
   const db = await open({ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'] });
   const endpoints = [`http://127.0.0.1:${db.clientPorts[0]}`];
   const ann = new Client({ endpoints, username: 'ann', password: 'secret' });

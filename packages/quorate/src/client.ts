@@ -1,4 +1,4 @@
-/** The module `quorate/client`: what a program needs to talk to a cluster. It loads no member. */
+/** The `quorate/client` entry point, for connecting to a cluster. It loads no server code. */
 export * from '@quorate/client';
 export * from '@quorate/standby';
 export * from './deprecated.ts';

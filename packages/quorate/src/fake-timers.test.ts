@@ -5,7 +5,7 @@ import { Client } from '@quorate/client';
 import { afterEach, beforeEach, expect, test, vi } from 'vitest';
 import { open } from './quorate.ts';
 
-// A test of some program replaces the timers and dates of the process, and moves its own.
+// Applications may fake the timers and Date in their own tests.
 let directory: string;
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'fake-timers-'));
@@ -16,7 +16,7 @@ afterEach(() => {
   rmSync(directory, { recursive: true });
 });
 
-test.each(['in memory', 'on disk'])('a member %s goes on under fake timers', async (place) => {
+test.each(['in memory', 'on disk'])('a member %s keeps working under fake timers', async (place) => {
   const db = await open(place === 'on disk' ? { dataDir: directory } : { inMemory: true });
   await db.json.put('a', 1, { ttl: 100 });
   vi.setSystemTime(new Date('2040-01-01'));
@@ -25,7 +25,7 @@ test.each(['in memory', 'on disk'])('a member %s goes on under fake timers', asy
   await db.close();
 });
 
-test('a client goes on under fake timers', async () => {
+test('a client keeps working under fake timers', async () => {
   const db = await open({ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'] });
   const client = new Client({ endpoints: [`http://127.0.0.1:${db.clientPorts[0]}`] });
   await client.json.put('a', 1, { timeoutMs: 5_000 });

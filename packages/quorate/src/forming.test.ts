@@ -16,7 +16,7 @@ async function freeUrls(count: number): Promise<string[]> {
   return urls;
 }
 
-/** Resolves when the cluster has these members, and all of them vote. */
+/** Resolves when the cluster has exactly these members and all are voters. */
 async function allVote(...names: string[]): Promise<void> {
   const look = async (): Promise<void> => {
     const list = await members[0]!.cluster.memberList();
@@ -26,7 +26,7 @@ async function allVote(...names: string[]): Promise<void> {
   await vi.waitFor(look, { timeout: 50_000, interval: 200 });
 }
 
-test('three members find each other, and one that lost its data comes back by itself', async () => {
+test('three members discover each other, and one rejoins automatically after losing its data', async () => {
   const join = await freeUrls(3);
   const start = (i: number): Promise<Quorate> =>
     open({
@@ -39,13 +39,14 @@ test('three members find each other, and one that lost its data comes back by it
   const former = members[2]!.memberId;
   await members[2]!.close();
   members[2] = await start(2);
-  // An open member answers every call: a service that starts reads its settings.
+  // Once open, the member must serve every call, because applications read their settings at
+  // startup.
   expect(await members[2].text.get('k')).toBe('v');
   expect(members[2].memberId).not.toBe(former);
   await allVote('m1', 'm2', 'm3');
 });
 
-test('a learner that was added becomes a voter by itself where that is asked for', async () => {
+test('autoPromote promotes a newly added learner', async () => {
   const [first, second] = await freeUrls(2);
   const place = (url: string): ClusterOptions => ({ join: [first!], listenPeerUrls: [url], autoPromote: true });
   members.push(await open({ name: 'm1', inMemory: true, cluster: { ...place(first!), bootstrapExpect: 1 } }));
@@ -55,13 +56,13 @@ test('a learner that was added becomes a voter by itself where that is asked for
   await allVote('m1', 'm2');
 });
 
-test('opening ends at the time limit while members are missing, and says who is there', async () => {
+test('open() times out while members are missing, and logs which ones were found', async () => {
   const [url, missing] = await freeUrls(2);
   const warn = vi.fn();
   const logger = { debug: () => {}, info: () => {}, warn, error: () => {} };
   const cluster = { join: [url!, missing!], bootstrapExpect: 2, listenPeerUrls: [url!] };
   const opening = open({ name: 'm1', inMemory: true, timeoutMs: 4_000, logger, cluster });
-  await expect(opening).rejects.toThrow('no majority of the cluster was available within 4000 ms');
+  await expect(opening).rejects.toThrow('no quorum was available within 4000 ms');
   expect(warn).toHaveBeenCalledWith('waiting for the cluster', {
     reason: expect.stringMatching(`^1 of 2 members found: m1; cannot reach ${missing}: .*ECONNREFUSED`),
   });
@@ -74,13 +75,13 @@ test.each<[ClusterOptions & DiscoveryOptions, string]>([
   [{ join: ['a/b'], listenPeerUrls }, '"a/b" is no address'],
   [
     { join: ['a'], members: { a: 'http://a:1' }, listenPeerUrls },
-    'cluster.members and cluster.join exclude each other',
+    'cluster.members and cluster.join are mutually exclusive',
   ],
   [{ members: { default: 'http://a:1' }, bootstrapExpect: 3 }, 'cluster.bootstrapExpect needs cluster.join'],
   [
     { join: ['a'], bootstrapExpect: 3, state: 'existing', listenPeerUrls },
     'cluster.bootstrapExpect is for a new cluster',
   ],
-])('%j is refused', async (cluster, message) => {
+])('rejects %j', async (cluster, message) => {
   await expect(open({ inMemory: true, cluster })).rejects.toThrow(message);
 });

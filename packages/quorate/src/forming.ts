@@ -1,36 +1,36 @@
-/** Options of members that find their cluster by themselves, named as kvd's flags are. */
+/** Peer discovery options of an embedded member, named after kvd's flags. */
 import { hostname } from 'node:os';
 import type { OptionTable } from '@quorate/client/internal';
 import { peerFinder, reachableUrls } from '@quorate/runtime';
 import type { FormingSettings, Runtime } from '@quorate/server';
 import type { ClusterOptions, OpenOptions } from './options.ts';
 
-/** How a member finds its cluster, and comes back to it. */
+/** Options for discovering, bootstrapping and rejoining a cluster. */
 export interface DiscoveryOptions {
   /**
-   * Where to find the other members, instead of `members`: host names or addresses, with a port
-   * other than 2380 behind a colon. One name may have the addresses of all members. Needs
+   * Host names or addresses at which to discover the other members, instead of listing them in
+   * `members`. Append `:port` if it is not 2380. One DNS name may resolve to all members. Requires
    * `listenPeerUrls`.
    */
   readonly join?: readonly string[];
   /**
-   * Form a new cluster once this many members have found each other. Without it, a member only
-   * joins a cluster that runs.
+   * Bootstraps a new cluster once this many members have discovered each other. If omitted, the
+   * member only joins a running cluster.
    */
   readonly bootstrapExpect?: number;
   /**
-   * When this member has lost its data, let it take its former place in the cluster: as a learner,
-   * which becomes a voter once it is up to date. Default false.
+   * Lets this member rejoin its cluster after losing its data. It returns as a learner, and becomes
+   * a voter once it has caught up. Default: false.
    */
   readonly rejoinAfterDataLoss?: boolean;
   /**
-   * Make this member a voter as soon as it is up to date, if it was added as a learner. Default
+   * Promotes this member to a voter once it has caught up, if it was added as a learner. Default:
    * false.
    */
   readonly autoPromote?: boolean;
   /**
-   * Where the others reach a member with `join`. Default: `listenPeerUrls`, with the name of this
-   * machine in place of 0.0.0.0.
+   * Peer URLs that a member with `join` advertises. Default: `listenPeerUrls`, with the host name
+   * in place of 0.0.0.0.
    */
   readonly initialAdvertisePeerUrls?: readonly string[];
 }
@@ -43,27 +43,27 @@ export const formingNames: OptionTable<DiscoveryOptions> = {
   initialAdvertisePeerUrls: true,
 };
 
-/** Throws TypeError for options that contradict each other, or lack another one. */
+/** Throws TypeError for conflicting or incomplete discovery options. */
 export function checkForming(place: ClusterOptions): void {
   const { members, join, bootstrapExpect = 0, listenPeerUrls = [], initialAdvertisePeerUrls, state } = place;
   if (join === undefined) {
     if (members === undefined) throw new TypeError('cluster needs members, or join to find them');
     if (bootstrapExpect !== 0) throw new TypeError('cluster.bootstrapExpect needs cluster.join, to find the members');
     if (initialAdvertisePeerUrls !== undefined)
-      throw new TypeError('cluster.initialAdvertisePeerUrls has no effect without cluster.join: members has the URLs');
+      throw new TypeError('cluster.initialAdvertisePeerUrls has no effect without cluster.join: the URLs come from cluster.members');
     return;
   }
-  if (members !== undefined) throw new TypeError('cluster.members and cluster.join exclude each other');
+  if (members !== undefined) throw new TypeError('cluster.members and cluster.join are mutually exclusive');
   if (!Array.isArray(join) || join.length === 0) throw new TypeError('cluster.join must be a list of addresses');
   peerFinder(join, 'http');
   if (!Number.isSafeInteger(bootstrapExpect) || bootstrapExpect < 0)
     throw new TypeError('cluster.bootstrapExpect must be a number of members');
   if (listenPeerUrls.length === 0) throw new TypeError('cluster.join needs cluster.listenPeerUrls');
   if (state === 'existing' && bootstrapExpect !== 0)
-    throw new TypeError("cluster.bootstrapExpect is for a new cluster, cluster.state 'existing' for one that runs");
+    throw new TypeError("cluster.bootstrapExpect is for a new cluster, and cannot be combined with cluster.state 'existing'");
 }
 
-/** The options with this member in the place of `members` when it has to find the others. */
+/** With `join`, returns the options with `members` set to this member alone. */
 export function withOwnMember<Options extends OpenOptions>(options: Options): Options {
   const { cluster } = options;
   if (cluster?.join === undefined) return options;
@@ -72,7 +72,7 @@ export function withOwnMember<Options extends OpenOptions>(options: Options): Op
   return { ...options, name, cluster: { ...cluster, members: { [name]: initialAdvertisePeerUrls } } };
 }
 
-/** Undefined: the member starts with `members` alone. */
+/** Returns the discovery settings, or undefined if the member starts from `members` only. */
 export function formingOf(cluster: ClusterOptions | undefined): FormingSettings | undefined {
   const { join, members = {}, bootstrapExpect = 0, rejoinAfterDataLoss: rejoins = false, state } = cluster ?? {};
   if (join !== undefined) return { expected: bootstrapExpect, rejoins };
@@ -80,7 +80,7 @@ export function formingOf(cluster: ClusterOptions | undefined): FormingSettings 
   return { expected: state === 'existing' ? 0 : Object.keys(members).length, rejoins, isStatic: true };
 }
 
-/** Where the other members may be found. */
+/** Returns the function that lists candidate peer URLs, if discovery is enabled. */
 export function findPeersOf(cluster: ClusterOptions | undefined): Runtime['findPeers'] {
   const { join, members = {}, listenPeerUrls = [] } = cluster ?? {};
   if (formingOf(cluster) === undefined) return undefined;

@@ -1,4 +1,4 @@
-/** How the history of an embedded member comes and goes. */
+/** History retention and compaction in an embedded member. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -21,13 +21,13 @@ async function opening(options: OpenOptions): Promise<Quorate> {
   return db;
 }
 
-/** The warnings of full stores are expected here. */
+/** These tests expect warnings about a full store. */
 const log = (): void => {};
 const logger = { debug: log, info: log, warn: log, error: log };
 
 const inMemory = (tuning: Tuning = {}): Promise<Quorate> => opening({ inMemory: true, tuning, logger });
 
-/** Updates ten keys of 1 KB again and again, until `megabytes` are written. */
+/** Repeatedly updates ten 1 KB keys until `megabytes` have been written. */
 async function update(db: Quorate, megabytes: number): Promise<void> {
   const value = 'x'.repeat(1_000);
   const puts = Array.from({ length: 10 }, (_, i) => op.put(`counter/${i}`, value));
@@ -37,7 +37,7 @@ async function update(db: Quorate, megabytes: number): Promise<void> {
   }
 }
 
-/** The oldest revision that can be read. */
+/** Returns the oldest readable revision. */
 async function oldestRevision(db: Quorate): Promise<number> {
   const last = (await db.maintenance.status()).header!.revision;
   let [low, high] = [1, last];
@@ -56,12 +56,12 @@ async function oldestRevision(db: Quorate): Promise<number> {
 describe('updates never run out of space', () => {
   test.each<[string, Tuning]>([
     ['with default options', {}],
-    ['with revisions to keep', { autoCompaction: { mode: 'revision', revisions: 100 } }],
-    ['with a day to keep', { autoCompaction: { mode: 'periodic', periodMs: 86_400_000 } }],
+    ['with revision-based retention', { autoCompaction: { mode: 'revision', revisions: 100 } }],
+    ['with one day of retention', { autoCompaction: { mode: 'periodic', periodMs: 86_400_000 } }],
   ])('updates never run out of space %s', async (_name, tuning) => {
     const db = await inMemory({ ...tuning, quotaBackendBytes: 3_000_000 });
     await update(db, 12);
-    // The last updates may have begun a compaction.
+    // The last updates may have started a compaction.
     await vi.waitFor(async () => {
       const { dbSizeInUse, errors } = await db.maintenance.status();
       expect(dbSizeInUse).toBeLessThan(3_000_000);
@@ -69,7 +69,7 @@ describe('updates never run out of space', () => {
     }, 30_000);
   });
 
-  test('compact() makes room and ends the alarm where compaction is switched off', async () => {
+  test('compact() frees space and disarms the alarm when automatic compaction is disabled', async () => {
     const db = await inMemory({ autoCompaction: false, quotaBackendBytes: 3_000_000 });
     await expect(update(db, 12)).rejects.toThrow(noSpace);
     await expect(db.text.put('a', 'b')).rejects.toThrow(noSpace);
@@ -77,7 +77,7 @@ describe('updates never run out of space', () => {
     await update(db, 1);
   });
 
-  test('a member full of data that are no history takes writes again when some are deleted', async () => {
+  test('a member full of live data accepts writes again after keys are deleted', async () => {
     const db = await inMemory({ quotaBackendBytes: 3_000_000 });
     let count = 0;
     const fill = async (): Promise<never> => {
@@ -91,9 +91,9 @@ describe('updates never run out of space', () => {
 });
 
 test.each<[string, Tuning]>([
-  ['more quota', { autoCompaction: false, quotaBackendBytes: 12_000_000 }],
+  ['a larger quota', { autoCompaction: false, quotaBackendBytes: 12_000_000 }],
   ['automatic compaction', { quotaBackendBytes: 3_000_000 }],
-])('a member that is full of history writes again after a restart with %s', async (_name, tuning) => {
+])('a member full of history accepts writes after a restart with %s', async (_name, tuning) => {
   const dataDir = mkdtempSync(join(tmpdir(), 'quorate-history-'));
   directories.push(dataDir);
   const full = await open({ dataDir, logger, tuning: { autoCompaction: false, quotaBackendBytes: 3_000_000 } });
@@ -104,23 +104,23 @@ test.each<[string, Tuning]>([
   expect((await db.maintenance.status()).errors).toEqual([]);
 });
 
-describe('history beyond its limit', () => {
+describe('history size limit', () => {
   const tuning: Tuning = { autoCompaction: { mode: 'periodic', periodMs: 3_600_000, versionsMax: 1_000 } };
 
-  test('history beyond its limit is compacted to half of the limit', async () => {
+  test('compacts history above its limit to half of the limit', async () => {
     const clock = new TestClock();
     const db = await opening({ inMemory: true, tuning, logger, clock });
     await update(db, 3);
-    // Until all compactions are done. Who looks for old revisions would hold them up.
+    // Wait for all compactions. Polling for old revisions would delay them.
     await clock.advance(10_000);
     const { revision } = (await db.maintenance.status()).header!;
     const kept = revision - (await oldestRevision(db));
-    // Each has ten changes.
+    // Each revision has ten changes.
     expect(kept).toBeGreaterThanOrEqual(45);
     expect(kept).toBeLessThan(150);
   });
 
-  test('history stays for a watch that lags, which gets everything', async () => {
+  test('retains history for a lagging watch, which receives every event', async () => {
     const db = await inMemory(tuning);
     const watch = db.watch('counter/0');
     await watch.created;
@@ -133,7 +133,7 @@ describe('history beyond its limit', () => {
     expect(revisions).toEqual(Array.from({ length: 300 }, (_, i) => i + 2));
   });
 
-  test('history stays for a reader that reads page by page', async () => {
+  test('retains history for a paginated read', async () => {
     const db = await inMemory(tuning);
     await update(db, 0.2);
     const { revision } = (await db.maintenance.status()).header!;
@@ -146,7 +146,7 @@ describe('history beyond its limit', () => {
   });
 });
 
-test('compact() succeeds when there is nothing to do', async () => {
+test('compact() succeeds when there is nothing to compact', async () => {
   const db = await inMemory();
   await db.compact();
   await db.text.put('a', '1');

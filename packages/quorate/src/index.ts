@@ -1,6 +1,6 @@
 /**
- * The embedded library: a member of a cluster in your own process. The module also exports all of
- * `quorate/client`.
+ * The embedded library, which runs a cluster member in your process. This module also exports
+ * everything in `quorate/client`.
  *
  * @module quorate
  */

@@ -1,33 +1,33 @@
 /**
- * Passes a member's log to the caller's own, such as `console`. Without one a member is silent but
- * for errors and what somebody has to do something about: these are warnings of the process.
+ * Forwards a member's log to the application's logger, such as `console`. Without one, only errors
+ * and problems that need action are reported, as process warnings.
  */
 import type { Facts, Logger } from '@quorate/base';
 import { warningLogger } from '@quorate/runtime';
 
-/** A function for each level, which takes a constant phrase and its facts. */
+/** A logger with one method per level. Each takes a constant message and structured fields. */
 export type LogTarget = Omit<Logger, 'with'>;
 
-/** The logs of a member: all the same if the caller gave one. */
+/** A member's loggers. They are all the same if the application supplied one. */
 export interface MemberLogs {
   readonly logger: Logger;
-  /** For warnings that must be seen in any case. */
+  /** Logger for warnings that must always be visible. */
   readonly notices: Logger;
   /**
-   * Of the connections to other members: heard until {@link opened}, as the reason why that takes
-   * long.
+   * Logger for peer connections. Its warnings are shown until {@link opened}, to explain a slow
+   * startup.
    */
   readonly peers: Logger;
-  /** The member takes part in its cluster. */
+  /** Records that the member has joined its cluster. */
   opened(): void;
 }
 
-/** Throws TypeError for what has not all levels. */
+/** Creates the member's loggers. Throws TypeError if `target` lacks a level. */
 export function logsOf(target: Logger | LogTarget | undefined): MemberLogs {
   if (target === undefined) return quietLogs();
   for (const level of ['debug', 'info', 'warn', 'error'] as const) {
     if (typeof target[level] !== 'function')
-      throw new TypeError(`logger has no function ${level}; it needs debug, info, warn and error, as console has them`);
+      throw new TypeError(`logger has no method ${level}; it needs debug, info, warn and error, like console`);
   }
   const logger = 'with' in target ? target : loggerWith(target, {});
   return { logger, notices: logger, peers: logger, opened: () => {} };

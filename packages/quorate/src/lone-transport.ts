@@ -1,6 +1,6 @@
 /**
- * The connections to other members, for one that is alone. It listens nowhere, and who is added to
- * its cluster is never reached.
+ * The peer transport of a standalone member. It does not listen, and never reaches members that are
+ * added to its cluster.
  */
 import type { PeerTransport } from '@quorate/server';
 

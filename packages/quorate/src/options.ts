@@ -1,6 +1,5 @@
 /**
- * The options of `open` with their defaults, the errors of wrong ones, and the member's
- * configuration made of them; those of ports: `ports.ts`.
+ * The options of `open`: their defaults, their validation, and the resulting member configuration.
  */
 import type { Clock, Logger, Meter } from '@quorate/base';
 import { checkNames, type OptionTable } from '@quorate/client/internal';
@@ -16,7 +15,7 @@ import type { LogTarget } from './logger.ts';
 import { checkPorts, type PeerTlsOptions, type PortOptions, peerTlsNames, portNames } from './ports.ts';
 import type { TestClock } from './test-clock.ts';
 
-/** Settings of a member that mean the same embedded as in kvd; defaults are etcd's. */
+/** Tuning options shared with kvd. The defaults match etcd's. */
 export type Tuning = Partial<
   Pick<
     MemberConfig,
@@ -37,17 +36,15 @@ export type Tuning = Partial<
   >
 > & {
   /**
-   * What to keep of the values that were replaced or deleted, for reads of old revisions and
-   * watches that start in the past. `false`: all, until somebody compacts. Default: an hour, and
-   * less as soon as that is more than 50,000 values or 64 MiB. A store upgraded from a release
-   * before 0.5.0 defaults to keeping everything until the quota is reached.
+   * Retention of overwritten and deleted values, which historical reads and watches need. `false`
+   * keeps everything until a manual compaction. Default: one hour, or less if that exceeds 50,000
+   * values or 64 MiB. A store upgraded from a release before 0.5.0 defaults to keeping everything
+   * until the quota is reached.
    */
   readonly autoCompaction?: AutoCompaction | false | undefined;
 };
 
-/**
- * An hour of history, and less as soon as it is large: it takes memory, and time at the next start.
- */
+/** Keeps one hour of history, but caps its size, because history costs memory and startup time. */
 const historyDefault: AutoCompaction = {
   mode: 'periodic',
   periodMs: 3_600_000,
@@ -55,106 +52,108 @@ const historyDefault: AutoCompaction = {
   versionBytesMax: 64 * 1024 * 1024,
 };
 
-/** Where a member of several stands in its cluster. */
+/** Options for a member of a multi-member cluster. */
 export interface ClusterOptions extends PeerTlsOptions, DiscoveryOptions {
   /**
-   * Peer URLs of all founding members by name, this one included, `http://host:port` or
-   * `https://host:port`; read only when there is no data yet. With `join`, members find each other.
+   * Peer URLs (`http://host:port` or `https://host:port`) of all initial members by name, including
+   * this one. Used only when the member has no data yet. Use `join` for discovery instead.
    */
   readonly members?: Readonly<Record<string, string | readonly string[]>>;
-  /** Where peers reach this process. Default: the peer URLs that `members` names for it. */
+  /** URLs on which to listen for peers. Default: this member's URLs in `members`. */
   readonly listenPeerUrls?: readonly string[];
   /**
-   * `existing` joins a cluster that runs and has added this member (etcd --initial-cluster-state).
-   * Default `new`.
+   * `existing` joins a running cluster to which this member has been added (etcd
+   * --initial-cluster-state). Default: `new`.
    */
   readonly state?: 'new' | 'existing';
   /**
-   * Goes into the ids of the cluster and its members (etcd --initial-cluster-token). Default
-   * `etcd-cluster`.
+   * Token from which the cluster and member ids are derived (etcd --initial-cluster-token).
+   * Default: `etcd-cluster`.
    */
   readonly token?: string;
   /**
-   * File with the secret of the cluster, which members prove to each other (kvd
-   * --peer-secret-file). Default: whoever reaches `listenPeerUrls` can read and write everything.
+   * File with the shared secret that authenticates members to each other (kvd --peer-secret-file).
+   * By default, anyone who can reach `listenPeerUrls` can read and write all data.
    */
   readonly peerSecretFile?: string;
-  /** False until all members have the secret (kvd --peer-secret-required). Default true. */
+  /**
+   * Set to false while rolling out the secret to all members (kvd --peer-secret-required). Default:
+   * true.
+   */
   readonly peerSecretRequired?: boolean;
 }
 
 interface CommonOptions extends PortOptions {
-  /** This member's name in its cluster. Default `default`, as kvd's; with `join`, the host name. */
+  /** This member's name. Default: `default`, as in kvd, or the host name with `join`. */
   readonly name?: string;
-  /** Default: a cluster of this member alone, which listens nowhere. */
+  /** Cluster membership. Default: a standalone member that does not listen for peers. */
   readonly cluster?: ClusterOptions;
   readonly tuning?: Tuning;
   /**
-   * Aborting gives up opening, with the signal's reason, and gives back what was taken. It has no
-   * effect on an open member.
+   * Aborts `open` with the signal's reason and releases its resources. It has no effect once the
+   * member is open.
    */
   readonly signal?: AbortSignal;
-  /** Milliseconds to wait for a majority of the cluster. Default: as long as it takes. */
+  /** Time in milliseconds to wait for a quorum. Default: no limit. */
   readonly timeoutMs?: number;
   /**
-   * Receives the lines of the log, each with its facts as an object: `console` will do. Default:
-   * only errors, a store that fills up, and what keeps a cluster from forming, as warnings of the
-   * process.
+   * Receives log messages, each with an object of fields. `console` is a valid logger. By default,
+   * only errors, low space and problems joining the cluster are reported, as process warnings.
    */
   readonly logger?: Logger | LogTarget;
-  /** Default: a `PromMeter` for a member that serves `/metrics`, for others nothing is measured. */
+  /** Collects metrics. Default: a `PromMeter` if the member serves `/metrics`, otherwise none. */
   readonly meter?: Meter;
   /**
-   * Called once when the member can no longer be trusted: its disk failed, or the state broke its
-   * own rules. All calls have been rejected by then, and the directory stays locked until the
-   * process ends: only a new process can read what the disk holds after a failed sync. Default: the
-   * error is thrown uncaught, which ends the process.
+   * Called once after a fatal error, such as a disk failure or a violated invariant. All calls have
+   * been rejected by then. The data directory stays locked until the process exits, because only a
+   * new process can reliably read the disk after a failed fsync. Default: throws the error as an
+   * uncaught exception, which ends the process.
    */
   readonly onFatal?: (error: unknown) => void;
 }
 
-/** On a disk: everything acknowledged survives the process and the machine. */
+/** Options for a member on disk. Acknowledged writes survive a crash of the process or the host. */
 export interface DurableOptions extends CommonOptions {
   /**
-   * Directory of the data, made if need be; one process at a time. A kvd of the same name can go on
-   * with it.
+   * The data directory, created if missing. Only one process can use it at a time. A kvd with the
+   * same member name can take it over.
    */
   readonly dataDir: string;
   readonly inMemory?: false;
   readonly clock?: undefined;
 }
 
-/** In memory, for tests: everything is gone with the process. */
+/** Options for an in-memory member, intended for tests. Its data is lost when the process exits. */
 export interface InMemoryOptions extends CommonOptions {
   readonly inMemory: true;
   readonly dataDir?: undefined;
   /**
-   * The member's source of time: with a {@link TestClock}, a test moves it ahead. Default: the
-   * machine's clock.
+   * The member's clock. Use a {@link TestClock} to advance time in tests. Default: the system
+   * clock.
    */
   readonly clock?: Clock;
 }
 
-/** How a member is opened. */
+/** Options of `open`. */
 export type OpenOptions = DurableOptions | InMemoryOptions;
 
-/** As kvd's. */
+/** The same default as in kvd. */
 const nameDefault = 'default';
 /**
- * The only member of a cluster needs a peer URL for its id; kvd's default, so that kvd computes the
- * same.
+ * A standalone member's id is derived from a peer URL. Using kvd's default gives the same id as in
+ * kvd.
  */
 const lonePeerUrl = 'http://localhost:2380';
-/** Memory gains nothing from large segments. */
+/** Large WAL segments have no benefit in memory. */
 const memorySegmentBytes = 1024 * 1024;
 
 /**
- * A member alone has no others to bring up to date: of its log it keeps little, which is less to
- * read at the next start.
+ * A standalone member has no followers to catch up, so it keeps a short log, which speeds up
+ * startup.
  */
 const loneDefaults = { logWindowBytesMax: 8 * 1024 * 1024, walSegmentBytes: 4 * 1024 * 1024 };
 
-/** Throws TypeError for mistakes that the compiler does not see, by the name of the option. */
+/** Validates the options at runtime. Throws a TypeError that names the invalid option. */
 export function checkOptions(options: OpenOptions): void {
   if (typeof options !== 'object' || options === null) {
     throw new TypeError("open takes an object of options, such as { dataDir: 'data' }");
@@ -165,8 +164,8 @@ export function checkOptions(options: OpenOptions): void {
   if (inMemory !== true && (typeof dataDir !== 'string' || dataDir === '')) {
     throw new TypeError('dataDir must name a directory, unless inMemory is true');
   }
-  if (inMemory === true && dataDir !== undefined) throw new TypeError('dataDir and inMemory exclude each other');
-  if (inMemory !== true && clock !== undefined) throw new TypeError('only a member with inMemory takes a clock');
+  if (inMemory === true && dataDir !== undefined) throw new TypeError('dataDir and inMemory are mutually exclusive');
+  if (inMemory !== true && clock !== undefined) throw new TypeError('clock requires inMemory');
   if (clock !== undefined && typeof clock.after !== 'function')
     throw new TypeError('clock must be a clock, such as new TestClock()');
   if (timeoutMs !== undefined && (typeof timeoutMs !== 'number' || !(timeoutMs >= 0)))
@@ -194,10 +193,7 @@ function checkName(name: string | undefined, members: ClusterOptions['members'])
   );
 }
 
-/**
- * Refuses an option that another part has: left out silently, it would make another member than was
- * meant.
- */
+/** Rejects an option at the wrong nesting level, where it would otherwise be silently ignored. */
 function checkPlaces(options: OpenOptions): void {
   const parts = { open: options, tuning: options.tuning ?? {}, cluster: options.cluster ?? {} };
   const names = { open: optionNames, tuning: tuningNames, cluster: placeNames };
@@ -208,7 +204,7 @@ function checkPlaces(options: OpenOptions): void {
       if (right === undefined) continue;
       const place =
         right === 'open'
-          ? `beside ${part}: { ${name}: …, ${part}: { … } }`
+          ? `at the top level: { ${name}: …, ${part}: { … } }`
           : `in ${right}: { ${right}: { ${name}: … } }`;
       throw new TypeError(`${part} has no option ${JSON.stringify(name)}; it belongs ${place}`);
     }
@@ -221,14 +217,14 @@ function checkTuning(tuning: Tuning): void {
   if (!(heartbeatMs > 0)) throw new TypeError(`heartbeatMs must be above 0, not ${heartbeatMs}`);
   if (!(electionMs >= 2 * heartbeatMs))
     throw new TypeError(
-      `electionMs (${electionMs}) must be at least twice heartbeatMs (${heartbeatMs}), better ten times`,
+      `electionMs (${electionMs}) must be at least twice heartbeatMs (${heartbeatMs}); ten times is recommended`,
     );
   if (autoCompaction === undefined || autoCompaction === false) return;
   const { mode } = autoCompaction;
   const kept = mode === 'periodic' ? autoCompaction.periodMs : mode === 'revision' ? autoCompaction.revisions : 0;
   if (!(kept > 0))
     throw new TypeError(
-      "autoCompaction is { mode: 'periodic', periodMs } or { mode: 'revision', revisions }, above 0, or false",
+      "autoCompaction must be false, { mode: 'periodic', periodMs } or { mode: 'revision', revisions }, with a value above 0",
     );
 }
 
@@ -242,7 +238,7 @@ function checkUrls(option: string, urls: readonly string[] = []): void {
 function checkListenUrls(option: string, urls: readonly string[] = []): void {
   checkUrls(option, urls);
   const wrong = urls.find((url) => !/^https?:\/\/[^/]+:\d+\/?$/.test(url));
-  if (wrong !== undefined) throw new TypeError(`${option}: cannot listen at ${wrong}: not http://host:port`);
+  if (wrong !== undefined) throw new TypeError(`${option}: cannot listen on ${wrong}: expected http://host:port`);
 }
 
 const optionNames: OptionTable<DurableOptions & InMemoryOptions> = {
@@ -289,7 +285,7 @@ const tuningNames: OptionTable<Tuning> = {
   autoCompaction: true,
 };
 
-/** The member's configuration, from options that were checked. */
+/** Builds the member configuration from validated options. */
 export function memberConfigOf(options: OpenOptions): MemberConfig {
   const { name = nameDefault, cluster, listenClientUrls = [], advertiseClientUrls = listenClientUrls } = options;
   const { autoCompaction = historyDefault, ...tuning } = options.tuning ?? {};
@@ -313,17 +309,17 @@ export function memberConfigOf(options: OpenOptions): MemberConfig {
   };
 }
 
-/** Where the member listens for its peers; empty when it has none. */
+/** Returns the URLs on which the member listens for peers. A standalone member has none. */
 export function listenPeerUrlsOf(options: OpenOptions): readonly string[] {
   return options.cluster?.listenPeerUrls ?? advertisedPeerUrlsOf(options);
 }
 
-/** Where the other members reach this one. */
+/** Returns the URLs at which other members reach this one. */
 export function advertisedPeerUrlsOf({ name = nameDefault, cluster }: OpenOptions): readonly string[] {
   return urlsOf(cluster?.members?.[name] ?? []);
 }
 
-/** The secret that it shares with them; undefined when there is none. */
+/** Returns the peer secret options, or undefined if no secret is configured. */
 export function peerSecretOf({ cluster }: OpenOptions): PeerSecretOptions | undefined {
   const { peerSecretFile: file, peerSecretRequired: isRequired = true } = cluster ?? {};
   return file === undefined ? undefined : { file, isRequired };

@@ -15,13 +15,13 @@ async function freeUrl(): Promise<string> {
   return `http://127.0.0.1:${port}`;
 }
 
-test('locks, elections and sessions of a member wait until there is a majority; other writes are made once', async () => {
+test('locks, elections and sessions wait for a quorum, while other writes are attempted once', async () => {
   const [a, b] = [await freeUrl(), await freeUrl()];
   const clock = new TestClock();
   const db = await open({ name: 'a', inMemory: true, clock, cluster: { members: { a } } });
   members.push(db);
   const before = await Session.open(db, { ttl: 3_600 });
-  // A second member that does not run: one of two is no majority.
+  // Add a second member that never starts, so that the cluster loses its quorum.
   await db.cluster.memberAdd([b]);
 
   const outcomes: string[] = [];

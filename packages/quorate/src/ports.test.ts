@@ -24,7 +24,7 @@ async function get(
   return [answer.status, await answer.text()];
 }
 
-/** The status of a request with headers that fetch does not send. */
+/** Returns the status of a request with headers that fetch does not allow. */
 function statusOf(
   port: number | undefined,
   path: string,
@@ -43,7 +43,7 @@ function statusOf(
 const range = { method: 'POST', body: '{"key":"aw=="}' };
 
 describe('the client port of an embedded member', () => {
-  test('a client port serves health, version and metrics as kvd does, and no gateway', async () => {
+  test('serves health, version and metrics like kvd, but no gateway by default', async () => {
     const db = await opening({ listenClientUrls });
     const [port] = db.clientPorts;
     expect(await get(port, '/health')).toEqual([200, '{"health":"true","reason":""}']);
@@ -56,7 +56,7 @@ describe('the client port of an embedded member', () => {
     expect(await get(port, '/v3/kv/range', range)).toEqual([404, '404 page not found\n']);
   });
 
-  test('a client port serves the gateway with enableGrpcGateway, to pages of the origins in cors', async () => {
+  test('serves the gateway with enableGrpcGateway, restricted to the origins in cors', async () => {
     const db = await opening({ listenClientUrls, enableGrpcGateway: true, cors: ['http://a.example'] });
     await db.kv.put('k', 'v');
     const [port] = db.clientPorts;
@@ -70,7 +70,7 @@ describe('the client port of an embedded member', () => {
     expect(await Promise.all(origins)).toEqual(['http://a.example', null]);
   });
 
-  test('a client port serves the dashboard with its gateway when that is asked for', async () => {
+  test('serves the dashboard and its gateway when dashboard is set', async () => {
     const db = await opening({ listenClientUrls, dashboard: true });
     const [port] = db.clientPorts;
     expect((await get(port, '/dashboard/', { redirect: 'manual' }))[0]).toBe(308);
@@ -100,7 +100,7 @@ describe('the client port of an embedded member', () => {
     },
   );
 
-  test('a client port tells tools about its services', async () => {
+  test('supports gRPC reflection', async () => {
     const db = await opening({ listenClientUrls });
     const { path } = services.reflection.methods.serverReflectionInfo;
     const Client = makeClientConstructor({}, 'reflection');
@@ -115,7 +115,7 @@ describe('the client port of an embedded member', () => {
   });
 });
 
-test('a port for monitors serves health and metrics, and no data', async () => {
+test('a metrics port serves health and metrics, but no data', async () => {
   const db = await opening({ listenMetricsUrls: listenClientUrls, enableGrpcGateway: true });
   expect(db.clientPorts).toEqual([]);
   const [port] = db.metricsPorts;
@@ -129,27 +129,27 @@ const peers = { name: 'a', inMemory: true };
 const members = { a: 'https://127.0.0.1:1' };
 test.each([
   [secure, 'https://127.0.0.1:0 needs certFile and keyFile'],
-  [{ ...secure, certFile: 'c' }, 'certFile and keyFile need each other'],
+  [{ ...secure, certFile: 'c' }, 'certFile and keyFile must be set together'],
   [{ ...secure, certFile: 'c', keyFile: 5 }, 'keyFile must name a file'],
   [{ ...secure, certFile: '-----BEGIN CERTIFICATE-----', keyFile: 'k' }, 'certFile must name a file'],
   [{ ...secure, certFile: '/none/c', keyFile: '/none/k' }, 'open /none/c: no such file or directory'],
   [
     { inMemory: true, listenClientUrls, certFile: 'c', keyFile: 'k' },
-    'certFile has no effect: no URL begins with https',
+    'certFile has no effect: no URL starts with https',
   ],
-  [{ inMemory: true, listenClientUrls, trustedCaFile: 'ca' }, 'trustedCaFile has no effect: no URL begins with https'],
+  [{ inMemory: true, listenClientUrls, trustedCaFile: 'ca' }, 'trustedCaFile has no effect: no URL starts with https'],
   [{ inMemory: true, certFile: 'c', keyFile: 'k' }, 'certFile has no effect without listenClientUrls'],
   [{ inMemory: true, enableGrpcGateway: true }, 'enableGrpcGateway has no effect without listenClientUrls'],
   [{ inMemory: true, listenClientUrls, cors: 'http://a' }, 'cors must be a list'],
   [
     { inMemory: true, listenClientUrls: ['http://127.0.0.1'] },
-    'listenClientUrls: cannot listen at http://127.0.0.1: not',
+    'listenClientUrls: cannot listen on http://127.0.0.1: expected',
   ],
   [{ inMemory: true, peerCertFile: 'c' }, 'open has no option "peerCertFile"; it belongs in cluster'],
   [{ ...peers, cluster: { members } }, 'https://127.0.0.1:1 needs peerCertFile and peerKeyFile'],
-  [{ ...peers, cluster: { members, peerCertFile: 'c' } }, 'peerCertFile and peerKeyFile need each other'],
-  [{ ...peers, cluster: { members, certFile: 'c' } }, 'cluster has no option "certFile"; it belongs beside cluster'],
-])('open(%j) is refused by the name of its option', async (options, message) => {
+  [{ ...peers, cluster: { members, peerCertFile: 'c' } }, 'peerCertFile and peerKeyFile must be set together'],
+  [{ ...peers, cluster: { members, certFile: 'c' } }, 'cluster has no option "certFile"; it belongs at the top level'],
+])('open(%j) rejects and names the invalid option', async (options, message) => {
   const refused = open(options as unknown as OpenOptions);
   await expect(refused).rejects.toThrow(TypeError);
   await expect(refused).rejects.toThrow(message);

@@ -1,6 +1,6 @@
 /**
- * The options of an embedded member's ports, named as kvd's flags are, and the server behind them.
- * A member without ports loads nothing of that.
+ * The listener options of an embedded member, named after kvd's flags, and the server for them. A
+ * member without listeners does not load the server code.
  */
 import type { Problems } from '@quorate/base';
 import type { OptionTable } from '@quorate/client/internal';
@@ -10,33 +10,34 @@ import { PromMeter } from '@quorate/runtime';
 import type { HostUrl, MemberServer } from '@quorate/runtime/serving';
 import type { MemberConfig, Runtime } from '@quorate/server';
 
-/** What a member serves to other processes. */
+/** Options for serving other processes. */
 export interface PortOptions {
   /**
-   * Also serve clients (etcdctl, kvctl, any etcd client) at these URLs, `http://host:port` or
-   * `https://host:port`, with `/health`, `/metrics` and `/version`. Default: none.
+   * Serves etcdctl, kvctl and any other etcd client on these URLs (`http://host:port` or
+   * `https://host:port`), along with `/health`, `/metrics` and `/version`. Default: none.
    */
   readonly listenClientUrls?: readonly string[];
-  /** URLs that clients are told to connect to. Default: `listenClientUrls`. */
+  /** Client URLs that the member advertises. Default: `listenClientUrls`. */
   readonly advertiseClientUrls?: readonly string[];
-  /** URLs that serve health and metrics alone. Default: none. */
+  /** URLs that serve only health and metrics. Default: none. */
   readonly listenMetricsUrls?: readonly string[];
-  /** Certificate for `https`, with its chain (PEM). It is read again when it changes. */
+  /** PEM file with the certificate chain for `https` URLs. It is reloaded when it changes. */
   readonly certFile?: string;
-  /** The key of `certFile`. */
+  /** File with the private key for `certFile`. */
   readonly keyFile?: string;
-  /** Authorities that sign the certificates of clients (PEM): each client must show one. */
+  /** PEM file with the CAs for client certificates. If set, every client must present one. */
   readonly trustedCaFile?: string;
-  /** Whether the common name in a client's certificate is its user. Default false. */
+  /** Authenticates clients as the user in their certificate's common name. Default: false. */
   readonly clientCertAuth?: boolean;
   /**
-   * Serve the JSON gateway at `/v3/`. Default false, other than kvd's: web pages can ask it, too.
+   * Serves the JSON gateway at `/v3/`. Default: false, unlike in kvd, because web pages can reach
+   * it too.
    */
   readonly enableGrpcGateway?: boolean;
   /**
-   * Serve the [dashboard](../dashboard.md) at `/dashboard`, with the JSON gateway that it needs.
+   * Serves the [dashboard](../dashboard.md) at `/dashboard`, with the JSON gateway that it needs.
    * Without `enableGrpcGateway`, that gateway defaults to `cors: ['self']` and `hostWhitelist:
-   * ['auto']`. Default false, unlike in kvd.
+   * ['auto']`. Default: false, unlike in kvd.
    */
   readonly dashboard?: boolean;
   /**
@@ -66,15 +67,15 @@ export const portNames: OptionTable<PortOptions> = {
   hostWhitelist: true,
 };
 
-/** Certificates for `https` between members (PEM). They are read again when they change. */
+/** TLS between members. The PEM files are reloaded when they change. */
 export interface PeerTlsOptions {
-  /** This member's certificate, with its chain; for servers and clients. */
+  /** File with this member's certificate chain, used for incoming and outgoing peer connections. */
   readonly peerCertFile?: string;
-  /** The key of `peerCertFile`. */
+  /** File with the private key for `peerCertFile`. */
   readonly peerKeyFile?: string;
-  /** Authorities that sign the certificates of members: who connects must show one. */
+  /** File with the CAs for peer certificates. If set, every connecting peer must present one. */
   readonly peerTrustedCaFile?: string;
-  /** Common names of members. Default: whoever has a certificate of these authorities is let in. */
+  /** Common names allowed in peer certificates. Default: any certificate signed by a trusted CA. */
   readonly peerCertAllowedCn?: readonly string[];
 }
 
@@ -89,18 +90,18 @@ const names = Object.keys({ ...portNames, ...peerTlsNames, peerSecretFile: true 
 const lists = ['cors', 'hostWhitelist', 'peerCertAllowedCn'];
 
 /**
- * Throws TypeError for options of ports that are wrong, contradict each other, or have no effect.
- * `peerUrls` are those that the member listens at.
+ * Throws TypeError for listener options that are invalid, conflict or have no effect. `peerUrls`
+ * are the URLs on which the member listens for peers.
  */
 export function checkPorts(options: PortOptions, cluster: PeerTlsOptions, peerUrls: readonly string[]): void {
   const given: Readonly<Record<string, unknown>> = { ...options, ...cluster };
   for (const name of names.filter((one) => given[one] !== undefined)) {
     const value = given[name];
-    // The client takes certificates as text.
+    // Catch PEM contents, which is what the client's TLS options take.
     const isFile = typeof value === 'string' && !/^(-----BEGIN|$)/.test(value);
     if (name.endsWith('File') && !isFile) throw new TypeError(`${name} must name a file`);
     const isList = Array.isArray(value) && value.every((one) => typeof one === 'string');
-    if (lists.includes(name) && !isList) throw new TypeError(`${name} must be a list of text`);
+    if (lists.includes(name) && !isList) throw new TypeError(`${name} must be a list of strings`);
   }
   const urls = urlsOf(options);
   checkCertificate('certFile', 'keyFile', given, urls);
@@ -110,7 +111,7 @@ export function checkPorts(options: PortOptions, cluster: PeerTlsOptions, peerUr
   if (urls.length === 0 && idle !== undefined) throw new TypeError(`${idle} has no effect without listenClientUrls`);
   const ofTls = (['certFile', 'trustedCaFile', 'clientCertAuth'] as const).find((name) => options[name]);
   if (ofTls !== undefined && !urls.some(isSecure))
-    throw new TypeError(`${ofTls} has no effect: no URL begins with https://`);
+    throw new TypeError(`${ofTls} has no effect: no URL starts with https://`);
 }
 
 function checkCertificate(
@@ -121,7 +122,7 @@ function checkCertificate(
 ): void {
   const missing = [certFile, keyFile].filter((name) => given[name] === undefined);
   const secure = urls.find(isSecure);
-  if (missing.length === 1) throw new TypeError(`${certFile} and ${keyFile} need each other`);
+  if (missing.length === 1) throw new TypeError(`${certFile} and ${keyFile} must be set together`);
   if (missing.length > 0 && secure !== undefined) throw new TypeError(`${secure} needs ${certFile} and ${keyFile}`);
 }
 
@@ -129,7 +130,7 @@ function isSecure(url: string): boolean {
   return url.startsWith('https:');
 }
 
-/** Whether there are ports for clients or monitors. */
+/** Returns true if the member has client or metrics listeners. */
 export function hasPorts(options: PortOptions): boolean {
   return urlsOf(options).length > 0;
 }
@@ -138,13 +139,15 @@ function urlsOf({ listenClientUrls = [], listenMetricsUrls = [] }: PortOptions):
   return [...listenClientUrls, ...listenMetricsUrls];
 }
 
-/** What the server has to do with beside its ports. */
+/** The server's dependencies. */
 interface ServerPlace {
   readonly runtime: Runtime & { readonly problems: Problems };
   readonly directories: readonly string[];
 }
 
-/** @internal Undefined for a member without ports for clients and monitors. */
+/**
+ * @internal Creates the server, or returns undefined if there are no client or metrics listeners.
+ */
 export async function makeServer(
   options: PortOptions & { readonly cluster?: PeerTlsOptions },
   member: MemberConfig,
@@ -170,14 +173,14 @@ export async function makeServer(
     meter,
     problems,
     directories,
-    // Clients come from anywhere.
+    // Clients may connect from any address.
     tls: { ...tlsDefaults, certFile, keyFile, trustedCaFile, clientCertAuth, skipClientSanVerify: true },
     certFiles: [certFile, options.cluster?.peerCertFile ?? ''],
     metrics: meter instanceof PromMeter ? meter : undefined,
   });
 }
 
-/** Undefined for a member without certificates. */
+/** Returns the peer TLS settings, or undefined if there is no peer certificate. */
 export function peerTlsOf(options: PeerTlsOptions): TlsSettings | undefined {
   const { peerCertFile, peerKeyFile: keyFile = '', peerTrustedCaFile: trustedCaFile = '' } = options;
   if (peerCertFile === undefined) return undefined;
@@ -187,7 +190,7 @@ export function peerTlsOf(options: PeerTlsOptions): TlsSettings | undefined {
 
 function hostUrlOf(text: string): HostUrl {
   const { protocol, hostname, port } = new URL(text);
-  // The usual port of a scheme is left out.
+  // URL omits the default port of a scheme.
   const [scheme, usualPort] = protocol === 'https:' ? (['https', 443] as const) : (['http', 80] as const);
   return { text, scheme, host: hostname.replace(/^\[|\]$/g, ''), port: port === '' ? usualPort : Number(port) };
 }

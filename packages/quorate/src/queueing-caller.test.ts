@@ -6,7 +6,7 @@ import { QueueingCaller, underWayMax } from './queueing-caller.ts';
 
 const { put } = kvService.methods;
 
-/** A member that answers when it is told to. */
+/** A member that responds only when the test tells it to. */
 function setUp() {
   const clock = new ManualClock();
   const given: { key: string; reply: Reply<unknown> }[] = [];
@@ -18,7 +18,7 @@ function setUp() {
   return { clock, caller, given, begin };
 }
 
-test('writes beyond those that a member takes at a time follow in their order, as they were when they were made', async () => {
+test('queues writes above the in-flight limit in order, and copies their buffers', async () => {
   const { caller, given, begin } = setUp();
   const key = Buffer.from('x');
   const late = caller.unary(put, { key });
@@ -33,7 +33,7 @@ test('writes beyond those that a member takes at a time follow in their order, a
   await Promise.all([late, last]);
 });
 
-test('a write that waits for its turn ends with its signal, with its time, and with the member', async () => {
+test('a queued write rejects on abort, on timeout, and when the member closes', async () => {
   const { clock, caller, given, begin } = setUp();
   const abort = new AbortController();
   const aborted = caller.unary(put, {}, { signal: abort.signal });

@@ -1,6 +1,6 @@
 /**
- * Lets very many writes of a program that are made at once wait for their turn in the program: in
- * the member, the last ones would be late, and so rejected, before it comes to them.
+ * Queues large bursts of writes in front of an embedded member. Inside the member, the last ones
+ * would time out before being processed.
  */
 import { unlessAborted } from '@quorate/base';
 import type { CallOptions } from '@quorate/client';
@@ -10,20 +10,20 @@ import { LocalCaller } from '@quorate/server';
 
 type Unary<Request, Response> = MethodInfo<Request, Response, boolean, boolean>;
 
-/** Writes that a member is given at a time. It refuses more while it is 5,000 behind. */
+/** Maximum writes in flight. A member rejects proposals when it is 5,000 entries behind. */
 export const underWayMax = 4_000;
 
-/** Those that wait for nothing but the member. */
+/** Write methods that block only on the member, unlike lock and election calls. */
 const writes: ReadonlySet<unknown> = new Set(
   [kvService, leaseService]
     .flatMap(({ methods }): AnyMethod[] => Object.values(methods))
     .filter(({ effect, requestStream }) => effect !== 'read' && !requestStream),
 );
 
-/** Makes calls in the order of the program, up to {@link underWayMax} writes at a time. */
+/** Submits calls in program order, with at most {@link underWayMax} writes in flight. */
 export class QueueingCaller extends LocalCaller {
   #underWay = 0;
-  /** Begins those that wait, from `#next` on. */
+  /** Callbacks that start the queued writes, from index `#next` on. */
   #line: (() => void)[] = [];
   #next = 0;
   #onEnd(): void {
@@ -58,7 +58,9 @@ export class QueueingCaller extends LocalCaller {
     return this.#ending(super.unary(method, request, options));
   }
 
-  /** The stack of an error has the caller's lines only where nobody else waits for the promise. */
+  /**
+   * Async stack traces include the caller only if a promise has a single waiter, so await it here.
+   */
   async #ending<Response>(answer: Promise<Response>): Promise<Response> {
     try {
       return await answer;
@@ -72,12 +74,12 @@ export class QueueingCaller extends LocalCaller {
     request: Partial<Request>,
     options: CallOptions,
   ): Promise<Response> {
-    // The caller may change its buffers once it has the promise.
+    // The caller may modify its buffers as soon as the call returns.
     const bytes = method.request.encode(method.request.create(request));
     const { signal, timeoutMs } = options;
     const turn = (end?: AbortSignal): Promise<Response> =>
       new Promise((resolve) => {
-        // One that was given up ends at once, and the next one begins.
+        // An abandoned write fails immediately when its turn comes, and the next one starts.
         const call = end === undefined ? options : { ...options, signal: end, timeoutMs: undefined };
         this.#line.push(() => resolve(this.#begin(method, method.request.decode(bytes), call)));
       });

@@ -32,7 +32,7 @@ async function textAt(db: Quorate, key: string): Promise<string | undefined> {
 }
 
 describe('an embedded member', () => {
-  test('a member that is opened again has all that it acknowledged, and goes on with the revisions', async () => {
+  test('a reopened member has all acknowledged writes and continues its revisions', async () => {
     const first = await opening();
     expect(first.isLeader).toBe(true);
     const written = await first.kv.put('a', 'one');
@@ -46,7 +46,7 @@ describe('an embedded member', () => {
     expect((await second.kv.put('a', 'three')).header!.revision).toBe(written.header!.revision + 2);
   });
 
-  test('bytes that change after a put are stored as they were at the call', async () => {
+  test('stores bytes as they were at the time of the put, even if they change afterward', async () => {
     const db = await opening({ inMemory: true });
     const value = Buffer.from('before');
     const putting = db.kv.put('k', value);
@@ -59,10 +59,10 @@ describe('an embedded member', () => {
     ['a read', (db: ValueSpace) => db.json.get('')],
     ['a write', (db: ValueSpace) => db.json.put('', 1)],
     ['a conditional write', (db: ValueSpace) => db.json.save('', 1, { ifRevision: 0 })],
-    ['a write with a time to live', (db: ValueSpace) => db.json.put('', 1, { ttl: 60 })],
-    ['a write that may be repeated', (db: ValueSpace) => db.json.put('', 1, { retry: 'always' })],
-    ['a deletion', (db: ValueSpace) => db.json.delete('')],
-  ])('the error of %s names the lines of its caller, in a namespace too', async (_name, call) => {
+    ['a write with a TTL', (db: ValueSpace) => db.json.put('', 1, { ttl: 60 })],
+    ['a retryable write', (db: ValueSpace) => db.json.put('', 1, { retry: 'always' })],
+    ['a delete', (db: ValueSpace) => db.json.delete('')],
+  ])('the stack trace of %s includes the caller, also in a namespace', async (_name, call) => {
     const db = await opening({ inMemory: true });
     async function saveOrder(space: ValueSpace): Promise<void> {
       await call(space);
@@ -74,9 +74,8 @@ describe('an embedded member', () => {
     }
   });
 
-  // Fifty callers or more, each of whom asks again at once, kept the event loop of their process
-  // from turning for seconds.
-  test('the event loop turns between groups of callers who ask again at once', async () => {
+  // Fifty or more callers in tight loops must not starve the event loop.
+  test('yields to the event loop between batches of callers in tight loops', async () => {
     const db = await opening({ inMemory: true });
     let turns = 0;
     let isPutting = true;
@@ -93,7 +92,7 @@ describe('an embedded member', () => {
     expect(turns).toBeGreaterThan(25);
   });
 
-  test('answers can be written as JSON', async () => {
+  test('responses can be serialized as JSON', async () => {
     const db = await opening({ inMemory: true });
     const { id } = await db.lease.grant(60);
     const answers = await Promise.all([
@@ -112,14 +111,14 @@ describe('an embedded member', () => {
     expect(JSON.parse(JSON.stringify(answers[4])).leases).toEqual([{ id: String(id) }]);
   });
 
-  test("refusals of a member are etcd's errors", async () => {
+  test("rejects invalid requests with etcd's errors", async () => {
     const db = await opening({ inMemory: true });
     await expect(db.kv.put('', 'x')).rejects.toEqual(new KvError('emptyKey'));
     await expect(db.kv.put('a', 'x', { lease: 7n })).rejects.toEqual(new KvError('leaseNotFound'));
     await expect(db.kv.get('a', { revision: 99 })).rejects.toEqual(new KvError('futureRev'));
   });
 
-  test('a watch of a member gives every revision once and in order, past ones too', async () => {
+  test('a watch delivers every revision once and in order, including past ones', async () => {
     const db = await opening({ inMemory: true });
     for (let i = 0; i < 50; i++) await db.kv.put('w/a', String(i));
     const seen: number[] = [];
@@ -134,7 +133,7 @@ describe('an embedded member', () => {
     expect(seen).toEqual(Array.from({ length: 100 }, (_, i) => i + 2));
   });
 
-  test('a watcher that does not read for a while misses nothing', async () => {
+  test('a watch misses nothing while its reader is paused', async () => {
     const db = await opening({ inMemory: true });
     const watch = db.watch('big/', { prefix: true });
     await watch.created;
@@ -148,7 +147,7 @@ describe('an embedded member', () => {
     expect(keys).toEqual(Array.from({ length: 120 }, (_, i) => `big/${i}`));
   });
 
-  test('snapshots and ranges are streamed to a reader, and stop when it leaves', async () => {
+  test('streams snapshots and ranges, and stops when the reader leaves', async () => {
     const db = await opening({ inMemory: true });
     for (let i = 0; i < 100; i++) await db.kv.put(`k${i}`, Buffer.alloc(50_000));
     let bytes = 0;
@@ -161,7 +160,7 @@ describe('an embedded member', () => {
     expect(await textAt(db, 'k1')).toBeDefined();
   });
 
-  test('an aborted call rejects with the reason, a late one with the deadline', async () => {
+  test('an aborted call rejects with the reason, and a timed-out one with a deadline error', async () => {
     const db = await opening({ inMemory: true });
     const gone = new Error('gone');
     await expect(db.kv.get('a', {}, { signal: AbortSignal.abort(gone) })).rejects.toBe(gone);
@@ -172,18 +171,18 @@ describe('an embedded member', () => {
     await expect(waiting).rejects.toBe(gone);
     const late = db.rpc.lock.lock({ name: Buffer.from('l') }, { timeoutMs: 20 });
     await expect(late).rejects.toThrow('context deadline exceeded');
-    // Both left the line, the holder stays.
+    // Both waiters have left the queue, and the holder remains.
     await vi.waitFor(async () => expect((await db.kv.get('l/', { prefix: true })).count).toBe(1), 30_000);
   });
 
-  test('several members live in one process, each with its own data', async () => {
+  test('several members run in one process, each with its own data', async () => {
     const [one, two] = await Promise.all([opening(), opening({ inMemory: true })]);
     await one!.kv.put('k', 'one');
     await two!.kv.put('k', 'two');
     expect([await textAt(one!, 'k'), await textAt(two!, 'k')]).toEqual(['one', 'two']);
   });
 
-  test('a member with listenClientUrls serves clients from outside', async () => {
+  test('a member with listenClientUrls serves external clients', async () => {
     const db = await opening({ dataDir: directory, listenClientUrls: ['http://127.0.0.1:0'] });
     const client = new Client({ endpoints: [`127.0.0.1:${db.clientPorts[0]}`] });
     await client.kv.put('from', 'outside');
@@ -194,7 +193,7 @@ describe('an embedded member', () => {
   });
 });
 
-test('leases end when a TestClock moves time ahead, unless they are kept alive', async () => {
+test('leases expire when a TestClock advances, unless they are kept alive', async () => {
   const clock = new TestClock();
   const db = await opening({ inMemory: true, clock });
   const session = await Session.open(db, { ttl: 30 });
@@ -208,7 +207,7 @@ test('leases end when a TestClock moves time ahead, unless they are kept alive',
   await expect(clock.advance('1m' as unknown as number)).rejects.toThrow("advance takes milliseconds, not '1m'");
 });
 
-test('a logger without `with`, such as console, gets each line with all its facts', () => {
+test('a logger without `with`, such as console, gets each message with all its fields', () => {
   const lines: unknown[][] = [];
   const to = (...line: unknown[]): void => void lines.push(line);
   const { logger } = logsOf({ debug: to, info: to, warn: to, error: to });
@@ -217,7 +216,7 @@ test('a logger without `with`, such as console, gets each line with all its fact
   expect(lines).toEqual([['plain'], ['more', { a: 1, b: 2, c: 3 }]]);
 });
 
-describe('without a logger the process warns', () => {
+describe('process warnings without a logger', () => {
   const warned: string[] = [];
   const listener = ({ name, message }: Error): void => void (name === 'QuorateWarning' && warned.push(message));
   beforeEach(() => {
@@ -226,14 +225,14 @@ describe('without a logger the process warns', () => {
   });
   afterEach(() => void process.off('warning', listener));
 
-  test('a member without a logger warns of a store that fills up, with what to do', async () => {
+  test('warns when the store is filling up, with advice', async () => {
     const db = await opening({ inMemory: true, tuning: { quotaBackendBytes: 1_000_000 } });
     for (let i = 0; i < 17; i++) await db.text.put(`key/${i}`, 'x'.repeat(50_000));
     await expect.poll(() => warned).toHaveLength(1);
     expect(warned[0]).toMatch(/^the store fills up: delete keys or raise tuning\.quotaBackendBytes \(share: 8\d %/);
   });
 
-  test('a member without a logger warns of a cluster that does not form, with the address that does not answer', async () => {
+  test('warns when the cluster cannot bootstrap, with the unreachable address', async () => {
     const members = { a: 'http://127.0.0.1:1', b: 'http://127.0.0.1:2' };
     const cluster = { members, listenPeerUrls: ['http://127.0.0.1:0'] };
     const abort = new AbortController();
@@ -246,13 +245,13 @@ describe('without a logger the process warns', () => {
       .toMatch(/cannot reach a peer \(name: b, .*127\.0\.0\.1:2.*ECONNREFUSED/);
     await expect
       .poll(() => warned.join('\n'), { timeout })
-      .toContain('open() still waits for a majority of the cluster');
+      .toContain('open() is still waiting for a quorum');
     abort.abort(new Error('enough'));
     await waiting;
   });
 });
 
-describe('a directory', () => {
+describe('data directory', () => {
   test('a data directory has one owner at a time', async () => {
     await opening();
     await expect(open({ dataDir: directory })).rejects.toThrow(StorageError);
@@ -260,7 +259,7 @@ describe('a directory', () => {
 
   const unserved = { listenClientUrls: ['https://127.0.0.1:0'], certFile: '/none/cert', keyFile: '/none/key' };
 
-  test('the directory of a member that cannot be opened is given back', async () => {
+  test('releases the directory when the member fails to open', async () => {
     await expect(open({ dataDir: directory, ...unserved })).rejects.toThrow(
       'open /none/cert: no such file or directory',
     );
@@ -268,30 +267,30 @@ describe('a directory', () => {
     await opening();
   });
 
-  test('a directory that was made for a member that does not start is removed', async () => {
+  test('removes a newly created directory when the member fails to start', async () => {
     const dataDir = join(directory, 'of', 'service');
     await expect(open({ dataDir, ...unserved })).rejects.toThrow('/none/cert');
     expect(readdirSync(directory)).toEqual([]);
   });
 
-  test('the directory is not touched when the cluster does not name the member', async () => {
+  test('does not touch the directory when cluster.members lacks the member', async () => {
     const cluster = { members: { a: 'http://127.0.0.1:1' } };
     await expect(open({ dataDir: directory, name: 'b', cluster })).rejects.toThrow(TypeError);
     expect(readdirSync(directory)).toEqual([]);
   });
 });
 
-describe('a member that is given up while it opens', () => {
+describe('aborting open()', () => {
   const members = { a: 'http://127.0.0.1:1', b: 'http://127.0.0.1:2', c: 'http://127.0.0.1:3' };
   const lonely = { name: 'a', cluster: { members, listenPeerUrls: ['http://127.0.0.1:0'] } };
 
-  test('open() that is given up gives back what it took, and says why', async () => {
+  test('an aborted open() releases its resources and reports the reason', async () => {
     const abort = new AbortController();
     const first = open({ dataDir: directory, ...lonely, signal: abort.signal });
     setTimeout(() => abort.abort(new Error('enough')), 50);
     await expect(first).rejects.toThrow('enough');
     const second = open({ dataDir: directory, ...lonely, timeoutMs: 50 });
-    await expect(second).rejects.toThrow('no majority of the cluster was available within 50 ms');
+    await expect(second).rejects.toThrow('no quorum was available within 50 ms');
     await expect(open({ dataDir: directory, ...lonely, signal: abort.signal })).rejects.toThrow('enough');
   });
 });
@@ -301,8 +300,8 @@ test.each([
   [{}, 'dataDir must name a directory'],
   [{ dataDir: '' }, 'dataDir must name a directory'],
   [{ datadir: 'x' }, 'open has no option "datadir"; it is called dataDir'],
-  [{ dataDir: 'x', inMemory: true }, 'dataDir and inMemory exclude each other'],
-  [{ dataDir: 'x', clock: new TestClock() }, 'only a member with inMemory takes a clock'],
+  [{ dataDir: 'x', inMemory: true }, 'dataDir and inMemory are mutually exclusive'],
+  [{ dataDir: 'x', clock: new TestClock() }, 'clock requires inMemory'],
   [{ inMemory: true, clock: 5 }, 'clock must be a clock'],
   [{ inMemory: true, listenClientUrls: ['127.0.0.1:1'] }, 'listenClientUrls: "127.0.0.1:1" is not http://host:port'],
   [{ inMemory: true, listenClientUrls: 'http://127.0.0.1:1' }, 'listenClientUrls must be a list'],
@@ -316,10 +315,10 @@ test.each([
   [{ inMemory: true, tuning: { quotaBackendBytes: '1GB' } }, "quotaBackendBytes must be a number, not '1GB'"],
   [{ inMemory: true, tuning: { heartbeatMs: -5 } }, 'heartbeatMs must be above 0, not -5'],
   [{ inMemory: true, tuning: { heartbeatMs: 600 } }, 'electionMs (1000) must be at least twice heartbeatMs (600)'],
-  [{ inMemory: true, tuning: { autoCompaction: '1h' } }, "autoCompaction is { mode: 'periodic', periodMs }"],
+  [{ inMemory: true, tuning: { autoCompaction: '1h' } }, "autoCompaction must be false, { mode: 'periodic', periodMs }"],
   [{ inMemory: true, cluster: { member: {} } }, 'cluster has no option "member"; it is called members'],
   [{ inMemory: true, cluster: { members: {}, peerSecretFile: '' } }, 'peerSecretFile must name a file'],
-  [{ inMemory: true, logger: { info: () => {} } }, 'logger has no function debug'],
+  [{ inMemory: true, logger: { info: () => {} } }, 'logger has no method debug'],
   [
     { name: 'a', dataDir: 'a', members: { a: 'http://127.0.0.1:1' } },
     'open has no option "members"; it belongs in cluster: { cluster: { members: … } }',
@@ -331,13 +330,13 @@ test.each([
   [{ inMemory: true, quotaBackendBytes: 8e9 }, 'it belongs in tuning: { tuning: { quotaBackendBytes: … } }'],
   [
     { tuning: { inMemory: true } },
-    'tuning has no option "inMemory"; it belongs beside tuning: { inMemory: …, tuning: { … } }',
+    'tuning has no option "inMemory"; it belongs at the top level: { inMemory: …, tuning: { … } }',
   ],
   [
     { inMemory: true, cluster: { members: {}, electionMs: 500 } },
     'cluster has no option "electionMs"; it belongs in tuning: { tuning: { electionMs: … } }',
   ],
-])('open(%j) is refused by name', async (options, message) => {
+])('open(%j) rejects and names the invalid option', async (options, message) => {
   await expect(open(options as unknown as OpenOptions)).rejects.toThrow(message);
 });
 
@@ -345,7 +344,7 @@ test.each([
   [{}, 'open needs the name of this member: cluster.members has b, c'],
   [{ name: 'd' }, 'cluster.members does not name this member, "d": it has b, c'],
   [{ name: 'b', inMemory: false }, 'dataDir must name a directory'],
-])('the error of open(%j) begins with the line of the program', async (options, message) => {
+])('the stack trace of open(%j) starts at the caller', async (options, message) => {
   const members = { b: 'http://127.0.0.1:1', c: 'http://127.0.0.1:2' };
   async function startService(): Promise<Quorate> {
     return await open({ inMemory: true, cluster: { members }, ...options } as OpenOptions);
@@ -355,13 +354,13 @@ test.each([
   expect((error as Error).stack).toMatch(/^TypeError: .*\n +at startService .*quorate\.test\.ts/);
 });
 
-test('options that no part has, or that are undefined, are left alone: the object may serve others, too', async () => {
+test('ignores unknown and undefined options, because the object may be shared', async () => {
   const options = { inMemory: true, port: 80, members: undefined, tuning: { color: 'red' } } as OpenOptions;
   await opening(options);
 });
 
 describe('the end', () => {
-  test('who holds a lock, or waits for it, when the member is closed gets a ClosedError', async () => {
+  test('holders and waiters of a lock get a ClosedError when the member closes', async () => {
     const db = await opening({ inMemory: true });
     const holding = db.withLock('lock', async ({ signal }) => {
       setImmediate(() => db.close());
@@ -374,7 +373,7 @@ describe('the end', () => {
     expect(reasons).toEqual([expect.any(ClosedError), expect.any(ClosedError)]);
   });
 
-  test('closing a member rejects running and later calls, and ends watches', async () => {
+  test('closing a member rejects pending and later calls, and ends watches', async () => {
     const db = await opening();
     const watch = db.watch('a');
     await watch.created;
@@ -390,7 +389,7 @@ describe('the end', () => {
     expect(await textAt(await opening(), 'before')).toBe('the end');
   });
 
-  test('a member can be closed while it reads a long range', async () => {
+  test('a member can be closed during a long range read', async () => {
     const db = await opening({ inMemory: true });
     await db.text.putAll(Array.from({ length: 5_000 }, (_, i) => [`key/${i}`, '']));
     const reads = [db.kv.get('key/', { prefix: true }), db.kv.txn({ success: [op.get('key/', { prefix: true })] })];
@@ -401,7 +400,7 @@ describe('the end', () => {
       if (outcome.status === 'rejected') expect(outcome.reason).toBeInstanceOf(ClosedError);
   });
 
-  test('every write that was acknowledged before closing is there, whenever it is closed', async () => {
+  test('keeps every write that was acknowledged before closing, whenever it closes', async () => {
     await fc.assert(
       fc.asyncProperty(fc.integer({ min: 0, max: 60 }), async (count) => {
         const db = await open({ dataDir: directory });

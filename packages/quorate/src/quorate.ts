@@ -1,7 +1,6 @@
 /**
- * `open`, the embedded library: a member of a cluster, or one alone, in this process, and what
- * happens when it fails (`onFatal`). Its API is the client library's, without a socket between:
- * what holds for kvd holds here, an acknowledged write is on the disks of a majority.
+ * `open` and the embedded member that it returns. The API is the client's, without a network hop,
+ * and the guarantees are kvd's: an acknowledged write is durable on a quorum.
  */
 import { Problems, silentMeter, unlessAborted, withSignal } from '@quorate/base';
 import { KvError } from '@quorate/client';
@@ -18,12 +17,16 @@ import { inOwnWords, withOwnReasons } from './reworded-messages.ts';
 import { makeWorld, type World } from './world.ts';
 
 /**
- * Opens a member in this process. Resolves when it takes part in its cluster and the cluster knows
- * it; for one alone that means it can be written to. Rejects with StorageError (the directory is in
- * use, or cannot be read or written), StartError (the cluster does not want it as it is, or was not
- * there within `timeoutMs`), CorruptionError (the files contradict themselves; nothing was
- * changed), ListenError, TypeError (an option is wrong), and the reason of `signal`. Nothing is
- * left open then, nor is the directory taken.
+ * Opens a member in this process. Resolves when it has joined its cluster; a standalone member is
+ * then writable. On failure, it releases all resources, including the data directory, and rejects
+ * with:
+ *
+ * - StorageError if the directory is in use, or cannot be read or written;
+ * - StartError if the cluster rejects the member, or has no quorum within `timeoutMs`;
+ * - CorruptionError if the files are corrupt, in which case nothing was changed;
+ * - ListenError if a port cannot be bound;
+ * - TypeError if an option is invalid;
+ * - the reason of `signal` if it is aborted.
  *
  * @example
  * ```ts
@@ -36,13 +39,13 @@ export async function open(options: OpenOptions): Promise<Quorate> {
   try {
     checkOptions(options);
   } catch (error) {
-    // The mistake is in the program: its line comes first.
+    // Start the stack trace at the caller, where the mistake is.
     if (error instanceof Error) Error.captureStackTrace(error, open);
     throw error;
   }
   const { signal, timeoutMs } = options;
   const signals = signal === undefined ? [] : [signal];
-  const timeoutError = (): Error => new StartError(`no majority of the cluster was available within ${timeoutMs} ms`);
+  const timeoutError = (): Error => new StartError(`no quorum was available within ${timeoutMs} ms`);
   const limits = { clock: nodeClock, signals, timeoutMs, timeoutError };
   try {
     return await withSignal(limits, (stop) => openUntil(options, stop));
@@ -52,7 +55,8 @@ export async function open(options: OpenOptions): Promise<Quorate> {
 }
 
 /**
- * {@link open} without its checks, until `stop`. Tests change the `runtime` of the member.
+ * Like {@link open}, but without validation, and abortable through `stop`. Tests use `runtime` to
+ * replace the member's dependencies.
  *
  * @internal
  */
@@ -67,7 +71,7 @@ export async function openUntil(
   const logs = logsOf(options.logger);
   const broken = new AbortController();
   const onFatal = (cause: unknown): void => {
-    // Only the first error ends the member.
+    // Report only the first fatal error.
     if (broken.signal.aborted) return;
     const error = inOwnWords(cause);
     broken.abort(error);
@@ -109,30 +113,27 @@ export async function openUntil(
   }
 }
 
-/** In a turn of its own, so that no caller of the member can catch it. */
+/** Throws on a later turn of the event loop, so that no caller can catch the error. */
 function throwUncaught(error: unknown): void {
   nodeClock.soon(() => {
     throw error;
   });
 }
 
-/** How often it is said that a cluster takes long to form. */
+/** Interval between warnings about a slow startup. */
 const waitingRepeatMs = 60_000;
 
-/**
- * Resolves when the cluster knows the member and its calls are answered; says what it waits for
- * when that takes long.
- */
+/** Resolves when the member is published and can serve calls. Warns while that takes long. */
 async function published(member: Member, logs: MemberLogs): Promise<void> {
   const waiting = new Problems({ clock: nodeClock, logger: logs.notices });
   const facts = { member: member.config.name };
   try {
     await member.published((missing) => {
       const what =
-        missing === 'data' ? 'until this member has caught up with the others' : 'for a majority of the cluster to run';
+        missing === 'data' ? 'for this member to catch up' : 'for a quorum';
       waiting.report('open', {
         level: 'warn',
-        message: `open() still waits ${what}`,
+        message: `open() is still waiting ${what}`,
         facts,
         repeatMs: waitingRepeatMs,
       });
@@ -146,16 +147,16 @@ async function published(member: Member, logs: MemberLogs): Promise<void> {
 interface Parts {
   readonly world: World;
   readonly member: Member;
-  /** Undefined where nobody else is served. */
+  /** The network server, or undefined if the member has no listeners. */
   readonly server: MemberServer | undefined;
-  /** For calls from this process. */
+  /** The RPC methods for in-process calls. */
   readonly calls: GuardedMethods;
 }
 
 /**
- * An open member. Keys and values are strings (UTF-8) or bytes; bytes that were given may be
- * changed once the call was made, bytes that were received must not be: watchers of the same key
- * share them.
+ * An open embedded member. Keys and values are UTF-8 strings or bytes. Buffers that you pass may be
+ * modified as soon as the call returns. Do not modify buffers that you receive, because watchers of
+ * the same key share them.
  */
 export class Quorate extends Services {
   readonly #parts: Parts;
@@ -181,30 +182,30 @@ export class Quorate extends Services {
     return this.#parts.member.identity.clusterId;
   }
 
-  /** The member that leads as far as this one knows; 0n while there is none. */
+  /** The id of the leader as known to this member, or 0n if there is none. */
   get leader(): bigint {
     return this.#parts.member.leadership.leader;
   }
 
-  /** Whether this member leads, as far as it knows. */
+  /** True if this member currently considers itself the leader. */
   get isLeader(): boolean {
     return this.leader === this.memberId;
   }
 
-  /** Ports that clients are served at, in the order of `listenClientUrls`. */
+  /** The bound client ports, in the order of `listenClientUrls`. */
   get clientPorts(): readonly number[] {
     return this.#parts.server?.clientPorts ?? [];
   }
 
-  /** Ports that serve health and metrics alone, in the order of `listenMetricsUrls`. */
+  /** The bound metrics ports, in the order of `listenMetricsUrls`. */
   get metricsPorts(): readonly number[] {
     return this.#parts.server?.metricsPorts ?? [];
   }
 
   /**
-   * Forgets the history: the newest values stay; reads of older revisions, and watches that start
-   * or lag behind there, are refused from now on. Resolves when the space can be written again, and
-   * does nothing when there is nothing to forget.
+   * Compacts all history and keeps only the current values. Reads of older revisions, and watches
+   * that start or lag there, fail afterward. Resolves when the space can be reused. Does nothing if
+   * there is no history.
    */
   async compact(): Promise<void> {
     const { header } = await this.maintenance.status();
@@ -217,27 +218,27 @@ export class Quorate extends Services {
   }
 
   /**
-   * Ends loops over watches and leaders, hands leadership over when leading, rejects the calls
-   * under way with ClosedError, writes what was applied and gives the directory back. A write that
-   * is rejected here may have happened, one that was acknowledged has. Safe to call more than once.
-   * After a failure it only ends the calls: see `onFatal`.
+   * Closes the member: ends watch and election loops, transfers leadership, rejects calls in flight
+   * with ClosedError, flushes applied state and releases the data directory. A write rejected by
+   * this may still have been applied; acknowledged writes are durable. It is safe to call
+   * repeatedly. After a fatal error it only ends the calls; see `onFatal`.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
   }
 
-  /** Closes the member at the end of `await using`. */
+  /** Closes the member at the end of an `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
 
-  /** @internal The member cannot be trusted any more. */
+  /** @internal Stops serving after a fatal error. */
   fail(error: unknown): void {
     this.#failed = true;
     this.#caller.end(error);
     this.#parts.calls.stop();
-    // The others are to elect another leader, not to wait for this one.
+    // Disconnect, so that the other members elect a new leader instead of waiting for this one.
     void this.#parts.world.runtime.peers.stop();
     void this.#parts.server?.stop(undefined, 0);
   }

@@ -7,7 +7,7 @@ import { RepeatingCaller } from './repeating-caller.ts';
 
 const { range } = kvService.methods;
 
-/** Reads of a member that refuses them at once for some milliseconds, as without a leader. */
+/** Creates a member that rejects reads with noLeader for the given time. */
 function reads(refusesMs: number) {
   const clock = new ManualClock();
   const untilMs = clock.nowMs() + refusesMs;
@@ -34,13 +34,13 @@ function reads(refusesMs: number) {
   return { outcomeOf, calls: () => calls };
 }
 
-test('a read is repeated until there is a leader', async () => {
+test('retries a read until there is a leader', async () => {
   const { outcomeOf, calls } = reads(600);
   expect(await outcomeOf({ timeoutMs: 5_000 })).toBe(7);
   expect(calls()).toBe(4);
 });
 
-test('a read that is refused at once ends when its time is up, after few attempts', async () => {
+test('backs off between immediate rejections until the read times out', async () => {
   const { outcomeOf, calls } = reads(Number.POSITIVE_INFINITY);
   const outcome = await outcomeOf({ timeoutMs: 1_000 });
   expect(outcome).toBeInstanceOf(RpcError);

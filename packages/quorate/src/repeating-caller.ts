@@ -1,6 +1,6 @@
 /**
- * Repeats calls of an embedded member as the client library does: those that fail because the
- * cluster has no majority, or no leader, for now.
+ * Retries calls to an embedded member while the cluster has no quorum or leader, using the client's
+ * retry policy.
  */
 import type { CallOptions } from '@quorate/client';
 import { deadlineError, isLate, isRead, mayRepeat, pause } from '@quorate/client/internal';
@@ -13,8 +13,8 @@ type Unary<Request, Response> = MethodInfo<Request, Response, boolean, boolean>;
 const pauseMs = 250;
 
 /**
- * A call is repeated if its options ask for that: a read until its `timeoutMs`, a write only with
- * `retry: 'always'`. All others reject when the member has waited for a majority for some seconds.
+ * Retries a read until its `timeoutMs`, and a write only with `retry: 'always'`. Other calls fail
+ * after the member has waited a few seconds for a quorum.
  */
 export class RepeatingCaller extends QueueingCaller {
   override unary<Request, Response>(
@@ -22,7 +22,7 @@ export class RepeatingCaller extends QueueingCaller {
     request: Partial<Request>,
     options?: CallOptions,
   ): Promise<Response> {
-    // Most calls have no options, and cost nothing here.
+    // Fast path for the common call without options.
     const mayAsk = options !== undefined && (options.retry === 'always' || options.timeoutMs !== undefined);
     return mayAsk ? this.#repeat(method, request, options) : super.unary(method, request, options);
   }
@@ -37,7 +37,7 @@ export class RepeatingCaller extends QueueingCaller {
     const first = method.request.create(given);
     const call = { mode, isRead: isRead(method, first) };
     if (mode !== 'always' && !call.isRead) return super.unary(method, first, options);
-    // The caller may change its buffers once it has the promise.
+    // The caller may modify its buffers as soon as the call returns.
     const bytes = method.request.encode(first);
     const untilMs = clock.nowMs() + Number(options.timeoutMs ?? Number.POSITIVE_INFINITY);
     let failure: unknown;
@@ -51,7 +51,7 @@ export class RepeatingCaller extends QueueingCaller {
       }
       await pause(clock, Math.min(pauseMs, Math.max(untilMs - clock.nowMs(), 0)), signal);
       signal?.throwIfAborted();
-      // A member without a leader refuses at once, however little time is left.
+      // A member without a leader would reject immediately instead of timing out.
       if (clock.nowMs() >= untilMs) throw late(failure);
       request = method.request.decode(bytes);
       limits = { ...options, timeoutMs: untilMs - clock.nowMs() };
@@ -59,7 +59,7 @@ export class RepeatingCaller extends QueueingCaller {
   }
 }
 
-/** The time is up; the last failure says why the call took so long. */
+/** Creates a timeout error that includes the last failure. */
 function late(cause: unknown): Error {
   const explanation = cause instanceof Error ? cause.message : String(cause);
   return deadlineError({ endpoint: 'embedded', sent: true, cause, explanation });

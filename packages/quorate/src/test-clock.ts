@@ -1,6 +1,6 @@
 /**
- * A clock for tests of programs that use an embedded member: time passes as always, and can be
- * moved ahead, so that no test has to wait for a lease to expire.
+ * A clock for testing applications that embed a member. It runs in real time and can be advanced,
+ * so that tests need not wait for leases to expire.
  */
 import { inspect } from 'node:util';
 import { type Clock, nextTurn, type Timer } from '@quorate/base';
@@ -9,18 +9,18 @@ import { nodeClock } from '@quorate/runtime';
 interface Pending {
   readonly atMs: number;
   readonly fn: () => void;
-  /** Fires when time gets there by itself. */
+  /** The real timer, which fires if the clock is not advanced first. */
   timer: Timer;
 }
 
-/** A short time passes in a thousand steps, a long one by the second: a day takes some seconds. */
+/** The clock advances in at least 1,000 steps of at most one second. A day takes a few seconds. */
 const stepsMin = 1_000;
 const stepMsMax = 1_000;
-/** Turns of the event loop in which a member does what a timer began. */
+/** Event loop turns per step, in which the member finishes the work that timers started. */
 const turnsPerStep = 8;
 
 /**
- * A clock for tests with a member in memory, which can be moved ahead.
+ * A clock that tests can advance, for use with an in-memory member.
  *
  * @example
  * ```ts
@@ -35,12 +35,12 @@ export class TestClock implements Clock {
   readonly #pending = new Set<Pending>();
   #aheadMs = 0;
 
-  /** Milliseconds of an arbitrary start; never goes back. */
+  /** Returns monotonic milliseconds since an arbitrary origin. */
   nowMs(): number {
     return nodeClock.nowMs() + this.#aheadMs;
   }
 
-  /** Milliseconds since the Unix epoch, ahead of those of the machine. */
+  /** Returns milliseconds since the Unix epoch, plus the time by which the clock was advanced. */
   wallMs(): number {
     return nodeClock.wallMs() + this.#aheadMs;
   }
@@ -61,8 +61,8 @@ export class TestClock implements Clock {
   }
 
   /**
-   * Moves time ahead by `ms`. Whatever is due on the way happens in its order, as if the time had
-   * passed; a lease is gone a second or two after its time to live.
+   * Advances the clock by `ms`, firing the due timers in order. A lease is deleted one or two
+   * seconds after its TTL.
    */
   async advance(ms: number): Promise<void> {
     if (!Number.isFinite(ms)) throw new TypeError(`advance takes milliseconds, not ${inspect(ms)}`);
@@ -75,7 +75,7 @@ export class TestClock implements Clock {
       this.#aheadMs += Math.min(stepMs, leftMs);
       this.#fireDue();
     }
-    // The remaining timers are due sooner than the machine's clock expects.
+    // Rearm the remaining timers, which are now due sooner in real time.
     for (const pending of this.#pending) {
       pending.timer.cancel();
       pending.timer = this.#arm(pending.atMs - this.nowMs(), () => this.#fire(pending));
@@ -86,7 +86,7 @@ export class TestClock implements Clock {
     return nodeClock.after(delayMs, fn);
   }
 
-  /** Those that are begun by one of them wait for the next step. */
+  /** Fires the due timers. Any timers that they start wait for the next step. */
   #fireDue(): void {
     const nowMs = this.nowMs();
     const due = [...this.#pending].filter(({ atMs }) => atMs <= nowMs).sort((a, b) => a.atMs - b.atMs);

@@ -1,4 +1,4 @@
-/** Where an embedded member keeps its data, on disk or in memory, and what it warns of. */
+/** Sets up an embedded member's storage, on disk or in memory, and its peer transport. */
 import { existsSync } from 'node:fs';
 import { rmdir } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
@@ -21,16 +21,16 @@ export interface WorldOptions {
 
 export interface World {
   readonly runtime: Runtime;
-  /** Of the data; none in memory. */
+  /** The data directories. An in-memory member has none. */
   readonly directories: readonly string[];
-  /** Gives the directory back. */
+  /** Releases the data directory. */
   release(): Promise<void>;
-  /** The same for a member that did not start: a directory made for it goes if it is empty. */
+  /** Releases the data directory after a failed startup, and removes it if it is new and empty. */
   abandon(): Promise<void>;
 }
 
 /**
- * Takes the directory, if there is one, and binds the peer URLs. Rejects with StorageError and
+ * Locks the data directory, if any, and binds the peer URLs. Rejects with StorageError or
  * StartError.
  */
 export async function makeWorld(options: OpenOptions, world: WorldOptions): Promise<World> {
@@ -59,7 +59,7 @@ export async function makeWorld(options: OpenOptions, world: WorldOptions): Prom
   }
 }
 
-/** Directories to create before `path` exists, the innermost first. */
+/** Returns the directories that must be created for `path` to exist, innermost first. */
 function missingDirectories(path: string): string[] {
   const missing: string[] = [];
   for (let at = path; !existsSync(at); at = dirname(at)) missing.push(at);
@@ -70,7 +70,7 @@ async function removeEmpty(directories: readonly string[]): Promise<void> {
   try {
     for (const directory of directories) await rmdir(directory);
   } catch {
-    // Something is in it, which stays.
+    // The directory is not empty, so keep it.
   }
 }
 

@@ -1,6 +1,5 @@
 /**
- * A test authority and certificates it signed, for TLS tests on loopback: valid from 2020 to 2120
- * and worth nothing elsewhere.
+ * A test CA and certificates signed by it, valid from 2020 to 2120. Only for TLS tests on loopback.
  */
 
 export const ca: string = `

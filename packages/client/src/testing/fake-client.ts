@@ -9,7 +9,7 @@ export interface FakeClient {
   readonly clock: VirtualClock;
   readonly network: FakeNetwork;
   readonly client: Client;
-  /** The endpoints that got calls, in order. */
+  /** Returns the endpoints that received calls, in order. */
   at(): string[];
 }
 
@@ -21,10 +21,7 @@ export function fakeClient(endpoints: readonly string[], options: Partial<Client
   return { clock, network, client, at: () => network.seen.map((seen) => seen.endpoint) };
 }
 
-/**
- * Lets time pass until `promise` settles, and returns the reason of its rejection. Throws when it
- * resolves.
- */
+/** Advances the clock until `promise` rejects, and returns the reason. Throws if it resolves. */
 export async function rejection(clock: VirtualClock, promise: Promise<unknown>): Promise<unknown> {
   const result = await clock.outcome(promise);
   if (result.status === 'fulfilled') throw new Error('expected a rejection');

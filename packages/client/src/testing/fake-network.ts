@@ -1,4 +1,4 @@
-/** Members that answer from a script, for tests of the client above its transport. */
+/** Scripted members for testing the client above its transport. */
 import type { Clock } from '@quorate/base';
 import { Status, type StatusCode } from '@quorate/proto';
 import type { Attempt, BidiStream, Channel, OpenChannel } from '../channel.ts';
@@ -7,9 +7,8 @@ import { deadlineError, RpcError } from '../errors.ts';
 import { Mailbox } from '../mailbox.ts';
 
 /**
- * A member's reaction to a call: a Buffer is an answer, `serves` asks
- * {@link FakeNetwork.serveUnary} for it. A `frozen` member answers nothing, on old connections and
- * new ones.
+ * How a member handles calls. A Buffer is a fixed response, and `serves` delegates to
+ * {@link FakeNetwork.serveUnary}. A `frozen` member never responds, on old or new connections.
  */
 export type Behaviour =
   | Buffer
@@ -19,7 +18,7 @@ export type Behaviour =
   | 'serves'
   | { readonly status: StatusCode; readonly details: string };
 
-/** One thing a member saw, or a client found. */
+/** A request that reached a member. */
 export interface Seen {
   readonly endpoint: string;
   readonly path: string;
@@ -28,37 +27,35 @@ export interface Seen {
   readonly atMs: number;
 }
 
-/**
- * A stream in both directions, seen from the member. Everything happens at once: there is no wire.
- */
+/** The member's side of a bidirectional stream. Messages are delivered without delay. */
 export interface FakeStream {
   readonly endpoint: string;
   readonly path: string;
   readonly attempt: Attempt;
-  /** Answers that the client did not read yet. */
+  /** Number of responses that the client has not read yet. */
   readonly unread: number;
   onRequest: (request: Buffer) => void;
-  /** The client cancelled it. */
+  /** Called when the client cancels the stream. */
   onCancel: () => void;
   send(response: Buffer): void;
   end(): void;
-  /** The client reads what was sent, then this. */
+  /** Fails the stream after the responses already sent. */
   fail(status: StatusCode, details: string): void;
 }
 
 export class FakeNetwork {
-  /** By endpoint: what it does now. Endpoints that are not listed refuse connections. */
+  /** The current behavior of each endpoint. Unlisted endpoints refuse connections. */
   readonly behaviour: Map<string, Behaviour> = new Map();
   /** Requests that reached a member. */
   readonly seen: Seen[] = [];
-  /** Endpoints that were dialled, in order. */
+  /** Endpoints that were dialed, in order. */
   readonly dialled: string[] = [];
   readonly closed: string[] = [];
-  /** Answers calls to members that serve; throws RpcError. */
+  /** Handles unary calls to members in the `serves` state. May throw RpcError. */
   serveUnary: (endpoint: string, path: string, request: Buffer) => Buffer = () => Buffer.alloc(0);
-  /** Methods that members who answer others do not answer. */
+  /** Selects methods that never get a response, even from a healthy member. */
   isUnanswered: (path: string) => boolean = () => false;
-  /** Handles streams to members that serve. */
+  /** Handles streams to members in the `serves` state. */
   serveStream: (stream: FakeStream) => void = () => {};
   /** Streams that neither side has ended. */
   readonly openStreams: Set<FakeStream> = new Set();
@@ -119,7 +116,7 @@ export class FakeNetwork {
     };
   }
 
-  /** Never settles without a time-out or a signal. */
+  /** Rejects on timeout or abort, and otherwise never settles. */
   #timeOut(endpoint: string, { timeoutMs, signal }: Attempt): Promise<never> {
     return new Promise((_resolve, reject) => {
       signal?.addEventListener('abort', () => reject(signal.reason), { once: true });

@@ -1,4 +1,4 @@
-/** Servers of @grpc/grpc-js that send and receive messages as encoded bytes. */
+/** Test servers on @grpc/grpc-js that exchange raw encoded messages. */
 import { Server, ServerCredentials, type sendUnaryData } from '@grpc/grpc-js';
 import { RangeResponse, services } from '@quorate/proto';
 
@@ -6,7 +6,7 @@ type Step = `${'request' | 'response'}${'Serialize' | 'Deserialize'}`;
 
 const asIs = (bytes: Buffer): Buffer => bytes;
 
-/** The part of a method's definition that says how messages are encoded. */
+/** Serializers for a method definition that pass bytes through unchanged. */
 export const rawCodec: Readonly<Record<Step, typeof asIs>> = {
   requestSerialize: asIs,
   requestDeserialize: asIs,
@@ -14,7 +14,7 @@ export const rawCodec: Readonly<Record<Step, typeof asIs>> = {
   responseDeserialize: asIs,
 };
 
-/** Resolves with the port. */
+/** Binds the server and resolves with its port. */
 export function bind(
   server: Server,
   address = '127.0.0.1:0',
@@ -25,7 +25,7 @@ export function bind(
   });
 }
 
-/** Answers every range with `response`. */
+/** Starts a server that returns `response` for every range request. */
 export async function startRangeServer(
   response: Partial<RangeResponse> = {},
 ): Promise<{ server: Server; port: number }> {

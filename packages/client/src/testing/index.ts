@@ -1,4 +1,4 @@
-/** A cluster in memory, for tests of packages that use the client. Not published. */
+/** An in-memory cluster for testing packages that use the client. Not published. */
 export { FakeNetwork, type FakeStream } from './fake-network.ts';
 export { type Fault, MiniCluster } from './mini-cluster.ts';
 export { VirtualClock } from './virtual-clock.ts';

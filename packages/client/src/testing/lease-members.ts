@@ -1,19 +1,16 @@
-/**
- * Members that renew leases, for tests of the client: with the TTL a test wants, late, not at all,
- * or no more.
- */
+/** Fake members that renew leases with a chosen TTL, and can delay or drop their responses. */
 import { LeaseKeepAliveRequest, LeaseKeepAliveResponse, ResponseHeader, Status } from '@quorate/proto';
 import type { FakeNetwork, FakeStream } from './fake-network.ts';
 import type { VirtualClock } from './virtual-clock.ts';
 
 export class LeaseMembers {
-  /** Seconds by lease; those that are missing have ended. */
+  /** TTL in seconds by lease id. A missing lease has expired. */
   readonly ttls: Map<bigint, number> = new Map();
-  /** Until when each lease lives, by the members' reckoning. */
+  /** Expiry time of each lease, as tracked by the members. */
   readonly expiryMs: Map<bigint, number> = new Map();
-  /** Members that take renewals and never answer. */
+  /** Members that accept renewals but never respond. */
   readonly mute: Set<string> = new Set();
-  /** How long an answer takes. */
+  /** Response delay in milliseconds. */
   delayMs = 0;
   readonly renewals: { readonly endpoint: string; readonly id: bigint; readonly atMs: number }[] = [];
   readonly #clock: VirtualClock;
@@ -28,7 +25,7 @@ export class LeaseMembers {
     return [...this.#streams];
   }
 
-  /** `id@time` of every renewal. */
+  /** Every renewal, formatted as `id@time`. */
   get log(): string[] {
     return this.renewals.map(({ id, atMs }) => `${id}@${Math.round(atMs)}`);
   }
@@ -57,7 +54,7 @@ export class LeaseMembers {
     };
   }
 
-  /** Seconds it was renewed for, 0 when it has ended. */
+  /** Renews a lease and returns its TTL, or 0 if it has expired. */
   #renew(id: bigint): number {
     const now = this.#clock.nowMs();
     if ((this.expiryMs.get(id) ?? Number.POSITIVE_INFINITY) <= now) this.ttls.delete(id);

@@ -1,7 +1,7 @@
 /**
- * A cluster in a few lines, for tests of recipes: keys with all their revisions, transactions,
- * leases and watches, served at every endpoint of a fake network at once. Writes can be made to
- * fail before or after they took effect. Tests end leases explicitly.
+ * A minimal fake cluster for testing recipes, with revisions, transactions, leases and watches. All
+ * endpoints share one state. Writes can be made to fail before or after they are applied. Leases
+ * expire only when a test ends them.
  */
 import { SeededRandom } from '@quorate/base';
 import {
@@ -59,14 +59,14 @@ export class MiniCluster {
   readonly clock: VirtualClock = new VirtualClock();
   readonly network: FakeNetwork;
   readonly watches: WatchMembers;
-  /** Asked for every write. */
+  /** Chooses the fault for each write. */
   fault: () => Fault = () => 'none';
   /** Called before every unary call is served. */
   beforeCall: (path: string) => void = () => {};
   onGrant: (lease: bigint, ttl: number) => void = () => {};
-  /** Seconds that a lease of `ttl` has left; tests that end leases know. */
+  /** Returns the remaining TTL of a lease in seconds. Tests that expire leases override it. */
   leftOf: (lease: bigint, ttl: number) => number = (_, ttl) => ttl;
-  /** Seconds by lease. */
+  /** TTL in seconds by lease id. */
   readonly leases: Map<bigint, number> = new Map();
   compactRevision = 0;
   readonly #endpoints = ['a:1', 'b:1', 'c:1'];
@@ -90,7 +90,7 @@ export class MiniCluster {
     return this.watches.revision;
   }
 
-  /** Keys and values now. */
+  /** The current keys and values. */
   get state(): Record<string, string> {
     return Object.fromEntries([...this.#now].map(([key, kv]) => [key, text(kv.value)]));
   }
@@ -105,7 +105,7 @@ export class MiniCluster {
     this.#write(() => this.#put(PutRequest.create({ key: Buffer.from(key), value: Buffer.from(value) })));
   }
 
-  /** Deletes its keys, as at its end; members have forgotten it. */
+  /** Expires a lease and deletes its keys. */
   endLease(id: bigint): void {
     this.leases.delete(id);
     this.#write(() => {
@@ -113,7 +113,7 @@ export class MiniCluster {
     });
   }
 
-  /** Deletes everything, also what was before. */
+  /** Deletes all keys and their history. */
   wipe(): void {
     this.#states.splice(2);
     this.compactRevision = 0;
@@ -189,7 +189,7 @@ export class MiniCluster {
     }
   }
 
-  /** All that `change` does is one revision, if it does anything. */
+  /** Commits the effects of `change`, if any, as one revision. */
   #write<T>(change: () => T): T {
     this.#draft = new Map(this.#now);
     this.#events = [];
@@ -268,7 +268,7 @@ export class MiniCluster {
     const kv = this.#draft.get(text(key)) ?? KeyValue.create();
     if (target === CompareCompareTarget.LEASE) return kv.lease === one.lease;
     if (target === CompareCompareTarget.VALUE) {
-      // As in etcd, no value is like another one, nor unlike it.
+      // As in etcd, a value comparison on a missing key is always false.
       return kv.version > 0 && kv.value.equals(one.value!) === (result === CompareCompareResult.EQUAL);
     }
     const actual =

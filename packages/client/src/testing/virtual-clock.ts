@@ -1,4 +1,4 @@
-/** The clock of this package's tests, which mostly ask how a promise ends. */
+/** A manual clock with a helper for awaiting the outcome of a promise. */
 import { ManualClock } from '@quorate/base/testing';
 
 export class VirtualClock extends ManualClock {
@@ -6,7 +6,7 @@ export class VirtualClock extends ManualClock {
     super(0);
   }
 
-  /** Lets time pass until `promise` settles, and returns what it settled to. */
+  /** Advances the clock until `promise` settles, and returns the result. */
   async outcome<T>(promise: Promise<T>): Promise<PromiseSettledResult<T>> {
     const outcome = Promise.allSettled([promise]);
     await this.settle(outcome);

@@ -1,6 +1,6 @@
 /**
- * Members that serve watches from one history, for tests of the client: they answer as etcd's do,
- * in fragments of any size, as far behind as a test wants, and break streams on request.
+ * Fake members that serve watches from a shared history, as etcd does. Tests control the fragment
+ * size, the lag of each member, and when streams break.
  */
 import {
   Event,
@@ -17,7 +17,7 @@ import type { FakeNetwork, FakeStream } from './fake-network.ts';
 interface ServedWatch {
   readonly id: bigint;
   readonly request: WatchCreateRequest;
-  /** The next revision to give. */
+  /** The next revision to send. */
   next: number;
 }
 
@@ -30,13 +30,13 @@ interface Served {
 export class WatchMembers {
   /** Every create request, in order. */
   readonly creates: { readonly endpoint: string; readonly request: WatchCreateRequest }[] = [];
-  /** How many events a fragment has at most; asked for every response. */
+  /** Returns the maximum number of events in the next fragment. */
   fragmentEvents: () => number = () => Number.POSITIVE_INFINITY;
-  /** Called before each response with events; true breaks the stream instead. */
+  /** Called before each response with events. Returning true breaks the stream instead. */
   breaks: () => boolean = () => false;
-  /** Refuse all watches so. */
+  /** If set, all watches are rejected with this reason. */
   refusal: string | undefined;
-  /** Members that apply nothing new. */
+  /** Lagging members, with the revision at which each has stopped. */
   readonly stalled: Map<string, number> = new Map();
   compactRevision = 0;
   clusterId = 1n;
@@ -56,12 +56,12 @@ export class WatchMembers {
     return [...this.#served].map(({ stream }) => stream);
   }
 
-  /** Watches that members know. */
+  /** Number of watches registered on the members. */
   get watchCount(): number {
     return [...this.#served].reduce((sum, { watches }) => sum + watches.size, 0);
   }
 
-  /** One revision: `-key` deletes. */
+  /** Commits one revision. A change of the form `-key` is a delete. */
   commit(...changes: readonly string[]): number {
     const events = changes.map((change) => {
       const isDelete = change.startsWith('-');
@@ -74,7 +74,7 @@ export class WatchMembers {
     return this.commitEvents(events);
   }
 
-  /** One revision, made elsewhere. */
+  /** Commits the given events as one revision. */
   commitEvents(events: readonly Event[]): number {
     this.#revision += 1;
     this.#history.set(this.#revision, events);
@@ -89,12 +89,12 @@ export class WatchMembers {
     }
   }
 
-  /** Has members give every watch once more what it was given since `revision`. */
+  /** Makes the members resend all events from `revision` on. */
   rewind(revision: number): void {
     for (const { watches } of this.#served) for (const watch of watches.values()) watch.next = revision;
   }
 
-  /** Breaks streams, all or those of one member. */
+  /** Breaks all streams, or only those of one member. */
   cut(endpoint?: string, details = 'Connection dropped'): void {
     for (const served of [...this.#served]) {
       if (endpoint !== undefined && served.stream.endpoint !== endpoint) continue;
@@ -103,7 +103,7 @@ export class WatchMembers {
     }
   }
 
-  /** The store is begun anew, as after its data were deleted. */
+  /** Resets the store, as if its data had been deleted. */
   wipe(): void {
     this.#revision = 1;
     this.compactRevision = 0;
@@ -111,7 +111,7 @@ export class WatchMembers {
     this.cut();
   }
 
-  /** Sends one watch a progress response. */
+  /** Sends every watch a progress notification. */
   notifyProgress(): void {
     for (const { stream, watches } of this.#served) {
       const header = this.#header(stream);
@@ -186,7 +186,7 @@ export class WatchMembers {
   }
 }
 
-/** Which of the keys the tests use a watch is about. */
+/** Returns true if the event's key is in the watched range. */
 function matches({ key, rangeEnd }: Pick<WatchCreateRequest, 'key' | 'rangeEnd'>, event: Event): boolean {
   if (rangeEnd.length === 0) return event.kv!.key.equals(key);
   const isBelow = (rangeEnd.length === 1 && rangeEnd[0] === 0) || Buffer.compare(event.kv!.key, rangeEnd) < 0;

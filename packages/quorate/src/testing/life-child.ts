@@ -1,10 +1,10 @@
 /**
- * A process for tests of how an embedded member with default options ages: a thousand keys are
- * updated all the time. Time is virtual and the disk is real: five minutes pass at once when the
- * updates of that time are on the disk.
+ * A child process for long-running tests of an embedded member with default options. It updates
+ * 1,000 keys continuously on a real disk, and advances the clock by five minutes whenever that
+ * period's updates are durable.
  *
- *   live DIRECTORY UPDATES MINUTES     prints a line for each day, and what the member took at most
- *   open DIRECTORY                     prints how long it takes to open it, and how many updates it remembers
+ * - `live DIRECTORY UPDATES MINUTES` prints one line per day, and the peak resource usage.
+ * - `open DIRECTORY` prints the startup time and the number of stored updates.
  */
 import { writeSync } from 'node:fs';
 import type { Backend } from '@quorate/backend';
@@ -17,15 +17,15 @@ const keys = Array.from({ length: 1_000 }, (_, i) => `counter/${i}`);
 const value = 'x'.repeat(100);
 const callers = 16;
 const putsPerTxn = 50;
-/** Minutes that pass at once. */
+/** Minutes by which the clock advances in one step. */
 const leapMinutes = 5;
 const minuteMs = 60_000;
 const minutesPerDay = 1_440;
 
-/** Figures by their names; test/support/embedded-life.ts tells what they are. */
+/** Measurements by name, as described in test/support/embedded-life.ts. */
 type Report = Readonly<Record<string, number>>;
 
-/** The machine's clock, which can be moved ahead at once, as after a machine was suspended. */
+/** The system clock with support for jumps, as after the host was suspended. */
 class LeapClock implements Clock {
   readonly #pending = new Set<{ readonly atMs: number; readonly fire: () => void }>();
   #aheadMs = 0;
@@ -84,7 +84,7 @@ async function live(dataDir: string, updates: number, minutes: number): Promise<
     const goal = Math.round((updates * minute) / minutes);
     refused += await update(db, done, goal);
     done = goal;
-    // A disk that is at work must not seem to hang.
+    // Wait for the disk first, so that the jump does not make it look stalled.
     await backend!.commit().durable;
     await nextTurn(clock);
     clock.leap(leapMinutes * minuteMs);
@@ -101,7 +101,7 @@ async function live(dataDir: string, updates: number, minutes: number): Promise<
   }
 }
 
-/** Makes the updates [from, to); returns how many were refused. */
+/** Performs the updates [from, to), and returns how many were rejected. */
 async function update(db: Quorate, from: number, to: number): Promise<number> {
   let next = from;
   let refused = 0;
