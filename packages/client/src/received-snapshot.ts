@@ -2,16 +2,16 @@
 import type { SnapshotResponse } from '@quorate/proto';
 import { hasTrailer, trailerBytes, trailerHash, trailerMismatch } from '@quorate/snapshot/trailer';
 
-/** What was received. */
+/** Metadata of a received snapshot. */
 export interface ReceivedSnapshot {
-  /** Of the stored schema, as the server said; empty for a server that does not say. */
+  /** Storage version reported by the server, or an empty string if it reports none. */
   readonly version: string;
   readonly sizeBytes: number;
 }
 
 /**
- * Hands the bytes of a backup to `write`, one piece at a time. The last piece, its SHA-256, is
- * written only when it fits: without it nobody takes the rest for a backup.
+ * Passes a snapshot to `write` chunk by chunk. The final chunk, the SHA-256, is written only if it
+ * matches, so that corrupt output cannot pass for a valid backup.
  */
 export async function receiveSnapshot(
   responses: AsyncIterable<SnapshotResponse>,
