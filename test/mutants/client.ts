@@ -39,7 +39,7 @@ export const client: readonly Mutant[] = [
     {
       id: 'watch-of-a-replaced-store',
       fault: 'A watch waits for ever for revisions that a restored store does not reach.',
-      from: 'else if (header.revision < newest.revision) this.#check.doubt(watch, newest.revision);',
+      from: 'else if (header.revision < newest.revision) this.#check.verify(watch, newest.revision);',
       to: '',
       test: 'packages/client/src/store-check.test.ts',
     },
@@ -48,8 +48,8 @@ export const client: readonly Mutant[] = [
     {
       id: 'lease-counted-from-the-answer',
       fault: 'A lease counts as alive for longer than its member counts, by the time that the answer took.',
-      from: 'this.#lives(sentMs + ttlMs);',
-      to: 'this.#lives(this.clock.nowMs() + ttlMs);',
+      from: 'this.#extendTo(sentMs + ttlMs);',
+      to: 'this.#extendTo(this.clock.nowMs() + ttlMs);',
     },
     {
       id: 'lease-survives-sleep',
@@ -82,7 +82,7 @@ export const client: readonly Mutant[] = [
     {
       id: 'silent-member-gets-calls',
       fault: 'Calls go on to a member that has not answered for long, and each waits for its time-out.',
-      from: 'if (now - (slot.unansweredSinceMs ?? now) > this.#options.dialTimeoutMs) this.silent(slot);',
+      from: 'if (now - (slot.pendingSinceMs ?? now) > this.#options.dialTimeoutMs) this.unresponsive(slot);',
       to: '',
     },
   ]),

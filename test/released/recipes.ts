@@ -1,6 +1,6 @@
 /**
- * All names that released versions of the ready parts exported (`quorate/queue` and the others):
- * this file does not compile when one is gone. A release adds those that are new in it.
+ * Every export of the recipes (`quorate/queue` and others) in any release. This file fails to
+ * compile if one is removed. Add new exports at each release.
  */
 export type { CacheOptions } from '@quorate/recipes/cache';
 export { Cache } from '@quorate/recipes/cache';

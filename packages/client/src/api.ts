@@ -9,7 +9,8 @@ import {
   Status,
   type StatusCode as StatusNumber,
 } from '@quorate/proto';
-import type { Caller, CallOptions } from './call.ts';
+import type { CallOptions } from './call-options.ts';
+import type { Caller } from './caller.ts';
 
 /** The type of a watch event: `event.type === EventType.PUT`. */
 export const EventType: { readonly PUT: 0; readonly DELETE: 1 } = EventEventType;
@@ -32,7 +33,7 @@ export type ResponseWithHeader<Response> = Response & { header: ResponseHeader }
 /**
  * Makes a unary call and types its response as having a header, which `Caller` fills in if missing.
  */
-export function ask<Request, Response>(
+export function invoke<Request, Response>(
   caller: Caller,
   method: MethodInfo<Request, Response, false, false>,
   request: Partial<Request>,

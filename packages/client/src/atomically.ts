@@ -6,7 +6,7 @@
 import { type Key, keyFromBytes, keyToBytes, unlessAborted } from '@quorate/base';
 import { type Compare, type KeyValue, PutRequest, RequestOp, type TxnResponse } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
-import { type CallOptions, callNames } from './call.ts';
+import { type CallOptions, callNames } from './call-options.ts';
 import type { RetryMode } from './call-retry.ts';
 import { checkNames, type OptionTable } from './check-options.ts';
 import type { Turn } from './conflict-turns.ts';
@@ -14,7 +14,7 @@ import { isCompacted } from './range-follower.ts';
 import type { PutOptions } from './ranges.ts';
 import type { Space } from './space.ts';
 import { type Limits, limitNames, within } from './time-limits.ts';
-import { checkTtl, underLeases } from './ttl-leases.ts';
+import { checkTtl, withTtlLeases } from './ttl-leases.ts';
 import { compare, op } from './txn.ts';
 import { jsonCodec, readValue, textCodec, type ValueCodec } from './value-codec.ts';
 
@@ -118,10 +118,10 @@ export async function atomically<T>(
     let turn: Turn | undefined;
     try {
       for (let known = await fetchAll(space, keys, reading); ; ) {
-        const attempt = new Run(space, { isolation, known, reading });
+        const attempt = new Attempt(space, { isolation, known, reading });
         const value = await attempt.try(body);
         if (value === 'stale') {
-          known = nothing;
+          known = emptySnapshot;
           continue;
         }
         const conflict = await attempt.commit(call);
@@ -155,10 +155,10 @@ interface Snapshot {
 }
 
 const noLeases: ReadonlyMap<number, bigint> = new Map();
-const nothing: Snapshot = { revision: 0, pairs: new Map() };
+const emptySnapshot: Snapshot = { revision: 0, pairs: new Map() };
 
 async function fetchAll(space: Space, keys: readonly Key[], call: CallOptions): Promise<Snapshot> {
-  if (keys.length === 0) return nothing;
+  if (keys.length === 0) return emptySnapshot;
   const response = await space.kv.txn({ success: keys.map((key) => op.get(keyToBytes(key))) }, call);
   return snapshotOf(keys, response);
 }
@@ -182,7 +182,7 @@ function opOf({ op, ttl }: Write, leases: ReadonlyMap<number, bigint>): RequestO
 }
 
 /** One attempt of a transaction. */
-class Run implements Atomic {
+class Attempt implements Atomic {
   readonly json: AtomicValues<unknown> = this.#valuesOf(jsonCodec);
   readonly text: AtomicValues<string> = this.#valuesOf(textCodec);
   readonly #space: Space;
@@ -202,7 +202,7 @@ class Run implements Atomic {
   /** The first read, which determines the revision of the others. */
   #first: Promise<unknown> | undefined;
   /** True once the callback has returned. */
-  #isOver = false;
+  #hasReturned = false;
   /**
    * True if a read of this attempt hit a compaction. The callback's own `compacted` errors are not
    * retried.
@@ -243,7 +243,7 @@ class Run implements Atomic {
   }
 
   put(key: Bytes, value: Bytes, options: AtomicPutOptions = {}): void {
-    this.#mustRun();
+    this.#checkActive();
     const { ttl, ...rest } = options;
     if (ttl !== undefined) checkTtl(ttl);
     if (ttl !== undefined && (rest.lease !== undefined || rest.ignoreLease === true))
@@ -252,20 +252,20 @@ class Run implements Atomic {
   }
 
   delete(key: Bytes): void {
-    this.#mustRun();
+    this.#checkActive();
     this.#writes.set(keyFromBytes(toBuffer(key)), { op: op.delete(key), value: undefined });
   }
 
   /** Commits the writes. Returns undefined on success, or the current read set after a conflict. */
   async commit(call: CallOptions): Promise<Snapshot | undefined> {
-    this.#isOver = true;
+    this.#hasReturned = true;
     const keys = [...this.#reads.keys()];
     if (keys.length === 0 && this.#writes.size === 0) return undefined;
     const ttls = new Set([...this.#writes.values()].flatMap(({ ttl }) => ttl ?? []));
     let response: TxnResponse;
     if (ttls.size === 0) response = await this.#send(keys, noLeases, call);
     else {
-      await underLeases(this.#space, ttls, call, async (leases) => {
+      await withTtlLeases(this.#space, ttls, call, async (leases) => {
         response = await this.#send(keys, leases, call);
         // A retry may have conflicted with its own first attempt, whose keys need the leases.
         return response.succeeded || call.retry === 'always';
@@ -282,8 +282,8 @@ class Run implements Atomic {
   }
 
   /** Rejects writes after the callback has returned, which would otherwise be silently lost. */
-  #mustRun(): void {
-    if (this.#isOver) throw new Error('write after the callback of atomically has returned: await each call');
+  #checkActive(): void {
+    if (this.#hasReturned) throw new Error('write after the callback of atomically has returned: await each call');
   }
 
   #valuesOf<Base>(codec: ValueCodec<Base>): AtomicValues<Base> {
@@ -296,7 +296,7 @@ class Run implements Atomic {
     };
   }
 
-  get #isOfOneRevision(): boolean {
+  get #readsOneRevision(): boolean {
     return this.#isolation === 'serializable' || this.#isolation === 'serializableSnapshot';
   }
 
@@ -319,18 +319,18 @@ class Run implements Atomic {
 
   async #fetch(key: Key): Promise<KeyValue | undefined> {
     if (this.#known.pairs.has(key)) return this.#known.pairs.get(key);
-    if (!this.#isOfOneRevision || this.#revision !== 0) return this.#ask(key);
+    if (!this.#readsOneRevision || this.#revision !== 0) return this.#get(key);
     if (this.#first !== undefined) {
       await this.#first;
-      return this.#ask(key);
+      return this.#get(key);
     }
-    const first = this.#ask(key);
+    const first = this.#get(key);
     this.#first = first;
     return first;
   }
 
-  async #ask(key: Key): Promise<KeyValue | undefined> {
-    const at = this.#isOfOneRevision ? { revision: this.#revision } : {};
+  async #get(key: Key): Promise<KeyValue | undefined> {
+    const at = this.#readsOneRevision ? { revision: this.#revision } : {};
     const { kvs, header } = await this.#space.kv.get(keyToBytes(key), at, this.#reading).catch((error: unknown) => {
       this.#wasCompacted ||= isCompacted(error);
       throw error;

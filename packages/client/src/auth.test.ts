@@ -14,7 +14,7 @@ const { roleGrantPermission, roleRevokePermission, userAdd } = services.auth.met
 
 function setup() {
   const { clock, network, client } = fakeClient(['a:1']);
-  network.behaviour.set('a:1', Buffer.alloc(0));
+  network.behavior.set('a:1', Buffer.alloc(0));
   const requests = ({ path }: AnyMethod): Buffer[] =>
     network.seen.filter((seen) => seen.path === path).map(({ request }) => request);
   return { clock, network, auth: client.auth, requests };
@@ -64,10 +64,10 @@ test('creates a user with or without a password', async () => {
 
 test('keeps the connection to a member that denies a request', async () => {
   const { clock, auth, network } = setup();
-  network.behaviour.set('a:1', { status: Status.PERMISSION_DENIED, details: 'etcdserver: permission denied' });
+  network.behavior.set('a:1', { status: Status.PERMISSION_DENIED, details: 'etcdserver: permission denied' });
   for (let i = 0; i < 3; i += 1) {
     expect(await clock.outcome(auth.status())).toMatchObject({ reason: { code: 'permissionDenied' } });
     clock.skip(10_000);
   }
-  expect(network.dialled).toEqual(['a:1']);
+  expect(network.dialed).toEqual(['a:1']);
 });

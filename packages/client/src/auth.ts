@@ -19,9 +19,10 @@ import {
   PermissionType,
   services,
 } from '@quorate/proto';
-import { ask, type ResponseWithHeader } from './api.ts';
+import { invoke, type ResponseWithHeader } from './api.ts';
 import type { Bytes } from './bytes.ts';
-import type { Caller, CallOptions } from './call.ts';
+import type { CallOptions } from './call-options.ts';
+import type { Caller } from './caller.ts';
 import { checkOnly } from './check-options.ts';
 import { type KeyRange, keyRange, numberOf, rangeNames } from './ranges.ts';
 
@@ -52,17 +53,17 @@ export class Auth {
 
   /** Enables authentication. Requires a user `root` with the role `root`. */
   enable(call?: CallOptions): Promise<ResponseWithHeader<AuthEnableResponse>> {
-    return ask(this.#caller, methods.authEnable, {}, call);
+    return invoke(this.#caller, methods.authEnable, {}, call);
   }
 
   /** Disables authentication, which gives every client full access. */
   disable(call?: CallOptions): Promise<ResponseWithHeader<AuthDisableResponse>> {
-    return ask(this.#caller, methods.authDisable, {}, call);
+    return invoke(this.#caller, methods.authDisable, {}, call);
   }
 
   /** Returns whether authentication is enabled, and the auth revision. */
   status(call?: CallOptions): Promise<ResponseWithHeader<AuthStatusResponse>> {
-    return ask(this.#caller, methods.authStatus, {}, call);
+    return invoke(this.#caller, methods.authStatus, {}, call);
   }
 
   /**
@@ -71,22 +72,22 @@ export class Auth {
    */
   userAdd(name: string, password?: string, call?: CallOptions): Promise<ResponseWithHeader<AuthUserAddResponse>> {
     const options = { noPassword: password === undefined };
-    return ask(this.#caller, methods.userAdd, { name, password: password ?? '', options }, call);
+    return invoke(this.#caller, methods.userAdd, { name, password: password ?? '', options }, call);
   }
 
   /** Deletes a user. */
   userDelete(name: string, call?: CallOptions): Promise<ResponseWithHeader<AuthUserDeleteResponse>> {
-    return ask(this.#caller, methods.userDelete, { name }, call);
+    return invoke(this.#caller, methods.userDelete, { name }, call);
   }
 
   /** Lists the roles of a user. */
   userGet(name: string, call?: CallOptions): Promise<ResponseWithHeader<AuthUserGetResponse>> {
-    return ask(this.#caller, methods.userGet, { name }, call);
+    return invoke(this.#caller, methods.userGet, { name }, call);
   }
 
   /** Lists the names of all users. */
   userList(call?: CallOptions): Promise<ResponseWithHeader<AuthUserListResponse>> {
-    return ask(this.#caller, methods.userList, {}, call);
+    return invoke(this.#caller, methods.userList, {}, call);
   }
 
   /** Changes a user's password. The user has to log in again. */
@@ -95,7 +96,7 @@ export class Auth {
     password: string,
     call?: CallOptions,
   ): Promise<ResponseWithHeader<AuthUserChangePasswordResponse>> {
-    return ask(this.#caller, methods.userChangePassword, { name, password }, call);
+    return invoke(this.#caller, methods.userChangePassword, { name, password }, call);
   }
 
   /** Grants a role to a user. */
@@ -104,7 +105,7 @@ export class Auth {
     role: string,
     call?: CallOptions,
   ): Promise<ResponseWithHeader<AuthUserGrantRoleResponse>> {
-    return ask(this.#caller, methods.userGrantRole, { user, role }, call);
+    return invoke(this.#caller, methods.userGrantRole, { user, role }, call);
   }
 
   /** Revokes a role from a user. */
@@ -113,27 +114,27 @@ export class Auth {
     role: string,
     call?: CallOptions,
   ): Promise<ResponseWithHeader<AuthUserRevokeRoleResponse>> {
-    return ask(this.#caller, methods.userRevokeRole, { name, role }, call);
+    return invoke(this.#caller, methods.userRevokeRole, { name, role }, call);
   }
 
   /** Adds a role with no permissions. */
   roleAdd(name: string, call?: CallOptions): Promise<ResponseWithHeader<AuthRoleAddResponse>> {
-    return ask(this.#caller, methods.roleAdd, { name }, call);
+    return invoke(this.#caller, methods.roleAdd, { name }, call);
   }
 
   /** Deletes a role and revokes it from all users. */
   roleDelete(role: string, call?: CallOptions): Promise<ResponseWithHeader<AuthRoleDeleteResponse>> {
-    return ask(this.#caller, methods.roleDelete, { role }, call);
+    return invoke(this.#caller, methods.roleDelete, { role }, call);
   }
 
   /** Lists the permissions of a role. */
   roleGet(role: string, call?: CallOptions): Promise<ResponseWithHeader<AuthRoleGetResponse>> {
-    return ask(this.#caller, methods.roleGet, { role }, call);
+    return invoke(this.#caller, methods.roleGet, { role }, call);
   }
 
   /** Lists the names of all roles. */
   roleList(call?: CallOptions): Promise<ResponseWithHeader<AuthRoleListResponse>> {
-    return ask(this.#caller, methods.roleList, {}, call);
+    return invoke(this.#caller, methods.roleList, {}, call);
   }
 
   /**
@@ -149,7 +150,7 @@ export class Auth {
   ): Promise<ResponseWithHeader<AuthRoleGrantPermissionResponse>> {
     checkOnly('roleGrantPermission', range, rangeNames);
     const perm = { permType: numberOf('access', access, PermissionType), rangeEnd: noEnd, ...keyRange(key, range) };
-    return ask(this.#caller, methods.roleGrantPermission, { name, perm }, call);
+    return invoke(this.#caller, methods.roleGrantPermission, { name, perm }, call);
   }
 
   /** Revokes a role's permission on exactly this key or range. */
@@ -160,7 +161,7 @@ export class Auth {
     call?: CallOptions,
   ): Promise<ResponseWithHeader<AuthRoleRevokePermissionResponse>> {
     checkOnly('roleRevokePermission', range, rangeNames);
-    return ask(this.#caller, methods.roleRevokePermission, { role, ...keyRange(key, range) }, call);
+    return invoke(this.#caller, methods.roleRevokePermission, { role, ...keyRange(key, range) }, call);
   }
 }
 

@@ -4,19 +4,19 @@
  * keep-alives learn of it.
  */
 import { type MethodInfo, Status } from '@quorate/proto';
-import type { BidiCall } from './call.ts';
+import type { BidiCall } from './caller.ts';
 import { withStack } from './caller-stack.ts';
 import type { BidiStream } from './channel.ts';
 import type { EndpointPool, Slot } from './endpoint-pool.ts';
-import { ClosedError, isLate, publicError, RpcError } from './errors.ts';
-import type { Claim, Identity } from './login.ts';
+import { ClosedError, isTimeout, publicError, RpcError } from './errors.ts';
+import type { Credentials, Identity } from './login.ts';
 
 type Bidi<Request, Response> = MethodInfo<Request, Response, true, true>;
 
 /** An open stream, its endpoint, and the reason if it was interrupted. */
 interface Opened {
   readonly slot: Slot;
-  readonly claim: Claim;
+  readonly credentials: Credentials;
   readonly stream: BidiStream;
   readonly end: (reason: unknown) => void;
   brokenBy: unknown;
@@ -37,24 +37,24 @@ export class BidiStreams {
   /** Takes ownership of a stream that was just opened on `slot`. */
   adopt<Request, Response>(
     method: Bidi<Request, Response>,
-    { slot, claim, stream }: Pick<Opened, 'slot' | 'claim' | 'stream'>,
+    { slot, credentials, stream }: Pick<Opened, 'slot' | 'credentials' | 'stream'>,
   ): BidiCall<Request, Response> {
-    const opened: Opened = { slot, claim, stream, brokenBy: undefined, end: (reason) => breakOff(opened, reason) };
+    const opened: Opened = { slot, credentials, stream, brokenBy: undefined, end: (reason) => interrupt(opened, reason) };
     this.#open.add(stream);
     slot.streams.add(opened.end);
     return {
       endpoint: slot.endpoint.text,
       responses: this.#responses(method, opened),
       send: (request) => stream.send(method.request.encode(method.request.create(request))),
-      cancel: (blame) => {
+      cancel: (failure) => {
         this.#forget(opened);
         stream.cancel();
-        if (isLate(blame)) this.#pool.silent(slot);
-        else if (blame !== undefined) this.#pool.failed(slot, blame);
+        if (isTimeout(failure)) this.#pool.unresponsive(slot);
+        else if (failure !== undefined) this.#pool.failed(slot, failure);
       },
-      refused: (refusal) => {
-        const isStale = this.#identity.isStale(claim, refusal);
-        if (isStale) opened.end(tokenEnded(slot.endpoint.text));
+      refused: (rejection) => {
+        const isStale = this.#identity.isStale(credentials, rejection);
+        if (isStale) opened.end(tokenExpired(slot.endpoint.text));
         return isStale;
       },
     };
@@ -70,19 +70,19 @@ export class BidiStreams {
     method: Bidi<Request, Response>,
     opened: Opened,
   ): AsyncGenerator<Response, void, undefined> {
-    const { slot, claim, stream } = opened;
+    const { slot, credentials, stream } = opened;
     try {
       for await (const bytes of stream.responses) {
-        this.#pool.worked(slot);
+        this.#pool.succeeded(slot);
         try {
           yield method.response.decode(bytes);
         } finally {
           // The token was valid unless the reader found an auth error in the response.
-          if (opened.brokenBy === undefined) this.#identity.accepted(claim);
+          if (opened.brokenBy === undefined) this.#identity.accepted(credentials);
         }
       }
     } catch (failure) {
-      if (this.#identity.isStale(claim, failure)) throw tokenEnded(slot.endpoint.text);
+      if (this.#identity.isStale(credentials, failure)) throw tokenExpired(slot.endpoint.text);
       if (isConnectionLost(failure)) this.#pool.failed(slot, failure);
       throw withStack(publicError(failure));
     } finally {
@@ -99,13 +99,13 @@ export class BidiStreams {
 }
 
 /** Interrupts a stream so that its owner can resume on another endpoint. */
-function breakOff(opened: Opened, reason: unknown): void {
+function interrupt(opened: Opened, reason: unknown): void {
   opened.brokenBy = reason;
   opened.stream.cancel();
 }
 
 /** A retryable error: the stream can be reopened immediately with a new token. */
-function tokenEnded(endpoint: string): RpcError {
+function tokenExpired(endpoint: string): RpcError {
   return new RpcError({ status: Status.UNAVAILABLE, details: 'the auth token has expired', endpoint, sent: true });
 }
 

@@ -1,6 +1,6 @@
 import { type AnyMethod, Status, services } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
-import { isRead, mayRepeat } from './call-retry.ts';
+import { isRead, isRetryable } from './call-retry.ts';
 import { RpcError } from './errors.ts';
 import { compare, op } from './txn.ts';
 
@@ -57,23 +57,23 @@ describe('mayRepeat', () => {
   const read = { mode: 'safe', isRead: true } as const;
 
   test('retries a write only if it was not sent', () => {
-    expect(mayRepeat(failed(Status.UNAVAILABLE, false), write)).toBe(true);
-    expect(mayRepeat(failed(Status.UNAVAILABLE, true), write)).toBe(false);
+    expect(isRetryable(failed(Status.UNAVAILABLE, false), write)).toBe(true);
+    expect(isRetryable(failed(Status.UNAVAILABLE, true), write)).toBe(false);
   });
 
   test('retries a read whenever the member is unavailable', () => {
-    expect(mayRepeat(failed(Status.UNAVAILABLE, true), read)).toBe(true);
+    expect(isRetryable(failed(Status.UNAVAILABLE, true), read)).toBe(true);
   });
 
   test('retry "always" retries sent writes, and "never" disables retries', () => {
-    expect(mayRepeat(failed(Status.UNAVAILABLE, true), { mode: 'always', isRead: false })).toBe(true);
-    expect(mayRepeat(failed(Status.UNAVAILABLE, false), { mode: 'never', isRead: true })).toBe(false);
+    expect(isRetryable(failed(Status.UNAVAILABLE, true), { mode: 'always', isRead: false })).toBe(true);
+    expect(isRetryable(failed(Status.UNAVAILABLE, false), { mode: 'never', isRead: true })).toBe(false);
   });
 
   test('does not retry an error returned by a member', () => {
     for (const status of Object.values(Status).filter((code) => code !== Status.UNAVAILABLE)) {
-      expect(mayRepeat(failed(status, true), { mode: 'always', isRead: true })).toBe(false);
+      expect(isRetryable(failed(status, true), { mode: 'always', isRead: true })).toBe(false);
     }
-    expect(mayRepeat(new Error('decode'), read)).toBe(false);
+    expect(isRetryable(new Error('decode'), read)).toBe(false);
   });
 });

@@ -33,7 +33,7 @@ export function isRead({ effect, path }: AnyMethod, request: unknown): boolean {
 }
 
 /** Returns true if the call may be retried. Only UNAVAILABLE errors are retryable. */
-export function mayRepeat(failure: unknown, call: { mode: RetryMode; isRead: boolean }): boolean {
+export function isRetryable(failure: unknown, call: { mode: RetryMode; isRead: boolean }): boolean {
   // An embedded member fails with a KvError, and a remote one with an RpcError.
   if (!(failure instanceof RpcError || failure instanceof KvError)) return false;
   if (failure.status !== Status.UNAVAILABLE || call.mode === 'never') return false;
@@ -42,7 +42,7 @@ export function mayRepeat(failure: unknown, call: { mode: RetryMode; isRead: boo
 }
 
 /** A learner rejects requests for voters without executing them, so another member can be tried. */
-export function isRefusedByLearner(failure: unknown): boolean {
+export function isRejectedByLearner(failure: unknown): boolean {
   return failure instanceof RpcError && kvErrorCodeOf(failure.details) === 'learner';
 }
 

@@ -2,18 +2,18 @@
 import type { Clock } from '@quorate/base';
 import { KvError, type MethodInfo, ResponseHeader, Status, services } from '@quorate/proto';
 import { BidiStreams, isConnectionLost } from './bidi.ts';
-import { type BidiCall, type Caller, type CallOptions, callNames } from './call.ts';
-import { isRead, isRefusedByLearner, mayRepeat, type RetryMode } from './call-retry.ts';
+import { type CallOptions, callNames } from './call-options.ts';
+import type { BidiCall, Caller } from './caller.ts';
+import { isRead, isRejectedByLearner, isRetryable, type RetryMode } from './call-retry.ts';
 import { withStack } from './caller-stack.ts';
 import type { Attempt } from './channel.ts';
 import { checkNames } from './check-options.ts';
 import type { ClientOptions } from './client-options.ts';
 import { Turns } from './conflict-turns.ts';
 import { parseEndpoint } from './endpoint.ts';
-import { EndpointPool, type Patience, type Slot } from './endpoint-pool.ts';
-import { ClosedError, deadlineError, endedByMember, errorText, isLate, publicError, RpcError } from './errors.ts';
-import { type Claim, Identity, nobody } from './login.ts';
-import { explainOutage, statusPath } from './outage.ts';
+import { EndpointPool, type WaitLimits, type Slot } from './endpoint-pool.ts';
+import { ClosedError, deadlineError, endedByMember, errorText, isTimeout, publicError, RpcError } from './errors.ts';
+import { type Credentials, Identity, anonymous } from './login.ts';
 import { systemClock, systemRandom } from './system.ts';
 import type { Limits } from './time-limits.ts';
 import { defaultTransport } from './transport.ts';
@@ -26,20 +26,21 @@ const reachMaxMs = 10_000;
 /** Maximum time spent diagnosing a timeout. */
 const explainMaxMs = 250;
 const { authenticate } = services.auth.methods;
+const memberStatus = services.maintenance.methods.status;
 
 /** State shared by all attempts of a call. */
 interface Call {
   readonly path: string;
   readonly bytes: Buffer;
   readonly options: CallOptions;
-  readonly patience: Patience;
+  readonly waitLimits: WaitLimits;
   readonly only: Slot | undefined;
   readonly mode: RetryMode;
   readonly isRead: boolean;
 }
 
 /** Makes one attempt of a call. */
-type Ask<Answer> = (slot: Slot, call: Call, attempt: Attempt) => Promise<Answer>;
+type SendAttempt<Reply> = (slot: Slot, call: Call, attempt: Attempt) => Promise<Reply>;
 
 /** Runs the calls of one client. */
 export class Calls implements Caller {
@@ -96,9 +97,9 @@ export class Calls implements Caller {
     request: Partial<Request>,
     options: CallOptions = {},
   ): Promise<Response> {
-    const ask = method.requestStream ? firstAnswer : onlyAnswer;
+    const send = method.requestStream ? sendStreaming : sendUnary;
     const read = (bytes: Buffer): Response => withHeader(method.response.decode(bytes));
-    return this.#repeat(() => this.#start(method, request, options), ask, read);
+    return this.#withRetries(() => this.#start(method, request, options), send, read);
   }
 
   async *serverStream<Request, Response>(
@@ -107,13 +108,13 @@ export class Calls implements Caller {
     options: CallOptions = {},
   ): AsyncGenerator<Response, void, undefined> {
     const start = (): Call => this.#start(method, request, options);
-    const { answers, first } = await this.#repeat(start, beginStream, (begun) => begun);
+    const { messages, first } = await this.#withRetries(start, beginStream, (begun) => begun);
     try {
-      for (let next = first; next.done !== true; next = await answers.next()) yield method.response.decode(next.value);
+      for (let next = first; next.done !== true; next = await messages.next()) yield method.response.decode(next.value);
     } catch (failure) {
       throw withStack(publicError(failure));
     } finally {
-      await answers.return?.();
+      await messages.return?.();
     }
   }
 
@@ -122,12 +123,12 @@ export class Calls implements Caller {
     options: CallOptions = {},
   ): Promise<BidiCall<Request, Response>> {
     // The default timeout does not apply: only the stream's owner knows how long to wait.
-    const { patience, only } = this.#terms(options, options.timeoutMs ?? Number.POSITIVE_INFINITY);
+    const { waitLimits, only } = this.#routing(options, options.timeoutMs ?? Number.POSITIVE_INFINITY);
     options.signal?.throwIfAborted();
-    const claim = this.#identity.claim ?? (await this.#logIn({ patience }));
-    const slot = this.#pool.ready(only) ?? (await this.#acquire({ patience, only }));
-    const stream = slot.channel!.bidiStream(method.path, this.#attempt({ options, patience }, claim));
-    return this.#streams.adopt(method, { slot, claim, stream });
+    const credentials = this.#identity.credentials ?? (await this.#logIn({ waitLimits }));
+    const slot = this.#pool.ready(only) ?? (await this.#acquire({ waitLimits, only }));
+    const stream = slot.channel!.bidiStream(method.path, this.#attempt({ options, waitLimits }, credentials));
+    return this.#streams.adopt(method, { slot, credentials, stream });
   }
 
   close(): void {
@@ -136,34 +137,34 @@ export class Calls implements Caller {
   }
 
   /** Makes attempts until one succeeds or the failure is not retryable. */
-  async #repeat<Answer, Result>(
+  async #withRetries<Reply, Result>(
     start: () => Call,
-    ask: Ask<Answer>,
-    read: (answer: Answer) => Result,
+    send: SendAttempt<Reply>,
+    read: (reply: Reply) => Result,
   ): Promise<Result> {
     const call = start();
     let wasSent = false;
     try {
       for (let attempt = 1; ; attempt += 1) {
-        const claim = this.#claimOf(call) ?? (await this.#logIn(call));
+        const credentials = this.#credentialsOf(call) ?? (await this.#logIn(call));
         const slot = this.#pool.ready(call.only) ?? (await this.#acquire(call));
         const sentMs = this.clock.nowMs();
         try {
-          const answer = await ask(slot, call, this.#attempt(call, claim));
-          this.#pool.worked(slot);
-          this.#identity.accepted(claim);
-          return read(answer);
+          const reply = await send(slot, call, this.#attempt(call, credentials));
+          this.#pool.succeeded(slot);
+          this.#identity.accepted(credentials);
+          return read(reply);
         } catch (failure) {
-          if (isLate(failure)) {
-            if ((slot.unansweredSinceMs ?? sentMs + 1) <= sentMs) this.#pool.silent(slot);
+          if (isTimeout(failure)) {
+            if ((slot.pendingSinceMs ?? sentMs + 1) <= sentMs) this.#pool.unresponsive(slot);
             throw withStack(await this.#explain(failure as RpcError, { call, tookMs: this.clock.nowMs() - sentMs }));
           }
-          if (isAnswer(failure)) this.#pool.worked(slot);
-          if (attempt < attemptsMax && this.#identity.isStale(claim, failure)) continue;
-          const isLast = attempt >= attemptsMax && call.patience.isEndless !== true;
-          const isForAnother = this.#pool.endpoints.length > 1 && call.mode !== 'never' && isRefusedByLearner(failure);
-          if (isLast || !(isForAnother || mayRepeat(failure, call))) throw withStack(publicError(failure));
-          wasSent ||= !call.isRead && !isForAnother && !(failure instanceof RpcError && !failure.sent);
+          if (isErrorResponse(failure)) this.#pool.succeeded(slot);
+          if (attempt < attemptsMax && this.#identity.isStale(credentials, failure)) continue;
+          const isLast = attempt >= attemptsMax && call.waitLimits.isUnbounded !== true;
+          const needsVoter = this.#pool.endpoints.length > 1 && call.mode !== 'never' && isRejectedByLearner(failure);
+          if (isLast || !(needsVoter || isRetryable(failure, call))) throw withStack(publicError(failure));
+          wasSent ||= !call.isRead && !needsVoter && !(failure instanceof RpcError && !failure.sent);
           this.#pool.failed(slot, failure);
           this.#logger?.debug('retrying a call', { path: call.path, endpoint: slot.endpoint.text, attempt });
         }
@@ -178,7 +179,7 @@ export class Calls implements Caller {
     request: Partial<Request>,
     options: CallOptions,
   ): Call {
-    const terms = this.#terms(options, options.timeoutMs ?? this.#timeoutMs);
+    const routing = this.#routing(options, options.timeoutMs ?? this.#timeoutMs);
     options.signal?.throwIfAborted();
     const message = method.request.create(request);
     const bytes = method.request.encode(message);
@@ -187,21 +188,21 @@ export class Calls implements Caller {
       path: method.path,
       bytes,
       options,
-      ...terms,
+      ...routing,
       mode: options.retry ?? 'safe',
       isRead: isRead(method, message),
     };
   }
 
-  #terms(options: CallOptions, timeoutMs: number | undefined): Pick<Call, 'patience' | 'only'> {
+  #routing(options: CallOptions, timeoutMs: number | undefined): Pick<Call, 'waitLimits' | 'only'> {
     checkNames('a call', options, callNames);
     const now = this.clock.nowMs();
     return {
-      patience: {
+      waitLimits: {
         deadlineMs:
           timeoutMs === undefined || timeoutMs === Number.POSITIVE_INFINITY ? undefined : now + Number(timeoutMs),
         reachByMs: timeoutMs === undefined ? now + reachMaxMs : undefined,
-        isEndless: options.timeoutMs === Number.POSITIVE_INFINITY,
+        isUnbounded: options.timeoutMs === Number.POSITIVE_INFINITY,
         signal: options.signal,
       },
       only: options.endpoint === undefined ? undefined : this.#pool.slotOf(parseEndpoint(options.endpoint)),
@@ -209,13 +210,13 @@ export class Calls implements Caller {
   }
 
   /** Returns the credentials for the call, or undefined if the client has to log in first. */
-  #claimOf({ path }: Call): Claim | undefined {
-    return path === authenticate.path ? nobody : this.#identity.claim;
+  #credentialsOf({ path }: Call): Credentials | undefined {
+    return path === authenticate.path ? anonymous : this.#identity.credentials;
   }
 
-  #logIn({ patience: { deadlineMs, reachByMs, signal } }: Pick<Call, 'patience'>): Promise<Claim> {
-    const endless = reachByMs === undefined ? Number.POSITIVE_INFINITY : undefined;
-    const timeoutMs = deadlineMs === undefined ? endless : Math.max(deadlineMs - this.clock.nowMs(), 0);
+  #logIn({ waitLimits: { deadlineMs, reachByMs, signal } }: Pick<Call, 'waitLimits'>): Promise<Credentials> {
+    const unbounded = reachByMs === undefined ? Number.POSITIVE_INFINITY : undefined;
+    const timeoutMs = deadlineMs === undefined ? unbounded : Math.max(deadlineMs - this.clock.nowMs(), 0);
     return this.#identity.find({ timeoutMs, signal });
   }
 
@@ -229,9 +230,9 @@ export class Calls implements Caller {
     }
   }
 
-  async #acquire({ only, patience }: Pick<Call, 'patience' | 'only'>): Promise<Slot> {
+  async #acquire({ only, waitLimits }: Pick<Call, 'waitLimits' | 'only'>): Promise<Slot> {
     try {
-      return await this.#pool.acquire(only, patience);
+      return await this.#pool.acquire(only, waitLimits);
     } catch (error) {
       throw withStack(publicError(error));
     }
@@ -242,7 +243,7 @@ export class Calls implements Caller {
    */
   async #explain(failure: RpcError, { call, tookMs }: { call: Call; tookMs: number }): Promise<RpcError> {
     // Status requests need a login.
-    if (call.path === statusPath || this.#identity.claim === undefined) return failure;
+    if (call.path === memberStatus.path || this.#identity.credentials === undefined) return failure;
     const timeoutMs = Math.min(tookMs / 10, explainMaxMs);
     const endpoints = call.only === undefined ? this.endpoints : [call.only.endpoint.text];
     this.#explanation ??= explainOutage(this, endpoints, timeoutMs).finally(() => {
@@ -252,48 +253,48 @@ export class Calls implements Caller {
     return deadlineError({ endpoint, sent, cause: failure.cause, explanation: await this.#explanation });
   }
 
-  #attempt({ options, patience }: Pick<Call, 'options' | 'patience'>, claim: Claim): Attempt {
-    const { deadlineMs } = patience;
+  #attempt({ options, waitLimits }: Pick<Call, 'options' | 'waitLimits'>, credentials: Credentials): Attempt {
+    const { deadlineMs } = waitLimits;
     return {
       timeoutMs: deadlineMs === undefined ? undefined : Math.max(deadlineMs - this.clock.nowMs(), 0),
       signal: options.signal,
-      metadata: options.requireLeader === true ? { ...claim, hasleader: 'true' } : claim,
+      metadata: options.requireLeader === true ? { ...credentials, hasleader: 'true' } : credentials,
     };
   }
 }
 
 /** Fills in a missing header with default values, as protobuf does for other missing fields. */
 function withHeader<Response>(response: Response): Response {
-  const answer = response as { header?: ResponseHeader | undefined };
-  if (answer.header === undefined && 'header' in answer) answer.header = ResponseHeader.create();
+  const reply = response as { header?: ResponseHeader | undefined };
+  if (reply.header === undefined && 'header' in reply) reply.header = ResponseHeader.create();
   return response;
 }
 
-const onlyAnswer: Ask<Buffer> = ({ channel }, { path, bytes }, attempt) => channel!.unary(path, bytes, attempt);
+const sendUnary: SendAttempt<Buffer> = ({ channel }, { path, bytes }, attempt) => channel!.unary(path, bytes, attempt);
 
 /** Sends one request on a bidirectional stream and returns the first response. */
-const firstAnswer: Ask<Buffer> = async ({ channel, endpoint }, { path, bytes }, attempt) => {
+const sendStreaming: SendAttempt<Buffer> = async ({ channel, endpoint }, { path, bytes }, attempt) => {
   const stream = channel!.bidiStream(path, attempt);
   stream.send(bytes);
-  for await (const answer of stream.responses) return answer;
+  for await (const reply of stream.responses) return reply;
   throw endedByMember(endpoint.text);
 };
 
 /**
  * Resolves with the first message. Until it arrives, the stream can be retried on another endpoint.
  */
-const beginStream: Ask<{ answers: AsyncIterator<Buffer>; first: IteratorResult<Buffer> }> = async (
+const beginStream: SendAttempt<{ messages: AsyncIterator<Buffer>; first: IteratorResult<Buffer> }> = async (
   { channel },
   { path, bytes },
   attempt,
 ) => {
-  const answers = channel!.serverStream(path, bytes, attempt)[Symbol.asyncIterator]();
-  return { answers, first: await answers.next() };
+  const messages = channel!.serverStream(path, bytes, attempt)[Symbol.asyncIterator]();
+  return { messages, first: await messages.next() };
 };
 
 /** Returns true for an error response, which shows that the member is reachable. */
-function isAnswer(failure: unknown): boolean {
-  return failure instanceof RpcError && failure.sent && !isConnectionLost(failure) && !isLate(failure);
+function isErrorResponse(failure: unknown): boolean {
+  return failure instanceof RpcError && failure.sent && !isConnectionLost(failure) && !isTimeout(failure);
 }
 
 /** Marks the last error of a write as sent, because an earlier attempt may have taken effect. */
@@ -307,4 +308,22 @@ function asSent(error: unknown): unknown {
 function tooLarge(sizeBytes: number, maxBytes: number): RpcError {
   const details = `trying to send message larger than max (${sizeBytes} vs. ${maxBytes})`;
   return new RpcError({ status: Status.RESOURCE_EXHAUSTED, details, endpoint: '', sent: false });
+}
+
+/** Queries the status of each endpoint and returns a one-line summary. Never rejects. */
+async function explainOutage(caller: Caller, endpoints: readonly string[], timeoutMs: number): Promise<string> {
+  const leaders = new Set<boolean>();
+  const found = await Promise.all(
+    endpoints.map(async (endpoint) => {
+      try {
+        const { leader } = await caller.unary(memberStatus, {}, { endpoint, timeoutMs, retry: 'never' });
+        leaders.add(leader !== 0n);
+        return `${endpoint} is reachable${leader === 0n ? ' but has no leader' : ''}`;
+      } catch (error) {
+        return `${endpoint} is unreachable (${error instanceof RpcError ? error.details : String(error)})`;
+      }
+    }),
+  );
+  const isLeaderless = leaders.has(false) && !leaders.has(true);
+  return `${isLeaderless ? 'the cluster has no leader; ' : ''}${found.join(', ')}`;
 }

@@ -24,7 +24,7 @@ type AnyOptions = Readonly<Record<string, unknown>>;
  * with other functions.
  */
 export function checkNames(what: string, options: object, known: AnyOptions, elsewhere?: AnyOptions): void {
-  if (!isObject(options)) throw noObject(what, options);
+  if (!isObject(options)) throw notAnObject(what, options);
   for (const name in options) {
     const kind = known[name];
     if (kind !== undefined) {
@@ -33,12 +33,12 @@ export function checkNames(what: string, options: object, known: AnyOptions, els
       if (kind === 'number' && value !== Number.POSITIVE_INFINITY) checkNumber(name, value);
       else if (kind === 'flag') checkFlag(name, value);
       else if (kind === 'signal') acceptSignal(name, value);
-      else if (Array.isArray(kind)) checkWord(name, value, kind);
+      else if (Array.isArray(kind)) checkEnum(name, value, kind);
       continue;
     }
-    const meant = Object.keys(known).find((one) => isMeant(plain(name), plain(one)));
-    if (meant !== undefined)
-      throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it is called ${meant}`);
+    const intended = Object.keys(known).find((one) => isMisspelling(normalize(name), normalize(one)));
+    if (intended !== undefined)
+      throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it is called ${intended}`);
     if (elsewhere !== undefined && name in elsewhere)
       throw new TypeError(`${what} has no option ${JSON.stringify(name)}; it has ${Object.keys(known).join(', ')}`);
   }
@@ -46,7 +46,7 @@ export function checkNames(what: string, options: object, known: AnyOptions, els
 
 /** Like {@link checkNames}, but rejects all unknown options. */
 export function checkOnly(what: string, options: unknown, known: AnyOptions): void {
-  if (!isObject(options)) throw noObject(what, options);
+  if (!isObject(options)) throw notAnObject(what, options);
   checkNames(what, options, known, options as AnyOptions);
 }
 
@@ -77,7 +77,7 @@ function checkFlag(name: string, value: unknown): void {
   throw new TypeError(`${name} must be true or false, not ${inspect(value)}`);
 }
 
-function checkWord(name: string, value: unknown, words: readonly string[]): void {
+function checkEnum(name: string, value: unknown, words: readonly string[]): void {
   if (isAbsent(value) || words.includes(value as string)) return;
   throw new TypeError(`${name} must be one of ${words.join(', ')}, not ${inspect(value)}`);
 }
@@ -114,7 +114,7 @@ export function idOf(name: string, id: unknown): bigint {
   throw new TypeError(`${name} must be a bigint, such as 5n, not ${inspect(id)}`);
 }
 
-function noObject(what: string, options: unknown): TypeError {
+function notAnObject(what: string, options: unknown): TypeError {
   return new TypeError(`${what} takes its options as an object, not ${inspect(options)}`);
 }
 
@@ -144,7 +144,7 @@ export function requestOf<T>(codec: Codec<T>, given: Partial<T>): Partial<T> {
 function fieldOf(codec: Codec<unknown>, name: string): FieldInfo {
   const { fields } = codec;
   const field =
-    fields.find(({ property }) => property === name) ?? fields.find(({ property }) => plain(property) === plain(name));
+    fields.find(({ property }) => property === name) ?? fields.find(({ property }) => normalize(property) === normalize(name));
   if (field !== undefined) return field;
   const names = fields.map(({ property }) => property).join(', ');
   throw new TypeError(`${messageOf(codec)} has no field ${JSON.stringify(name)}; it has ${names}`);
@@ -167,13 +167,13 @@ function ownValue(field: FieldInfo, value: unknown): unknown {
 }
 
 function nested(field: FieldInfo, value: unknown): unknown {
-  if (!Array.isArray(value)) return wholeMessage(field, value);
-  const own = value.map((one) => wholeMessage(field, one));
+  if (!Array.isArray(value)) return completeMessage(field, value);
+  const own = value.map((one) => completeMessage(field, one));
   return own.every((one, i) => one === value[i]) ? value : own;
 }
 
 /** Fills in the defaults of a nested message, which codecs do only for the outermost one. */
-function wholeMessage({ property, message }: FieldInfo, value: unknown): unknown {
+function completeMessage({ property, message }: FieldInfo, value: unknown): unknown {
   if (!isObject(value)) return value;
   const codec = message!();
   if (value instanceof Promise) throw new TypeError(`${property} takes a ${messageOf(codec)}, not a promise of one`);
@@ -190,7 +190,7 @@ function isObject(value: unknown): value is object {
 }
 
 /** Returns true if `name` equals `known`, is a prefix of it, or differs by one typo. */
-function isMeant(name: string, known: string): boolean {
+function isMisspelling(name: string, known: string): boolean {
   if (name === known) return true;
   return name.length >= 3 && (known.startsWith(name) || (name.length >= 4 && isOneLetterOff(name, known)));
 }
@@ -206,6 +206,6 @@ function isOneLetterOff(name: string, known: string): boolean {
   return (given.length <= 1 && right.length <= 1) || (given.length === 2 && given === `${right[1]}${right[0]}`);
 }
 
-function plain(name: string): string {
+function normalize(name: string): string {
   return name.replaceAll('_', '').toLowerCase();
 }

@@ -38,7 +38,7 @@ export interface ClientOptions extends GrpcOptions, UserOptions {
 }
 
 /** The default client address of kvd and etcd. */
-const nearby = ['127.0.0.1:2379'];
+const defaultEndpoints = ['127.0.0.1:2379'];
 
 /**
  * Validates the options and fills in the default endpoints. Throws TypeError for an invalid option.
@@ -46,7 +46,7 @@ const nearby = ['127.0.0.1:2379'];
 export function checkedOptions(given: Partial<ClientOptions>): ClientOptions {
   // Other etcd clients take the user name and password as `auth`.
   checkNames('Client', given, clientNames, { auth: true });
-  const options = { endpoints: nearby, ...given };
+  const options = { endpoints: defaultEndpoints, ...given };
   const { endpoints, username, password, logger } = options;
   if (!Array.isArray(endpoints) || endpoints.some((endpoint) => typeof endpoint !== 'string'))
     throw new TypeError("endpoints must be a list, such as ['127.0.0.1:2379']");

@@ -22,7 +22,7 @@ const dropped = { status: Status.UNAVAILABLE, details: 'Connection dropped' } as
 describe('a call', () => {
   test('sends an encoded request and returns the decoded response', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behaviour.set('a:1', putAnswer);
+    network.behavior.set('a:1', putAnswer);
     const result = await clock.outcome(client.kv.put('k', 'v', { prevKv: true }));
     expect(result).toMatchObject({ value: { header: { revision: 7 }, prevKv: undefined } });
     expect(network.seen[0]!.path).toBe('/etcdserverpb.KV/Put');
@@ -31,7 +31,7 @@ describe('a call', () => {
 
   test('kv.get and rpc.kv.range send the same request', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behaviour.set('a:1', putAnswer);
+    network.behavior.set('a:1', putAnswer);
     await clock.outcome(client.kv.put('k', 'v'));
     await clock.outcome(client.rpc.kv.put({ key: Buffer.from('k'), value: Buffer.from('v') }));
     expect(network.seen[1]!.request).toEqual(network.seen[0]!.request);
@@ -39,7 +39,7 @@ describe('a call', () => {
 
   test('an overridden client method intercepts all calls', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behaviour.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', rangeAnswer);
     const unary = vi.spyOn(client, 'unary');
     await clock.outcome(
       Promise.all([client.kv.get('k'), client.namespace('a/').text.get('k'), client.rpc.kv.range({})]),
@@ -50,18 +50,18 @@ describe('a call', () => {
   test('retries on another member when a learner rejects a call, and reports the error if there is none', async () => {
     const refused = { status: Status.UNAVAILABLE, details: 'etcdserver: rpc not supported for learner' } as const;
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    network.behaviour.set('a:1', refused).set('b:1', putAnswer);
+    network.behavior.set('a:1', refused).set('b:1', putAnswer);
     expect(await clock.outcome(client.kv.put('k', 'v'))).toMatchObject({ value: { header: { revision: 7 } } });
     expect(at()).toEqual(['a:1', 'b:1']);
     const alone = fakeClient(['a:1']);
-    alone.network.behaviour.set('a:1', refused);
+    alone.network.behavior.set('a:1', refused);
     expect(await rejection(alone.clock, alone.client.kv.put('k', 'v'))).toMatchObject({ code: 'learner' });
     expect(alone.at()).toEqual(['a:1']);
   });
 
   test('sends the hasleader metadata only with requireLeader', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behaviour.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', rangeAnswer);
     await clock.outcome(client.kv.get('k', {}, { requireLeader: true }));
     await clock.outcome(client.kv.get('k'));
     expect(network.seen.map((seen) => seen.attempt.metadata)).toEqual([{ hasleader: 'true' }, {}]);
@@ -69,7 +69,7 @@ describe('a call', () => {
 
   test('passes the remaining timeout to the transport', async () => {
     const { clock, network, client } = fakeClient(['a:1'], { timeoutMs: 900 });
-    network.behaviour.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', rangeAnswer);
     await clock.outcome(client.kv.get('k'));
     await clock.outcome(client.kv.get('k', {}, { timeoutMs: 100 }));
     expect(network.seen.map((seen) => seen.attempt.timeoutMs)).toEqual([900, 100]);
@@ -77,7 +77,7 @@ describe('a call', () => {
 
   test('converts an etcd error to a KvError with the transport error as its cause', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behaviour.set('a:1', {
+    network.behavior.set('a:1', {
       status: Status.OUT_OF_RANGE,
       details: 'etcdserver: mvcc: required revision has been compacted',
     });
@@ -94,26 +94,26 @@ describe('a call', () => {
       sent: false,
       message: 'trying to send message larger than max (15 vs. 10)',
     });
-    expect(network.dialled).toEqual([]);
+    expect(network.dialed).toEqual([]);
   });
 });
 
 describe('endpoints', () => {
   test('balances calls round robin across endpoints', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1', 'c:1']);
-    for (const endpoint of client.endpoints) network.behaviour.set(endpoint, rangeAnswer);
+    for (const endpoint of client.endpoints) network.behavior.set(endpoint, rangeAnswer);
     for (let i = 0; i < 6; i += 1) await clock.outcome(client.kv.get('k'));
     expect(at()).toEqual(['a:1', 'b:1', 'c:1', 'a:1', 'b:1', 'c:1']);
-    expect(network.dialled).toEqual(['a:1', 'b:1', 'c:1']);
+    expect(network.dialed).toEqual(['a:1', 'b:1', 'c:1']);
   });
 
   test('skips endpoints that refuse connections, even for writes, and retries them later', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    network.behaviour.set('b:1', putAnswer);
+    network.behavior.set('b:1', putAnswer);
     for (let i = 0; i < 3; i += 1) await clock.outcome(client.kv.put('k', 'v'));
     expect(at()).toEqual(['b:1', 'b:1', 'b:1']);
-    expect(network.dialled).toEqual(['a:1', 'b:1']);
-    network.behaviour.set('a:1', putAnswer);
+    expect(network.dialed).toEqual(['a:1', 'b:1']);
+    network.behavior.set('a:1', putAnswer);
     clock.skip(100);
     for (let i = 0; i < 2; i += 1) await clock.outcome(client.kv.put('k', 'v'));
     expect(at().slice(3).sort()).toEqual(['a:1', 'b:1']);
@@ -121,7 +121,7 @@ describe('endpoints', () => {
 
   test('an unresponsive endpoint delays no call while another one is connected', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1'], { dialTimeoutMs: 200 });
-    network.behaviour.set('a:1', 'blackhole').set('b:1', putAnswer);
+    network.behavior.set('a:1', 'blackhole').set('b:1', putAnswer);
     const result = await clock.outcome(client.kv.put('k', 'v', {}, { timeoutMs: 1_000 }));
     expect(result.status).toBe('fulfilled');
     expect(at()).toEqual(['b:1']);
@@ -130,9 +130,9 @@ describe('endpoints', () => {
 
   test('concurrent failures on an endpoint count as one for its backoff', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    network.behaviour.set('a:1', dropped).set('b:1', rangeAnswer);
+    network.behavior.set('a:1', dropped).set('b:1', rangeAnswer);
     await clock.outcome(Promise.all(Array.from({ length: 200 }, () => client.kv.get('k'))));
-    network.behaviour.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', rangeAnswer);
     clock.skip(50);
     const before = at().length;
     for (let i = 0; i < 2; i += 1) await clock.outcome(client.kv.get('k'));
@@ -141,12 +141,12 @@ describe('endpoints', () => {
 
   test('sends a call only to the given endpoint, even if it is not in the list', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    for (const endpoint of ['a:1', 'b:1', 'c:1']) network.behaviour.set(endpoint, Buffer.alloc(0));
+    for (const endpoint of ['a:1', 'b:1', 'c:1']) network.behavior.set(endpoint, Buffer.alloc(0));
     await clock.outcome(client.maintenance.status('b:1'));
     await clock.outcome(client.maintenance.status('c:1'));
     await clock.outcome(client.maintenance.status('c:1'));
     expect(at()).toEqual(['b:1', 'c:1', 'c:1']);
-    expect(network.dialled).toEqual(['b:1', 'c:1']);
+    expect(network.dialed).toEqual(['b:1', 'c:1']);
     client.close();
     expect(network.closed.sort()).toEqual(['b:1', 'c:1']);
   });
@@ -160,14 +160,14 @@ describe('endpoints', () => {
 describe('repeats', () => {
   test('retries a read on another endpoint when the connection breaks', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    network.behaviour.set('a:1', dropped).set('b:1', rangeAnswer);
+    network.behavior.set('a:1', dropped).set('b:1', rangeAnswer);
     expect(await clock.outcome(client.kv.get('k'))).toMatchObject({ value: { count: 1 } });
     expect(at()).toEqual(['a:1', 'b:1']);
   });
 
   test('does not retry a write when the connection breaks, and reports it as sent', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    network.behaviour.set('a:1', dropped).set('b:1', putAnswer);
+    network.behavior.set('a:1', dropped).set('b:1', putAnswer);
     const error = await rejection(clock, client.kv.put('k', 'v'));
     expect(error).toBeInstanceOf(RpcError);
     expect(error).toMatchObject({ sent: true, status: Status.UNAVAILABLE, endpoint: 'a:1' });
@@ -176,7 +176,7 @@ describe('repeats', () => {
 
   test('retries a sent write with retry "always"', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
-    network.behaviour.set('a:1', dropped).set('b:1', putAnswer);
+    network.behavior.set('a:1', dropped).set('b:1', putAnswer);
     expect(await clock.outcome(client.kv.put('k', 'v', {}, { retry: 'always' }))).toMatchObject({
       status: 'fulfilled',
     });
@@ -199,13 +199,13 @@ describe('repeats', () => {
       cause: { message: 'connect ECONNREFUSED a:1' },
     });
     expect(clock.nowMs()).toBe(20_000);
-    expect(network.dialled.length).toBeGreaterThan(10);
-    expect(network.dialled.length).toBeLessThan(25);
+    expect(network.dialed.length).toBeGreaterThan(10);
+    expect(network.dialed.length).toBeLessThan(25);
   });
 
   test('a timeout error reports which members are reachable and that none has a leader', async () => {
     const { clock, network, client } = fakeClient(['a:1', 'b:1']);
-    network.behaviour.set('a:1', StatusResponse.encode(StatusResponse.create({ header, leader: 0n })));
+    network.behavior.set('a:1', StatusResponse.encode(StatusResponse.create({ header, leader: 0n })));
     network.isUnanswered = (path) => path.endsWith('/Put');
     const put = (): Promise<unknown> => client.kv.put('k', 'v', {}, { timeoutMs: 1_000 }).catch((error) => error);
     const both = await clock.outcome(Promise.all([put(), put()]));
@@ -260,22 +260,22 @@ describe('repeats', () => {
 
   test('a call with an infinite timeout survives a long outage', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    clock.after(60_000, () => network.behaviour.set('a:1', rangeAnswer));
+    clock.after(60_000, () => network.behavior.set('a:1', rangeAnswer));
     const patient = client.kv.get('k', {}, { timeoutMs: Number.POSITIVE_INFINITY });
     expect(await clock.outcome(patient)).toMatchObject({ value: { count: 1 } });
   });
 
   test('a read without a quorum waits for a leader', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behaviour.set('a:1', { status: Status.UNAVAILABLE, details: 'etcdserver: no leader' });
-    clock.after(700, () => network.behaviour.set('a:1', rangeAnswer));
+    network.behavior.set('a:1', { status: Status.UNAVAILABLE, details: 'etcdserver: no leader' });
+    clock.after(700, () => network.behavior.set('a:1', rangeAnswer));
     expect(await clock.outcome(client.kv.get('k', {}, { timeoutMs: 5_000 }))).toMatchObject({ value: { count: 1 } });
   });
 });
 
 test('backs off between retries of a read on a given endpoint', async () => {
   const { clock, network, client } = fakeClient(['a:1']);
-  network.behaviour.set('a:1', { status: Status.UNAVAILABLE, details: 'etcdserver: no leader' });
+  network.behavior.set('a:1', { status: Status.UNAVAILABLE, details: 'etcdserver: no leader' });
   const error = await rejection(clock, client.kv.get('k', {}, { endpoint: 'a:1', timeoutMs: 5_000 }));
   expect(error).toMatchObject({ status: Status.DEADLINE_EXCEEDED, cause: { details: 'etcdserver: no leader' } });
   expect(clock.nowMs()).toBe(5_000);
@@ -287,7 +287,7 @@ describe('cancelling', () => {
     const { clock, network, client } = fakeClient(['a:1']);
     const reason = new Error('enough');
     expect(await rejection(clock, client.kv.get('k', {}, { signal: AbortSignal.abort(reason) }))).toBe(reason);
-    expect(network.dialled).toEqual([]);
+    expect(network.dialed).toEqual([]);
   });
 
   test('the signal interrupts the backoff between attempts', async () => {
@@ -315,13 +315,13 @@ describe('streams', () => {
 
   test('delivers stream messages decoded and in order', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behaviour.set('a:1', Buffer.from([3, 2, 1]));
+    network.behavior.set('a:1', Buffer.from([3, 2, 1]));
     expect(await clock.outcome(collect(client.maintenance.snapshot()))).toMatchObject({ value: [3, 2, 1] });
   });
 
   test('retries a stream that failed to open on another endpoint', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1', 'c:1']);
-    network.behaviour.set('b:1', dropped).set('c:1', Buffer.from([1]));
+    network.behavior.set('b:1', dropped).set('c:1', Buffer.from([1]));
     expect(await clock.outcome(collect(client.maintenance.snapshot()))).toMatchObject({ value: [1] });
     expect(at()).toEqual(['b:1', 'c:1']);
   });
@@ -332,7 +332,7 @@ describe('bidirectional streams', () => {
 
   test('balances bidirectional streams across endpoints and avoids one whose connection broke', async () => {
     const { clock, network, client } = fakeClient(['a:1', 'b:1']);
-    for (const endpoint of client.endpoints) network.behaviour.set(endpoint, rangeAnswer);
+    for (const endpoint of client.endpoints) network.behavior.set(endpoint, rangeAnswer);
     network.serveStream = (stream) => {
       if (stream.endpoint === 'a:1') stream.fail(Status.UNAVAILABLE, 'Connection dropped');
     };
@@ -345,7 +345,7 @@ describe('bidirectional streams', () => {
 
   test('backs off from an endpoint when a stream is canceled with a failure', async () => {
     const { network, client } = fakeClient(['a:1', 'b:1']);
-    for (const endpoint of client.endpoints) network.behaviour.set(endpoint, rangeAnswer);
+    for (const endpoint of client.endpoints) network.behavior.set(endpoint, rangeAnswer);
     (await client.bidiStream(leaseKeepAlive)).cancel(new Error('too slow'));
     expect(network.openStreams.size).toBe(0);
     const others = [await client.bidiStream(leaseKeepAlive), await client.bidiStream(leaseKeepAlive)];
@@ -354,7 +354,7 @@ describe('bidirectional streams', () => {
 
   test('a bidirectional stream has no deadline by default', async () => {
     const { network, client } = fakeClient(['a:1'], { timeoutMs: 500 });
-    network.behaviour.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', rangeAnswer);
     await client.bidiStream(leaseKeepAlive);
     await client.bidiStream(leaseKeepAlive, { timeoutMs: 700, requireLeader: true });
     expect([...network.openStreams].map(({ attempt }) => [attempt.timeoutMs, attempt.metadata])).toEqual([
@@ -365,7 +365,7 @@ describe('bidirectional streams', () => {
 
   test('closing the client ends its streams and rejects new ones', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
-    network.behaviour.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', rangeAnswer);
     const call = await client.bidiStream(leaseKeepAlive);
     const next = call.responses.next();
     client.close();
@@ -378,7 +378,7 @@ describe('bidirectional streams', () => {
 
   test('closing the client interrupts the backoff between attempts', async () => {
     const { clock, network, client } = fakeClient(['a:1'], { dialTimeoutMs: 1_000 });
-    network.behaviour.set('a:1', 'blackhole');
+    network.behavior.set('a:1', 'blackhole');
     const waiting = client.bidiStream(leaseKeepAlive);
     await clock.run(1_001);
     expect(clock.timerCount).toBe(1);
@@ -390,7 +390,7 @@ describe('bidirectional streams', () => {
 
 test('memberList is linearizable by default', async () => {
   const { clock, network, client } = fakeClient(['a:1']);
-  network.behaviour.set('a:1', MemberListResponse.encode(MemberListResponse.create({ header })));
+  network.behavior.set('a:1', MemberListResponse.encode(MemberListResponse.create({ header })));
   await clock.outcome(client.cluster.memberList());
   await clock.outcome(client.cluster.memberList({ linearizable: false }));
   expect(network.seen.map((seen) => [...seen.request])).toEqual([[8, 1], []]);

@@ -1,6 +1,7 @@
 /** The cluster client, which offers all services over one connection per member. */
 import type { MethodInfo } from '@quorate/proto';
-import type { BidiCall, Caller, CallOptions } from './call.ts';
+import type { CallOptions } from './call-options.ts';
+import type { BidiCall, Caller } from './caller.ts';
 import { Calls } from './calls.ts';
 import { type ClientOptions, checkedOptions } from './client-options.ts';
 import { Services } from './services.ts';

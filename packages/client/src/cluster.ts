@@ -7,8 +7,9 @@ import {
   type MemberRemoveResponse,
   type MemberUpdateResponse,
 } from '@quorate/proto';
-import { ask, type ResponseWithHeader } from './api.ts';
-import { type Caller, type CallOptions, callAmong } from './call.ts';
+import { invoke, type ResponseWithHeader } from './api.ts';
+import { type CallOptions, resolveCallOptions } from './call-options.ts';
+import type { Caller } from './caller.ts';
 import { checkNames, type Id, idOf } from './check-options.ts';
 
 const { memberAdd, memberList, memberPromote, memberRemove, memberUpdate } = clusterService.methods;
@@ -40,7 +41,7 @@ export class Cluster {
   ): Promise<ResponseWithHeader<MemberListResponse>> {
     checkNames('memberList', options, { linearizable: 'flag' });
     const { linearizable = true } = options;
-    return ask(this.#caller, memberList, { linearizable }, callAmong(options, call));
+    return invoke(this.#caller, memberList, { linearizable }, resolveCallOptions(options, call));
   }
 
   /**
@@ -53,12 +54,12 @@ export class Cluster {
     call?: CallOptions,
   ): Promise<ResponseWithHeader<MemberAddResponse>> {
     checkNames('memberAdd', options, { isLearner: 'flag' });
-    return ask(this.#caller, memberAdd, { ...options, peerURLs: listOf(peerURLs) }, callAmong(options, call));
+    return invoke(this.#caller, memberAdd, { ...options, peerURLs: listOf(peerURLs) }, resolveCallOptions(options, call));
   }
 
   /** Removes a member from the cluster. The removed member stops. */
   async memberRemove(id: Id, call?: CallOptions): Promise<ResponseWithHeader<MemberRemoveResponse>> {
-    return ask(this.#caller, memberRemove, { id: idOf('id', id) }, call);
+    return invoke(this.#caller, memberRemove, { id: idOf('id', id) }, call);
   }
 
   /** Changes the peer URLs of a member. */
@@ -67,12 +68,12 @@ export class Cluster {
     peerURLs: readonly string[],
     call?: CallOptions,
   ): Promise<ResponseWithHeader<MemberUpdateResponse>> {
-    return ask(this.#caller, memberUpdate, { id: idOf('id', id), peerURLs: listOf(peerURLs) }, call);
+    return invoke(this.#caller, memberUpdate, { id: idOf('id', id), peerURLs: listOf(peerURLs) }, call);
   }
 
   /** Promotes a learner to a voter. Rejects until the learner has caught up. */
   async memberPromote(id: Id, call?: CallOptions): Promise<ResponseWithHeader<MemberPromoteResponse>> {
-    return ask(this.#caller, memberPromote, { id: idOf('id', id) }, call);
+    return invoke(this.#caller, memberPromote, { id: idOf('id', id) }, call);
   }
 }
 

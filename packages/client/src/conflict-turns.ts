@@ -4,8 +4,7 @@
  * attempts each. This affects only performance, because every commit still validates its reads.
  */
 import { type Clock, Deferred, type Key, unlessAborted } from '@quorate/base';
-import type { Space } from './space.ts';
-import { type GuardedWrite, StarvationGuard } from './starvation-guard.ts';
+import { type ClaimClient, type GuardedWrite, StarvationGuard } from './starvation-guard.ts';
 
 /**
  * Maximum duration of a turn. It prevents a deadlock when a transaction's callback runs another
@@ -44,8 +43,8 @@ export class Turns {
   }
 
   /** Starts a write of `key` that is protected from starvation by writers in other processes. */
-  guard(space: Space, key: Key): GuardedWrite {
-    return this.#guard.begin(space, this.#prefix + key);
+  guard(client: ClaimClient, key: Key): GuardedWrite {
+    return this.#guard.begin(client, this.#prefix + key);
   }
 
   /** Waits for all transactions queued on any of the keys. Rejects with the signal's reason. */

@@ -2,7 +2,7 @@
 import { openSslReason } from '@quorate/base';
 
 /** Message for a plaintext connection that was closed before the first HTTP/2 frame. */
-export const closedAtOnce =
+export const closedImmediately =
   'the connection was closed immediately: if the endpoint uses TLS, use https:// or set tls';
 
 /** Builds the message for a failed connection from the socket's error message. */

@@ -10,10 +10,10 @@ import {
 } from '@quorate/proto';
 import type { Bytes } from './bytes.ts';
 import { toBuffer } from './bytes.ts';
-import type { CallOptions } from './call.ts';
+import type { CallOptions } from './call-options.ts';
 import { withStack } from './caller-stack.ts';
 import { ClosedError, CompactedError } from './errors.ts';
-import { isHeld, patiently, Queue, type QueuePosition } from './lock-queue.ts';
+import { isHeld, withoutTimeout, Queue, type QueuePosition } from './lock-queue.ts';
 import type { Contender } from './session.ts';
 import { type Limits, withDefaultTimeout, within } from './time-limits.ts';
 import { compare, op } from './txn.ts';
@@ -101,16 +101,16 @@ export class Election {
     const explanation = `the election ${inspect(this.#queue.name)} was not won`;
     await within({ clock: space.clock, others: [done], explanation }, limits, async (signal) => {
       try {
-        const position = await this.#queue.take(value, patiently(signal));
+        const position = await this.#queue.enqueue(value, withoutTimeout(signal));
         const { key, oldValue } = position;
         if (oldValue !== undefined && !oldValue.equals(toBuffer(value))) {
           // The comparison keeps a delayed attempt from overwriting a later proclamation.
           const replace = op.txn({ compare: [compare.value(key, '=', oldValue)], success: [this.#put(key, value)] });
-          await this.#write(position, replace, { ...patiently(signal), retry: 'always' });
+          await this.#write(position, replace, { ...withoutTimeout(signal), retry: 'always' });
         }
         if (!position.isFirst) {
           await this.#queue.waitForTurn(position, signal);
-          await this.#queue.mustStand(position, signal);
+          await this.#queue.verifyPosition(position, signal);
         }
         this.#position = { key: position.key, revision: position.revision };
         this.#header = position.header;
@@ -150,14 +150,14 @@ export class Election {
     if (position === undefined) return;
     this.#isLeaving = true;
     this.#header = await within(this.#session.space, withDefaultTimeout(limits), (signal) =>
-      this.#queue.give(position, { signal }),
+      this.#queue.release(position, { signal }),
     );
     this.#position = undefined;
   }
 
   /** Returns the leader's key and value. Rejects with `electionNoLeader` if there is none. */
   async leader(limits: Limits = {}): Promise<KeyValue> {
-    const { kv, header } = await within(this.#session.space, limits, (signal) => this.#look({ signal }));
+    const { kv, header } = await within(this.#session.space, limits, (signal) => this.#readLeader({ signal }));
     this.#header = header;
     if (kv === undefined) throw withStack(new KvError('electionNoLeader'));
     return kv;
@@ -172,7 +172,7 @@ export class Election {
     const abort = signal === undefined ? {} : { signal };
     for (let last: KeyValue | undefined; ; ) {
       try {
-        const { kv, header } = await this.#look(patiently(signal));
+        const { kv, header } = await this.#readLeader(withoutTimeout(signal));
         const found =
           kv === undefined ? await this.#firstPut({ startRevision: header.revision + 1, ...abort }) : { kv, header };
         if (found === undefined) continue;
@@ -208,7 +208,7 @@ export class Election {
     throw withStack(new KvError('electionNotLeader'));
   }
 
-  async #look(call: CallOptions): Promise<{ kv: KeyValue | undefined; header: ResponseHeader }> {
+  async #readLeader(call: CallOptions): Promise<{ kv: KeyValue | undefined; header: ResponseHeader }> {
     const { kvs, header } = await this.#session.space.kv.get(
       this.#queue.prefix,
       { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1 },

@@ -9,7 +9,7 @@ const rangeAnswer = RangeResponse.encode(RangeResponse.create({ header: Response
 describe('an unresponsive endpoint', () => {
   function frozen() {
     const world = fakeClient(['a:1', 'b:1'], { dialTimeoutMs: 2_000 });
-    for (const endpoint of ['a:1', 'b:1']) world.network.behaviour.set(endpoint, rangeAnswer);
+    for (const endpoint of ['a:1', 'b:1']) world.network.behavior.set(endpoint, rangeAnswer);
     const read = (timeoutMs: number) => world.clock.outcome(world.client.kv.get('k', {}, { timeoutMs }));
     return { ...world, read };
   }
@@ -17,14 +17,14 @@ describe('an unresponsive endpoint', () => {
   test('gets no calls after one timeout, until it responds again', async () => {
     const { clock, network, read, at } = frozen();
     for (let i = 0; i < 2; i += 1) await read(1_000);
-    network.behaviour.set('a:1', 'frozen');
+    network.behavior.set('a:1', 'frozen');
     const outcomes = [];
     for (let i = 0; i < 100; i += 1) {
       outcomes.push((await read(1_000)).status);
       clock.skip(200);
     }
     expect(outcomes.filter((status) => status === 'rejected')).toHaveLength(1);
-    network.behaviour.set('a:1', rangeAnswer);
+    network.behavior.set('a:1', rangeAnswer);
     await clock.run(4_000);
     const before = at().length;
     for (let i = 0; i < 4; i += 1) await read(1_000);
@@ -34,7 +34,7 @@ describe('an unresponsive endpoint', () => {
   test('is also detected by calls without a timeout', async () => {
     const { clock, network, client, read, at } = frozen();
     for (let i = 0; i < 2; i += 1) await read(1_000);
-    network.behaviour.set('a:1', 'frozen');
+    network.behavior.set('a:1', 'frozen');
     void client.kv.get('k');
     clock.skip(2_001);
     const before = at().length;
@@ -48,7 +48,7 @@ describe('an unresponsive endpoint', () => {
     expect(stream.endpoint).toBe('a:1');
     const next = stream.responses.next();
     await read(1_000);
-    network.behaviour.set('a:1', 'frozen');
+    network.behavior.set('a:1', 'frozen');
     await read(1_000);
     expect(await rejection(clock, next)).toMatchObject({ status: Status.UNAVAILABLE, endpoint: 'a:1' });
     expect(network.openStreams.size).toBe(0);
@@ -57,15 +57,15 @@ describe('an unresponsive endpoint', () => {
 
 test('a closed client does not reconnect when a call times out', async () => {
   const { clock, network, client } = fakeClient(['a:1', 'b:1']);
-  for (const endpoint of ['a:1', 'b:1']) network.behaviour.set(endpoint, 'serves');
+  for (const endpoint of ['a:1', 'b:1']) network.behavior.set(endpoint, 'serves');
   for (let i = 0; i < 2; i += 1) await clock.outcome(client.kv.get('k'));
   const stream = await client.bidiStream(leaseService.methods.leaseKeepAlive);
-  for (const endpoint of ['a:1', 'b:1']) network.behaviour.set(endpoint, 'frozen');
+  for (const endpoint of ['a:1', 'b:1']) network.behavior.set(endpoint, 'frozen');
   const late = rejection(clock, client.kv.get('k', {}, { timeoutMs: 1_000 }));
   client.close();
   expect(await late).toMatchObject({ status: Status.DEADLINE_EXCEEDED });
   stream.cancel(deadlineError({ endpoint: stream.endpoint, sent: true }));
-  expect(network.dialled).toHaveLength(2);
+  expect(network.dialed).toHaveLength(2);
   expect(network.closed).toHaveLength(2);
 });
 

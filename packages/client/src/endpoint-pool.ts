@@ -15,7 +15,7 @@ export interface Slot {
   readonly endpoint: Endpoint;
   /** The channel, opened on first use. */
   channel: Channel | undefined;
-  isDialling: boolean;
+  isDialing: boolean;
   /** Number of connection attempts so far. */
   dials: number;
   /** Number of consecutive failed connection attempts. */
@@ -24,23 +24,23 @@ export interface Slot {
   /** Monotonic time at which the backoff ends. It is in the past for a healthy endpoint. */
   downUntilMs: number;
   /** Start time of the first call since the last response, or undefined if there was none. */
-  unansweredSinceMs: number | undefined;
+  pendingSinceMs: number | undefined;
   lastError: unknown;
   /** Callbacks that interrupt the streams on this connection. */
   readonly streams: Set<(reason: unknown) => void>;
 }
 
 /**
- * Limits on how long a call waits for a connection. Unless `isEndless` is set, the call also fails
+ * Limits on how long a call waits for a connection. Unless `isUnbounded` is set, the call also fails
  * after {@link roundsMax} attempts per endpoint.
  */
-export interface Patience {
+export interface WaitLimits {
   /** The call's deadline in monotonic time. */
   readonly deadlineMs: number | undefined;
   /** Deadline for reaching an endpoint. The call itself may take longer. */
   readonly reachByMs: number | undefined;
   /** True if the caller passed an infinite timeout. */
-  readonly isEndless?: boolean;
+  readonly isUnbounded?: boolean;
   readonly signal: AbortSignal | undefined;
 }
 
@@ -68,7 +68,7 @@ export class EndpointPool {
   /** Callbacks to run after each connection attempt. They receive the slot if it was refused. */
   readonly #wakers = new Set<(refused: Slot | undefined) => void>();
   #cursor = 0;
-  #isOut = false;
+  #isOutage = false;
   #closed = false;
 
   constructor(options: PoolOptions) {
@@ -102,11 +102,11 @@ export class EndpointPool {
     for (let i = 0; i < slots.length; i += 1) {
       const slot = slots[(first + i) % slots.length]!;
       if (slot.downUntilMs > now) continue;
-      if (now - (slot.unansweredSinceMs ?? now) > this.#options.dialTimeoutMs) this.silent(slot);
+      if (now - (slot.pendingSinceMs ?? now) > this.#options.dialTimeoutMs) this.unresponsive(slot);
       if (slot.channel?.isConnected === true) {
         // Calls to a specific endpoint do not advance the round robin.
         if (only === undefined) this.#cursor = (first + i + 1) % slots.length;
-        slot.unansweredSinceMs ??= now;
+        slot.pendingSinceMs ??= now;
         return slot;
       }
       this.#dial(slot);
@@ -118,15 +118,15 @@ export class EndpointPool {
    * Resolves with a slot whose channel is connected or will fail immediately with the reason.
    * Rejects with RpcError when a deadline passes first.
    */
-  async acquire(only: Slot | undefined, patience: Patience): Promise<Slot> {
+  async acquire(only: Slot | undefined, waitLimits: WaitLimits): Promise<Slot> {
     const slots = only === undefined ? this.#slots : [only];
     const dialsMax = dialsOf(slots) + roundsMax * slots.length;
     for (;;) {
-      this.#throwIfOver(patience, slots);
-      if (patience.isEndless !== true && dialsOf(slots) > dialsMax) throw this.#unreachable(slots);
+      this.#throwIfOver(waitLimits, slots);
+      if (waitLimits.isUnbounded !== true && dialsOf(slots) > dialsMax) throw this.#unreachable(slots);
       const connected = this.ready(only);
       if (connected !== undefined) return connected;
-      const refused = await this.#change(slots, patience);
+      const refused = await this.#change(slots, waitLimits);
       // If no other endpoint is connected, use the refused one so that the call fails with the
       // reason.
       if (refused !== undefined && !this.#closed) return this.ready(only) ?? refused;
@@ -137,29 +137,29 @@ export class EndpointPool {
   failed(slot: Slot, error: unknown): void {
     slot.lastError = error;
     this.#options.onFailure(slot.endpoint, error);
-    this.#rest(slot);
+    this.#backOff(slot);
     // A single refused connection may only mean that the member is starting.
-    if (this.#isOut || !this.#slots.every(({ misses }) => misses > 1)) return;
-    this.#isOut = true;
+    if (this.#isOutage || !this.#slots.every(({ misses }) => misses > 1)) return;
+    this.#isOutage = true;
     this.#options.onOutage(slot.endpoint, error);
   }
 
   /** Records a response from the endpoint. */
-  worked(slot: Slot): void {
+  succeeded(slot: Slot): void {
     slot.failures = 0;
     slot.downUntilMs = 0;
-    slot.unansweredSinceMs = undefined;
-    this.#isOut = false;
+    slot.pendingSinceMs = undefined;
+    this.#isOutage = false;
   }
 
   /**
    * Replaces the connection to an unresponsive endpoint, which gets no calls until the new one is
    * ready. Calls in flight may still complete.
    */
-  silent(slot: Slot): void {
-    slot.unansweredSinceMs = undefined;
+  unresponsive(slot: Slot): void {
+    slot.pendingSinceMs = undefined;
     // Calls can outlive a closed client, and a connection opened for them would leak.
-    if (slot.isDialling || this.#closed) return;
+    if (slot.isDialing || this.#closed) return;
     slot.channel?.close();
     slot.channel = undefined;
     this.#dial(slot);
@@ -172,7 +172,7 @@ export class EndpointPool {
     for (const slot of [...this.#slots, ...this.#others]) slot.channel?.close();
   }
 
-  #rest(slot: Slot): void {
+  #backOff(slot: Slot): void {
     const { clock, random } = this.#options;
     // All calls in flight fail together when a member goes down. Count them as one failure.
     if (slot.downUntilMs > clock.nowMs()) return;
@@ -184,24 +184,24 @@ export class EndpointPool {
 
   /** Connects in the background. */
   #dial(slot: Slot): void {
-    if (slot.isDialling) return;
+    if (slot.isDialing) return;
     const { open, dialTimeoutMs } = this.#options;
-    slot.isDialling = true;
+    slot.isDialing = true;
     slot.dials += 1;
     slot.channel ??= open(slot.endpoint);
     const { channel } = slot;
     channel.connect(dialTimeoutMs, undefined).then(
-      () => this.#dialled(slot, channel.isConnected ? 'connected' : 'refused'),
-      (error: unknown) => this.#dialled(slot, 'silent', error),
+      () => this.#dialed(slot, channel.isConnected ? 'connected' : 'refused'),
+      (error: unknown) => this.#dialed(slot, 'silent', error),
     );
   }
 
-  #dialled(slot: Slot, outcome: 'connected' | 'refused' | 'silent', error?: unknown): void {
-    slot.isDialling = false;
+  #dialed(slot: Slot, outcome: 'connected' | 'refused' | 'silent', error?: unknown): void {
+    slot.isDialing = false;
     slot.misses = outcome === 'connected' ? 0 : slot.misses + 1;
     if (this.#closed) return;
     // A call that finds no other endpoint will report the reason.
-    if (outcome === 'refused') this.#rest(slot);
+    if (outcome === 'refused') this.#backOff(slot);
     if (outcome === 'silent') this.failed(slot, error);
     if (outcome !== 'connected') {
       // Any open streams belong to the previous, unresponsive connection.
@@ -215,7 +215,7 @@ export class EndpointPool {
     for (const wake of [...this.#wakers]) wake(refused);
   }
 
-  #throwIfOver({ deadlineMs, reachByMs, signal }: Patience, slots: readonly Slot[]): void {
+  #throwIfOver({ deadlineMs, reachByMs, signal }: WaitLimits, slots: readonly Slot[]): void {
     signal?.throwIfAborted();
     if (this.#closed) throw new ClosedError();
     const now = this.#options.clock.nowMs();
@@ -224,7 +224,7 @@ export class EndpointPool {
         endpoint: '',
         sent: false,
         cause: this.#unreachable(slots),
-        explanation: slots.map(trouble).join('; '),
+        explanation: slots.map(describeFailure).join('; '),
       });
     }
     if (reachByMs !== undefined && reachByMs <= now) throw this.#unreachable(slots);
@@ -238,10 +238,10 @@ export class EndpointPool {
   }
 
   /** Resolves when a connection attempt or a backoff ends, with the slot if it was refused. */
-  #change(slots: readonly Slot[], { deadlineMs, reachByMs, signal }: Patience): Promise<Slot | undefined> {
+  #change(slots: readonly Slot[], { deadlineMs, reachByMs, signal }: WaitLimits): Promise<Slot | undefined> {
     const { clock } = this.#options;
     const never = Number.POSITIVE_INFINITY;
-    const pausesEnd = slots.map((slot) => (slot.isDialling ? never : slot.downUntilMs));
+    const pausesEnd = slots.map((slot) => (slot.isDialing ? never : slot.downUntilMs));
     const untilMs = Math.min(...pausesEnd, deadlineMs ?? never, reachByMs ?? never);
     return new Promise((resolve, reject) => {
       const over = (): void => {
@@ -270,7 +270,7 @@ function unreachable(endpoint: string, details: string): RpcError {
   return new RpcError({ status: Status.UNAVAILABLE, details, endpoint, sent: false });
 }
 
-function trouble({ endpoint, lastError }: Slot): string {
+function describeFailure({ endpoint, lastError }: Slot): string {
   return `${endpoint.text}: ${reasonOf(lastError)}`;
 }
 
@@ -288,12 +288,12 @@ function newSlot(endpoint: Endpoint): Slot {
   return {
     endpoint,
     channel: undefined,
-    isDialling: false,
+    isDialing: false,
     dials: 0,
     misses: 0,
     failures: 0,
     downUntilMs: 0,
-    unansweredSinceMs: undefined,
+    pendingSinceMs: undefined,
     lastError: undefined,
     streams: new Set(),
   };

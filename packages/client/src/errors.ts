@@ -150,7 +150,7 @@ export function endedByMember(endpoint: string, cause?: unknown): RpcError {
 }
 
 /** Returns true for a client-side timeout. */
-export function isLate(failure: unknown): boolean {
+export function isTimeout(failure: unknown): boolean {
   return failure instanceof RpcError && failure.details === deadlineText;
 }
 

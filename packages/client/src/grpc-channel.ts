@@ -9,7 +9,7 @@ import type * as GrpcJs from '@grpc/grpc-js';
 import type { ChannelOptions, Client, CallOptions as GrpcCallOptions, Metadata, ServiceError } from '@grpc/grpc-js';
 import { Status, type StatusCode } from '@quorate/proto';
 import type { Attempt, BidiStream, Channel, OpenChannel } from './channel.ts';
-import { closedAtOnce, connectionFailure } from './connection-failure.ts';
+import { closedImmediately, connectionFailure } from './connection-failure.ts';
 import { type Endpoint, grpcTarget } from './endpoint.ts';
 import { deadlineError, dialTimeout, endedByMember, RpcError } from './errors.ts';
 import { GrpcConnections } from './grpc-connections.ts';
@@ -70,12 +70,12 @@ class GrpcChannel implements Channel {
     const deadline = Date.now() + timeoutMs;
     return new Promise((resolve, reject) => {
       const abort = (): void => reject(signal?.reason);
-      const look = (error?: Error): void => {
+      const poll = (error?: Error): void => {
         if (signal?.aborted === true) return;
         // A closed channel would still connect if asked to.
         const state = error === undefined ? channel.getConnectivityState(!this.#isClosed) : undefined;
         if (state === connectivityState.CONNECTING || state === connectivityState.IDLE) {
-          channel.watchConnectivityState(state, deadline, look);
+          channel.watchConnectivityState(state, deadline, poll);
           return;
         }
         signal?.removeEventListener('abort', abort);
@@ -83,7 +83,7 @@ class GrpcChannel implements Channel {
         else resolve();
       };
       signal?.addEventListener('abort', abort, { once: true });
-      look();
+      poll();
     });
   }
 
@@ -171,7 +171,7 @@ class GrpcChannel implements Channel {
   #reasonOf(details: string): string {
     const reason = connectionFailure(lastErrorOf(details));
     // grpc-js reports this when the connection closes before the first HTTP/2 frame.
-    if (!this.#isSecure && reason.startsWith('Failed to connect')) return closedAtOnce;
+    if (!this.#isSecure && reason.startsWith('Failed to connect')) return closedImmediately;
     // grpc-js does not expose the proxy's response.
     if (reason !== 'undefined' || this.#proxy === undefined) return reason;
     return `no connection through the proxy ${this.#proxy.host}:${this.#proxy.port}`;
@@ -274,8 +274,8 @@ function credentialsFor(
  */
 function withoutServerName(secure: GrpcJs.ChannelCredentials): GrpcJs.ChannelCredentials {
   const create = secure._createSecureConnector.bind(secure);
-  secure._createSecureConnector = (...how) => {
-    const connector = create(...how);
+  secure._createSecureConnector = (...args) => {
+    const connector = create(...args);
     const { connectionOptions } = connector as { readonly connectionOptions?: { servername?: string } };
     if (connectionOptions !== undefined) connectionOptions.servername = '';
     return connector;

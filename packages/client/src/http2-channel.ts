@@ -21,7 +21,7 @@ import { ReadAhead } from './read-ahead.ts';
 import { systemClock } from './system.ts';
 
 /** Connection options, excluding the callbacks that the channel supplies. */
-export interface Http2Parts {
+export interface Http2ChannelOptions {
   readonly options: Omit<ConnectOptions, 'onReady' | 'onClosed' | 'onTooManyPings'>;
   readonly limits: H2Limits;
   /** Builds the error message for a failed connection attempt. */
@@ -33,19 +33,19 @@ const refusedMs = 50;
 
 export class Http2Channel implements Channel {
   readonly #endpoint: Endpoint;
-  readonly #parts: Http2Parts;
+  readonly #parts: Http2ChannelOptions;
   #connection: RpcConnection | undefined;
   #isReady = false;
   #isClosed = false;
   /** Reason why there is no connection. */
-  #refusal = 'the channel is closed';
+  #connectError = 'the channel is closed';
   #refusedAtMs = Number.NEGATIVE_INFINITY;
   /** Doubles whenever the server reports too many pings. */
   #pingIntervalMs: number;
   /** Callbacks to run when a connection attempt ends. */
   readonly #wakers = new Set<() => void>();
 
-  constructor(endpoint: Endpoint, parts: Http2Parts) {
+  constructor(endpoint: Endpoint, parts: Http2ChannelOptions) {
     this.#endpoint = endpoint;
     this.#parts = parts;
     this.#pingIntervalMs = parts.options.keepalive.intervalMs;
@@ -80,14 +80,14 @@ export class Http2Channel implements Channel {
 
   unary(path: string, request: Buffer, attempt: Attempt): Promise<Buffer> {
     return new Promise((resolve, reject) => {
-      const answer = new Answer({ path, request, resolve, reject }, attempt, this.#answered);
-      if (this.#isReady) this.#ask(answer);
-      else this.#askLater(answer);
+      const unary = new UnaryCall({ path, request, resolve, reject }, attempt, this.#failed);
+      if (this.#isReady) this.#send(unary);
+      else this.#sendWhenConnected(unary);
     });
   }
 
   async *serverStream(path: string, request: Buffer, attempt: Attempt): AsyncGenerator<Buffer, void, undefined> {
-    const stream = this.#begin(path, request, this.#isReady ? attempt : await this.#reach(attempt));
+    const stream = this.#begin(path, request, this.#isReady ? attempt : await this.#connectFor(attempt));
     try {
       for await (const message of stream.responses) yield message;
     } finally {
@@ -102,7 +102,7 @@ export class Http2Channel implements Channel {
   close(): void {
     this.#isClosed = true;
     this.#isReady = false;
-    this.#refusal = 'Channel closed before call started';
+    this.#connectError = 'Channel closed before call started';
     this.#connection?.finish();
     this.#wake();
   }
@@ -138,7 +138,7 @@ export class Http2Channel implements Channel {
       return;
     }
     if (this.#isClosed) return;
-    this.#refusal = this.#parts.explain(reason, error);
+    this.#connectError = this.#parts.explain(reason, error);
     this.#refusedAtMs = systemClock.nowMs();
     this.#wake();
   }
@@ -148,7 +148,7 @@ export class Http2Channel implements Channel {
   }
 
   /** Connects for a call, and resolves with the attempt adjusted to its remaining timeout. */
-  async #reach(attempt: Attempt): Promise<Attempt> {
+  async #connectFor(attempt: Attempt): Promise<Attempt> {
     const { timeoutMs, signal } = attempt;
     const endpoint = this.#endpoint.text;
     const beganMs = systemClock.nowMs();
@@ -166,32 +166,32 @@ export class Http2Channel implements Channel {
 
   #unreachable(): RpcError {
     const endpoint = this.#endpoint.text;
-    return new RpcError({ status: Status.UNAVAILABLE, details: this.#refusal, endpoint, sent: false });
+    return new RpcError({ status: Status.UNAVAILABLE, details: this.#connectError, endpoint, sent: false });
   }
 
-  #ask(answer: Answer): void {
-    const { path, request } = answer.question;
-    const { attempt } = answer;
-    const call = this.#connection!.ask(path, request, answer, attempt);
-    if (attempt.signal !== undefined) answer.cancelWith(attempt.signal, call);
+  #send(unary: UnaryCall): void {
+    const { path, request } = unary.pending;
+    const { attempt } = unary;
+    const call = this.#connection!.ask(path, request, unary, attempt);
+    if (attempt.signal !== undefined) unary.cancelWith(attempt.signal, call);
   }
 
-  #askLater(answer: Answer): void {
-    this.#reach(answer.attempt)
+  #sendWhenConnected(unary: UnaryCall): void {
+    this.#connectFor(unary.attempt)
       .then((rest) => {
-        answer.attempt = rest;
-        this.#ask(answer);
+        unary.attempt = rest;
+        this.#send(unary);
       })
-      .catch(answer.question.reject);
+      .catch(unary.pending.reject);
   }
 
-  readonly #answered = (answer: Answer, status: RpcStatus, end: CallEnd): void => {
-    const { attempt, question } = answer;
+  readonly #failed = (unary: UnaryCall, status: RpcStatus, end: CallEnd): void => {
+    const { attempt, pending } = unary;
     // Retry once if the member did not process the request, like gRPC's transparent retry.
-    if (end === 'untouched' && !answer.isRepeated && attempt.signal?.aborted !== true) {
-      answer.isRepeated = true;
-      this.#askLater(answer);
-    } else question.reject(this.#failure(status, end, attempt));
+    if (end === 'untouched' && !unary.wasRetried && attempt.signal?.aborted !== true) {
+      unary.wasRetried = true;
+      this.#sendWhenConnected(unary);
+    } else pending.reject(this.#failure(status, end, attempt));
   };
 
   #begin(path: string, request: Buffer | undefined, attempt: Attempt): BidiStream {
@@ -237,25 +237,25 @@ export class Http2Channel implements Channel {
 }
 
 /** A request and the callbacks that settle its promise. */
-interface Question {
+interface PendingRequest {
   readonly path: string;
   readonly request: Buffer;
-  readonly resolve: (answer: Buffer) => void;
+  readonly resolve: (response: Buffer) => void;
   readonly reject: (error: unknown) => void;
 }
 
 /** A unary call. It uses `private` instead of `#` fields, which cost more per object. */
-class Answer implements CallListener {
-  readonly question: Question;
+class UnaryCall implements CallListener {
+  readonly pending: PendingRequest;
   attempt: Attempt;
-  isRepeated = false;
-  private readonly failed: (answer: Answer, status: RpcStatus, end: CallEnd) => void;
+  wasRetried = false;
+  private readonly failed: (unary: UnaryCall, status: RpcStatus, end: CallEnd) => void;
   private message: Buffer | undefined = undefined;
   private count = 0;
   private forget: (() => void) | undefined = undefined;
 
-  constructor(question: Question, attempt: Attempt, failed: Answer['failed']) {
-    this.question = question;
+  constructor(pending: PendingRequest, attempt: Attempt, failed: UnaryCall['failed']) {
+    this.pending = pending;
     this.attempt = attempt;
     this.failed = failed;
   }
@@ -278,7 +278,7 @@ class Answer implements CallListener {
   onEnd(status: RpcStatus, end: CallEnd): void {
     this.forget?.();
     if (status.code !== Status.OK) this.failed(this, status, end);
-    else if (this.message !== undefined && this.count === 1) this.question.resolve(this.message);
+    else if (this.message !== undefined && this.count === 1) this.pending.resolve(this.message);
     else this.failed(this, this.count === 0 ? noMessage : tooManyMessages, end);
   }
 }

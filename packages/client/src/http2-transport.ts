@@ -3,7 +3,7 @@ import { silentLogger } from '@quorate/base';
 import { backgroundClock } from '@quorate/base/node';
 import { h2ClientContext, h2ConnectOptions, h2Limits, type SecureOptions } from '@quorate/rpc/client';
 import type { Channel } from './channel.ts';
-import { closedAtOnce, connectionFailure } from './connection-failure.ts';
+import { closedImmediately, connectionFailure } from './connection-failure.ts';
 import { type Endpoint, grpcTarget } from './endpoint.ts';
 import { Http2Channel } from './http2-channel.ts';
 import { isSecure, type TlsOptions, type TransportSettings } from './transport-options.ts';
@@ -41,7 +41,7 @@ function secureOptions({ ca, cert, key, skipVerify = false, serverName }: TlsOpt
 function explain(endpoint: Endpoint, secure: boolean, reason: string, error: Error | undefined): string {
   if (error === undefined) {
     if (secure || !/TLS|closed the connection/.test(reason)) return `Failed to connect: ${reason}`;
-    return closedAtOnce;
+    return closedImmediately;
   }
   if ((error as NodeJS.ErrnoException).syscall === 'getaddrinfo') {
     return `Name resolution failed for target ${grpcTarget(endpoint)}`;

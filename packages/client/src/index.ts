@@ -16,7 +16,7 @@ export {
 } from './atomically.ts';
 export { type Access, Auth } from './auth.ts';
 export type { Bytes } from './bytes.ts';
-export type { CallOptions } from './call.ts';
+export type { CallOptions } from './call-options.ts';
 export type { RetryMode } from './call-retry.ts';
 export { Client } from './client.ts';
 export type { ClientOptions } from './client-options.ts';

@@ -1,18 +1,19 @@
 /** Client internals for the other packages in this repository. Not part of the public API. */
 
 export { endOfPrefix, toBuffer } from './bytes.ts';
-export { type BidiCall, type Caller, callNames } from './call.ts';
-export { isRead, mayRepeat } from './call-retry.ts';
+export { callNames } from './call-options.ts';
+export type { BidiCall, Caller } from './caller.ts';
+export { isRead, isRetryable } from './call-retry.ts';
 export { failedCall } from './caller-stack.ts';
 export type { Attempt, BidiStream, Channel, OpenChannel } from './channel.ts';
 export { checkArgumentCount, checkNames, checkOnly, type OptionTable } from './check-options.ts';
 export { Turns } from './conflict-turns.ts';
 export { type Endpoint, parseEndpoint, type Security } from './endpoint.ts';
-export { deadlineError, deadlineText, errorText, isLate, type RpcFailure } from './errors.ts';
+export { deadlineError, deadlineText, errorText, isTimeout, type RpcFailure } from './errors.ts';
 export { callListener, warn } from './listener.ts';
 export { type KeyCopy, LiveRange } from './live-range.ts';
 export { Mailbox } from './mailbox.ts';
-export { putMany } from './many-puts.ts';
+export { putMany } from './put-many.ts';
 export { pause, retryDelayMs } from './pause.ts';
 export { isCompacted, type RangeConsumer, RangeFollower } from './range-follower.ts';
 export { deleteRequest, keyRange, putRequest, rangeRequest } from './ranges.ts';
@@ -23,5 +24,5 @@ export { type SavedSnapshot, saveSnapshot } from './snapshot-file.ts';
 export { stubsOf } from './stubs.ts';
 export { systemClock, systemRandom } from './system.ts';
 export { limitNames, within } from './time-limits.ts';
-export { SharedLeases, underLeases } from './ttl-leases.ts';
+export { SharedLeases, withTtlLeases } from './ttl-leases.ts';
 export { Watches } from './watch-streams.ts';

@@ -55,12 +55,12 @@ export interface KeepAlive extends AsyncIterable<LeaseKeepAliveResponse> {
 }
 
 /** Maximum responses buffered for a slow reader. */
-const answersMax = 16;
+const responsesMax = 16;
 /**
  * Maximum wait for a renewal response, regardless of the TTL. It is longer than a member waits for
  * a leader.
  */
-const answerMaxMs = 10_000;
+const responseTimeoutMs = 10_000;
 
 /** A renewal's interface to the shared keep-alive stream. */
 export interface RenewalHost {
@@ -82,9 +82,9 @@ export class LeaseRenewal {
   /** `validUntilMs` in wall-clock time. */
   #validUntilWallMs = 0;
   /** Renewal interval: a third of the TTL, or an estimate until the TTL is known. */
-  pauseMs: number = answerMaxMs;
+  intervalMs: number = responseTimeoutMs;
   /** Error of the last renewal, or undefined if it succeeded. */
-  #refusal: unknown;
+  #rejection: unknown;
   /** Send time of the renewal in flight, or undefined if there is none. */
   #sentMs: number | undefined;
   #next: Timer | undefined;
@@ -111,10 +111,10 @@ export class LeaseRenewal {
   renew(): void {
     if (this.#sentMs !== undefined || !this.#host.send()) return;
     this.#sentMs = this.clock.nowMs();
-    this.#after(Math.min(this.pauseMs, answerMaxMs), () => this.#host.stalled());
+    this.#after(Math.min(this.intervalMs, responseTimeoutMs), () => this.#host.stalled());
   }
 
-  answered(response: LeaseKeepAliveResponse): void {
+  acknowledged(response: LeaseKeepAliveResponse): void {
     const sentMs = this.#sentMs;
     if (sentMs === undefined) return;
     this.#sentMs = undefined;
@@ -124,19 +124,19 @@ export class LeaseRenewal {
       return;
     }
     const ttlMs = response.ttl * 1_000;
-    this.pauseMs = ttlMs / 3;
-    this.#lives(sentMs + ttlMs);
+    this.intervalMs = ttlMs / 3;
+    this.#extendTo(sentMs + ttlMs);
     // The response may have arrived after the lease expired.
     if (this.holders.size === 0) return;
-    for (const holder of this.holders) holder.answered(response);
-    this.#after(Math.max(sentMs + this.pauseMs - this.clock.nowMs(), 0), () => this.renew());
+    for (const holder of this.holders) holder.acknowledged(response);
+    this.#after(Math.max(sentMs + this.intervalMs - this.clock.nowMs(), 0), () => this.renew());
   }
 
   /** Records the expiry time known from the grant. */
   granted(untilMs: number): void {
     const leftMs = untilMs - this.clock.nowMs();
-    if (this.validUntilMs === undefined) this.pauseMs = Math.min(this.pauseMs, Math.max(leftMs, 0) / 3);
-    this.#lives(untilMs);
+    if (this.validUntilMs === undefined) this.intervalMs = Math.min(this.intervalMs, Math.max(leftMs, 0) / 3);
+    this.#extendTo(untilMs);
   }
 
   disconnected(): void {
@@ -146,9 +146,9 @@ export class LeaseRenewal {
   }
 
   /** Handles a rejected renewal, which is retried only if the lease's expiry time is known. */
-  refused(refusal: unknown): void {
-    if (refusal instanceof ClosedError || this.validUntilMs === undefined) this.fail(refusal);
-    else this.#problem(refusal);
+  rejected(rejection: unknown): void {
+    if (rejection instanceof ClosedError || this.validUntilMs === undefined) this.fail(rejection);
+    else this.#problem(rejection);
   }
 
   fail(error: unknown): void {
@@ -161,21 +161,21 @@ export class LeaseRenewal {
     if (this.holders.size === 0) this.#over();
   }
 
-  #lives(untilMs: number): void {
+  #extendTo(untilMs: number): void {
     this.validUntilMs = Math.max(untilMs, this.validUntilMs ?? untilMs);
     this.#validUntilWallMs = this.clock.wallMs() + this.validUntilMs - this.clock.nowMs();
     this.#end?.cancel();
     this.#end = undefined;
     const leftMs = this.validUntilMs - this.clock.nowMs();
-    const expired = (): void => this.fail(new LeaseLostError(this.id, 'expired', { cause: this.#refusal }));
+    const expired = (): void => this.fail(new LeaseLostError(this.id, 'expired', { cause: this.#rejection }));
     if (leftMs > 0) this.#end = this.clock.after(leftMs, expired);
     else expired();
   }
 
-  #problem(refusal: unknown): void {
-    if (refusal === this.#refusal) return;
-    this.#refusal = refusal;
-    for (const { onProblem } of this.holders) callListener(onProblem, refusal);
+  #problem(rejection: unknown): void {
+    if (rejection === this.#rejection) return;
+    this.#rejection = rejection;
+    for (const { onProblem } of this.holders) callListener(onProblem, rejection);
   }
 
   #over(): void {
@@ -200,9 +200,9 @@ export class Holder implements KeepAlive {
   readonly #renewal: LeaseRenewal;
   readonly #signal: AbortSignal | undefined;
   readonly #lost = new AbortController();
-  readonly #answers: Mailbox<LeaseKeepAliveResponse>;
+  readonly #responses: Mailbox<LeaseKeepAliveResponse>;
   readonly #abort = (): void => {
-    this.#answers.abort(this.#signal?.reason);
+    this.#responses.abort(this.#signal?.reason);
     this.stop();
   };
   #isOver = false;
@@ -211,7 +211,7 @@ export class Holder implements KeepAlive {
     this.onProblem = onProblem;
     this.#renewal = renewal;
     this.#signal = signal;
-    this.#answers = new Mailbox({ onLeave: () => this.stop() });
+    this.#responses = new Mailbox({ onLeave: () => this.stop() });
     renewal.holders.add(this);
     signal?.addEventListener('abort', this.#abort, { once: true });
     if (validUntilMs !== undefined) renewal.granted(validUntilMs);
@@ -235,27 +235,27 @@ export class Holder implements KeepAlive {
     return this.#lost.signal;
   }
 
-  answered(response: LeaseKeepAliveResponse): void {
-    if (this.#answers.length >= answersMax) this.#answers.dropOldest();
-    this.#answers.push(response);
+  acknowledged(response: LeaseKeepAliveResponse): void {
+    if (this.#responses.length >= responsesMax) this.#responses.dropOldest();
+    this.#responses.push(response);
   }
 
   fail(error: unknown): void {
     this.#finish();
-    if (error instanceof ClosedError) this.#answers.end();
-    else this.#answers.fail(error);
+    if (error instanceof ClosedError) this.#responses.end();
+    else this.#responses.fail(error);
     this.#lost.abort(error);
   }
 
   stop(): void {
     if (this.#isOver) return;
     this.#finish();
-    this.#answers.end();
+    this.#responses.end();
     this.#renewal.leave(this);
   }
 
   [Symbol.asyncIterator](): AsyncIterator<LeaseKeepAliveResponse, undefined> {
-    return this.#answers;
+    return this.#responses;
   }
 
   #finish(): void {

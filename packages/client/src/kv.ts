@@ -8,9 +8,10 @@ import {
   type TxnRequest,
   type TxnResponse,
 } from '@quorate/proto';
-import { ask, type ResponseWithHeader } from './api.ts';
+import { invoke, type ResponseWithHeader } from './api.ts';
 import type { Bytes } from './bytes.ts';
-import { type Caller, type CallOptions, callAmong } from './call.ts';
+import { type CallOptions, resolveCallOptions } from './call-options.ts';
+import type { Caller } from './caller.ts';
 import { checkArgumentCount, checkNames, checkNumber, requestOf } from './check-options.ts';
 import { Turns } from './conflict-turns.ts';
 import {
@@ -50,7 +51,7 @@ export class Kv {
   /** Reads a key or a range of keys. */
   get(key: Bytes, options?: GetOptions, call?: CallOptions): Promise<ResponseWithHeader<RangeResponse>> {
     try {
-      return ask(this.#caller, range, rangeRequest(key, options), callAmong(options, call));
+      return invoke(this.#caller, range, rangeRequest(key, options), resolveCallOptions(options, call));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -75,7 +76,7 @@ export class Kv {
     call?: CallOptions,
   ): AsyncGenerator<RangeResponse, void, undefined> {
     const request = rangeRequest(key, options);
-    for await (const { rangeResponse } of this.#caller.serverStream(rangeStream, request, callAmong(options, call))) {
+    for await (const { rangeResponse } of this.#caller.serverStream(rangeStream, request, resolveCallOptions(options, call))) {
       if (rangeResponse !== undefined) yield rangeResponse;
     }
   }
@@ -83,7 +84,7 @@ export class Kv {
   /** Writes a key. */
   put(key: Bytes, value: Bytes, options?: PutOptions, call?: CallOptions): Promise<ResponseWithHeader<PutResponse>> {
     try {
-      return ask(this.#caller, put, putRequest(key, value, options), callAmong(options, call));
+      return invoke(this.#caller, put, putRequest(key, value, options), resolveCallOptions(options, call));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -92,7 +93,7 @@ export class Kv {
   /** Deletes a key or a range of keys. Succeeds even if no key matches. */
   delete(key: Bytes, options?: DeleteOptions, call?: CallOptions): Promise<ResponseWithHeader<DeleteRangeResponse>> {
     try {
-      return ask(this.#caller, deleteRange, deleteRequest(key, options), callAmong(options, call));
+      return invoke(this.#caller, deleteRange, deleteRequest(key, options), resolveCallOptions(options, call));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -104,7 +105,7 @@ export class Kv {
    */
   async txn(request: Transaction, call?: CallOptions, ...extra: never[]): Promise<ResponseWithHeader<TxnResponse>> {
     checkArgumentCount('txn(request, options)', extra);
-    return ask(this.#caller, txn, requestOf(txn.request, request as Partial<TxnRequest>), call);
+    return invoke(this.#caller, txn, requestOf(txn.request, request as Partial<TxnRequest>), call);
   }
 
   /**
@@ -118,6 +119,6 @@ export class Kv {
   ): Promise<ResponseWithHeader<CompactionResponse>> {
     checkNumber('revision', revision);
     checkNames('compact', options, { physical: 'flag' });
-    return ask(this.#caller, compact, { ...options, revision }, callAmong(options, call));
+    return invoke(this.#caller, compact, { ...options, revision }, resolveCallOptions(options, call));
   }
 }

@@ -8,7 +8,7 @@
  */
 import { KvError, type LeaseKeepAliveRequest, type LeaseKeepAliveResponse, leaseService } from '@quorate/proto';
 import { isConnectionLost } from './bidi.ts';
-import type { BidiCall, Caller } from './call.ts';
+import type { BidiCall, Caller } from './caller.ts';
 import { deadlineError, endedByMember } from './errors.ts';
 import { Holder, type KeepAlive, type KeepAliveOptions, LeaseRenewal } from './keep-alive.ts';
 import { pause } from './pause.ts';
@@ -28,7 +28,7 @@ export class LeaseRenewals {
   #isRunning = false;
   #attempt = new AbortController();
   /** True while waiting to retry after a rejection. */
-  #isRefused = false;
+  #isRejected = false;
 
   constructor(caller: Caller) {
     this.#caller = caller;
@@ -51,7 +51,7 @@ export class LeaseRenewals {
     if (!renewal.isWaiting) renewal.renew();
     if (!this.#isRunning) void this.#run();
     // Retry now, because the new lease may expire sooner than the others.
-    else if (this.#isRefused) this.#attempt.abort();
+    else if (this.#isRejected) this.#attempt.abort();
     return holder;
   }
 
@@ -62,18 +62,18 @@ export class LeaseRenewals {
       const failure = await this.#serve();
       this.#call = undefined;
       for (const lease of this.#leases.values()) lease.disconnected();
-      if (failure !== undefined && !mayGoOn(failure)) await this.#refused(failure);
+      if (failure !== undefined && !isResumable(failure)) await this.#rejected(failure);
     }
     this.#isRunning = false;
   }
 
   /** Reports a rejection to all leases, and resolves when it is time to retry. */
-  async #refused(failure: unknown): Promise<void> {
-    for (const lease of [...this.#leases.values()]) lease.refused(failure);
-    const delayMs = Math.min(retryMaxMs, ...[...this.#leases.values()].map(({ pauseMs }) => pauseMs / 3));
-    this.#isRefused = true;
+  async #rejected(failure: unknown): Promise<void> {
+    for (const lease of [...this.#leases.values()]) lease.rejected(failure);
+    const delayMs = Math.min(retryMaxMs, ...[...this.#leases.values()].map(({ intervalMs }) => intervalMs / 3));
+    this.#isRejected = true;
     await pause(this.#caller.clock, delayMs, this.#attempt.signal);
-    this.#isRefused = false;
+    this.#isRejected = false;
   }
 
   /** Runs one stream. Returns the error that ended it, or undefined if no lease is left. */
@@ -84,7 +84,7 @@ export class LeaseRenewals {
       const call = await this.#caller.bidiStream(leaseKeepAlive, { signal, requireLeader: true });
       this.#call = call;
       for (const lease of this.#leases.values()) lease.renew();
-      for await (const response of call.responses) this.#leases.get(response.id)?.answered(response);
+      for await (const response of call.responses) this.#leases.get(response.id)?.acknowledged(response);
       if (signal.aborted) return undefined;
       const failure = endedByMember(call.endpoint);
       call.cancel(failure);
@@ -113,7 +113,7 @@ export class LeaseRenewals {
   }
 }
 
-function mayGoOn(failure: unknown): boolean {
+function isResumable(failure: unknown): boolean {
   if (isConnectionLost(failure)) return true;
   return failure instanceof KvError && (isConnectionLost(failure.cause) || failure.code === 'requestCanceled');
 }

@@ -25,7 +25,7 @@ import { VirtualClock } from './testing/virtual-clock.ts';
 function setup(endpoints: readonly string[] = ['a:1', 'b:1', 'c:1']) {
   const clock = new VirtualClock();
   const network = new FakeNetwork(clock);
-  for (const endpoint of endpoints) network.behaviour.set(endpoint, Buffer.alloc(0));
+  for (const endpoint of endpoints) network.behavior.set(endpoint, Buffer.alloc(0));
   const members = new LeaseMembers(network, clock);
   const client = new Client({ endpoints, clock, random: new SeededRandom(1), transport: network.open });
   return { clock, network, members, client };
@@ -36,7 +36,7 @@ const header = ResponseHeader.create({ revision: 1 });
 describe('lease calls', () => {
   test('grant, revoke, timeToLive and list send and return the right messages', async () => {
     const { clock, network, client } = setup(['a:1']);
-    const answer = (bytes: Buffer): void => void network.behaviour.set('a:1', bytes);
+    const answer = (bytes: Buffer): void => void network.behavior.set('a:1', bytes);
     const last = (): Buffer => network.seen.at(-1)!.request;
 
     answer(LeaseGrantResponse.encode(LeaseGrantResponse.create({ header, id: 7n, ttl: 60 })));
@@ -259,7 +259,7 @@ describe('keepAlive', () => {
 
   test('tracks the expiry of a lease from its grant', async () => {
     const { clock, network, client } = setup();
-    for (const endpoint of client.endpoints) network.behaviour.set(endpoint, 'refused');
+    for (const endpoint of client.endpoints) network.behavior.set(endpoint, 'refused');
     const alive = client.lease.keepAlive(7n, { validUntilMs: 5_000 });
     expect(alive.isAlive).toBe(true);
     await clock.run(5_000);
@@ -389,10 +389,10 @@ describe('keepAlive', () => {
           if (what === 'mute') members.mute.add(endpoint);
           if (what === 'unmute') members.mute.delete(endpoint);
           if (what === 'refuse') {
-            network.behaviour.set(endpoint, 'refused');
+            network.behavior.set(endpoint, 'refused');
             members.cut(endpoint);
           }
-          if (what === 'accept') network.behaviour.set(endpoint, Buffer.alloc(0));
+          if (what === 'accept') network.behavior.set(endpoint, Buffer.alloc(0));
           if (what === 'slow') members.delayMs = ttl * 400;
           if (what === 'quick') members.delayMs = 0;
           if (alive.isAlive) expect(clock.nowMs()).toBeLessThan(members.expiryMs.get(7n)!);

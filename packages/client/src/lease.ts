@@ -8,8 +8,9 @@ import {
   type LeaseTimeToLiveResponse,
   leaseService,
 } from '@quorate/proto';
-import { ask, type ResponseWithHeader } from './api.ts';
-import { type Caller, type CallOptions, callAmong } from './call.ts';
+import { invoke, type ResponseWithHeader } from './api.ts';
+import { type CallOptions, resolveCallOptions } from './call-options.ts';
+import type { Caller } from './caller.ts';
 import { withStack } from './caller-stack.ts';
 import { checkArgumentCount, checkNames, checkNumber, type Id, idOf, type OptionTable } from './check-options.ts';
 import type { KeepAlive, KeepAliveOptions } from './keep-alive.ts';
@@ -61,13 +62,13 @@ export class Lease {
     checkNumber('ttl', ttl);
     checkNames('grant', options, { id: true });
     const id = options.id === undefined ? {} : { id: idOf('id', options.id) };
-    return ask(this.#caller, leaseGrant, { ...id, ttl }, callAmong(options, call));
+    return invoke(this.#caller, leaseGrant, { ...id, ttl }, resolveCallOptions(options, call));
   }
 
   /** Revokes a lease, which deletes its keys. */
   async revoke(id: Id, call?: CallOptions, ...extra: never[]): Promise<ResponseWithHeader<LeaseRevokeResponse>> {
     checkArgumentCount('revoke(id, options)', extra);
-    return ask(this.#caller, leaseRevoke, { id: idOf('id', id) }, call);
+    return invoke(this.#caller, leaseRevoke, { id: idOf('id', id) }, call);
   }
 
   /**
@@ -80,12 +81,12 @@ export class Lease {
     call?: CallOptions,
   ): Promise<ResponseWithHeader<LeaseTimeToLiveResponse>> {
     checkNames('timeToLive', options, { keys: 'flag' });
-    return ask(this.#caller, leaseTimeToLive, { ...options, id: idOf('id', id) }, callAmong(options, call));
+    return invoke(this.#caller, leaseTimeToLive, { ...options, id: idOf('id', id) }, resolveCallOptions(options, call));
   }
 
   /** Lists the ids of all leases. */
   list(call?: CallOptions): Promise<ResponseWithHeader<LeaseLeasesResponse>> {
-    return ask(this.#caller, leaseLeases, {}, call);
+    return invoke(this.#caller, leaseLeases, {}, call);
   }
 
   /**

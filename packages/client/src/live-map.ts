@@ -53,8 +53,8 @@ interface Source<Value> {
 }
 
 /** Timeout of each read, long enough for a page of large values. */
-const answerMaxMs = 30_000;
-const silenceMaxMs = 30_000;
+const readTimeoutMs = 30_000;
+const progressIntervalMs = 30_000;
 
 /** The iterator type of a Map method. TypeScript before 5.6 has no `MapIterator`. */
 type Iteration<Value, Method extends 'keys' | 'values' | 'entries'> = ReturnType<ReadonlyMap<string, Value>[Method]>;
@@ -89,8 +89,8 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
       end: options.exact === true ? Buffer.concat([prefix, Buffer.alloc(1)]) : undefined,
       signal: this.done,
       onProblem: (problem) => this.#report(problem),
-      answerMaxMs,
-      silenceMaxMs,
+      readTimeoutMs,
+      progressIntervalMs,
     });
     // Show the entries in console.log.
     Object.defineProperty(this, inspect.custom, { value: () => this.#values });
@@ -198,15 +198,15 @@ export class LiveMap<Value> implements ReadonlyMap<string, Value> {
     }
     const previous = this.#values.get(key);
     this.#values.set(key, value);
-    this.#tell({ key, value, previous });
+    this.#notify({ key, value, previous });
   }
 
   #delete(key: string): void {
     const previous = this.#values.get(key);
-    if (this.#values.delete(key)) this.#tell({ key, value: undefined, previous });
+    if (this.#values.delete(key)) this.#notify({ key, value: undefined, previous });
   }
 
-  #tell(change: MapChange<Value>): void {
+  #notify(change: MapChange<Value>): void {
     if (this.#isOpen) callListener(this.#options.onChange, change);
   }
 

@@ -3,7 +3,7 @@
  */
 import { EventEventType, type KeyValue, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from './api.ts';
-import type { CallOptions } from './call.ts';
+import type { CallOptions } from './call-options.ts';
 import { pagesOf } from './mirror.ts';
 import { RangeFollower, type RangeFollowerOptions } from './range-follower.ts';
 import type { Space } from './space.ts';

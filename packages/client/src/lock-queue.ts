@@ -6,7 +6,7 @@
 import { inspect } from 'node:util';
 import type { Compare, KeyValue, ResponseHeader } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
-import type { CallOptions } from './call.ts';
+import type { CallOptions } from './call-options.ts';
 import { withStack } from './caller-stack.ts';
 import { CompactedError } from './errors.ts';
 import type { GetOptions } from './ranges.ts';
@@ -21,7 +21,7 @@ export interface QueuePosition {
 }
 
 /** A newly acquired position and its state at that time. */
-export interface Taken extends QueuePosition {
+export interface Enqueued extends QueuePosition {
   /** The previous value if the session already had this position, otherwise undefined. */
   readonly oldValue: Buffer | undefined;
   /** True if the position is at the front of the queue. */
@@ -51,7 +51,7 @@ export class LockNameConflictError extends Error {
 const oldest: GetOptions = { prefix: true, sortBy: 'CREATE', order: 'ASCEND', limit: 1 };
 
 /** Timeout for deleting the key of a contender that has given up. */
-const giveUpMs = 5_000;
+const withdrawTimeoutMs = 5_000;
 
 /** The queue of all contenders for one name. */
 export class Queue {
@@ -60,7 +60,7 @@ export class Queue {
   readonly #prefix: Buffer;
   readonly key: Buffer;
   /** The last acquired position, or undefined while it is unknown whether there is one. */
-  #taken: QueuePosition | undefined;
+  #position: QueuePosition | undefined;
 
   constructor(session: Contender, name: Bytes) {
     if (typeof session?.lease !== 'bigint')
@@ -86,10 +86,10 @@ export class Queue {
    * its outcome is unknown. In the worst case, a delayed first attempt is applied after the
    * position was released, and leaves a key that expires with the session.
    */
-  async take(value: Bytes, limits: CallOptions): Promise<Taken> {
+  async enqueue(value: Bytes, limits: CallOptions): Promise<Enqueued> {
     const { key } = this;
     const { kv } = this.#session.space;
-    this.#taken = undefined;
+    this.#position = undefined;
     const first = op.get(this.#prefix, oldest);
     const response = await kv.txn(
       {
@@ -101,7 +101,7 @@ export class Queue {
     );
     const mine = response.responses[0]?.responseRange?.kvs[0];
     const revision = mine?.createRevision ?? response.header.revision;
-    this.#taken = { key, revision };
+    this.#position = { key, revision };
     const owner = response.responses[1]?.responseRange?.kvs[0];
     if (owner !== undefined) this.#mustBeContender(owner);
     return {
@@ -120,7 +120,7 @@ export class Queue {
       const { kvs, header } = await space.kv.get(
         this.#prefix,
         { ...oldest, order: 'DESCEND', maxCreateRevision: revision - 1 },
-        patiently(signal),
+        withoutTimeout(signal),
       );
       let before = kvs[0];
       if (before === undefined) return;
@@ -128,7 +128,7 @@ export class Queue {
         // The holder may delete the key before it releases the lock, so it is an error only at the
         // front.
         const ahead = { ...oldest, maxCreateRevision: revision - 1 };
-        [before] = (await space.kv.get(this.#prefix, ahead, patiently(signal))).kvs;
+        [before] = (await space.kv.get(this.#prefix, ahead, withoutTimeout(signal))).kvs;
         if (before === undefined) return;
         this.#mustBeContender(before);
       }
@@ -140,8 +140,8 @@ export class Queue {
    * Verifies that the position still exists. Rejects with SessionExpiredError if its key was
    * deleted or recreated.
    */
-  async mustStand({ key, revision }: QueuePosition, signal: AbortSignal): Promise<ResponseHeader> {
-    const { kvs, header } = await this.#session.space.kv.get(key, { keysOnly: true }, patiently(signal));
+  async verifyPosition({ key, revision }: QueuePosition, signal: AbortSignal): Promise<ResponseHeader> {
+    const { kvs, header } = await this.#session.space.kv.get(key, { keysOnly: true }, withoutTimeout(signal));
     if (kvs[0]?.createRevision !== revision) throw withStack(new SessionExpiredError());
     return header;
   }
@@ -149,7 +149,7 @@ export class Queue {
   /**
    * Releases a position if it still exists. It never deletes a later one, so it is safe to retry.
    */
-  async give(position: QueuePosition, call: CallOptions): Promise<ResponseHeader> {
+  async release(position: QueuePosition, call: CallOptions): Promise<ResponseHeader> {
     const { header } = await this.#session.space.kv.txn(
       { compare: [isHeld(position)], success: [op.delete(position.key)] },
       { ...call, retry: 'always' },
@@ -161,22 +161,22 @@ export class Queue {
    * Deletes any key left by an abandoned attempt. If that fails, the key expires with the session.
    */
   async withdraw(): Promise<void> {
-    const limit: CallOptions = { timeoutMs: giveUpMs };
+    const limit: CallOptions = { timeoutMs: withdrawTimeoutMs };
     try {
-      const position = this.#taken ?? (await this.#find(limit));
-      if (position !== undefined) await this.give(position, limit);
+      const position = this.#position ?? (await this.#find(limit));
+      if (position !== undefined) await this.release(position, limit);
     } catch {
       // The caller reports the original error instead. The key expires with its lease.
     }
   }
 
   /**
-   * Looks up the session's position after a `take` whose outcome is unknown. Deleting the key
+   * Looks up the session's position after a `enqueue` whose outcome is unknown. Deleting the key
    * unconditionally instead would let a delayed attempt release a lock that was acquired later.
    */
   async #find(call: CallOptions): Promise<QueuePosition | undefined> {
     const { key } = this;
-    // The branch that never runs makes this a write, which cannot overtake the `take` as a read
+    // The branch that never runs makes this a write, which cannot overtake the `enqueue` as a read
     // could.
     const { responses } = await this.#session.space.kv.txn(
       { compare: [compare.createRevision(key, '<', 0)], success: [op.delete(key)], failure: [op.get(key)] },
@@ -204,7 +204,7 @@ export class Queue {
  * Returns options without a timeout, for waiters that must survive outages until their session
  * ends.
  */
-export function patiently(signal: AbortSignal | undefined): CallOptions {
+export function withoutTimeout(signal: AbortSignal | undefined): CallOptions {
   const timeoutMs = Number.POSITIVE_INFINITY;
   return signal === undefined ? { timeoutMs } : { timeoutMs, signal };
 }

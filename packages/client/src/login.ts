@@ -5,7 +5,7 @@
  */
 import { type Clock, unlessAborted } from '@quorate/base';
 import { KvError, type KvErrorCode, kvErrorCodeOf } from '@quorate/proto';
-import { isLate, RpcError } from './errors.ts';
+import { isTimeout, RpcError } from './errors.ts';
 import { type Limits, within } from './time-limits.ts';
 
 /**
@@ -24,7 +24,7 @@ export interface UserOptions {
 }
 
 /** Request metadata that identifies the caller. */
-export type Claim = Readonly<{ token?: string }>;
+export type Credentials = Readonly<{ token?: string }>;
 
 /** Requests a token from a member. Resolves with undefined if authentication is disabled. */
 export type Authenticate = (name: string, password: string, limits: Limits) => Promise<string | undefined>;
@@ -33,23 +33,23 @@ export type Authenticate = (name: string, password: string, limits: Limits) => P
 interface LoginFailure {
   readonly error: unknown;
   /** False if only the initiating call timed out or was aborted, so that other calls may retry. */
-  readonly isForAll: boolean;
+  readonly failsAllWaiters: boolean;
 }
 
 /** Metadata of a caller without a token. */
-export const nobody: Claim = {};
+export const anonymous: Credentials = {};
 
 /**
  * Maximum consecutive new tokens that may be rejected, which happens while users are being changed.
  */
-const refusedMax = 5;
+const rejectionsMax = 5;
 
 export class Identity {
   readonly #clock: Clock;
   readonly #logIn: ((limits: Limits) => Promise<string | undefined>) | undefined;
-  #claim: Claim | undefined;
+  #credentials: Credentials | undefined;
   #login: Promise<LoginFailure | undefined> | undefined;
-  #refused = 0;
+  #rejections = 0;
 
   constructor({ username = '', password = '', token }: UserOptions, clock: Clock, authenticate: Authenticate) {
     this.#clock = clock;
@@ -59,39 +59,39 @@ export class Identity {
     // share.
     const secret = Buffer.from(password);
     if (hasPassword) this.#logIn = (limits) => authenticate(username, secret.toString(), limits);
-    else this.#claim = token === undefined ? nobody : { token };
+    else this.#credentials = token === undefined ? anonymous : { token };
   }
 
   /** Credentials for the next call, or undefined if {@link find} has to log in first. */
-  get claim(): Claim | undefined {
-    return this.#claim;
+  get credentials(): Credentials | undefined {
+    return this.#credentials;
   }
 
   /** Logs in, or joins a login in progress. Rejects with the error of the Authenticate call. */
-  async find(limits: Limits): Promise<Claim> {
-    while (this.#claim === undefined) {
+  async find(limits: Limits): Promise<Credentials> {
+    while (this.#credentials === undefined) {
       const isOwn = this.#login === undefined;
       this.#login ??= this.#begin(limits);
       const failure = await (isOwn ? this.#login : this.#join(this.#login, limits));
-      if (failure !== undefined && (isOwn || failure.isForAll)) throw failure.error;
+      if (failure !== undefined && (isOwn || failure.failsAllWaiters)) throw failure.error;
     }
-    return this.#claim;
+    return this.#credentials;
   }
 
   /**
-   * Returns true if a member rejected `claim` and the call may be retried with fresh credentials.
+   * Returns true if a member rejected `credentials` and the call may be retried with fresh credentials.
    */
-  isStale(claim: Claim, failure: unknown): boolean {
-    if (!this.#mayAskAgain(claim, codeOf(failure))) return false;
-    if (claim !== this.#claim) return true;
-    if (this.#logIn !== undefined) this.#claim = undefined;
-    this.#refused += 1;
-    return this.#refused <= refusedMax;
+  isStale(credentials: Credentials, failure: unknown): boolean {
+    if (!this.#isRetryableAuthError(credentials, codeOf(failure))) return false;
+    if (credentials !== this.#credentials) return true;
+    if (this.#logIn !== undefined) this.#credentials = undefined;
+    this.#rejections += 1;
+    return this.#rejections <= rejectionsMax;
   }
 
   /** Records that a member accepted the credentials. */
-  accepted(claim: Claim): void {
-    if (claim === this.#claim) this.#refused = 0;
+  accepted(credentials: Credentials): void {
+    if (credentials === this.#credentials) this.#rejections = 0;
   }
 
   #join(login: Promise<LoginFailure | undefined>, limits: Limits): Promise<LoginFailure | undefined> {
@@ -99,7 +99,7 @@ export class Identity {
   }
 
   /** Returns true for an auth error that a retry may resolve. */
-  #mayAskAgain({ token }: Claim, code: KvErrorCode | undefined): boolean {
+  #isRetryableAuthError({ token }: Credentials, code: KvErrorCode | undefined): boolean {
     // Users changed concurrently. A client authenticated by certificate has no token to renew.
     if (code === 'authOldRevision') return token === undefined || this.#logIn !== undefined;
     // Without a token this error means "not logged in". With one, it refers to a name in the
@@ -112,10 +112,10 @@ export class Identity {
   async #begin(limits: Limits): Promise<LoginFailure | undefined> {
     try {
       const token = await this.#logIn!(limits);
-      this.#claim = token === undefined ? {} : { token };
+      this.#credentials = token === undefined ? {} : { token };
       return undefined;
     } catch (error) {
-      return { error, isForAll: !isLate(error) && limits.signal?.aborted !== true };
+      return { error, failsAllWaiters: !isTimeout(error) && limits.signal?.aborted !== true };
     } finally {
       this.#login = undefined;
     }

@@ -1,7 +1,7 @@
 import { pipeline } from 'node:stream/promises';
 import { KvError, SnapshotResponse } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import type { Caller } from './call.ts';
+import type { Caller } from './caller.ts';
 import { Maintenance } from './maintenance.ts';
 
 function snapshotOf(pieces: () => AsyncIterable<string>): Maintenance {

@@ -17,7 +17,8 @@ import {
   type SnapshotResponse,
   type StatusResponse,
 } from '@quorate/proto';
-import type { Caller, CallOptions } from './call.ts';
+import type { CallOptions } from './call-options.ts';
+import type { Caller } from './caller.ts';
 import { type Id, idOf, requestOf } from './check-options.ts';
 
 const { alarm, defragment, downgrade, hashKV, moveLeader, snapshot, status } = maintenanceService.methods;
@@ -61,12 +62,12 @@ export class Maintenance {
   /** Disarms all alarms in sequence and returns them. Stops at the first failure. */
   async alarmDisarmAll(call?: CallOptions): Promise<AlarmMember[]> {
     const { alarms } = await this.alarmList(call);
-    const lifted: AlarmMember[] = [];
+    const disarmed: AlarmMember[] = [];
     for (const active of alarms) {
       if (active.alarm === AlarmType.NONE) continue;
-      lifted.push(...(await this.alarmDisarm(active, call)).alarms);
+      disarmed.push(...(await this.alarmDisarm(active, call)).alarms);
     }
-    return lifted;
+    return disarmed;
   }
 
   /**
@@ -132,6 +133,6 @@ export class Maintenance {
   }
 }
 
-async function* blobsOf(pieces: AsyncIterable<SnapshotResponse>): AsyncGenerator<Buffer, void, undefined> {
-  for await (const { blob } of pieces) yield blob;
+async function* blobsOf(chunks: AsyncIterable<SnapshotResponse>): AsyncGenerator<Buffer, void, undefined> {
+  for await (const { blob } of chunks) yield blob;
 }

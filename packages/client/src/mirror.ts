@@ -2,7 +2,7 @@
 import type { KeyValue, RangeResponse } from '@quorate/proto';
 import type { ResponseWithHeader } from './api.ts';
 import { type Bytes, endOfPrefix, toBuffer, zeroKey } from './bytes.ts';
-import type { CallOptions } from './call.ts';
+import type { CallOptions } from './call-options.ts';
 import { checkNames, type OptionTable } from './check-options.ts';
 import type { Space } from './space.ts';
 import type { Watcher, WatchOptions } from './watch.ts';

@@ -135,7 +135,7 @@ describe('Mutex', () => {
     const { clock, network } = cluster;
     const client = cluster.client({ timeoutMs: 500 });
     const mutex = new Mutex(await Session.open(client), 'lock');
-    for (const endpoint of client.endpoints) network.behaviour.set(endpoint, 'refused');
+    for (const endpoint of client.endpoints) network.behavior.set(endpoint, 'refused');
     const beganMs = clock.nowMs();
     expect(await clock.outcome(mutex.tryLock())).toMatchObject({ reason: { status: Status.DEADLINE_EXCEEDED } });
     // Cleaning up after the attempt takes another five seconds.

@@ -3,7 +3,7 @@ import { inspect } from 'node:util';
 import type { Compare, ResponseHeader } from '@quorate/proto';
 import type { Bytes } from './bytes.ts';
 import { deadlineError } from './errors.ts';
-import { isHeld, patiently, Queue, type QueuePosition } from './lock-queue.ts';
+import { isHeld, withoutTimeout, Queue, type QueuePosition } from './lock-queue.ts';
 import type { Contender } from './session.ts';
 import { type Limits, withDefaultTimeout, within } from './time-limits.ts';
 
@@ -65,21 +65,21 @@ export class Mutex {
       if (await this.tryLock({ signal: limits.signal })) return;
       throw deadlineError({ endpoint: '', sent: true, explanation: notAcquired(this.#queue.name) });
     }
-    await this.#giveUpUnless(limits, async (signal) => {
-      const position = await this.#queue.take(this.#session.owner ?? '', patiently(signal));
+    await this.#acquireOrWithdraw(limits, async (signal) => {
+      const position = await this.#queue.enqueue(this.#session.owner ?? '', withoutTimeout(signal));
       // A different earlier position has been lost.
       if (this.#position?.revision !== position.revision) this.#position = undefined;
       if (!position.isFirst) await this.#queue.waitForTurn(position, signal);
-      this.#hold(position, position.isFirst ? position.header : await this.#queue.mustStand(position, signal));
+      this.#hold(position, position.isFirst ? position.header : await this.#queue.verifyPosition(position, signal));
     });
   }
 
   /** Acquires the lock if it is free, and returns whether it did. Rejects without a quorum. */
   async tryLock(limits: Limits = {}): Promise<boolean> {
-    return this.#giveUpUnless(withDefaultTimeout(limits), async (signal) => {
-      const position = await this.#queue.take(this.#session.owner ?? '', { signal });
+    return this.#acquireOrWithdraw(withDefaultTimeout(limits), async (signal) => {
+      const position = await this.#queue.enqueue(this.#session.owner ?? '', { signal });
       if (position.isFirst) this.#hold(position, position.header);
-      else await this.#queue.give(position, { signal });
+      else await this.#queue.release(position, { signal });
       return position.isFirst;
     });
   }
@@ -91,7 +91,7 @@ export class Mutex {
   async unlock(limits: Limits = {}): Promise<void> {
     const position = this.#mustHold();
     this.#isLeaving = true;
-    await within(this.#session.space, withDefaultTimeout(limits), (signal) => this.#queue.give(position, { signal }));
+    await within(this.#session.space, withDefaultTimeout(limits), (signal) => this.#queue.release(position, { signal }));
     this.#position = undefined;
   }
 
@@ -103,7 +103,7 @@ export class Mutex {
     return isHeld(this.#mustHold());
   }
 
-  async #giveUpUnless<T>(limits: Limits, body: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  async #acquireOrWithdraw<T>(limits: Limits, body: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const { space, done } = this.#session;
     const explanation = notAcquired(this.#queue.name);
     return within({ clock: space.clock, others: [done], explanation }, limits, async (signal) => {

@@ -4,7 +4,8 @@
  */
 import { type Clock, keyFromBytes } from '@quorate/base';
 import type { MethodInfo } from '@quorate/proto';
-import type { BidiCall, Caller, CallOptions } from './call.ts';
+import type { CallOptions } from './call-options.ts';
+import type { BidiCall, Caller } from './caller.ts';
 import { withStack } from './caller-stack.ts';
 import { Turns } from './conflict-turns.ts';
 import { Prefix, translationOf } from './prefixing.ts';
@@ -40,8 +41,8 @@ export class PrefixingCaller implements Caller {
     request: Partial<Request>,
     options?: CallOptions,
   ): Promise<Response> {
-    const { asked, answered } = this.#translation(method);
-    return answered(await this.#caller.unary(method, asked(request), options));
+    const { toRequest, fromResponse } = this.#translation(method);
+    return fromResponse(await this.#caller.unary(method, toRequest(request), options));
   }
 
   async *serverStream<Request, Response>(
@@ -49,41 +50,41 @@ export class PrefixingCaller implements Caller {
     request: Partial<Request>,
     options?: CallOptions,
   ): AsyncGenerator<Response, void, undefined> {
-    const { asked, answered } = this.#translation(method);
-    for await (const response of this.#caller.serverStream(method, asked(request), options)) yield answered(response);
+    const { toRequest, fromResponse } = this.#translation(method);
+    for await (const response of this.#caller.serverStream(method, toRequest(request), options)) yield fromResponse(response);
   }
 
   async bidiStream<Request, Response>(
     method: MethodInfo<Request, Response, true, true>,
     options?: CallOptions,
   ): Promise<BidiCall<Request, Response>> {
-    const { asked, answered } = this.#translation(method);
+    const { toRequest, fromResponse } = this.#translation(method);
     const call = await this.#caller.bidiStream(method, options);
     async function* responses(): AsyncGenerator<Response, void, undefined> {
-      for await (const response of call.responses) yield answered(response);
+      for await (const response of call.responses) yield fromResponse(response);
     }
     return {
       endpoint: call.endpoint,
       responses: responses(),
-      send: (request) => call.send(asked(request)),
-      cancel: (blame) => call.cancel(blame),
-      refused: (refusal) => call.refused?.(refusal) === true,
+      send: (request) => call.send(toRequest(request)),
+      cancel: (failure) => call.cancel(failure),
+      refused: (rejection) => call.refused?.(rejection) === true,
     };
   }
 
   #translation<Request, Response>(
     method: MethodInfo<Request, Response, boolean, boolean>,
-  ): { asked: (request: Partial<Request>) => Request; answered: (response: Response) => Response } {
+  ): { toRequest: (request: Partial<Request>) => Request; fromResponse: (response: Response) => Response } {
     const translation = translationOf(method);
     return {
-      asked: (request) => {
+      toRequest: (request) => {
         try {
           return translation.request(this.#prefix, method.request.create(request)) as Request;
         } catch (error) {
           throw withStack(error);
         }
       },
-      answered: (response) => translation.response(this.#prefix, response) as Response,
+      fromResponse: (response) => translation.response(this.#prefix, response) as Response,
     };
   }
 }

@@ -4,15 +4,15 @@
  * or restored from an older backup, the consumer reloads its state.
  */
 
+import type { Timer } from '@quorate/base';
 import { KvError, type ResponseHeader } from '@quorate/proto';
 import type { WatchEvent } from './api.ts';
-import type { CallOptions } from './call.ts';
+import type { CallOptions } from './call-options.ts';
 import { ClosedError } from './errors.ts';
 import { pause, retryDelayMs } from './pause.ts';
 import type { KeyRange } from './ranges.ts';
-import { Silence } from './silence.ts';
 import type { Space } from './space.ts';
-import { areOfTwoClusters } from './store-check.ts';
+import { areFromDifferentClusters } from './store-check.ts';
 import { type Limits, within } from './time-limits.ts';
 import type { Watcher } from './watch.ts';
 
@@ -40,9 +40,9 @@ export interface RangeFollowerOptions {
    */
   readonly onProblem: (problem: unknown) => void;
   /** Timeout of each read. */
-  readonly answerMaxMs: number;
+  readonly readTimeoutMs: number;
   /** Interval between progress requests, and how long a member has to respond to one. */
-  readonly silenceMaxMs: number;
+  readonly progressIntervalMs: number;
 }
 
 /** Interval between progress requests while a caller waits in `sync`. */
@@ -129,7 +129,7 @@ export class RangeFollower {
   detectReplacedStore(header: ResponseHeader): boolean {
     const known = this.#header;
     this.#header = header;
-    return known !== undefined && (header.revision < known.revision || areOfTwoClusters(known, header));
+    return known !== undefined && (header.revision < known.revision || areFromDifferentClusters(known, header));
   }
 
   get #range(): KeyRange {
@@ -139,11 +139,11 @@ export class RangeFollower {
 
   /** Reloads, unless a watch can resume at the consumer's revision. */
   async #catchUp(): Promise<void> {
-    const { answerMaxMs: timeoutMs, signal } = this.#options;
+    const { readTimeoutMs: timeoutMs, signal } = this.#options;
     const call = { timeoutMs, signal };
     if (this.#revision !== undefined) {
       const header = await this.currentHeader(call);
-      const isSameCluster = !areOfTwoClusters(this.#header!, header);
+      const isSameCluster = !areFromDifferentClusters(this.#header!, header);
       // `sync` may have cleared the revision during the read.
       if (isSameCluster && header.revision >= (this.#revision ?? Number.POSITIVE_INFINITY)) return;
     }
@@ -152,14 +152,14 @@ export class RangeFollower {
 
   /** Delivers events until the client is closed or the watch has to be replaced. */
   async #watch(revision: number): Promise<'closed' | 'replace'> {
-    const { prefix, signal, silenceMaxMs } = this.#options;
+    const { prefix, signal, progressIntervalMs } = this.#options;
     const options = { startRevision: revision + 1, requireLeader: true, progressNotify: true, signal };
     const watcher = this.#space.watch(prefix, { ...this.#range, ...options });
-    const silence = new Silence(watcher, this.#space, silenceMaxMs);
+    const stalls = new StallDetector(watcher, this.#space, progressIntervalMs);
     this.#watcher = watcher;
     try {
       for await (const update of watcher) {
-        silence.heard();
+        stalls.responded();
         const { header } = update;
         // The member lags behind the consumer, or has lost its data.
         if (header.revision < revision || this.#revision === undefined) return 'replace';
@@ -168,9 +168,9 @@ export class RangeFollower {
         this.#reach(update.kind === 'events' ? update.events.at(-1)!.kv.modRevision : header.revision);
       }
     } finally {
-      silence.end();
+      stalls.end();
     }
-    return silence.isTooLong ? 'replace' : 'closed';
+    return stalls.isStalled ? 'replace' : 'closed';
   }
 
   /**
@@ -199,4 +199,42 @@ export class RangeFollower {
 
 export function isCompacted(error: unknown): boolean {
   return error instanceof KvError && error.code === 'compacted';
+}
+
+/** Cancels a watch on a hung member, which ignores progress requests and would never fail. */
+class StallDetector {
+  isStalled = false;
+  readonly #watcher: Watcher;
+  readonly #space: Space;
+  readonly #maxMs: number;
+  #timer: Timer;
+  #hasResponded = true;
+
+  constructor(watcher: Watcher, space: Space, maxMs: number) {
+    this.#watcher = watcher;
+    this.#space = space;
+    this.#maxMs = maxMs;
+    this.#timer = this.#next();
+  }
+
+  responded(): void {
+    this.#hasResponded = true;
+  }
+
+  end(): void {
+    this.#timer.cancel();
+  }
+
+  #next(): Timer {
+    return this.#space.clock.after(this.#maxMs, () => {
+      if (this.#hasResponded) {
+        this.#hasResponded = false;
+        this.#watcher.requestProgress();
+        this.#timer = this.#next();
+      } else {
+        this.isStalled = true;
+        this.#watcher.cancel();
+      }
+    });
+  }
 }

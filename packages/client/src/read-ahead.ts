@@ -10,7 +10,7 @@ const waitingBytesMax = 1024 * 1024;
 const overheadBytes = 200;
 
 /** Flow control of a streaming call. */
-export interface AnsweringCall {
+export interface PausableCall {
   pause(): void;
   resume(): void;
   cancel(): void;
@@ -18,24 +18,24 @@ export interface AnsweringCall {
 
 export class ReadAhead {
   readonly responses: Mailbox<Buffer>;
-  readonly #call: () => AnsweringCall | undefined;
+  readonly #call: () => PausableCall | undefined;
   #waitingBytes = 0;
 
   /** `call` is evaluated lazily, and returns undefined if the call never started. */
-  constructor(call: () => AnsweringCall | undefined) {
+  constructor(call: () => PausableCall | undefined) {
     this.#call = call;
-    this.responses = new Mailbox({ onTake: (answer) => this.#taken(answer), onLeave: () => call()?.cancel() });
+    this.responses = new Mailbox({ onTake: (response) => this.#taken(response), onLeave: () => call()?.cancel() });
   }
 
   /** Buffers a response. */
-  push(answer: Buffer): void {
-    this.#waitingBytes += answer.length + overheadBytes;
-    this.responses.push(answer);
+  push(response: Buffer): void {
+    this.#waitingBytes += response.length + overheadBytes;
+    this.responses.push(response);
     if (this.#waitingBytes >= waitingBytesMax) this.#call()?.pause();
   }
 
-  #taken(answer: Buffer): void {
-    this.#waitingBytes -= answer.length + overheadBytes;
+  #taken(response: Buffer): void {
+    this.#waitingBytes -= response.length + overheadBytes;
     if (this.#waitingBytes < waitingBytesMax) this.#call()?.resume();
   }
 }

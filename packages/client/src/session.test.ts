@@ -66,7 +66,7 @@ describe('a session', () => {
     expect(await clock.outcome(session.close())).toMatchObject({ status: 'fulfilled' });
     expect(await clock.outcome(session.close())).toMatchObject({ status: 'fulfilled' });
     expect(cluster.leases.size).toBe(0);
-    for (const endpoint of client.endpoints) cluster.network.behaviour.set(endpoint, 'refused');
+    for (const endpoint of client.endpoints) cluster.network.behavior.set(endpoint, 'refused');
     expect(await clock.outcome(session.close({ timeoutMs: 100 }))).toMatchObject({ status: 'rejected' });
   });
 
@@ -79,11 +79,11 @@ describe('a session', () => {
     ] as const) {
       const client = cluster.client(options);
       const session = await Session.open(client);
-      for (const endpoint of client.endpoints) cluster.network.behaviour.set(endpoint, 'frozen');
+      for (const endpoint of client.endpoints) cluster.network.behavior.set(endpoint, 'frozen');
       const beganMs = clock.nowMs();
       expect(await clock.outcome(session.close())).toMatchObject({ reason: { status: Status.DEADLINE_EXCEEDED } });
       expect(clock.nowMs() - beganMs).toBe(tookMs);
-      for (const endpoint of client.endpoints) cluster.network.behaviour.set(endpoint, 'serves');
+      for (const endpoint of client.endpoints) cluster.network.behavior.set(endpoint, 'serves');
     }
   });
 

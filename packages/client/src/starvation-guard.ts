@@ -8,10 +8,20 @@
  * every write still compares the key's revision, so errors here are ignored.
  */
 import { createHash } from 'node:crypto';
-import { type Key, keyToBytes } from '@quorate/base';
+import { type Clock, type Key, keyToBytes } from '@quorate/base';
 import { pause } from './pause.ts';
-import type { Space } from './space.ts';
+import type { CallOptions } from './call-options.ts';
 import { within } from './time-limits.ts';
+
+/** The part of a client that claims need. */
+export interface ClaimClient {
+  readonly clock: Clock;
+  readonly lease: {
+    grant(ttl: number, options: { readonly id: bigint }): Promise<unknown>;
+    revoke(id: bigint): Promise<unknown>;
+    timeToLive(id: bigint, options: object, call: CallOptions): Promise<{ readonly grantedTTL: number }>;
+  };
+}
 
 /** Consecutive conflicts after which a writer claims priority. */
 const conflictsMax = 2;
@@ -46,7 +56,7 @@ export class StarvationGuard {
   readonly #byClaimId = new Map<bigint, Contention>();
 
   /** Starts a write of `key`, which includes the prefix of any namespace. */
-  begin(space: Space, key: Key): GuardedWrite {
+  begin(client: ClaimClient, key: Key): GuardedWrite {
     const hash = createHash('sha256').update('quorate/update-priority/').update(keyToBytes(key)).digest();
     const claimId = BigInt.asUintN(63, hash.readBigUInt64BE()) || 1n;
     let contention = this.#byClaimId.get(claimId);
@@ -55,21 +65,21 @@ export class StarvationGuard {
       contention = { writes: 0, contendedUntil: 0, isClaimed: false, ignoreUntilMs: Number.NEGATIVE_INFINITY };
       this.#byClaimId.set(claimId, contention);
     }
-    return new GuardedWrite(space, claimId, contention);
+    return new GuardedWrite(client, claimId, contention);
   }
 }
 
 /** One write, from its first attempt to its last. */
 export class GuardedWrite {
-  readonly #space: Space;
+  readonly #client: ClaimClient;
   readonly #claimId: bigint;
   readonly #contention: Contention;
   #conflicts = 0;
   /** Resolves with whether this write holds the claim. */
   #holdsClaim: Promise<boolean> | undefined;
 
-  constructor(space: Space, claimId: bigint, contention: Contention) {
-    this.#space = space;
+  constructor(client: ClaimClient, claimId: bigint, contention: Contention) {
+    this.#client = client;
     this.#claimId = claimId;
     this.#contention = contention;
   }
@@ -79,7 +89,7 @@ export class GuardedWrite {
    */
   async yieldToStarving(): Promise<boolean> {
     const contention = this.#contention;
-    if (this.#space.clock.nowMs() < contention.ignoreUntilMs) return false;
+    if (this.#client.clock.nowMs() < contention.ignoreUntilMs) return false;
     const { isClaimed } = contention;
     if (isClaimed) await this.#waitForRelease();
     contention.writes += 1;
@@ -93,7 +103,7 @@ export class GuardedWrite {
     if (this.#conflicts < conflictsMax) return;
     // The claim is requested after every conflict: it may have expired, or been released by its
     // holder.
-    const granted = this.#space.lease.grant(claimTtl, { id: this.#claimId }).then(
+    const granted = this.#client.lease.grant(claimTtl, { id: this.#claimId }).then(
       () => true,
       () => false,
     );
@@ -106,14 +116,14 @@ export class GuardedWrite {
     // Other starving writers go before this client's next write.
     this.#record(true);
     this.#holdsClaim
-      .then((holds) => (holds ? this.#space.lease.revoke(this.#claimId) : undefined))
+      .then((holds) => (holds ? this.#client.lease.revoke(this.#claimId) : undefined))
       .catch(() => undefined);
   }
 
   async #waitForRelease(): Promise<void> {
-    const { clock } = this.#space;
+    const { clock } = this.#client;
     const startMs = clock.nowMs();
-    await within(this.#space, { timeoutMs: waitMaxMs }, async (signal) => {
+    await within(this.#client, { timeoutMs: waitMaxMs }, async (signal) => {
       while (!signal.aborted && (await this.#check(signal)))
         await pause(clock, 1 + (clock.nowMs() - startMs) / 8, signal);
       if (signal.aborted) this.#contention.ignoreUntilMs = clock.nowMs() + ignoreMs;
@@ -121,7 +131,7 @@ export class GuardedWrite {
   }
 
   async #check(signal?: AbortSignal): Promise<boolean> {
-    const isClaimed = await this.#space.lease.timeToLive(this.#claimId, {}, { signal, retry: 'never' }).then(
+    const isClaimed = await this.#client.lease.timeToLive(this.#claimId, {}, { signal, retry: 'never' }).then(
       ({ grantedTTL }) => grantedTTL > 0,
       () => false,
     );

@@ -5,20 +5,20 @@
  * watches.
  */
 import { kvService, type ResponseHeader } from '@quorate/proto';
-import { ask } from './api.ts';
-import type { Caller } from './call.ts';
+import { invoke } from './api.ts';
+import type { Caller } from './caller.ts';
 import { ClosedError } from './errors.ts';
 import { pause, retryDelayMs } from './pause.ts';
 import type { WatchState } from './watch-state.ts';
 
 const { range } = kvService.methods;
 /** Timeout of the linearizable read. */
-const answerMaxMs = 5_000;
+const responseTimeoutMs = 5_000;
 
 /**
  * Returns true if two headers are from different clusters. etcd's proxy may omit the cluster id.
  */
-export function areOfTwoClusters(one: ResponseHeader, other: ResponseHeader): boolean {
+export function areFromDifferentClusters(one: ResponseHeader, other: ResponseHeader): boolean {
   return one.clusterId !== other.clusterId && one.clusterId !== 0n && other.clusterId !== 0n;
 }
 
@@ -29,8 +29,8 @@ export class StoreCheck {
   readonly #caller: Caller;
   readonly #onOlder: OnOlder;
   /** The watches to verify, with the revision that each has seen. */
-  #doubts = new Map<WatchState, number>();
-  #isAsking = false;
+  #unverified = new Map<WatchState, number>();
+  #isChecking = false;
   /** Aborted when the stream that accepted the watches ends. */
   #stream = new AbortController();
 
@@ -39,44 +39,44 @@ export class StoreCheck {
     this.#onOlder = onOlder;
   }
 
-  doubt(watch: WatchState, seenRevision: number): void {
-    this.#doubts.set(watch, seenRevision);
-    if (!this.#isAsking) void this.#run();
+  verify(watch: WatchState, seenRevision: number): void {
+    this.#unverified.set(watch, seenRevision);
+    if (!this.#isChecking) void this.#run();
   }
 
   /** Abandons the pending checks, because the watches will be recreated on another stream. */
   forget(): void {
-    this.#doubts.clear();
+    this.#unverified.clear();
     this.#stream.abort();
     this.#stream = new AbortController();
   }
 
   async #run(): Promise<void> {
-    this.#isAsking = true;
-    while (this.#doubts.size > 0) {
+    this.#isChecking = true;
+    while (this.#unverified.size > 0) {
       const { signal } = this.#stream;
-      const asked = this.#doubts;
-      this.#doubts = new Map();
+      const batch = this.#unverified;
+      this.#unverified = new Map();
       try {
-        const header = await this.#look([...asked.keys()][0]!, signal);
-        for (const [watch, seen] of signal.aborted ? [] : asked) {
+        const header = await this.#readHeader([...batch.keys()][0]!, signal);
+        for (const [watch, seen] of signal.aborted ? [] : batch) {
           // No store is at revision 0, so 0 means that the response omitted the revision.
           if (header.revision !== 0 && header.revision < seen) this.#onOlder(watch, seen, header);
         }
       } catch (error) {
         if (signal.aborted) continue;
         if (error instanceof ClosedError) break;
-        for (const [watch, seen] of asked) this.#doubts.set(watch, seen);
+        for (const [watch, seen] of batch) this.#unverified.set(watch, seen);
         await pause(this.#caller.clock, retryDelayMs(error), signal);
       }
     }
-    this.#isAsking = false;
+    this.#isChecking = false;
   }
 
   /** Fetches the current header by reading the watched range, which the user has permission for. */
-  async #look(watch: WatchState, signal: AbortSignal): Promise<ResponseHeader> {
+  async #readHeader(watch: WatchState, signal: AbortSignal): Promise<ResponseHeader> {
     const { key, rangeEnd } = watch.createRequest();
-    const call = { timeoutMs: answerMaxMs, signal };
-    return (await ask(this.#caller, range, { key, rangeEnd, limit: 1, keysOnly: true }, call)).header;
+    const call = { timeoutMs: responseTimeoutMs, signal };
+    return (await invoke(this.#caller, range, { key, rangeEnd, limit: 1, keysOnly: true }, call)).header;
   }
 }

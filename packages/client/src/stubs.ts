@@ -3,7 +3,8 @@
  * `client.rpc.kv.put({ key, value })` returns a PutResponse.
  */
 import { type AnyMethod, type MethodInfo, services } from '@quorate/proto';
-import type { Caller, CallOptions } from './call.ts';
+import type { CallOptions } from './call-options.ts';
+import type { Caller } from './caller.ts';
 import { requestOf } from './check-options.ts';
 
 /** An RPC as a function. Omitted request fields take their default values. */

@@ -232,9 +232,9 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       cleanups.push(() => silent.close());
       const { port } = silent.address() as { port: number };
       const channel = open(`127.0.0.1:${port}`);
-      const dialled = new Promise((resolve) => silent.once('connection', resolve));
+      const dialed = new Promise((resolve) => silent.once('connection', resolve));
       const connecting = [1, 2].map(() => channel.connect(60_000, undefined));
-      await dialled;
+      await dialed;
       channel.close();
       await Promise.all(connecting);
       expect(channel.isConnected).toBe(false);

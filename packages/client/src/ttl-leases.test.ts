@@ -107,7 +107,7 @@ test('a retry that reaches no member reports the write as sent, and keeps its le
   const client = cluster.client();
   cluster.fault = () => {
     if (cluster.leases.size === 0) return 'none';
-    for (const endpoint of client.endpoints) cluster.network.behaviour.set(endpoint, 'refused');
+    for (const endpoint of client.endpoints) cluster.network.behavior.set(endpoint, 'refused');
     return 'after';
   };
   const outcome = await cluster.clock.outcome(client.text.put('k', 'v', { ttl: 60, retry: 'always' }));

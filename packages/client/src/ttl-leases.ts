@@ -7,24 +7,31 @@
 import { inspect } from 'node:util';
 import { type Clock, unlessAborted } from '@quorate/base';
 import { KvError, Status } from '@quorate/proto';
-import { type CallOptions, callNames } from './call.ts';
+import { type CallOptions, callNames } from './call-options.ts';
 import { withStack } from './caller-stack.ts';
 import { RpcError } from './errors.ts';
-import type { Lease } from './lease.ts';
-import type { Space } from './space.ts';
 import { within } from './time-limits.ts';
 
 /** Maximum fraction of its TTL by which a key may expire late. */
-const laterMax = 0.05;
+const slackMax = 0.05;
 /** Keys get a lease each until this many expire at about the same time. */
 const ownMax = 10;
 /** Maximum keys per lease. They are all deleted in one step when it expires. */
 const keysMax = 1_000;
 const knownMax = 50;
 
-const termNames = Object.keys(callNames) as (keyof CallOptions)[];
+const optionNames = Object.keys(callNames) as (keyof CallOptions)[];
 
-type Leased = Pick<Space, 'lease' | 'clock'>;
+/** The part of the Lease service that TTLs need. */
+interface LeaseService {
+  grant(ttl: number, options: object, call: CallOptions): Promise<{ readonly id: bigint }>;
+  revoke(id: bigint, call: CallOptions): Promise<unknown>;
+}
+
+interface LeaseClient {
+  readonly clock: Clock;
+  readonly lease: LeaseService & { readonly shared: SharedLeases };
+}
 
 /** A lease that is never renewed. */
 export interface SharedLease {
@@ -40,7 +47,7 @@ export interface SharedLease {
   /** Number of keys that are attached or about to be. */
   keyCount: number;
   /** Options of the pending grant, or undefined once it has completed. */
-  asked: CallOptions | undefined;
+  pendingOptions: CallOptions | undefined;
 }
 
 /** The TTL leases of one client. */
@@ -57,26 +64,26 @@ export class SharedLeases {
    * Returns a lease that lives at least `ttl` seconds. A pending grant is shared only by calls with
    * the same options, so that a call with retries never depends on one without.
    */
-  take(lease: Lease, ttl: number, call: CallOptions): SharedLease {
+  take(lease: LeaseService, ttl: number, call: CallOptions): SharedLease {
     const seconds = Math.ceil(ttl);
-    const laterSeconds = Math.floor(seconds * laterMax);
-    const laterMs = laterSeconds * 1_000;
-    const terms = sharedTerms(call);
+    const slackSeconds = Math.floor(seconds * slackMax);
+    const slackMs = slackSeconds * 1_000;
+    const options = sharedOptions(call);
     let keyCount = 0;
     for (const known of this.#known) {
       const overMs = this.#leftMs(known) - seconds * 1_000;
-      if (Math.abs(overMs) > laterMs) continue;
-      if (overMs >= 0 && known.keyCount < known.keysMax && isSame(known.asked ?? terms, terms)) {
+      if (Math.abs(overMs) > slackMs) continue;
+      if (overMs >= 0 && known.keyCount < known.keysMax && isSame(known.pendingOptions ?? options, options)) {
         known.keyCount += 1;
         return known;
       }
       keyCount += known.keyCount;
     }
-    const isShared = laterMs > 0 && keyCount >= ownMax;
+    const isShared = slackMs > 0 && keyCount >= ownMax;
     const made = isShared
-      ? this.#grant(lease, seconds + laterSeconds, terms, keysMax)
+      ? this.#grant(lease, seconds + slackSeconds, options, keysMax)
       : this.#grant(lease, seconds, call, 1);
-    if (laterMs > 0) this.#known = [made, ...this.#known.slice(0, knownMax - 1)];
+    if (slackMs > 0) this.#known = [made, ...this.#known.slice(0, knownMax - 1)];
     return made;
   }
 
@@ -85,18 +92,18 @@ export class SharedLeases {
     this.#known = this.#known.filter((known) => known !== lease);
   }
 
-  #grant(lease: Lease, seconds: number, call: CallOptions, keysMax: number): SharedLease {
+  #grant(lease: LeaseService, seconds: number, call: CallOptions, keysMax: number): SharedLease {
     const made: SharedLease = {
       granted: lease.grant(seconds, {}, call).then(({ id }) => id),
       untilMs: this.#clock.nowMs() + seconds * 1_000,
       untilWallMs: this.#clock.wallMs() + seconds * 1_000,
       keysMax,
       keyCount: 1,
-      asked: call,
+      pendingOptions: call,
     };
     made.granted.then(
       () => {
-        made.asked = undefined;
+        made.pendingOptions = undefined;
       },
       () => this.forget(made),
     );
@@ -111,12 +118,12 @@ export class SharedLeases {
 /**
  * Returns the options for a shared grant. Each waiting call enforces its own timeout and signal.
  */
-function sharedTerms({ signal: _, timeoutMs, ...call }: CallOptions): CallOptions {
+function sharedOptions({ signal: _, timeoutMs, ...call }: CallOptions): CallOptions {
   return timeoutMs === undefined ? call : { ...call, timeoutMs: Number.POSITIVE_INFINITY };
 }
 
 function isSame(a: CallOptions, b: CallOptions): boolean {
-  return a === b || termNames.every((name) => a[name] === b[name]);
+  return a === b || optionNames.every((name) => a[name] === b[name]);
 }
 
 /** Throws TypeError unless `ttl` is a positive finite number. */
@@ -130,8 +137,8 @@ export function checkTtl(ttl: unknown): void {
  * use. Revokes them only if they are certainly unused, because after a write with an unknown
  * outcome that could delete part of its data.
  */
-export async function underLeases(
-  space: Leased,
+export async function withTtlLeases(
+  space: LeaseClient,
   ttls: ReadonlySet<number>,
   call: CallOptions,
   write: (leases: ReadonlyMap<number, bigint>) => Promise<boolean>,
@@ -147,19 +154,19 @@ export async function underLeases(
       return isUsed;
     } catch (error) {
       // After a retry, a rejection says nothing about the earlier attempts.
-      if (isRefusal(error) && call.retry !== 'always') isUsed = false;
+      if (isDefiniteFailure(error) && call.retry !== 'always') isUsed = false;
       // A shared lease may have been revoked by another client, or lost when the cluster was wiped.
       const old = [...taken.values()].filter(({ keyCount }) => keyCount > 1);
       if (old.length === 0 || !(error instanceof KvError && error.code === 'leaseNotFound')) throw error;
       for (const lease of old) space.lease.shared.forget(lease);
     } finally {
-      if (!isUsed) for (const lease of taken.values()) await giveBack(space, lease, call);
+      if (!isUsed) for (const lease of taken.values()) await revokeUnused(space, lease, call);
     }
   }
 }
 
 /** Waits for a possibly shared grant, within the call's timeout. */
-async function idOf({ clock }: Leased, { granted }: SharedLease, { timeoutMs, signal }: CallOptions): Promise<bigint> {
+async function idOf({ clock }: LeaseClient, { granted }: SharedLease, { timeoutMs, signal }: CallOptions): Promise<bigint> {
   try {
     return await within({ clock }, { timeoutMs, signal }, (end) => unlessAborted(granted, end));
   } catch (error) {
@@ -171,14 +178,14 @@ async function idOf({ clock }: Leased, { granted }: SharedLease, { timeoutMs, si
  * Revokes an unused lease. A shared one is kept for the next write, such as a retry after a
  * conflict.
  */
-async function giveBack({ lease }: Leased, taken: SharedLease, call: CallOptions): Promise<void> {
+async function revokeUnused({ lease }: LeaseClient, taken: SharedLease, call: CallOptions): Promise<void> {
   if (taken.keysMax > 1) return;
   lease.shared.forget(taken);
   await taken.granted.then((id) => lease.revoke(id, call)).catch(() => undefined);
 }
 
 /** Returns true if the error proves that nothing was written. */
-function isRefusal(error: unknown): boolean {
+function isDefiniteFailure(error: unknown): boolean {
   if (error instanceof KvError) return error.status !== Status.UNAVAILABLE;
   return error instanceof RpcError && !error.sent;
 }

@@ -6,10 +6,10 @@
 import { Deferred, type Key, keyFromBytes, keyToBytes, unlessAborted } from '@quorate/base';
 import type { KeyValue, TxnResponse } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
-import type { CallOptions } from './call.ts';
+import type { CallOptions } from './call-options.ts';
 import type { Space } from './space.ts';
 import { type Limits, within } from './time-limits.ts';
-import { underLeases } from './ttl-leases.ts';
+import { withTtlLeases } from './ttl-leases.ts';
 import { compare, op } from './txn.ts';
 import { readValue, type ValueCodec } from './value-codec.ts';
 
@@ -25,17 +25,17 @@ export interface UpdateOptions extends Limits {
 }
 
 /** An update whose caller is waiting for the result. */
-interface Waiting<Base> {
+interface PendingUpdate<Base> {
   readonly change: Change<Base>;
   readonly ttl: number | undefined;
   readonly timeoutMs: number | undefined;
   readonly done: Deferred<Base>;
   /** True if the caller has stopped waiting, so the update can be skipped. */
-  isLeft: boolean;
+  isAbandoned: boolean;
 }
 
 /** The stored state of a key. */
-interface Present {
+interface KeyState {
   /** The value, or undefined if the key does not exist. */
   readonly value: Buffer | undefined;
   readonly revision: number;
@@ -56,8 +56,8 @@ interface Batch<Base> {
   readonly key: Key;
   readonly ttl: number | undefined;
   /** Updates of the key that are not in the batch yet. */
-  readonly queue: Waiting<Base>[];
-  changes: Waiting<Base>[];
+  readonly queue: PendingUpdate<Base>[];
+  changes: PendingUpdate<Base>[];
 }
 
 /** A retry adds newer updates to its batch only below this size, because it reruns all of them. */
@@ -72,7 +72,7 @@ export class ValueUpdates<Base> {
   readonly #space: Space;
   readonly #codec: ValueCodec<Base>;
   /** Queued updates by key. An entry exists only while the key is being updated. */
-  readonly #queues = new Map<Key, Waiting<Base>[]>();
+  readonly #queues = new Map<Key, PendingUpdate<Base>[]>();
 
   constructor(space: Space, codec: ValueCodec<Base>) {
     this.#space = space;
@@ -82,18 +82,18 @@ export class ValueUpdates<Base> {
   /** Resolves with the result of `change` once it is stored. */
   async update(key: Bytes, change: Change<Base>, { ttl, ...limits }: UpdateOptions): Promise<Base> {
     limits.signal?.throwIfAborted();
-    const waiting: Waiting<Base> = { change, ttl, timeoutMs: limits.timeoutMs, done: new Deferred(), isLeft: false };
+    const waiting: PendingUpdate<Base> = { change, ttl, timeoutMs: limits.timeoutMs, done: new Deferred(), isAbandoned: false };
     const { promise } = waiting.done;
     this.#add(keyFromBytes(toBuffer(key)), waiting);
     if (limits.timeoutMs === undefined && limits.signal === undefined) return promise;
     try {
       return await within(this.#space, limits, (signal) => unlessAborted(promise, signal));
     } finally {
-      waiting.isLeft = true;
+      waiting.isAbandoned = true;
     }
   }
 
-  #add(key: Key, waiting: Waiting<Base>): void {
+  #add(key: Key, waiting: PendingUpdate<Base>): void {
     const queue = this.#queues.get(key);
     if (queue !== undefined) {
       queue.push(waiting);
@@ -104,15 +104,15 @@ export class ValueUpdates<Base> {
     void this.#work(key, begun);
   }
 
-  async #work(key: Key, queue: Waiting<Base>[]): Promise<void> {
-    let present: Present | undefined;
+  async #work(key: Key, queue: PendingUpdate<Base>[]): Promise<void> {
+    let current: KeyState | undefined;
     while (queue.length > 0) {
-      const [{ ttl }] = queue as [Waiting<Base>];
+      const [{ ttl }] = queue as [PendingUpdate<Base>];
       const batch: Batch<Base> = { key, ttl, queue, changes: [] };
       try {
-        present = await this.#makeAll(batch, present);
+        current = await this.#commitBatch(batch, current);
       } catch (error) {
-        present = undefined;
+        current = undefined;
         for (const { done } of batch.changes) done.reject(error);
       }
     }
@@ -123,37 +123,37 @@ export class ValueUpdates<Base> {
    * Applies the changes in order and stores the last value. Returns the key's state afterward, if
    * known. Rejects without a retry when a request fails, because the write may have taken effect.
    */
-  async #makeAll(batch: Batch<Base>, known: Present | undefined): Promise<Present | undefined> {
+  async #commitBatch(batch: Batch<Base>, known: KeyState | undefined): Promise<KeyState | undefined> {
     const key = keyToBytes(batch.key);
     const guard = this.#space.kv.turns.guard(this.#space, batch.key);
     refill(batch);
     try {
       const hasWaited = await guard.yieldToStarving();
       if (hasWaited) refill(batch);
-      for (let present = hasWaited ? undefined : known; ; ) {
+      for (let current = hasWaited ? undefined : known; ; ) {
         const call = limitsOf(batch.changes);
-        present ??= await this.#read(key, call);
-        batch.changes = batch.changes.filter(({ isLeft }) => !isLeft);
+        current ??= await this.#read(key, call);
+        batch.changes = batch.changes.filter(({ isAbandoned }) => !isAbandoned);
         const { changes, ttl } = batch;
         if (changes.length === 0) return undefined;
-        const { outcomes, value } = await this.#apply(key, changes, present.value);
+        const { outcomes, value } = await this.#apply(key, changes, current.value);
         if (value === undefined) {
           // All changes threw, possibly because of a value that is out of date.
-          if (!present.isFresh) {
-            present = undefined;
+          if (!current.isFresh) {
+            current = undefined;
             continue;
           }
           settle(changes, outcomes);
-          return { ...present, isFresh: false };
+          return { ...current, isFresh: false };
         }
-        const response = await this.#store({ key, value, ttl }, present, call);
+        const response = await this.#store({ key, value, ttl }, current, call);
         if (response.succeeded) {
           settle(changes, outcomes);
           return { value, revision: response.header!.revision, isFresh: false };
         }
         guard.conflict();
         // The response may be older than the updates that join now.
-        present = { ...presentOf(response.responses[0]!.responseRange!.kvs), isFresh: !refill(batch) };
+        current = { ...stateOf(response.responses[0]!.responseRange!.kvs), isFresh: !refill(batch) };
       }
     } finally {
       guard.end();
@@ -166,10 +166,10 @@ export class ValueUpdates<Base> {
    */
   async #apply(
     key: Buffer,
-    changes: readonly Waiting<Base>[],
-    present: Buffer | undefined,
+    changes: readonly PendingUpdate<Base>[],
+    current: Buffer | undefined,
   ): Promise<{ readonly outcomes: readonly Outcome<Base>[]; readonly value: Buffer | undefined }> {
-    let value = present;
+    let value = current;
     let isChanged = false;
     const outcomes: Outcome<Base>[] = [];
     for (const { change } of changes) {
@@ -186,23 +186,23 @@ export class ValueUpdates<Base> {
     return { outcomes, value: isChanged ? value : undefined };
   }
 
-  async #read(key: Buffer, call: CallOptions): Promise<Present> {
-    return presentOf((await this.#space.kv.get(key, {}, call)).kvs);
+  async #read(key: Buffer, call: CallOptions): Promise<KeyState> {
+    return stateOf((await this.#space.kv.get(key, {}, call)).kvs);
   }
 
-  async #store({ key, value, ttl }: Write, present: Present, call: CallOptions): Promise<TxnResponse> {
+  async #store({ key, value, ttl }: Write, current: KeyState, call: CallOptions): Promise<TxnResponse> {
     const send = (options: { lease?: bigint; ignoreLease?: boolean }): Promise<TxnResponse> =>
       this.#space.kv.txn(
         {
-          compare: [compare.modRevision(key, '=', present.revision)],
+          compare: [compare.modRevision(key, '=', current.revision)],
           success: [op.put(key, value, options)],
           failure: [op.get(key)],
         },
         call,
       );
-    if (ttl === undefined) return send(present.value === undefined ? {} : { ignoreLease: true });
+    if (ttl === undefined) return send(current.value === undefined ? {} : { ignoreLease: true });
     let response: TxnResponse;
-    await underLeases(this.#space, new Set([ttl]), call, async (leases) => {
+    await withTtlLeases(this.#space, new Set([ttl]), call, async (leases) => {
       response = await send({ lease: leases.get(ttl)! });
       return response.succeeded;
     });
@@ -220,16 +220,16 @@ function refill<Base>(batch: Batch<Base>): boolean {
 }
 
 /** Gives a batch the longest timeout of its updates; each caller enforces its own. */
-function limitsOf(changes: readonly Pick<Waiting<never>, 'timeoutMs'>[]): CallOptions {
+function limitsOf(changes: readonly Pick<PendingUpdate<never>, 'timeoutMs'>[]): CallOptions {
   if (changes.every(({ timeoutMs }) => timeoutMs === undefined)) return {};
   return { timeoutMs: changes.reduce((longest, { timeoutMs }) => Math.max(longest, timeoutMs ?? defaultTimeoutMs), 0) };
 }
 
-function presentOf([kv]: readonly KeyValue[]): Present {
+function stateOf([kv]: readonly KeyValue[]): KeyState {
   return { value: kv?.value, revision: kv?.modRevision ?? 0, isFresh: true };
 }
 
-function settle<Base>(changes: readonly Waiting<Base>[], outcomes: readonly Outcome<Base>[]): void {
+function settle<Base>(changes: readonly PendingUpdate<Base>[], outcomes: readonly Outcome<Base>[]): void {
   for (const [i, { done }] of changes.entries()) {
     const outcome = outcomes[i]!;
     if ('value' in outcome) done.resolve(outcome.value);

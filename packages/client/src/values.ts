@@ -5,16 +5,16 @@
 import { inspect } from 'node:util';
 import type { Compare, KeyValue } from '@quorate/proto';
 import { type Bytes, toBuffer } from './bytes.ts';
-import { type CallOptions, callNames } from './call.ts';
+import { type CallOptions, callNames } from './call-options.ts';
 import { checkArgumentCount, checkOnly, type OptionTable } from './check-options.ts';
 import { callListener } from './listener.ts';
 import { LiveMap, type LiveMapOptions } from './live-map.ts';
-import { putMany } from './many-puts.ts';
+import { putMany } from './put-many.ts';
 import { type MirrorOptions, pagesOf } from './mirror.ts';
 import type { PutOptions } from './ranges.ts';
 import type { Space } from './space.ts';
 import { limitNames } from './time-limits.ts';
-import { checkTtl, underLeases } from './ttl-leases.ts';
+import { checkTtl, withTtlLeases } from './ttl-leases.ts';
 import { compare, op } from './txn.ts';
 import { readValue, type ValueCodec } from './value-codec.ts';
 import { type Change, type UpdateOptions, ValueUpdates } from './value-updates.ts';
@@ -401,10 +401,10 @@ export class Values<Base> {
     key: Bytes,
     value: Bytes,
     options: PutValueOptions,
-    how: Pick<PutOptions, 'ignoreValue'> = {},
+    putOptions: Pick<PutOptions, 'ignoreValue'> = {},
   ): Promise<number | undefined> {
     return this.#write(options, async (lease, call) => {
-      const put = op.put(key, value, { ...how, ...lease });
+      const put = op.put(key, value, { ...putOptions, ...lease });
       const { succeeded, header } = await this.#space.kv.txn({ compare: [condition], success: [put] }, call);
       return succeeded ? header.revision : undefined;
     });
@@ -419,7 +419,7 @@ export class Values<Base> {
     if (ttl === undefined) return write({}, call);
     checkTtl(ttl);
     let revision: number | undefined;
-    await underLeases(this.#space, new Set([ttl]), call, async (leases) => {
+    await withTtlLeases(this.#space, new Set([ttl]), call, async (leases) => {
       revision = await write({ lease: leases.get(ttl)! }, call);
       // A retry's condition may have failed on its own first attempt, whose key needs the lease.
       return revision !== undefined || call.retry === 'always';

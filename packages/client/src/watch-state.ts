@@ -70,7 +70,7 @@ export class WatchState implements Watcher {
   }
 
   /** True while a progress request is outstanding. */
-  get isCurious(): boolean {
+  get awaitsProgress(): boolean {
     return this.#wantsProgress;
   }
 
@@ -92,7 +92,7 @@ export class WatchState implements Watcher {
     if (this.#wasCreated) return;
     this.#wasCreated = true;
     this.#created.resolve(known);
-    if (this.#options.createdNotify === true) this.#give({ kind: 'created', header: known });
+    if (this.#options.createdNotify === true) this.#enqueue({ kind: 'created', header: known });
   }
 
   /** Handles a response with events, or a progress notification for this watch. */
@@ -102,7 +102,7 @@ export class WatchState implements Watcher {
       this.#progress(header);
       return;
     }
-    this.#take(header, this.#whole(response));
+    this.#take(header, this.#completeRevisions(response));
   }
 
   /** Handles a stream-wide progress response: all events up to its revision have been delivered. */
@@ -111,7 +111,7 @@ export class WatchState implements Watcher {
     this.#moveTo(known.revision + 1);
     if (!this.#wantsProgress) return;
     this.#wantsProgress = false;
-    this.#give({ kind: 'progress', header: known });
+    this.#enqueue({ kind: 'progress', header: known });
   }
 
   /** Discards incomplete fragments when the watch leaves its stream. */
@@ -167,16 +167,16 @@ export class WatchState implements Watcher {
 
   #progress(header: ResponseHeader): void {
     this.#moveTo(header.revision + 1);
-    this.#give({ kind: 'progress', header });
+    this.#enqueue({ kind: 'progress', header });
   }
 
   /** Returns the events of complete revisions, including those from earlier fragments. */
-  #whole({ events, fragment }: WatchResponse): Event[] {
+  #completeRevisions({ events, fragment }: WatchResponse): Event[] {
     const all = this.#partial.length === 0 ? events : [...this.#partial, ...events];
     const newest = revisionOf(all.at(-1));
-    const isWhole = (event: Event): boolean => !fragment || revisionOf(event) < newest;
-    this.#partial = fragment ? all.filter((event) => !isWhole(event)) : [];
-    return all.filter((event) => isWhole(event) && revisionOf(event) > this.#lastRevision);
+    const isComplete = (event: Event): boolean => !fragment || revisionOf(event) < newest;
+    this.#partial = fragment ? all.filter((event) => !isComplete(event)) : [];
+    return all.filter((event) => isComplete(event) && revisionOf(event) > this.#lastRevision);
   }
 
   #take(header: ResponseHeader, events: Event[]): void {
@@ -184,11 +184,11 @@ export class WatchState implements Watcher {
     this.#lastRevision = revisionOf(events.at(-1));
     this.#moveTo(this.#lastRevision + 1);
     // Members always include `kv` in an event.
-    this.#give({ kind: 'events', header, events: events as WatchEvent[] });
+    this.#enqueue({ kind: 'events', header, events: events as WatchEvent[] });
   }
 
   /** Queues an update for the reader. Progress updates count toward the buffer limit too. */
-  #give(update: WatchUpdate): void {
+  #enqueue(update: WatchUpdate): void {
     this.#bufferedBytes += sizeOf(update);
     this.#updates.push(update);
     if (this.#isFull || this.#bufferedBytes <= this.#bufferBytesMax) return;
@@ -209,9 +209,9 @@ export class WatchState implements Watcher {
     if (!this.#updates.hasEnded) this.#host.drained(this);
   }
 
-  #end(how: (updates: Mailbox<WatchUpdate>) => void): void {
+  #end(finish: (updates: Mailbox<WatchUpdate>) => void): void {
     const isFirst = !this.#updates.hasEnded;
-    how(this.#updates);
+    finish(this.#updates);
     if (isFirst) this.#left();
   }
 

@@ -20,9 +20,9 @@ import {
 } from '@quorate/proto';
 import { isConnectionLost } from './bidi.ts';
 import type { Bytes } from './bytes.ts';
-import type { BidiCall, Caller } from './call.ts';
+import type { BidiCall, Caller } from './caller.ts';
 import { CompactedError, deadlineError, endedByMember, StoreReplacedError, WatchCanceledError } from './errors.ts';
-import { areOfTwoClusters, StoreCheck } from './store-check.ts';
+import { areFromDifferentClusters, StoreCheck } from './store-check.ts';
 import type { Watcher, WatchOptions } from './watch.ts';
 import { type WatchHost, WatchState } from './watch-state.ts';
 
@@ -31,7 +31,7 @@ type Call = BidiCall<WatchRequest, WatchResponse>;
 const { watch: watchMethod } = watchService.methods;
 
 /** How long to wait for a create response before moving the watches to another endpoint. */
-const answerMaxMs = 5_000;
+const responseTimeoutMs = 5_000;
 
 /** The watch id of a response that addresses the whole stream, or no watch. */
 const noWatch = -1n;
@@ -39,15 +39,15 @@ const noWatch = -1n;
 /** The watches of one client. */
 export class Watches {
   readonly #plain: SharedStream;
-  readonly #led: SharedStream;
+  readonly #withLeader: SharedStream;
 
   constructor(caller: Caller) {
     this.#plain = new SharedStream(caller, false);
-    this.#led = new SharedStream(caller, true);
+    this.#withLeader = new SharedStream(caller, true);
   }
 
   watch(key: Bytes, options: WatchOptions = {}): Watcher {
-    const stream = options.requireLeader === true ? this.#led : this.#plain;
+    const stream = options.requireLeader === true ? this.#withLeader : this.#plain;
     options.signal?.throwIfAborted();
     const watch = new WatchState(key, options, stream);
     stream.add(watch);
@@ -118,7 +118,7 @@ class SharedStream implements WatchHost {
       this.#attempt = new AbortController();
       const failure = await this.#serve();
       this.#forget();
-      const isFatal = failure !== undefined && !this.#mayGoOn(failure);
+      const isFatal = failure !== undefined && !this.#isResumable(failure);
       for (const watch of [...this.#watches]) {
         const reason = watch.reasonNotToResume();
         if (reason !== undefined && !isFatal && this.#watches.delete(watch)) watch.fail(reason.error);
@@ -160,7 +160,7 @@ class SharedStream implements WatchHost {
   #begin(call: Call): void {
     this.#call = call;
     for (const watch of this.#watches) this.#create(watch);
-    if ([...this.#watches].some((watch) => watch.isCurious)) this.wantsProgress();
+    if ([...this.#watches].some((watch) => watch.awaitsProgress)) this.wantsProgress();
   }
 
   /** Detaches all watches from a stream that has ended. */
@@ -180,19 +180,19 @@ class SharedStream implements WatchHost {
     this.#pending.push(watch);
     const createRequest: WatchCreateRequest = watch.createRequest();
     this.#call.send({ createRequest });
-    this.#overdue ??= this.#caller.clock.after(answerMaxMs, () => this.#silent());
+    this.#overdue ??= this.#caller.clock.after(responseTimeoutMs, () => this.#stalled());
   }
 
   /** Cancels the stalled stream, which makes `#run` open another one. */
-  #silent(): void {
+  #stalled(): void {
     this.#call?.cancel(deadlineError({ endpoint: this.#call.endpoint, sent: true }));
   }
 
   /** Cancels the watch on the member, now or as soon as its id is known. */
   #withdraw(watch: WatchState): void {
     watch.detach();
-    const place = this.#pending.indexOf(watch);
-    if (place >= 0) this.#pending[place] = undefined;
+    const index = this.#pending.indexOf(watch);
+    if (index >= 0) this.#pending[index] = undefined;
     const id = this.#ids.get(watch);
     if (id !== undefined) this.#cancel(id);
   }
@@ -215,7 +215,7 @@ class SharedStream implements WatchHost {
     }
     const watch = this.#byId.get(response.watchId);
     if (watch === undefined) return;
-    if (response.canceled) this.#refuse(watch, response);
+    if (response.canceled) this.#reject(watch, response);
     else watch.receive(response);
   }
 
@@ -224,9 +224,9 @@ class SharedStream implements WatchHost {
     const watch = this.#pending.shift();
     this.#overdue?.cancel();
     this.#overdue =
-      this.#pending.length === 0 ? undefined : this.#caller.clock.after(answerMaxMs, () => this.#silent());
+      this.#pending.length === 0 ? undefined : this.#caller.clock.after(responseTimeoutMs, () => this.#stalled());
     if (response.canceled) {
-      if (watch !== undefined) this.#refuse(watch, response);
+      if (watch !== undefined) this.#reject(watch, response);
       return;
     }
     if (watch === undefined) {
@@ -239,8 +239,8 @@ class SharedStream implements WatchHost {
     watch.accept(response.header);
     const { header } = response;
     if (newest === undefined || header === undefined) return;
-    if (areOfTwoClusters(header, newest)) this.#replaced(watch, newest.revision, header);
-    else if (header.revision < newest.revision) this.#check.doubt(watch, newest.revision);
+    if (areFromDifferentClusters(header, newest)) this.#replaced(watch, newest.revision, header);
+    else if (header.revision < newest.revision) this.#check.verify(watch, newest.revision);
   }
 
   /** Fails a watch because the cluster was wiped or restored. */
@@ -251,8 +251,8 @@ class SharedStream implements WatchHost {
     if (this.#watches.size === 0) this.#attempt.abort();
   }
 
-  #refuse(watch: WatchState, response: WatchResponse): void {
-    const reason = refusal(response);
+  #reject(watch: WatchState, response: WatchResponse): void {
+    const reason = cancellationError(response);
     // The watch will be recreated on the next stream.
     if (reason instanceof KvError && this.#call?.refused?.(reason) === true) return;
     const id = this.#ids.get(watch);
@@ -263,7 +263,7 @@ class SharedStream implements WatchHost {
     if (this.#watches.size === 0) this.#attempt.abort();
   }
 
-  #mayGoOn(failure: unknown): boolean {
+  #isResumable(failure: unknown): boolean {
     if (isNoLeader(failure)) return !this.#requireLeader || !this.#isLeaderless;
     if (isConnectionLost(failure)) return true;
     if (!(failure instanceof KvError)) return false;
@@ -289,7 +289,7 @@ function isNoLeader(failure: unknown): boolean {
 }
 
 /** Returns the error for a watch that a member rejected or canceled. */
-function refusal({ header, compactRevision, cancelReason }: WatchResponse): Error {
+function cancellationError({ header, compactRevision, cancelReason }: WatchResponse): Error {
   if (compactRevision !== 0) return new CompactedError(compactRevision, header);
   const text = cancelReason.replace(/^rpc error: code = \w+ desc = /, '');
   const code = kvErrorCodeOf(text);

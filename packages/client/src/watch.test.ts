@@ -12,7 +12,7 @@ import type { Watcher, WatchUpdate } from './watch.ts';
 function setup(endpoints: readonly string[] = ['a:1', 'b:1']) {
   const clock = new VirtualClock();
   const network = new FakeNetwork(clock);
-  for (const endpoint of endpoints) network.behaviour.set(endpoint, Buffer.alloc(0));
+  for (const endpoint of endpoints) network.behavior.set(endpoint, Buffer.alloc(0));
   const members = new WatchMembers(network);
   const client = new Client({ endpoints, clock, random: new SeededRandom(1), transport: network.open });
   return { clock, network, members, client };
@@ -343,11 +343,11 @@ describe('broken streams', () => {
     const { clock, network, members, client } = setup();
     const reader = new Reader(client.watch('k'));
     await clock.run(1);
-    for (const endpoint of client.endpoints) network.behaviour.set(endpoint, 'refused');
+    for (const endpoint of client.endpoints) network.behavior.set(endpoint, 'refused');
     members.cut();
     await clock.run(3_600_000);
     members.commit('k');
-    network.behaviour.set('b:1', Buffer.alloc(0));
+    network.behavior.set('b:1', Buffer.alloc(0));
     await clock.run(10_000);
     expect(reader.events).toEqual(['k@2']);
   });
@@ -558,7 +558,7 @@ describe('termination', () => {
 
   test('a watch aborted during an outage leaks nothing', async () => {
     const { clock, network, client } = setup(['a:1']);
-    network.behaviour.set('a:1', 'refused');
+    network.behavior.set('a:1', 'refused');
     const abort = new AbortController();
     const reader = new Reader(client.watch('k', { signal: abort.signal }));
     await clock.run(500);
@@ -570,9 +570,9 @@ describe('termination', () => {
 
   test.each(['refused', Buffer.alloc(0)])(
     'ends without an error when the client is closed, whether connected or not',
-    async (behaviour) => {
+    async (behavior) => {
       const { clock, network, client } = setup(['a:1']);
-      network.behaviour.set('a:1', behaviour as 'refused');
+      network.behavior.set('a:1', behavior as 'refused');
       const watcher = client.watch('k');
       const created = watcher.created.then(
         () => 'created',
@@ -583,7 +583,7 @@ describe('termination', () => {
       client.close();
       await clock.run(1);
       expect(reader.outcome).toBe('ended');
-      if (behaviour === 'refused') expect(await created).toBeInstanceOf(ClosedError);
+      if (behavior === 'refused') expect(await created).toBeInstanceOf(ClosedError);
       else expect(await created).toBe('created');
       expect(network.openStreams.size).toBe(0);
       expect(clock.timerCount).toBe(0);
@@ -617,7 +617,7 @@ describe('with requireLeader', () => {
     'a watch with requireLeader fails when no endpoint has a leader, with %i of three down',
     async (down) => {
       const { clock, network, client } = setup(['a:1', 'b:1', 'c:1']);
-      for (const endpoint of client.endpoints.slice(0, down)) network.behaviour.set(endpoint, 'refused');
+      for (const endpoint of client.endpoints.slice(0, down)) network.behavior.set(endpoint, 'refused');
       network.serveStream = (stream) => stream.fail(Status.UNAVAILABLE, 'etcdserver: no leader');
       const reader = new Reader(client.watch('k', { requireLeader: true }));
       await clock.run(1_000);

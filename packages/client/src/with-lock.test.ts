@@ -85,8 +85,8 @@ test('waiting for a lock survives a one-hour outage', async () => {
   const cluster = new MiniCluster();
   const { clock, network } = cluster;
   const client = cluster.client();
-  const all = (behaviour: 'refused' | 'serves'): void => {
-    for (const endpoint of client.endpoints) network.behaviour.set(endpoint, behaviour);
+  const all = (behavior: 'refused' | 'serves'): void => {
+    for (const endpoint of client.endpoints) network.behavior.set(endpoint, behavior);
   };
   all('refused');
   const waiting = withLock(client, 'lock', () => 'held');

@@ -13,11 +13,11 @@ export { type Answer, EventEventType } from './deprecated.ts';
 export type {
   DiscoveryOptions,
   /** @deprecated Use `DiscoveryOptions`. */ DiscoveryOptions as FormingOptions,
-} from './forming.ts';
-export type { LogTarget } from './logger.ts';
-export type {
   ClusterOptions,
   /** @deprecated Use `ClusterOptions`. */ ClusterOptions as ClusterPlace,
+} from './cluster-options.ts';
+export type { LogTarget } from './logger.ts';
+export type {
   DurableOptions,
   InMemoryOptions,
   OpenOptions,

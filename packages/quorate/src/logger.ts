@@ -37,8 +37,8 @@ function quietLogs(): MemberLogs {
   let isOpen = false;
   const silent = (): void => {};
   const errors: LogTarget = { debug: silent, info: silent, warn: silent, error: warningLogger.error };
-  const warn: LogTarget['warn'] = (message, facts) => {
-    if (!isOpen) warningLogger.warn(message, facts);
+  const warn: LogTarget['warn'] = (message, fields) => {
+    if (!isOpen) warningLogger.warn(message, fields);
   };
   return {
     logger: loggerWith(errors, {}),
@@ -51,11 +51,11 @@ function quietLogs(): MemberLogs {
 }
 
 function loggerWith(target: LogTarget, always: Facts): Logger {
-  const to = (level: keyof LogTarget) => (message: string, facts?: Facts) => {
-    const all = { ...always, ...facts };
+  const to = (level: keyof LogTarget) => (message: string, fields?: Facts) => {
+    const all = { ...always, ...fields };
     if (Object.keys(all).length === 0) target[level](message);
     else target[level](message, all);
   };
-  const more = (facts: Facts): Logger => loggerWith(target, { ...always, ...facts });
+  const more = (fields: Facts): Logger => loggerWith(target, { ...always, ...fields });
   return { debug: to('debug'), info: to('info'), warn: to('warn'), error: to('error'), with: more };
 }

@@ -10,9 +10,9 @@ import {
   memberDefaults,
   type PeerSecretOptions,
 } from '@quorate/server';
-import { checkForming, type DiscoveryOptions, formingNames, formingOf } from './forming.ts';
+import { type ClusterOptions, checkDiscovery, clusterNames, discoverySettingsOf } from './cluster-options.ts';
 import type { LogTarget } from './logger.ts';
-import { checkPorts, type PeerTlsOptions, type PortOptions, peerTlsNames, portNames } from './ports.ts';
+import { checkPorts, type PortOptions, portNames } from './ports.ts';
 import type { TestClock } from './test-clock.ts';
 
 /** Tuning options shared with kvd. The defaults match etcd's. */
@@ -51,37 +51,6 @@ const historyDefault: AutoCompaction = {
   versionsMax: 50_000,
   versionBytesMax: 64 * 1024 * 1024,
 };
-
-/** Options for a member of a multi-member cluster. */
-export interface ClusterOptions extends PeerTlsOptions, DiscoveryOptions {
-  /**
-   * Peer URLs (`http://host:port` or `https://host:port`) of all initial members by name, including
-   * this one. Used only when the member has no data yet. Use `join` for discovery instead.
-   */
-  readonly members?: Readonly<Record<string, string | readonly string[]>>;
-  /** URLs on which to listen for peers. Default: this member's URLs in `members`. */
-  readonly listenPeerUrls?: readonly string[];
-  /**
-   * `existing` joins a running cluster to which this member has been added (etcd
-   * --initial-cluster-state). Default: `new`.
-   */
-  readonly state?: 'new' | 'existing';
-  /**
-   * Token from which the cluster and member ids are derived (etcd --initial-cluster-token).
-   * Default: `etcd-cluster`.
-   */
-  readonly token?: string;
-  /**
-   * File with the shared secret that authenticates members to each other (kvd --peer-secret-file).
-   * By default, anyone who can reach `listenPeerUrls` can read and write all data.
-   */
-  readonly peerSecretFile?: string;
-  /**
-   * Set to false while rolling out the secret to all members (kvd --peer-secret-required). Default:
-   * true.
-   */
-  readonly peerSecretRequired?: boolean;
-}
 
 interface CommonOptions extends PortOptions {
   /** This member's name. Default: `default`, as in kvd, or the host name with `join`. */
@@ -143,7 +112,7 @@ const nameDefault = 'default';
  * A standalone member's id is derived from a peer URL. Using kvd's default gives the same id as in
  * kvd.
  */
-const lonePeerUrl = 'http://localhost:2380';
+const standalonePeerUrl = 'http://localhost:2380';
 /** Large WAL segments have no benefit in memory. */
 const memorySegmentBytes = 1024 * 1024;
 
@@ -151,14 +120,14 @@ const memorySegmentBytes = 1024 * 1024;
  * A standalone member has no followers to catch up, so it keeps a short log, which speeds up
  * startup.
  */
-const loneDefaults = { logWindowBytesMax: 8 * 1024 * 1024, walSegmentBytes: 4 * 1024 * 1024 };
+const standaloneDefaults = { logWindowBytesMax: 8 * 1024 * 1024, walSegmentBytes: 4 * 1024 * 1024 };
 
 /** Validates the options at runtime. Throws a TypeError that names the invalid option. */
 export function checkOptions(options: OpenOptions): void {
   if (typeof options !== 'object' || options === null) {
     throw new TypeError("open takes an object of options, such as { dataDir: 'data' }");
   }
-  checkPlaces(options);
+  checkNesting(options);
   checkNames('open', options, optionNames);
   const { dataDir, inMemory, clock, cluster, timeoutMs, tuning = {} } = options;
   if (inMemory !== true && (typeof dataDir !== 'string' || dataDir === '')) {
@@ -171,14 +140,14 @@ export function checkOptions(options: OpenOptions): void {
   if (timeoutMs !== undefined && (typeof timeoutMs !== 'number' || !(timeoutMs >= 0)))
     throw new TypeError('timeoutMs must be a number of milliseconds');
   checkTuning(tuning);
-  checkNames('cluster', cluster ?? {}, placeNames);
+  checkNames('cluster', cluster ?? {}, clusterNames);
   checkListenUrls('listenClientUrls', options.listenClientUrls);
   checkListenUrls('listenMetricsUrls', options.listenMetricsUrls);
   checkUrls('advertiseClientUrls', options.advertiseClientUrls);
   checkUrls('cluster.listenPeerUrls', cluster?.listenPeerUrls);
   for (const [name, urls] of Object.entries(cluster?.members ?? {})) checkUrls(`cluster.members.${name}`, urlsOf(urls));
   checkPorts(options, cluster ?? {}, listenPeerUrlsOf(options));
-  if (cluster !== undefined) checkForming(cluster);
+  if (cluster !== undefined) checkDiscovery(cluster);
   checkName(options.name, cluster?.members);
 }
 
@@ -194,19 +163,19 @@ function checkName(name: string | undefined, members: ClusterOptions['members'])
 }
 
 /** Rejects an option at the wrong nesting level, where it would otherwise be silently ignored. */
-function checkPlaces(options: OpenOptions): void {
+function checkNesting(options: OpenOptions): void {
   const parts = { open: options, tuning: options.tuning ?? {}, cluster: options.cluster ?? {} };
-  const names = { open: optionNames, tuning: tuningNames, cluster: placeNames };
+  const names = { open: optionNames, tuning: tuningNames, cluster: clusterNames };
   for (const [part, given] of Object.entries(parts)) {
     for (const [name, value] of Object.entries(given)) {
       if (value === undefined || name in names[part as keyof typeof names]) continue;
       const right = Object.entries(names).find(([, known]) => name in known)?.[0];
       if (right === undefined) continue;
-      const place =
+      const location =
         right === 'open'
           ? `at the top level: { ${name}: …, ${part}: { … } }`
           : `in ${right}: { ${right}: { ${name}: … } }`;
-      throw new TypeError(`${part} has no option ${JSON.stringify(name)}; it belongs ${place}`);
+      throw new TypeError(`${part} has no option ${JSON.stringify(name)}; it belongs ${location}`);
     }
   }
 }
@@ -256,17 +225,6 @@ const optionNames: OptionTable<DurableOptions & InMemoryOptions> = {
   onFatal: true,
 };
 
-const placeNames: OptionTable<ClusterOptions> = {
-  members: true,
-  listenPeerUrls: true,
-  state: true,
-  token: true,
-  peerSecretFile: true,
-  peerSecretRequired: 'flag',
-  ...peerTlsNames,
-  ...formingNames,
-};
-
 const tuningNames: OptionTable<Tuning> = {
   heartbeatMs: 'number',
   electionMs: 'number',
@@ -291,7 +249,7 @@ export function memberConfigOf(options: OpenOptions): MemberConfig {
   const { autoCompaction = historyDefault, ...tuning } = options.tuning ?? {};
   return {
     ...memberDefaults,
-    ...(cluster === undefined ? loneDefaults : {}),
+    ...(cluster === undefined ? standaloneDefaults : {}),
     ...(options.inMemory === true ? { walSegmentBytes: memorySegmentBytes } : {}),
     ...tuning,
     autoCompaction: autoCompaction === false ? undefined : autoCompaction,
@@ -299,9 +257,9 @@ export function memberConfigOf(options: OpenOptions): MemberConfig {
     compactOnNoSpace: autoCompaction !== false,
     disarmNoSpace: true,
     name,
-    initialCluster: foundersOf(name, cluster),
+    initialCluster: initialMembersOf(name, cluster),
     initialClusterState: cluster?.state ?? memberDefaults.initialClusterState,
-    forming: formingOf(cluster),
+    forming: discoverySettingsOf(cluster),
     autoPromote: cluster?.autoPromote ?? false,
     initialClusterToken: cluster?.token ?? memberDefaults.initialClusterToken,
     advertiseClientUrls,
@@ -325,8 +283,8 @@ export function peerSecretOf({ cluster }: OpenOptions): PeerSecretOptions | unde
   return file === undefined ? undefined : { file, isRequired };
 }
 
-function foundersOf(name: string, cluster: ClusterOptions | undefined): InitialMember[] {
-  if (cluster === undefined) return [{ name, peerUrls: [lonePeerUrl] }];
+function initialMembersOf(name: string, cluster: ClusterOptions | undefined): InitialMember[] {
+  if (cluster === undefined) return [{ name, peerUrls: [standalonePeerUrl] }];
   return Object.entries(cluster.members ?? {}).map(([member, urls]) => ({ name: member, peerUrls: urlsOf(urls) }));
 }
 

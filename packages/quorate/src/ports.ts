@@ -140,7 +140,7 @@ function urlsOf({ listenClientUrls = [], listenMetricsUrls = [] }: PortOptions):
 }
 
 /** The server's dependencies. */
-interface ServerPlace {
+interface ServerDependencies {
   readonly runtime: Runtime & { readonly problems: Problems };
   readonly directories: readonly string[];
 }
@@ -151,7 +151,7 @@ interface ServerPlace {
 export async function makeServer(
   options: PortOptions & { readonly cluster?: PeerTlsOptions },
   member: MemberConfig,
-  { runtime, directories }: ServerPlace,
+  { runtime, directories }: ServerDependencies,
 ): Promise<MemberServer | undefined> {
   if (!hasPorts(options)) return undefined;
   const { clock, logger, meter, problems } = runtime;

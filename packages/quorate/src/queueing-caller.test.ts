@@ -2,7 +2,7 @@ import { ManualClock } from '@quorate/base/testing';
 import { KvError, kvService, type PutRequest, PutResponse } from '@quorate/proto';
 import type { Reply, ServiceMethod } from '@quorate/rpc';
 import { expect, test } from 'vitest';
-import { QueueingCaller, underWayMax } from './queueing-caller.ts';
+import { QueueingCaller, inFlightMax } from './queueing-caller.ts';
 
 const { put } = kvService.methods;
 
@@ -14,7 +14,7 @@ function setUp() {
     given.push({ key: String(key), reply });
   };
   const caller = new QueueingCaller(clock, [{ ...put, kind: 'unary', handler } as unknown as ServiceMethod]);
-  const begin = Array.from({ length: underWayMax }, (_, i) => caller.unary(put, { key: Buffer.from(`${i}`) }));
+  const begin = Array.from({ length: inFlightMax }, (_, i) => caller.unary(put, { key: Buffer.from(`${i}`) }));
   return { clock, caller, given, begin };
 }
 
@@ -24,12 +24,12 @@ test('queues writes above the in-flight limit in order, and copies their buffers
   const late = caller.unary(put, { key });
   key.write('y');
   const last = caller.unary(put, { key });
-  expect(given).toHaveLength(underWayMax);
+  expect(given).toHaveLength(inFlightMax);
   given[7]!.reply.ok(PutResponse.create());
   given[8]!.reply.fail(new KvError('noSpace'));
   await Promise.allSettled([begin[7], begin[8]]);
-  expect(given.slice(underWayMax).map((one) => one.key)).toEqual(['x', 'y']);
-  for (const { reply } of given.slice(underWayMax)) reply.ok(PutResponse.create());
+  expect(given.slice(inFlightMax).map((one) => one.key)).toEqual(['x', 'y']);
+  for (const { reply } of given.slice(inFlightMax)) reply.ok(PutResponse.create());
   await Promise.all([late, last]);
 });
 
@@ -47,5 +47,5 @@ test('a queued write rejects on abort, on timeout, and when the member closes', 
   caller.closed();
   await expect(waiting).rejects.toThrow('the member is closed');
   await Promise.allSettled(begin);
-  expect(given).toHaveLength(underWayMax);
+  expect(given).toHaveLength(inFlightMax);
 });

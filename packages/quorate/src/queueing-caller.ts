@@ -11,7 +11,7 @@ import { LocalCaller } from '@quorate/server';
 type Unary<Request, Response> = MethodInfo<Request, Response, boolean, boolean>;
 
 /** Maximum writes in flight. A member rejects proposals when it is 5,000 entries behind. */
-export const underWayMax = 4_000;
+export const inFlightMax = 4_000;
 
 /** Write methods that block only on the member, unlike lock and election calls. */
 const writes: ReadonlySet<unknown> = new Set(
@@ -20,19 +20,19 @@ const writes: ReadonlySet<unknown> = new Set(
     .filter(({ effect, requestStream }) => effect !== 'read' && !requestStream),
 );
 
-/** Submits calls in program order, with at most {@link underWayMax} writes in flight. */
+/** Submits calls in program order, with at most {@link inFlightMax} writes in flight. */
 export class QueueingCaller extends LocalCaller {
-  #underWay = 0;
+  #inFlight = 0;
   /** Callbacks that start the queued writes, from index `#next` on. */
-  #line: (() => void)[] = [];
+  #queue: (() => void)[] = [];
   #next = 0;
   #onEnd(): void {
-    this.#underWay--;
-    const begin = this.#line[this.#next];
+    this.#inFlight--;
+    const begin = this.#queue[this.#next];
     if (begin === undefined) return;
     this.#next++;
-    if (this.#next === this.#line.length) {
-      this.#line = [];
+    if (this.#next === this.#queue.length) {
+      this.#queue = [];
       this.#next = 0;
     }
     begin();
@@ -44,7 +44,7 @@ export class QueueingCaller extends LocalCaller {
     options?: CallOptions,
   ): Promise<Response> {
     if (!writes.has(method)) return super.unary(method, request, options);
-    return this.#underWay < underWayMax
+    return this.#inFlight < inFlightMax
       ? this.#begin(method, request, options)
       : this.#wait(method, request, options ?? {});
   }
@@ -54,16 +54,16 @@ export class QueueingCaller extends LocalCaller {
     request: Partial<Request>,
     options: CallOptions | undefined,
   ): Promise<Response> {
-    this.#underWay++;
+    this.#inFlight++;
     return this.#ending(super.unary(method, request, options));
   }
 
   /**
    * Async stack traces include the caller only if a promise has a single waiter, so await it here.
    */
-  async #ending<Response>(answer: Promise<Response>): Promise<Response> {
+  async #ending<Response>(response: Promise<Response>): Promise<Response> {
     try {
-      return await answer;
+      return await response;
     } finally {
       this.#onEnd();
     }
@@ -81,7 +81,7 @@ export class QueueingCaller extends LocalCaller {
       new Promise((resolve) => {
         // An abandoned write fails immediately when its turn comes, and the next one starts.
         const call = end === undefined ? options : { ...options, signal: end, timeoutMs: undefined };
-        this.#line.push(() => resolve(this.#begin(method, method.request.decode(bytes), call)));
+        this.#queue.push(() => resolve(this.#begin(method, method.request.decode(bytes), call)));
       });
     if (signal === undefined && timeoutMs === undefined) return turn();
     return within(this, { signal, timeoutMs }, (end) => unlessAborted(turn(end), end));

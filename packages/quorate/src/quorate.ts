@@ -8,13 +8,13 @@ import { Services } from '@quorate/client/internal';
 import { type GuardedMethods, guardedMethods, nodeClock, PromMeter } from '@quorate/runtime';
 import type { MemberServer } from '@quorate/runtime/serving';
 import { Member, memberServices, type Runtime, StartError } from '@quorate/server';
-import { findPeersOf, withOwnMember } from './forming.ts';
+import { findPeersOf, withOwnMember } from './cluster-options.ts';
 import { logsOf, type MemberLogs } from './logger.ts';
 import { checkOptions, memberConfigOf, type OpenOptions } from './options.ts';
 import { hasPorts, makeServer } from './ports.ts';
-import { RepeatingCaller } from './repeating-caller.ts';
+import { RetryingCaller } from './retrying-caller.ts';
 import { inOwnWords, withOwnReasons } from './reworded-messages.ts';
-import { makeWorld, type World } from './world.ts';
+import { createEnvironment, type Environment } from './environment.ts';
 
 /**
  * Opens a member in this process. Resolves when it has joined its cluster; a standalone member is
@@ -78,7 +78,7 @@ export async function openUntil(
     if (options.onFatal === undefined) throwUncaught(error);
     else options.onFatal(error);
   };
-  const usual = await makeWorld(options, { logs, meter, onFatal, onExpelled: onFatal });
+  const usual = await createEnvironment(options, { logs, meter, onFatal, onExpelled: onFatal });
   const changed = runtime(usual.runtime);
   const problems = new Problems(changed);
   const forming = {
@@ -86,17 +86,17 @@ export async function openUntil(
     startSignal: stop,
     startNotices: withOwnReasons(logs.notices),
   };
-  const world = { ...usual, runtime: { ...changed, ...forming, problems } };
+  const environment = { ...usual, runtime: { ...changed, ...forming, problems } };
   let server: MemberServer | undefined;
   let opened: Quorate | undefined;
   try {
     stop.throwIfAborted();
-    server = await makeServer(options, config, world);
+    server = await makeServer(options, config, environment);
     await server?.listen();
-    const member = await Member.start(config, world.runtime);
-    const { clock } = world.runtime;
+    const member = await Member.start(config, environment.runtime);
+    const { clock } = environment.runtime;
     const calls = guardedMethods(member, memberServices(member), { clock, meter, guards: [] });
-    const db = new Quorate({ world, member, server, calls });
+    const db = new Quorate({ environment, member, server, calls });
     opened = db;
     if (broken.signal.aborted) db.fail(broken.signal.reason);
     else broken.signal.addEventListener('abort', () => db.fail(broken.signal.reason));
@@ -106,8 +106,8 @@ export async function openUntil(
   } catch (error) {
     if (opened === undefined) {
       await server?.stop(undefined);
-      await world.runtime.peers.stop();
-      await world.abandon();
+      await environment.runtime.peers.stop();
+      await environment.abandon();
     } else await opened.close();
     throw error;
   }
@@ -145,7 +145,7 @@ async function published(member: Member, logs: MemberLogs): Promise<void> {
 }
 
 interface Parts {
-  readonly world: World;
+  readonly environment: Environment;
   readonly member: Member;
   /** The network server, or undefined if the member has no listeners. */
   readonly server: MemberServer | undefined;
@@ -160,13 +160,13 @@ interface Parts {
  */
 export class Quorate extends Services {
   readonly #parts: Parts;
-  readonly #caller: RepeatingCaller;
+  readonly #caller: RetryingCaller;
   #closing: Promise<void> | undefined;
   #failed = false;
 
   /** @internal Use {@link open}. */
   constructor(parts: Parts) {
-    const caller = new RepeatingCaller(parts.world.runtime.clock, parts.calls.methods);
+    const caller = new RetryingCaller(parts.environment.runtime.clock, parts.calls.methods);
     super(caller);
     this.#parts = parts;
     this.#caller = caller;
@@ -239,17 +239,17 @@ export class Quorate extends Services {
     this.#caller.end(error);
     this.#parts.calls.stop();
     // Disconnect, so that the other members elect a new leader instead of waiting for this one.
-    void this.#parts.world.runtime.peers.stop();
+    void this.#parts.environment.runtime.peers.stop();
     void this.#parts.server?.stop(undefined, 0);
   }
 
   async #close(): Promise<void> {
     if (this.#failed) return;
-    const { member, server, world, calls } = this.#parts;
+    const { member, server, environment, calls } = this.#parts;
     this.#caller.close();
     await (server === undefined ? member.stop() : server.stop(member));
     this.#caller.closed();
     calls.stop();
-    await world.release();
+    await environment.release();
   }
 }

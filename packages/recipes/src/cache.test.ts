@@ -136,7 +136,7 @@ describe('a cache', () => {
   test('serves local copies and loads locally during an outage', async () => {
     const { cluster, clock, here, value } = await setUp();
     await value(here.get('1', () => 'Ada'));
-    for (const endpoint of cluster.network.behaviour.keys()) cluster.network.behaviour.set(endpoint, 'refused');
+    for (const endpoint of cluster.network.behavior.keys()) cluster.network.behavior.set(endpoint, 'refused');
     cluster.watches.cut();
     expect(await value(here.get('1', () => 'other'))).toBe('Ada');
     expect(await value(here.get('2', () => 'Grace'))).toBe('Grace');

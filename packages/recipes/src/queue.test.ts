@@ -21,7 +21,7 @@ function setUp() {
   };
   const loseQuorum = (): void => {
     const noLeader = { status: StatusCode.UNAVAILABLE, details: 'etcdserver: no leader' };
-    for (const endpoint of db.endpoints) cluster.network.behaviour.set(endpoint, noLeader);
+    for (const endpoint of db.endpoints) cluster.network.behavior.set(endpoint, noLeader);
   };
   const ids = async (state: JobState): Promise<string[]> => (await collect(queue.list(state))).map(({ id }) => id);
   return { cluster, clock, db, queue, done, record, failNextWrite, loseQuorum, ids };

@@ -12,9 +12,9 @@ export interface GroupWatchOptions {
   readonly onProblem: (problem: unknown) => void;
 }
 
-const answerMaxMs = 5_000;
+const readTimeoutMs = 5_000;
 /** Failover takes seconds, so a stalled watch must be detected as quickly. */
-const silenceMaxMs = 3_000;
+const progressIntervalMs = 3_000;
 
 export class GroupWatch {
   readonly view: GroupView;
@@ -33,7 +33,7 @@ export class GroupWatch {
       },
     };
     const [prefix, end] = [Buffer.from(keys.prefix), Buffer.from(keys.end)];
-    const range = new LiveRange(space, copy, { prefix, end, signal, onProblem, answerMaxMs, silenceMaxMs });
+    const range = new LiveRange(space, copy, { prefix, end, signal, onProblem, readTimeoutMs, progressIntervalMs });
     void range.follow().then(() => {
       this.#isOver = true;
       onChange();

@@ -13,8 +13,8 @@ interface NeighborWatchOptions {
   readonly onProblem: (problem: unknown) => void;
 }
 
-const answerMaxMs = 5_000;
-const silenceMaxMs = 3_000;
+const readTimeoutMs = 5_000;
+const progressIntervalMs = 3_000;
 
 export class NeighborWatch {
   /** Active roles of the watched groups that have been read so far. */
@@ -62,6 +62,6 @@ export class NeighborWatch {
     };
     const prefix = Buffer.from(new GroupKeys(group).roles);
     const { signal } = stop;
-    void new LiveRange(this.#space, copy, { prefix, signal, onProblem, answerMaxMs, silenceMaxMs }).follow();
+    void new LiveRange(this.#space, copy, { prefix, signal, onProblem, readTimeoutMs, progressIntervalMs }).follow();
   }
 }

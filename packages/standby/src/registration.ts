@@ -3,7 +3,7 @@
  * The registration ends with the lease.
  */
 import type { CallOptions, ResponseWithHeader, Space } from '@quorate/client';
-import { isLate } from '@quorate/client/internal';
+import { isTimeout } from '@quorate/client/internal';
 import type { TxnRequest, TxnResponse } from '@quorate/proto';
 import type { GroupKeys } from './keys.ts';
 import { MemberLease, type MemberLeaseEvents } from './member-lease.ts';
@@ -245,7 +245,7 @@ export class Registration {
       try {
         return await kv.txn(request, { timeoutMs: Math.min(attemptMs, leftMs), signal: this.lost, retry: 'always' });
       } catch (error) {
-        if (!isLate(error) || attemptMs >= leftMs) throw error;
+        if (!isTimeout(error) || attemptMs >= leftMs) throw error;
       }
     }
   }

@@ -10,7 +10,7 @@ import { Mailbox } from '../mailbox.ts';
  * How a member handles calls. A Buffer is a fixed response, and `serves` delegates to
  * {@link FakeNetwork.serveUnary}. A `frozen` member never responds, on old or new connections.
  */
-export type Behaviour =
+export type Behavior =
   | Buffer
   | 'refused'
   | 'blackhole'
@@ -45,11 +45,11 @@ export interface FakeStream {
 
 export class FakeNetwork {
   /** The current behavior of each endpoint. Unlisted endpoints refuse connections. */
-  readonly behaviour: Map<string, Behaviour> = new Map();
+  readonly behavior: Map<string, Behavior> = new Map();
   /** Requests that reached a member. */
   readonly seen: Seen[] = [];
   /** Endpoints that were dialed, in order. */
-  readonly dialled: string[] = [];
+  readonly dialed: string[] = [];
   readonly closed: string[] = [];
   /** Handles unary calls to members in the `serves` state. May throw RpcError. */
   serveUnary: (endpoint: string, path: string, request: Buffer) => Buffer = () => Buffer.alloc(0);
@@ -70,12 +70,12 @@ export class FakeNetwork {
   }
 
   #channel(endpoint: Endpoint): Channel {
-    const behaviour = (): Behaviour => this.behaviour.get(endpoint.text) ?? 'refused';
+    const behavior = (): Behavior => this.behavior.get(endpoint.text) ?? 'refused';
     const fail = (status: StatusCode, details: string, sent: boolean): RpcError =>
       new RpcError({ status, details, endpoint: endpoint.text, sent });
     let connected = false;
     const unary = async (path: string, request: Buffer, attempt: Attempt): Promise<Buffer> => {
-      const now = behaviour();
+      const now = behavior();
       if (now === 'refused' || now === 'blackhole') {
         connected = false;
         throw fail(Status.UNAVAILABLE, `connect ECONNREFUSED ${endpoint.text}`, false);
@@ -92,23 +92,23 @@ export class FakeNetwork {
         return connected;
       },
       connect: async (timeoutMs) => {
-        this.dialled.push(endpoint.text);
-        if (behaviour() === 'blackhole' || behaviour() === 'frozen') {
+        this.dialed.push(endpoint.text);
+        if (behavior() === 'blackhole' || behavior() === 'frozen') {
           await new Promise<void>((resolve) => {
             this.#clock.after(timeoutMs, resolve);
           });
           throw fail(Status.UNAVAILABLE, `no connection within ${timeoutMs} ms`, false);
         }
-        connected = behaviour() !== 'refused';
+        connected = behavior() !== 'refused';
       },
       unary,
       async *serverStream(path, request, attempt) {
-        const answer = await unary(path, request, attempt);
-        for (const byte of answer) yield Buffer.from([0x10, byte]);
+        const response = await unary(path, request, attempt);
+        for (const byte of response) yield Buffer.from([0x10, byte]);
       },
       bidiStream: (path, attempt) => {
-        if (behaviour() === 'refused') connected = false;
-        return this.#bidiStream(endpoint, { path, attempt, refused: behaviour() === 'refused' });
+        if (behavior() === 'refused') connected = false;
+        return this.#bidiStream(endpoint, { path, attempt, refused: behavior() === 'refused' });
       },
       close: () => {
         this.closed.push(endpoint.text);

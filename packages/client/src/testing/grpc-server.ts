@@ -29,12 +29,12 @@ export function bind(
 export async function startRangeServer(
   response: Partial<RangeResponse> = {},
 ): Promise<{ server: Server; port: number }> {
-  const answer = RangeResponse.encode(RangeResponse.create(response));
+  const encoded = RangeResponse.encode(RangeResponse.create(response));
   const server = new Server();
   const { path } = services.kv.methods.range;
   server.addService(
     { range: { path, requestStream: false, responseStream: false, ...rawCodec } },
-    { range: (_call: unknown, reply: sendUnaryData<Buffer>) => reply(null, answer) },
+    { range: (_call: unknown, reply: sendUnaryData<Buffer>) => reply(null, encoded) },
   );
   return { server, port: await bind(server) };
 }

@@ -47,8 +47,8 @@ export class LeaseMembers {
       this.renewals.push({ endpoint, id, atMs: this.#clock.nowMs() });
       if (this.mute.has(endpoint)) return;
       const ttl = this.#renew(id);
-      const answer = LeaseKeepAliveResponse.create({ header: ResponseHeader.create({ revision: 1 }), id, ttl });
-      const send = (): void => stream.send(LeaseKeepAliveResponse.encode(answer));
+      const response = LeaseKeepAliveResponse.create({ header: ResponseHeader.create({ revision: 1 }), id, ttl });
+      const send = (): void => stream.send(LeaseKeepAliveResponse.encode(response));
       if (this.delayMs === 0) send();
       else this.#clock.after(this.delayMs, send);
     };

@@ -77,7 +77,7 @@ export class MiniCluster {
 
   constructor() {
     this.network = new FakeNetwork(this.clock);
-    for (const endpoint of this.#endpoints) this.network.behaviour.set(endpoint, 'serves');
+    for (const endpoint of this.#endpoints) this.network.behavior.set(endpoint, 'serves');
     this.watches = new WatchMembers(this.network);
     this.network.serveUnary = (endpoint, path, request) => this.#serve(endpoint, path, request);
     this.network.serveStream = (stream) => {
@@ -139,16 +139,16 @@ export class MiniCluster {
     const dropped = new RpcError({ status: Status.UNAVAILABLE, details: 'Connection dropped', endpoint, sent: true });
     if (fault === 'before') throw dropped;
     try {
-      const answer = this.#answer(path, request);
+      const response = this.#respond(path, request);
       if (fault === 'after') throw dropped;
-      return answer;
+      return response;
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
       throw new RpcError({ status: error.status, details: error.message, endpoint, sent: true });
     }
   }
 
-  #answer(path: string, bytes: Buffer): Buffer {
+  #respond(path: string, bytes: Buffer): Buffer {
     const { range, put, deleteRange, txn } = kvService.methods;
     const { leaseGrant, leaseRevoke, leaseTimeToLive } = leaseService.methods;
     switch (path) {

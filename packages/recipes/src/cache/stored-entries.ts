@@ -4,7 +4,7 @@
  * overwrite them with a stale value.
  */
 import { ClosedError, compare, type Limits, op, type ValueSpace } from '@quorate/client';
-import { underLeases } from '@quorate/client/internal';
+import { withTtlLeases } from '@quorate/client/internal';
 import { isTransient } from '../shared/errors.ts';
 import { type Claim, isHeld, releaseClaim, takeClaim } from './claims.ts';
 import { type Entry, type Found, offlineRevision, unstoredRevision } from './entry.ts';
@@ -137,7 +137,7 @@ export class StoredEntries<Value> {
   /** Returns the revision of the write, or `unstoredRevision` if the claim was revoked. */
   async #write(key: string, text: string, ttl: number, limits: Limits, claim?: Claim): Promise<number> {
     let revision = unstoredRevision;
-    await underLeases(this.#db, new Set([ttl]), limits, async (leases) => {
+    await withTtlLeases(this.#db, new Set([ttl]), limits, async (leases) => {
       const request = {
         compare: claim === undefined ? [] : [isHeld(claim)],
         success: [op.put(this.#valueKey(key), text, { lease: leases.get(ttl)! }), op.delete(this.#claimKey(key))],

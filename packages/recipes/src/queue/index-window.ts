@@ -26,8 +26,8 @@ export interface WaitingJob extends IndexEntry {
 const pageSize = 1_000;
 /** Jobs beyond this size are dropped from the window, and read again later. */
 const windowSizeMax = 3_000;
-const answerMaxMs = 30_000;
-const silenceMaxMs = 10_000;
+const readTimeoutMs = 30_000;
+const progressIntervalMs = 10_000;
 
 export class IndexWindow {
   readonly #db: ValueSpace;
@@ -76,7 +76,7 @@ export class IndexWindow {
     const onProblem = (error: unknown): void => {
       if (error !== undefined) throw error;
     };
-    const options = { prefix: Buffer.from(this.#keys.list(this.#state)), signal, onProblem, answerMaxMs, silenceMaxMs };
+    const options = { prefix: Buffer.from(this.#keys.list(this.#state)), signal, onProblem, readTimeoutMs, progressIntervalMs };
     await new RangeFollower(this.#db, { load, apply: (events) => this.#apply(events) }, options).follow();
     if (!signal.aborted) throw new ClosedError();
   }

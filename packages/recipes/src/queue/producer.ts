@@ -9,7 +9,7 @@
 import { randomUUID } from 'node:crypto';
 import { unlessAborted, withSignal } from '@quorate/base';
 import { ClosedError, compare, type Limits, op, type RequestOp, RpcError, type ValueSpace } from '@quorate/client';
-import { isLate, pause, within } from '@quorate/client/internal';
+import { isTimeout, pause, within } from '@quorate/client/internal';
 import { isTransient } from '../shared/errors.ts';
 import type { QueueKeys } from './keys.ts';
 import { SpaceGuard } from './space-guard.ts';
@@ -114,7 +114,7 @@ export class Producer {
       return await this.#write(call, signal);
     } catch (error) {
       // The client's own timeout applies unless the call overrides it.
-      if (!isTransient(error) || (isLate(error) && Number.isFinite(retryMs))) throw error;
+      if (!isTransient(error) || (isTimeout(error) && Number.isFinite(retryMs))) throw error;
       lastError = error;
     }
     const timeoutMs = Math.max(startedMs + retryMs - clock.nowMs(), retryMinMs);
@@ -128,7 +128,7 @@ export class Producer {
         } catch (error) {
           // An error such as noSpace would wrongly tell the caller that the job was not added.
           if (!isTransient(error)) throw limit.aborted ? error : (call.unresolved?.error ?? error);
-          if (!isLate(error)) lastError = error;
+          if (!isTimeout(error)) lastError = error;
         }
       }
     });

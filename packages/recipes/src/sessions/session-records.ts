@@ -11,7 +11,7 @@
  */
 import { inspect } from 'node:util';
 import { type CallOptions, compare, KvError, type Limits, op, type ValueSpace } from '@quorate/client';
-import { callNames, checkOnly, type OptionTable, putMany, underLeases, within } from '@quorate/client/internal';
+import { callNames, checkOnly, type OptionTable, putMany, withTtlLeases, within } from '@quorate/client/internal';
 import { checkSpace } from '../shared/check-space.ts';
 
 /** Identifies a user. A number is the same user as its decimal text. */
@@ -184,7 +184,7 @@ export class SessionRecords {
    * whose branch uses the lease. Returns whether that branch ran.
    */
   #txn(ttl: number, writesOn: boolean, request: (lease: bigint) => TxnRequest): Promise<boolean> {
-    return underLeases(this.#db, new Set([ttl]), this.#call, async (leases) => {
+    return withTtlLeases(this.#db, new Set([ttl]), this.#call, async (leases) => {
       const { succeeded } = await this.#db.kv.txn(request(leases.get(ttl)!), this.#call);
       return succeeded === writesOn;
     });

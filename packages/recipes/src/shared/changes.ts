@@ -10,8 +10,8 @@ export interface ChangeListener {
   problem?(error: unknown): void;
 }
 
-const answerMaxMs = 5_000;
-const silenceMaxMs = 5_000;
+const readTimeoutMs = 5_000;
+const progressIntervalMs = 5_000;
 
 /**
  * Reports the changes to all keys that begin with `prefix`. Resolves when the signal is aborted or
@@ -34,7 +34,7 @@ export function followChanges(
   const onProblem = (error: unknown): void => {
     if (error !== undefined) listener.problem?.(error);
   };
-  const options = { prefix: Buffer.from(prefix), signal, onProblem, answerMaxMs, silenceMaxMs };
+  const options = { prefix: Buffer.from(prefix), signal, onProblem, readTimeoutMs, progressIntervalMs };
   const follower: RangeFollower = new RangeFollower(db, { load, apply }, options);
   return follower.follow();
 }

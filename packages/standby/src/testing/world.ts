@@ -44,8 +44,8 @@ export class World {
   line(): Line {
     const { clock, cluster } = this;
     const network = new FakeNetwork(clock);
-    const set = (behaviour: 'serves' | 'refused'): void => {
-      for (const endpoint of endpoints) network.behaviour.set(endpoint, behaviour);
+    const set = (behavior: 'serves' | 'refused'): void => {
+      for (const endpoint of endpoints) network.behavior.set(endpoint, behavior);
     };
     set('serves');
     let rejection: KvErrorCode | undefined;

@@ -8,18 +8,17 @@ import { acquireDataDir, type DataDir, nodeClock, nodeRandom, nodeRuntime, Threa
 import { etcdVersion, GrpcPeerTransport, type PeerTransport, type Runtime, type StartError } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { MemberLogs } from './logger.ts';
-import { loneTransport } from './lone-transport.ts';
 import { advertisedPeerUrlsOf, listenPeerUrlsOf, type OpenOptions, peerSecretOf } from './options.ts';
 import { peerTlsOf } from './ports.ts';
 
-export interface WorldOptions {
+export interface EnvironmentOptions {
   readonly logs: MemberLogs;
   readonly meter: Meter;
   readonly onExpelled: (error: StartError) => void;
   readonly onFatal: (error: unknown) => void;
 }
 
-export interface World {
+export interface Environment {
   readonly runtime: Runtime;
   /** The data directories. An in-memory member has none. */
   readonly directories: readonly string[];
@@ -33,12 +32,12 @@ export interface World {
  * Locks the data directory, if any, and binds the peer URLs. Rejects with StorageError or
  * StartError.
  */
-export async function makeWorld(options: OpenOptions, world: WorldOptions): Promise<World> {
+export async function createEnvironment(options: OpenOptions, environment: EnvironmentOptions): Promise<Environment> {
   if (options.inMemory === true) {
-    const peers = await peersOf(options, world);
+    const peers = await peersOf(options, environment);
     const nothing = (): Promise<void> => Promise.resolve();
     return {
-      runtime: memoryRuntime(options.clock ?? nodeClock, peers, world),
+      runtime: memoryRuntime(options.clock ?? nodeClock, peers, environment),
       directories: [],
       release: nothing,
       abandon: nothing,
@@ -52,7 +51,7 @@ export async function makeWorld(options: OpenOptions, world: WorldOptions): Prom
     await removeEmpty(made);
   };
   try {
-    return { ...(await onDisk(options, world, directory)), abandon };
+    return { ...(await onDisk(options, environment, directory)), abandon };
   } catch (error) {
     await abandon();
     throw error;
@@ -74,9 +73,9 @@ async function removeEmpty(directories: readonly string[]): Promise<void> {
   }
 }
 
-async function onDisk(options: OpenOptions, world: WorldOptions, directory: DataDir): Promise<Omit<World, 'abandon'>> {
-  const { logs, ...rest } = world;
-  const peers = await peersOf(options, world);
+async function onDisk(options: OpenOptions, environment: EnvironmentOptions, directory: DataDir): Promise<Omit<Environment, 'abandon'>> {
+  const { logs, ...rest } = environment;
+  const peers = await peersOf(options, environment);
   const place = { dataDir: directory, walDir: undefined, crash: noCrashPoints };
   const runtime = nodeRuntime({ ...rest, ...place, logger: logs.logger, peers });
   return {
@@ -86,9 +85,9 @@ async function onDisk(options: OpenOptions, world: WorldOptions, directory: Data
   };
 }
 
-function memoryRuntime(clock: Clock, peers: PeerTransport, { logs, ...world }: WorldOptions): Runtime {
+function memoryRuntime(clock: Clock, peers: PeerTransport, { logs, ...environment }: EnvironmentOptions): Runtime {
   return {
-    ...world,
+    ...environment,
     logger: logs.logger,
     spaceNotices: noticesOf(logs),
     clock,
@@ -112,8 +111,8 @@ function noticesOf({ notices: logger }: MemberLogs): NonNullable<Runtime['spaceN
   return { logger, advice };
 }
 
-async function peersOf(options: OpenOptions, { logs, meter }: WorldOptions): Promise<PeerTransport> {
-  if (options.cluster === undefined) return loneTransport();
+async function peersOf(options: OpenOptions, { logs, meter }: EnvironmentOptions): Promise<PeerTransport> {
+  if (options.cluster === undefined) return standaloneTransport();
   const listenUrls = listenPeerUrlsOf(options);
   const advertiseUrls = advertisedPeerUrlsOf(options);
   const peers = new GrpcPeerTransport({
@@ -129,4 +128,25 @@ async function peersOf(options: OpenOptions, { logs, meter }: WorldOptions): Pro
   });
   await peers.listen();
   return peers;
+}
+
+/** Returns a transport for a standalone member. It does not listen, and reaches no peer. */
+function standaloneTransport(): PeerTransport {
+  const unavailable = (): Promise<never> => Promise.reject(new Error('this member was opened without a cluster'));
+  return {
+    start: () => Promise.resolve(),
+    fetchInfo: unavailable,
+    fetchState: unavailable,
+    setPeers: () => {},
+    send: () => {},
+    takesRequests: () => false,
+    sendSnapshot: unavailable,
+    askLease: unavailable,
+    askPromote: unavailable,
+    askHash: unavailable,
+    connectedSinceMs: () => undefined,
+    versionOf: () => undefined,
+    programOf: () => undefined,
+    stop: () => Promise.resolve(),
+  };
 }

@@ -1,9 +1,9 @@
-/** Peer discovery options of an embedded member, named after kvd's flags. */
+/** The `cluster` options of `open`: membership and peer discovery, named after kvd's flags. */
 import { hostname } from 'node:os';
 import type { OptionTable } from '@quorate/client/internal';
 import { peerFinder, reachableUrls } from '@quorate/runtime';
 import type { FormingSettings, Runtime } from '@quorate/server';
-import type { ClusterOptions, OpenOptions } from './options.ts';
+import { type PeerTlsOptions, peerTlsNames } from './ports.ts';
 
 /** Options for discovering, bootstrapping and rejoining a cluster. */
 export interface DiscoveryOptions {
@@ -35,7 +35,38 @@ export interface DiscoveryOptions {
   readonly initialAdvertisePeerUrls?: readonly string[];
 }
 
-export const formingNames: OptionTable<DiscoveryOptions> = {
+/** Options for a member of a multi-member cluster. */
+export interface ClusterOptions extends PeerTlsOptions, DiscoveryOptions {
+  /**
+   * Peer URLs (`http://host:port` or `https://host:port`) of all initial members by name, including
+   * this one. Used only when the member has no data yet. Use `join` for discovery instead.
+   */
+  readonly members?: Readonly<Record<string, string | readonly string[]>>;
+  /** URLs on which to listen for peers. Default: this member's URLs in `members`. */
+  readonly listenPeerUrls?: readonly string[];
+  /**
+   * `existing` joins a running cluster to which this member has been added (etcd
+   * --initial-cluster-state). Default: `new`.
+   */
+  readonly state?: 'new' | 'existing';
+  /**
+   * Token from which the cluster and member ids are derived (etcd --initial-cluster-token).
+   * Default: `etcd-cluster`.
+   */
+  readonly token?: string;
+  /**
+   * File with the shared secret that authenticates members to each other (kvd --peer-secret-file).
+   * By default, anyone who can reach `listenPeerUrls` can read and write all data.
+   */
+  readonly peerSecretFile?: string;
+  /**
+   * Set to false while rolling out the secret to all members (kvd --peer-secret-required). Default:
+   * true.
+   */
+  readonly peerSecretRequired?: boolean;
+}
+
+const discoveryNames: OptionTable<DiscoveryOptions> = {
   join: true,
   bootstrapExpect: 'number',
   rejoinAfterDataLoss: 'flag',
@@ -43,9 +74,20 @@ export const formingNames: OptionTable<DiscoveryOptions> = {
   initialAdvertisePeerUrls: true,
 };
 
+export const clusterNames: OptionTable<ClusterOptions> = {
+  members: true,
+  listenPeerUrls: true,
+  state: true,
+  token: true,
+  peerSecretFile: true,
+  peerSecretRequired: 'flag',
+  ...peerTlsNames,
+  ...discoveryNames,
+};
+
 /** Throws TypeError for conflicting or incomplete discovery options. */
-export function checkForming(place: ClusterOptions): void {
-  const { members, join, bootstrapExpect = 0, listenPeerUrls = [], initialAdvertisePeerUrls, state } = place;
+export function checkDiscovery(cluster: ClusterOptions): void {
+  const { members, join, bootstrapExpect = 0, listenPeerUrls = [], initialAdvertisePeerUrls, state } = cluster;
   if (join === undefined) {
     if (members === undefined) throw new TypeError('cluster needs members, or join to find them');
     if (bootstrapExpect !== 0) throw new TypeError('cluster.bootstrapExpect needs cluster.join, to find the members');
@@ -64,7 +106,7 @@ export function checkForming(place: ClusterOptions): void {
 }
 
 /** With `join`, returns the options with `members` set to this member alone. */
-export function withOwnMember<Options extends OpenOptions>(options: Options): Options {
+export function withOwnMember<Options extends { readonly name?: string; readonly cluster?: ClusterOptions }>(options: Options): Options {
   const { cluster } = options;
   if (cluster?.join === undefined) return options;
   const { name = hostname() } = options;
@@ -73,7 +115,7 @@ export function withOwnMember<Options extends OpenOptions>(options: Options): Op
 }
 
 /** Returns the discovery settings, or undefined if the member starts from `members` only. */
-export function formingOf(cluster: ClusterOptions | undefined): FormingSettings | undefined {
+export function discoverySettingsOf(cluster: ClusterOptions | undefined): FormingSettings | undefined {
   const { join, members = {}, bootstrapExpect = 0, rejoinAfterDataLoss: rejoins = false, state } = cluster ?? {};
   if (join !== undefined) return { expected: bootstrapExpect, rejoins };
   if (!rejoins) return undefined;
@@ -83,7 +125,7 @@ export function formingOf(cluster: ClusterOptions | undefined): FormingSettings 
 /** Returns the function that lists candidate peer URLs, if discovery is enabled. */
 export function findPeersOf(cluster: ClusterOptions | undefined): Runtime['findPeers'] {
   const { join, members = {}, listenPeerUrls = [] } = cluster ?? {};
-  if (formingOf(cluster) === undefined) return undefined;
+  if (discoverySettingsOf(cluster) === undefined) return undefined;
   if (join !== undefined) return peerFinder(join, listenPeerUrls[0]?.startsWith('https:') === true ? 'https' : 'http');
   return () => Promise.resolve(Object.values(members).flat());
 }

@@ -2,7 +2,7 @@
 import { Notifier } from '@quorate/base';
 
 /** Maximum writes in flight. */
-const underWayMax = 1_000;
+const inFlightMax = 1_000;
 
 /**
  * Calls `put` for each entry. After a failure it starts no more writes, waits for those in flight,
@@ -13,24 +13,24 @@ export async function putMany<Entry>(
   put: (entry: Entry) => Promise<unknown>,
 ): Promise<void> {
   const failures: unknown[] = [];
-  let underWay = 0;
+  let inFlight = 0;
   const fewer = new Notifier();
   const begin = async (entry: Entry): Promise<void> => {
-    underWay++;
+    inFlight++;
     try {
       await put(entry);
     } catch (error) {
       failures.push(error);
     } finally {
-      underWay--;
+      inFlight--;
       fewer.notify();
     }
   };
   for await (const entry of entries) {
     if (failures.length > 0) break;
     void begin(entry);
-    while (underWay >= underWayMax) await fewer.wait();
+    while (inFlight >= inFlightMax) await fewer.wait();
   }
-  while (underWay > 0) await fewer.wait();
+  while (inFlight > 0) await fewer.wait();
   if (failures.length > 0) throw failures[0];
 }

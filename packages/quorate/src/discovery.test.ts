@@ -1,6 +1,6 @@
 import { type AddressInfo, createServer } from 'node:net';
 import { afterEach, expect, test, vi } from 'vitest';
-import type { DiscoveryOptions } from './forming.ts';
+import type { DiscoveryOptions } from './cluster-options.ts';
 import { type ClusterOptions, open, type Quorate } from './index.ts';
 
 const members: Quorate[] = [];

@@ -3,7 +3,7 @@ import { type CallOptions, RpcError } from '@quorate/client';
 import { KvError, kvService, RangeResponse } from '@quorate/proto';
 import type { Reply, ServiceMethod } from '@quorate/rpc';
 import { expect, test } from 'vitest';
-import { RepeatingCaller } from './repeating-caller.ts';
+import { RetryingCaller } from './retrying-caller.ts';
 
 const { range } = kvService.methods;
 
@@ -17,7 +17,7 @@ function reads(refusesMs: number) {
     if (clock.nowMs() < untilMs) reply.fail(new KvError('noLeader'));
     else reply.ok(RangeResponse.create({ count: 7 }));
   };
-  const caller = new RepeatingCaller(clock, [{ ...range, kind: 'unary', handler } as unknown as ServiceMethod]);
+  const caller = new RetryingCaller(clock, [{ ...range, kind: 'unary', handler } as unknown as ServiceMethod]);
   const outcomeOf = async (options: CallOptions): Promise<unknown> => {
     let outcome: unknown;
     const settled = caller.unary(range, {}, options).then(

@@ -3,7 +3,7 @@
  * retry policy.
  */
 import type { CallOptions } from '@quorate/client';
-import { deadlineError, isLate, isRead, mayRepeat, pause } from '@quorate/client/internal';
+import { deadlineError, isTimeout, isRead, isRetryable, pause } from '@quorate/client/internal';
 import type { MethodInfo } from '@quorate/proto';
 import { QueueingCaller } from './queueing-caller.ts';
 
@@ -16,18 +16,18 @@ const pauseMs = 250;
  * Retries a read until its `timeoutMs`, and a write only with `retry: 'always'`. Other calls fail
  * after the member has waited a few seconds for a quorum.
  */
-export class RepeatingCaller extends QueueingCaller {
+export class RetryingCaller extends QueueingCaller {
   override unary<Request, Response>(
     method: Unary<Request, Response>,
     request: Partial<Request>,
     options?: CallOptions,
   ): Promise<Response> {
     // Fast path for the common call without options.
-    const mayAsk = options !== undefined && (options.retry === 'always' || options.timeoutMs !== undefined);
-    return mayAsk ? this.#repeat(method, request, options) : super.unary(method, request, options);
+    const mayRetry = options !== undefined && (options.retry === 'always' || options.timeoutMs !== undefined);
+    return mayRetry ? this.#withRetries(method, request, options) : super.unary(method, request, options);
   }
 
-  async #repeat<Request, Response>(
+  async #withRetries<Request, Response>(
     method: Unary<Request, Response>,
     given: Partial<Request>,
     options: CallOptions,
@@ -45,14 +45,14 @@ export class RepeatingCaller extends QueueingCaller {
       try {
         return await super.unary(method, request, limits);
       } catch (error) {
-        if (failure !== undefined && isLate(error)) throw late(failure);
-        if (!mayRepeat(error, call)) throw error;
+        if (failure !== undefined && isTimeout(error)) throw timeoutError(failure);
+        if (!isRetryable(error, call)) throw error;
         failure = error;
       }
       await pause(clock, Math.min(pauseMs, Math.max(untilMs - clock.nowMs(), 0)), signal);
       signal?.throwIfAborted();
       // A member without a leader would reject immediately instead of timing out.
-      if (clock.nowMs() >= untilMs) throw late(failure);
+      if (clock.nowMs() >= untilMs) throw timeoutError(failure);
       request = method.request.decode(bytes);
       limits = { ...options, timeoutMs: untilMs - clock.nowMs() };
     }
@@ -60,7 +60,7 @@ export class RepeatingCaller extends QueueingCaller {
 }
 
 /** Creates a timeout error that includes the last failure. */
-function late(cause: unknown): Error {
+function timeoutError(cause: unknown): Error {
   const explanation = cause instanceof Error ? cause.message : String(cause);
   return deadlineError({ endpoint: 'embedded', sent: true, cause, explanation });
 }

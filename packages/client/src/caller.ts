@@ -1,47 +1,9 @@
-/** Per-call options, and the `Caller` interface on which the services are built. */
+/** The `Caller` interface, on which the client's services are built. */
 import type { Clock } from '@quorate/base';
 import type { KvError, MethodInfo } from '@quorate/proto';
-import type { RetryMode } from './call-retry.ts';
-import type { OptionTable } from './check-options.ts';
+import type { CallOptions } from './call-options.ts';
 import type { Turns } from './conflict-turns.ts';
 import type { SharedLeases } from './ttl-leases.ts';
-
-/** Options that apply to a single call. */
-export interface CallOptions {
-  /**
-   * Total timeout in milliseconds, including connecting, retries and backoff. `Infinity` disables
-   * it.
-   */
-  readonly timeoutMs?: number | undefined;
-  /** Aborts the call with the signal's reason. A write in flight may still be applied. */
-  readonly signal?: AbortSignal | undefined;
-  /** Retry policy. Default: `safe`, which retries reads, and writes that were never sent. */
-  readonly retry?: RetryMode;
-  /** Sends the call only to this endpoint, which need not be in the client's list. */
-  readonly endpoint?: string;
-  /** Fails immediately with `noLeader` if the member has no leader (the `hasleader` metadata). */
-  readonly requireLeader?: boolean;
-}
-
-export const callNames: OptionTable<CallOptions> = {
-  timeoutMs: 'number',
-  signal: 'signal',
-  retry: ['safe', 'always', 'never'],
-  endpoint: true,
-  requireLeader: true,
-};
-
-/**
- * Returns `call`, or else the call options found in the operation's options. Only the type checker
- * rejects `kv.get('k', { timeoutMs: 500 })`.
- */
-export function callAmong(options: object | undefined, call: CallOptions | undefined): CallOptions | undefined {
-  // JavaScript callers may pass null.
-  if (call || !options) return call ?? undefined;
-  const names = Object.keys(options).filter((name) => name in callNames);
-  if (names.length === 0) return undefined;
-  return Object.fromEntries(names.map((name) => [name, (options as Record<string, unknown>)[name]]));
-}
 
 /** A bidirectional streaming call to one member. */
 export interface BidiCall<Request, Response> {
@@ -58,12 +20,12 @@ export interface BidiCall<Request, Response> {
    * Cancels the call; `responses` ends without an error. Passing a failure also makes the client
    * back off from the endpoint.
    */
-  cancel(blame?: unknown): void;
+  cancel(failure?: unknown): void;
   /**
    * Reports an auth error found in a response. Returns true if the next call will use a new token;
    * `responses` then fails as if the connection had been lost.
    */
-  refused?(refusal: KvError): boolean;
+  refused?(rejection: KvError): boolean;
 }
 
 /** Sends RPCs. Implemented by the client, embedded members and test doubles. */
