@@ -4,7 +4,7 @@
  * endpoint is retried with exponential backoff, and an unresponsive one gets no calls until a new
  * connection succeeds.
  */
-import type { Clock, Random } from '@quorate/base';
+import { type Backoff, backoffDelayMs, type Clock, type Random } from '@quorate/base';
 import { Status } from '@quorate/proto';
 import type { Channel, OpenChannel } from './channel.ts';
 import type { Endpoint } from './endpoint.ts';
@@ -56,8 +56,7 @@ export interface PoolOptions {
   readonly onOutage: (endpoint: Endpoint, error: unknown) => void;
 }
 
-const downMinMs = 50;
-const downMaxMs = 3_000;
+const endpointBackoff: Backoff = { initialMs: 50, maxMs: 3_000 };
 const roundsMax = 100;
 
 export class EndpointPool {
@@ -176,7 +175,7 @@ export class EndpointPool {
     const { clock, random } = this.#options;
     // All calls in flight fail together when a member goes down. Count them as one failure.
     if (slot.downUntilMs > clock.nowMs()) return;
-    const downMs = Math.min(downMinMs * 2 ** slot.failures, downMaxMs);
+    const downMs = backoffDelayMs(endpointBackoff, slot.failures);
     slot.failures += 1;
     // Jitter keeps clients that lost the same member from reconnecting simultaneously.
     slot.downUntilMs = clock.nowMs() + downMs * (0.5 + random.below(1_000) / 2_000);

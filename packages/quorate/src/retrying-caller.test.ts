@@ -8,9 +8,9 @@ import { RetryingCaller } from './retrying-caller.ts';
 const { range } = kvService.methods;
 
 /** Creates a member that rejects reads with noLeader for the given time. */
-function reads(refusesMs: number) {
+function reads(leaderlessMs: number) {
   const clock = new ManualClock();
-  const untilMs = clock.nowMs() + refusesMs;
+  const untilMs = clock.nowMs() + leaderlessMs;
   let calls = 0;
   const handler = (_request: unknown, _call: unknown, reply: Reply<unknown>): void => {
     calls++;
@@ -37,7 +37,8 @@ function reads(refusesMs: number) {
 test('retries a read until there is a leader', async () => {
   const { outcomeOf, calls } = reads(600);
   expect(await outcomeOf({ timeoutMs: 5_000 })).toBe(7);
-  expect(calls()).toBe(4);
+  // At 0, 50, 150, 350 and 750 ms.
+  expect(calls()).toBe(5);
 });
 
 test('backs off between immediate rejections until the read times out', async () => {

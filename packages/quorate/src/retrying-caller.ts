@@ -2,6 +2,7 @@
  * Retries calls to an embedded member while the cluster has no quorum or leader, using the client's
  * retry policy.
  */
+import { type Backoff, backoffDelayMs } from '@quorate/base';
 import type { CallOptions } from '@quorate/client';
 import { deadlineError, isTimeout, isRead, isRetryable, pause } from '@quorate/client/internal';
 import type { MethodInfo } from '@quorate/proto';
@@ -9,8 +10,8 @@ import { QueueingCaller } from './queueing-caller.ts';
 
 type Unary<Request, Response> = MethodInfo<Request, Response, boolean, boolean>;
 
-/** Between attempts; a member that looks for a leader takes seconds for each. */
-const pauseMs = 250;
+/** The maximum is lower than a remote client's, because an in-process attempt is cheap. */
+const retryBackoff: Backoff = { initialMs: 50, maxMs: 500 };
 
 /**
  * Retries a read until its `timeoutMs`, and a write only with `retry: 'always'`. Other calls fail
@@ -41,7 +42,7 @@ export class RetryingCaller extends QueueingCaller {
     const bytes = method.request.encode(first);
     const untilMs = clock.nowMs() + Number(options.timeoutMs ?? Number.POSITIVE_INFINITY);
     let failure: unknown;
-    for (let [request, limits] = [first, options]; ; ) {
+    for (let [request, limits, retries] = [first, options, 0]; ; retries += 1) {
       try {
         return await super.unary(method, request, limits);
       } catch (error) {
@@ -49,7 +50,8 @@ export class RetryingCaller extends QueueingCaller {
         if (!isRetryable(error, call)) throw error;
         failure = error;
       }
-      await pause(clock, Math.min(pauseMs, Math.max(untilMs - clock.nowMs(), 0)), signal);
+      const delayMs = backoffDelayMs(retryBackoff, retries);
+      await pause(clock, Math.min(delayMs, Math.max(untilMs - clock.nowMs(), 0)), signal);
       signal?.throwIfAborted();
       // A member without a leader would reject immediately instead of timing out.
       if (clock.nowMs() >= untilMs) throw timeoutError(failure);

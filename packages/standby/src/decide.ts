@@ -3,6 +3,7 @@
  * guarantees that a role has at most one holder. These decisions ensure that it has a holder, that
  * the preferred member gets it, and that it rarely moves.
  */
+import { backoffDelayMs } from '@quorate/base';
 import type { StandbyStopReason } from './held-role.ts';
 import { byPreference, byPreferenceAndAge, candidatesOf, isAvailable, obstacleTo, servesRealm } from './ranking.ts';
 import type { GroupSettings } from './settings.ts';
@@ -164,6 +165,6 @@ function failbackSuccessor(
 
 /** Returns when a member will have been available long enough for failback. */
 function failbackTimeOf({ sinceMs, failures }: PresentMember, { failbackDelay }: GroupSettings): number {
-  const factor = 2 ** Math.min(Math.max(failures - 1, 0), failuresMax);
-  return sinceMs + failbackDelay * 1_000 * factor;
+  const initialMs = failbackDelay * 1_000;
+  return sinceMs + backoffDelayMs({ initialMs, maxMs: initialMs * 2 ** failuresMax }, Math.max(failures - 1, 0));
 }

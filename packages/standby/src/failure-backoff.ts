@@ -2,7 +2,9 @@
  * Exponential backoff after program failures. The count resets after a period of healthy operation.
  * Pure.
  */
-const backoffMaxSeconds = 60;
+import { type Backoff, backoffDelayMs } from '@quorate/base';
+
+const restartBackoff: Backoff = { initialMs: 1_000, maxMs: 60_000 };
 
 export class FailureBackoff {
   #failures = 0;
@@ -37,7 +39,7 @@ export class FailureBackoff {
   failed(why: string, nowMs: number): void {
     this.#failures += 1;
     this.#failing = why;
-    this.#nextMs = nowMs + 1_000 * Math.min(2 ** (this.#failures - 1), backoffMaxSeconds);
+    this.#nextMs = nowMs + backoffDelayMs(restartBackoff, this.#failures - 1);
   }
 
   /** Ends the backoff or resets the failure count when due. Returns true if anything changed. */

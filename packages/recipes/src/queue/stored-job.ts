@@ -1,4 +1,5 @@
 /** The stored record of a job. It also runs in browsers, so it uses no Node.js API. */
+import { backoffDelayMs } from '@quorate/base';
 import { priorityMax } from './keys.ts';
 
 /** Options that control how a job is processed. */
@@ -75,8 +76,7 @@ export function decodeJob<Data>(text: string): DecodedJob<Data> {
  */
 export function backoffMsOf({ attempts, backoffMs, failed }: StoredJob<unknown>, random: number): number | undefined {
   if (failed >= attempts) return undefined;
-  if (backoffMs === 0) return 0;
-  return Math.min(backoffMs * 2 ** (failed - 1), backoffMsMax) * (1 + random / 4);
+  return backoffDelayMs({ initialMs: backoffMs, maxMs: backoffMsMax }, failed - 1) * (1 + random / 4);
 }
 
 function isJobRecord(value: Partial<StoredJob<unknown>> | null): boolean {

@@ -3,15 +3,15 @@
  * and tells raft how it went. A failure is reported after a pause that grows, because raft asks for
  * the next snapshot at once.
  */
-import { type Clock, formatId, type Logger, type MemberId } from '@quorate/base';
+import { type Backoff, backoffDelayMs, type Clock, formatId, type Logger, type MemberId } from '@quorate/base';
 import type { Message } from '@quorate/proto';
 import type { RawNode } from '@quorate/raft';
 import type { LogRetention } from './log-retention.ts';
 import type { RaftNode } from './raft-node.ts';
 import type { ReplicatedStateMachine } from './replicated-state-machine.ts';
 
-/** Pauses between a failed snapshot and the next one to the same member, in milliseconds. */
-const retryMs = { first: 500, max: 10_000 };
+/** Delay between a failed snapshot and the next one to the same member. */
+const retryBackoff: Backoff = { initialMs: 500, maxMs: 10_000 };
 
 export interface SnapshotSenderOptions {
   readonly clock: Clock;
@@ -24,8 +24,8 @@ export interface SnapshotSenderOptions {
 
 export class SnapshotSender {
   readonly #options: SnapshotSenderOptions;
-  /** The next pause of members that the last snapshot did not reach. */
-  readonly #pausesMs = new Map<MemberId, number>();
+  /** Consecutive failed snapshots by member. */
+  readonly #failures = new Map<MemberId, number>();
 
   constructor(options: SnapshotSenderOptions) {
     this.#options = options;
@@ -43,13 +43,14 @@ export class SnapshotSender {
         },
         isWanted: () => rawNode.term === message.term,
       });
-      this.#pausesMs.delete(to);
+      this.#failures.delete(to);
       retention.arrived(to);
       this.#inTerm(message, () => rawNode.reportSnapshot(to, true));
     } catch (error) {
       retention.release(to);
-      const pauseMs = this.#pausesMs.get(to) ?? retryMs.first;
-      this.#pausesMs.set(to, Math.min(2 * pauseMs, retryMs.max));
+      const failures = this.#failures.get(to) ?? 0;
+      const pauseMs = backoffDelayMs(retryBackoff, failures);
+      this.#failures.set(to, failures + 1);
       logger.warn('could not send a snapshot', { to: formatId(to), reason: String(error), nextInMs: pauseMs });
       clock.after(pauseMs, () => this.#inTerm(message, () => rawNode.reportSnapshot(to, false)));
     }

@@ -7,7 +7,7 @@
 
 import { isAtLeast, release } from '@quorate/apply';
 import type { Clock } from '@quorate/base';
-import { formatId, noMember, randomId, sleep, unlessAborted } from '@quorate/base';
+import { type Backoff, backoffDelayMs, formatId, noMember, randomId, sleep, unlessAborted } from '@quorate/base';
 import { FormingState, Founder, type Founding, type JoinAnswer, Status } from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
 import { StartError } from '../common/start-error.ts';
@@ -28,11 +28,8 @@ export interface FirstStart {
   readonly founders: readonly InitialMember[] | undefined;
 }
 
-/**
- * Pause between two rounds of questions, in milliseconds: it grows while a member waits for the
- * same.
- */
-const pauseMs = { first: 250, max: 2_000, growth: 1.2 } as const;
+/** Delay between discovery rounds. It grows while the reason for waiting stays the same. */
+const roundBackoff: Backoff = { initialMs: 250, maxMs: 2_000, factor: 1.2 };
 /** Time that the leader has to make room for this member, in milliseconds. */
 const joinLimitMs = 15_000;
 
@@ -61,7 +58,7 @@ class Forming {
   #note: FormingNote;
   #seen: bigint[] = [];
   #reason = '';
-  #pauseMs: number = pauseMs.first;
+  #retries = 0;
 
   constructor(
     config: MemberConfig,
@@ -97,13 +94,13 @@ class Forming {
       const { running } = sighting;
       const start = running.length > 0 ? await this.#join(running) : await this.#found(sighting);
       if (start !== undefined) return start;
-      const pause = sleep(clock, this.#pauseMs);
+      const pause = sleep(clock, backoffDelayMs(roundBackoff, this.#retries));
       await (startSignal === undefined ? pause : unlessAborted(pause, startSignal));
     }
   }
 
   #waits(reason: string): void {
-    this.#pauseMs = reason === this.#reason ? Math.min(this.#pauseMs * pauseMs.growth, pauseMs.max) : pauseMs.first;
+    this.#retries = reason === this.#reason ? this.#retries + 1 : 0;
     this.#reason = reason;
     this.#log.waits(reason);
   }
@@ -134,7 +131,7 @@ class Forming {
     const { promised } = this.#note;
     const step = nextStep({ own: { ...this.#state(), own: this.#own }, promised, others, doubts });
     if (step.at === 'wait') this.#waits(step.reason);
-    else if (!this.#calls.hasListenedLongEnough) this.#pauseMs = pauseMs.first;
+    else if (!this.#calls.hasListenedLongEnough) this.#retries = 0;
     else if (step.at === 'promise') await this.#write({ ...this.#note, promised: step.promised });
     else return this.#founding(step.founding);
     return undefined;

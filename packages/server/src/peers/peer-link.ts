@@ -7,7 +7,7 @@
 
 import { firstVersion } from '@quorate/apply';
 import type { Histogram, MemberId, Timer } from '@quorate/base';
-import { formatId } from '@quorate/base';
+import { type Backoff, backoffDelayMs, formatId } from '@quorate/base';
 import {
   Batch,
   HashAnswer,
@@ -54,8 +54,7 @@ export interface PeerLinkOptions extends PeerParts {
 
 /** With more than this waiting for the peer, requests are not forwarded to it. */
 const forwardingBytesMax = 8 * 1024 * 1024;
-/** Pauses between two attempts to connect, in milliseconds. */
-const reconnectMs = { first: 50, max: 1_000 };
+const reconnectBackoff: Backoff = { initialMs: 50, maxMs: 1_000 };
 
 type OpenStream = {
   readonly at: 'open';
@@ -75,7 +74,7 @@ export class PeerLink {
   #snapshot: OutgoingSnapshot | undefined;
   #urlAt = 0;
   #stream: Stream = { at: 'closed' };
-  #pauseMs = reconnectMs.first;
+  #retries = 0;
   /** Since the peer was last reported gone. */
   #wasConnected = false;
   #stopped = false;
@@ -126,7 +125,7 @@ export class PeerLink {
 
   /** The peer called us, so it is there: the pause between two attempts is over. */
   called(): void {
-    this.#pauseMs = reconnectMs.first;
+    this.#retries = 0;
     if (this.#stream.at !== 'waiting') return;
     this.#stream.timer.cancel();
     this.#open();
@@ -268,14 +267,14 @@ export class PeerLink {
     if (refusal !== undefined) {
       // It is asked again every second.
       if (isNews) logger.warn('refusing to communicate with a member', { peer: formatId(peer), reason: refusal });
-      this.#pauseMs = reconnectMs.max;
+      this.#retries = Number.POSITIVE_INFINITY;
       stream.call.cancel();
       return;
     }
     stream.sinceMs = clock.nowMs();
     metrics.connected();
     outage.over(this.#url);
-    this.#pauseMs = reconnectMs.first;
+    this.#retries = 0;
     this.#writeWaiting(stream);
     connected();
   }
@@ -307,7 +306,7 @@ export class PeerLink {
     if (wasConnected) outage.lost(this.#url, reason);
     else outage.failed(this.#url, reason);
     // One that was there for long is asked at once: if its process is dead, the port says so.
-    const isSudden = stream.sinceMs !== undefined && clock.nowMs() - stream.sinceMs > reconnectMs.max;
+    const isSudden = stream.sinceMs !== undefined && clock.nowMs() - stream.sinceMs > reconnectBackoff.maxMs;
     if (isSudden) this.#stream = { at: 'waiting', timer: clock.after(0, () => this.#open()) };
     else this.#openLater();
     if (!wasConnected) this.#useNextUrl();
@@ -322,8 +321,8 @@ export class PeerLink {
   }
 
   #openLater(): void {
-    this.#stream = { at: 'waiting', timer: this.#options.clock.after(this.#pauseMs, () => this.#open()) };
-    this.#pauseMs = Math.min(this.#pauseMs * 2, reconnectMs.max);
+    const delayMs = backoffDelayMs(reconnectBackoff, this.#retries++);
+    this.#stream = { at: 'waiting', timer: this.#options.clock.after(delayMs, () => this.#open()) };
   }
 
   /** The peer's other URLs may lead through another network. */
