@@ -2,8 +2,8 @@ export { type AbortSources, unlessAborted, withSignal } from './abort.ts';
 export { plainAddress } from './addresses.ts';
 export { invariant, unreachable } from './assert.ts';
 export { Deferred, microtask, Notifier } from './async.ts';
-export { binarySearch } from './binary-search.ts';
 export { type Backoff, backoffDelayMs } from './backoff.ts';
+export { binarySearch } from './binary-search.ts';
 export { type Clock, nextTurn, sleep, type Timer } from './clock.ts';
 export {
   type CrashPointName,

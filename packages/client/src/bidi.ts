@@ -39,7 +39,13 @@ export class BidiStreams {
     method: Bidi<Request, Response>,
     { slot, credentials, stream }: Pick<Opened, 'slot' | 'credentials' | 'stream'>,
   ): BidiCall<Request, Response> {
-    const opened: Opened = { slot, credentials, stream, brokenBy: undefined, end: (reason) => interrupt(opened, reason) };
+    const opened: Opened = {
+      slot,
+      credentials,
+      stream,
+      brokenBy: undefined,
+      end: (reason) => interrupt(opened, reason),
+    };
     this.#open.add(stream);
     slot.streams.add(opened.end);
     return {

@@ -31,7 +31,10 @@ export const callNames: OptionTable<CallOptions> = {
  * Returns `call`, or else the call options found in the operation's options. Only the type checker
  * rejects `kv.get('k', { timeoutMs: 500 })`.
  */
-export function resolveCallOptions(options: object | undefined, call: CallOptions | undefined): CallOptions | undefined {
+export function resolveCallOptions(
+  options: object | undefined,
+  call: CallOptions | undefined,
+): CallOptions | undefined {
   // JavaScript callers may pass null.
   if (call || !options) return call ?? undefined;
   const names = Object.keys(options).filter((name) => name in callNames);

@@ -193,7 +193,9 @@ test('names the option whose value has the wrong type', () => {
   expect(client({ timeoutMs: '5s' })).toThrow("timeoutMs must be a number, not '5s'");
   expect(client({ username: 'ann', password: 4711 })).toThrow('password must be a string, not a number');
   expect(client({ logger: { info: () => {} } })).toThrow('logger must have the methods debug, info, warn and error');
-  expect(client({ tls: { cert: '-----BEGIN' } })).toThrow('tls.cert and tls.key must be set together: tls.key is missing');
+  expect(client({ tls: { cert: '-----BEGIN' } })).toThrow(
+    'tls.cert and tls.key must be set together: tls.key is missing',
+  );
   expect(() => rangeRequest('k', { order: 'asc' } as unknown as GetOptions)).toThrow(
     'order must be one of NONE, ASCEND, DESCEND, not "asc"',
   );

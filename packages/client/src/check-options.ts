@@ -144,7 +144,8 @@ export function requestOf<T>(codec: Codec<T>, given: Partial<T>): Partial<T> {
 function fieldOf(codec: Codec<unknown>, name: string): FieldInfo {
   const { fields } = codec;
   const field =
-    fields.find(({ property }) => property === name) ?? fields.find(({ property }) => normalize(property) === normalize(name));
+    fields.find(({ property }) => property === name) ??
+    fields.find(({ property }) => normalize(property) === normalize(name));
   if (field !== undefined) return field;
   const names = fields.map(({ property }) => property).join(', ');
   throw new TypeError(`${messageOf(codec)} has no field ${JSON.stringify(name)}; it has ${names}`);

@@ -54,7 +54,12 @@ export class Cluster {
     call?: CallOptions,
   ): Promise<ResponseWithHeader<MemberAddResponse>> {
     checkNames('memberAdd', options, { isLearner: 'flag' });
-    return invoke(this.#caller, memberAdd, { ...options, peerURLs: listOf(peerURLs) }, resolveCallOptions(options, call));
+    return invoke(
+      this.#caller,
+      memberAdd,
+      { ...options, peerURLs: listOf(peerURLs) },
+      resolveCallOptions(options, call),
+    );
   }
 
   /** Removes a member from the cluster. The removed member stops. */

@@ -13,7 +13,7 @@ import { toBuffer } from './bytes.ts';
 import type { CallOptions } from './call-options.ts';
 import { withStack } from './caller-stack.ts';
 import { ClosedError, CompactedError } from './errors.ts';
-import { isHeld, withoutTimeout, Queue, type QueuePosition } from './lock-queue.ts';
+import { isHeld, Queue, type QueuePosition, withoutTimeout } from './lock-queue.ts';
 import type { Contender } from './session.ts';
 import { type Limits, withDefaultTimeout, within } from './time-limits.ts';
 import { compare, op } from './txn.ts';

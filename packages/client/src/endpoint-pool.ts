@@ -31,8 +31,8 @@ export interface Slot {
 }
 
 /**
- * Limits on how long a call waits for a connection. Unless `isUnbounded` is set, the call also fails
- * after {@link roundsMax} attempts per endpoint.
+ * Limits on how long a call waits for a connection. Unless `isUnbounded` is set, the call also
+ * fails after {@link roundsMax} attempts per endpoint.
  */
 export interface WaitLimits {
   /** The call's deadline in monotonic time. */

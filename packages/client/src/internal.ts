@@ -2,8 +2,8 @@
 
 export { endOfPrefix, toBuffer } from './bytes.ts';
 export { callNames } from './call-options.ts';
-export type { BidiCall, Caller } from './caller.ts';
 export { isRead, isRetryable } from './call-retry.ts';
+export type { BidiCall, Caller } from './caller.ts';
 export { failedCall } from './caller-stack.ts';
 export type { Attempt, BidiStream, Channel, OpenChannel } from './channel.ts';
 export { checkArgumentCount, checkNames, checkOnly, type OptionTable } from './check-options.ts';
@@ -13,8 +13,8 @@ export { deadlineError, deadlineText, errorText, isTimeout, type RpcFailure } fr
 export { callListener, warn } from './listener.ts';
 export { type KeyCopy, LiveRange } from './live-range.ts';
 export { Mailbox } from './mailbox.ts';
-export { putMany } from './put-many.ts';
 export { pause, retryDelayMs } from './pause.ts';
+export { putMany } from './put-many.ts';
 export { isCompacted, type RangeConsumer, RangeFollower } from './range-follower.ts';
 export { deleteRequest, keyRange, putRequest, rangeRequest } from './ranges.ts';
 export { type ReceivedSnapshot, receiveSnapshot } from './received-snapshot.ts';

@@ -76,7 +76,11 @@ export class Kv {
     call?: CallOptions,
   ): AsyncGenerator<RangeResponse, void, undefined> {
     const request = rangeRequest(key, options);
-    for await (const { rangeResponse } of this.#caller.serverStream(rangeStream, request, resolveCallOptions(options, call))) {
+    for await (const { rangeResponse } of this.#caller.serverStream(
+      rangeStream,
+      request,
+      resolveCallOptions(options, call),
+    )) {
       if (rangeResponse !== undefined) yield rangeResponse;
     }
   }

@@ -79,7 +79,8 @@ export class Identity {
   }
 
   /**
-   * Returns true if a member rejected `credentials` and the call may be retried with fresh credentials.
+   * Returns true if a member rejected `credentials` and the call may be retried with fresh
+   * credentials.
    */
   isStale(credentials: Credentials, failure: unknown): boolean {
     if (!this.#isRetryableAuthError(credentials, codeOf(failure))) return false;

@@ -3,7 +3,7 @@ import { inspect } from 'node:util';
 import type { Compare, ResponseHeader } from '@quorate/proto';
 import type { Bytes } from './bytes.ts';
 import { deadlineError } from './errors.ts';
-import { isHeld, withoutTimeout, Queue, type QueuePosition } from './lock-queue.ts';
+import { isHeld, Queue, type QueuePosition, withoutTimeout } from './lock-queue.ts';
 import type { Contender } from './session.ts';
 import { type Limits, withDefaultTimeout, within } from './time-limits.ts';
 
@@ -91,7 +91,9 @@ export class Mutex {
   async unlock(limits: Limits = {}): Promise<void> {
     const position = this.#mustHold();
     this.#isLeaving = true;
-    await within(this.#session.space, withDefaultTimeout(limits), (signal) => this.#queue.release(position, { signal }));
+    await within(this.#session.space, withDefaultTimeout(limits), (signal) =>
+      this.#queue.release(position, { signal }),
+    );
     this.#position = undefined;
   }
 

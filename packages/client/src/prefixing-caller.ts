@@ -51,7 +51,8 @@ export class PrefixingCaller implements Caller {
     options?: CallOptions,
   ): AsyncGenerator<Response, void, undefined> {
     const { toRequest, fromResponse } = this.#translation(method);
-    for await (const response of this.#caller.serverStream(method, toRequest(request), options)) yield fromResponse(response);
+    for await (const response of this.#caller.serverStream(method, toRequest(request), options))
+      yield fromResponse(response);
   }
 
   async bidiStream<Request, Response>(

@@ -9,7 +9,11 @@ test.each<[string, ProxyVariables & Record<string, string>, unknown]>([
   ['capitals', { HTTPS_PROXY }, proxy],
   ['a lowercase variable', { https_proxy: HTTPS_PROXY }, proxy],
   ['a URL without a scheme', { HTTPS_PROXY: 'proxy.example:3128' }, proxy],
-  ['a URL with credentials', { HTTPS_PROXY: 'http://me:s%40fe@proxy.example' }, { ...proxy, port: 80, credentials: 'me:s@fe' }],
+  [
+    'a URL with credentials',
+    { HTTPS_PROXY: 'http://me:s%40fe@proxy.example' },
+    { ...proxy, port: 80, credentials: 'me:s@fe' },
+  ],
   ['only http_proxy, which is ignored', { http_proxy: HTTPS_PROXY, HTTP_PROXY: HTTPS_PROXY }, undefined],
   ['nothing', {}, undefined],
 ])('resolves the proxy from %s', (_how, env, expected) => {

@@ -74,7 +74,11 @@ describe('saveSnapshot', { timeout: 60_000 }, () => {
   test.each([
     ['corrupted in transit', [content, sha256(content.subarray(1))], /^expected sha256 [0-9a-f]{64}, got [0-9a-f]{64}/],
     ['missing its checksum', [content], 'sha256 checksum not found [bytes: 2048]'],
-    ['truncated inside its checksum', [content, sha256(content).subarray(1)], 'sha256 checksum not found [bytes: 2079]'],
+    [
+      'truncated inside its checksum',
+      [content, sha256(content).subarray(1)],
+      'sha256 checksum not found [bytes: 2079]',
+    ],
     ['empty', [], 'sha256 checksum not found [bytes: 0]'],
     ['interrupted by an error', [content, new Error('the member went away')], 'the member went away'],
   ])('leaves no file for a snapshot that is %s', async (_, blobs, message) => {
@@ -111,15 +115,12 @@ describe('saveSnapshot', { timeout: 60_000 }, () => {
     expect(readFileSync(path, 'utf8')).toBe('other');
   });
 
-  test.each(['ENOTSUP', 'EPERM', 'ENOSYS', 'EACCES'])(
-    'saves a snapshot when hard links fail with %s',
-    async (code) => {
-      refuse(code, 'link');
-      expect(await saveSnapshot(path, () => stream(content, sha256(content)))).toMatchObject({ path });
-      expect(readFileSync(path)).toEqual(whole);
-      expect(readdirSync(directory)).toEqual(['backup.db']);
-    },
-  );
+  test.each(['ENOTSUP', 'EPERM', 'ENOSYS', 'EACCES'])('saves a snapshot when hard links fail with %s', async (code) => {
+    refuse(code, 'link');
+    expect(await saveSnapshot(path, () => stream(content, sha256(content)))).toMatchObject({ path });
+    expect(readFileSync(path)).toEqual(whole);
+    expect(readdirSync(directory)).toEqual(['backup.db']);
+  });
 
   test('keeps the temporary name too when files cannot be deleted', async () => {
     refuse('EPERM', 'unlink');

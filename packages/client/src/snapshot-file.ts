@@ -53,7 +53,8 @@ async function giveName(part: string, path: string): Promise<boolean> {
   try {
     await link(part, path);
   } catch {
-    if (await exists(path)) throw new Error(`${path} was created during the download and is not overwritten; see ${part}`);
+    if (await exists(path))
+      throw new Error(`${path} was created during the download and is not overwritten; see ${part}`);
     return rename(part, path).then(
       () => true,
       () => false,
@@ -69,7 +70,8 @@ async function openPart(part: string): Promise<FileHandle> {
     return await open(part, 'wx', 0o600);
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException;
-    const reason = code === 'EEXIST' ? 'another save is running or was interrupted; remove the file if none is running' : message;
+    const reason =
+      code === 'EEXIST' ? 'another save is running or was interrupted; remove the file if none is running' : message;
     throw new Error(`could not open ${part} (${reason})`, { cause: error });
   }
 }

@@ -9,8 +9,8 @@
  */
 import { createHash } from 'node:crypto';
 import { type Clock, type Key, keyToBytes } from '@quorate/base';
-import { pause } from './pause.ts';
 import type { CallOptions } from './call-options.ts';
+import { pause } from './pause.ts';
 import { within } from './time-limits.ts';
 
 /** The part of a client that claims need. */

@@ -166,7 +166,11 @@ export async function withTtlLeases(
 }
 
 /** Waits for a possibly shared grant, within the call's timeout. */
-async function idOf({ clock }: LeaseClient, { granted }: SharedLease, { timeoutMs, signal }: CallOptions): Promise<bigint> {
+async function idOf(
+  { clock }: LeaseClient,
+  { granted }: SharedLease,
+  { timeoutMs, signal }: CallOptions,
+): Promise<bigint> {
   try {
     return await within({ clock }, { timeoutMs, signal }, (end) => unlessAborted(granted, end));
   } catch (error) {

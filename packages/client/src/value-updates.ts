@@ -82,7 +82,13 @@ export class ValueUpdates<Base> {
   /** Resolves with the result of `change` once it is stored. */
   async update(key: Bytes, change: Change<Base>, { ttl, ...limits }: UpdateOptions): Promise<Base> {
     limits.signal?.throwIfAborted();
-    const waiting: PendingUpdate<Base> = { change, ttl, timeoutMs: limits.timeoutMs, done: new Deferred(), isAbandoned: false };
+    const waiting: PendingUpdate<Base> = {
+      change,
+      ttl,
+      timeoutMs: limits.timeoutMs,
+      done: new Deferred(),
+      isAbandoned: false,
+    };
     const { promise } = waiting.done;
     this.#add(keyFromBytes(toBuffer(key)), waiting);
     if (limits.timeoutMs === undefined && limits.signal === undefined) return promise;

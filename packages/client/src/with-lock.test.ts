@@ -195,22 +195,25 @@ test.each<[string, (signal: AbortSignal) => Promise<unknown>, unknown]>([
   ['a library without a cause', (signal) => aborted(signal, new DOMException('stopped', 'AbortError')), 'the reason'],
   ['the body itself', (signal) => aborted(signal, own), own],
   ['another signal', (signal) => aborted(signal, new DOMException('x', { name: 'AbortError', cause: own })), 'its own'],
-])('a lost lock rejects with the abort reason unless the callback has its own error: %s', async (_who, body, expected) => {
-  for (const end of ['lease', 'client'] as const) {
-    const cluster = new MiniCluster();
-    const client = cluster.client();
-    const held = withLock(client, 'lock', async ({ signal }) => {
-      if (end === 'client') client.close();
-      else for (const lease of cluster.leases.keys()) cluster.endLease(lease);
-      await body(signal);
-    });
-    const outcome = await cluster.clock.outcome(held);
-    const reason = outcome.status === 'rejected' ? outcome.reason : undefined;
-    if (expected === 'the reason') expect(reason).toBeInstanceOf(end === 'client' ? ClosedError : LeaseLostError);
-    else if (expected === 'its own') expect(reason).toMatchObject({ name: 'AbortError', cause: own });
-    else expect(reason).toBe(expected);
-  }
-});
+])(
+  'a lost lock rejects with the abort reason unless the callback has its own error: %s',
+  async (_who, body, expected) => {
+    for (const end of ['lease', 'client'] as const) {
+      const cluster = new MiniCluster();
+      const client = cluster.client();
+      const held = withLock(client, 'lock', async ({ signal }) => {
+        if (end === 'client') client.close();
+        else for (const lease of cluster.leases.keys()) cluster.endLease(lease);
+        await body(signal);
+      });
+      const outcome = await cluster.clock.outcome(held);
+      const reason = outcome.status === 'rejected' ? outcome.reason : undefined;
+      if (expected === 'the reason') expect(reason).toBeInstanceOf(end === 'client' ? ClosedError : LeaseLostError);
+      else if (expected === 'its own') expect(reason).toMatchObject({ name: 'AbortError', cause: own });
+      else expect(reason).toBe(expected);
+    }
+  },
+);
 
 async function aborted(signal: AbortSignal, error: Error): Promise<never> {
   await new Promise((resolve) => signal.addEventListener('abort', resolve));

@@ -92,7 +92,9 @@ export function checkDiscovery(cluster: ClusterOptions): void {
     if (members === undefined) throw new TypeError('cluster needs members, or join to find them');
     if (bootstrapExpect !== 0) throw new TypeError('cluster.bootstrapExpect needs cluster.join, to find the members');
     if (initialAdvertisePeerUrls !== undefined)
-      throw new TypeError('cluster.initialAdvertisePeerUrls has no effect without cluster.join: the URLs come from cluster.members');
+      throw new TypeError(
+        'cluster.initialAdvertisePeerUrls has no effect without cluster.join: the URLs come from cluster.members',
+      );
     return;
   }
   if (members !== undefined) throw new TypeError('cluster.members and cluster.join are mutually exclusive');
@@ -102,11 +104,15 @@ export function checkDiscovery(cluster: ClusterOptions): void {
     throw new TypeError('cluster.bootstrapExpect must be a number of members');
   if (listenPeerUrls.length === 0) throw new TypeError('cluster.join needs cluster.listenPeerUrls');
   if (state === 'existing' && bootstrapExpect !== 0)
-    throw new TypeError("cluster.bootstrapExpect is for a new cluster, and cannot be combined with cluster.state 'existing'");
+    throw new TypeError(
+      "cluster.bootstrapExpect is for a new cluster, and cannot be combined with cluster.state 'existing'",
+    );
 }
 
 /** With `join`, returns the options with `members` set to this member alone. */
-export function withOwnMember<Options extends { readonly name?: string; readonly cluster?: ClusterOptions }>(options: Options): Options {
+export function withOwnMember<Options extends { readonly name?: string; readonly cluster?: ClusterOptions }>(
+  options: Options,
+): Options {
   const { cluster } = options;
   if (cluster?.join === undefined) return options;
   const { name = hostname() } = options;

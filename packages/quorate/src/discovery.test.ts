@@ -1,7 +1,8 @@
+import { readFileSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { afterEach, expect, test, vi } from 'vitest';
 import type { DiscoveryOptions } from './cluster-options.ts';
-import { type ClusterOptions, open, type Quorate } from './index.ts';
+import { type ClusterOptions, open, type Quorate, StartError } from './index.ts';
 
 const members: Quorate[] = [];
 afterEach(async () => {
@@ -84,4 +85,29 @@ test.each<[ClusterOptions & DiscoveryOptions, string]>([
   ],
 ])('rejects %j', async (cluster, message) => {
   await expect(open({ inMemory: true, cluster })).rejects.toThrow(message);
+});
+
+test('startup errors name the options of open() and the methods of db', async () => {
+  const [first, second] = await freeUrls(2);
+  const cluster = { members: { m1: first!, m2: second! }, state: 'existing' } as const;
+  const join = (): Promise<Quorate> => open({ name: 'm2', inMemory: true, cluster });
+  await expect(join()).rejects.toThrow('check the URLs of cluster.members');
+
+  members.push(await open({ name: 'm1', inMemory: true, cluster: { members: { m1: first! } } }));
+  const error: unknown = await join().catch((reason: unknown) => reason);
+  expect(error).toBeInstanceOf(StartError);
+  expect(String(error)).toMatch(/cluster\.members must .* db\.cluster\.memberList\(\) .* db\.cluster\.memberAdd\(\)/);
+});
+
+test.each([
+  'start/join.ts',
+  'start/own-data.ts',
+  'membership/peer-admission.ts',
+  'forming/agreement.ts',
+  'forming/form.ts',
+  'forming/join-rules.ts',
+])('no message in %s hard-codes a flag or a kvctl command', (file) => {
+  const source = readFileSync(new URL(`../../server/src/${file}`, import.meta.url), 'utf8');
+  const strings = source.replace(/\/\*[\s\S]*?\*\/|\/\/.*/g, '').match(/'[^'\n]*'|`[^`]*`/g)!;
+  expect(strings.filter((text) => /kvctl|--[a-z]/.test(text))).toEqual([]);
 });

@@ -73,7 +73,11 @@ async function removeEmpty(directories: readonly string[]): Promise<void> {
   }
 }
 
-async function onDisk(options: OpenOptions, environment: EnvironmentOptions, directory: DataDir): Promise<Omit<Environment, 'abandon'>> {
+async function onDisk(
+  options: OpenOptions,
+  environment: EnvironmentOptions,
+  directory: DataDir,
+): Promise<Omit<Environment, 'abandon'>> {
   const { logs, ...rest } = environment;
   const peers = await peersOf(options, environment);
   const place = { dataDir: directory, walDir: undefined, crash: noCrashPoints };

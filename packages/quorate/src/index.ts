@@ -9,13 +9,13 @@ export * from '@quorate/client';
 export { PromMeter } from '@quorate/runtime';
 export { StartError } from '@quorate/server';
 export * from '@quorate/standby';
-export { type Answer, EventEventType } from './deprecated.ts';
 export type {
-  DiscoveryOptions,
-  /** @deprecated Use `DiscoveryOptions`. */ DiscoveryOptions as FormingOptions,
   ClusterOptions,
   /** @deprecated Use `ClusterOptions`. */ ClusterOptions as ClusterPlace,
+  DiscoveryOptions,
+  /** @deprecated Use `DiscoveryOptions`. */ DiscoveryOptions as FormingOptions,
 } from './cluster-options.ts';
+export { type Answer, EventEventType } from './deprecated.ts';
 export type { LogTarget } from './logger.ts';
 export type {
   DurableOptions,

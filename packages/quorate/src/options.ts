@@ -9,6 +9,7 @@ import {
   type MemberConfig,
   memberDefaults,
   type PeerSecretOptions,
+  type SettingNames,
 } from '@quorate/server';
 import { type ClusterOptions, checkDiscovery, clusterNames, discoverySettingsOf } from './cluster-options.ts';
 import type { LogTarget } from './logger.ts';
@@ -105,6 +106,23 @@ export interface InMemoryOptions extends CommonOptions {
 
 /** Options of `open`. */
 export type OpenOptions = DurableOptions | InMemoryOptions;
+
+/** Startup errors name the options of `open` and the methods of `db` instead of flags and kvctl. */
+export const settingNames: SettingNames = {
+  program: 'quorate',
+  settings: 'options',
+  name: 'name',
+  dataDir: 'dataDir',
+  initialCluster: 'cluster.members',
+  initialClusterToken: 'cluster.token',
+  existingState: "cluster.state 'existing'",
+  join: 'cluster.join',
+  rejoinAfterDataLoss: 'cluster.rejoinAfterDataLoss',
+  memberList: 'db.cluster.memberList()',
+  memberAdd: 'db.cluster.memberAdd()',
+  replaceMember: (id) => `db.cluster.memberRemove('${id}') and memberAdd() on another member`,
+  addLearner: (_name, peerUrls) => `db.cluster.memberAdd(['${peerUrls.join("', '")}'], { isLearner: true })`,
+};
 
 /** The same default as in kvd. */
 const nameDefault = 'default';

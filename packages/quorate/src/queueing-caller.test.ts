@@ -2,7 +2,7 @@ import { ManualClock } from '@quorate/base/testing';
 import { KvError, kvService, type PutRequest, PutResponse } from '@quorate/proto';
 import type { Reply, ServiceMethod } from '@quorate/rpc';
 import { expect, test } from 'vitest';
-import { QueueingCaller, inFlightMax } from './queueing-caller.ts';
+import { inFlightMax, QueueingCaller } from './queueing-caller.ts';
 
 const { put } = kvService.methods;
 

@@ -243,9 +243,7 @@ describe('process warnings without a logger', () => {
     await expect
       .poll(() => warned.join('\n'), { timeout })
       .toMatch(/cannot reach a peer \(name: b, .*127\.0\.0\.1:2.*ECONNREFUSED/);
-    await expect
-      .poll(() => warned.join('\n'), { timeout })
-      .toContain('open() is still waiting for a quorum');
+    await expect.poll(() => warned.join('\n'), { timeout }).toContain('open() is still waiting for a quorum');
     abort.abort(new Error('enough'));
     await waiting;
   });
@@ -315,7 +313,10 @@ test.each([
   [{ inMemory: true, tuning: { quotaBackendBytes: '1GB' } }, "quotaBackendBytes must be a number, not '1GB'"],
   [{ inMemory: true, tuning: { heartbeatMs: -5 } }, 'heartbeatMs must be above 0, not -5'],
   [{ inMemory: true, tuning: { heartbeatMs: 600 } }, 'electionMs (1000) must be at least twice heartbeatMs (600)'],
-  [{ inMemory: true, tuning: { autoCompaction: '1h' } }, "autoCompaction must be false, { mode: 'periodic', periodMs }"],
+  [
+    { inMemory: true, tuning: { autoCompaction: '1h' } },
+    "autoCompaction must be false, { mode: 'periodic', periodMs }",
+  ],
   [{ inMemory: true, cluster: { member: {} } }, 'cluster has no option "member"; it is called members'],
   [{ inMemory: true, cluster: { members: {}, peerSecretFile: '' } }, 'peerSecretFile must name a file'],
   [{ inMemory: true, logger: { info: () => {} } }, 'logger has no method debug'],

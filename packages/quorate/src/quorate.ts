@@ -5,16 +5,16 @@
 import { Problems, silentMeter, unlessAborted, withSignal } from '@quorate/base';
 import { KvError } from '@quorate/client';
 import { Services } from '@quorate/client/internal';
+import { TlsError } from '@quorate/rpc/tls';
 import { type GuardedMethods, guardedMethods, nodeClock, PromMeter } from '@quorate/runtime';
 import type { MemberServer } from '@quorate/runtime/serving';
 import { Member, memberServices, type Runtime, StartError } from '@quorate/server';
 import { findPeersOf, withOwnMember } from './cluster-options.ts';
+import { createEnvironment, type Environment } from './environment.ts';
 import { logsOf, type MemberLogs } from './logger.ts';
-import { checkOptions, memberConfigOf, type OpenOptions } from './options.ts';
+import { checkOptions, memberConfigOf, type OpenOptions, settingNames } from './options.ts';
 import { hasPorts, makeServer } from './ports.ts';
 import { RetryingCaller } from './retrying-caller.ts';
-import { inOwnWords, withOwnReasons } from './reworded-messages.ts';
-import { createEnvironment, type Environment } from './environment.ts';
 
 /**
  * Opens a member in this process. Resolves when it has joined its cluster; a standalone member is
@@ -50,7 +50,8 @@ export async function open(options: OpenOptions): Promise<Quorate> {
   try {
     return await withSignal(limits, (stop) => openUntil(options, stop));
   } catch (error) {
-    throw inOwnWords(error);
+    // An unusable certificate file is an invalid option.
+    throw error instanceof TlsError ? new TypeError(error.message, { cause: error }) : error;
   }
 }
 
@@ -70,10 +71,9 @@ export async function openUntil(
   const { meter = hasPorts(options) ? new PromMeter({ processMetrics: true }) : silentMeter } = options;
   const logs = logsOf(options.logger);
   const broken = new AbortController();
-  const onFatal = (cause: unknown): void => {
+  const onFatal = (error: unknown): void => {
     // Report only the first fatal error.
     if (broken.signal.aborted) return;
-    const error = inOwnWords(cause);
     broken.abort(error);
     if (options.onFatal === undefined) throwUncaught(error);
     else options.onFatal(error);
@@ -84,7 +84,8 @@ export async function openUntil(
   const forming = {
     findPeers: findPeersOf(options.cluster),
     startSignal: stop,
-    startNotices: withOwnReasons(logs.notices),
+    startNotices: logs.notices,
+    settingNames,
   };
   const environment = { ...usual, runtime: { ...changed, ...forming, problems } };
   let server: MemberServer | undefined;
@@ -129,8 +130,7 @@ async function published(member: Member, logs: MemberLogs): Promise<void> {
   const facts = { member: member.config.name };
   try {
     await member.published((missing) => {
-      const what =
-        missing === 'data' ? 'for this member to catch up' : 'for a quorum';
+      const what = missing === 'data' ? 'for this member to catch up' : 'for a quorum';
       waiting.report('open', {
         level: 'warn',
         message: `open() is still waiting ${what}`,

@@ -4,7 +4,7 @@
  */
 import { type Backoff, backoffDelayMs } from '@quorate/base';
 import type { CallOptions } from '@quorate/client';
-import { deadlineError, isTimeout, isRead, isRetryable, pause } from '@quorate/client/internal';
+import { deadlineError, isRead, isRetryable, isTimeout, pause } from '@quorate/client/internal';
 import type { MethodInfo } from '@quorate/proto';
 import { QueueingCaller } from './queueing-caller.ts';
 

@@ -1,6 +1,7 @@
 export { type Credentials, OwnMetadata } from './auth/access.ts';
 export { damageNote, hasCorruptionMarker, isStoreDamage, rebuildAdvice } from './common/corruption-marker.ts';
 export { commonVersion, etcdVersion, storageVersion } from './common/etcd-versions.ts';
+export type { SettingNames } from './common/setting-names.ts';
 export { StartError } from './common/start-error.ts';
 export {
   type AutoCompaction,

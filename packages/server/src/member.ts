@@ -2,6 +2,7 @@
  * A member of a cluster, and the only composition root of this package. It reaches its environment
  * only through its Runtime, so Node.js and the simulator run the same member.
  */
+
 import { type ApplyResult, release } from '@quorate/apply';
 import type { AuthStore } from '@quorate/auth';
 import { type MemberId, Problems } from '@quorate/base';
@@ -18,6 +19,7 @@ import type { ServerCall } from '@quorate/rpc';
 import type { Wal } from '@quorate/wal';
 import { type AuditLog, auditLogOf } from './audit/audit-log.ts';
 import { type Access, accessOf, theMember } from './auth/access.ts';
+import { settingNamesOf } from './common/setting-names.ts';
 import { type MemberConfig, requestTimeoutMs } from './config.ts';
 import { Consensus } from './consensus/consensus.ts';
 import type { Leadership } from './consensus/leadership.ts';
@@ -189,6 +191,7 @@ export class Member implements MemberServices {
       incarnation: identity.incarnation,
       clock,
       logger,
+      names: settingNamesOf(runtime),
       members: () => live.current?.members,
       makeDurable: () => live.state.commits.commitDurably(),
       refusalsChanged: () => {

@@ -3,10 +3,12 @@
  * environment. Programs build one on Node.js, the simulator one on virtual time, network and disks;
  * the member behind it is the same code.
  */
+
 import type { Release } from '@quorate/apply';
 import type { BackendFactory, LentFile } from '@quorate/backend';
 import type { Clock, CrashPoints, Disk, Logger, Meter, Problems, Random } from '@quorate/base';
 import type { ChangeListener, RowList, WantedRows } from '@quorate/mvcc';
+import type { SettingNames } from './common/setting-names.ts';
 import type { StartError } from './common/start-error.ts';
 import type { PeerTransport } from './peers/peer-transport.ts';
 
@@ -87,6 +89,8 @@ export interface Runtime {
   readonly startSignal?: AbortSignal | undefined;
   /** Where it is said what such a start waits for. Default: {@link logger}. */
   readonly startNotices?: Pick<Logger, 'warn'>;
+  /** Names of settings and commands in startup errors. Default: those of kvd. */
+  readonly settingNames?: SettingNames;
   readonly logger: Logger;
   readonly meter: Meter;
   /** Where the member reports what an operator should know. Default: one of its own. */

@@ -76,7 +76,13 @@ export class IndexWindow {
     const onProblem = (error: unknown): void => {
       if (error !== undefined) throw error;
     };
-    const options = { prefix: Buffer.from(this.#keys.list(this.#state)), signal, onProblem, readTimeoutMs, progressIntervalMs };
+    const options = {
+      prefix: Buffer.from(this.#keys.list(this.#state)),
+      signal,
+      onProblem,
+      readTimeoutMs,
+      progressIntervalMs,
+    };
     await new RangeFollower(this.#db, { load, apply: (events) => this.#apply(events) }, options).follow();
     if (!signal.aborted) throw new ClosedError();
   }

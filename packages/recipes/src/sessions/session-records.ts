@@ -11,7 +11,7 @@
  */
 import { inspect } from 'node:util';
 import { type CallOptions, compare, KvError, type Limits, op, type ValueSpace } from '@quorate/client';
-import { callNames, checkOnly, type OptionTable, putMany, withTtlLeases, within } from '@quorate/client/internal';
+import { callNames, checkOnly, type OptionTable, putMany, within, withTtlLeases } from '@quorate/client/internal';
 import { checkSpace } from '../shared/check-space.ts';
 
 /** Identifies a user. A number is the same user as its decimal text. */

@@ -1,5 +1,6 @@
 import { type FormingState, Founder } from '@quorate/proto';
 import { expect, test } from 'vitest';
+import { kvdSettingNames as names } from '../common/setting-names.ts';
 import { type FormingStep, nextStep, type Promised } from './agreement.ts';
 
 interface Machine {
@@ -26,7 +27,7 @@ function stateOf(
 
 function stepOf(self: Machine, group: readonly Machine[], doubts: readonly string[] = []): FormingStep {
   const others = group.filter((one) => one !== self).map((one) => stateOf(one, group));
-  return nextStep({ own: stateOf(self, group), promised: self.promised, others, doubts });
+  return nextStep({ own: stateOf(self, group), promised: self.promised, others, doubts, names });
 }
 
 /** Members take steps in turn until all found; returns the lists, or the reasons why they wait. */
@@ -72,14 +73,14 @@ test.each<[string, (group: Machine[]) => FormingStep]>([
     '3 of 3 members found: a, b, c; c does not reach all of them yet',
     ([b, a, c]) => {
       const others = [stateOf(b!, [b!, a!, c!]), stateOf(c!, [a!, c!])];
-      return nextStep({ own: stateOf(a!, [b!, a!, c!]), promised: undefined, others, doubts: [] });
+      return nextStep({ own: stateOf(a!, [b!, a!, c!]), promised: undefined, others, doubts: [], names });
     },
   ],
   [
     '3 of 3 members found: a, b, c; b expects 5 members: start all members with the same settings',
     ([b, a, c]) => {
       const others = [stateOf(b!, [b!, a!, c!], 5), stateOf(c!, [b!, a!, c!])];
-      return nextStep({ own: stateOf(a!, [b!, a!, c!]), promised: undefined, others, doubts: [] });
+      return nextStep({ own: stateOf(a!, [b!, a!, c!]), promised: undefined, others, doubts: [], names });
     },
   ],
 ])('a member that founds a cluster by itself waits and says why: %s', (reason, step) => {

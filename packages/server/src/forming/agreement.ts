@@ -20,7 +20,9 @@
  * accepts it. Versions before 0.10.0 drop that field, so their copy of such a promise never counts
  * as agreement, and the proposer starts another round without it.
  */
+
 import { type FormingState, type Founder, Founding } from '@quorate/proto';
+import type { SettingNames } from '../common/setting-names.ts';
 
 /** A member's own promise, and what it gave up for it. */
 export interface Promised {
@@ -39,6 +41,7 @@ export interface Surroundings {
    * a running cluster may be behind them.
    */
   readonly doubts: readonly string[];
+  readonly names: SettingNames;
 }
 
 export type FormingStep =
@@ -88,16 +91,17 @@ function isAgreed(founding: Founding, own: Founder, others: readonly FormingStat
 }
 
 /** Why the members that are there cannot found a cluster. */
-function problemOf({ own, others, doubts }: Surroundings): string | undefined {
+function problemOf({ own, others, doubts, names: settings }: Surroundings): string | undefined {
   const { expected, token } = own;
   const group = [own, ...others];
   const names = group.map((one) => one.own!.name).sort();
   const found = `${names.length} of ${expected} members found: ${names.join(', ')}`;
   const twice = names.find((name, i) => name === names[i + 1]);
-  if (twice !== undefined) return `${found}; two members have the name ${twice}: give each its own --name`;
+  if (twice !== undefined) return `${found}; two members have the name ${twice}: give each its own ${settings.name}`;
   const other = others.find((one) => one.expected !== expected || one.token !== token);
   if (other !== undefined) {
-    const what = other.token === token ? `expects ${other.expected} members` : 'has another --initial-cluster-token';
+    const what =
+      other.token === token ? `expects ${other.expected} members` : `has another ${settings.initialClusterToken}`;
     return `${found}; ${other.own!.name} ${what}: start all members with the same settings`;
   }
   if (names.length > expected) return `${found}: more than expected`;

@@ -10,6 +10,7 @@ import type { Clock } from '@quorate/base';
 import { type Backoff, backoffDelayMs, formatId, noMember, randomId, sleep, unlessAborted } from '@quorate/base';
 import { FormingState, Founder, type Founding, type JoinAnswer, Status } from '@quorate/proto';
 import { StatusError } from '@quorate/rpc';
+import { type SettingNames, settingNamesOf } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import type { FormingSettings, InitialMember, MemberConfig } from '../config.ts';
 import { computeMemberId, initialClusterId, isBootstrappedBy, isVoterReplacementId } from '../membership/member-ids.ts';
@@ -50,6 +51,7 @@ class Forming {
   readonly #config: MemberConfig;
   readonly #settings: FormingSettings;
   readonly #runtime: Runtime;
+  readonly #names: SettingNames;
   readonly #peers: FormingPeers;
   readonly #own: Founder;
   readonly #search: PeerSearch;
@@ -72,6 +74,7 @@ class Forming {
     this.#config = config;
     this.#settings = settings;
     this.#runtime = runtime;
+    this.#names = settingNamesOf(runtime);
     this.#peers = peers;
     this.#note = note;
     this.#own = Founder.create({ name, peerUrls: [...peerUrls].sort(), incarnation: note.incarnation });
@@ -120,7 +123,7 @@ class Forming {
     if (caller !== undefined) {
       this.#waits(
         `a member of an existing cluster calls this address from ${caller}, so no new cluster is bootstrapped. To join it, add ` +
-          'one of its members to --join; if it has lost quorum, recover it first. If it is obsolete, stop its members',
+          `one of its members to ${this.#names.join}; if it has lost quorum, recover it first. If it is obsolete, stop its members`,
       );
       return undefined;
     }
@@ -129,7 +132,7 @@ class Forming {
       return undefined;
     }
     const { promised } = this.#note;
-    const step = nextStep({ own: { ...this.#state(), own: this.#own }, promised, others, doubts });
+    const step = nextStep({ own: { ...this.#state(), own: this.#own }, promised, others, doubts, names: this.#names });
     if (step.at === 'wait') this.#waits(step.reason);
     else if (!this.#calls.hasListenedLongEnough) this.#retries = 0;
     else if (step.at === 'promise') await this.#write({ ...this.#note, promised: step.promised });
@@ -190,7 +193,9 @@ class Forming {
   #mustBeNewEnough({ neededVersion }: RemoteInfo): void {
     const { version } = this.#runtime.release ?? release;
     if (isAtLeast(version, neededVersion)) return;
-    throw new StartError(`the cluster needs kvd ${neededVersion} or later, this is ${version}: install it here`);
+    throw new StartError(
+      `the cluster needs ${this.#names.program} ${neededVersion} or later, this is ${version}: install it here`,
+    );
   }
 
   /**

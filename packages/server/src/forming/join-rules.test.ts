@@ -1,6 +1,7 @@
 import { MemberRecord } from '@quorate/proto';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
+import { kvdSettingNames } from '../common/setting-names.ts';
 import { isVoterReplacementId, voterReplacementId } from '../membership/member-ids.ts';
 import { type Joiner, type JoinView, nextJoinStep } from './join-rules.ts';
 
@@ -17,7 +18,7 @@ function record(id: number, fields: Partial<MemberRecord> = {}): MemberRecord {
 
 function viewOf(members: readonly MemberRecord[], present: readonly number[] = [1, 2]): JoinView {
   const isInContact: JoinView['isInContact'] = (id) => present.includes(Number(id));
-  return { members, maxLearners: 1, isInContact, hasLog: () => false };
+  return { members, maxLearners: 1, names: kvdSettingNames, isInContact, hasLog: () => false };
 }
 
 const lost: Joiner = { name: 'm3', peerUrls: ['http://m3:2380'], incarnation: 500n, replaces: true };

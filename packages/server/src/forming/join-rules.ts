@@ -13,10 +13,11 @@
  *   3. bind     the learner's id belongs to the incarnation that asks: no other data directory can use it
  *   4. remove   the former member, for good
  */
+
 import { formatId, type MemberId } from '@quorate/base';
 import type { MemberRecord } from '@quorate/proto';
+import type { SettingNames } from '../common/setting-names.ts';
 import { isVoterReplacementId } from '../membership/member-ids.ts';
-import { rejoinSetting } from '../membership/peer-admission.ts';
 
 /** Who asks. */
 export interface Joiner {
@@ -32,6 +33,8 @@ export interface Joiner {
 export interface JoinView {
   readonly members: readonly MemberRecord[];
   readonly maxLearners: number;
+  /** Names of settings and commands in the advice that the joining member receives. */
+  readonly names: SettingNames;
   /** Whether the member was connected until lately, or is. */
   readonly isInContact: (id: MemberId) => boolean;
   /** Whether the leader was told of something on the member's disk. */
@@ -89,7 +92,7 @@ function isFormer({ name, peerUrls }: Listed, joiner: Joiner): boolean {
 /** Steps towards a learner for the joiner; `formers` are what the cluster knows of it. */
 function makeRoom(formers: readonly MemberRecord[], joiner: Joiner, view: JoinView): JoinStep {
   if (formers.length === 0) {
-    const command = `kvctl member add ${joiner.name} --learner --peer-urls=${joiner.peerUrls.join()}`;
+    const command = view.names.addLearner(joiner.name, joiner.peerUrls);
     return wait(`the cluster does not know this member; to add it: ${command}`);
   }
   const [first, second] = formers.filter((member) => !isMarked(member));
@@ -97,7 +100,7 @@ function makeRoom(formers: readonly MemberRecord[], joiner: Joiner, view: JoinVi
   if (lost !== undefined && !joiner.replaces) {
     return wait(
       `member ${nameOf(lost)} has already been bootstrapped from another data directory. Put that directory back, or, if it is ` +
-        `lost, replace the member by starting this one with ${rejoinSetting}`,
+        `lost, replace the member by starting this one with ${view.names.rejoinAfterDataLoss}`,
       true,
     );
   }

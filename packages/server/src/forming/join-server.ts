@@ -12,6 +12,7 @@ import {
   MemberAttributesSet,
   MemberRemoveRequest,
 } from '@quorate/proto';
+import { settingNamesOf } from '../common/setting-names.ts';
 import type { MemberConfig } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { Leadership } from '../consensus/leadership.ts';
@@ -96,6 +97,7 @@ export class JoinServer {
     return nextJoinStep(joiner, {
       members: state.members.records(),
       maxLearners: config.maxLearners,
+      names: settingNamesOf(this.#options.runtime),
       isInContact: (id) => this.#isInContact(id),
       hasLog: (id) => (this.#options.consensus.matchOf(id) ?? 0) > 0,
     });

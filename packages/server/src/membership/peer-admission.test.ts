@@ -2,6 +2,7 @@ import type { MembershipStore } from '@quorate/apply';
 import { type MemberId, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
+import { kvdSettingNames } from '../common/setting-names.ts';
 import { Refusal } from '../peers/peer-transport.ts';
 import { PeerAdmission } from './peer-admission.ts';
 
@@ -28,6 +29,7 @@ function setUp() {
     incarnation: 7n,
     clock,
     logger: silentLogger,
+    names: kvdSettingNames,
     members: () => members,
     makeDurable: () => new Promise<void>((resolve) => durable.push(resolve)),
     refusalsChanged: () => refusalChanges++,

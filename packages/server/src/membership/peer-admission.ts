@@ -12,6 +12,7 @@
 
 import { isAtLeast, type MembershipStore } from '@quorate/apply';
 import { type Clock, formatId, type Logger, type MemberId } from '@quorate/base';
+import type { SettingNames } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import { Refusal, type Speaker } from '../peers/peer-transport.ts';
 
@@ -21,6 +22,7 @@ export interface PeerAdmissionOptions {
   readonly incarnation: bigint;
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly names: SettingNames;
   /** The membership as applied here; undefined while a received snapshot takes its place. */
   readonly members: () => MembershipStore | undefined;
   /** Resolves when everything applied up to now survives a loss of power. */
@@ -124,32 +126,29 @@ export class PeerAdmission {
   #expel(refusal: Refusal): void {
     if (this.#isExpelled) return;
     this.#isExpelled = true;
-    this.#options.onExpelled(expulsion(this.#options.memberId, refusal));
+    this.#options.onExpelled(expulsion(this.#options.memberId, refusal, this.#options.names));
   }
 }
-
-/** Names both forms, because flags are ignored when a config file is given. */
-export const rejoinSetting = '--rejoin-after-data-loss (in a config file: "rejoin-after-data-loss: true")';
 
 /**
  * The error for the operator of a member that the cluster rejects. The peer may itself belong to a
  * cluster that was bootstrapped by accident with the same IDs, so this directory may hold the only
  * copy of the data.
  */
-export function expulsion(memberId: MemberId, refusal: Refusal): StartError {
+export function expulsion(memberId: MemberId, refusal: Refusal, names: SettingNames): StartError {
   const id = formatId(memberId);
   if (refusal === Refusal.removed) {
     return new StartError(
       `the member has been permanently removed from the cluster (member ${id}). Keep its data directory until you have checked ` +
-        'that the running cluster has your data. To run a member here again, add it with "kvctl member add" and start it on ' +
-        'a new data directory with --initial-cluster-state=existing',
+        `that the running cluster has your data. To run a member here again, add it with ${names.memberAdd} and start it on ` +
+        `a new data directory with ${names.existingState}`,
     );
   }
   return new StartError(
     `member ${id} has already been bootstrapped from another data directory. Do not delete either directory: if the other ` +
       'members were started without their data, they formed a new, empty cluster; stop them and put their directories back. ' +
       'If the running cluster has your data, put back the directory that this member last used. If that is lost, start it ' +
-      `on a new data directory with ${rejoinSetting}, or replace it manually: "kvctl member remove ${id}", "kvctl member add", ` +
-      'and start it with --initial-cluster-state=existing',
+      `on a new data directory with ${names.rejoinAfterDataLoss}, or replace it manually: ${names.replaceMember(id)}, ` +
+      `and start it with ${names.existingState}`,
   );
 }

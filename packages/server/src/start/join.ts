@@ -4,9 +4,11 @@
  * the same cluster. A wrongly started member gets an error, and nothing is changed anywhere. The
  * texts are etcd's where etcd has them (server/etcdserver/bootstrap.go, cluster_util.go).
  */
+
 import { isAtLeast, release } from '@quorate/apply';
 import { type ClusterId, formatId } from '@quorate/base';
 import type { PeerMember } from '@quorate/proto';
+import { type SettingNames, settingNamesOf } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
 import { expulsion } from '../membership/peer-admission.ts';
@@ -28,6 +30,7 @@ const answerLimitMs = 1_000;
  * fit, and when the member ran before with other data.
  */
 export async function findCluster(config: MemberConfig, runtime: Runtime): Promise<Identity> {
+  const names = settingNamesOf(runtime);
   const own = mustHaveOwn(config);
   const reasons: string[] = [];
   const answers = await askOthers(config, runtime, reasons);
@@ -38,24 +41,26 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
   if (newest === undefined) {
     throw new StartError(
       'cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs; start a member ' +
-        `of the cluster first, or check the URLs of --initial-cluster (${reasons.join('; ')})`,
+        `of the cluster first, or check the URLs of ${names.initialCluster} (${reasons.join('; ')})`,
     );
   }
   const stranger = answers.find(({ info }) => info.clusterId !== newest.info.clusterId);
   if (stranger !== undefined) {
     throw new StartError(
       `${newest.url} is of cluster ${formatId(newest.info.clusterId)}, ${stranger.url} of ` +
-        `${formatId(stranger.info.clusterId)}: --initial-cluster names members of different clusters`,
+        `${formatId(stranger.info.clusterId)}: ${names.initialCluster} names members of different clusters`,
     );
   }
   const { clusterId, members, neededVersion } = newest.info;
   const { version } = runtime.release ?? release;
   if (!isAtLeast(version, neededVersion)) {
-    throw new StartError(`the cluster needs kvd ${neededVersion} or later, this is ${version}: install it here`);
+    throw new StartError(
+      `the cluster needs ${names.program} ${neededVersion} or later, this is ${version}: install it here`,
+    );
   }
-  validate(config.initialCluster, newest.info);
+  validate(config.initialCluster, newest.info, names);
   const record = members.find((member) => sameUrls(member.peerUrls, own.peerUrls))!;
-  if (record.incarnation !== 0n) throw expulsion(record.id, Refusal.otherIncarnation);
+  if (record.incarnation !== 0n) throw expulsion(record.id, Refusal.otherIncarnation, names);
   return { clusterId, memberId: record.id };
 }
 
@@ -65,12 +70,14 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
  * answer may be about to be started, too. Rejects with StartError.
  */
 export async function checkOthersBeforeFounding(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
+  const names = settingNamesOf(runtime);
   for (const { url, info } of await askOthers(config, runtime)) {
-    if (info.clusterId !== own.clusterId) throw otherCluster(url, info.clusterId, own.clusterId);
+    if (info.clusterId !== own.clusterId) throw otherCluster(url, info.clusterId, own.clusterId, names);
     const record = info.members.find((member) => member.id === own.memberId);
-    if (record !== undefined && record.incarnation !== 0n) throw expulsion(own.memberId, Refusal.otherIncarnation);
+    if (record !== undefined && record.incarnation !== 0n)
+      throw expulsion(own.memberId, Refusal.otherIncarnation, names);
     const isFounded = info.appliedIndex > config.initialCluster.length;
-    if (record === undefined && isFounded) throw expulsion(own.memberId, Refusal.removed);
+    if (record === undefined && isFounded) throw expulsion(own.memberId, Refusal.removed, names);
   }
 }
 
@@ -81,13 +88,14 @@ export async function checkOthersBeforeFounding(config: MemberConfig, runtime: R
  * StartError.
  */
 export async function checkOthersBeforeRestart(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
+  const names = settingNamesOf(runtime);
   const answers = await askOthers(config, runtime);
   const stranger = answers.find(({ info }) => info.clusterId !== own.clusterId);
   if (stranger === undefined || answers.some(({ info }) => info.clusterId === own.clusterId)) return;
   throw new StartError(
     `cluster ID mismatch: the data directory is of member ${formatId(own.memberId)} of cluster ${formatId(own.clusterId)}, ` +
-      `${stranger.url} is of cluster ${formatId(stranger.info.clusterId)}; give this member its own --data-dir, or the ` +
-      '--initial-cluster of its cluster. If both were imported from etcd, their logs had different ends: import all members at once',
+      `${stranger.url} is of cluster ${formatId(stranger.info.clusterId)}; give this member its own ${names.dataDir}, or the ` +
+      `${names.initialCluster} of its cluster. If both were imported from etcd, their logs had different ends: import all members at once`,
   );
 }
 
@@ -100,10 +108,11 @@ export async function checkStillMember(
   runtime: Runtime,
   { clusterId, memberId, appliedIndex }: Identity & { readonly appliedIndex: number },
 ): Promise<void> {
+  const names = settingNamesOf(runtime);
   const urls = await runtime.findPeers?.().catch(() => []);
   for (const { info } of await askAt(urls ?? [], runtime)) {
     const isLater = info.clusterId === clusterId && info.appliedIndex >= appliedIndex && info.members.length > 0;
-    if (isLater && !info.members.some(({ id }) => id === memberId)) throw expulsion(memberId, Refusal.removed);
+    if (isLater && !info.members.some(({ id }) => id === memberId)) throw expulsion(memberId, Refusal.removed, names);
   }
 }
 
@@ -146,20 +155,20 @@ async function askAt(urls: readonly string[], runtime: Runtime, reasons: string[
   return answers.filter((answer) => answer !== undefined);
 }
 
-function otherCluster(url: string, theirs: ClusterId, ours: ClusterId): StartError {
+function otherCluster(url: string, theirs: ClusterId, ours: ClusterId, names: SettingNames): StartError {
   return new StartError(
-    `cluster ID mismatch: ${url} is of cluster ${formatId(theirs)}, the flags of this member describe cluster ${formatId(ours)}. ` +
-      '--initial-cluster and --initial-cluster-token must be the same on all founding members; a member that joins a running ' +
-      'cluster is added with "kvctl member add" and started with --initial-cluster-state=existing',
+    `cluster ID mismatch: ${url} is of cluster ${formatId(theirs)}, the ${names.settings} of this member describe cluster ${formatId(ours)}. ` +
+      `${names.initialCluster} and ${names.initialClusterToken} must be the same on all founding members; a member that joins a running ` +
+      `cluster is added with ${names.memberAdd} and started with ${names.existingState}`,
   );
 }
 
 /** The flags must name exactly the running members, by their peer URLs. Throws StartError. */
-function validate(given: readonly InitialMember[], { clusterId, members }: RemoteInfo): void {
+function validate(given: readonly InitialMember[], { clusterId, members }: RemoteInfo, names: SettingNames): void {
   const fail = (reason: string): never => {
     throw new StartError(
-      `error validating peerURLs ${describe(clusterId, members)}: ${reason}; --initial-cluster must name the members as ` +
-        '"kvctl member list" shows them, this one included, after "kvctl member add"',
+      `error validating peerURLs ${describe(clusterId, members)}: ${reason}; ${names.initialCluster} must name the members as ` +
+        `${names.memberList} shows them, this one included, after ${names.memberAdd}`,
     );
   };
   if (members.length !== given.length) fail('member count is unequal');
