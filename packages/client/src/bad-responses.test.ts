@@ -33,7 +33,7 @@ async function listening(server: Http2Server | Server): Promise<number> {
 }
 
 /** Starts a server that handles every call with the given function. */
-async function serve(answer: (stream: ServerHttp2Stream) => void): Promise<number> {
+async function serve(handler: (stream: ServerHttp2Stream) => void): Promise<number> {
   const server = createServer();
   server.on('session', (session) => {
     cleanups.push(() => session.destroy());
@@ -42,17 +42,17 @@ async function serve(answer: (stream: ServerHttp2Stream) => void): Promise<numbe
   server.on('stream', (stream) => {
     stream.on('error', () => {});
     stream.resume();
-    answer(stream);
+    handler(stream);
   });
   return listening(server);
 }
 
 /** Starts a server that handles every connection with the given function. */
-async function serveBytes(answer: (socket: Socket) => void): Promise<number> {
+async function serveBytes(handler: (socket: Socket) => void): Promise<number> {
   const server = createTcpServer((socket) => {
     cleanups.push(() => socket.destroy());
     socket.on('error', () => {});
-    answer(socket);
+    handler(socket);
   });
   return listening(server);
 }
@@ -88,7 +88,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
   async function told(channel: Channel): Promise<Told> {
     const attempt = { timeoutMs: 20_000, signal: undefined, metadata: {} };
     const error = await channel.unary('/a/b', Buffer.from('x'), attempt).then(
-      (answer) => expect.unreachable(`answered ${answer}`),
+      (handler) => expect.unreachable(`answered ${handler}`),
       (reason: RpcError) => reason,
     );
     const { status, details, sent } = error;
@@ -172,8 +172,8 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       (stream) => stream.session?.destroy(),
       { status: Status.UNAVAILABLE, details: 'Connection dropped' },
     ],
-  ])('%s', async (_case, answer, expected) => {
-    const channel = open(await serve(answer), { responseBytesMax: 1_000 });
+  ])('%s', async (_case, handler, expected) => {
+    const channel = open(await serve(handler), { responseBytesMax: 1_000 });
     expect(await told(channel)).toEqual({ sent: true, ...expected });
   });
 
@@ -184,12 +184,12 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
     const port = await serve((stream) =>
       reply(stream, message(compress('hello'), 1), undefined, { 'grpc-encoding': encoding }),
     );
-    const answer = await open(port).unary('/a/b', Buffer.from('x'), {
+    const handler = await open(port).unary('/a/b', Buffer.from('x'), {
       timeoutMs: 20_000,
       signal: undefined,
       metadata: {},
     });
-    expect(answer.toString()).toBe('hello');
+    expect(handler.toString()).toBe('hello');
   });
 
   test('retries a call whose stream was refused', async () => {
@@ -199,12 +199,12 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       if (calls === 1) stream.close(7);
       else reply(stream, message(Buffer.from('second')));
     });
-    const answer = await open(port).unary('/a/b', Buffer.from('x'), {
+    const handler = await open(port).unary('/a/b', Buffer.from('x'), {
       timeoutMs: 20_000,
       signal: undefined,
       metadata: {},
     });
-    expect(answer.toString()).toBe('second');
+    expect(handler.toString()).toBe('second');
   });
 
   test('queues calls beyond the concurrent stream limit of the member', async () => {
@@ -238,8 +238,8 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
     ],
     ['a server that closes the connection', (socket) => socket.destroy(), /closed immediately|ECONNRESET/],
     ['a TLS server', (socket) => socket.end(Buffer.from('15030100020246', 'hex')), /TLS|Protocol error/],
-  ])('reports the call as unsent when the endpoint is %s', async (_case, answer, details) => {
-    const error = await told(open(await serveBytes(answer)));
+  ])('reports the call as unsent when the endpoint is %s', async (_case, handler, details) => {
+    const error = await told(open(await serveBytes(handler)));
     expect(error).toEqual({ status: Status.UNAVAILABLE, sent: false, details: expect.stringMatching(details) });
   });
 });

@@ -52,7 +52,7 @@ describe('isRead', () => {
   });
 });
 
-describe('mayRepeat', () => {
+describe('isRetryable', () => {
   const write = { mode: 'safe', isRead: false } as const;
   const read = { mode: 'safe', isRead: true } as const;
 

@@ -19,7 +19,7 @@ const putAnswer = PutResponse.encode(PutResponse.create({ header }));
 const rangeAnswer = RangeResponse.encode(RangeResponse.create({ header, count: 1 }));
 const dropped = { status: Status.UNAVAILABLE, details: 'Connection dropped' } as const;
 
-describe('a call', () => {
+describe('unary calls', () => {
   test('sends an encoded request and returns the decoded response', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
     network.behavior.set('a:1', putAnswer);
@@ -157,7 +157,7 @@ describe('endpoints', () => {
   });
 });
 
-describe('repeats', () => {
+describe('retries', () => {
   test('retries a read on another endpoint when the connection breaks', async () => {
     const { clock, network, client, at } = fakeClient(['a:1', 'b:1']);
     network.behavior.set('a:1', dropped).set('b:1', rangeAnswer);
@@ -282,7 +282,7 @@ test('backs off between retries of a read on a given endpoint', async () => {
   expect(network.seen.length).toBeLessThan(15);
 });
 
-describe('cancelling', () => {
+describe('cancellation', () => {
   test('does not send a call whose signal is already aborted', async () => {
     const { clock, network, client } = fakeClient(['a:1']);
     const reason = new Error('enough');

@@ -36,18 +36,18 @@ const header = ResponseHeader.create({ revision: 1 });
 describe('lease calls', () => {
   test('grant, revoke, timeToLive and list send and return the right messages', async () => {
     const { clock, network, client } = setup(['a:1']);
-    const answer = (bytes: Buffer): void => void network.behavior.set('a:1', bytes);
+    const reply = (bytes: Buffer): void => void network.behavior.set('a:1', bytes);
     const last = (): Buffer => network.seen.at(-1)!.request;
 
-    answer(LeaseGrantResponse.encode(LeaseGrantResponse.create({ header, id: 7n, ttl: 60 })));
+    reply(LeaseGrantResponse.encode(LeaseGrantResponse.create({ header, id: 7n, ttl: 60 })));
     expect(await clock.outcome(client.lease.grant(60, { id: 7n }))).toMatchObject({ value: { id: 7n, ttl: 60 } });
     expect(LeaseGrantRequest.decode(last())).toEqual({ ttl: 60, id: 7n });
-    answer(LeaseRevokeResponse.encode(LeaseRevokeResponse.create({ header })));
+    reply(LeaseRevokeResponse.encode(LeaseRevokeResponse.create({ header })));
     expect(await clock.outcome(client.lease.revoke(7n))).toMatchObject({ status: 'fulfilled' });
-    answer(LeaseTimeToLiveResponse.encode(LeaseTimeToLiveResponse.create({ header, id: 7n, ttl: -1 })));
+    reply(LeaseTimeToLiveResponse.encode(LeaseTimeToLiveResponse.create({ header, id: 7n, ttl: -1 })));
     expect(await clock.outcome(client.lease.timeToLive(7n, { keys: true }))).toMatchObject({ value: { ttl: -1 } });
     expect(LeaseTimeToLiveRequest.decode(last())).toEqual({ id: 7n, keys: true });
-    answer(LeaseLeasesResponse.encode(LeaseLeasesResponse.create({ header, leases: [{ id: 7n }] })));
+    reply(LeaseLeasesResponse.encode(LeaseLeasesResponse.create({ header, leases: [{ id: 7n }] })));
     expect(await clock.outcome(client.lease.list())).toMatchObject({ value: { leases: [{ id: 7n }] } });
     expect(network.seen.map(({ path }) => path.split('/')[2])).toEqual([
       'LeaseGrant',
@@ -201,20 +201,20 @@ describe('keepAlive', () => {
   });
 
   test('resolves revoke before reporting the loss when both responses arrive together', async () => {
-    const answer = new Deferred<Buffer>();
+    const reply = new Deferred<Buffer>();
     const responses = new Mailbox<Buffer>();
     const stream = { responses, send: () => {}, end: () => {}, cancel: () => responses.end() };
     const channel: Partial<Channel> = {
       isConnected: true,
       connect: () => Promise.resolve(),
-      unary: () => answer.promise,
+      unary: () => reply.promise,
       bidiStream: () => stream,
     };
     const client = new Client({ transport: () => channel as Channel });
     const alive = client.lease.keepAlive(7n, { validUntilMs: client.clock.nowMs() + 60_000 });
     const revoked = client.lease.revoke(7n).then(() => alive.lost.aborted);
     await settled();
-    answer.resolve(Buffer.alloc(0));
+    reply.resolve(Buffer.alloc(0));
     responses.push(LeaseKeepAliveResponse.encode(LeaseKeepAliveResponse.create({ id: 7n, ttl: 0 })));
     expect(await revoked).toBe(false);
     await settled();
@@ -342,9 +342,9 @@ describe('keepAlive', () => {
     members.ttls.delete(8n);
     await clock.run(1_000);
     kept.stop();
-    const read = async (answers: AsyncIterable<{ ttl: number }>): Promise<number[]> => {
+    const read = async (responses: AsyncIterable<{ ttl: number }>): Promise<number[]> => {
       const ttls: number[] = [];
-      for await (const { ttl } of answers) ttls.push(ttl);
+      for await (const { ttl } of responses) ttls.push(ttl);
       return ttls;
     };
     expect(await clock.outcome(read(kept))).toMatchObject({ value: Array.from({ length: 16 }, () => 3) });

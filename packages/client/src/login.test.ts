@@ -25,19 +25,19 @@ class Guarded extends MiniCluster {
     const { serveUnary, serveStream } = network;
     network.serveUnary = (endpoint, path, request) => {
       if (path === authenticatePath) return this.#login(endpoint, request);
-      const refusal = this.#refusalOf(network.seen.at(-1)!.attempt.metadata);
-      if (refusal !== undefined) throw refused(endpoint, refusal);
+      const denial = this.#denialOf(network.seen.at(-1)!.attempt.metadata);
+      if (denial !== undefined) throw refused(endpoint, denial);
       return serveUnary(endpoint, path, request);
     };
     network.serveStream = (stream) => {
       serveStream(stream);
       const { onRequest } = stream;
       stream.onRequest = (request) => {
-        const refusal = this.#refusalOf(stream.attempt.metadata);
+        const denial = this.#denialOf(stream.attempt.metadata);
         // Members reject a watch in its create response, and fail other streams.
-        const { status, message } = new KvError(refusal ?? 'invalidAuthToken');
-        this.watches.refusal = refusal === undefined ? undefined : `rpc error: code = X desc = ${message}`;
-        if (refusal === undefined || stream.path === watchPath) onRequest(request);
+        const { status, message } = new KvError(denial ?? 'invalidAuthToken');
+        this.watches.denial = denial === undefined ? undefined : `rpc error: code = X desc = ${message}`;
+        if (denial === undefined || stream.path === watchPath) onRequest(request);
         else stream.fail(status, message);
       };
     };
@@ -59,7 +59,7 @@ class Guarded extends MiniCluster {
     return AuthenticateResponse.encode(AuthenticateResponse.create({ token }));
   }
 
-  #refusalOf({ token }: Readonly<Record<string, string>>): KvErrorCode | undefined {
+  #denialOf({ token }: Readonly<Record<string, string>>): KvErrorCode | undefined {
     if (!this.isOn) return undefined;
     if (token === undefined) return 'userEmpty';
     return this.tokens.has(token) ? undefined : 'invalidAuthToken';
@@ -136,15 +136,15 @@ test('a client with a certificate retries after a concurrent auth change', async
   const cluster = new Guarded();
   cluster.isOn = false;
   const old = new KvError('authOldRevision');
-  let refusals = 2;
+  let denials = 2;
   cluster.beforeCall = () => {
-    refusals -= 1;
-    if (refusals >= 0) throw new RpcError({ status: old.status, details: old.message, endpoint: 'a:1', sent: true });
+    denials -= 1;
+    if (denials >= 0) throw new RpcError({ status: old.status, details: old.message, endpoint: 'a:1', sent: true });
   };
   expect((await cluster.clock.outcome(cluster.as({}).kv.put('a', '1'))).status).toBe('fulfilled');
-  refusals = 1_000;
+  denials = 1_000;
   expect(await cluster.clock.outcome(cluster.as({}).kv.get('a'))).toMatchObject({ reason: { code: old.code } });
-  expect(refusals).toBeGreaterThan(980);
+  expect(denials).toBeGreaterThan(980);
 });
 
 test('a call waiting for a shared login logs in itself when the first caller gives up', async () => {

@@ -6,8 +6,8 @@ import { Fifo } from '@quorate/base';
 import { failedCall } from './caller-stack.ts';
 
 /**
- * An async iterator for a single `for await` loop. It is equivalent to `AsyncIterableIterator<T,
- * undefined>`, which requires TypeScript 5.6.
+ * An async iterator for a single `for await` loop. It replaces an `AsyncIterableIterator` with a
+ * return type of `undefined`, which requires TypeScript 5.6.
  */
 export interface AsyncReader<T> {
   /** Waits for the next item. */

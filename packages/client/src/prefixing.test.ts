@@ -12,8 +12,8 @@ test('translates every method that contains keys', () => {
 test('rejects a method that cannot be translated, so that it cannot escape the namespace', () => {
   expect(() => translationOf(services.lock.methods.lock)).toThrow('a namespace does not offer /v3lockpb.Lock/Lock');
   const unclear = { ...put, response: SnapshotResponse } as AnyMethod;
-  const refusal = 'a namespace does not know whether etcdserverpb.SnapshotResponse.blob is a key';
-  for (let i = 0; i < 2; i += 1) expect(() => translationOf(unclear)).toThrow(refusal);
+  const message = 'a namespace does not know whether etcdserverpb.SnapshotResponse.blob is a key';
+  for (let i = 0; i < 2; i += 1) expect(() => translationOf(unclear)).toThrow(message);
 });
 
 test('namespaced responses can be serialized as JSON', () => {

@@ -9,7 +9,7 @@ function setup() {
   return { cluster, clock: cluster.clock, client: cluster.client() };
 }
 
-describe('a session', () => {
+describe('Session', () => {
   test('keeps its lease alive until it is closed', async () => {
     const { cluster, clock, client } = setup();
     const session = await Session.open(client, { ttl: 6 });

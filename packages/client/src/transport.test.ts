@@ -61,11 +61,11 @@ async function serve(
 
 const echo: Unary = (call, reply) => reply(null, Buffer.concat([Buffer.from('got '), call.request]));
 
-async function ask(channel: Channel, attempt: Partial<Attempt> = {}): Promise<string> {
+async function callUnary(channel: Channel, attempt: Partial<Attempt> = {}): Promise<string> {
   return (await channel.unary('/test/Unary', Buffer.from('x'), { ...patient, ...attempt })).toString();
 }
 
-async function refusal(promise: Promise<unknown>): Promise<unknown> {
+async function rejectionOf(promise: Promise<unknown>): Promise<unknown> {
   return promise.then(
     (value) => expect.unreachable(`answered ${String(value)}`),
     (error: unknown) => error,
@@ -137,7 +137,9 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
     test('runs thousands of concurrent calls, even above the stream limit of the server', async () => {
       const { port } = await serve({ unary: echo }, { streamsMax: 100 });
       const channel = open(`127.0.0.1:${port}`);
-      const answers = await Promise.all(Array.from({ length: 8_000 }, () => ask(channel, { timeoutMs: undefined })));
+      const answers = await Promise.all(
+        Array.from({ length: 8_000 }, () => callUnary(channel, { timeoutMs: undefined })),
+      );
       expect(new Set(answers)).toEqual(new Set(['got x']));
     });
 
@@ -145,31 +147,31 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       const { port } = await serve({
         unary: (call, reply) => reply(null, Buffer.from(String(call.metadata.get('hasleader')))),
       });
-      expect(await ask(open(`127.0.0.1:${port}`), { metadata: { hasleader: 'true' } })).toBe('true');
+      expect(await callUnary(open(`127.0.0.1:${port}`), { metadata: { hasleader: 'true' } })).toBe('true');
     });
 
     test("an error keeps the server's status and message", async () => {
       const { port } = await serve({ unary: (_call, reply) => reply({ code: 11, details: 'etcdserver: é' }) });
-      const error = await refusal(ask(open(`127.0.0.1:${port}`)));
+      const error = await rejectionOf(callUnary(open(`127.0.0.1:${port}`)));
       expect(error).toBeInstanceOf(RpcError);
       expect(error).toMatchObject({ status: 11, details: 'etcdserver: é', sent: true, endpoint: `127.0.0.1:${port}` });
     });
 
     test('reports a call to a closed port as unsent, with the reason', async () => {
       const port = await freePort();
-      const error = await refusal(ask(open(`127.0.0.1:${port}`)));
+      const error = await rejectionOf(callUnary(open(`127.0.0.1:${port}`)));
       expect(error).toMatchObject({ status: Status.UNAVAILABLE, sent: false });
       expect((error as RpcError).details).toContain(`ECONNREFUSED 127.0.0.1:${port}`);
     });
 
     test('reports a call to an unresolvable host as unsent', async () => {
-      const error = await refusal(ask(open('no-such-host.invalid:2379')));
+      const error = await rejectionOf(callUnary(open('no-such-host.invalid:2379')));
       expect(error).toMatchObject({ status: Status.UNAVAILABLE, sent: false });
     });
 
     test('reports a call as sent when the server dies during it', async () => {
       const { port, server } = await serve({ unary: () => server.forceShutdown() });
-      const error = await refusal(ask(open(`127.0.0.1:${port}`)));
+      const error = await rejectionOf(callUnary(open(`127.0.0.1:${port}`)));
       expect(error).toMatchObject({ status: Status.UNAVAILABLE, sent: true });
     });
 
@@ -177,7 +179,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       const { port } = await serve({ unary: () => {} });
       const channel = open(`127.0.0.1:${port}`);
       await channel.connect(10_000, undefined);
-      const error = await refusal(ask(channel, { timeoutMs: 30 }));
+      const error = await rejectionOf(callUnary(channel, { timeoutMs: 30 }));
       expect(error).toMatchObject({
         status: Status.DEADLINE_EXCEEDED,
         message: 'context deadline exceeded',
@@ -194,7 +196,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
             abort.abort(new Error('enough'));
           },
         }).then(({ port }) =>
-          refusal(ask(open(`127.0.0.1:${port}`), { signal: abort.signal })).then((error) =>
+          rejectionOf(callUnary(open(`127.0.0.1:${port}`), { signal: abort.signal })).then((error) =>
             expect(error).toMatchObject({ message: 'enough' }),
           ),
         );
@@ -210,7 +212,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       expect(channel.isConnected).toBe(false);
       await channel.connect(10_000, undefined);
       expect(channel.isConnected).toBe(true);
-      expect(await ask(channel)).toBe('got x');
+      expect(await callUnary(channel)).toBe('got x');
     });
 
     test('connect resolves when the connection is refused, and the next call reports the error', async () => {
@@ -223,7 +225,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       const silent = await listen();
       cleanups.push(() => silent.close());
       const { port } = silent.address() as { port: number };
-      const error = await refusal(open(`127.0.0.1:${port}`).connect(50, undefined));
+      const error = await rejectionOf(open(`127.0.0.1:${port}`).connect(50, undefined));
       expect(error).toMatchObject({ status: Status.UNAVAILABLE, sent: false, message: 'no connection within 50 ms' });
     });
 
@@ -244,7 +246,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       const silent = await listen();
       cleanups.push(() => silent.close());
       const { port } = silent.address() as { port: number };
-      const error = await refusal(open(`127.0.0.1:${port}`).connect(10_000, AbortSignal.timeout(20)));
+      const error = await rejectionOf(open(`127.0.0.1:${port}`).connect(10_000, AbortSignal.timeout(20)));
       expect(error).toMatchObject({ name: 'TimeoutError' });
     });
 
@@ -254,7 +256,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       const channel = open(`127.0.0.1:${port}`);
       await channel.connect(10_000, undefined);
       expect(socketsAwaited(port)).toBe(0);
-      const answer = ask(channel);
+      const answer = callUnary(channel);
       await vi.waitFor(() => expect(calls).toHaveLength(1), 10_000);
       expect(socketsAwaited(port)).toBe(1);
       calls[0]!();
@@ -265,7 +267,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
     test('calls work over a Unix socket', async () => {
       const path = `/tmp/quorate-client-${process.pid}.sock`;
       await serve({ unary: echo }, { address: `unix:${path}` });
-      expect(await ask(open(`unix://${path}`))).toBe('got x');
+      expect(await callUnary(open(`unix://${path}`))).toBe('got x');
     });
   });
 
@@ -327,7 +329,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       const read = async (): Promise<void> => {
         for await (const _bytes of open(`127.0.0.1:${port}`).serverStream('/test/Stream', Buffer.alloc(0), patient));
       };
-      expect(await refusal(read())).toMatchObject({ status: Status.UNAVAILABLE, details: 'etcdserver: no leader' });
+      expect(await rejectionOf(read())).toMatchObject({ status: Status.UNAVAILABLE, details: 'etcdserver: no leader' });
     });
   });
 
@@ -364,14 +366,17 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       });
       expect((await stream.responses.next()).value?.toString()).toBe('a');
       stream.send(Buffer.from('x'));
-      expect(await refusal(stream.responses.next())).toMatchObject({ sent: true, details: 'etcdserver: no leader' });
+      expect(await rejectionOf(stream.responses.next())).toMatchObject({
+        sent: true,
+        details: 'etcdserver: no leader',
+      });
     });
 
     test('reports a stream that cannot be opened as unsent', async () => {
       const channel = open(`127.0.0.1:${await freePort()}`);
       await channel.connect(10_000, undefined);
       const { responses } = channel.bidiStream('/test/Bidi', patient);
-      expect(await refusal(responses.next())).toMatchObject({ status: Status.UNAVAILABLE, sent: false });
+      expect(await rejectionOf(responses.next())).toMatchObject({ status: Status.UNAVAILABLE, sent: false });
     });
 
     test.each(['cancel', 'leave', 'abort'] as const)('cancels the stream on the member after %s', async (how) => {
@@ -398,7 +403,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
 
     test('a stream with an aborted signal fails immediately', async () => {
       const stream = await connect(mirror, { signal: AbortSignal.abort(new Error('enough')) });
-      expect(await refusal(stream.responses.next())).toMatchObject({ message: 'enough' });
+      expect(await rejectionOf(stream.responses.next())).toMatchObject({ message: 'enough' });
     });
 
     test('flow control holds back unread messages on the member', async () => {
@@ -430,26 +435,26 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
     test('connects with the right CA, whether TLS is enabled by the scheme or by options', async () => {
       const credentials = ServerCredentials.createSsl(null, [pair]);
       const { port } = await serve({ unary: echo }, { credentials });
-      expect(await ask(open(`https://localhost:${port}`, { tls: trusting }))).toBe('got x');
-      expect(await ask(open(`localhost:${port}`, { tls: trusting }))).toBe('got x');
+      expect(await callUnary(open(`https://localhost:${port}`, { tls: trusting }))).toBe('got x');
+      expect(await callUnary(open(`localhost:${port}`, { tls: trusting }))).toBe('got x');
     });
 
     test('rejects an unknown CA unless verification is disabled', async () => {
       const credentials = ServerCredentials.createSsl(null, [pair]);
       const { port } = await serve({ unary: echo }, { credentials });
-      const error = await refusal(ask(open(`https://localhost:${port}`)));
+      const error = await rejectionOf(callUnary(open(`https://localhost:${port}`)));
       expect(error).toMatchObject({ status: Status.UNAVAILABLE, sent: false });
       expect((error as RpcError).details).toMatch(/certificate/);
-      expect(await ask(open(`https://localhost:${port}`, { tls: { skipVerify: true } }))).toBe('got x');
+      expect(await callUnary(open(`https://localhost:${port}`, { tls: { skipVerify: true } }))).toBe('got x');
     });
 
     test('verifies the certificate against serverName instead of the host', async () => {
       const credentials = ServerCredentials.createSsl(null, [pair]);
       const { port } = await serve({ unary: echo }, { credentials, address: '127.0.0.2:0' });
-      const asked = (serverName: string) =>
-        ask(open(`https://127.0.0.2:${port}`, { tls: { ...trusting, serverName } }));
-      expect(await asked('localhost')).toBe('got x');
-      const error = (await refusal(asked('example.com'))) as RpcError;
+      const callWith = (serverName: string) =>
+        callUnary(open(`https://127.0.0.2:${port}`, { tls: { ...trusting, serverName } }));
+      expect(await callWith('localhost')).toBe('got x');
+      const error = (await rejectionOf(callWith('example.com'))) as RpcError;
       expect(error.details).toMatch(/example\.com/);
     });
 
@@ -457,8 +462,8 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       const credentials = ServerCredentials.createSsl(Buffer.from(ca), [pair], true);
       const { port } = await serve({ unary: echo }, { credentials });
       const tls = { ...trusting, cert: Buffer.from(clientCert), key: Buffer.from(clientKey) };
-      expect(await ask(open(`https://localhost:${port}`, { tls }))).toBe('got x');
-      expect(await refusal(ask(open(`https://localhost:${port}`, { tls: trusting })))).toMatchObject({
+      expect(await callUnary(open(`https://localhost:${port}`, { tls }))).toBe('got x');
+      expect(await rejectionOf(callUnary(open(`https://localhost:${port}`, { tls: trusting })))).toMatchObject({
         status: Status.UNAVAILABLE,
       });
     });
@@ -468,7 +473,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       const secure = await serve({ unary: echo }, { credentials: ServerCredentials.createSsl(null, [pair]) });
       const reasons = await Promise.all(
         [`https://localhost:${plain.port}`, `localhost:${secure.port}`].map(async (endpoint) => {
-          const error = (await refusal(ask(open(endpoint)))) as RpcError;
+          const error = (await rejectionOf(callUnary(open(endpoint)))) as RpcError;
           return error.details;
         }),
       );
@@ -484,8 +489,10 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
       const credentials = ServerCredentials.createSsl(null, [pair]);
       const named = await serve({ unary: echo }, { credentials });
       const another = await serve({ unary: echo }, { credentials, address: '127.0.0.2:0' });
-      expect(await ask(open(`https://127.0.0.1:${named.port}`, { tls: trusting }))).toBe('got x');
-      const error = (await refusal(ask(open(`https://127.0.0.2:${another.port}`, { tls: trusting })))) as RpcError;
+      expect(await callUnary(open(`https://127.0.0.1:${named.port}`, { tls: trusting }))).toBe('got x');
+      const error = (await rejectionOf(
+        callUnary(open(`https://127.0.0.2:${another.port}`, { tls: trusting })),
+      )) as RpcError;
       expect(error.details).toMatch(/IP: 127\.0\.0\.2/);
       warned.mockRestore();
       expect(names).toEqual([]);
@@ -493,7 +500,7 @@ describe.each(Object.entries(transports))('%s', (_name, transport) => {
 
     test('an http endpoint uses plaintext regardless of the TLS options', async () => {
       const { port } = await serve({ unary: echo });
-      expect(await ask(open(`http://127.0.0.1:${port}`, { tls: trusting }))).toBe('got x');
+      expect(await callUnary(open(`http://127.0.0.1:${port}`, { tls: trusting }))).toBe('got x');
     });
   });
 

@@ -447,11 +447,11 @@ describe('LiveMap', () => {
     const { cluster, json } = setUp();
     const map = await json.follow('f/', { onProblem: (problem) => problems.push(problem) });
     await cluster.clock.run(10);
-    cluster.watches.refusal = 'etcdserver: permission denied';
+    cluster.watches.denial = 'etcdserver: permission denied';
     cluster.watches.cut();
     await cluster.clock.run(20_000);
     await json.put('f/a', 1);
-    cluster.watches.refusal = undefined;
+    cluster.watches.denial = undefined;
     await cluster.clock.run(20_000);
     expect([...map]).toEqual([['f/a', 1]]);
     expect(problems[0]).toMatchObject({ code: 'permissionDenied' });

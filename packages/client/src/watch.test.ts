@@ -533,7 +533,7 @@ describe('termination', () => {
     const { clock, members, client } = setup();
     const kept = new Reader(client.watch('k'));
     await clock.run(1);
-    members.refusal = reason;
+    members.denial = reason;
     const watcher = client.watch('k');
     const refused = new Reader(watcher);
     await clock.run(1);

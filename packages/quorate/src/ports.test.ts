@@ -20,8 +20,8 @@ async function get(
   path: string,
   init?: RequestInit,
 ): Promise<[status: number, text: string]> {
-  const answer = await fetch(`http://127.0.0.1:${port}${path}`, init);
-  return [answer.status, await answer.text()];
+  const response = await fetch(`http://127.0.0.1:${port}${path}`, init);
+  return [response.status, await response.text()];
 }
 
 /** Returns the status of a request with headers that fetch does not allow. */
@@ -107,9 +107,9 @@ describe('the client port of an embedded member', () => {
     const client = new Client(`127.0.0.1:${db.clientPorts[0]}`, credentials.createInsecure());
     const encode = (request: ServerReflectionRequest): Buffer => ServerReflectionRequest.encode(request);
     const stream = client.makeBidiStreamRequest(path, encode, (bytes) => ServerReflectionResponse.decode(bytes));
-    const answer = new Promise<ServerReflectionResponse>((resolve) => stream.once('data', resolve));
+    const response = new Promise<ServerReflectionResponse>((resolve) => stream.once('data', resolve));
     stream.write(ServerReflectionRequest.create({ listServices: '*' }));
-    expect((await answer).listServicesResponse?.service).toContainEqual({ name: 'etcdserverpb.KV' });
+    expect((await response).listServicesResponse?.service).toContainEqual({ name: 'etcdserverpb.KV' });
     stream.end();
     client.close();
   });

@@ -95,7 +95,7 @@ describe('an embedded member', () => {
   test('responses can be serialized as JSON', async () => {
     const db = await opening({ inMemory: true });
     const { id } = await db.lease.grant(60);
-    const answers = await Promise.all([
+    const responses = await Promise.all([
       db.kv.put('k', 'v', { lease: id }),
       db.kv.put('k', 'v', { lease: id, prevKv: true }),
       db.kv.get('k'),
@@ -105,10 +105,10 @@ describe('an embedded member', () => {
       db.cluster.memberList(),
       db.maintenance.status(),
     ]);
-    for (const answer of answers) {
-      expect(JSON.parse(JSON.stringify(answer)).header).toMatchObject({ memberId: String(db.memberId) });
+    for (const response of responses) {
+      expect(JSON.parse(JSON.stringify(response)).header).toMatchObject({ memberId: String(db.memberId) });
     }
-    expect(JSON.parse(JSON.stringify(answers[4])).leases).toEqual([{ id: String(id) }]);
+    expect(JSON.parse(JSON.stringify(responses[4])).leases).toEqual([{ id: String(id) }]);
   });
 
   test("rejects invalid requests with etcd's errors", async () => {
@@ -360,7 +360,7 @@ test('ignores unknown and undefined options, because the object may be shared', 
   await opening(options);
 });
 
-describe('the end', () => {
+describe('closing', () => {
   test('holders and waiters of a lock get a ClosedError when the member closes', async () => {
     const db = await opening({ inMemory: true });
     const holding = db.withLock('lock', async ({ signal }) => {

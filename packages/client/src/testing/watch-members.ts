@@ -35,7 +35,7 @@ export class WatchMembers {
   /** Called before each response with events. Returning true breaks the stream instead. */
   breaks: () => boolean = () => false;
   /** If set, all watches are rejected with this reason. */
-  refusal: string | undefined;
+  denial: string | undefined;
   /** Lagging members, with the revision at which each has stopped. */
   readonly stalled: Map<string, number> = new Map();
   compactRevision = 0;
@@ -147,8 +147,8 @@ export class WatchMembers {
     const { stream } = served;
     const header = this.#header(stream);
     this.creates.push({ endpoint: stream.endpoint, request });
-    if (this.refusal !== undefined) {
-      send(stream, { header, watchId: -1n, created: true, canceled: true, cancelReason: this.refusal });
+    if (this.denial !== undefined) {
+      send(stream, { header, watchId: -1n, created: true, canceled: true, cancelReason: this.denial });
       return;
     }
     const id = served.nextId;

@@ -1,4 +1,4 @@
-/** The names of settings and commands in startup errors, which differ between kvd and the library. */
+/** Names of settings and commands in startup errors. They differ between kvd and the library. */
 
 export interface SettingNames {
   /** The product name that precedes a version number. */
