@@ -1,5 +1,5 @@
-# A backup every night of the members in statefulset.yaml, on a volume of its own. When it fails, the job fails and no older backup is
-# removed. With users, add the variable KVCTL_USER=root:password from a secret.
+# A nightly backup of the cluster in statefulset.yaml, on a separate volume. If it fails, the job fails and no older backup is
+# deleted. With authentication, set KVCTL_USER=root:password from a secret.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -1,10 +1,10 @@
 #!/bin/sh
-# Saves a backup with the time in its name, tests that it can be restored, and only then removes those older than KEEP_DAYS (30).
+# Saves a timestamped snapshot, tests it with a restore, and only then deletes those older than KEEP_DAYS (30).
 #
 #   KVCTL_ENDPOINTS=http://10.0.0.1:2379,http://10.0.0.2:2379 deploy/backup.sh /var/backups/kvd
 #
-# The first endpoint that gives a backup is used. All variables of kvctl work, such as KVCTL_USER=root:password. The test needs free space
-# for one more copy of the data.
+# Uses the first endpoint that returns a snapshot. kvctl's environment variables apply, such as KVCTL_USER=root:password. The test
+# needs free space for one more copy of the data.
 set -eu
 directory=${1:?name the directory for backups}
 backup=$directory/kvd-$(date -u +%Y%m%d-%H%M%S).db

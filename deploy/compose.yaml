@@ -1,5 +1,5 @@
 # Three members on one host, each with a volume: docker compose -f deploy/compose.yaml up
-# The image is built when it is missing. No registry is asked for that name.
+# The image is built locally if it is missing, and never pulled.
 x-image: &image
   image: quorate
   pull_policy: never
@@ -7,7 +7,7 @@ x-image: &image
     context: ..
     dockerfile: deploy/Dockerfile
 
-# All members are started alike. They find each other, and one whose volume was deleted comes back by itself.
+# All members use the same settings. They discover each other, and one whose volume was deleted rejoins automatically.
 x-member: &member
   <<: *image
   restart: unless-stopped
@@ -23,11 +23,11 @@ x-member: &member
     # Keeps other web pages out of the published ports. Add any other name under which HTTP clients reach a member.
     KVD_CORS: self
     KVD_HOST_WHITELIST: localhost,127.0.0.1,m1,m2,m3
-    # Not that of the image: clients are told the host name.
+    # Overrides the image's default, to advertise the host name to clients.
     KVD_ADVERTISE_CLIENT_URLS: ""
 
 services:
-  # Makes, once, the secret that tells members from others who reach their peer ports.
+  # Creates the peer secret on the first run.
   peer-secret:
     <<: *image
     user: root

@@ -1,5 +1,5 @@
-# Settings of a member in a file: kvd --config-file deploy/etcd.conf.yml
-# Keys are those of etcd, so its own files work too. Flags and variables do not count beside a file.
+# A member's config file: kvd --config-file deploy/etcd.conf.yml
+# The keys are etcd's, so its files work too. With a config file, flags and environment variables are ignored.
 name: m1
 data-dir: /var/lib/kvd
 
@@ -17,7 +17,7 @@ initial-cluster: m1=https://m1.example:2380,m2=https://m2.example:2380,m3=https:
 peer-transport-security:
   cert-file: /etc/kvd/peer.pem
   key-file: /etc/kvd/peer-key.pem
-  # An authority for members alone: whoever has a certificate of it can read and write everything.
+  # Use a separate CA for peers: any certificate from it grants full access to the data.
   trusted-ca-file: /etc/kvd/peer-ca.pem
   client-cert-auth: true
 

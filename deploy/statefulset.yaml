@@ -4,7 +4,7 @@
 #   kubectl create secret generic kvd-peer --from-literal=secret="$(openssl rand -base64 32)"
 #   kubectl apply -f deploy/statefulset.yaml
 #
-# The secret tells members from other pods, which reach the peer ports, too. Where members run already that do not have it, set
+# The secret keeps other pods out of the peer ports. When you add it to a running cluster, set
 # KVD_PEER_SECRET_REQUIRED to "false" until all of them have been restarted.
 apiVersion: v1
 kind: Service
@@ -16,7 +16,7 @@ spec:
   ports:
     - { name: client, port: 2379 }
 ---
-# Names of the members. They find each other before they are ready.
+# A headless service for peer discovery. Members must resolve each other before they are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -30,7 +30,7 @@ spec:
     - { name: client, port: 2379 }
     - { name: peer, port: 2380 }
 ---
-# One member at a time may be away for maintenance.
+# Allows only one member at a time to be down for maintenance.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -55,7 +55,7 @@ spec:
     metadata:
       labels: { app: kvd }
     spec:
-      # Kubernetes would set KVD_PORT and the like for the service, which are no settings of kvd.
+      # Kubernetes would otherwise set KVD_PORT and similar variables, which are not kvd settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 30
       securityContext:
@@ -74,7 +74,7 @@ spec:
       containers:
         - name: kvd
           image: quorate
-          # Without it, Kubernetes asks a registry, even if the node has the image.
+          # Otherwise Kubernetes pulls the image even if the node has it.
           imagePullPolicy: IfNotPresent
           env:
             - name: KVD_NAME
@@ -87,12 +87,12 @@ spec:
             # Keeps other web pages out of the JSON gateway, also during a "kubectl port-forward".
             - { name: KVD_CORS, value: self }
             - { name: KVD_HOST_WHITELIST, value: auto }
-            # The members find each other by the name of their service, and form a cluster once there are three.
+            # Members discover each other through the headless service, and bootstrap when there are three.
             - { name: KVD_JOIN, value: kvd-members }
             - { name: KVD_BOOTSTRAP_EXPECT, value: "3" }
-            # One whose volume was lost comes back by itself.
+            # A member whose volume was lost rejoins automatically.
             - { name: KVD_REJOIN_AFTER_DATA_LOSS, value: "true" }
-            # After "kvctl member add kvd-3 --learner --peer-urls=http://kvd-3.kvd-members:2380", a further replica gets its vote.
+            # Promotes an additional replica after "kvctl member add kvd-3 --learner --peer-urls=http://kvd-3.kvd-members:2380".
             - { name: KVD_AUTO_PROMOTE, value: "true" }
           ports:
             - { name: client, containerPort: 2379 }

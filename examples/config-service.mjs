@@ -1,4 +1,4 @@
-// An HTTP service whose settings follow the cluster without a restart.
+// An HTTP service whose settings update without a restart.
 //   node config-service.mjs
 //   npx kvctl put config/greeting '"Good morning"' && curl localhost:8080
 import { createServer } from 'node:http';

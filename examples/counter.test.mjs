@@ -1,4 +1,4 @@
-// Tests of a program that uses a cluster, with a member in memory: node --test counter.test.mjs
+// Tests application code against an in-memory member: node --test counter.test.mjs
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { atomically, open, TestClock } from 'quorate';
@@ -10,7 +10,7 @@ before(async () => {
 });
 after(() => db.close());
 
-/** The tested function: it takes a client as well as an embedded member. */
+/** The function under test. It accepts a client or an embedded member. */
 function increment(space, key, options) {
   return atomically(space, async ({ json }) => {
     const next = ((await json.get(key)) ?? 0) + 1;
@@ -19,12 +19,12 @@ function increment(space, key, options) {
   });
 }
 
-test('increments made at the same time all count', async () => {
+test('counts concurrent increments', async () => {
   await Promise.all(Array.from({ length: 10 }, () => increment(db, 'visits')));
   assert.equal(await db.json.get('visits'), 10);
 });
 
-test('a count with a time to live begins anew when it is over', async () => {
+test('restarts a count after its TTL expires', async () => {
   await increment(db, 'recent', { ttl: 600 });
   await clock.advance(602_000);
   assert.equal(await increment(db, 'recent'), 1);

@@ -1,8 +1,8 @@
-// A service of three copies, each with a member of the cluster inside. In three terminals:
+// A service with three replicas, each with an embedded member. In three terminals:
 //   PORT=8081 node embedded-service.mjs a
 //   PORT=8082 node embedded-service.mjs b
 //   PORT=8083 node embedded-service.mjs c
-// What one copy is told, all of them know:
+// A write to one replica is visible on all:
 //   curl -X PUT -d '"Good morning"' localhost:8081 && curl localhost:8082
 import { createServer } from 'node:http';
 import { json } from 'node:stream/consumers';
@@ -13,7 +13,8 @@ const name = process.argv[2];
 const urls = (process.env.PEERS ?? 'http://127.0.0.1:12380,http://127.0.0.1:22380,http://127.0.0.1:32380').split(',');
 const members = { a: urls[0], b: urls[1], c: urls[2] };
 
-// Resolves when two of the three run. A copy whose directory was deleted comes back by itself.
+// Resolves when two of the three are running. A replica whose directory was deleted rejoins
+// automatically.
 const db = await open({ name, dataDir: `data-${name}`, cluster: { members, rejoinAfterDataLoss: true } });
 const settings = await db.json.follow('settings/');
 
@@ -30,7 +31,7 @@ server.listen(process.env.PORT ?? 8080, () => console.log(`serving on port ${ser
 const stop = new AbortController();
 process.once('SIGTERM', () => stop.abort());
 
-// Runs on one copy at a time. When that stops or fails, another copy goes on.
+// Runs on one replica at a time, and fails over when that replica stops or crashes.
 const reports = new StandbyGroup(db, 'reports', { name }).run(
   async ({ signal }) => {
     console.log(`${name} writes the reports`);

@@ -1,4 +1,4 @@
-// A queue of jobs for many workers. A job whose worker dies is done by another one.
+// A job queue with any number of workers. If a worker crashes, another one retries its jobs.
 //   node job-queue.mjs work
 //   node job-queue.mjs add '{"mail":"ada@example.org"}'
 import { Client } from 'quorate/client';

@@ -1,4 +1,4 @@
-// At most so many calls a minute, counted over all processes.
+// Limits the calls per minute across all processes.
 //   for i in 1 2 3 4 5 6; do node rate-limiter.mjs ada; done
 import { Client } from 'quorate/client';
 import { RateLimiter } from 'quorate/rate-limiter';

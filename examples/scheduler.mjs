@@ -1,5 +1,5 @@
-// Start it on as many machines as you like: every minute one of them writes the report. When it
-// dies in the middle, another one writes it.
+// Run this on any number of hosts. Every minute, one of them writes the report; if it crashes,
+// another one retries.
 import { Client } from 'quorate/client';
 import { schedule } from 'quorate/scheduler';
 

@@ -22,7 +22,7 @@ async function serve(): Promise<{ server: Server; url: string }> {
   return { server, url: `http://127.0.0.1:${address.port}` };
 }
 
-test('a visitor has one vote on all replicas, and one of them counts', async () => {
+test('counts one vote per visitor across all replicas', async () => {
   void countVotes(db, 10);
   const { headers } = await fetch(`${here.url}/vote/tea`, { method: 'PUT' });
   const cookie = headers.getSetCookie()[0]?.split(';')[0] ?? '';
@@ -34,7 +34,7 @@ test('a visitor has one vote on all replicas, and one of them counts', async () 
   assert.deepEqual(page, { yours: 'coffee', results: { coffee: 1 } });
 });
 
-test('ten votes a minute from one address are enough, whichever replica gets them', async () => {
+test('limits an address to ten votes per minute across all replicas', async () => {
   const vote = async ({ url }: { url: string }) => (await fetch(`${url}/vote/tea`, { method: 'PUT' })).status;
   const answers = await Promise.all(
     [here, there].flatMap((replica) => Array.from({ length: 10 }, () => vote(replica))),

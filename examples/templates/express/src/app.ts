@@ -13,20 +13,20 @@ declare module 'express-session' {
 
 export async function buildApp(db: Quorate): Promise<Express> {
   const app = express();
-  // Answers as long as two of three replicas run.
+  // Succeeds while the cluster has a quorum.
   app.get('/health', async (_request, response) => {
     await db.text.get('health', { timeoutMs: 2_000 });
     response.json({ isHealthy: true });
   });
 
-  // Made by the replica that starts first, and kept for all.
+  // The first replica to start creates the secret, and all replicas share it.
   const secret = await db.text.update('session-secret', (known = randomBytes(32).toString('hex')) => known);
   app.use(
     session({
       secret,
       store: new SessionStore(db),
       cookie: { secure: 'auto', sameSite: 'lax', maxAge: 30 * 24 * 3_600_000 },
-      // 30 days from the last visit, not from the first one.
+      // Sessions expire 30 days after the last visit.
       rolling: true,
       resave: false,
       saveUninitialized: false,

@@ -1,6 +1,6 @@
 import { open, type Quorate } from 'quorate';
 
-/** A member of the cluster that the replicas form, or, where REPLICAS names none, a store alone. */
+/** Opens this replica's member of the cluster, or a single member if REPLICAS is not set. */
 export function openStore(): Promise<Quorate> {
   const replicas = process.env.REPLICAS?.split(',');
   if (replicas === undefined) return open({ dataDir: 'data' });

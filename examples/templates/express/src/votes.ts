@@ -2,7 +2,7 @@ import { hostname } from 'node:os';
 import { setInterval } from 'node:timers/promises';
 import { type Quorate, StandbyGroup } from 'quorate';
 
-/** Runs on one replica at a time. When that stops or dies, another one goes on. */
+/** Runs on one replica at a time, and fails over when that replica stops or crashes. */
 export function countVotes(db: Quorate, everyMs: number): Promise<void> {
   return new StandbyGroup(db, 'count-votes', { name: hostname() }).run(async ({ signal }) => {
     for await (const _ of setInterval(everyMs, undefined, { signal })) {

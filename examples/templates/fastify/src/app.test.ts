@@ -10,7 +10,7 @@ after(async () => {
   await db.close();
 });
 
-test('whoever has logged in at one replica edits at another, and overwrites nobody', async () => {
+test('shares a login between replicas, and rejects a conflicting edit', async () => {
   const login = await here.inject({ method: 'POST', url: '/login', payload: { user: 'ada' } });
   const cookies = Object.fromEntries(login.cookies.map(({ name, value }) => [name, value]));
   const edit = async (payload: object, headers = {}) => {
@@ -28,7 +28,7 @@ test('whoever has logged in at one replica edits at another, and overwrites nobo
   assert.equal(await edit({ dark: true }, { 'if-match': 'yesterday' }), 400);
 });
 
-test('nobody edits without a login', async () => {
+test('rejects an edit without a login', async () => {
   const { statusCode } = await here.inject({ method: 'PUT', url: '/settings/theme', payload: {} });
   assert.equal(statusCode, 401);
 });

@@ -21,7 +21,7 @@ const editSchema = { headers: { type: 'object', properties: { 'if-match': { type
 
 export async function buildApp(db: Quorate, options: FastifyServerOptions = {}): Promise<FastifyInstance> {
   const app = fastify(options);
-  // Made by the replica that starts first, and kept for all.
+  // The first replica to start creates the secret, and all replicas share it.
   const secret = await db.text.update('session-secret', (known = randomBytes(32).toString('hex')) => known);
   await app.register(fastifyCookie);
   await app.register(fastifySession, {
@@ -31,13 +31,13 @@ export async function buildApp(db: Quorate, options: FastifyServerOptions = {}):
     saveUninitialized: false,
   });
 
-  // Answers as long as two of three replicas run.
+  // Succeeds while the cluster has a quorum.
   app.get('/health', async () => {
     await db.text.get('health', { timeoutMs: 2_000 });
     return { isHealthy: true };
   });
 
-  // Ask for a password here, or let your identity provider say who it is.
+  // Check a password here, or use your identity provider.
   app.post<{ Body: { user: string } }>('/login', { schema: loginSchema }, async (request) => {
     await request.session.regenerate();
     request.session.user = request.body.user;
@@ -45,7 +45,7 @@ export async function buildApp(db: Quorate, options: FastifyServerOptions = {}):
   });
 
   const { json } = db.namespace('settings/');
-  // In memory, and current within milliseconds after a change on any replica.
+  // An in-memory map that reflects changes from any replica within milliseconds.
   const settings = await json.follow<Setting>('');
   app.get('/settings', async () => Object.fromEntries(settings));
 
@@ -55,14 +55,14 @@ export async function buildApp(db: Quorate, options: FastifyServerOptions = {}):
     return reply.header('etag', `"${revision}"`).send(value);
   });
 
-  // With the ETag that was read in If-Match, or without one for a new setting.
+  // Send the setting's ETag in If-Match, or omit the header for a new setting.
   app.put<{ Params: { name: string } }>('/settings/:name', { schema: editSchema }, async (request, reply) => {
     const { user } = request.session;
     if (user === undefined) return reply.code(401).send({ message: 'log in first' });
     const ifRevision = Number(request.headers['if-match']?.slice(1, -1) ?? 0);
     const setting: Setting = { value: request.body, editedBy: user };
     const isSaved = await json.put(request.params.name, setting, { ifRevision });
-    if (!isSaved) return reply.code(412).send({ message: 'somebody else was faster: read the setting again' });
+    if (!isSaved) return reply.code(412).send({ message: 'the setting was modified concurrently: read it again' });
     return reply.code(204).send();
   });
 

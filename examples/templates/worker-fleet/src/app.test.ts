@@ -23,7 +23,7 @@ after(async () => {
   await db.close();
 });
 
-test('what cannot be delivered is tried five times, kept, and delivered later', async () => {
+test('tries a failing delivery five times, keeps it, and delivers it later', async () => {
   const address = receiver.address();
   assert(typeof address === 'object' && address !== null);
   const payload = { url: `http://127.0.0.1:${address.port}`, event: { paid: true } };

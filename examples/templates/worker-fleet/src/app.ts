@@ -3,7 +3,7 @@ import type { Quorate } from 'quorate';
 import { type Job, Queue } from 'quorate/queue';
 import { schedule } from 'quorate/scheduler';
 
-/** What is to be told to whom. */
+/** An event and the URL that receives it. */
 interface Delivery {
   readonly url: string;
   readonly event: unknown;
@@ -13,7 +13,7 @@ const deliverySchema = {
   body: { type: 'object', required: ['url', 'event'], properties: { url: { type: 'string', format: 'uri' } } },
 };
 
-/** Every replica takes deliveries, and does its part of them. */
+/** Every replica accepts deliveries and runs a worker. */
 export function buildApp(db: Quorate, options: FastifyServerOptions = {}): FastifyInstance {
   const app = fastify(options);
   const deliveries = new Queue<Delivery>(db, 'deliveries');
@@ -21,16 +21,16 @@ export function buildApp(db: Quorate, options: FastifyServerOptions = {}): Fasti
     concurrency: 20,
     onFailed: ({ job, error, isDead }) => app.log.warn({ id: job.id, err: error, isDead }, 'not delivered'),
   });
-  // Receivers that were down for longer get another chance.
+  // Retries dead jobs, for receivers that had a longer outage.
   const nightly = schedule(db, 'retry-dead', { cron: '0 3 * * *' }, async () => {
     for await (const { id } of deliveries.dead()) await deliveries.retry(id);
   });
-  // Waits for the deliveries that were begun.
+  // Waits for the deliveries in flight.
   app.addHook('onClose', async () => {
     await Promise.all([worker.close(), nightly.close()]);
   });
 
-  // Answers as long as two of three replicas run.
+  // Succeeds while the cluster has a quorum.
   app.get('/health', () => deliveries.counts());
   app.post<{ Body: Delivery }>('/deliveries', { schema: deliverySchema }, async ({ body }, reply) => {
     reply.code(202);
@@ -44,11 +44,14 @@ export function buildApp(db: Quorate, options: FastifyServerOptions = {}): Fasti
   return app;
 }
 
-/** When it throws, it is tried again: after 1, 2, 4 and 8 seconds. After that, the job is dead. */
+/**
+ * A job that throws is retried after 1, 2, 4 and 8 seconds, and then moves to the dead-letter
+ * queue.
+ */
 async function deliver({ id, data, signal }: Job<Delivery>): Promise<void> {
   const response = await fetch(data.url, {
     method: 'POST',
-    // A job may be done twice: the receiver knows it by its id.
+    // Delivery is at least once, so the receiver deduplicates by id.
     headers: { 'content-type': 'application/json', 'idempotency-key': id },
     body: JSON.stringify(data.event),
     signal: AbortSignal.any([signal, AbortSignal.timeout(10_000)]),
