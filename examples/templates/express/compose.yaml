@@ -10,7 +10,7 @@ x-replica: &replica
     REPLICAS: app1,app2,app3
 
 services:
-  # Makes, once, the secret by which the members know each other.
+  # Creates the peer secret on the first run.
   peer-secret:
     build: .
     command: ["sh", "-ec", "test -e secret/peers || (umask 077; head -c 32 /dev/urandom | base64 >secret/new; mv secret/new secret/peers)"]

@@ -1,7 +1,7 @@
 FROM node:24-slim
 ENV NODE_ENV=production HOST=0.0.0.0
 WORKDIR /app
-# Volumes are mounted here, and belong to the same user then.
+# A volume mounted here inherits the ownership of this directory.
 RUN install --directory --owner=node data secret
 COPY package*.json quorate-*.tgz ./
 RUN npm ci --ignore-scripts
