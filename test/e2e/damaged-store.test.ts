@@ -95,7 +95,7 @@ describe('a member whose store was damaged while it was down', () => {
       // Nor does it the next time, at once.
       damaged.start();
       expect(await damaged.exited()).toBe(3);
-      expect(damaged.log()).toContain('the store was found damaged');
+      expect(damaged.log()).toContain('the store is marked as corrupt');
       await clientOf(one).put('the others', 'go on');
       expect((await clientOf(two).range({ key: Buffer.from('the others') })).count).toBe(1);
       damaged.start({ flags: ['--rebuild-store=damaged'] });

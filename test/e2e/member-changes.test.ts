@@ -301,7 +301,7 @@ describe('a start with the wrong flags', () => {
       `${own.replace('m9=', 'm1=')},${members.replace('m1=', 'm7=')}`,
     ]);
     expect(moved.log).toMatch(
-      /the data directory is of member [0-9a-f]+ of cluster .* give this member its own --data-dir/,
+      /the data directory belongs to member [0-9a-f]+ of cluster .* give this member its own --data-dir/,
     );
     expect(moved).toMatchObject({ code: 1 });
     misplaced.start();

@@ -48,7 +48,7 @@ test('a member with the data of another says whose they are; a member alone says
     dataDir: directory,
   });
 
-  const message = 'no leader, so writes wait: this member reaches no majority of the members';
+  const message = 'no leader, so writes are blocked: this member cannot reach a quorum';
   const said = await waitFor('the reason why there is no leader', 60_000, async () =>
     linesOf(alone).find(({ msg }) => msg === message),
   );

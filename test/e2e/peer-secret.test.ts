@@ -107,5 +107,5 @@ test('the secret of a cluster is introduced, required and changed without a writ
     'no quorum was available',
   );
   const joining = { name: 'c', dataDir: join(directory, 'new'), cluster: { members, state: 'existing' } } as const;
-  await expect(open(joining)).rejects.toThrow(`${members.a}: this member requires the secret of the cluster`);
+  await expect(open(joining)).rejects.toThrow(`${members.a}: this member requires the peer secret`);
 });

@@ -77,7 +77,7 @@ test('once there is a user, 0.1.0 is told what to install, and changes nothing',
   await upgraded.auth.userAdd('root');
   const cluster = { members: { m0: url, m1: others[0]! }, state: 'existing' } as const;
   const joining = first.open!({ name: 'm1', dataDir: join(directory, 'm1'), cluster });
-  await expect(joining).rejects.toThrow('this cluster needs kvd 0.3.0 or later, install it here');
+  await expect(joining).rejects.toThrow('this cluster needs kvd 0.3.0 or later, upgrade this member');
   await upgraded.close();
 
   // A member of 0.1.0 that was not opened keeps its port as long as the process lives.
@@ -136,7 +136,7 @@ test('a learner and a member that is down keep users away, also from the gateway
     String((await member.kv.get('kept', { serializable: true })).kvs[0]?.value);
   await expect.poll(() => kept(upgraded), soon).toBe('v');
   await upgraded.close();
-  const needed = 'the cluster needs kvd 0.3.0 or later: install it on this member';
+  const needed = 'the cluster needs kvd 0.3.0 or later: upgrade this member';
   await expect(second.open!(learner)).rejects.toThrow('the cluster needs kvd 0.3.0; install a version that knows it');
   // From data that know nothing of it yet.
   const told = new AbortController();

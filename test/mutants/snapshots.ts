@@ -23,7 +23,7 @@ export const snapshots: readonly Mutant[] = [
     {
       id: 'end-of-a-snapshot-missing',
       fault: 'A snapshot is taken whose sender died in the midst of it.',
-      from: "if (this.#at !== 'done') this.#damaged('snapshot ends early');",
+      from: "if (this.#at !== 'done') this.#damaged('snapshot is truncated');",
       to: '',
     },
   ]),

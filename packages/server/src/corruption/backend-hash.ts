@@ -25,7 +25,7 @@ export class BackendHash {
   constructor(options: BackendHashOptions) {
     this.#options = options;
     this.#seconds = options.meter.histogram(
-      { name: 'etcd_mvcc_hash_duration_seconds', help: 'How long hashing all that is stored took.' },
+      { name: 'etcd_mvcc_hash_duration_seconds', help: 'Time taken to hash the entire store.' },
       exponentialBuckets(0.01, 2, 15),
     );
   }

@@ -129,7 +129,7 @@ test('compactions are compared until all agree, and a minority gets the alarm', 
 test('before serving, one that differs is refused, and silence says nothing', async () => {
   await expect(world({ 2: alike, 3: other }).monitor.checkBeforeServing()).rejects.toThrow(StartError);
   await expect(world({ 2: alike, 3: other }).monitor.checkBeforeServing()).rejects.toThrow(
-    'm1 found data inconsistency with peers: at revision 50 its history is not that of 3',
+    'm1 found data inconsistency with peers: at revision 50 its hash differs from that of 3',
   );
   await world({ 2: alike }).monitor.checkBeforeServing();
 });

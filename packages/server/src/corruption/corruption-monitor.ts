@@ -69,11 +69,11 @@ export class CorruptionMonitor {
     );
     const wrong = differing(own, peers);
     const answers = peers.filter(({ found }) => found !== undefined).length;
-    logger.info('compared the history with other members', { revision: own.hashRevision, answers, of: peers.length });
+    logger.info('compared the KV hash with other members', { revision: own.hashRevision, answers, of: peers.length });
     if (wrong.length === 0) return;
     throw new StartError(
-      `${this.#options.config.name} found data inconsistency with peers: at revision ${own.hashRevision} its history is not that of ` +
-        `${wrong.map(formatId).join(', ')}. Compare all members with "kvctl endpoint hashkv --cluster"; if it is this one that ` +
+      `${this.#options.config.name} found data inconsistency with peers: at revision ${own.hashRevision} its hash differs from that of ` +
+        `${wrong.map(formatId).join(', ')}. Compare all members with "kvctl endpoint hashkv --cluster". If this member is the one that ` +
         'differs, start it once with --rebuild-store=yes',
     );
   }
@@ -119,7 +119,7 @@ export class CorruptionMonitor {
         .catch((error: unknown) => {
           // Damage was reported by the store; anything else only means that nothing was proved this
           // time.
-          logger.warn('could not compare members', { check: name, reason: String(error) });
+          logger.warn('corruption check failed to complete', { check: name, reason: String(error) });
         })
         .finally(() => this.#every(name, intervalMs, check));
     });
@@ -140,7 +140,7 @@ export class CorruptionMonitor {
       if (error !== '') throw new Error(error);
       return { member, found };
     } catch (error) {
-      logger.warn('cannot compare a member', {
+      logger.warn('failed to fetch the hash of a member', {
         member: formatId(member),
         revision: ask.revision,
         reason: String(error),
@@ -167,7 +167,7 @@ export class CorruptionMonitor {
     const { runtime } = this.#options;
     const { state } = this.#options.live;
     if (state.alarms.has(member, AlarmType.CORRUPT)) return;
-    runtime.logger.error('members have different data; raising the CORRUPT alarm', {
+    runtime.logger.error('found data inconsistency between members; raising the CORRUPT alarm', {
       member: formatId(member),
       revision: at.hashRevision,
       compactRevision: at.compactRevision,

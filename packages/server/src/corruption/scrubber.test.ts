@@ -48,7 +48,7 @@ test('a pass of the scrubber keeps to its rate, and the next begins after the in
   expect(log).toEqual([
     '1 rows at 1000',
     '2 rows at 1100',
-    'background scrub found no damage',
+    'background scrub found no corruption',
     '1 rows at 2200',
     '2 rows at 2300',
   ]);
@@ -75,7 +75,7 @@ test('after a slice that waited for the disk, the rows of the others are brought
   expect(log).toEqual([
     ...['1 rows at 1000', '1 rows at 1120'],
     ...['prefetched c', 'given back', '1 rows at 1220'],
-    ...['prefetched d', 'given back', 'background scrub found no damage'],
+    ...['prefetched d', 'given back', 'background scrub found no corruption'],
   ]);
 });
 
@@ -97,7 +97,7 @@ test('a pass over a state that was replaced is given up, and there is none while
   run(1_100);
   live.state = stateOf();
   run(1_200);
-  expect(log).toEqual(['1 rows at 1000', '1 rows at 4100', '2 rows at 4200', 'background scrub found no damage']);
+  expect(log).toEqual(['1 rows at 1000', '1 rows at 4100', '2 rows at 4200', 'background scrub found no corruption']);
 });
 
 test('an interval of zero switches the scrubber off, and so does stopping', () => {

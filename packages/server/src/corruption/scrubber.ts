@@ -55,14 +55,14 @@ export class Scrubber {
   constructor(options: ScrubberOptions) {
     const { meter } = options;
     this.#options = options;
-    this.#rows = meter.counter({ name: 'quorate_scrub_rows_total', help: 'Rows read in search of damage.' });
-    this.#bytes = meter.counter({ name: 'quorate_scrub_bytes_total', help: 'Bytes read in search of damage.' });
+    this.#rows = meter.counter({ name: 'quorate_scrub_rows_total', help: 'Rows verified by the background scrubber.' });
+    this.#bytes = meter.counter({ name: 'quorate_scrub_bytes_total', help: 'Bytes verified by the background scrubber.' });
     this.#passes = meter.counter({
       name: 'quorate_scrub_passes_total',
-      help: 'Times the whole store was found sound.',
+      help: 'Completed scrub passes that found no corruption.',
     });
     meter.observedGauge(
-      { name: 'quorate_scrub_last_finished_seconds', help: 'When the whole store was last found sound, since 1970.' },
+      { name: 'quorate_scrub_last_finished_seconds', help: 'Unix time of the last scrub pass that found no corruption.' },
       () => this.#finishedWallMs / 1000,
     );
   }
@@ -121,7 +121,7 @@ export class Scrubber {
     if (next === undefined) return undefined;
     this.#passes.add();
     this.#finishedWallMs = clock.wallMs();
-    logger.debug('background scrub found no damage', { tookMs: clock.nowMs() - pass.startedMs });
+    logger.debug('background scrub found no corruption', { tookMs: clock.nowMs() - pass.startedMs });
     return undefined;
   }
 }

@@ -70,7 +70,7 @@ test.each<[string, (group: Machine[]) => FormingStep]>([
     ([b, a]) => stepOf(a!, [b!, a!, machine('a', 9n)]),
   ],
   [
-    '3 of 3 members found: a, b, c; c does not reach all of them yet',
+    '3 of 3 members found: a, b, c; c cannot reach all of them yet',
     ([b, a, c]) => {
       const others = [stateOf(b!, [b!, a!, c!]), stateOf(c!, [a!, c!])];
       return nextStep({ own: stateOf(a!, [b!, a!, c!]), promised: undefined, others, doubts: [], names });

@@ -68,7 +68,7 @@ export function nextStep(around: Surroundings): FormingStep {
   const isBehind =
     isCurrent && current.some((other) => other.round >= promised.founding.round && !same(other, promised.founding));
   if (group[0] !== own.own || (isCurrent && !isBehind))
-    return wait(`all ${group.length} members found; waiting until they agree`);
+    return wait(`all ${group.length} members found; waiting for them to agree`);
   const uniqueClusterId = [own, ...others].every(({ acceptsUniqueClusterId }) => acceptsUniqueClusterId);
   return promise(Founding.create({ round: Math.max(...rounds) + 1, founders: group, uniqueClusterId }), promised);
 }
@@ -101,7 +101,7 @@ function problemOf({ own, others, doubts, names: settings }: Surroundings): stri
   const other = others.find((one) => one.expected !== expected || one.token !== token);
   if (other !== undefined) {
     const what =
-      other.token === token ? `expects ${other.expected} members` : `has another ${settings.initialClusterToken}`;
+      other.token === token ? `expects ${other.expected} members` : `has a different ${settings.initialClusterToken}`;
     return `${found}; ${other.own!.name} ${what}: start all members with the same settings`;
   }
   if (names.length > expected) return `${found}: more than expected`;
@@ -109,7 +109,7 @@ function problemOf({ own, others, doubts, names: settings }: Surroundings): stri
   if (names.length < expected) return found;
   const incarnations = group.map((one) => one.own!.incarnation);
   const blind = others.find(({ seen }) => seen.length !== expected || !incarnations.every((id) => seen.includes(id)));
-  return blind === undefined ? undefined : `${found}; ${blind.own!.name} does not reach all of them yet`;
+  return blind === undefined ? undefined : `${found}; ${blind.own!.name} cannot reach all of them yet`;
 }
 
 /** The promise of the highest round for exactly these members. */
@@ -135,7 +135,7 @@ function promise(founding: Founding, former: Promised | undefined): FormingStep 
   const places = founders.map(({ name, peerUrls }) => `${name}=${peerUrls.join()}`).join(',');
   return wait(
     `this member already agreed to bootstrap a cluster with ${places}: start those members with their data directories. ` +
-      'If that cluster never formed, move the data directory of this member aside',
+      'If that cluster never started, move the data directory of this member aside',
   );
 }
 

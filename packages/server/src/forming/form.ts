@@ -122,7 +122,7 @@ class Forming {
     const caller = this.#calls.recentCaller;
     if (caller !== undefined) {
       this.#waits(
-        `a member of an existing cluster calls this address from ${caller}, so no new cluster is bootstrapped. To join it, add ` +
+        `a member of an existing cluster is connecting to this address from ${caller}, so no new cluster is bootstrapped. To join it, add ` +
           `one of its members to ${this.#names.join}; if it has lost quorum, recover it first. If it is obsolete, stop its members`,
       );
       return undefined;
@@ -145,7 +145,7 @@ class Forming {
     const names = founders.map(({ name }) => name).join();
     const clusterId = initialClusterId(founders, token, uniqueClusterId);
     const facts = { members: names, cluster: formatId(clusterId), uniqueClusterId };
-    this.#runtime.logger.info('all members agreed: founding a new cluster', facts);
+    this.#runtime.logger.info('all members agreed; bootstrapping a new cluster', facts);
     const { peerUrls, incarnation } = this.#own;
     return { identity: { clusterId, memberId: computeMemberId(peerUrls, token), incarnation }, founders };
   }
@@ -155,8 +155,8 @@ class Forming {
     const running = found.filter((info) => !this.#gaveUp(info));
     if (running.length === 0) {
       this.#log.waits(
-        'a member runs with a data directory that was missing when the others agreed to found the cluster without it: start it ' +
-          'with its later one. If the cluster never formed, move the data directories of all members aside',
+        'a member is running on a data directory that was missing when the others agreed to bootstrap without it: start it ' +
+          'on its newer directory. If the cluster never started, move the data directories of all members aside',
       );
       return undefined;
     }
@@ -165,7 +165,7 @@ class Forming {
     if (stranger !== undefined) {
       const ids = [newest, stranger].map(({ clusterId }) => formatId(clusterId)).join(' and ');
       this.#waits(
-        `the addresses lead to members of different clusters, ${ids}: stop the unwanted one, and keep all data directories`,
+        `the peer addresses belong to different clusters, ${ids}: stop the unwanted one, and keep all data directories`,
       );
       return undefined;
     }
@@ -194,7 +194,7 @@ class Forming {
     const { version } = this.#runtime.release ?? release;
     if (isAtLeast(version, neededVersion)) return;
     throw new StartError(
-      `the cluster needs ${this.#names.program} ${neededVersion} or later, this is ${version}: install it here`,
+      `the cluster needs ${this.#names.program} ${neededVersion} or later, but this is ${version}: upgrade this member`,
     );
   }
 
@@ -209,7 +209,7 @@ class Forming {
   /** The leader's answer, or why there is none. */
   async #askLeader({ clusterId, leader, members }: RemoteInfo): Promise<JoinAnswer | string> {
     const urls = members.find(({ id }) => id === leader)?.peerUrls;
-    if (urls === undefined) return 'the cluster has no leader: a majority of its members must run';
+    if (urls === undefined) return 'the cluster has no leader: a quorum of its members must be running';
     const { name, peerUrls, incarnation } = this.#own;
     const joiner: Joiner = { name, peerUrls, incarnation, replaces: this.#settings.rejoins };
     const voters = members.filter(({ isLearner }) => !isLearner);
@@ -224,7 +224,7 @@ class Forming {
       } catch (error) {
         const isOld = error instanceof StatusError && error.status === Status.UNIMPLEMENTED;
         const reason = isOld ? 'it runs an earlier version that cannot admit this member: upgrade it' : String(error);
-        reasons.push(`the leader at ${url} does not help: ${reason}`);
+        reasons.push(`the join request to the leader at ${url} failed: ${reason}`);
       }
     }
     return reasons.join('; ');

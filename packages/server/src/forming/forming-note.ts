@@ -102,13 +102,13 @@ function parse(text: string): FormingNote {
     return { incarnation: mustBeId(incarnation), promised, wasVoter };
   } catch (error) {
     const advice =
-      'it is written before a member first starts: move the data directory aside and start with an empty one';
+      'it is only used before the first startup completes, so move the data directory aside and start with an empty one';
     throw new CorruptionError('data-dir', `the file ${fileName} cannot be read; ${advice}`, { reason: String(error) });
   }
 }
 
 function mustBeId(text: string): bigint {
   const id = parseId(text);
-  if (id === undefined) throw new Error(`${text} is no id`);
+  if (id === undefined) throw new Error(`invalid ID: ${text}`);
   return id;
 }

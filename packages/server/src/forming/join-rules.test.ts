@@ -74,7 +74,7 @@ test('a member that lost its disk gets a new id, and its former one goes, whatev
 const all = [record(1), record(2), record(3)];
 
 test.each<[string, Joiner, readonly MemberRecord[], object]>([
-  ['m3 is still there', lost, all, { final: false, reason: expect.stringContaining('was in contact') }],
+  ['m3 is still there', lost, all, { final: false, reason: expect.stringContaining('was recently connected') }],
   [
     'it may not take its place',
     { ...lost, replaces: false },

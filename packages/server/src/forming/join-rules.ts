@@ -105,15 +105,15 @@ function makeRoom(formers: readonly MemberRecord[], joiner: Joiner, view: JoinVi
     );
   }
   if (first !== undefined && second !== undefined && !first.isLearner && !second.isLearner) {
-    return wait(`its name or address is that of two members, ${nameOf(first)} and ${nameOf(second)}`, true);
+    return wait(`the name or address of this member matches two members, ${nameOf(first)} and ${nameOf(second)}`, true);
   }
   if (first !== undefined && view.isInContact(first.id)) {
-    return wait(`${nameOf(first)} was in contact with the cluster until just now; it is replaced once it is gone`);
+    return wait(`${nameOf(first)} was recently connected to the cluster; it will be replaced if it stays disconnected`);
   }
   const learners = view.members.filter(({ isLearner }) => isLearner);
   const others = learners.filter((member) => !formers.includes(member));
   if (others.length >= view.maxLearners) {
-    return wait(`another member, ${nameOf(others[0] ?? formers[0]!)}, is a learner; there may be ${view.maxLearners}`);
+    return wait(`another member, ${nameOf(others[0] ?? formers[0]!)}, is a learner, and the learner limit is ${view.maxLearners}`);
   }
   const clashing = formers.find(({ peerUrls }) => peerUrls.some((url) => joiner.peerUrls.includes(url)));
   if (clashing === undefined) {

@@ -69,7 +69,7 @@ export class JoinServer {
       return await this.#admit({ name, peerUrls: [...peerUrls].sort(), incarnation, replaces: replace });
     } catch (error) {
       if (!(error instanceof KvError)) throw error;
-      runtime.logger.debug('could not admit a member yet', { name, reason: error.message });
+      runtime.logger.debug('cannot admit the joining member yet', { name, reason: error.message });
       return JoinAnswer.create({ reason: error.message });
     } finally {
       this.#isBusy = false;
@@ -85,8 +85,8 @@ export class JoinServer {
       if (step.at === 'joined') return JoinAnswer.create({ id: step.id });
       if (step.at === 'refuse') return JoinAnswer.create({ reason: step.reason, final: step.final });
       const facts = { name: joiner.name, step: step.at, member: 'id' in step ? formatId(step.id) : undefined };
-      if (step.at === 'remove') runtime.logger.warn('replacing a member that came back without its data', facts);
-      else runtime.logger.info('admitting a member without data', facts);
+      if (step.at === 'remove') runtime.logger.warn('replacing a member that restarted without its data', facts);
+      else runtime.logger.info('admitting a new member', facts);
       await this.#take(step, joiner);
     }
   }

@@ -101,7 +101,7 @@ export class PeerSearch {
       const isThere = own!.peerUrls.some((url) => isAt(answers.get(url), incarnation));
       if (isThere) continue;
       others.delete(incarnation);
-      doubts.push(`${own!.name} is not found at ${own!.peerUrls.join()}, the address that it advertises`);
+      doubts.push(`${own!.name} is not reachable at its advertised address ${own!.peerUrls.join()}`);
     }
     return { running, others: [...others.values()] };
   }

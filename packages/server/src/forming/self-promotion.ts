@@ -44,9 +44,9 @@ export async function promoteWhenCaughtUp(
   const ask = async (): Promise<void> => {
     try {
       await cluster.memberPromote(MemberPromoteRequest.create({ id: memberId }));
-      logger.info('promoted to a voter', { member: formatId(memberId) });
+      logger.info('promoted to a voting member', { member: formatId(memberId) });
     } catch (error) {
-      logger.debug('not promoted yet', { reason: String(error) });
+      logger.debug('learner promotion failed; retrying', { reason: String(error) });
     }
     nextMs = clock.nowMs() + againMs;
   };

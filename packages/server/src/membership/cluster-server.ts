@@ -200,7 +200,7 @@ export class ClusterServer {
     try {
       return await runtime.peers.askPromote(leader, id, requestTimeoutMs(config));
     } catch (error) {
-      runtime.logger.debug('could not ask the leader to promote a learner', {
+      runtime.logger.debug('failed to forward a learner promotion to the leader', {
         leader: formatId(leader),
         reason: String(error),
       });
@@ -251,7 +251,7 @@ export class ClusterServer {
     try {
       check();
     } catch (error) {
-      this.#options.runtime.logger.warn('refused a membership change', { change: what, reason: String(error) });
+      this.#options.runtime.logger.warn('rejected a membership change', { change: what, reason: String(error) });
       throw error;
     }
   }

@@ -96,7 +96,7 @@ export class ClusterVersion {
       proposals.propose(InternalRaftRequest.create(fields), () => (this.#proposing = false), consensus.rawNode.term);
     } catch (error) {
       this.#proposing = false;
-      logger.debug('could not propose a cluster version', { reason: String(error) });
+      logger.debug('failed to propose the cluster version', { reason: String(error) });
     }
   }
 

@@ -72,7 +72,7 @@ export class DowngradeServer {
   }
 
   async #set(downgradeInfoSet: DowngradeInfoSet): Promise<void> {
-    this.#options.logger.warn('changing the downgrade of the cluster', { ...downgradeInfoSet });
+    this.#options.logger.warn('updating the downgrade status of the cluster', { ...downgradeInfoSet });
     const outcome = await this.#options.propose(InternalRaftRequest.create({ downgradeInfoSet }));
     if (outcome instanceof KvError) throw outcome;
   }

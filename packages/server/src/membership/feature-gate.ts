@@ -88,7 +88,7 @@ export class FeatureGate {
     await caughtUp(this.#options.reads);
     this.#mustAllHave(needed);
     options.runtime.logger.warn(
-      'the cluster starts to use a feature of a later version: older versions can no longer take part',
+      'enabling a feature that raises the minimum kvd version; older members can no longer join the cluster',
       {
         needed,
       },

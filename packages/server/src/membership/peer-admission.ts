@@ -80,7 +80,7 @@ export class PeerAdmission {
 
   /** Another member refused this one. */
   refusedBy(peer: MemberId, refusal: Refusal): void {
-    this.#options.logger.warn('a member of the cluster refuses this one', { peer: formatId(peer), reason: refusal });
+    this.#options.logger.warn('a peer rejected this member', { peer: formatId(peer), reason: refusal });
     this.#expel(refusal);
   }
 
@@ -94,7 +94,7 @@ export class PeerAdmission {
     const { memberId, incarnation, clock, logger } = this.#options;
     const refusal = this.refusalOf({ from: memberId, incarnation });
     if (refusal === Refusal.otherIncarnation) {
-      logger.warn('the cluster knows this member by another data directory', { member: formatId(memberId) });
+      logger.warn('this member is registered with a different data directory', { member: formatId(memberId) });
       // Not in the midst of applying an entry.
       clock.soon(() => this.#expel(refusal));
       return;
@@ -102,7 +102,7 @@ export class PeerAdmission {
     this.#prepareToTell();
     if (this.#isLeaving || !this.isRemoved(memberId)) return;
     this.#isLeaving = true;
-    logger.warn('this member was removed from the cluster; waiting for another to confirm it', {
+    logger.warn('this member was removed from the cluster; waiting for a peer to confirm the removal', {
       member: formatId(memberId),
       limitMs: farewellMs,
     });

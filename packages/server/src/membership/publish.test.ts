@@ -107,7 +107,7 @@ test('a proposal whose answer a received snapshot took along is made once more',
   await done;
 });
 
-test('a refusal is followed by another try, after a pause, until the member stops', async () => {
+test('a refusal is followed by another try, after a pause, until the member is stopping', async () => {
   const { clock, leadership, proposed, state, done } = setUp();
   leadership.changed(2n);
   await settled();

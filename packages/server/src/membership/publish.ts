@@ -67,12 +67,12 @@ async function proposeUntilKnown(options: PublishOptions): Promise<void> {
     if (outcome === 'applied') return;
     const { message: reason } = outcome;
     if (outcome instanceof StatusError && attributes === options.attributes) {
-      logger.info('some attributes of this member are published once all members know them', { reason });
+      logger.info('deferring some member attributes until all members support them', { reason });
       attributes = knownToAll(options);
       publishWhenKnown(options);
       continue;
     }
-    if (reason !== said) logger.warn('could not publish the member to the cluster, retrying', { reason });
+    if (reason !== said) logger.warn('failed to publish member attributes to the cluster; retrying', { reason });
     said = reason;
     await sleep(clock, againMs);
   }
@@ -121,7 +121,7 @@ function publishWhenKnown(options: PublishOptions): void {
     if (clock.nowMs() < nextMs) return;
     nextMs = Number.POSITIVE_INFINITY;
     void outcomeOf(attributes, options).then((outcome) => {
-      if (outcome === 'applied') logger.info('all members know the attributes of this one');
+      if (outcome === 'applied') logger.info('published the deferred member attributes');
       else nextMs = clock.nowMs() + upgradedMs;
     });
   });

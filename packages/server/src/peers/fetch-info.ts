@@ -15,7 +15,7 @@ interface FetchOptions extends PeerParts {
 /** Rejects when there is no answer within `timeoutMs`, and at once when the port is closed. */
 export async function fetchInfo(url: string, options: FetchOptions): Promise<RemoteInfo> {
   const answer = await meet(url, options);
-  if (answer.at === 'forming') throw new Error(`${url} does not report its cluster`);
+  if (answer.at === 'forming') throw new Error(`${url} did not report a cluster`);
   return answer.info;
 }
 
@@ -29,7 +29,7 @@ export async function meet(url: string, options: FetchOptions): Promise<Encounte
     const answer = InfoResponse.decode(await connection.unary(path, InfoRequest.encode(request), timeoutMs));
     const { hello, members, leader, appliedIndex, neededProgram, forming } = answer;
     if (forming?.own !== undefined) return { at: 'forming', state: forming };
-    if (hello === undefined) throw new Error(`${url} does not report its cluster`);
+    if (hello === undefined) throw new Error(`${url} did not report a cluster`);
     const neededVersion = neededProgram || firstVersion;
     const ids = { clusterId: hello.clusterId, memberId: hello.from };
     return { at: 'running', info: { ...ids, members, leader, appliedIndex, neededVersion } };

@@ -25,7 +25,7 @@ test('the stream of a dismissed member ends after a while, with the reason, unle
 
 test('only members of the first release are shown the needed version in the list of members', () => {
   expect(noteFor(undefined, '0.2.0')).toMatchObject([
-    { name: 'this cluster needs kvd 0.2.0 or later, install it here' },
+    { name: 'this cluster needs kvd 0.2.0 or later, upgrade this member' },
   ]);
   expect(noteFor(Hello.create(), '0.2.0')).toHaveLength(1);
   expect(noteFor(Hello.create({ program: '0.1.1' }), '0.2.0')).toEqual([]);

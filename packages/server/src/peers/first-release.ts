@@ -49,5 +49,5 @@ export function isFirstRelease(hello: Hello | undefined): boolean {
 /** A note for the operator of `asker`, as an entry in the list of members. */
 export function noteFor(asker: Hello | undefined, neededVersion: string): PeerMember[] {
   if (neededVersion === firstVersion || !isFirstRelease(asker)) return [];
-  return [PeerMember.create({ name: `this cluster needs kvd ${neededVersion} or later, install it here` })];
+  return [PeerMember.create({ name: `this cluster needs kvd ${neededVersion} or later, upgrade this member` })];
 }

@@ -48,8 +48,8 @@ test('members without data tell each other what they are, and one that runs give
   expect(await b.transport.forming.meet(a.url, [b.url], limitMs)).toEqual({ at: 'forming', state });
   expect(calls).toEqual([b.url]);
   // Members that know nothing of this are told that it has no cluster.
-  await expect(b.transport.fetchInfo(a.url, limitMs)).rejects.toThrow('does not report its cluster');
-  await expect(stranger.transport.forming.meet(a.url, [], limitMs)).rejects.toThrow('requires the secret');
+  await expect(b.transport.fetchInfo(a.url, limitMs)).rejects.toThrow('did not report a cluster');
+  await expect(stranger.transport.forming.meet(a.url, [], limitMs)).rejects.toThrow('requires the peer secret');
 
   const asked: JoinQuestion[] = [];
   const handler: Partial<PeerHandler> = {
@@ -72,7 +72,7 @@ test('members without data tell each other what they are, and one that runs give
   const other = b.transport.forming.join(a.url, { clusterId: 8n, memberId: 5n }, ask, limitMs);
   await expect(other).rejects.toThrow('cluster ID mismatch');
   const without = stranger.transport.forming.join(a.url, { clusterId: 7n, memberId: 5n }, ask, limitMs);
-  await expect(without).rejects.toThrow('requires the secret');
+  await expect(without).rejects.toThrow('requires the peer secret');
 });
 
 test.each([true, false])('a member without data learns that a cluster calls it (secret: %s)', async (hasSecret) => {

@@ -166,7 +166,7 @@ test('peer URLs that cannot even be dialled are passed over like those where nob
   ]);
   a.send(3n, 1);
   await soon(() => expect(a.transport.connectedSinceMs(2n)).toBeDefined());
-  await expect(a.transport.askPromote(3n, 5n, limitMs)).rejects.toThrow('--peer-cert-file is not given');
+  await expect(a.transport.askPromote(3n, 5n, limitMs)).rejects.toThrow('--peer-cert-file is not set');
 });
 
 test('the version of a member is known while it is connected: it may come back with another one', async () => {
@@ -187,7 +187,7 @@ test('a member that was started at another address than the list has is reached 
   await soon(() => expect(away.transport.connectedSinceMs(2n)).toBeDefined());
   away.send(2n, 3);
   await soon(() => expect(moved.received).toEqual(['3 from 1']));
-  const advice = `kvctl member update 2 --peer-urls=${moved.url}; without a leader, listen where listed first`;
+  const advice = `kvctl member update 2 --peer-urls=${moved.url}; if there is no leader, listen on the registered URLs first`;
   await soon(() => expect(warnings).toEqual([{ listed: listedUrl, listensAt: moved.url, advice }]));
 });
 
@@ -210,7 +210,7 @@ test('a member that is too old for the cluster is told what to install, and goes
   a.refusals.set(2n, 'needs kvd 0.2.0 or later');
   old.transport.setPeers([{ id: 1n, urls: [a.url] }]);
   await expect(old.transport.askPromote(1n, 5n, limitMs)).rejects.toThrow(
-    'the cluster needs kvd 0.2.0 or later: install it on this member',
+    'the cluster needs kvd 0.2.0 or later: upgrade this member',
   );
   expect(old.refusedBy).toEqual([]);
   expect(await old.transport.fetchInfo(a.url, limitMs)).toMatchObject({
@@ -257,7 +257,7 @@ test('streams from members of another cluster, or for another member, are refuse
   a.send(2n, 1);
   a.send(4n, 2);
   await expect(a.transport.askPromote(2n, 5n, limitMs)).rejects.toThrow('cluster ID mismatch');
-  await expect(a.transport.askPromote(4n, 5n, limitMs)).rejects.toThrow('not the member this stream is for');
+  await expect(a.transport.askPromote(4n, 5n, limitMs)).rejects.toThrow('the stream is addressed to a different member');
   expect([...stranger.received, ...b.received]).toEqual([]);
 });
 
@@ -368,7 +368,7 @@ describe('a whole state', () => {
     const [asking, b] = [await member(1n), await started(2n, { logger: { ...silentLogger, warn } })];
     await asking.transport.fetchState(b.url, { own, peer: 2n });
     const facts = { to: '1', remote: expect.stringMatching(/^127\.0\.0\.1:\d+$/) };
-    expect(warn.mock.calls).toEqual([['sending the whole state to a member that asked for it', facts]]);
+    expect(warn.mock.calls).toEqual([['sending a snapshot requested by a member', facts]]);
   });
 });
 

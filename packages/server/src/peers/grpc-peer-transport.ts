@@ -310,13 +310,13 @@ export class GrpcPeerTransport implements PeerTransport {
     const { memberId } = this.#identity!;
     const isHere = async (url: string): Promise<void> => {
       const answer = await this.fetchInfo(url, listedUrlTimeoutMs);
-      if (answer.memberId !== memberId) throw new Error(`${url} is of another member`);
+      if (answer.memberId !== memberId) throw new Error(`${url} belongs to another member`);
     };
     Promise.any(listed.map(isHere)).catch(() =>
-      this.#options.logger.warn('the cluster has an address for this member at which it does not listen', {
+      this.#options.logger.warn('this member does not listen on its registered peer URLs', {
         listed: listed.join(),
         listensAt: own.join(),
-        advice: `kvctl member update ${formatId(memberId)} --peer-urls=${own.join()}; without a leader, listen where listed first`,
+        advice: `kvctl member update ${formatId(memberId)} --peer-urls=${own.join()}; if there is no leader, listen on the registered URLs first`,
       }),
     );
   }

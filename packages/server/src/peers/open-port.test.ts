@@ -34,7 +34,7 @@ const { members, clients, others } = authorities();
 const verified: TlsSettings = { ...tlsDefaults, certFile: 'c', keyFile: 'k', trustedCaFile: members };
 const secret = { file: 's', isRequired: true };
 
-const anybody = 'whoever can connect to the peer port can read and write all data, even with authentication enabled';
+const anybody = 'any client that can connect to the peer port can read and write all data, even with authentication enabled';
 const ofClients = /^clients can connect to the peer port with their certificates and read and write all data/;
 
 describe.each([['http://10.0.0.1:2380'], ['https://10.0.0.1:2380']])('a port at %s', (url) => {
@@ -49,7 +49,7 @@ describe.each([['http://10.0.0.1:2380'], ['https://10.0.0.1:2380']])('a port at 
 
   test('a peer port is open until the secret is required', () => {
     expect(messageOf({ secret: { ...secret, isRequired: false } })).toMatch(
-      'the secret of the cluster is not required',
+      'the peer secret is optional',
     );
   });
 });
@@ -63,7 +63,7 @@ test.each<[string, Partial<TlsSettings>, string, string | RegExp | undefined]>([
     'of any public authority',
     { trustedCaFile: '', clientCertAuth: true },
     others,
-    /^whoever has a certificate of a public/,
+    /^any client with a certificate from a public/,
   ],
   ['that members made for themselves', { isSelfSigned: true }, others, anybody],
 ])('the warning of a peer port with certificates %s', (_name, tls, clientCaFile, message) => {

@@ -28,7 +28,7 @@ export function openingOf({ listenUrls, tls, secret, clientCaFile = '' }: PeerPo
   if (urls.length === 0 || secret?.isRequired === true) return undefined;
   if (secret !== undefined) {
     return {
-      message: 'the peer port still accepts others than members: the secret of the cluster is not required',
+      message: 'the peer port still accepts non-members: the peer secret is optional',
       advice: 'once all members have the secret, remove --peer-secret-required=false',
     };
   }
@@ -36,7 +36,7 @@ export function openingOf({ listenUrls, tls, secret, clientCaFile = '' }: PeerPo
   const isSecure = urls.every((url) => url.startsWith('https:'));
   if (!isSecure || tls === undefined || tls.isSelfSigned || !wantsClientCertificate(tls)) {
     return {
-      message: `whoever can connect to the peer port can ${everything}`,
+      message: `any client that can connect to the peer port can ${everything}`,
       advice: `${secretAdvice}, or certificates and --peer-trusted-ca-file`,
     };
   }
@@ -44,7 +44,7 @@ export function openingOf({ listenUrls, tls, secret, clientCaFile = '' }: PeerPo
   const names = 'set --peer-cert-allowed-cn or --peer-cert-allowed-hostname';
   if (tls.trustedCaFile === '') {
     return {
-      message: `whoever has a certificate of a public authority can connect to the peer port and ${everything}`,
+      message: `any client with a certificate from a public CA can connect to the peer port and ${everything}`,
       advice: `set --peer-trusted-ca-file, or ${names}`,
     };
   }

@@ -75,7 +75,7 @@ export class OutgoingSnapshot {
     this.#isOver = true;
     this.#moved.resolve();
     if (code !== Status.OK) this.#receipt.reject(new StatusError(code, message));
-    else if (this.#answer === undefined) this.#receipt.reject(new StatusError(Status.INTERNAL, 'no receipt'));
+    else if (this.#answer === undefined) this.#receipt.reject(new StatusError(Status.INTERNAL, 'the peer did not acknowledge the snapshot'));
     else this.#receipt.resolve(this.#answer);
   }
 }

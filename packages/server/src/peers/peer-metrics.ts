@@ -61,14 +61,14 @@ export class PeerHandles {
     this.roundTrip = meter.histogram(
       {
         name: 'etcd_network_peer_round_trip_time_seconds',
-        help: 'Round trip to a peer and its event loop.',
+        help: 'Round-trip time to a peer, including its event loop delay.',
         labels: to,
       },
       exponentialBuckets(0.0001, 2, 16),
     );
     this.#active = meter.gauge({
       name: 'etcd_network_active_peers',
-      help: '1 while a peer accepts what we send, else 0.',
+      help: '1 if the Raft stream to a peer is connected, otherwise 0.',
       labels: pair,
     });
     this.#disconnected = counter(
@@ -86,14 +86,14 @@ export class PeerHandles {
     const labels = { To: formatId(this.#peer) };
     const gauge = (name: string, help: string): Gauge => this.#meter.gauge({ name, help, labels });
     this.#report ??= {
-      behind: gauge('quorate_peer_behind_entries', 'Entries of the log that a peer has still to apply.'),
-      storeInUse: gauge('quorate_peer_store_in_use_bytes', 'Bytes in use of the store of a peer.'),
+      behind: gauge('quorate_peer_behind_entries', 'Log entries that this member has applied and a peer has not.'),
+      storeInUse: gauge('quorate_peer_store_in_use_bytes', 'Bytes in use in the store of a peer.'),
     };
     this.#report.behind.set(behind);
     this.#report.storeInUse.set(storeInUseBytes);
     if (this.#version?.text === version) return;
     this.#version?.gauge.set(0);
-    const spec = { name: 'quorate_peer_version', help: 'Which version of kvd a peer runs.' };
+    const spec = { name: 'quorate_peer_version', help: '1 for the kvd version that a peer runs.' };
     this.#version = { text: version, gauge: this.#meter.gauge({ ...spec, labels: { ...labels, version } }) };
     this.#version.gauge.set(1);
   }
@@ -137,7 +137,7 @@ export class PeerMetrics {
   #knownGauge(peer: MemberId): Gauge {
     return this.#meter.gauge({
       name: 'etcd_network_known_peers',
-      help: '1 for each member on the list of members, 0 for one that was removed.',
+      help: '1 for each current member, 0 for a removed member.',
       labels: { Local: formatId(this.#local), Remote: formatId(peer) },
     });
   }

@@ -28,7 +28,7 @@ test('a peer that stays away is named with address and reason, seldom, and when 
     'warn cannot reach a peer {"peer":"2","address":"http://10.0.0.2:2380","reason":"ECONNREFUSED","forMs":2000}',
   );
   outage.over(address);
-  expect(said.at(-1)).toBe('info reached a peer again {"peer":"2","address":"http://10.0.0.2:2380","afterMs":300000}');
+  expect(said.at(-1)).toBe('info reconnected to a peer {"peer":"2","address":"http://10.0.0.2:2380","afterMs":300000}');
   failFor(3_000);
   expect(said).toHaveLength(6);
 });

@@ -43,7 +43,7 @@ export class PeerOutage {
     const { clock, logger } = this.#options;
     this.#why = `${address}: ${reason}`;
     this.#begin(clock.nowMs());
-    logger.warn('lost the stream to a peer', { ...this.#peer, address, reason });
+    logger.warn('lost the connection to a peer', { ...this.#peer, address, reason });
   }
 
   /** An attempt to reach it failed. */
@@ -67,7 +67,7 @@ export class PeerOutage {
     this.#sinceMs = undefined;
     if (!this.#isKnown) return;
     this.#isKnown = false;
-    logger.info('reached a peer again', { ...this.#peer, address, afterMs });
+    logger.info('reconnected to a peer', { ...this.#peer, address, afterMs });
   }
 
   get #peer(): Facts {

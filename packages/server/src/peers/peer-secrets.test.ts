@@ -99,20 +99,20 @@ test('who asks a member that requires the secret gets everything with one that b
 test('who asks a member that requires the secret gets nothing without it, and is logged', async () => {
   const warn = vi.fn<Logger['warn']>();
   const b = await started(2n, { secrets: [old], logger: { ...silentLogger, warn } });
-  const reason = 'this member requires the secret of the cluster';
+  const reason = 'this member requires the peer secret';
   expect(await outcomes(await started(1n, {}), b)).toEqual(refused(reason));
   const facts = { remote: '127.0.0.1' };
-  expect(warn.mock.calls).toEqual([['rejected a connection without the secret of the cluster', facts]]);
+  expect(warn.mock.calls).toEqual([['rejected a connection without the peer secret', facts]]);
 });
 
 test('who asks a member that requires the secret gets nothing with another one', async () => {
   const b = await started(2n, { secrets: [old] });
-  const reason = 'this member has another secret of the cluster';
+  const reason = 'this member has a different peer secret';
   expect(await outcomes(await started(1n, { secrets: [young] }), b)).toEqual(refused(reason));
 });
 
 test('a member that requires the secret asks nobody who does not prove it', async () => {
-  const reason = 'it does not have the secret of the cluster: give it --peer-secret-file';
+  const reason = 'the peer does not have the peer secret: start it with --peer-secret-file';
   expect(await outcomes(await started(1n, { secrets: [old] }), await started(2n, {}))).toEqual(refused(reason));
 });
 
@@ -146,7 +146,7 @@ test('peer secrets can be changed in the files of running members', async () => 
     expect(await a.transport.fetchInfo(b.url, limitMs)).toMatchObject({ memberId: 2n });
   }
   const late = await started(3n, { secrets: [old] });
-  await expect(late.transport.fetchInfo(b.url, limitMs)).rejects.toThrow('this member has another secret');
+  await expect(late.transport.fetchInfo(b.url, limitMs)).rejects.toThrow('this member has a different peer secret');
 });
 
 test('over TLS, the peer secret holds off who stands in between, although nobody verifies certificates', async () => {
@@ -163,7 +163,7 @@ test('over TLS, the peer secret holds off who stands in between, although nobody
   await new Promise<void>((resolve) => between.listen(0, '127.0.0.1', resolve));
   const url = `https://127.0.0.1:${(between.address() as AddressInfo).port}`;
   try {
-    const reason = 'this member has another secret of the cluster, or a proxy in between ends the TLS connection';
+    const reason = 'this member has a different peer secret, or a proxy terminates the TLS connection';
     expect(await outcomes(a, b, url)).toEqual(refused(reason));
     expect(await outcomes(a, b)).toEqual(all);
   } finally {
@@ -186,11 +186,11 @@ test('a proof holds for one side, one pair of nonces, one member and one channel
 });
 
 test.each([
-  ['there is no secret in it; make one with: openssl rand -base64 32', []],
-  ['there is no secret in it', ['# a comment']],
-  ['the secret in line 2 has fewer than 32 characters', ['', 'changeme']],
-  ['line 1 has other characters than those of ASCII', ['ein Geheimnis, das lang genug wäre, um zu gelten']],
-  ['there are more than 16 secrets in it', Array<string>(17).fill(old)],
+  ['the file contains no secret; generate one with: openssl rand -base64 32', []],
+  ['the file contains no secret', ['# a comment']],
+  ['the secret on line 2 has fewer than 32 characters', ['', 'changeme']],
+  ['line 1 contains characters other than printable ASCII', ['ein Geheimnis, das lang genug wäre, um zu gelten']],
+  ['the file contains more than 16 secrets', Array<string>(17).fill(old)],
 ])('a file is refused because %s', (reason, lines) => {
   const file = write('file', ...lines);
   const make = (): PeerSecrets => new PeerSecrets({ file, isRequired: true }, silentLogger);

@@ -45,7 +45,7 @@ export const proofBytesMax = 4096;
 /** Whoever gets a proof can try secrets against it: short ones would be found. */
 const secretLengthMin = 32;
 const secretsMax = 16;
-const advice = 'make one with: openssl rand -base64 32';
+const advice = 'generate one with: openssl rand -base64 32';
 
 export class PeerSecrets {
   readonly isRequired: boolean;
@@ -59,7 +59,7 @@ export class PeerSecrets {
         paths: [file],
         make: ([text]) => secretsIn(text!),
         onFailure: ({ message }) =>
-          logger.error('the changed file of peer secrets is invalid; the previous ones stay in use', {
+          logger.error('the updated peer secret file is invalid; keeping the previous secrets', {
             error: message,
           }),
       });
@@ -101,12 +101,12 @@ function secretsIn(text: Buffer): readonly string[] {
     .split(/\r\n?|\n/)
     .map((line, index) => ({ secret: line.trim(), number: index + 1 }))
     .filter(({ secret }) => secret !== '' && !secret.startsWith('#'));
-  if (lines.length === 0) throw new Error(`there is no secret in it; ${advice}`);
-  if (lines.length > secretsMax) throw new Error(`there are more than ${secretsMax} secrets in it`);
+  if (lines.length === 0) throw new Error(`the file contains no secret; ${advice}`);
+  if (lines.length > secretsMax) throw new Error(`the file contains more than ${secretsMax} secrets`);
   for (const { secret, number } of lines) {
-    if (!/^[ -~]*$/.test(secret)) throw new Error(`line ${number} has other characters than those of ASCII; ${advice}`);
+    if (!/^[ -~]*$/.test(secret)) throw new Error(`line ${number} contains characters other than printable ASCII; ${advice}`);
     if (secret.length < secretLengthMin) {
-      throw new Error(`the secret in line ${number} has fewer than ${secretLengthMin} characters; ${advice}`);
+      throw new Error(`the secret on line ${number} has fewer than ${secretLengthMin} characters; ${advice}`);
     }
   }
   return lines.map(({ secret }) => secret);

@@ -211,7 +211,7 @@ export class PeerServer {
     const chunks = new IncomingChunks(() => requests);
     requests.onMessage((chunk) => chunks.take(chunk));
     requests.onEnd(() => chunks.end());
-    call.onCancel(() => chunks.fail(new StatusError(Status.CANCELLED, 'the snapshot stream broke')));
+    call.onCancel(() => chunks.fail(new StatusError(Status.CANCELLED, 'the snapshot stream was interrupted')));
     this.#receiveSnapshot(chunks).then(
       (receipt) => reply.ok(receipt),
       (error: unknown) => reply.fail(asStatusError(error)),
@@ -221,7 +221,7 @@ export class PeerServer {
   async #receiveSnapshot(chunks: IncomingChunks): Promise<SnapshotReceipt> {
     const first = await chunks.next();
     if (first?.message === undefined) {
-      throw new StatusError(Status.INVALID_ARGUMENT, 'snapshot stream without a message');
+      throw new StatusError(Status.INVALID_ARGUMENT, 'the snapshot stream has no Raft message');
     }
     const { handler, metrics } = this.#partyFor(first.hello);
     const { receivedBytes, receiveFailures } = metrics.of(first.hello!.from);
@@ -238,7 +238,7 @@ export class PeerServer {
 
   #sendState(hello: Hello | undefined, call: ServerCall, stream: ServerStream<SnapshotChunk>): void {
     const { handler } = this.#askedBy(hello);
-    this.#logger.warn('sending the whole state to a member that asked for it', {
+    this.#logger.warn('sending a snapshot requested by a member', {
       to: formatId(hello!.from),
       remote: call.peer,
     });
@@ -261,13 +261,13 @@ export class PeerServer {
     const party = this.#partyFor(hello);
     const { from } = hello!;
     if (party.handler.isMember(from)) return party;
-    this.#warn(from, 'rejected a question of somebody who is not a member of the cluster', {});
+    this.#warn(from, 'rejected peer request from a non-member', {});
     throw new StatusError(Status.FAILED_PRECONDITION, `${formatId(from)} is not a member of the cluster`);
   }
 
   /** Throws StatusError when a question with this hello is not for us. */
   #partyFor(hello: Hello | undefined): PeerServerParty {
-    if (hello === undefined) throw new StatusError(Status.INVALID_ARGUMENT, 'question without a hello');
+    if (hello === undefined) throw new StatusError(Status.INVALID_ARGUMENT, 'the peer request has no hello message');
     const refusal = this.#refusal(hello);
     if (refusal !== undefined) throw refusal;
     return this.#party!;
@@ -317,11 +317,11 @@ export class PeerServer {
       return new StatusError(Status.FAILED_PRECONDITION, 'cluster ID mismatch');
     }
     if (hello.to !== identity.memberId) {
-      return new StatusError(Status.FAILED_PRECONDITION, 'not the member this stream is for');
+      return new StatusError(Status.FAILED_PRECONDITION, 'the stream is addressed to a different member');
     }
     const refusal = handler.refusalOf(hello);
     if (refusal === undefined) return undefined;
-    this.#warn(hello.from, 'rejected stream of a member', { reason: refusal });
+    this.#warn(hello.from, 'rejected stream from a member', { reason: refusal });
     return refusalError(refusal);
   }
 

@@ -65,6 +65,6 @@ test('a mistake in the scheme or the certificates is said, long before a time-ou
   const other = await listening(`http://${plain}`, undefined);
   await expect(one.fetchInfo(`https://${plain}`, 600_000)).rejects.toThrow(`${plain}: tls: wrong version number`);
   await expect(other.fetchInfo(`http://${secure}`, 600_000)).rejects.toThrow(/closed the connection|ECONNRESET/);
-  await expect(other.fetchInfo(`https://${secure}`, 600_000)).rejects.toThrow('--peer-cert-file is not given');
+  await expect(other.fetchInfo(`https://${secure}`, 600_000)).rejects.toThrow('--peer-cert-file is not set');
   await expect(one.fetchInfo(`https://${secure}`, 600_000)).rejects.toThrow('self-signed certificate');
 });

@@ -53,7 +53,7 @@ export function connectPeer(
   peer: MemberId = noMember,
 ): RpcConnection {
   const isSecure = url.startsWith('https:');
-  if (isSecure && tls === undefined) throw new Error(`no certificates for ${url}: --peer-cert-file is not given`);
+  if (isSecure && tls === undefined) throw new Error(`cannot connect to ${url}: --peer-cert-file is not set`);
   return connectH2({
     clock,
     logger,
@@ -84,7 +84,7 @@ const refusalTexts: Readonly<Record<keyof typeof Refusal, string>> = {
 
 /** A refusal as the error that ends a stream. */
 export function refusalError(refusal: Refusal): StatusError {
-  const text = isFinal(refusal) ? refusalTexts[refusal] : `the cluster ${refusal}: install it on this member`;
+  const text = isFinal(refusal) ? refusalTexts[refusal] : `the cluster ${refusal}: upgrade this member`;
   return new StatusError(Status.FAILED_PRECONDITION, text);
 }
 
@@ -115,7 +115,7 @@ async function proveSecret(connection: NewConnection, secrets: PeerSecrets, to: 
     throw error;
   });
   if (!hasProven && secrets.isRequired) {
-    throw new Error('it does not have the secret of the cluster: give it --peer-secret-file');
+    throw new Error('the peer does not have the peer secret: start it with --peer-secret-file');
   }
 }
 

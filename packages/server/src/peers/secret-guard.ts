@@ -40,7 +40,7 @@ const infoPath = services.peer.methods.info.path;
 const provePath = services.peer.methods.prove.path;
 /** A member makes its `Prove` calls one at a time, before any other call on the connection. */
 const proveStreamsMax = 4;
-const unauthenticated = { code: Status.UNAUTHENTICATED, message: 'this member requires the secret of the cluster' };
+const unauthenticated = { code: Status.UNAUTHENTICATED, message: 'this member requires the peer secret' };
 const tooManyProofs = { code: Status.RESOURCE_EXHAUSTED, message: 'too many concurrent Prove calls' };
 
 export class SecretGuard {
@@ -70,10 +70,10 @@ export class SecretGuard {
     const { secrets, warnings } = this.#options;
     const remote = hostOf(peer);
     if (secrets.isRequired) {
-      warnings.warn(remote, 'rejected a connection without the secret of the cluster', { remote });
+      warnings.warn(remote, 'rejected a connection without the peer secret', { remote });
       return false;
     }
-    warnings.warn(remote, 'a member connected without the secret of the cluster: give it --peer-secret-file', {
+    warnings.warn(remote, 'a member connected without the peer secret: start it with --peer-secret-file', {
       remote,
     });
     return true;
@@ -91,7 +91,7 @@ export class SecretGuard {
     // A nonce is good for one try.
     this.#standings.delete(socket!);
     if (standing?.at !== 'asked' || nonce.length !== nonceBytes) {
-      throw new StatusError(Status.INVALID_ARGUMENT, 'a proof without a question before it');
+      throw new StatusError(Status.INVALID_ARGUMENT, 'the proof does not match a pending challenge');
     }
     const own = memberId();
     const challenge = { nonces: [standing.nonce, nonce], to, channel: channelBinding(socket!) } as const;
@@ -101,7 +101,7 @@ export class SecretGuard {
       throw new StatusError(Status.UNAVAILABLE, 'the member is starting');
     }
     if (to !== noMember && to !== own) {
-      throw new StatusError(Status.FAILED_PRECONDITION, 'not the member this connection is for');
+      throw new StatusError(Status.FAILED_PRECONDITION, 'the connection is addressed to a different member');
     }
     if (isProven) {
       this.#standings.set(socket!, { at: 'proven', to });
@@ -109,13 +109,13 @@ export class SecretGuard {
       return;
     }
     const remote = hostOf(peer);
-    warnings.warn(remote, 'a member has another secret of the cluster', { remote });
+    warnings.warn(remote, 'a member has a different peer secret', { remote });
     if (!secrets.isRequired) {
       reply.ok(SecretProof.create());
       return;
     }
-    const otherCause = challenge.channel.length === 0 ? '' : ', or a proxy in between ends the TLS connection';
-    throw new StatusError(Status.UNAUTHENTICATED, `this member has another secret of the cluster${otherCause}`);
+    const otherCause = challenge.channel.length === 0 ? '' : ', or a proxy terminates the TLS connection';
+    throw new StatusError(Status.UNAUTHENTICATED, `this member has a different peer secret${otherCause}`);
   }
 }
 

@@ -25,7 +25,7 @@ export async function fetchState(url: string, hello: Hello, parts: PeerParts): P
   call.end();
   try {
     const first = await received.next();
-    if (first?.message === undefined) throw new Error('a state without a message');
+    if (first?.message === undefined) throw new Error('the snapshot stream has no Raft message');
     return { message: first.message, chunks: dataOf(received, () => connection.close()) };
   } catch (error) {
     connection.close();

@@ -10,18 +10,18 @@ export function activeAlarm(
   alarms: { any(type: number): boolean },
   { isCompacting, pressure, run }: Space,
 ): Problem | undefined {
-  const common = { level: 'error', solution: 'the cluster takes writes again' } as const;
+  const common = { level: 'error', solution: 'the cluster accepts writes again' } as const;
   if (alarms.any(AlarmType.CORRUPT)) {
     const advice = 'find the member that differs: kvctl endpoint hashkv --cluster';
-    const message = 'members have different data, so the cluster refuses writes (CORRUPT)';
+    const message = 'members have inconsistent data, so the cluster rejects writes (CORRUPT)';
     return { ...common, message, facts: { advice } };
   }
   if (!alarms.any(AlarmType.NOSPACE)) return undefined;
   const message =
     pressure === 'none'
-      ? 'the cluster refuses writes (NOSPACE): there is room again, and the alarm is still to be disarmed'
-      : 'the store is full, so the cluster refuses writes (NOSPACE)';
+      ? 'the cluster rejects writes (NOSPACE): space is available again, but the alarm must be disarmed'
+      : 'the store is full, so the cluster rejects writes (NOSPACE)';
   if (run !== '') return { ...common, message, facts: { run } };
-  const advice = isCompacting ? 'wait: history is being removed, which makes room' : 'delete keys, or raise the quota';
+  const advice = isCompacting ? 'wait for the running compaction to free space' : 'delete keys, or raise the quota';
   return { ...common, message, facts: { advice } };
 }

@@ -29,16 +29,16 @@ export function manyWatches(load: ClientLoad): Problem | undefined {
   const { count } = load;
   if (count < watchesMany) return undefined;
   const facts = { watches: count, ...most(load) };
-  return { level: 'warn', message: 'very many watches: a client may open them and never cancel any', facts };
+  return { level: 'warn', message: 'too many watches: a client may be leaking them', facts };
 }
 
 export function manyLeases(load: ClientLoad): Problem | undefined {
   const { count } = load;
   if (count < leasesMany) return undefined;
   // A client is known at the member that it asks.
-  const elsewhere = load.busiest === undefined ? { advice: 'the log of another member names the client' } : {};
+  const elsewhere = load.busiest === undefined ? { advice: 'check the logs of the other members for the client address' } : {};
   const facts = { leases: count, ...most(load), ...elsewhere };
-  return { level: 'warn', message: 'very many leases: a client may grant them and never use them again', facts };
+  return { level: 'warn', message: 'too many leases: a client may be leaking them', facts };
 }
 
 function most({ busiest, count }: ClientLoad): { client?: string; ofClient?: number } {

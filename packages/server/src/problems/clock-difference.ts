@@ -21,13 +21,13 @@ export function clockDifference(known: readonly OtherClock[]): Problem | undefin
   const names = far.map(({ name }) => name).join(', ');
   // When most others differ, the odd one out is this member.
   if (known.length > 1 && far.length > known.length / 2) {
-    const advice = 'check the time service of this machine';
+    const advice = 'check time synchronization on this host';
     const facts = { aheadSeconds: seconds(-middle.aheadMs), others: names, advice };
-    return { level: 'warn', message: 'the clock of this machine differs from those of the other members', facts };
+    return { level: 'warn', message: 'the clock of this host differs from those of the other members', facts };
   }
-  const advice = 'check the time service of that machine';
+  const advice = 'check time synchronization on that host';
   const facts = { member: names, aheadSeconds: seconds(middle.aheadMs), advice };
-  return { level: 'warn', message: 'the clock of another member differs from that of this machine', facts };
+  return { level: 'warn', message: 'the clock of another member differs from that of this host', facts };
 }
 
 function seconds(ms: number): number {

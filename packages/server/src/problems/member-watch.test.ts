@@ -36,7 +36,7 @@ test('a member tells of its cluster what it sees, as long as it lasts', () => {
     }
     return problems.current.map(({ message, facts }) => `${message}: ${facts?.['unreachable'] ?? facts?.['member']}`);
   };
-  const clocksDiffer = 'the clock of another member differs from that of this machine: m3';
+  const clocksDiffer = 'the clock of another member differs from that of this host: m3';
   expect(messagesAfter(1)).toEqual([clocksDiffer]);
   outages.set(3n, 'refused');
   expect(messagesAfter(1)).toEqual([clocksDiffer, 'members cannot be reached: m3 (refused)']);
@@ -44,7 +44,7 @@ test('a member tells of its cluster what it sees, as long as it lasts', () => {
   outages.set(2n, 'refused');
   leader = noMember;
   expect(messagesAfter(10)).toEqual([
-    'no leader, so writes wait: this member reaches no majority of the members: m2 (refused), m3 (refused)',
+    'no leader, so writes are blocked: this member cannot reach a quorum: m2 (refused), m3 (refused)',
     'members cannot be reached: m2 (refused), m3 (refused)',
   ]);
   outages.delete(2n);
@@ -81,7 +81,7 @@ test('slow writes are the fault of the disk only while the process can run', () 
   slow.slow = 12;
   expect(tick(1_150, 100)).toEqual([]);
   // Two minutes after the last delay.
-  const isSlow = 'the disk of the log is slow, and every change waits for it';
+  const isSlow = 'the WAL disk is slow, which delays every write';
   expect(tick(100, 100)).toEqual([isSlow]);
   // Nothing tells that it is better now.
   expect(tick(10, 200)).toEqual([isSlow]);

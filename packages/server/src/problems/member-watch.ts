@@ -138,7 +138,7 @@ export class MemberWatch {
 
 const clockMetric = {
   name: 'quorate_peer_clock_ahead_seconds',
-  help: 'How far the clock of another member is ahead of the clock of this one.',
+  help: 'Offset of the clock of a peer from the local clock; positive if the peer is ahead.',
 };
 
 function nameOf({ name, peerURLs }: Member): string {

@@ -32,15 +32,15 @@ export function missingLeader({ forMs, others, hasVote }: Leaderless): Problem |
   const facts = { forMs: Math.round(forMs), reached, needed, unreachable };
   if (reached >= needed) {
     if (forMs < silenceMs) return undefined;
-    const message = 'no leader, so writes wait, although a majority of the members is connected';
+    const message = 'no leader, so writes are blocked, although a quorum of members is connected';
     return { level: 'error', message, facts, repeatMs };
   }
-  const message = 'no leader, so writes wait: this member reaches no majority of the members';
+  const message = 'no leader, so writes are blocked: this member cannot reach a quorum';
   return { level: 'error', message, facts: { ...facts, advice: adviceFor(missing) }, repeatMs };
 }
 
 function adviceFor(missing: readonly Voter[]): string {
   return missing.every(({ outage }) => outage?.includes(unresolved))
-    ? 'repair the name service that this machine asks, or the names in the peer URLs'
-    : 'start the missing members, or repair the network between them and this one';
+    ? 'fix DNS resolution on this host, or the host names in the peer URLs'
+    : 'start the missing members, or restore network connectivity to them';
 }

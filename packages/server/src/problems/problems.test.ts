@@ -16,12 +16,12 @@ test('without a leader, the members that cannot be reached are named with the re
   expect(missingLeader({ ...leaderless, forMs: 4_999 })).toBeUndefined();
   expect(missingLeader({ ...leaderless, forMs: 10_000 })).toMatchObject({
     level: 'error',
-    message: 'no leader, so writes wait: this member reaches no majority of the members',
+    message: 'no leader, so writes are blocked: this member cannot reach a quorum',
     facts: { reached: 1, needed: 2, unreachable: 'm2 (http://10.0.0.2:2380: connection refused), m3' },
   });
   expect(missingLeader({ forMs: 14_999, hasVote: true, others: [there, away] })).toBeUndefined();
   expect(missingLeader({ forMs: 15_000, hasVote: true, others: [there, away] })).toMatchObject({
-    message: expect.stringContaining('although a majority of the members is connected'),
+    message: expect.stringContaining('although a quorum of members is connected'),
     facts: { reached: 2, needed: 2 },
   });
   // A learner counts the votes of others.
@@ -35,7 +35,7 @@ test('a name server that does not answer is named as what to repair', () => {
   const away = { name: 'm2', outage: 'the name m2.test cannot be resolved (EAI_AGAIN)' };
   const adviceFor = (...others: { name: string; outage: string }[]): unknown =>
     missingLeader({ forMs: 10_000, hasVote: true, others })?.facts?.['advice'];
-  expect(adviceFor(away, { ...away, name: 'm3' })).toContain('repair the name service');
+  expect(adviceFor(away, { ...away, name: 'm3' })).toContain('fix DNS resolution');
   expect(adviceFor(away, { name: 'm3', outage: 'connection refused' })).toContain('start the missing members');
 });
 
@@ -46,7 +46,7 @@ test.each<[string, Readonly<Record<string, number>>, object | undefined]>([
     'of this machine',
     { m1: -3_600_100, m3: -3_599_900 },
     {
-      message: 'the clock of this machine differs from those of the other members',
+      message: 'the clock of this host differs from those of the other members',
       facts: { aheadSeconds: 3_599.9, others: 'm1, m3' },
     },
   ],
@@ -54,7 +54,7 @@ test.each<[string, Readonly<Record<string, number>>, object | undefined]>([
     'of another machine',
     { m1: 20, m2: 3_600_000 },
     {
-      message: 'the clock of another member differs from that of this machine',
+      message: 'the clock of another member differs from that of this host',
       facts: { member: 'm2', aheadSeconds: 3_600 },
     },
   ],
@@ -84,18 +84,18 @@ test('writes whose end was seen late, as the process could not run, do not count
   const pace = { writes: 50, slow: 12, longestMs: 410, tookMs: 2_000 };
   expect(slowDisk({ pace, hangsMs: 0, wasPaused: false, delays: 8, isLeader: false })).toBeUndefined();
   expect(slowDisk({ pace, hangsMs: 0, wasPaused: false, delays: 7, isLeader: false })).toMatchObject({
-    message: 'the disk of the log is slow',
+    message: 'the WAL disk is slow',
     facts: { slowWrites: 5 },
   });
 });
 
 test('what was said of a disk stands with the figures of now while the process cannot tell', () => {
-  const before = { level: 'warn', message: 'the disk of the log is slow', facts: { averageMs: 72 } } as const;
+  const before = { level: 'warn', message: 'the WAL disk is slow', facts: { averageMs: 72 } } as const;
   const unsure = { hangsMs: 0, wasPaused: true, delays: 60, isLeader: false };
   expect(
     slowDisk({ pace: { writes: 50, slow: 50, longestMs: 1_300, tookMs: 60_000 }, ...unsure }, before),
   ).toMatchObject({
-    message: 'the disk of the log is slow',
+    message: 'the WAL disk is slow',
     facts: { averageMs: 1_200, slowWrites: 50 },
   });
   expect(slowDisk({ pace: none, ...unsure }, before)).toBeUndefined();
@@ -107,25 +107,25 @@ test('an active alarm says what is refused, and what helps', () => {
   expect(activeAlarm(alarms(), full)).toBeUndefined();
   expect(activeAlarm(alarms(AlarmType.NOSPACE), full)).toMatchObject({
     level: 'error',
-    message: 'the store is full, so the cluster refuses writes (NOSPACE)',
+    message: 'the store is full, so the cluster rejects writes (NOSPACE)',
     facts: { run: 'kvctl compaction 7' },
   });
   expect(
     activeAlarm(alarms(AlarmType.NOSPACE), { ...full, pressure: 'none', run: 'kvctl alarm disarm' }),
   ).toMatchObject({
-    message: expect.stringContaining('there is room again'),
+    message: expect.stringContaining('space is available again'),
     facts: { run: 'kvctl alarm disarm' },
   });
   const advice = (isCompacting: boolean): unknown =>
     activeAlarm(alarms(AlarmType.NOSPACE), { ...full, isCompacting, run: '' })?.facts?.['advice'];
   expect([advice(false), advice(true)]).toEqual([
     'delete keys, or raise the quota',
-    'wait: history is being removed, which makes room',
+    'wait for the running compaction to free space',
   ]);
   expect(activeAlarm(alarms(AlarmType.NOSPACE, AlarmType.CORRUPT), full)?.message).toContain('CORRUPT');
 });
 
-test('the client with most of very many watches or leases is named', () => {
+test('the client with most of too many watches or leases is named', () => {
   const counts = new ClientCounts();
   counts.add('10.0.0.1:5000', 9_000);
   counts.add('10.0.0.2:5000', 6_000);
@@ -142,6 +142,6 @@ test('the client with most of very many watches or leases is named', () => {
   });
   expect(manyLeases({ count: 6_600, busiest: undefined })?.facts).toEqual({
     leases: 6_600,
-    advice: 'the log of another member names the client',
+    advice: 'check the logs of the other members for the client address',
   });
 });

@@ -9,7 +9,7 @@ const slowShare = 0.1;
 const verySlowMs = 1_000;
 
 const advice =
-  'look for other programs that write to this disk; if it stays slow, move --wal-dir or replace this member';
+  'look for other processes that write to this disk; if it stays slow, move --wal-dir or replace this member';
 
 export interface DiskPace {
   readonly pace: Pace;
@@ -39,11 +39,11 @@ export function slowDisk(
   const averageMs = Math.round(tookMs / Math.max(writes, 1));
   const facts = { slowWrites: slow, writes, averageMs, longestMs, advice };
   if (hangsMs > 10 * verySlowMs && !wasPaused) {
-    return { level: 'error', message: 'the disk of the log hangs: a write to it does not end', facts };
+    return { level: 'error', message: 'the WAL disk is stalled: a write is not completing', facts };
   }
   const isMany = (count: number): boolean => count >= slowMin && count >= slowShare * writes;
   if (isMany(slow) || (longestMs > verySlowMs && !wasPaused)) {
-    const message = `the disk of the log is slow${isLeader ? ', and every change waits for it' : ''}`;
+    const message = `the WAL disk is slow${isLeader ? ', which delays every write' : ''}`;
     return { level: 'warn', message, facts };
   }
   const isUncertain = isMany(pace.slow) || longestMs > verySlowMs;

@@ -232,8 +232,8 @@ test('a backup is given up when nothing of it was read for a minute, and not whi
   clock.advance(unreadMsMax);
   await done;
   expect(caller.failure).toMatchObject({ status: Status.RESOURCE_EXHAUSTED });
-  expect(reasons).toEqual([expect.stringContaining('nothing of the snapshot was read for 60 s')]);
-  const problem = { message: 'a backup was not finished', facts: { reason: reasons[0] } };
+  expect(reasons).toEqual([expect.stringContaining('the client read no snapshot data for 60 s')]);
+  const problem = { message: 'a backup did not complete', facts: { reason: reasons[0] } };
   expect(unfinished.problem).toMatchObject(problem);
   await sendBackup(options, new Caller().call, new Caller().stream);
   expect(unfinished.problem).toBeUndefined();

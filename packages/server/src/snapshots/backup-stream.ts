@@ -23,7 +23,7 @@ const blobBytesMax = 32 * 1024;
  * pages of the store from being used again.
  */
 export const unreadMsMax = 60_000;
-const unreadText = `etcdserver: nothing of the snapshot was read for ${unreadMsMax / 1_000} s`;
+const unreadText = `etcdserver: the client read no snapshot data for ${unreadMsMax / 1_000} s`;
 
 export interface BackupOptions {
   readonly checksum: Checksum;

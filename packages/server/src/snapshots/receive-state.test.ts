@@ -87,7 +87,7 @@ describe('a received state', () => {
 
   test('a received state that raft took keeps others out until it is in place', async () => {
     await receive(5);
-    await expect(receive(6, undefined, 3)).rejects.toThrow('a received snapshot is being put in place');
+    await expect(receive(6, undefined, 3)).rejects.toThrow('a received snapshot is being installed');
     await snapshotter.swap(5);
     await receive(6, undefined, 3);
     expect(await snapshotter.receivedIndex()).toBe(6);
@@ -105,16 +105,16 @@ describe('a received state', () => {
     const first = snapshotter.receive(silent.message, silent.chunks, () => expect.unreachable());
     first.catch(() => {});
     await silent.began;
-    await expect(receive(6, undefined, 1)).rejects.toThrow('a later leader is sending a snapshot');
+    await expect(receive(6, undefined, 1)).rejects.toThrow('a newer leader is sending a snapshot');
     await receive(6, undefined, 3);
-    await expect(first).rejects.toThrow('another snapshot began');
+    await expect(first).rejects.toThrow('superseded by another snapshot');
     expect(await snapshotter.receivedIndex()).toBe(6);
   });
 
   test('a received state is refused when it is of another cluster', async () => {
     const { message, chunks } = await stateAt(5, 2, 8n);
     const receiving = snapshotter.receive(message, chunks, () => expect.unreachable());
-    await expect(receiving).rejects.toThrow('snapshot of another cluster');
+    await expect(receiving).rejects.toThrow('the snapshot belongs to another cluster');
     expect(await backends.exists(nextStoreName)).toBe(false);
   });
 
@@ -129,7 +129,7 @@ describe('a received state', () => {
     expect(await snapshotterOn(backends, 7n).receivedIndex()).toBeUndefined();
   });
 
-  test('a received state is left for the next start when the member stops after raft took it', async () => {
+  test('a received state is left for the next start when the member is stopping after raft took it', async () => {
     const answer = new Deferred<boolean>();
     const receiving = receive(5, () => answer.promise);
     await expect.poll(() => snapshotter.receivedIndex()).toBe(5);
@@ -137,7 +137,7 @@ describe('a received state', () => {
     answer.resolve(true);
     await Promise.all([receiving, stopped]);
     expect(await snapshotter.receivedIndex()).toBe(5);
-    await expect(receive(6)).rejects.toThrow('the member stops');
+    await expect(receive(6)).rejects.toThrow('the member is stopping');
   });
 });
 
@@ -165,7 +165,7 @@ test('a member that stops while it is sent a state leaves the directory alone fr
   await until(silent.began);
   await until(member.stop());
   expect(await backends.exists(nextStoreName)).toBe(false);
-  await expect(receiving).rejects.toThrow('the member stops');
+  await expect(receiving).rejects.toThrow('the member is stopping');
 });
 
 test('a member ends when the disk is too small for what it is sent', async () => {

@@ -195,7 +195,7 @@ export class SnapshotDecoder {
   }
 
   finish(): void {
-    if (this.#at !== 'done') this.#damaged('snapshot ends early');
+    if (this.#at !== 'done') this.#damaged('snapshot is truncated');
   }
 
   #takeMagic(): boolean {
@@ -226,7 +226,7 @@ export class SnapshotDecoder {
   #takePadding(): void {
     this.#padding += this.#pending.length;
     const isPadding = this.#padding <= this.#paddingBytesMax && this.#pending.every((byte) => byte === 0);
-    if (!isPadding) this.#damaged('bytes behind the end of the snapshot');
+    if (!isPadding) this.#damaged('unexpected bytes after the end of the snapshot');
     this.#take(this.#pending.length);
   }
 

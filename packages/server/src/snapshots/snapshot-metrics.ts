@@ -10,16 +10,16 @@ export class SnapshotMetrics {
   constructor(clock: Pick<Clock, 'nowMs'>, meter: Meter) {
     this.#clock = clock;
     this.#save = meter.histogram(
-      { name: 'etcd_snap_db_save_total_duration_seconds', help: 'Receiving a state and making it durable.' },
+      { name: 'etcd_snap_db_save_total_duration_seconds', help: 'Time taken to receive a snapshot and make it durable.' },
       exponentialBuckets(0.1, 2, 10),
     );
     this.#fsync = meter.histogram(
-      { name: 'etcd_snap_db_fsync_duration_seconds', help: 'The last commit and sync of a received state.' },
+      { name: 'etcd_snap_db_fsync_duration_seconds', help: 'Time taken by the final commit and fsync of a received snapshot.' },
       exponentialBuckets(0.001, 2, 14),
     );
     this.#applying = meter.gauge({
       name: 'etcd_server_snapshot_apply_in_progress_total',
-      help: '1 while a received state takes the place of the live one, else 0.',
+      help: '1 while a received snapshot is being installed, otherwise 0.',
     });
   }
 

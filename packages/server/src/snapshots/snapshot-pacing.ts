@@ -68,7 +68,7 @@ export class SnapshotPacing {
     if (sent.length === 0) return undefined;
     const to = sent.map(({ peer }) => formatId(peer)).join(', ');
     const [bytes, ofAbout] = [sum(sent, 'bytes'), sum(sent, 'totalBytes')];
-    const message = 'members that lag are sent a snapshot, and serve nobody until they have it';
+    const message = 'sending a snapshot to lagging members, which cannot serve clients until it is installed';
     return { level: 'warn', message, facts: { to, bytes, ofAbout }, isLogged: true };
   }
 
@@ -198,7 +198,7 @@ function makeSeries(
   meter.observedGauge({ name: names.inflights, help: `Total number of inflight ${whole}s`, labels }, () =>
     progress() === undefined ? 0 : 1,
   );
-  meter.observedGauge({ name: names.bytes, help: `Bytes of the ${whole} that is under way`, labels }, () => {
+  meter.observedGauge({ name: names.bytes, help: `Bytes transferred by the ${whole} in progress`, labels }, () => {
     return progress()?.bytes ?? 0;
   });
   return {

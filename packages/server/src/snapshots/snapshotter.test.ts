@@ -115,10 +115,10 @@ test('the snapshot that begins last is received: the sender of the one before it
   const first = snapshotter.receive(former.message, held(), take);
   await isHeld.promise;
   const second = snapshotter.receive(later.message, later.chunks, take);
-  await expect(snapshotter.receive(former.message, held(), take)).rejects.toThrow('a later leader');
+  await expect(snapshotter.receive(former.message, held(), take)).rejects.toThrow('a newer leader');
   goesOn.resolve();
-  await expect(first).rejects.toThrow('another snapshot began');
+  await expect(first).rejects.toThrow('superseded by another snapshot');
   await second;
   expect(await snapshotter.receivedIndex()).toBe(6);
-  await expect(snapshotter.receive(later.message, held(), take)).rejects.toThrow('being put in place');
+  await expect(snapshotter.receive(later.message, held(), take)).rejects.toThrow('being installed');
 });

@@ -98,7 +98,7 @@ export class Snapshotter {
     crash.hit('snapshotBeforeCreate');
     const view = verifiedView(await backend.openView('member'), this.#options);
     const { index, term, confState } = readConsistentIndex(view);
-    invariant(index >= (message.snapshot?.metadata?.index ?? 0), 'state behind the log it is sent for', { index });
+    invariant(index >= (message.snapshot?.metadata?.index ?? 0), 'the snapshot is older than the index that Raft requested', { index });
     const header = Header.create({
       format: formatVersion,
       clusterId,
@@ -136,11 +136,11 @@ export class Snapshotter {
   async #begin(term: number): Promise<Reception> {
     while (this.#phase.at === 'receiving') {
       const { reception } = this.#phase;
-      if (reception.term > term) throw new Error('a later leader is sending a snapshot');
-      await reception.end('another snapshot began');
+      if (reception.term > term) throw new Error('a newer leader is sending a snapshot');
+      await reception.end('superseded by another snapshot');
     }
-    if (this.#phase.at === 'offered') throw new Error('a received snapshot is being put in place');
-    if (this.#phase.at === 'stopped') throw new Error('the member stops');
+    if (this.#phase.at === 'offered') throw new Error('a received snapshot is being installed');
+    if (this.#phase.at === 'stopped') throw new Error('the member is stopping');
     const reception = new Reception(term);
     this.#phase = { at: 'receiving', reception };
     return reception;
@@ -151,7 +151,7 @@ export class Snapshotter {
    * left alone.
    */
   async stop(): Promise<void> {
-    while (this.#phase.at === 'receiving') await this.#phase.reception.end('the member stops');
+    while (this.#phase.at === 'receiving') await this.#phase.reception.end('the member is stopping');
     if (this.#phase.at === 'offered') await this.#phase.reception.over.promise;
     this.#phase = { at: 'stopped' };
   }
@@ -201,7 +201,7 @@ export class Snapshotter {
     const known = this.#phase.at === 'offered' ? this.#phase.reception.index : undefined;
     crash.hit('snapshotBeforeSwap');
     const received = await this.receivedIndex();
-    invariant(received === index, 'the received state is not the one that was accepted', { received, index });
+    invariant(received === index, 'the received snapshot is not the one that Raft accepted', { received, index });
     await backends.replace(nextStoreName, storeName);
     const live = await backends.open(storeName);
     live.remove(buckets.meta, completeKey);
@@ -302,9 +302,9 @@ class StoreSink {
   onHeader(header: Header): void {
     if (header.format !== formatVersion) throw new Error(`unknown snapshot format ${header.format}`);
     const { clusterId, metadata } = this.#options;
-    if (header.clusterId !== clusterId) throw new Error('snapshot of another cluster');
+    if (header.clusterId !== clusterId) throw new Error('the snapshot belongs to another cluster');
     if (header.index !== metadata.index || header.term !== metadata.term) {
-      throw new Error('snapshot is of another index than its message says');
+      throw new Error('the snapshot header does not match the index and term of its Raft message');
     }
   }
 
@@ -328,7 +328,7 @@ class StoreSink {
     const { metadata } = this.#options;
     const { index, term } = readConsistentIndex(this.#store);
     if (index !== metadata.index || term !== metadata.term) {
-      throw new Error('snapshot contradicts its own consistent index');
+      throw new Error('the consistent index in the snapshot does not match its header');
     }
     this.index?.end();
   }

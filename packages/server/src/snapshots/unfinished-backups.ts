@@ -11,7 +11,7 @@ export interface UnfinishedBackupsOptions {
 
 /** It is told for so many milliseconds. */
 const toldMs = 600_000;
-const message = 'a backup was not finished';
+const message = 'a backup did not complete';
 
 export class UnfinishedBackups {
   readonly #options: UnfinishedBackupsOptions;

@@ -220,7 +220,7 @@ async function mustRebuild({ rebuildStore: when }: MemberConfig, { disk }: Runti
     await mustBeOfKnownFormat(file).finally(() => file.close());
   }
   if (when === 'damaged') return true;
-  throw new CorruptionError('backend', `the store was found damaged: ${rebuildAdvice}`, { note: damageNote });
+  throw new CorruptionError('backend', `the store is marked as corrupt: ${rebuildAdvice}`, { note: damageNote });
 }
 
 /** Those who have the state may be found like the cluster was. */
@@ -366,11 +366,11 @@ function checkFit(at: { appliedIndex: number; lastIndex: number; logStart: numbe
   if (at.appliedIndex > at.lastIndex) {
     throw new CorruptionError(
       'wal',
-      'the store is ahead of the write-ahead log: committed entries are missing from it',
+      'the store is ahead of the write-ahead log: the log is missing committed entries',
       at,
     );
   }
   if (at.appliedIndex < at.logStart) {
-    throw new CorruptionError('backend', 'the store is behind the beginning of the write-ahead log', at);
+    throw new CorruptionError('backend', 'the store is older than the first entry of the write-ahead log', at);
   }
 }

@@ -37,7 +37,7 @@ export async function forceNewCluster(
   const lastIndex = entries.at(-1)?.index ?? appliedIndex;
   const changes = changesToBeAlone(options);
   const others = changes.map(({ nodeId }) => nodeId).filter((id) => id !== memberId);
-  logger.warn('forcing a new cluster of this member alone', {
+  logger.warn('forcing a new single-member cluster', {
     member: formatId(memberId),
     removes: others.map(formatId).join(' '),
     last: lastIndex,

@@ -56,7 +56,7 @@ describe('a member that joins', () => {
     [
       'those that answer are of two clusters',
       { 'http://a:1': info(), 'http://b:1': info({ clusterId: 8n }) },
-      /^http:\/\/a:1 is of cluster 7, http:\/\/b:1 of 8: --initial-cluster names members of different clusters/,
+      /^http:\/\/a:1 belongs to cluster 7 and http:\/\/b:1 to 8: --initial-cluster names members of different clusters/,
     ],
     [
       'there are fewer members than it was told',
@@ -91,7 +91,7 @@ describe('a member that founds its cluster', () => {
 
   test('a member that founds its cluster may not when its flags mean another cluster, or the cluster knows it or has dismissed it', async () => {
     await expect(found({ 'http://b:1': info({ clusterId: 8n }) })).rejects.toThrow(
-      /^cluster ID mismatch: http:\/\/b:1 is of cluster 8, the flags of this member describe cluster 7/,
+      /^cluster ID mismatch: http:\/\/b:1 belongs to cluster 8, but the flags of this member describe cluster 7/,
     );
     const known = info({ members: [peer(3n, 'c', { incarnation: 5n })] });
     await expect(found({ 'http://a:1': known })).rejects.toThrow('already been bootstrapped');
@@ -107,7 +107,7 @@ test('a member with data is refused when its flags name another cluster, and nob
   await restart({ 'http://a:1': info() });
   await restart({ 'http://a:1': info({ clusterId: 8n }), 'http://b:1': info() });
   await expect(restart({ 'http://a:1': info({ clusterId: 8n }) })).rejects.toThrow(
-    /the data directory is of member 3 of cluster 7, http:\/\/a:1 is of cluster 8; give this member its own --data-dir.*imported from etcd/,
+    /the data directory belongs to member 3 of cluster 7, but http:\/\/a:1 belongs to cluster 8; give this member its own --data-dir.*imported from etcd/,
   );
 });
 

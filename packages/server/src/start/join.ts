@@ -47,7 +47,7 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
   const stranger = answers.find(({ info }) => info.clusterId !== newest.info.clusterId);
   if (stranger !== undefined) {
     throw new StartError(
-      `${newest.url} is of cluster ${formatId(newest.info.clusterId)}, ${stranger.url} of ` +
+      `${newest.url} belongs to cluster ${formatId(newest.info.clusterId)} and ${stranger.url} to ` +
         `${formatId(stranger.info.clusterId)}: ${names.initialCluster} names members of different clusters`,
     );
   }
@@ -55,7 +55,7 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
   const { version } = runtime.release ?? release;
   if (!isAtLeast(version, neededVersion)) {
     throw new StartError(
-      `the cluster needs ${names.program} ${neededVersion} or later, this is ${version}: install it here`,
+      `the cluster needs ${names.program} ${neededVersion} or later, but this is ${version}: upgrade this member`,
     );
   }
   validate(config.initialCluster, newest.info, names);
@@ -93,9 +93,9 @@ export async function checkOthersBeforeRestart(config: MemberConfig, runtime: Ru
   const stranger = answers.find(({ info }) => info.clusterId !== own.clusterId);
   if (stranger === undefined || answers.some(({ info }) => info.clusterId === own.clusterId)) return;
   throw new StartError(
-    `cluster ID mismatch: the data directory is of member ${formatId(own.memberId)} of cluster ${formatId(own.clusterId)}, ` +
-      `${stranger.url} is of cluster ${formatId(stranger.info.clusterId)}; give this member its own ${names.dataDir}, or the ` +
-      `${names.initialCluster} of its cluster. If both were imported from etcd, their logs had different ends: import all members at once`,
+    `cluster ID mismatch: the data directory belongs to member ${formatId(own.memberId)} of cluster ${formatId(own.clusterId)}, ` +
+      `but ${stranger.url} belongs to cluster ${formatId(stranger.info.clusterId)}; give this member its own ${names.dataDir}, or the ` +
+      `${names.initialCluster} of its cluster. If both were imported from etcd, their logs ended at different entries: import all members together`,
   );
 }
 
@@ -147,7 +147,7 @@ async function askAt(urls: readonly string[], runtime: Runtime, reasons: string[
       (error: unknown) => {
         const reason = error instanceof Error ? error.message : String(error);
         reasons.push(`${url}: ${reason}`);
-        runtime.logger.debug('could not get the cluster information from a member', { url, reason });
+        runtime.logger.debug('failed to fetch cluster information from a member', { url, reason });
         return undefined;
       },
     );
@@ -157,8 +157,8 @@ async function askAt(urls: readonly string[], runtime: Runtime, reasons: string[
 
 function otherCluster(url: string, theirs: ClusterId, ours: ClusterId, names: SettingNames): StartError {
   return new StartError(
-    `cluster ID mismatch: ${url} is of cluster ${formatId(theirs)}, the ${names.settings} of this member describe cluster ${formatId(ours)}. ` +
-      `${names.initialCluster} and ${names.initialClusterToken} must be the same on all founding members; a member that joins a running ` +
+    `cluster ID mismatch: ${url} belongs to cluster ${formatId(theirs)}, but the ${names.settings} of this member describe cluster ${formatId(ours)}. ` +
+      `${names.initialCluster} and ${names.initialClusterToken} must be the same on all initial members; a member that joins a running ` +
       `cluster is added with ${names.memberAdd} and started with ${names.existingState}`,
   );
 }

@@ -62,7 +62,7 @@ export async function rebuildStore(parts: RebuildParts): Promise<void> {
   const urls = config.initialCluster.filter(({ name }) => name !== config.name).flatMap(({ peerUrls }) => peerUrls);
   if (urls.length === 0) {
     if (recovery.snapshot !== undefined) throw nobodyToAsk();
-    logger.warn('moving the damaged store aside; it will be rebuilt from the log', { movedTo: damagedStoreName });
+    logger.warn('moving the corrupt store aside; it will be rebuilt from the log', { movedTo: damagedStoreName });
     await writeCorruptionMarker(disk, noteText);
     await moveAside(runtime);
     await removeCorruptionMarker(disk);
@@ -87,7 +87,7 @@ async function moveAside({ backends }: Runtime): Promise<void> {
 
 function nobodyToAsk(): StartError {
   return new StartError(
-    '--rebuild-store: --initial-cluster names no other member to copy the state from; add running members, or restore a backup',
+    '--rebuild-store: --initial-cluster names no other member to copy a snapshot from; add running members, or restore a backup',
   );
 }
 
@@ -152,7 +152,7 @@ class Search {
     return peers.fetchInfo(url, answerLimitMs).then(
       (info) => ({ url, info }),
       (error: unknown) => {
-        logger.debug('a member does not answer', { url, reason: String(error) });
+        logger.debug('failed to fetch cluster information from a member', { url, reason: String(error) });
         return undefined;
       },
     );
@@ -164,13 +164,13 @@ class Search {
     try {
       const { message, chunks } = await runtime.peers.fetchState(url, { own, peer: info.memberId });
       const metadata = message.snapshot?.metadata;
-      if (metadata === undefined || metadata.index < this.#floor) throw new Error('its state is too old');
+      if (metadata === undefined || metadata.index < this.#floor) throw new Error('its snapshot is too old');
       await this.#snapshotter.receive(message, chunks, () => Promise.resolve(true));
       return metadata;
     } catch (error) {
       // The own disk said no. What is wrong with the other's stream is the other's matter.
       if (error instanceof FatalError && !(error instanceof CorruptionError)) throw error;
-      runtime.logger.warn('could not copy the state of a member', {
+      runtime.logger.warn('failed to copy a snapshot from a member', {
         from: formatId(info.memberId),
         url,
         reason: String(error),
@@ -181,8 +181,8 @@ class Search {
 
   #nobody(): StartError {
     return new StartError(
-      `--rebuild-store: no member at ${[...this.#urls].join(', ')} gave a state at or beyond index ${this.#floor}; start a ` +
-        'majority of the others first, or add running members to --initial-cluster. The store was not changed',
+      `--rebuild-store: no member at ${[...this.#urls].join(', ')} provided a snapshot at index ${this.#floor} or later; start a ` +
+        'quorum of the other members first, or add running members to --initial-cluster. The store was not changed',
     );
   }
 }
