@@ -1,12 +1,10 @@
 #!/usr/bin/env node
 /**
- * Nanoseconds per operation of the codecs on the hot path, beside protobufjs for scale. Needs a
- * build.
+ * Measures nanoseconds per operation for the hot-path codecs, with protobufjs as a baseline. Prints
+ * the fastest and the median of nine rounds. Requires a build.
  *
- *   node packages/proto/scripts/bench.mjs            every case, each in a process of its own
- *   node packages/proto/scripts/bench.mjs <name>     one case in this process
- *
- * Prints the fastest and the median of nine rounds.
+ * Usage: `node packages/proto/scripts/bench.mjs [name]`. Without a name, it runs every case in a
+ * separate process.
  */
 import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -103,7 +101,7 @@ const nanosecondsPerSecond = 1e9;
 const kept = [];
 
 /**
- * Nanoseconds per call over `count` calls. Results are kept alive for a while, as real ones are.
+ * Returns nanoseconds per call over `count` calls. Results are retained briefly, as in production.
  */
 function round(operation, count) {
   const started = process.hrtime();

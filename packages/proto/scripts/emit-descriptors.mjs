@@ -1,12 +1,12 @@
 /**
- * The template of descriptors.ts: the .proto files as FileDescriptorProto messages, which is what
- * gRPC reflection answers with.
+ * Generates descriptors.ts: the .proto files as FileDescriptorProto messages, for gRPC server
+ * reflection.
  */
 import protobuf from 'protobufjs';
 import descriptor from 'protobufjs/ext/descriptor.js';
 import { header } from './emit-messages.mjs';
 
-/** The text of descriptors.ts, with the files in order: imports come before importers. */
+/** Returns the source of descriptors.ts. `files` must be in dependency order. */
 export function emitDescriptors(files) {
   const entries = files.flatMap((file) => {
     const bytes = descriptor.FileDescriptorProto.encode(describeFile(file)).finish();
@@ -21,7 +21,7 @@ export function emitDescriptors(files) {
     ];
   });
   return [
-    header('the .proto files that clients may know'),
+    header('the public .proto files'),
     "import type { FileDescriptor } from '../services.ts';",
     '',
     '/** Imports come before importers. */',
@@ -45,7 +45,7 @@ function describeFile({ proto, imports, namespace }) {
   };
 }
 
-/** protobufjs names types as the file does; others need the full name to find them. */
+/** Describes a type with fully qualified field types, because protobufjs emits relative names. */
 function describeType(type) {
   const described = type.toDescriptor('proto3');
   for (const [i, field] of type.fieldsArray.entries()) {

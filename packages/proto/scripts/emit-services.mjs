@@ -1,12 +1,11 @@
-/** The template of services.ts: an interface and a table per service. */
+/** Generates services.ts: a typed method table for each service. */
 import protobuf from 'protobufjs';
 import { header } from './emit-messages.mjs';
 import { fullName, packageFile, typeName } from './field.mjs';
 
 /**
- * The text of services.ts: an interface and a table per service. `facts` has what follows from a
- * method (`MethodFacts`) and its paths in the JSON gateway, by its full name. Every method of a
- * public service of ours must be there.
+ * Returns the source of services.ts. `facts` maps each full method name to its metadata and JSON
+ * gateway paths. It must list every method of the etcd API.
  */
 export function emitServices(files, facts) {
   const imports = new Map();
@@ -23,10 +22,10 @@ export function emitServices(files, facts) {
   return [lines.join('\n'), '', parts.join('\n\n'), ''].join('\n');
 }
 
-/** Of methods that only members and tools call; `http` are the paths in the JSON gateway. */
+/** Default metadata for peer and standard gRPC methods. `http` lists the JSON gateway paths. */
 const inner = { effect: 'write', mayCall: 'byRequest', namesKeys: false, learnerServes: 'none', http: [] };
 const innerPackages = ['peerpb', 'grpc'];
-/** What each row must say. */
+/** Fields required for every method. */
 const factNames = Object.keys(inner);
 
 function emitService(service, { files, imports, facts }) {
@@ -41,9 +40,9 @@ function emitService(service, { files, imports, facts }) {
     const isInner = innerPackages.includes(name.split('.')[0]);
     const row = facts[name] ?? (isInner ? inner : {});
     const missing = factNames.filter((fact) => row[fact] === undefined);
-    // Only a stream may have no path.
+    // Only streaming methods may omit a gateway path.
     if (!isInner && !method.responseStream && row.http?.length === 0) missing.push('http');
-    if (missing.length > 0) throw new Error(`proto/methods.json does not say of ${name}: ${missing.join(', ')}`);
+    if (missing.length > 0) throw new Error(`proto/methods.json is missing fields for ${name}: ${missing.join(', ')}`);
     return {
       ...row,
       name: method.name,

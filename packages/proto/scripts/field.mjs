@@ -1,12 +1,12 @@
 /**
- * A field of a .proto definition as the templates see it: its names, how it is held in TypeScript,
- * how its values are read, written and sized. Which 64-bit fields are exact is decided here.
+ * Describes a protobuf field for the templates: its names, its TypeScript type, and how to read,
+ * write and size it. Also decides which 64-bit fields are bigints.
  */
 import protobuf from 'protobufjs';
 
 /**
- * 64-bit fields that are identities and must be exact; all other 64-bit fields are numbers, clamped
- * when decoded.
+ * 64-bit id fields, which are decoded exactly as bigints. All other 64-bit fields are clamped to
+ * safe integers.
  */
 const idFields = new Set([
   'cluster_id',
@@ -30,50 +30,49 @@ const idFields = new Set([
   'id',
   'proposer',
 ]);
-/** Called id, but counters of our own that stay small. */
+/** Fields named `id` that hold small counters and are decoded as numbers. */
 const notIds = new Set(['internalpb.RequestHeader.id', 'raftpb.ConfChange.id']);
-/** Ids that may be negative: -1 says "no watcher". The others are 64 plain bits. */
+/** Ids that can be negative: -1 means "no watcher". All other ids are unsigned. */
 const signedIds = new Set(['watch_id']);
 
-/** Texts that are the same in message after message, and no secrets. */
+/** Non-secret string fields whose value usually repeats in consecutive messages. */
 const repeatedNames = new Set(['internalpb.RequestHeader.username']);
 
 const scalarKinds = new Set(['bool', 'bytes', 'int32', 'int64', 'string', 'uint32', 'uint64']);
 const packable = new Set(['bool', 'enum', 'int32', 'int64', 'uint32', 'uint64']);
 
-/** Name of a type in TypeScript: nested ones carry their parent's name before their own. */
+/** Returns the TypeScript name of a type. Nested types are prefixed with their parent's name. */
 export function typeName(item) {
   return item.parent instanceof protobuf.Type ? typeName(item.parent) + item.name : item.name;
 }
 
-/** `range_end` → rangeEnd, `ID` → id; anything else stays. */
+/** Returns the TypeScript property name: `range_end` becomes `rangeEnd`, and `ID` becomes `id`. */
 function propertyName(name) {
   return name === name.toUpperCase() ? name.toLowerCase() : jsonName(name);
 }
 
-/** The name proto3 JSON gives: underscores go, the letter behind one becomes a capital. */
+/** Returns the proto3 JSON name, which is the field name in lower camel case. */
 function jsonName(name) {
   return name.replace(/_(.)/g, (_, letter) => letter.toUpperCase());
 }
 
-/** Full protobuf name without the leading dot. */
+/** Returns the fully qualified protobuf name without the leading dot. */
 export function fullName(item) {
   return item.fullName.slice(1);
 }
 
-/** Name of the generated file a type lives in. */
+/** Returns the name of the generated file that contains a type. */
 export function packageFile(item, files) {
   return files.find(({ namespace }) => item.fullName.startsWith(`${namespace.fullName}.`)).out;
 }
 
 /**
- * Everything the templates need to know of a field; throws for kinds that do not occur and are not
- * supported.
+ * Returns the description of a field that the templates use. Throws for unsupported field types.
  */
 export function describe(field, context) {
   if (field.map) throw new Error(`cannot generate ${field.fullName}: maps are not supported`);
   if (field.options?.proto3_optional) {
-    throw new Error(`cannot generate ${field.fullName}: put a field that may be absent into a oneof of its own`);
+    throw new Error(`cannot generate ${field.fullName}: use a single-field oneof instead of optional`);
   }
   const resolved = field.resolvedType;
   const kind = resolved instanceof protobuf.Enum ? 'enum' : resolved instanceof protobuf.Type ? 'message' : field.type;
@@ -103,7 +102,7 @@ export function describe(field, context) {
   return info;
 }
 
-/** How values of a kind are read, written, sized, and what stands for "not set". */
+/** Returns the default value of a scalar field and the code that reads, writes and sizes it. */
 export function scalar(field, context) {
   const wire = (name) => {
     context.use('../wire.ts', name);
@@ -122,7 +121,7 @@ export function scalar(field, context) {
     case 'bytes':
       return {
         type: 'Buffer',
-        // A list of them has no such default, and may be all there is in a file.
+        // Imported lazily: a file with only repeated bytes fields does not use this default.
         get zero() {
           return wire('emptyBytes');
         },

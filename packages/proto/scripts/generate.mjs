@@ -1,8 +1,8 @@
 #!/usr/bin/env node
 /**
- * Writes packages/proto/src/gen from proto/*.proto and proto/methods.json when it is loaded: the
- * build and the runner of tests begin with it. protobufjs parses; the templates are in the files
- * emit-*.mjs. A file that stays the same is not touched, or everything would be built again.
+ * Generates packages/proto/src/gen from proto/*.proto and proto/methods.json. The build and the
+ * test runner both import this script first. protobufjs parses the files, and emit-*.mjs hold the
+ * templates. Unchanged files are not rewritten, which keeps builds incremental.
  */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -12,7 +12,7 @@ import { emitDescriptors } from './emit-descriptors.mjs';
 import { emitMessages } from './emit-messages.mjs';
 import { emitServices } from './emit-services.mjs';
 
-// Imports come before importers. `out` is the file in src/gen, which holds one protobuf package.
+// Sources in dependency order. `out` names the file in src/gen, one per protobuf package.
 const sources = [
   { proto: 'kv.proto', out: 'mvccpb', isForClients: true },
   { proto: 'auth.proto', out: 'authpb', isForClients: true },
@@ -32,7 +32,7 @@ const here = dirname(fileURLToPath(import.meta.url));
 const protoDirectory = join(here, '../../../proto');
 const outDirectory = join(here, '../src/gen');
 
-/** Path to text of every generated file. */
+/** Returns the contents of all generated files by path. */
 function generate() {
   const facts = JSON.parse(readFileSync(join(protoDirectory, 'methods.json'), 'utf8'));
   const root = new protobuf.Root();

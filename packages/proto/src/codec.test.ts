@@ -6,14 +6,14 @@ import type { Codec, FieldInfo } from './codec.ts';
 import * as proto from './index.ts';
 import { anyMessage, codecs, messageNames, reflection, toReflected } from './testing/reflection.ts';
 
-test('there is a codec for every message of the .proto files and no other', () => {
+test('generates exactly one codec for each message in the .proto files', () => {
   expect(codecs.map((codec) => codec.name)).toEqual(messageNames().sort());
 });
 
 describe.each(codecs)('$name', (codec) => {
   const type = reflection.lookupType(codec.name);
 
-  test('the fields of a codec are described as the .proto file declares them', () => {
+  test('codec field descriptions match the .proto declarations', () => {
     const described = codec.fields.map(({ name, number, repeated, oneof, kind, message }) => {
       return { name, number, repeated, oneof, type: message === undefined ? kind : message().name };
     });
@@ -27,7 +27,7 @@ describe.each(codecs)('$name', (codec) => {
     expect(described).toEqual(declared);
   });
 
-  test('the enum fields of a codec refer to the declared tables', () => {
+  test('enum fields refer to the declared enum tables', () => {
     const enums = (field: FieldInfo): unknown => field.enumeration?.();
     const declared = type.fieldsArray.map((field) =>
       field.resolvedType instanceof protobuf.Enum ? field.resolvedType.values : undefined,
@@ -35,7 +35,7 @@ describe.each(codecs)('$name', (codec) => {
     expect(codec.fields.map(enums)).toEqual(declared);
   });
 
-  test('a codec reads what protobufjs writes, and the other way round', () => {
+  test('codecs interoperate with protobufjs in both directions', () => {
     fc.assert(
       fc.property(anyMessage(codec), (message) => {
         const plain = toReflected(codec, message);
@@ -49,14 +49,14 @@ describe.each(codecs)('$name', (codec) => {
     );
   });
 
-  test('what create makes has all fields, at their defaults, and no bytes', () => {
+  test('create() sets every field to its default, which encodes to zero bytes', () => {
     const message = codec.create();
     expect(Object.keys(message)).toEqual(codec.fields.map((field) => field.property));
     expect(codec.encode(message)).toHaveLength(0);
     expect(codec.decode(Buffer.alloc(0))).toStrictEqual(message);
   });
 
-  test('create of a codec keeps what it is given', () => {
+  test('create() keeps the given field values', () => {
     fc.assert(
       fc.property(anyMessage(codec), (message) => {
         expect(codec.create(message)).toStrictEqual(message);
@@ -65,14 +65,14 @@ describe.each(codecs)('$name', (codec) => {
     );
   });
 
-  test('two encodings one after another decode as the merge protobufjs makes of them', () => {
+  test('concatenated encodings are merged as protobufjs merges them', () => {
     fc.assert(
       fc.property(anyMessage(codec, 2), anyMessage(codec, 2), (first, second) => {
         const both = Buffer.concat([codec.encode(first), codec.encode(second)]);
         const merged = toReflected(codec, codec.decode(both));
         expect(merged).toEqual(withoutDefaults(type, type.toObject(type.decode(both), { longs: String })));
       }),
-      // Oneofs have more ways to meet.
+      // Oneof fields have additional merge rules.
       { numRuns: codec.fields.some((field) => field.oneof !== undefined) ? randomRuns(150) : 20 },
     );
   });
@@ -95,11 +95,11 @@ test.each([
   { codec: proto.LeaseCheckpoint, name: 'remaining_TTL', json: 'remainingTTL', property: 'remainingTTL' },
   { codec: proto.AlarmMember, name: 'memberID', json: 'memberID', property: 'memberID' },
   { codec: proto.StatusResponse, name: 'dbSizeInUse', json: 'dbSizeInUse', property: 'dbSizeInUse' },
-])('$codec.name calls $name $property, and $json in JSON', ({ codec, name, json, property }) => {
+])('$codec.name maps $name to property $property and JSON name $json', ({ codec, name, json, property }) => {
   expect(codec.fields.find((field) => field.name === name)).toMatchObject({ json, property });
 });
 
-test('identities are held exactly, everything else that counts as a number', () => {
+test('decodes id fields as bigints and other 64-bit fields as numbers', () => {
   const held = (codec: Codec<unknown>): string[] =>
     codec.fields.filter((field) => field.bigint !== undefined).map((field) => `${field.property} ${field.bigint}`);
   expect(held(proto.ResponseHeader)).toEqual(['clusterId unsigned', 'memberId unsigned']);
@@ -117,7 +117,7 @@ test('identities are held exactly, everything else that counts as a number', () 
   expect(held(proto.ConfChange)).toEqual(['nodeId unsigned']);
 });
 
-test('the empty message costs no bytes when nested', () => {
+test('an empty nested message has a zero-length payload', () => {
   const request = proto.WatchRequest.create({ progressRequest: proto.WatchProgressRequest.create() });
   expect(proto.WatchRequest.encode(request)).toEqual(Buffer.from([0x1a, 0x00]));
 });

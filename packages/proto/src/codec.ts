@@ -1,78 +1,68 @@
 /**
- * The interface of the codecs that `npm run gen` writes from the `.proto` files into
- * `packages/proto/src/gen`. Every message of the .proto files is one interface and one object of
- * type Codec under the same name; the objects are straight-line code over Reader and Writer, and
- * carry a description of their fields so that printers (JSON, tables) need no reflection
- * library.
+ * The interface of the codecs that `npm run gen` generates in `packages/proto/src/gen`. Each
+ * protobuf message becomes an interface and a Codec object of the same name. Codecs include field
+ * descriptions, so JSON and table printers need no reflection library.
  */
 import type { Reader } from './reader.ts';
 import type { Writer } from './writer.ts';
 
 /**
- * The protobuf types in use. Others (floats, fixed, maps, groups) do not occur and the generator
- * refuses them.
+ * Supported protobuf field types. The generator rejects floats, fixed-width integers, maps and
+ * groups.
  */
 export type FieldKind = 'bool' | 'bytes' | 'enum' | 'int32' | 'int64' | 'message' | 'string' | 'uint32' | 'uint64';
 
-/** Names to numbers, as `AlarmType`. Numbers outside the table pass through codecs unchanged. */
+/** Maps enum names to numbers. Codecs pass unknown numbers through unchanged. */
 export type EnumTable = Readonly<Record<string, number>>;
 
-/** One field of a message, for code that walks over messages it does not know. */
+/** Describes a message field, for code that handles messages generically. */
 export interface FieldInfo {
-  /** As in the .proto file: `range_end`. */
+  /** Name in the .proto file, such as `range_end`. */
   readonly name: string;
-  /** As in proto3 JSON: `rangeEnd`. */
+  /** Name in proto3 JSON, such as `rangeEnd`. */
   readonly json: string;
-  /**
-   * As in the TypeScript interface: `rangeEnd`; differs from `json` for `ID` (`id`) and `TTL`
-   * (`ttl`).
-   */
+  /** TypeScript property name. Equals `json`, except for `ID` (`id`) and `TTL` (`ttl`). */
   readonly property: string;
   readonly number: number;
   readonly kind: FieldKind;
   readonly repeated: boolean;
-  /**
-   * Name of the oneof it belongs to; such a field is undefined when not set, even when its type is
-   * a number.
-   */
+  /** Name of the enclosing oneof. Oneof fields are undefined when unset, even numeric ones. */
   readonly oneof?: string;
   /**
-   * How a 64-bit field is held: absent means as a number clamped to ±(2^53−1), otherwise as an
-   * exact bigint. 'unsigned' on an int64 (leases) means that the bigint is the value modulo 2^64;
-   * its JSON form is still signed.
+   * Set if a 64-bit field is decoded as a bigint instead of a number clamped to ±(2^53−1). An
+   * 'unsigned' int64 (a lease id) holds the value modulo 2^64, but is still signed in JSON.
    */
   readonly bigint?: 'signed' | 'unsigned';
-  /** The codec of a message field. A function because messages may contain themselves. */
+  /** Returns the codec of a message field. It is a function because messages can be recursive. */
   readonly message?: () => Codec<unknown>;
-  /** The table of an enum field. */
+  /** Returns the table of an enum field. */
   readonly enumeration?: () => EnumTable;
 }
 
 /** Encoder, decoder and description of one message type. Methods do not use `this`. */
 export interface Codec<T> {
-  /** Full protobuf name: `etcdserverpb.PutRequest`. */
+  /** Fully qualified protobuf name, such as `etcdserverpb.PutRequest`. */
   readonly name: string;
-  /** In order of declaration. */
+  /** Fields in declaration order. */
   readonly fields: readonly FieldInfo[];
-  /**
-   * A message with all fields present, the ones not given in `init` at their defaults; shallow,
-   * keeps what it is given.
-   */
+  /** Creates a message from `init`, with defaults for missing fields. Values are not copied. */
   create(init?: Partial<T>): T;
-  /** The exact number of bytes {@link write} will produce. */
+  /** Returns the exact number of bytes that {@link write} produces. */
   size(message: T): number;
   /**
    * Appends the encoding to `writer`, which has at least {@link size} bytes left. No length prefix.
    */
   write(message: T, writer: Writer): void;
-  /** One freshly allocated buffer that belongs to the caller. */
+  /** Encodes a message into a new buffer owned by the caller. */
   encode(message: T): Buffer;
   /**
-   * Reads fields until `end`, an offset into the reader's buffer. With `into`, continues that
-   * message, as protobuf merges a repeated occurrence: scalars are replaced, lists grow, messages
-   * merge. Throws DecodeError.
+   * Reads fields up to offset `end` of the reader's buffer. If `into` is given, merges into it by
+   * the protobuf rules: scalars are replaced, lists are appended to, and messages are merged.
+   * Throws DecodeError.
    */
   read(reader: Reader, end: number, into?: T): T;
-  /** Reads a whole message. Byte fields are views of `bytes`. Throws DecodeError when malformed. */
+  /**
+   * Decodes a message. Bytes fields are views of `bytes`. Throws DecodeError if it is malformed.
+   */
   decode(bytes: Buffer): T;
 }

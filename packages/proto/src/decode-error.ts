@@ -1,11 +1,11 @@
-/** The error of bytes that are no protobuf message. */
+/** The error for malformed protobuf input. */
 
 /**
- * Bytes that are not a protobuf message of the expected type. Says what is wrong and where, never
- * what was sent.
+ * Thrown when input is not a valid protobuf message of the expected type. The message gives the
+ * reason and offset, but never includes the input.
  */
 export class DecodeError extends Error {
-  /** Offset in the decoded buffer. */
+  /** Offset of the error in the input. */
   readonly offset: number;
 
   constructor(reason: string, offset: number) {

@@ -10,7 +10,7 @@ import {
   watchCancelReasons,
 } from './index.ts';
 
-/** etcd's errors: gRPC status and text, as its clients compare them. */
+/** etcd's gRPC statuses and error messages, which its clients compare exactly. */
 const expected: readonly (readonly [KvErrorCode, number, string])[] = [
   ['emptyKey', 3, 'etcdserver: key is not provided'],
   ['keyNotFound', 3, 'etcdserver: key not found'],
@@ -89,12 +89,12 @@ const expected: readonly (readonly [KvErrorCode, number, string])[] = [
 ];
 
 describe('the error table', () => {
-  test('the error table holds every text of etcd with its status', () => {
+  test('contains every etcd error message with its status', () => {
     const ofEtcd = expected.map(([code, status, message]) => [code, { status, message }]);
     expect(kvErrors).toMatchObject(Object.fromEntries(ofEtcd));
   });
 
-  test('every error is found again by its text', () => {
+  test('maps every error message back to its code', () => {
     for (const [code, spec] of Object.entries(kvErrors) as [KvErrorCode, KvErrorSpec][]) {
       const error = new KvError(code);
       expect(error).toMatchObject({ name: 'KvError', code, ...spec });
@@ -102,13 +102,13 @@ describe('the error table', () => {
     }
   });
 
-  test('a text that is not from the table has no code', () => {
+  test('returns no code for an unknown error message', () => {
     expect(kvErrorCodeOf('etcdserver: something new')).toBeUndefined();
   });
 });
 
 describe('KvError', () => {
-  test('KvError is an Error without a stack, and leaves the stacks of others alone', () => {
+  test('KvError has no stack trace and does not affect those of other errors', () => {
     const error = new KvError('compacted');
     expect(error).toBeInstanceOf(Error);
     expect(error.stack).toBe('KvError: etcdserver: mvcc: required revision has been compacted');
@@ -121,7 +121,7 @@ describe('KvError', () => {
   });
 });
 
-test('a status prints as Go prints it, in the texts of cancelled watches', () => {
+test('formats a status as grpc-go does, for watch cancel reasons', () => {
   const { status, message } = kvErrors.permissionDenied;
   expect(formatRpcError(status, message)).toBe(
     'rpc error: code = PermissionDenied desc = etcdserver: permission denied',
@@ -131,7 +131,7 @@ test('a status prints as Go prints it, in the texts of cancelled watches', () =>
   expect(formatRpcError(99, 'x')).toBe('rpc error: code = Code(99) desc = x');
 });
 
-test('the reasons of a watch that never began', () => {
+test('uses the etcd cancel reasons for rejected watches', () => {
   expect(watchCancelReasons).toEqual({
     emptyRange: 'mvcc: watcher range is empty',
     duplicateId: 'mvcc: duplicate watch ID provided on the WatchStream',

@@ -1,18 +1,18 @@
 /**
- * All errors that clients get from a member: their codes, gRPC statuses and texts. Status and text
- * are wire contract: clients of etcd compare texts, so they are exact to the byte. Domain code
- * throws `new KvError('compacted')`; the server turns it into a status in one place; clients turn a
- * text back into a code with {@link kvErrorCodeOf}.
+ * The errors that a member returns to clients, with their codes, gRPC statuses and messages. etcd
+ * clients compare messages, so they must match etcd byte for byte. Domain code throws `new
+ * KvError('compacted')`, the server converts it to a status, and clients map the message back to a
+ * code with {@link kvErrorCodeOf}.
  *
- * Two answers differ from etcd's wire on purpose: tooManyRequests and notEnoughStarted leave etcd
- * as UNKNOWN because its map holds their client-side form, which carries no status; here they carry
- * the status etcd declares for them.
+ * Two statuses deliberately differ from etcd. It sends tooManyRequests and notEnoughStarted as
+ * UNKNOWN, because its error map holds their client-side form, which has no status. Here they have
+ * the status that etcd declares for them.
  */
 import { Status, type StatusCode } from './status.ts';
 
 /**
- * Texts by status. Reading this is reading the table in etcd's api/v3rpc/rpctypes, and the unmapped
- * texts below it. A refusal that etcd does not have is a line of its own, under a new text.
+ * Error messages by status. Mirrors etcd's api/v3rpc/rpctypes, followed by the errors that etcd
+ * does not map. An error that etcd lacks needs its own entry with a new message.
  */
 const texts = {
   INVALID_ARGUMENT: {
@@ -47,7 +47,7 @@ const texts = {
   NOT_FOUND: {
     leaseNotFound: 'etcdserver: requested lease not found',
     memberNotFound: 'etcdserver: member not found',
-    // The text of the gRPC health library.
+    // Same message as the gRPC health library.
     unknownHealthService: 'unknown service',
   },
   FAILED_PRECONDITION: {
@@ -80,7 +80,7 @@ const texts = {
     permissionDenied: 'etcdserver: permission denied',
   },
   UNAUTHENTICATED: {
-    // Also of a login that has expired: clients log in again.
+    // Also returned for an expired token, so that clients authenticate again.
     invalidAuthToken: 'etcdserver: invalid auth token',
   },
   CANCELLED: {
@@ -103,7 +103,7 @@ const texts = {
   DATA_LOSS: {
     corrupt: 'etcdserver: corrupt cluster',
   },
-  // Texts that reach clients of etcd without a status of their own.
+  // etcd sends these errors without a specific status.
   UNKNOWN: {
     requestCancelled: 'etcdserver: request cancelled',
     unknownMethod: 'etcdserver: unknown method',
@@ -123,30 +123,27 @@ type Texts = typeof texts;
 /** Short names of etcd's errors, such as `compacted`. */
 export type KvErrorCode = { [S in keyof Texts]: keyof Texts[S] }[keyof Texts];
 
-/** An error on the wire. */
+/** The gRPC status and message of an error. */
 export interface KvErrorSpec {
   readonly status: StatusCode;
   readonly message: string;
 }
 
-/** Code to status and exact text. */
+/** The status and exact message for each error code. */
 export const kvErrors: Readonly<Record<KvErrorCode, KvErrorSpec>> = buildTable();
 
 const codesByText: ReadonlyMap<string, KvErrorCode> = new Map(
   Object.entries(kvErrors).map(([code, spec]) => [spec.message, code as KvErrorCode]),
 );
 
-/**
- * The code behind a text that came from a server, whatever its status; undefined when it is none of
- * etcd's texts.
- */
+/** Returns the code for a server's error message, or undefined if it is not an etcd error. */
 export function kvErrorCodeOf(message: string): KvErrorCode | undefined {
   return codesByText.get(message);
 }
 
 /**
- * One of etcd's errors: the cluster refused a request, and `code` says why. Made without a stack,
- * because a member may answer thousands a second with it.
+ * An etcd error: the cluster rejected a request for the reason in `code`. It has no stack trace,
+ * because a member may create thousands per second.
  */
 export class KvError extends Error {
   readonly code: KvErrorCode;
@@ -164,10 +161,7 @@ export class KvError extends Error {
   }
 }
 
-/**
- * The texts a watch is cancelled with in its own response (`cancel_reason`), where they are not an
- * error's text.
- */
+/** Values of `cancel_reason` in watch responses that do not correspond to an error code. */
 export const watchCancelReasons = {
   emptyRange: 'mvcc: watcher range is empty',
   duplicateId: 'mvcc: duplicate watch ID provided on the WatchStream',

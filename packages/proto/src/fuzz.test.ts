@@ -37,7 +37,7 @@ function corrupted(
 
 const codecOf = (name: string): AnyCodec => codecs.find((codec) => codec.name === name)!;
 
-/** The result of `parse`; undefined when it throws one of `errors`. */
+/** Returns the result of `parse`, or undefined if it throws one of `errors`. */
 function attempt<T>(parse: () => T, ...errors: (new (...args: never[]) => Error)[]): T | undefined {
   try {
     return parse();

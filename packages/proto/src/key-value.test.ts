@@ -25,8 +25,8 @@ const anyKeyValue = anyMessage(codec) as unknown as fc.Arbitrary<KeyValue>;
 const tombstone = { key: 'k', createRevision: 0, modRevision: 9, version: 0, value: emptyBytes, lease: 0n };
 const fieldsOf = (kv: KeyValue): KeyValueFields => ({ ...kv, key: kv.key.toString('latin1') });
 
-describe('the encoded KeyValue', () => {
-  test('the encoded KeyValue is what the plain codec writes', () => {
+describe('encoded KeyValue', () => {
+  test('matches the output of the generated codec', () => {
     fc.assert(
       fc.property(anyKeyValue, (kv) => {
         expect(encodeKeyValue(fieldsOf(kv))).toEqual(KeyValue.encode(kv));
@@ -34,7 +34,7 @@ describe('the encoded KeyValue', () => {
     );
   });
 
-  test('the encoded KeyValue can be written behind something else', () => {
+  test('can be appended to other data', () => {
     fc.assert(
       fc.property(anyKeyValue, fc.nat(8), (kv, before) => {
         const writer = new Writer(before + sizeKeyValue(fieldsOf(kv)));
@@ -45,7 +45,7 @@ describe('the encoded KeyValue', () => {
     );
   });
 
-  test('the encoded KeyValue gives up each field without the others', () => {
+  test('allows reading each field individually', () => {
     fc.assert(
       fc.property(anyKeyValue, (kv) => {
         const bytes = KeyValue.encode(kv);
@@ -59,7 +59,7 @@ describe('the encoded KeyValue', () => {
     );
   });
 
-  test('the encoded KeyValue loses its value and nothing else for keys_only', () => {
+  test('drops only the value for keys_only', () => {
     fc.assert(
       fc.property(anyKeyValue, (kv) => {
         expect(keyValueWithoutValue(KeyValue.encode(kv))).toEqual(KeyValue.encode({ ...kv, value: emptyBytes }));
@@ -67,18 +67,18 @@ describe('the encoded KeyValue', () => {
     );
   });
 
-  test('the encoded KeyValue is handed back as it is when it has no value to lose', () => {
+  test('is returned unchanged for keys_only if it has no value', () => {
     const bytes = encodeKeyValue({ ...tombstone, createRevision: 2, version: 1, lease: 7n });
     expect(keyValueWithoutValue(bytes)).toBe(bytes);
   });
 
-  test('the encoded KeyValue of a tombstone holds key and revision', () => {
+  test('contains only the key and revision for a tombstone', () => {
     const bytes = encodeKeyValue(tombstone);
     expect(KeyValue.decode(bytes)).toEqual(KeyValue.create({ key: Buffer.from('k'), modRevision: 9 }));
   });
 });
 
-test('bytes that are no message are refused by every reader of a field that is not there', () => {
+test('field readers reject malformed input while searching for a field', () => {
   const broken = Buffer.from([0x0a, 0x05, 0x61]);
   for (const read of [readKeyValueKey, readKeyValueModRevision, readKeyValueValue, readKeyValueLease]) {
     expect(() => read(broken)).toThrow(DecodeError);

@@ -1,11 +1,10 @@
 /**
- * Encodes a KeyValue, and reads single fields of an encoded one. It is made once per put and then
- * is the record on disk, the fragment of a response and the payload of a watch event, so it has a
- * writer of its own and readers that pick single fields without decoding the rest.
+ * Encodes a KeyValue and reads individual fields without decoding the rest. Each put encodes one
+ * KeyValue, which is reused as the disk record, in responses and in watch events.
  *
- * The readers expect what {@link encodeKeyValue} and the plain codec write: fields in order of
- * their numbers, each once. They stop at the field they want and throw DecodeError on bytes that
- * are not a message at all.
+ * The readers expect the output of {@link encodeKeyValue} or the generated codec: each field at
+ * most once, in field number order. They stop at the requested field and throw DecodeError on
+ * malformed input.
  */
 import { Reader } from './reader.ts';
 import { sizeId, sizeNumber, writeId, writeNumber } from './splice-pieces.ts';
@@ -15,8 +14,8 @@ import { Writer } from './writer.ts';
 const tags = { key: 10, createRevision: 16, modRevision: 24, version: 32, value: 42, lease: 48 } as const;
 
 /**
- * A KeyValue whose key is a string of one byte per character, as keys are inside the process. A
- * tombstone has only key and modRevision; the rest is 0, emptyBytes and 0n.
+ * A KeyValue whose key is a latin1 string, the in-memory form of keys. A tombstone has only `key`
+ * and `modRevision`, and defaults in all other fields.
  */
 export interface KeyValueFields {
   readonly key: string;
@@ -27,7 +26,7 @@ export interface KeyValueFields {
   readonly lease: bigint;
 }
 
-/** The bytes of a KeyValue. */
+/** Encodes a KeyValue into a new buffer. */
 export function encodeKeyValue(kv: KeyValueFields): Buffer {
   const writer = new Writer(sizeKeyValue(kv));
   writeKeyValue(kv, writer);
@@ -35,8 +34,8 @@ export function encodeKeyValue(kv: KeyValueFields): Buffer {
 }
 
 /**
- * The number of bytes {@link writeKeyValue} writes: for records that have something before or
- * behind the KeyValue.
+ * Returns the number of bytes that {@link writeKeyValue} writes, for embedding it in a larger
+ * record.
  */
 export function sizeKeyValue(kv: KeyValueFields): number {
   const { key, createRevision, modRevision, version, value, lease } = kv;
@@ -63,7 +62,7 @@ export function writeKeyValue(kv: KeyValueFields, writer: Writer): void {
   writeId(writer, tags.lease, lease);
 }
 
-/** The key, one byte per character. */
+/** Returns the key as a latin1 string. */
 export function readKeyValueKey(bytes: Buffer): string {
   const reader = seek(bytes, tags.key);
   if (reader === undefined) return '';
@@ -71,34 +70,34 @@ export function readKeyValueKey(bytes: Buffer): string {
   return bytes.toString('latin1', reader.pos, end);
 }
 
-/** Revision of the put that created the key; 0 in a tombstone. */
+/** Returns the revision at which the key was created, or 0 for a tombstone. */
 export function readKeyValueCreateRevision(bytes: Buffer): number {
   return seek(bytes, tags.createRevision)?.int64() ?? 0;
 }
 
-/** Revision of the put or delete this record belongs to. */
+/** Returns the revision of the put or delete that wrote this record. */
 export function readKeyValueModRevision(bytes: Buffer): number {
   return seek(bytes, tags.modRevision)?.int64() ?? 0;
 }
 
-/** Puts since the key was created; 0 in a tombstone. */
+/** Returns the number of puts since the key was created, or 0 for a tombstone. */
 export function readKeyValueVersion(bytes: Buffer): number {
   return seek(bytes, tags.version)?.int64() ?? 0;
 }
 
-/** The value, as a view of `bytes`. */
+/** Returns the value as a view of `bytes`. */
 export function readKeyValueValue(bytes: Buffer): Buffer {
   return seek(bytes, tags.value)?.bytes() ?? emptyBytes;
 }
 
-/** The lease attached, as unsigned 64 bits; 0n for none. */
+/** Returns the unsigned id of the attached lease, or 0n if there is none. */
 export function readKeyValueLease(bytes: Buffer): bigint {
   return seek(bytes, tags.lease)?.biguint() ?? 0n;
 }
 
 /**
- * The same KeyValue without its value, as `keys_only` answers it; `bytes` itself when there is
- * none.
+ * Returns the KeyValue without its value, for `keys_only`. Returns `bytes` itself if it has no
+ * value.
  */
 export function keyValueWithoutValue(bytes: Buffer): Buffer {
   const reader = seek(bytes, tags.value);
@@ -112,8 +111,8 @@ export function keyValueWithoutValue(bytes: Buffer): Buffer {
 }
 
 /**
- * A reader at the value of the field with `wanted` as its tag, or undefined when the message has
- * none.
+ * Returns a reader positioned at the value of the field with tag `wanted`, or undefined if it is
+ * absent.
  */
 function seek(bytes: Buffer, wanted: number): Reader | undefined {
   const reader = new Reader(bytes);

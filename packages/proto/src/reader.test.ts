@@ -33,13 +33,13 @@ describe('varints', () => {
     ['-(2^53 - 1)', '81 80 80 80 80 80 80 f0 ff 01', -maxSafe, maxSafe],
     ['-2^53', '80 80 80 80 80 80 80 f0 ff 01', -maxSafe, maxSafe],
     ['2^32', '80 80 80 80 10', 2 ** 32, 2 ** 32],
-    ['1, written in ten bytes', '81 80 80 80 80 80 80 80 80 00', 1, 1],
-  ])('%s as a number is the nearest one in ±(2^53-1)', (_name, bytes, signed, unsigned) => {
+    ['1 encoded in ten bytes', '81 80 80 80 80 80 80 80 80 00', 1, 1],
+  ])('clamps %s to the nearest safe integer', (_name, bytes, signed, unsigned) => {
     expect(new Reader(hex(bytes)).int64()).toBe(signed);
     expect(new Reader(hex(bytes)).uint64()).toBe(unsigned);
   });
 
-  test('64 bits as a bigint are exact, signed and unsigned', () => {
+  test('decodes signed and unsigned 64-bit bigints exactly', () => {
     fc.assert(
       fc.property(fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), (value) => {
         const bytes = varint(value);
@@ -49,7 +49,7 @@ describe('varints', () => {
     );
   });
 
-  test('a bool is true when any of 64 bits is set', () => {
+  test('decodes a bool as true if any of its 64 bits is set', () => {
     expect(UserAddOptions.decode(hex('08 80 80 80 80 80 80 80 80 80 01')).noPassword).toBe(true);
     expect(UserAddOptions.decode(hex('08 80 00')).noPassword).toBe(false);
   });
@@ -62,16 +62,16 @@ describe('varints', () => {
   test.each([
     ['eleven bytes', '18 80 80 80 80 80 80 80 80 80 80 01'],
     ['more than 64 bits', '18 80 80 80 80 80 80 80 80 80 02'],
-    ['cut short', '18 80'],
-    ['cut short in its high half', '18 80 80 80 80 80'],
+    ['truncated', '18 80'],
+    ['truncated in its high half', '18 80 80 80 80 80'],
     ['missing', '18'],
-  ])('a varint of %s is refused', (_name, bytes) => {
+  ])('rejects an invalid varint: %s', (_name, bytes) => {
     expect(() => PutRequest.decode(hex(bytes))).toThrow(DecodeError);
   });
 });
 
 describe('fields', () => {
-  test('unknown fields of every wire type are skipped, groups with what is in them', () => {
+  test('skips unknown fields of every wire type, including groups and their contents', () => {
     const unknown =
       'f8 01 05' + // varint
       'f9 01 0102030405060708' + // 64 bits
@@ -83,14 +83,14 @@ describe('fields', () => {
     );
   });
 
-  test('a field of another wire type than declared is unknown, not an error', () => {
+  test('skips a field with the wrong wire type as unknown', () => {
     // key as a varint, lease as bytes, prev_kv as 32 bits
     expect(PutRequest.decode(hex('08 05 1a 02 0102 25 01020304 12 01 76'))).toEqual(
       PutRequest.create({ value: Buffer.from('v') }),
     );
   });
 
-  test('repeated numbers are read packed, unpacked and mixed', () => {
+  test('reads packed, unpacked and mixed repeated numbers', () => {
     expect(WatchCreateRequest.decode(hex('2a 02 00 01 28 01 2a 00 28 00')).filters).toEqual([0, 1, 1, 0]);
     expect(ConfState.decode(hex('08 01 0a 0b ff ff ff ff ff ff ff ff ff 01 02')).voters).toEqual([
       1n,
@@ -99,7 +99,7 @@ describe('fields', () => {
     ]);
   });
 
-  test('a scalar given twice keeps the last value, a message given twice is merged', () => {
+  test('keeps the last value of a duplicate scalar and merges duplicate messages', () => {
     expect(PutRequest.decode(hex('0a 01 61 0a 01 62')).key).toEqual(Buffer.from('b'));
     const request = RequestOp.decode(hex('12 03 0a 01 6b 12 03 12 01 76'));
     expect(request.requestPut).toEqual(PutRequest.create({ key: Buffer.from('k'), value: Buffer.from('v') }));
@@ -121,7 +121,7 @@ describe('fields', () => {
   });
 });
 
-describe('what is refused', () => {
+describe('rejects malformed input', () => {
   test.each([
     ['field number 0', '00 01'],
     ['field number 0 in two bytes', '82 00 00'],
@@ -131,37 +131,37 @@ describe('what is refused', () => {
     ['an unknown field longer than the message', 'fa 01 05 00'],
     ['a truncated unknown 64-bit field', 'f9 01 0102'],
     ['a truncated unknown 32-bit field', 'fd 01 0102'],
-    ['the end of a group that never began', '0c'],
-    ['a group that never ends', '0b 08 01'],
-    ['a group ended by another number', '0b 14'],
+    ['an end-group tag without a start', '0c'],
+    ['an unterminated group', '0b 08 01'],
+    ['an end-group tag with the wrong field number', '0b 14'],
     ['wire type 6', '0e'],
     ['wire type 7', '0f'],
   ])('%s', (_name, bytes) => {
     expect(() => PutRequest.decode(hex(bytes))).toThrow(DecodeError);
   });
 
-  test('a nested message that is longer than the one around it', () => {
-    // request_put claims 5 bytes inside a RequestOp of 4, inside a TxnRequest that has enough of
-    // them.
+  test('a nested message longer than its parent', () => {
+    // request_put claims 5 bytes inside a 4-byte RequestOp, but the outer TxnRequest is long
+    // enough.
     expect(() => TxnRequest.decode(hex('12 04 12 05 0a 01 6b 12 00'))).toThrow(DecodeError);
   });
 
-  test('a varint that runs over the end of its nested message', () => {
+  test('a varint that overruns its nested message', () => {
     expect(() => TxnRequest.decode(hex('12 04 12 02 18 80 01 00'))).toThrow(DecodeError);
   });
 
-  test('a packed list whose last number runs over its end', () => {
+  test('a packed list whose last element overruns it', () => {
     expect(() => ConfState.decode(hex('0a 01 80 01'))).toThrow(DecodeError);
   });
 
   test.each([
     ['a lone continuation byte', '80'],
-    ['an overlong form', 'c0 80'],
+    ['an overlong encoding', 'c0 80'],
     ['a surrogate', 'ed a0 80'],
-    ['a cut sequence', 'e2 82'],
+    ['a truncated sequence', 'e2 82'],
     ['a code point beyond U+10FFFF', 'f4 90 80 80'],
-    ['an invalid byte beside a real U+FFFD', 'ef bf bd ff'],
-  ])('a string that is not UTF-8: %s', (_name, bytes) => {
+    ['an invalid byte next to a literal U+FFFD', 'ef bf bd ff'],
+  ])('a string with invalid UTF-8: %s', (_name, bytes) => {
     const text = hex(bytes);
     const message = Buffer.concat([hex('12'), Buffer.from([text.length]), text]);
     const version = codecs.find((codec) => codec.name === 'etcdserverpb.DowngradeRequest')!;
@@ -169,7 +169,7 @@ describe('what is refused', () => {
     expect(() => version.decode(hex('12 03 ef bf bd'))).not.toThrow();
   });
 
-  test('the name of a user that is not UTF-8, or cut off, also when it begins like the one before it', () => {
+  test('an invalid or truncated username, even if it starts like the cached one', () => {
     const named = (username: string): Buffer => RequestHeader.encode(RequestHeader.create({ username }));
     for (const name of ['root', 'root', 'roo', '\u00e9', 'r'.repeat(200), 'root']) {
       expect(RequestHeader.decode(named(name)).username).toBe(name);
@@ -178,7 +178,7 @@ describe('what is refused', () => {
     }
   });
 
-  test('nesting beyond the limit is refused, in messages and in groups, but not at it', () => {
+  test('rejects messages and groups nested beyond the limit, and accepts them at the limit', () => {
     expect(() => Message.decode(nestedMessage(nestingMax))).not.toThrow();
     expect(() => Message.decode(nestedMessage(nestingMax + 1))).toThrow('nested too deeply');
     const groups = (depth: number): Buffer => Buffer.concat([Buffer.alloc(depth, 0x0b), Buffer.alloc(depth, 0x0c)]);
@@ -187,21 +187,21 @@ describe('what is refused', () => {
     expect(() => PutRequest.decode(groups(1_000_000))).toThrow('nested too deeply');
   });
 
-  test('a wide message is not refused: only what is inside one another counts as nesting', () => {
+  test('does not count sibling messages toward the nesting limit', () => {
     const entries = Array.from({ length: 3 * nestingMax }, (_, index) => Entry.create({ index }));
     expect(Message.decode(Message.encode(Message.create({ entries }))).entries).toEqual(entries);
     const groups = Buffer.alloc(6 * nestingMax, Buffer.from([0x0b, 0x0c]));
     expect(() => PutRequest.decode(groups)).not.toThrow();
   });
 
-  test('the error says where and not what', () => {
+  test('reports the error offset without including the input', () => {
     const secret = Buffer.from('secret');
     const bytes = Buffer.concat([hex('0a 06'), secret, hex('12 7f')]);
     expect(() => PutRequest.decode(bytes)).toThrow(/^malformed message: length past the end at byte 9$/);
   });
 });
 
-/** A varint as specified: seven bits a byte, lowest first. */
+/** Reference varint encoder: seven bits per byte, least significant first. */
 function varint(value: bigint): Buffer {
   const bytes: number[] = [];
   for (let rest = value; ; rest >>= 7n) {
@@ -210,15 +210,15 @@ function varint(value: bigint): Buffer {
   }
 }
 
-/** A message in a message …, `depth` of them inside the outermost. */
+/** Builds a message with `depth` levels of nested messages. */
 function nestedMessage(depth: number): Buffer {
   let message = Message.create();
   for (let i = 0; i < depth; i++) message = Message.create({ responses: [message] });
   return Message.encode(message);
 }
 
-describe('any bytes', () => {
-  test.each(codecs)('$name: random bytes decode or are refused', (codec) => {
+describe('arbitrary input', () => {
+  test.each(codecs)('$name decodes or rejects random bytes', (codec) => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => {
         onlyDecodeErrors(() => codec.decode(Buffer.from(bytes)));
@@ -227,7 +227,7 @@ describe('any bytes', () => {
     );
   });
 
-  test('what decodes, encodes to something that decodes to the same', () => {
+  test('any input that decodes survives a round trip', () => {
     fc.assert(
       fc.property(fc.constantFrom(...codecs), fc.uint8Array({ maxLength: 32 }), (codec, bytes) => {
         let message: Record<string, unknown>;
@@ -242,7 +242,7 @@ describe('any bytes', () => {
     );
   });
 
-  test('the header of one message is not read into the next', () => {
+  test('does not carry the header of one message over to the next', () => {
     const bytes = ResponseHeader.encode(ResponseHeader.create({ clusterId: 1n, revision: 5 }));
     const first = ResponseHeader.decode(bytes);
     const second = ResponseHeader.decode(Buffer.alloc(0));

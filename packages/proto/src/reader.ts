@@ -1,36 +1,34 @@
 /**
- * Reads protobuf fields from untrusted bytes. Everything malformed is a DecodeError: truncated
- * values, varints beyond 64 bits, field number 0, unmatched groups, invalid UTF-8, nesting deeper
- * than 100. A field whose wire type does not fit its declaration is an unknown field and skipped,
- * as the protobuf specification asks.
+ * Reads protobuf fields from untrusted input. Throws DecodeError for truncated values, varints over
+ * 64 bits, field number 0, unmatched groups, invalid UTF-8 and nesting deeper than 100. As the
+ * protobuf specification requires, a field with the wrong wire type is skipped as unknown.
  *
- * Bounds are checked against the whole buffer where a value is read, and against the enclosing
- * message once, at its end: a message's loop must stop exactly at `end` (see checkEnd), so a field
- * that runs over it is found there.
+ * Each read is bounds-checked against the whole buffer. The bounds of the enclosing message are
+ * checked once, by checkEnd, which detects a field that overran them.
  */
 import { DecodeError } from './decode-error.ts';
 import { emptyBytes, signedFromHalves, unsignedFromHalves, WireType, window64 } from './wire.ts';
 
-/** Messages (and groups) inside messages; deeper input is refused before the stack is. */
+/** Maximum nesting depth of messages and groups, which prevents a stack overflow. */
 export const nestingMax = 100;
 
-/** Longest text that is kept in {@link lastName}. */
+/** Maximum length of the string cached in {@link lastName}. */
 const nameMax = 24;
-/** The text that {@link Reader.name} read last. */
+/** The last string read by {@link Reader.name}. */
 let lastName = '';
 
 /**
- * A position in a buffer. Byte fields are views of that buffer. Private by keyword and not by #:
- * private names cost 25 ns per object made.
+ * A read cursor over a buffer. Bytes fields are returned as views of that buffer. Uses `private`
+ * because `#` fields add 25 ns per instance.
  */
 export class Reader {
   readonly buffer: Buffer;
   /** Offset of the next byte. */
   pos: number;
-  /** Whether a field was skipped: its message is of a later version, or its sender's own. */
+  /** Whether an unknown field was skipped, such as one added by a later version. */
   hasSkipped = false;
   private depth = 0;
-  // Halves of the varint read last by varint().
+  // The 32-bit halves of the last value read by varint().
   private low = 0;
   private high = 0;
 
@@ -39,7 +37,7 @@ export class Reader {
     this.pos = 0;
   }
 
-  /** The next field's number times eight plus its wire type. */
+  /** Reads a tag: the field number times eight, plus the wire type. */
   tag(): number {
     const pos = this.pos;
     const first = this.buffer[pos];
@@ -53,7 +51,7 @@ export class Reader {
     return this.low;
   }
 
-  /** Low 32 bits of a varint, unsigned. */
+  /** Reads the low 32 bits of a varint as an unsigned integer. */
   uint32(): number {
     const first = this.buffer[this.pos];
     if (first !== undefined && first < 0x80) {
@@ -64,12 +62,12 @@ export class Reader {
     return this.low;
   }
 
-  /** Low 32 bits of a varint, signed: int32 and enums. */
+  /** Reads the low 32 bits of a varint as an int32 or enum value. */
   int32(): number {
     return this.uint32() | 0;
   }
 
-  /** True when any of the 64 bits is set. */
+  /** Reads a bool, which is true if any of the 64 bits is set. */
   bool(): boolean {
     const first = this.buffer[this.pos];
     if (first !== undefined && first < 0x80) {
@@ -80,7 +78,7 @@ export class Reader {
     return this.low !== 0 || this.high !== 0;
   }
 
-  /** An int64 as a number, clamped to ±(2^53−1). */
+  /** Reads an int64 as a number, clamped to ±(2^53−1). */
   int64(): number {
     const first = this.buffer[this.pos];
     if (first !== undefined && first < 0x80) {
@@ -91,7 +89,7 @@ export class Reader {
     return signedFromHalves(this.low, this.high);
   }
 
-  /** A uint64 as a number, clamped to 2^53−1. */
+  /** Reads a uint64 as a number, clamped to 2^53−1. */
   uint64(): number {
     const first = this.buffer[this.pos];
     if (first !== undefined && first < 0x80) {
@@ -102,7 +100,7 @@ export class Reader {
     return unsignedFromHalves(this.low, this.high);
   }
 
-  /** All 64 bits, as an unsigned bigint. */
+  /** Reads a varint as an unsigned 64-bit bigint. */
   biguint(): bigint {
     this.varint();
     window64.setUint32(0, this.low, true);
@@ -110,7 +108,7 @@ export class Reader {
     return window64.getBigUint64(0, true);
   }
 
-  /** All 64 bits, as a signed bigint. */
+  /** Reads a varint as a signed 64-bit bigint. */
   bigint(): bigint {
     this.varint();
     window64.setUint32(0, this.low, true);
@@ -118,7 +116,7 @@ export class Reader {
     return window64.getBigInt64(0, true);
   }
 
-  /** A length-delimited field as a view of the input. */
+  /** Reads a length-delimited field as a view of the input. */
   bytes(): Buffer {
     const end = this.delimited();
     const start = this.pos;
@@ -126,17 +124,14 @@ export class Reader {
     return start === end ? emptyBytes : this.buffer.subarray(start, end);
   }
 
-  /**
-   * A length-delimited field as text; bytes that are not UTF-8 are refused, as Go does for proto3.
-   */
+  /** Reads a string. Rejects invalid UTF-8, as Go does for proto3. */
   string(): string {
     const end = this.delimited();
     const start = this.pos;
     this.pos = end;
     if (start === end) return '';
     const text = this.buffer.toString('utf8', start, end);
-    // The decoder replaces what is invalid by U+FFFD. One that was really sent survives the way
-    // back.
+    // Invalid sequences decode to U+FFFD. Re-encode to distinguish them from a literal U+FFFD.
     if (text.includes('\ufffd') && this.buffer.compare(Buffer.from(text), 0, undefined, start, end) !== 0) {
       throw new DecodeError('invalid UTF-8', start);
     }
@@ -144,8 +139,8 @@ export class Reader {
   }
 
   /**
-   * Like {@link string}, for a text that is mostly the same as the last one that was read so. That
-   * one is kept: never a secret.
+   * Like {@link string}, but reuses the previous result if the bytes match. The value stays cached
+   * in memory, so never use this for secrets.
    */
   name(): string {
     const start = this.pos + 1;
@@ -165,7 +160,10 @@ export class Reader {
     return true;
   }
 
-  /** Reads a length and returns where the payload ends; the position is then at its first byte. */
+  /**
+   * Reads a length prefix and returns the end offset of the payload, leaving the cursor at its
+   * start.
+   */
   delimited(): number {
     const at = this.pos;
     const first = this.buffer[at];
@@ -182,26 +180,24 @@ export class Reader {
     return end;
   }
 
-  /**
-   * Like {@link delimited} for a nested message, which must call {@link leave} after it was read.
-   */
+  /** Like {@link delimited}, for a nested message. Call {@link leave} after reading the message. */
   enter(): number {
     if (this.depth >= nestingMax) throw new DecodeError('nested too deeply', this.pos);
     this.depth++;
     return this.delimited();
   }
 
-  /** Ends what {@link enter} began. */
+  /** Leaves the nested message opened by {@link enter}. */
   leave(): void {
     this.depth--;
   }
 
-  /** The end of a message's loop: its last field must end where the message does. */
+  /** Checks that the last field ended exactly at the end of its message. */
   checkEnd(end: number): void {
     if (this.pos !== end) throw new DecodeError('field past the end of its message', end);
   }
 
-  /** Passes over the value of an unknown field whose tag was just read. */
+  /** Skips the value of an unknown field whose tag was just read. */
   skip(tag: number): void {
     this.hasSkipped = true;
     switch (tag & 7) {
@@ -242,7 +238,7 @@ export class Reader {
     this.pos += count;
   }
 
-  /** Reads a varint into low and high. The loop is for the common short ones, of up to 28 bits. */
+  /** Reads a varint into `low` and `high`. The loop handles the common case of up to 28 bits. */
   private varint(): void {
     const start = this.pos;
     let low = 0;
@@ -260,8 +256,8 @@ export class Reader {
   }
 
   /**
-   * The bytes behind the first four: the fifth is shared by both halves, the tenth has room for one
-   * bit.
+   * Reads the rest of a varint after four bytes. The fifth byte spans both halves, and the tenth
+   * holds one bit.
    */
   private longVarint(low: number, start: number): void {
     let byte = this.buffer[this.pos++];

@@ -20,10 +20,10 @@ function declaredServices(item: protobuf.ReflectionObject): protobuf.Service[] {
   return item instanceof protobuf.Namespace ? item.nestedArray.flatMap(declaredServices) : [];
 }
 
-/** Bytes that are no keys, by their names in messages of the API. */
+/** Names of the bytes fields in the API that do not hold keys. */
 const contents = ['value', 'blob'];
 
-/** Whether there is a field that may be a key or the end of a range in a message, at any depth. */
+/** Returns whether a message has a key or range end field at any depth. */
 function mayHaveKeys({ fields }: Codec<unknown>, seen: Set<unknown> = new Set()): boolean {
   if (seen.has(fields)) return false;
   seen.add(fields);
@@ -38,19 +38,19 @@ function mayHaveKeys({ fields }: Codec<unknown>, seen: Set<unknown> = new Set())
 
 const nameOf = ({ path }: AnyMethod): string => path.slice(path.lastIndexOf('.') + 1);
 
-describe('the facts of methods', () => {
+describe('method metadata', () => {
   const methods = all.flatMap((service) => Object.values(service.methods));
   const api = methods.filter(({ path }) => !/^\/(peerpb|grpc)\./.test(path));
 
-  test('a method with keys in its messages says so, or its requests would leave a namespace', () => {
+  test('marks every method whose messages contain keys, so that namespaces apply to it', () => {
     const silent = api.filter(
       ({ namesKeys, request, response }) => !namesKeys && [request, response].some((one) => mayHaveKeys(one)),
     );
-    // The keys of permissions are the same for all namespaces.
+    // Keys in permissions are not namespaced.
     expect(silent.map(nameOf)).toEqual(['Auth/RoleGet', 'Auth/RoleGrantPermission', 'Auth/RoleRevokePermission']);
   });
 
-  test('a key is in a field of that name: permissions, namespaces and logs find it by it', () => {
+  test('uses the key field names that permissions, namespaces and logging rely on', () => {
     const known = [...contents, 'key', 'rangeEnd', 'keys'];
     const bytes = api
       .filter(({ path }) => path.startsWith('/etcdserverpb.'))
@@ -59,7 +59,7 @@ describe('the facts of methods', () => {
     expect(bytes.map(({ property }) => property)).toEqual([]);
   });
 
-  test('a learner serves nothing that has to be current: no write, and of keys only what may be old', () => {
+  test('allows no writes or linearizable reads on learners', () => {
     const wrong = api.filter(({ effect, namesKeys, learnerServes, request }) => {
       if (learnerServes === 'all') return effect !== 'read' || namesKeys;
       return learnerServes === 'serializable' && !request.fields.some(({ property }) => property === 'serializable');
@@ -67,15 +67,15 @@ describe('the facts of methods', () => {
     expect(wrong.map(nameOf)).toEqual([]);
   });
 
-  test('a method whose request goes through the log does not only read, or clients would repeat it', () => {
+  test('never marks a method that goes through the log as read-only, which clients would retry', () => {
     const logged = new Set(InternalRaftRequest.fields.map(({ message }) => message?.()));
     const reading = methods.filter(({ effect, request }) => effect === 'read' && logged.has(request));
     expect(reading.map(nameOf)).toEqual(['KV/Range', 'KV/RangeStream']);
   });
 });
 
-describe('the service tables', () => {
-  test('the service tables hold every service and method of the .proto files, with their messages and streams', () => {
+describe('service tables', () => {
+  test('contain every service and method of the .proto files, with message and stream types', () => {
     const declared = declaredServices(reflection).flatMap((service) =>
       service.methodsArray.map((method) => ({
         path: `/${service.fullName.slice(1)}/${method.name}`,
@@ -94,7 +94,7 @@ describe('the service tables', () => {
     expect(described.sort(byPath)).toEqual(declared.sort(byPath));
   });
 
-  test('the service tables name each method by its own name in lower camel case', () => {
+  test('key each method by its name in lower camel case', () => {
     for (const { name, methods } of all) {
       for (const [key, method] of Object.entries(methods)) {
         expect(method.path).toBe(`/${name}/${method.name}`);
@@ -103,7 +103,7 @@ describe('the service tables', () => {
     }
   });
 
-  test('the service tables carry the types of requests and responses', () => {
+  test('preserve request and response types', () => {
     const { put } = services.kv.methods;
     expectTypeOf<RequestOf<typeof put>>().toEqualTypeOf<PutRequest>();
     expectTypeOf<ResponseOf<typeof put>>().toEqualTypeOf<PutResponse>();

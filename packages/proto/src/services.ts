@@ -1,7 +1,6 @@
 /**
- * All RPCs with their paths, kinds of streaming and codecs, as tables. Transports, clients and the
- * JSON gateway are built from these tables, and the types of handlers follow from them; there is no
- * reflection at run time. The tables themselves are generated.
+ * Tables of all RPCs with their paths, streaming modes and codecs. Transports, clients, the JSON
+ * gateway and handler types are derived from them, without runtime reflection.
  */
 import type { Codec } from './codec.ts';
 import {
@@ -18,65 +17,68 @@ import {
   watchService,
 } from './gen/services.ts';
 
-/** What callers and members must know of an RPC; declared in proto/methods.json. */
+/** Metadata of an RPC, declared in proto/methods.json. */
 interface MethodFacts {
-  /** `byRequest`: some requests only read. */
+  /**
+   * Whether the method reads or writes. `byRequest` means that only some requests are read-only.
+   */
   readonly effect: 'read' | 'write' | 'byRequest';
   /**
-   * Who may call it when users have to log in. `readers`, `writers`, `readersAndWriters`: users
-   * with that right, or both, for the keys that the request names; `byRequest`: it depends on more.
+   * Who may call the method when authentication is enabled. `readers`, `writers` and
+   * `readersAndWriters` require those permissions on the requested keys. `byRequest` means that it
+   * depends on the request.
    */
   readonly mayCall: 'anybody' | 'users' | 'readers' | 'writers' | 'readersAndWriters' | 'root' | 'byRequest';
-  /** Requests or responses name keys, which a namespace has to translate. */
+  /** Whether requests or responses contain keys, which a namespace must prefix. */
   readonly namesKeys: boolean;
-  /** What a learner serves; `serializable`: requests that ask for no more. */
+  /** Which requests a learner serves. `serializable` means only serializable reads. */
   readonly learnerServes: 'all' | 'serializable' | 'none';
 }
 
-/** One RPC. */
+/** Describes an RPC method. */
 export interface MethodInfo<Request, Response, RequestStream extends boolean, ResponseStream extends boolean>
   extends MethodFacts {
-  /** As in the .proto file: `LeaseGrant`. */
+  /** Name in the .proto file, such as `LeaseGrant`. */
   readonly name: string;
-  /** The HTTP/2 path: `/etcdserverpb.Lease/LeaseGrant`. */
+  /** HTTP/2 path, such as `/etcdserverpb.Lease/LeaseGrant`. */
   readonly path: string;
   readonly requestStream: RequestStream;
   readonly responseStream: ResponseStream;
   readonly request: Codec<Request>;
   readonly response: Codec<Response>;
-  /** Where the JSON gateway serves it, by POST: `/v3/lease/grant`. */
+  /** POST paths in the JSON gateway, such as `/v3/lease/grant`. */
   readonly httpPaths?: readonly string[];
 }
 
-/** Any RPC, where the types do not matter. */
+/** An RPC method with any message types. */
 export type AnyMethod = MethodInfo<unknown, unknown, boolean, boolean>;
 
-/** Any service: full name and RPCs by their name in lower camel case. */
+/** A service's fully qualified name and its methods, keyed by lower camel case name. */
 export interface ServiceInfo {
   readonly name: string;
   readonly methods: Readonly<Record<string, AnyMethod>>;
 }
 
-/** The message type a method takes. */
+/** The request type of a method. */
 export type RequestOf<M> = M extends MethodInfo<infer Request, infer _Response, boolean, boolean> ? Request : never;
-/** The message type a method answers with. */
+/** The response type of a method. */
 export type ResponseOf<M> = M extends MethodInfo<infer _Request, infer Response, boolean, boolean> ? Response : never;
 
-/** A .proto file for clients that ask for it, see reflection.proto. */
+/** A .proto file as served by gRPC server reflection. */
 export interface FileDescriptor {
-  /** `rpc.proto` */
+  /** File name, such as `rpc.proto`. */
   readonly name: string;
-  /** `etcdserverpb` */
+  /** Package name, such as `etcdserverpb`. */
   readonly package: string;
-  /** Its services, messages and enums, without those inside of messages. */
+  /** Names of the top-level services, messages and enums. */
   readonly declares: readonly string[];
-  /** Names of the files it imports. */
+  /** Names of the imported files. */
   readonly imports: readonly string[];
-  /** The file as an encoded FileDescriptorProto. */
+  /** The base64-encoded FileDescriptorProto. */
   readonly base64: string;
 }
 
-/** Every service, those of the public API and our own. */
+/** All public and internal services. */
 export const services: {
   readonly auth: typeof authService;
   readonly cluster: typeof clusterService;
@@ -103,7 +105,7 @@ export const services: {
   watch: watchService,
 };
 
-/** Every RPC by its HTTP/2 path. */
+/** All RPC methods by HTTP/2 path. */
 export const methodsByPath: ReadonlyMap<string, AnyMethod> = new Map(
   Object.values<ServiceInfo>(services)
     .flatMap(({ methods }) => Object.values(methods))

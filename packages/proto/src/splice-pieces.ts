@@ -1,31 +1,28 @@
 /**
- * Writes the parts of quickly encoded responses (splice.ts): the header, and the few kinds of
- * fields they have. Most of the header stays the same between elections and is encoded once.
+ * Writes the response header and simple fields for the hand-written encoders. Most of the header
+ * only changes with the term, so it is encoded once per term.
  */
 import { ResponseHeader } from './gen/etcdserverpb.ts';
 import { emptyBytes, sizeBigint, sizeDelimited, sizeInt64 } from './wire.ts';
 import { Writer } from './writer.ts';
 
-/**
- * The parts of a response header that stay the same between elections, encoded; see
- * {@link encodeHeaderPrefix}.
- */
+/** The pre-encoded response header fields that are constant within a term. */
 export interface HeaderPrefix {
-  /** Fields 1 and 2: cluster id and member id. The revision, field 3, comes between. */
+  /** Fields 1 and 2: the cluster and member ids. The revision, field 3, is written after them. */
   readonly ids: Buffer;
-  /** Field 4: the raft term. */
+  /** Field 4: the Raft term. */
   readonly term: Buffer;
-  /** Their contents; revision 0. */
+  /** The decoded header, with revision 0. */
   readonly header: Readonly<ResponseHeader>;
 }
 
 /**
- * Operations inside a transaction answer with a header that holds only the revision (etcd
- * server/etcdserver/txn).
+ * The prefix for operations inside a transaction. As in etcd, their headers contain only the
+ * revision.
  */
 export const noPrefix: HeaderPrefix = { ids: emptyBytes, term: emptyBytes, header: ResponseHeader.create() };
 
-/** Encodes what rarely changes of a header, to be kept until the term does. */
+/** Encodes the constant header fields. The result can be cached until the term changes. */
 export function encodeHeaderPrefix(header: {
   readonly clusterId: bigint;
   readonly memberId: bigint;
@@ -40,12 +37,12 @@ export function encodeHeaderPrefix(header: {
   return { ids: ids.finish(), term: term.finish(), header: ResponseHeader.create(header) };
 }
 
-/** Bytes of field 1 of every response, which is present even when the header is empty. */
+/** Returns the encoded size of the header field, which is written even if it is empty. */
 export function sizeHeader(prefix: HeaderPrefix, revision: number): number {
   return 1 + sizeDelimited(sizeHeaderBody(prefix, revision));
 }
 
-/** Writes field 1 of every response; revision 0 is left out. */
+/** Writes the header as field 1 of a response. Revision 0 is omitted. */
 export function writeHeader(writer: Writer, prefix: HeaderPrefix, revision: number): void {
   writer.byte(10);
   writer.uint32(sizeHeaderBody(prefix, revision));
@@ -58,9 +55,9 @@ function sizeHeaderBody(prefix: HeaderPrefix, revision: number): number {
   return prefix.ids.length + sizeNumber(revision) + prefix.term.length;
 }
 
-// ---- fields with a one-byte tag, left out at their default
+// ---- fields with one-byte tags, omitted at their default value
 
-/** Bytes of a 64-bit number with its tag. */
+/** Returns the encoded size of a 64-bit number, including its tag. */
 export function sizeNumber(value: number): number {
   return value === 0 ? 0 : 1 + sizeInt64(value);
 }
@@ -72,7 +69,7 @@ export function writeNumber(writer: Writer, tag: number, value: number): void {
   writer.int64(value);
 }
 
-/** Bytes of a 64-bit id with its tag. */
+/** Returns the encoded size of a 64-bit id, including its tag. */
 export function sizeId(value: bigint): number {
   return value === 0n ? 0 : 1 + sizeBigint(value);
 }
@@ -84,21 +81,21 @@ export function writeId(writer: Writer, tag: number, value: bigint): void {
   writer.bigint(value);
 }
 
-/** Writes true with its tag: two bytes. */
+/** Writes a bool with its tag (two bytes) if it is true. */
 export function writeFlag(writer: Writer, tag: number, value: boolean): void {
   if (!value) return;
   writer.byte(tag);
   writer.byte(1);
 }
 
-/** Bytes of messages that are already encoded, each with tag and length. */
+/** Returns the total size of pre-encoded messages, including tags and length prefixes. */
 export function sizeMessages(messages: readonly Buffer[]): number {
   let size = 0;
   for (const message of messages) size += 1 + sizeDelimited(message.length);
   return size;
 }
 
-/** Writes messages that are already encoded, each with tag and length. */
+/** Writes pre-encoded messages, each with a tag and length prefix. */
 export function writeMessages(writer: Writer, tag: number, messages: readonly Buffer[]): void {
   for (const message of messages) {
     writer.byte(tag);

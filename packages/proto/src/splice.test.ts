@@ -32,8 +32,8 @@ const anyHeader = arbitrary<ResponseHeader>(ResponseHeader);
 const anyKeyValue = arbitrary<KeyValue>(KeyValue);
 const encodeAll = (kvs: readonly KeyValue[]): Buffer[] => kvs.map((kv) => KeyValue.encode(kv));
 
-describe('a spliced response is byte for byte what the plain codec writes', () => {
-  test('a header alone', () => {
+describe('spliced responses match the generated codecs byte for byte', () => {
+  test('encodes a header-only response', () => {
     fc.assert(
       fc.property(anyHeader, (header) => {
         const spliced = encodeHeaderResponse({ headerPrefix: encodeHeaderPrefix(header), revision: header.revision });
@@ -42,7 +42,7 @@ describe('a spliced response is byte for byte what the plain codec writes', () =
     );
   });
 
-  test('a spliced response to a range is what the codec writes', () => {
+  test('encodes a range response', () => {
     fc.assert(
       fc.property(arbitrary<RangeResponse>(RangeResponse), anyHeader, (message, header) => {
         const { kvs, more, count } = message;
@@ -58,7 +58,7 @@ describe('a spliced response is byte for byte what the plain codec writes', () =
     );
   });
 
-  test('a spliced response to a put is what the codec writes', () => {
+  test('encodes a put response', () => {
     fc.assert(
       fc.property(fc.option(anyKeyValue, { nil: undefined }), anyHeader, (prevKv, header) => {
         const spliced = encodePutResponse({
@@ -71,7 +71,7 @@ describe('a spliced response is byte for byte what the plain codec writes', () =
     );
   });
 
-  test('a spliced response to a delete is what the codec writes', () => {
+  test('encodes a delete response', () => {
     fc.assert(
       fc.property(arbitrary<DeleteRangeResponse>(DeleteRangeResponse), anyHeader, (message, header) => {
         const spliced = encodeDeleteRangeResponse({
@@ -85,7 +85,7 @@ describe('a spliced response is byte for byte what the plain codec writes', () =
     );
   });
 
-  test('a spliced response to a transaction is what the codec writes, nested ones included', () => {
+  test('encodes a transaction response, including nested transactions', () => {
     fc.assert(
       fc.property(anyOps(3), anyHeader, fc.boolean(), (ops, header, succeeded) => {
         const spliced = encodeTxnResponse({
@@ -99,7 +99,7 @@ describe('a spliced response is byte for byte what the plain codec writes', () =
     );
   });
 
-  test('a spliced response of a watch is what the codec writes', () => {
+  test('encodes a watch response', () => {
     fc.assert(
       fc.property(arbitrary<WatchResponse>(WatchResponse), anyHeader, (message, header) => {
         const spliced = encodeWatchResponse({
@@ -113,7 +113,7 @@ describe('a spliced response is byte for byte what the plain codec writes', () =
     );
   });
 
-  test('a spliced event is what the codec writes', () => {
+  test('encodes an event', () => {
     fc.assert(
       fc.property(
         fc.constantFrom(0, 1),
@@ -128,7 +128,7 @@ describe('a spliced response is byte for byte what the plain codec writes', () =
   });
 });
 
-test('an operation in a transaction has a header with its revision only, a nested transaction an empty one', () => {
+test('writes a revision-only header for operations and an empty header for nested transactions', () => {
   const put: OpParts = { op: 'put', revision: 9, prevKv: undefined };
   const bytes = encodeTxnResponse({
     headerPrefix: encodeHeaderPrefix({ clusterId: 1n, memberId: 2n, raftTerm: 3 }),
@@ -148,7 +148,7 @@ interface Op {
   readonly plain: ResponseOp;
 }
 
-/** Operations as the splicer takes them and as the plain codec does. */
+/** Generates each operation in both the spliced and the generated codec's input format. */
 function anyOps(depth: number): fc.Arbitrary<Op[]> {
   const natural = fc.maxSafeNat();
   const kvs = fc.array(anyKeyValue, { maxLength: 3 });
@@ -183,7 +183,7 @@ function bare(revision: number): ResponseHeader {
   return ResponseHeader.create({ revision });
 }
 
-test('the prefix of a member without identity is empty', () => {
+test('the header prefix is empty when the ids and term are zero', () => {
   expect(encodeHeaderPrefix({ clusterId: 0n, memberId: 0n, raftTerm: 0 })).toEqual({
     ids: emptyBytes,
     term: emptyBytes,

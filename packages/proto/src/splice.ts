@@ -1,8 +1,7 @@
 /**
- * Encodes the responses of range, put, delete, transactions and watches quickly, from rows that are
- * encoded already. They take KeyValues and events that are already encoded and put them into the
- * response as they are; sizes are summed up first, so a response is one allocation and every byte
- * is copied once. The result is byte for byte what the plain codecs write.
+ * Fast encoders for range, put, delete, transaction and watch responses. They splice in pre-encoded
+ * KeyValues and events. Sizes are computed first, so each response takes one allocation and each
+ * byte is copied once. The output is identical to that of the generated codecs.
  */
 import { unreachable } from '@quorate/base';
 import {
@@ -21,7 +20,7 @@ import {
 import { sizeDelimited, sizeString, sizeUint32 } from './wire.ts';
 import { Writer } from './writer.ts';
 
-/** A range's part of an answer. `kvs` are encoded KeyValues. */
+/** Fields of a range response. `kvs` are encoded KeyValues. */
 export interface RangeParts {
   readonly revision: number;
   readonly kvs: readonly Buffer[];
@@ -29,34 +28,37 @@ export interface RangeParts {
   readonly count: number;
 }
 
-/** A put's part of an answer. `prevKv` is an encoded KeyValue. */
+/** Fields of a put response. `prevKv` is an encoded KeyValue. */
 export interface PutParts {
   readonly revision: number;
   readonly prevKv: Buffer | undefined;
 }
 
-/** A delete's part of an answer. `prevKvs` are encoded KeyValues. */
+/** Fields of a delete response. `prevKvs` are encoded KeyValues. */
 export interface DeleteRangeParts {
   readonly revision: number;
   readonly deleted: number;
   readonly prevKvs: readonly Buffer[];
 }
 
-/** A transaction's part of an answer. `revision` goes into the outermost header only. */
+/** Fields of a transaction response. `revision` is only written to the outermost header. */
 export interface TxnParts {
   readonly revision: number;
   readonly succeeded: boolean;
   readonly responses: readonly OpParts[];
 }
 
-/** One operation of a transaction. */
+/** The result of one operation in a transaction. */
 export type OpParts =
   | ({ readonly op: 'range' } & RangeParts)
   | ({ readonly op: 'put' } & PutParts)
   | ({ readonly op: 'deleteRange' } & DeleteRangeParts)
   | ({ readonly op: 'txn' } & TxnParts);
 
-/** A watch response. `events` are encoded Events; -1n as `watchId` addresses the whole stream. */
+/**
+ * Fields of a watch response. `events` are encoded Events. A `watchId` of -1n addresses the whole
+ * stream.
+ */
 export interface WatchParts {
   readonly revision: number;
   readonly watchId: bigint;
@@ -68,18 +70,15 @@ export interface WatchParts {
   readonly events: readonly Buffer[];
 }
 
-/** A response whose header goes on top. */
+/** Adds the header prefix of a top-level response. */
 export interface WithHeader {
   readonly headerPrefix: HeaderPrefix;
 }
 
-// Fields of ResponseOp, all messages.
+// Tags of the ResponseOp fields.
 const opTags = { range: 10, put: 18, deleteRange: 26, txn: 34 } as const;
 
-/**
- * A response that holds a header and nothing else: CompactionResponse and many more. Revision 0 is
- * left out.
- */
+/** Encodes a header-only response, such as CompactionResponse. Revision 0 is omitted. */
 export function encodeHeaderResponse(parts: WithHeader & { readonly revision: number }): Buffer {
   const { headerPrefix, revision } = parts;
   const writer = new Writer(sizeHeader(headerPrefix, revision));
@@ -87,7 +86,7 @@ export function encodeHeaderResponse(parts: WithHeader & { readonly revision: nu
   return writer.finish();
 }
 
-/** The bytes of a RangeResponse. */
+/** Encodes a RangeResponse. */
 export function encodeRangeResponse(parts: WithHeader & RangeParts): Buffer {
   const writer = new Writer(sizeRange(parts.headerPrefix, parts));
   writeRange(writer, parts.headerPrefix, parts);
@@ -95,8 +94,8 @@ export function encodeRangeResponse(parts: WithHeader & RangeParts): Buffer {
 }
 
 /**
- * A RangeResponse in parts, for answers too long to be written in one turn: the head, then any
- * number of pieces with key-values, then the tail. One after another they are the message.
+ * Encodes the start of a RangeResponse that is too large to encode in one event loop iteration. The
+ * head, any number of pieces and the tail concatenate to the full message.
  */
 export function encodeRangeHead({ headerPrefix, revision }: WithHeader & Pick<RangeParts, 'revision'>): Buffer {
   const writer = new Writer(sizeHeader(headerPrefix, revision));
@@ -111,12 +110,12 @@ export function encodeRangePiece(kvs: readonly Buffer[]): Buffer {
   return writer.finish();
 }
 
-/** Bytes before each key-value in {@link encodeRangePiece}, of one of `length` bytes. */
+/** Returns the size of the tag and length prefix of a `length`-byte KeyValue in a RangeResponse. */
 export function sizeRangeRowHead(length: number): number {
   return 1 + sizeUint32(length);
 }
 
-/** Writes them, for those who put the key-value behind them. */
+/** Writes the tag and length prefix of a KeyValue. The caller appends the KeyValue itself. */
 export function writeRangeRowHead(target: Buffer, at: number, length: number): void {
   target[at] = 18;
   let next = at + 1;
@@ -133,7 +132,7 @@ export function encodeRangeTail({ more, count }: Pick<RangeParts, 'more' | 'coun
   return writer.finish();
 }
 
-/** The bytes of a RangeStreamResponse around an encoded RangeResponse or a piece of one. */
+/** Wraps an encoded RangeResponse, or part of one, in a RangeStreamResponse. */
 export function encodeRangeStreamResponse(rangeResponse: Buffer): Buffer {
   const writer = new Writer(1 + sizeDelimited(rangeResponse.length));
   writer.byte(10);
@@ -141,28 +140,28 @@ export function encodeRangeStreamResponse(rangeResponse: Buffer): Buffer {
   return writer.finish();
 }
 
-/** The bytes of a PutResponse. */
+/** Encodes a PutResponse. */
 export function encodePutResponse(parts: WithHeader & PutParts): Buffer {
   const writer = new Writer(sizePut(parts.headerPrefix, parts));
   writePut(writer, parts.headerPrefix, parts);
   return writer.finish();
 }
 
-/** The bytes of a DeleteRangeResponse. */
+/** Encodes a DeleteRangeResponse. */
 export function encodeDeleteRangeResponse(parts: WithHeader & DeleteRangeParts): Buffer {
   const writer = new Writer(sizeDeleteRange(parts.headerPrefix, parts));
   writeDeleteRange(writer, parts.headerPrefix, parts);
   return writer.finish();
 }
 
-/** The bytes of a TxnResponse with everything nested in it. */
+/** Encodes a TxnResponse, including nested responses. */
 export function encodeTxnResponse(parts: WithHeader & TxnParts): Buffer {
   const writer = new Writer(sizeTxn(parts.headerPrefix, parts.revision, parts));
   writeTxn(writer, parts.headerPrefix, parts.revision, parts);
   return writer.finish();
 }
 
-/** The bytes of a WatchResponse. */
+/** Encodes a WatchResponse. */
 export function encodeWatchResponse(parts: WithHeader & WatchParts): Buffer {
   const { headerPrefix, revision, watchId, created, canceled, compactRevision, cancelReason, fragment, events } = parts;
   let size = sizeHeader(headerPrefix, revision) + sizeId(watchId) + sizeNumber(compactRevision) + sizeMessages(events);
@@ -183,7 +182,7 @@ export function encodeWatchResponse(parts: WithHeader & WatchParts): Buffer {
   return writer.finish();
 }
 
-/** The bytes of an Event around encoded KeyValues. `type` is a number of EventEventType. */
+/** Encodes an Event from encoded KeyValues. `type` is an EventEventType value. */
 export function encodeEvent(type: number, kv: Buffer, prevKv: Buffer | undefined): Buffer {
   const prevSize = prevKv === undefined ? 0 : 1 + sizeDelimited(prevKv.length);
   const writer = new Writer((type === 0 ? 0 : 2) + 1 + sizeDelimited(kv.length) + prevSize);
@@ -270,7 +269,7 @@ function sizeOp(op: OpParts): number {
   }
 }
 
-/** A ResponseOp: the response as the field of the oneof that names its kind. */
+/** Writes a ResponseOp, using the oneof field for the operation's type. */
 function writeOp(writer: Writer, op: OpParts, size: number): void {
   writer.byte(opTags[op.op]);
   writer.uint32(size);

@@ -1,4 +1,4 @@
-/** The gRPC status codes, as numbers (the wire) and by the two spellings people meet. */
+/** gRPC status codes, with their canonical and Go names. */
 
 /** Every gRPC status code. */
 export const Status = {
@@ -21,13 +21,13 @@ export const Status = {
   UNAUTHENTICATED: 16,
 } as const;
 
-/** `'OUT_OF_RANGE'` and its like. */
+/** A canonical status name, such as `'OUT_OF_RANGE'`. */
 export type StatusName = keyof typeof Status;
 
-/** 0 to 16. */
+/** A numeric gRPC status code, from 0 to 16. */
 export type StatusCode = (typeof Status)[StatusName];
 
-// Go's spelling, which etcd puts into texts: watch cancel reasons, etcdctl's error lines.
+// Go's status names, which etcd uses in watch cancel reasons and etcdctl errors.
 const goNames = [
   'OK',
   'Canceled',
@@ -49,14 +49,14 @@ const goNames = [
 ] as const;
 
 /**
- * A status in Go's spelling, as metrics and texts of etcd have it: `PermissionDenied`; unknown
- * codes as `Code(17)`.
+ * Returns Go's name for a status, such as `PermissionDenied`, or `Code(17)` for an unknown one.
+ * etcd uses these names in metrics and messages.
  */
 export function goStatusName(status: number): string {
   return goNames[status] ?? `Code(${status})`;
 }
 
-/** A status as Go's gRPC prints an error: `rpc error: code = PermissionDenied desc = …`. */
+/** Formats an error as grpc-go does: `rpc error: code = PermissionDenied desc = …`. */
 export function formatRpcError(status: number, message: string): string {
   return `rpc error: code = ${goStatusName(status)} desc = ${message}`;
 }

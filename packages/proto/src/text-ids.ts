@@ -1,4 +1,4 @@
-/** Prepares a message for JSON.stringify: ids, which are bigints, become text. */
+/** Converts the bigint ids in a message to strings, for JSON.stringify. */
 export function withTextIds(message: object): object {
   const fields = Object.entries(message).map(([name, value]) => [
     name,

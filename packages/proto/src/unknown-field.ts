@@ -1,15 +1,14 @@
 /**
- * Refuses log entries with fields that this version does not know; the member then ends
- * (`apply/src/apply-loop.ts`). Requests of clients may have unknown fields; in entries that members
- * agree on, such a field has a meaning that only a later version can give effect to.
+ * Strict decoding for log entries. Client requests may contain unknown fields. In a log entry, an
+ * unknown field comes from a later version and cannot be applied correctly, so the member exits.
  */
 import type { Codec, FieldInfo } from './codec.ts';
 import { Reader } from './reader.ts';
 import { WireType } from './wire.ts';
 
-/** A message has a field that its codec does not know. */
+/** Thrown when a message contains a field that its codec does not define. */
 export class UnknownFieldError extends Error {
-  /** Its number, behind the names of the messages around it: `put.9`. */
+  /** Path of the field: the enclosing field names and its number, such as `put.9`. */
   readonly field: string;
 
   constructor(field: string) {
@@ -19,10 +18,7 @@ export class UnknownFieldError extends Error {
   }
 }
 
-/**
- * Decodes as `codec.decode` does. Throws DecodeError, and UnknownFieldError for a field that the
- * codec would skip.
- */
+/** Like `codec.decode`, but throws UnknownFieldError instead of skipping unknown fields. */
 export function decodeWhole<T>(codec: Codec<T>, bytes: Buffer): T {
   const reader = new Reader(bytes);
   const message = codec.read(reader, bytes.length);
@@ -30,7 +26,7 @@ export function decodeWhole<T>(codec: Codec<T>, bytes: Buffer): T {
   return message;
 }
 
-/** The first unknown field in a message that was decoded before. */
+/** Returns the path of the first unknown field in a well-formed message. */
 function findUnknown(codec: Codec<unknown>, reader: Reader, end: number): string | undefined {
   while (reader.pos < end) {
     const tag = reader.tag();
@@ -46,7 +42,7 @@ function findUnknown(codec: Codec<unknown>, reader: Reader, end: number): string
   return undefined;
 }
 
-/** Repeated numbers come one by one or packed. */
+/** Returns whether `wireType` is valid for a field. Repeated numbers may be packed or unpacked. */
 function fits({ kind, repeated }: FieldInfo, wireType: number): boolean {
   const isDelimited = kind === 'bytes' || kind === 'string' || kind === 'message';
   if (isDelimited) return wireType === WireType.bytes;

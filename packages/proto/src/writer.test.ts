@@ -13,18 +13,18 @@ import {
   Writer,
 } from './index.ts';
 
-/** Everything `write` writes, with the room `size` promised. */
+/** Runs `write` on a writer of the computed `size` and returns the result. */
 function written(size: number, write: (writer: Writer) => void): Buffer {
   const writer = new Writer(size);
   write(writer);
   return writer.finish();
 }
 
-describe('the promised size is the written size and reads back', () => {
+describe('writes exactly the computed size and round-trips', () => {
   const edges = [7, 14, 21, 28, 31, 32, 35, 42, 49, 53].flatMap((bits) => [2 ** bits - 1, 2 ** bits]);
 
   test.each(edges.filter((value) => value <= Number.MAX_SAFE_INTEGER))(
-    'the number %d and its negative take the promised size',
+    'computes the size of %d and its negation',
     (value) => {
       for (const signed of [value, -value]) {
         const bytes = written(sizeInt64(signed), (writer) => writer.int64(signed));
@@ -45,7 +45,7 @@ describe('the promised size is the written size and reads back', () => {
     );
   });
 
-  test('any bigint, whatever its sign', () => {
+  test('any signed or unsigned bigint', () => {
     fc.assert(
       fc.property(fc.bigInt({ min: -(2n ** 63n), max: 2n ** 64n - 1n }), (value) => {
         const bytes = written(sizeBigint(value), (writer) => writer.bigint(value));
@@ -65,7 +65,7 @@ describe('the promised size is the written size and reads back', () => {
   });
 
   test.each([0, 1, 41, 42, 43, 127, 128, 20000])(
-    'strings of %d characters of every width take the promised size',
+    'computes the size of %d-character strings of every UTF-8 width',
     (length) => {
       for (const character of ['a', 'ß', '語', '😀']) {
         const value = character.repeat(length);
@@ -74,7 +74,7 @@ describe('the promised size is the written size and reads back', () => {
     },
   );
 
-  test.each([0, 1, 8, 9, 24, 25, 127, 128, 70000])('%d bytes, as bytes and as a latin1 key', (length) => {
+  test.each([0, 1, 8, 9, 24, 25, 127, 128, 70000])('writes %d bytes from a buffer and from a latin1 key', (length) => {
     const value = Buffer.from(Array.from({ length }, (_, i) => (i * 7) & 0xff));
     const size = sizeUint32(length) + length;
     expect(new Reader(written(size, (writer) => writer.bytes(value))).bytes()).toEqual(value);
@@ -84,7 +84,7 @@ describe('the promised size is the written size and reads back', () => {
   });
 });
 
-test('numbers beyond 2^53 that a double holds exactly are written as they are', () => {
+test('writes exactly representable numbers above 2^53 unchanged', () => {
   for (const value of [2 ** 55, 2 ** 56, 2 ** 62, 2 ** 63]) {
     const bytes = written(sizeInt64(value), (writer) => writer.int64(value));
     expect(new Reader(bytes).biguint()).toBe(BigInt(value));
@@ -92,24 +92,24 @@ test('numbers beyond 2^53 that a double holds exactly are written as they are', 
 });
 
 test.each([Number.NaN, Number.POSITIVE_INFINITY, 2 ** 64])(
-  '%d is no 64-bit number and does not leave the process',
+  'throws for %d, which is not a 64-bit integer',
   (revision) => {
     expect(() => RangeRequest.encode(RangeRequest.create({ revision }))).toThrow(FatalError);
   },
 );
 
-test('a message that does not fill its buffer does not leave the process', () => {
+test('throws if a message does not fill its buffer', () => {
   const writer = new Writer(2);
   writer.byte(1);
   expect(() => writer.finish()).toThrow(FatalError);
 });
 
-test('a lone surrogate is written as U+FFFD, so that what was written can be read', () => {
+test('writes a lone surrogate as U+FFFD, so that the output is valid UTF-8', () => {
   const bytes = written(sizeString('a\ud800'), (writer) => writer.string('a\ud800'));
   expect(new Reader(bytes).string()).toBe('a\ufffd');
 });
 
-test('messages that share memory do not touch each other', () => {
+test('messages allocated from the same slab do not overlap', () => {
   const length = fc.oneof(fc.nat({ max: 300 }), fc.integer({ min: 2_000, max: 2_100 }), fc.nat({ max: 40_000 }));
   const kept = slabForKept();
   fc.assert(

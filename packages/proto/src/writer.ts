@@ -1,25 +1,23 @@
 /**
- * Writes protobuf fields into one buffer whose size was computed before: no growing, no list of
- * pending operations, one allocation per message. The creator of a Writer guarantees that
- * everything written fits.
+ * Writes protobuf fields into a buffer of precomputed size, so that each message takes one
+ * allocation. The caller must ensure that the output fits.
  */
 import { invariant } from '@quorate/base';
 import { emptyBytes, twoTo32, window64 } from './wire.ts';
 
-/**
- * Up to this many bytes a loop is faster than a call into the runtime (9 against 17 ns for 8
- * bytes).
- */
+/** Up to this size, a copy loop is faster than a runtime call (9 ns versus 17 ns for 8 bytes). */
 const copyLoopMax = 8;
-/** Likewise for a string of one byte per character. */
+/** Up to this length, a loop writes a latin1 string faster than a runtime call. */
 const latin1LoopMax = 24;
-/** A string this short has at most 127 bytes of UTF-8, so its length takes one byte. */
+/**
+ * Strings up to this length take at most 127 bytes of UTF-8, so their length prefix is one byte.
+ */
 const shortStringMax = 42;
 
 /**
- * Memory that messages are cut out of. Node does the same with slabs of 8 KiB, of which a store
- * that takes 100,000 puts a second makes 8,000 a second: 163 ns for 310 bytes, 60 ns here. Keeping
- * one message keeps its slab, so a slab is for messages that are released at about the same time.
+ * A slab allocator for encoded messages. The 8 KiB pool of Node.js would need 8,000 slabs per
+ * second at 100,000 puts/s, and takes 163 ns for 310 bytes, compared with 60 ns here. A live
+ * message retains its whole slab, so messages that share one should have similar lifetimes.
  */
 export class Slab {
   private readonly slabBytes: number;
@@ -27,7 +25,7 @@ export class Slab {
   private memory: Buffer = emptyBytes;
   private used = 0;
 
-  /** Slabs of `slabBytes`; a message of more than `cutBytesMax` gets memory of its own. */
+  /** Allocates slabs of `slabBytes`. Messages larger than `cutBytesMax` get their own buffer. */
   constructor(slabBytes: number, cutBytesMax: number) {
     this.slabBytes = slabBytes;
     this.cutBytesMax = cutBytesMax;
@@ -45,39 +43,37 @@ export class Slab {
   }
 }
 
-/** For whatever is sent and forgotten. */
+/** The default slab, for short-lived messages. */
 const passing = new Slab(64 * 1024, 2_048);
 
 /**
- * A slab for what is kept for a while, all of it in turn: entries of the log, rows until they are
- * committed. A buffer of its own for each costs more than to fill it, up to a value of some 16 KiB.
+ * Creates a slab for data that is retained for a while and released in order, such as log entries
+ * and uncommitted rows. Up to about 16 KiB, allocating a separate buffer costs more than filling
+ * it.
  */
 export function slabForKept(): Slab {
   return new Slab(256 * 1024, 32 * 1024);
 }
 
-/**
- * A buffer and a position. Private by keyword and not by #: private names cost 25 ns per object
- * made.
- */
+/** A write cursor over a buffer. Uses `private` because `#` fields add 25 ns per instance. */
 export class Writer {
   /** The buffer being filled; see {@link finish}. */
   readonly buffer: Buffer;
-  /** Where the next byte goes. */
+  /** Offset of the next byte to write. */
   pos: number;
 
-  /** Takes `sizeBytes` of fresh memory out of `slab`. */
+  /** Allocates `sizeBytes` from `slab`. */
   constructor(sizeBytes: number, slab: Slab = passing) {
     this.buffer = slab.allocate(sizeBytes);
     this.pos = 0;
   }
 
-  /** One raw byte: a tag below 128, a bool. */
+  /** Writes one raw byte, such as a tag below 128 or a bool. */
   byte(value: number): void {
     this.buffer[this.pos++] = value;
   }
 
-  /** A varint of an unsigned 32-bit number: tags, lengths, uint32 fields. */
+  /** Writes an unsigned 32-bit varint: a tag, a length or a uint32 field. */
   uint32(value: number): void {
     const buffer = this.buffer;
     let pos = this.pos;
@@ -90,31 +86,33 @@ export class Writer {
     this.pos = pos;
   }
 
-  /** An int32 or enum; negative ones sign-extended to ten bytes as protobuf wants. */
+  /**
+   * Writes an int32 or enum. Negative values are sign-extended to ten bytes, as protobuf requires.
+   */
   int32(value: number): void {
     if (value < 0) this.halves(value >>> 0, 0xffff_ffff);
     else this.uint32(value);
   }
 
-  /** A whole number in ±(2^53−1) as int64 or uint64; negative ones take ten bytes. */
+  /** Writes a safe integer as an int64 or uint64. Negative values take ten bytes. */
   int64(value: number): void {
     if (value >= 0 && value < twoTo32) this.uint32(value);
     else this.halves(value >>> 0, Math.floor(value / twoTo32) >>> 0);
   }
 
-  /** The low 64 bits of a bigint, signed or not. */
+  /** Writes the low 64 bits of a signed or unsigned bigint. */
   bigint(value: bigint): void {
     window64.setBigUint64(0, value, true);
     this.halves(window64.getUint32(0, true), window64.getUint32(4, true));
   }
 
-  /** Length and bytes. */
+  /** Writes bytes with a length prefix. */
   bytes(value: Uint8Array): void {
     this.uint32(value.length);
     this.raw(value);
   }
 
-  /** Bytes without a length: something already encoded. */
+  /** Writes pre-encoded bytes without a length prefix. */
   raw(value: Uint8Array): void {
     const length = value.length;
     if (length <= copyLoopMax) {
@@ -128,7 +126,7 @@ export class Writer {
     this.pos += length;
   }
 
-  /** Length and bytes of a string that holds one byte per character (a Key). */
+  /** Writes a latin1 string (a Key) with a length prefix. */
   latin1(value: string): void {
     const length = value.length;
     this.uint32(length);
@@ -142,7 +140,7 @@ export class Writer {
     this.pos = pos;
   }
 
-  /** Length and UTF-8 of a string; a lone surrogate becomes U+FFFD. */
+  /** Writes a string as UTF-8 with a length prefix. A lone surrogate becomes U+FFFD. */
   string(value: string): void {
     if (value.length <= shortStringMax) {
       const written = this.shortAscii(value) ?? this.buffer.write(value, this.pos + 1);
@@ -154,7 +152,10 @@ export class Writer {
     this.pos += this.buffer.write(value, this.pos);
   }
 
-  /** Bytes written behind the next one; undefined for text that is not all ASCII. */
+  /**
+   * Writes an ASCII string after the length byte and returns its size, or undefined if it is not
+   * ASCII.
+   */
   private shortAscii(value: string): number | undefined {
     const { buffer } = this;
     const { length } = value;
@@ -168,9 +169,8 @@ export class Writer {
   }
 
   /**
-   * The buffer, completely filled. Anything else is a programmer's error: a number outside its
-   * type, or a message changed between sizing and writing; what was written must not leave the
-   * process.
+   * Returns the buffer. Throws unless it is exactly full, so that a bug cannot emit corrupt data,
+   * such as an out-of-range number or a message modified after it was sized.
    */
   finish(): Buffer {
     invariant(this.pos === this.buffer.length, 'encoded size differs from the computed one');

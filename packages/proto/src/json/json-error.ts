@@ -1,6 +1,6 @@
 /**
- * The error of a request to the gateway that is no JSON, or does not match its message; the text is
- * for the client.
+ * Thrown when a gateway request is not valid JSON or does not match its message type. The error
+ * message is sent to the client.
  */
 export class JsonError extends Error {
   constructor(message: string) {

@@ -1,4 +1,4 @@
-/** proto3 JSON beside protobufjs' own, and beside what etcd was seen to write and to accept. */
+/** Compares proto3 JSON handling with protobufjs and with the observed behavior of etcd. */
 import fc from 'fast-check';
 import protojson from 'protobufjs/ext/protojson.js';
 import { describe, expect, test } from 'vitest';
@@ -22,7 +22,7 @@ import { anyMessage, codecs, reflection } from '../testing/reflection.ts';
 const reader = new MessageReader();
 const ofClients = codecs.filter(({ name }) => /^(?:etcdserverpb|mvccpb|authpb|v3)/.test(name));
 
-test.each(ofClients)('$name is read by protobufjs, and read from what protobufjs writes', (codec) => {
+test.each(ofClients)('$name JSON interoperates with protobufjs in both directions', (codec) => {
   const type = reflection.lookupType(codec.name);
   fc.assert(
     fc.property(anyMessage(codec), (message) => {
@@ -36,7 +36,7 @@ test.each(ofClients)('$name is read by protobufjs, and read from what protobufjs
   );
 });
 
-/** Lines of etcd 3.5.30, without the spaces that it puts between tokens by chance. */
+/** Output of etcd 3.5.30, without the spaces that it randomly inserts between tokens. */
 const written: readonly [Codec<never>, string][] = [
   [
     TxnResponse,
@@ -52,7 +52,7 @@ const written: readonly [Codec<never>, string][] = [
   ],
 ] as never;
 
-test.each(written)('%o is written like etcd does it', (codec, text) => {
+test.each(written)('serializes %o as etcd does', (codec, text) => {
   expect(messageText(codec, reader.read(codec, text))).toBe(text);
 });
 
@@ -63,19 +63,19 @@ describe('requests', () => {
     ['{"key":"Zm9v","limit":"12","sort_order":"DESCEND","serializable":true}'],
     ['{"key":"Zm9v","limit":1.2e1,"sortOrder":2,"serializable":true,"unknown":{"a":[1,{}]}}'],
     ['\n{"\\u006bey" : "Zm\\n9v", "limit": 12.0, "sort_order": "2", "serializable": true, "revision": null} rest'],
-  ])('%s is one request in its spellings', (text) => {
+  ])('parses %s as the same request as its other spellings', (text) => {
     const sortOrder = text.includes('"2"') ? 0 : 2;
     expect(reader.read(RangeRequest, text)).toEqual(
       RangeRequest.create({ key, limit: 12, sortOrder, serializable: true }),
     );
   });
 
-  test('bytes come in either alphabet of base64, with padding or without', () => {
+  test('accepts standard and URL-safe base64, with or without padding', () => {
     const bytesOf = (text: string): Buffer => reader.read(PutRequest, `{"value":"${text}"}`).value;
     for (const text of ['+/8=', '-_8=', '+/8', '-_8']) expect(bytesOf(text)).toEqual(Buffer.from([0xfb, 0xff]));
   });
 
-  test('ids of 64 bits are exact as numbers, too', () => {
+  test('parses 64-bit ids exactly from JSON numbers', () => {
     const idOf = (text: string): bigint => reader.read(LeaseGrantRequest, `{"ID":${text}}`).id;
     expect(['7587848390123456789', '"7587848390123456789"', '-1'].map(idOf)).toEqual([
       7587848390123456789n,
@@ -84,19 +84,19 @@ describe('requests', () => {
     ]);
   });
 
-  test('a name that is no value of an enum is passed over, also one that every object has', () => {
+  test('ignores unknown enum names, including Object.prototype properties', () => {
     for (const name of ['SIDEWAYS', 'toString', 'constructor', '__proto__']) {
       expect(reader.read(RangeRequest, `{"sort_order":"${name}"}`)).toEqual(RangeRequest.create());
     }
   });
 
-  test('a number of a million digits is read at once', () => {
+  test('parses a million-digit number quickly', () => {
     const zeros = '0'.repeat(1_000_000);
     expect(() => reader.read(RangeRequest, `{"limit":0.${zeros}1}`)).toThrow('invalid value for int64 field limit');
     expect(reader.read(RangeRequest, `{"limit":120.${zeros},"revision":0.${zeros}}`).limit).toBe(120);
   });
 
-  test('a member of a oneof counts as set at its default, and excludes the others', () => {
+  test('treats a oneof field with a default value as set, and rejects a second one', () => {
     const { compare } = reader.read(TxnRequest, '{"compare":[{"version":0}]}');
     expect(compare[0]).toMatchObject({ version: 0, value: undefined });
     expect(() => reader.read(TxnRequest, '{"compare":[{"version":0,"value":""}]}')).toThrow(
@@ -114,11 +114,11 @@ describe('requests', () => {
     ['{"range_end":"Zg",\n "rangeEnd":"Zg"}', 'proto: (line 2:2): duplicate field "rangeEnd"'],
     ['{"limit":9223372036854775808}', 'proto: (line 1:10): invalid value for int64 field limit: 9223372036854775808'],
     ['[]', 'proto: syntax error (line 1:1): unexpected token ['],
-  ])('%s is refused in the words of etcd', (text, reason) => {
+  ])('rejects %s with the error message of etcd', (text, reason) => {
     expect(() => reader.read(RangeRequest, text)).toThrow(new JsonError(reason));
   });
 
-  test('messages may lie in each other as deep as over gRPC, other values deeper', () => {
+  test('applies the gRPC nesting limit to messages, but not to other JSON values', () => {
     const nested = (depth: number): string => `${'{"success":[{"request_txn":'.repeat(depth)}{}${'}]}'.repeat(depth)}`;
     expect(() => reader.read(TxnRequest, nested(49))).not.toThrow();
     expect(() => reader.read(TxnRequest, nested(100_000))).toThrow('exceeded max recursion depth');
@@ -126,7 +126,7 @@ describe('requests', () => {
   });
 });
 
-test('a large answer comes in pieces that are its text together', () => {
+test('serializes a large response in chunks that concatenate to the full JSON', () => {
   const kvs = Array.from({ length: 5_000 }, (_, i) => ({ key: Buffer.from(`key ${i}`), value: Buffer.alloc(50, i) }));
   const range = reader.read(RangeResponse, '{"header":{"revision":"7"},"more":true,"count":"9"}');
   const message = { ...range, kvs: kvs.map((kv) => ({ ...emptyKv(), ...kv })) };

@@ -1,7 +1,7 @@
 /**
- * Reads messages from JSON as etcd's gateway does: bytes in either alphabet of base64, numbers as
- * numbers or text, enums by name or number, fields by their name in the .proto file or in camel
- * case, unknown ones passed over.
+ * Parses messages from JSON as etcd's gateway does. Accepts standard or URL-safe base64 for bytes,
+ * numbers or strings for integers, names or numbers for enums, and original or camel-case field
+ * names. Unknown fields are ignored.
  */
 import type { Codec, FieldInfo } from '../codec.ts';
 import { nestingMax } from '../reader.ts';
@@ -10,13 +10,13 @@ import { endOfValue, skipSpace } from './syntax.ts';
 
 type AnyMessage = Record<string, unknown>;
 
-/** Reads messages; remembers the names of their fields. */
+/** Parses JSON messages and caches the field names of each type. */
 export class MessageReader {
   readonly #fields = new Map<Codec<unknown>, ReadonlyMap<string, FieldInfo>>();
 
   /**
-   * The first JSON value in `text` as a message; what follows it is ignored, and an empty text is
-   * an empty message. Throws JsonError.
+   * Parses the first JSON value in `text` and ignores the rest. Empty input yields an empty
+   * message. Throws JsonError.
    */
   read<T>(codec: Codec<T>, text: string): T {
     const start = skipSpace(text, 0);
@@ -35,7 +35,7 @@ export class MessageReader {
   }
 }
 
-/** One pass over a text whose syntax is known to be right. */
+/** A single pass over JSON whose syntax was already validated. */
 class Reading {
   readonly #text: string;
   readonly #fieldsOf: (codec: Codec<unknown>) => ReadonlyMap<string, FieldInfo>;
@@ -94,7 +94,7 @@ class Reading {
     return items;
   }
 
-  /** Undefined for an unknown name of an enum's value, which is passed over like a field. */
+  /** Returns undefined for an unknown enum name, which is ignored like an unknown field. */
   #value(field: FieldInfo): unknown {
     if (field.kind === 'message') return this.message(field.message!());
     const first = this.#next();
@@ -114,7 +114,7 @@ class Reading {
     throw this.#error(at, `invalid value for ${field.kind} field ${field.json}: ${found}`);
   }
 
-  /** The first character of the next token; commas lie between. */
+  /** Skips whitespace and a comma, and returns the first character of the next token. */
   #next(): string | undefined {
     this.#pos = skipSpace(this.#text, this.#pos);
     if (this.#text[this.#pos] === ',') this.#pos = skipSpace(this.#text, this.#pos + 1);
@@ -157,7 +157,7 @@ function isEscaped(text: string, pos: number): boolean {
   return (pos - at) % 2 === 1;
 }
 
-/** Undefined when the text is no value of the field. */
+/** Converts a JSON string to a field value. Returns undefined if it is invalid. */
 function fromText(field: FieldInfo, text: string): unknown {
   switch (field.kind) {
     case 'string':
@@ -166,7 +166,7 @@ function fromText(field: FieldInfo, text: string): unknown {
       return bytesOf(text);
     case 'enum': {
       const table = field.enumeration!();
-      // An object has more names than its own: `toString`.
+      // Exclude inherited properties such as `toString`.
       return Object.hasOwn(table, text) ? table[text] : undefined;
     }
     case 'bool':
@@ -176,7 +176,7 @@ function fromText(field: FieldInfo, text: string): unknown {
   }
 }
 
-/** The same for a number, true or false. */
+/** Converts a JSON number or boolean to a field value. Returns undefined if it is invalid. */
 function fromWord(field: FieldInfo, word: string): unknown {
   switch (field.kind) {
     case 'string':
@@ -189,7 +189,9 @@ function fromWord(field: FieldInfo, word: string): unknown {
   }
 }
 
-/** Either alphabet of base64, with its padding or without, with line ends as Go allows them. */
+/**
+ * Decodes standard or URL-safe base64. As in Go, padding is optional and line breaks are ignored.
+ */
 function bytesOf(text: string): Buffer | undefined {
   const bytes = decodeBase64(text);
   return bytes === undefined && /[\r\n]/.test(text) ? decodeBase64(text.replace(/[\r\n]/g, '')) : bytes;
@@ -199,7 +201,7 @@ function decodeBase64(text: string): Buffer | undefined {
   const padding = text.length % 4 !== 0 ? 0 : text.endsWith('==') ? 2 : text.endsWith('=') ? 1 : 0;
   const letters = text.length - padding;
   const bytes = Buffer.from(text, 'base64');
-  // Node passes over what is no base64, so something is missing then.
+  // Node.js skips invalid characters, so detect them by the decoded length.
   return letters % 4 !== 1 && bytes.length === Math.floor((letters * 3) / 4) ? bytes : undefined;
 }
 
@@ -211,7 +213,9 @@ const bounds = {
   uint64: [0n, 2n ** 64n - 1n],
 } as const;
 
-/** As codecs hold it: ids as bigint, the rest as numbers, clamped where they would not be exact. */
+/**
+ * Parses an integer as the codecs do: ids as bigints, others as numbers clamped to the safe range.
+ */
 function numberOf({ kind, bigint }: FieldInfo, text: string): number | bigint | undefined {
   const value = integerOf(text);
   const [min, max] = bounds[kind as keyof typeof bounds];
@@ -220,10 +224,10 @@ function numberOf({ kind, bigint }: FieldInfo, text: string): number | bigint | 
   return Math.max(Number.MIN_SAFE_INTEGER, Math.min(Number.MAX_SAFE_INTEGER, Number(value)));
 }
 
-/** More digits than 64 bits can have; an exponent must not make a number of a billion digits. */
+/** Maximum digits of a 64-bit integer. Prevents an exponent from expanding into a huge number. */
 const digitsMax = 20;
 
-/** `12`, and also `1.20e1`. */
+/** Parses an integer in any JSON number notation, such as `12` or `1.20e1`. */
 function integerOf(text: string): bigint | undefined {
   const parts = /^(-?)(0|[1-9]\d*)(?:\.(\d+))?(?:[eE]([+-]?\d+))?$/.exec(text);
   if (parts === null) return undefined;
@@ -238,8 +242,8 @@ function integerOf(text: string): bigint | undefined {
 }
 
 /**
- * Where the zeros at the end of `digits` begin. A loop: an expression would try each zero as the
- * first one, for minutes with as many as a request has room for.
+ * Returns the offset of the trailing zeros. A regular expression would take quadratic time, which
+ * is minutes for a request of maximum size.
  */
 function zerosBeginAt(digits: string): number {
   let end = digits.length;

@@ -1,25 +1,25 @@
 /**
- * Writes messages as JSON as etcd's gateway does: names of the .proto file, default values left
- * out, 64-bit numbers as text, bytes as base64. Nothing stands between tokens.
+ * Serializes messages to compact JSON as etcd's gateway does: original field names, no default
+ * values, 64-bit integers as strings, and bytes as base64.
  */
 import type { Codec, FieldInfo } from '../codec.ts';
 import { Reader } from '../reader.ts';
 
 type AnyMessage = Record<string, unknown>;
 
-/** Encoded messages up to this size are written in one piece. */
+/** Encoded messages up to this size are serialized in one chunk. */
 const wholeBytesMax = 256 * 1024;
-/** Characters of a piece, at least. */
+/** Minimum chunk length in characters. */
 const pieceLength = 64 * 1024;
 
-/** A message as one text. */
+/** Serializes a message to a JSON string. */
 export function messageText(codec: Codec<unknown>, message: unknown): string {
   return object(codec.fields.flatMap((field) => fieldText(field, (message as AnyMessage)[field.property])));
 }
 
 /**
- * An encoded message as text in pieces, so that an answer with a million keys is neither decoded
- * nor written in one turn.
+ * Serializes an encoded message in chunks, so that a response with a million keys does not block
+ * the event loop.
  */
 export function* messagePieces(codec: Codec<unknown>, bytes: Buffer): Generator<string, void, undefined> {
   if (bytes.length <= wholeBytesMax) {
@@ -53,7 +53,9 @@ export function* messagePieces(codec: Codec<unknown>, bytes: Buffer): Generator<
   yield `${text}}`;
 }
 
-/** The items of lists of messages, still encoded, and the message without them. */
+/**
+ * Splits an encoded message into the items of its repeated message fields and the remaining fields.
+ */
 function outline(
   codec: Codec<unknown>,
   bytes: Buffer,
@@ -82,7 +84,7 @@ function object(parts: readonly string[]): string {
   return `{${parts.join(',')}}`;
 }
 
-/** `"name":value`, or nothing for a default. */
+/** Returns `"name":value`, or nothing if the field has its default value. */
 function fieldText(field: FieldInfo, value: unknown): string[] {
   if (field.repeated) {
     const items = value as readonly unknown[];

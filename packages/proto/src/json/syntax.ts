@@ -1,6 +1,6 @@
 /**
- * The syntax of JSON, checked in the order and with the texts of Go's encoding/json, since users of
- * etcd's gateway get those. Text that passed here can be read without further checks.
+ * Validates JSON syntax with the same checks and error messages as Go's encoding/json, which etcd's
+ * gateway uses. Validated text can be parsed without further checks.
  */
 import { JsonError } from './json-error.ts';
 
@@ -9,12 +9,12 @@ const backslash = 0x5c;
 const space = 0x20;
 
 /**
- * Offset behind the value that begins at `start` or behind the space there. Throws JsonError when
- * it is malformed or incomplete.
+ * Returns the end offset of the value at `start`, skipping leading whitespace. Throws JsonError if
+ * the value is malformed or incomplete.
  */
 export function endOfValue(text: string, start: number): number {
   let pos = skipSpace(text, start);
-  /** Brackets that are open around `pos`. */
+  /** Stack of open brackets. */
   const open: string[] = [];
   for (;;) {
     const first = text[pos];
@@ -34,7 +34,7 @@ export function endOfValue(text: string, start: number): number {
   }
 }
 
-/** The first offset from `pos` on that is no space. */
+/** Returns the offset of the first non-whitespace character at or after `pos`. */
 export function skipSpace(text: string, pos: number): number {
   let at = pos;
   while (at < text.length && isSpace(text.charCodeAt(at))) at++;
@@ -46,8 +46,8 @@ export function isSpace(code: number): boolean {
 }
 
 /**
- * Behind a value: closes the objects and arrays that end there. Returns where the next value
- * begins, or, when nothing is open any more, the end.
+ * Closes the objects and arrays that end after a value. Returns the offset of the next value, or
+ * the end offset if no brackets remain open.
  */
 function closeFinished(text: string, end: number, open: string[]): number {
   let pos = end;
@@ -70,7 +70,7 @@ function closing(bracket: string): string {
   return bracket === '{' ? '}' : ']';
 }
 
-/** Behind `"key":` and the space after it. */
+/** Returns the offset after `"key":` and any following whitespace. */
 function endOfKey(text: string, pos: number): number {
   if (text[pos] !== '"') throw unexpected(text, pos, 'looking for beginning of object key string');
   const colon = skipSpace(text, endOfString(text, pos));
@@ -125,7 +125,7 @@ function endOfEscape(text: string, pos: number): number {
 
 function endOfNumber(text: string, pos: number): number {
   const first = text[pos] === '-' ? pos + 1 : pos;
-  // Nothing but a fraction or an exponent follows a zero.
+  // Only a fraction or an exponent may follow a leading zero.
   let end = text[first] === '0' ? first + 1 : endOfDigits(text, first, 'in numeric literal');
   if (text[end] === '.') end = endOfDigits(text, end + 1, 'after decimal point in numeric literal');
   if (text[end] !== 'e' && text[end] !== 'E') return end;

@@ -10,7 +10,7 @@ function split(chunks: readonly Buffer[]): string[] {
   return values;
 }
 
-test('values are found wherever the chunks of their stream end', () => {
+test('finds values regardless of chunk boundaries', () => {
   const value = fc.dictionary(fc.string({ unit: 'binary' }), fc.jsonValue()).map((object) => JSON.stringify(object));
   const space = fc.constantFrom('', ' ', '\n', '\r\n\t');
   fc.assert(
@@ -24,7 +24,7 @@ test('values are found wherever the chunks of their stream end', () => {
   );
 });
 
-test('what cannot become a message is given at once, what is not complete at the end', () => {
+test('emits non-object input immediately, and an incomplete value at the end of the stream', () => {
   const values: string[] = [];
   const splitter = new ValueSplitter((text) => values.push(text));
   splitter.push(Buffer.from('{} hello'));

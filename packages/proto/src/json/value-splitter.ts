@@ -1,6 +1,6 @@
 /**
- * Cuts a stream of bytes into JSON values, wherever its chunks end. It counts brackets and knows
- * strings, nothing else; whether a value is well-formed is for its reader to say.
+ * Splits a byte stream into JSON values, regardless of chunk boundaries. It only tracks brackets
+ * and strings, and leaves validation to the parser.
  */
 import { isSpace } from './syntax.ts';
 
@@ -9,19 +9,19 @@ const backslash = 0x5c;
 
 export class ValueSplitter {
   readonly #onValue: (text: string) => void;
-  /** The received parts of the present value. */
+  /** Chunks received so far for the current value. */
   #parts: Buffer[] = [];
   #bytes = 0;
   #depth = 0;
   #inString = false;
   #isEscaped = false;
 
-  /** `onValue` is given each value as soon as its last byte is there. */
+  /** `onValue` is called with each value as soon as it is complete. */
   constructor(onValue: (text: string) => void) {
     this.#onValue = onValue;
   }
 
-  /** Bytes held of a value that is not complete. */
+  /** Number of bytes buffered for an incomplete value. */
   get heldBytes(): number {
     return this.#bytes;
   }
@@ -42,7 +42,7 @@ export class ValueSplitter {
           start = i + 1;
           continue;
         }
-        // No message begins like this: the reader will say so.
+        // This cannot be the start of a message. The parser reports the error.
         this.#take(chunk.subarray(start));
         return;
       } else if (isClosing(byte) && --this.#depth === 0) {
@@ -55,7 +55,7 @@ export class ValueSplitter {
     this.#bytes += chunk.length - start;
   }
 
-  /** The stream has ended: gives what is left of a value that is not complete. */
+  /** Ends the stream and emits any incomplete value. */
   end(): void {
     if (this.#bytes > 0) this.#take(Buffer.alloc(0));
   }
@@ -68,12 +68,10 @@ export class ValueSplitter {
   }
 }
 
-/** `{` or `[` */
 function isOpening(byte: number): boolean {
   return byte === 0x7b || byte === 0x5b;
 }
 
-/** `}` or `]` */
 function isClosing(byte: number): boolean {
   return byte === 0x7d || byte === 0x5d;
 }

@@ -1,6 +1,6 @@
 /**
- * The other implementation: protobufjs' reflection over the same .proto files, and random messages
- * that both understand. Only for tests.
+ * Test support: loads the .proto files into protobufjs as a reference implementation, and generates
+ * random messages.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import fc from 'fast-check';
@@ -8,10 +8,10 @@ import protobuf from 'protobufjs';
 import type { Codec, FieldInfo } from '../codec.ts';
 import * as index from '../index.ts';
 
-/** A message whose type is not known where it is handled. */
+/** A message of any type. */
 export type AnyMessage = Record<string, unknown>;
 
-/** Every generated codec, in order of name. */
+/** All generated codecs, sorted by name. */
 export const codecs: readonly Codec<AnyMessage>[] = (Object.values(index) as unknown[])
   .filter(isCodec)
   .sort((a, b) => (a.name < b.name ? -1 : 1));
@@ -26,7 +26,7 @@ export function messageNames(root: protobuf.ReflectionObject = reflection): stri
   return [...own, ...nested];
 }
 
-/** Numbers around every size a varint can have, and around the bounds of what is held exactly. */
+/** Boundary values for each varint length and for the safe integer range. */
 const uint64Edges = [
   ...[7, 14, 21, 28, 31, 32, 35, 42, 49, 53, 56, 63].flatMap((bits) => [(1n << BigInt(bits)) - 1n, 1n << BigInt(bits)]),
   0xffff_ffff_ffff_fffen,
@@ -46,7 +46,7 @@ const integer = fc.oneof(
 const bytes = fc.uint8Array({ maxLength: 200, size: 'medium' }).map((array) => Buffer.from(array));
 const text = fc.oneof(fc.string(), fc.string({ unit: 'binary', size: 'medium' }), fc.constant('x'.repeat(200)));
 
-/** Random messages of a type, with every field sometimes set; `depth` bounds how far they nest. */
+/** Generates random messages of a type, nested at most `depth` levels. */
 export function anyMessage(codec: Codec<AnyMessage>, depth = 3): fc.Arbitrary<AnyMessage> {
   const shape: Record<string, fc.Arbitrary<unknown>> = {};
   for (const field of codec.fields) shape[field.property] = anyField(field, depth);
@@ -57,8 +57,8 @@ export function anyMessage(codec: Codec<AnyMessage>, depth = 3): fc.Arbitrary<An
 }
 
 /**
- * The same message in the form of protobufjs: names of the .proto file, 64-bit values as decimal
- * text, no default values.
+ * Converts a message to protobufjs form: original field names, 64-bit values as decimal strings,
+ * and no default values.
  */
 export function toReflected(codec: Codec<AnyMessage>, message: AnyMessage): AnyMessage {
   const plain: AnyMessage = {};
