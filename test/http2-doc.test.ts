@@ -1,5 +1,5 @@
 /**
- * packages/rpc/src/h2/CONFORMANCE.md against the tests it names: every one exists, every demand has
+ * packages/rpc/src/h2/CONFORMANCE.md against the tests it names: every one exists, every requirement has
  * an id of its own, and a test or a reason.
  */
 import { readFileSync } from 'node:fs';
@@ -19,7 +19,7 @@ const rows: readonly string[][] = read('packages/rpc/src/h2/CONFORMANCE.md')
 const files = new Map(
   rows.filter(([, path]) => /^`\S+\.test\.ts`$/.test(path ?? '')).map(([name, path]) => [name!, path!.slice(1, -1)]),
 );
-const demands = rows.filter(([id]) => /^H?[0-9A-C]+(?:\.\d+)*-\d+$/.test(id ?? ''));
+const requirements = rows.filter(([id]) => /^H?[0-9A-C]+(?:\.\d+)*-\d+$/.test(id ?? ''));
 
 /** The names of the tests in a file, and the first words of the rows that fill their %s. */
 class TestNames {
@@ -57,24 +57,24 @@ function testsOf(cell: string): string[] {
 
 describe('packages/rpc/src/h2/CONFORMANCE.md', () => {
   test('has the sections of both documents', () => {
-    expect(demands.length).toBeGreaterThan(130);
+    expect(requirements.length).toBeGreaterThan(130);
     expect(files.size).toBeGreaterThan(10);
   });
 
-  test('gives every demand an id of its own', () => {
-    const ids = demands.map(([id]) => id);
+  test('gives every requirement a unique id', () => {
+    const ids = requirements.map(([id]) => id);
     expect(ids.filter((id, i) => ids.indexOf(id) !== i)).toEqual([]);
   });
 
-  test('names a test for every demand, or why there is none', () => {
-    const isAnswered = (cell: string): boolean =>
-      testsOf(cell).length > 0 || /^(?:does not apply|not probed): ./.test(cell);
-    expect(demands.filter(([, , cell]) => !isAnswered(cell ?? '')).map(([id]) => id)).toEqual([]);
+  test('gives a test or a reason for every requirement', () => {
+    const isCovered = (cell: string): boolean =>
+      testsOf(cell).length > 0 || /^(?:does not apply|not tested): ./.test(cell);
+    expect(requirements.filter(([, , cell]) => !isCovered(cell ?? '')).map(([id]) => id)).toEqual([]);
   });
 
   test('names only tests that exist', () => {
-    const missing = demands.flatMap(([id, , cell]) =>
-      /^(?:does not apply|not probed)/.test(cell!)
+    const missing = requirements.flatMap(([id, , cell]) =>
+      /^(?:does not apply|not tested)/.test(cell!)
         ? []
         : testsOf(cell!)
             .filter((found) => {

@@ -1,25 +1,25 @@
 /**
- * The interface of gRPC connections and their calls, at the client's end. A connection is used
- * until it breaks and then replaced by its owner, who knows where else to try and how long to wait.
+ * The client-side interface of gRPC connections and calls. A connection never reconnects: its owner
+ * replaces it, choosing the endpoint and the backoff.
  */
 import type { Socket } from 'node:net';
 import type { ConnectionOptions } from 'node:tls';
 import type { Clock, Logger } from '@quorate/base';
 import type { RpcStatus } from './error-status.ts';
 
-/** Makes connections secure. */
+/** Provides the TLS options for outgoing connections. */
 export interface SecureOptions {
-  /** For `tls.connect`, to `host`, which the other end's certificate must name. */
+  /** Returns the `tls.connect` options for `host`, which the server certificate must match. */
   connectOptions(host: string): ConnectionOptions;
 }
 
-/** A connection that its owner's calls still wait for. */
+/** A connection that is being prepared, while regular calls are still queued. */
 export interface NewConnection {
-  /** To tell connections apart; not to be read or written. */
+  /** Identifies the connection. Do not read from or write to it. */
   readonly socket: Socket;
   /**
-   * A call that goes before those of the owner; see {@link RpcConnection.unary}. It has its own
-   * limit on the response, because the server is not authenticated yet.
+   * Makes a unary call ahead of the queued calls. It has its own response size limit, because the
+   * server is not authenticated yet.
    */
   unary(
     path: string,
@@ -29,121 +29,123 @@ export interface NewConnection {
 }
 
 export interface ConnectOptions {
-  /** A name, an address, or the path of a socket file. */
+  /** Hostname, IP address or Unix socket path. */
   readonly host: string;
-  /** 0 for a socket file. */
+  /** TCP port, or 0 for a Unix socket. */
   readonly port: number;
-  /** The address of this machine to connect from; undefined: the system chooses. */
+  /** Local address to bind to. By default, the operating system chooses one. */
   readonly localAddress?: string | undefined;
-  /** Makes the connection secure; undefined: it is not. */
+  /** Enables TLS. The default is plaintext. */
   readonly tls?: SecureOptions | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Largest message taken. */
+  /** Maximum size of a received message. */
   readonly receiveBytesMax: number;
   /**
-   * A connection on which nothing was read for the interval is pinged, and closed when nothing is
-   * read for the time-out after.
+   * A PING is sent after `intervalMs` without reads. The connection is closed if nothing is read
+   * within another `timeoutMs`.
    */
   readonly keepalive: { readonly intervalMs: number; readonly timeoutMs: number };
-  /** A server that has not greeted us by then is given up. */
+  /** Time allowed for connecting and receiving the server preface. */
   readonly connectTimeoutMs: number;
   /**
-   * A connection without calls is not pinged, since servers forbid that, and lets the process end.
-   * Timers of the clock must not keep the process alive either.
+   * If set, a connection without calls sends no pings, which servers forbid, and does not keep the
+   * process alive. The clock's timers must be unreferenced too.
    */
   readonly sleepsWhenIdle?: boolean;
-  /** The server has greeted us: what is sent from now on leaves at once. */
+  /** Called when the server preface arrives. From then on, calls are sent immediately. */
   readonly onReady?: () => void;
   /**
-   * Called once the server has greeted us. Calls wait until it resolves; when it rejects, the
+   * Called after the server preface. Calls are queued until it resolves. If it rejects, the
    * connection fails with the error's message.
    */
   readonly prepare?: ((connection: NewConnection) => Promise<void>) | undefined;
   /**
-   * The server ends the connection because it is pinged too often: the next one should be pinged
-   * half as often (gRFC A8).
+   * Called when the server closes the connection with too_many_pings. The next connection should
+   * double its keepalive interval (gRFC A8).
    */
   readonly onTooManyPings?: () => void;
   /**
-   * No call can be opened any more, for the reason given; `error` is the socket's. Calls under way
-   * may go on.
+   * Called when the connection stops accepting calls. `error` is the socket error, if any.
+   * In-flight calls may continue.
    */
   readonly onClosed?: (reason: string, error: Error | undefined) => void;
 }
 
 /**
- * How a call came to its end.
+ * How a call ended.
  *
- * - `answered`: the status is the server's
- * - `untouched`: the server has not looked at the call and never will
- * - `lost`: the connection broke; the server may have done anything
- * - `ended`: by the server without a status, or by this side
+ * - `answered`: the server sent a status
+ * - `untouched`: the server did not process the call and never will
+ * - `lost`: the connection failed, so the outcome is unknown
+ * - `ended`: the client terminated the call, or the server did without a status
  */
 export type CallEnd = 'answered' | 'untouched' | 'lost' | 'ended';
 
-/** Receives the messages and the end of a call. */
+/** Receives the messages and the final status of a call. */
 export interface CallListener {
   /**
-   * One message, never written to again. A DecodeError ends the call; anything else thrown here
-   * ends the process.
+   * Receives a message, whose buffer is never reused. Throwing DecodeError fails the call. Any
+   * other exception crashes the process.
    */
   onMessage(message: Buffer): void;
-  /** The call is over, whoever ended it; called once, after everything else. */
+  /** Called exactly once when the call ends for any reason, after all other callbacks. */
   onEnd(status: RpcStatus, end: CallEnd): void;
-  /** {@link RpcCall.queuedBytes} fell, after a `send` that answered false. */
+  /** Called when sending can resume after `send` returned false. */
   onDrain?(): void;
 }
 
-/** Settings sent before the messages of a call. */
+/** Per-call options, sent in the request headers. */
 export interface CallTerms {
-  /** The call ends with DEADLINE_EXCEEDED then. */
+  /** The call fails with DEADLINE_EXCEEDED after this time. */
   readonly timeoutMs?: number | undefined;
   /**
-   * Names in lower case, values in printable ASCII. Not changed after the call: the same object is
-   * taken for the same metadata.
+   * Request metadata with lowercase names and printable ASCII values. Do not modify the object
+   * afterward, because its encoding is cached by identity.
    */
   readonly metadata?: Readonly<Record<string, string>> | undefined;
 }
 
-/** A call under way. */
+/** An in-flight call. */
 export interface RpcCall {
   /**
-   * Sends a message, as far as windows and socket allow, the rest later. False means: wait for
-   * `onDrain` before more.
+   * Sends a message, queuing whatever flow control or the socket cannot accept yet. If it returns
+   * false, wait for `onDrain` before sending more.
    */
   send(message: Buffer): boolean;
-  /** Bytes sent that wait for a window or for the socket. */
+  /** Bytes queued because of flow control or socket backpressure. */
   readonly queuedBytes: number;
   /**
-   * Stops and resumes reading; no message is delivered in between, and the server may send no more
-   * than a window.
+   * Pauses message delivery until `resume`. The server can send at most one flow-control window
+   * meanwhile.
    */
   pause(): void;
   resume(): void;
-  /** Nothing more will be sent. */
+  /** Half-closes the call: no more messages will be sent. */
   end(): void;
-  /** Ends the call on both sides, with CANCELLED. */
+  /** Cancels the call on both sides with status CANCELLED. */
   cancel(): void;
 }
 
-/** A connection to a server. It connects by itself; what is sent before it has waits. */
+/** A connection to a server. It connects automatically and queues calls until it is ready. */
 export interface RpcConnection {
-  /** No call can be opened any more: it broke, was closed, or the server is going away. */
+  /**
+   * Whether new calls are rejected, because the connection failed, was closed or received GOAWAY.
+   */
   readonly isClosed: boolean;
   /**
-   * Opens a call to `path`, of any shape. One that cannot be made ends with UNAVAILABLE, after this
-   * has returned; one more than the server allows waits until another has ended.
+   * Opens a call of any type to `path`. If the connection is closed, the call fails asynchronously
+   * with UNAVAILABLE. Calls beyond the server's concurrency limit are queued.
    */
   open(path: string, listener: CallListener, terms?: CallTerms): RpcCall;
-  /** The same with a single request, which leaves in one piece with the beginning and the end. */
+  /** Opens a call with a single request, and sends the headers, message and END_STREAM together. */
   ask(path: string, request: Buffer, listener: CallListener, terms?: CallTerms): RpcCall;
-  /** One request, one answer. Rejects with StatusError. */
+  /** Makes a unary call. Rejects with StatusError. */
   unary(path: string, request: Buffer, timeoutMs: number): Promise<Buffer>;
-  /** Writes what was sent, which otherwise happens when the microtasks of this turn are done. */
+  /** Flushes buffered output now, instead of in a later microtask. */
   flush(): void;
-  /** Takes no more calls, and closes when those under way have ended. */
+  /** Stops accepting calls, and closes the connection once the in-flight calls have completed. */
   finish(): void;
-  /** Ends every call with CANCELLED, and the connection. */
+  /** Cancels all calls and closes the connection. */
   close(): void;
 }

@@ -1,7 +1,4 @@
-/**
- * The exports for programs that are only clients: a module of its own, so that they do not load the
- * server.
- */
+/** The client-only entry point, which loads no server code. */
 
 export type {
   CallEnd,

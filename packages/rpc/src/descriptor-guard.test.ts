@@ -3,12 +3,12 @@ import { expect, test } from 'vitest';
 import { DescriptorGuard } from './descriptor-guard.ts';
 import { ManualClock, MemoryLogger } from './testing/served.ts';
 
-/** Stands for an accepted socket with that descriptor. */
+/** Fakes an accepted socket with the given file descriptor. */
 function socketWith(fd: number): Socket {
   return { _handle: { fd }, remoteAddress: '10.0.0.1' } as unknown as Socket;
 }
 
-test('the last descriptors are kept, refusals are counted, and logged once while they go on', () => {
+test('refuses connections that would use reserved descriptors, counts each, and logs once per burst', () => {
   const clock = new ManualClock();
   const logger = new MemoryLogger();
   let refusals = 0;
@@ -29,7 +29,7 @@ test('the last descriptors are kept, refusals are counted, and logged once while
   expect(logger.lines).toHaveLength(2);
 });
 
-test('a process with few descriptors keeps half of them, one without a known limit none', () => {
+test('reserves half of a low descriptor limit, and nothing if the limit is unknown', () => {
   const parts = { clock: new ManualClock(), logger: new MemoryLogger(), reserve: 150 };
   const few = new DescriptorGuard({ ...parts, limit: 100 });
   expect([few.admits(socketWith(49)), few.admits(socketWith(50))]).toEqual([true, false]);

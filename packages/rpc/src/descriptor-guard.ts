@@ -1,43 +1,43 @@
 /**
- * Refuses connections that would take one of the last file descriptors of the process, which the
- * member itself needs. The log needs one for its next segment, the store for a copy, and a member
- * without them cannot go on.
+ * Refuses connections when the process is close to its file descriptor limit. A member cannot
+ * continue without descriptors for new WAL segments and copies of the store.
  *
- * Nothing is counted. The system gives a new socket the lowest number that is free (accept(2)), so
- * the number says how many are in use, by whomever.
+ * No counting is needed: a new socket gets the lowest free descriptor (accept(2)), so its number
+ * shows how many are in use.
  */
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { type Clock, type Counter, type Logger, plainAddress } from '@quorate/base';
 
 /**
- * File descriptors that clients leave to log, store and peers, as in etcd (reservedInternalFDNum).
+ * File descriptors that clients cannot use, reserved for the WAL, the store and peers. Matches
+ * etcd's reservedInternalFDNum.
  */
 export const clientReserve = 150;
 /**
- * File descriptors that peers and monitors leave: they can still connect when clients use all of
- * theirs.
+ * File descriptors that peers and monitoring cannot use. It is lower than the client reserve, so
+ * they can still connect when clients are refused.
  */
 export const innerReserve = 75;
 
-/** Refusals are logged again when there was none for so long. */
+/** The warning is logged again only after this long without a refused connection. */
 const quietMs = 60_000;
 
 export interface DescriptorGuardOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Descriptors that stay free; never more than half of all. */
+  /** Number of descriptors to keep free, capped at half of the limit. */
   readonly reserve: number;
-  /** Counts refusals. */
+  /** Counts refused connections. */
   readonly refused?: Counter | undefined;
-  /** Most open files of this process; 0 when unknown. */
+  /** The open file limit of the process, or 0 if unknown. */
   readonly limit?: number;
 }
 
 export class DescriptorGuard {
   readonly #options: DescriptorGuardOptions;
   readonly #limit: number;
-  /** The first number that is kept. */
+  /** The lowest reserved descriptor. */
   readonly #end: number;
   #refusedAtMs = Number.NEGATIVE_INFINITY;
 
@@ -48,7 +48,7 @@ export class DescriptorGuard {
     this.#end = limit === 0 ? Number.POSITIVE_INFINITY : limit - Math.min(reserve, Math.floor(limit / 2));
   }
 
-  /** Whether `socket`, which was accepted just now, may stay. */
+  /** Returns whether a newly accepted socket may stay open. */
   admits(socket: Socket): boolean {
     if (descriptorOf(socket) < this.#end) return true;
     const { clock, logger, refused } = this.#options;
@@ -63,7 +63,7 @@ export class DescriptorGuard {
   }
 }
 
-/** The most files this process may have open; 0 where the system does not say. */
+/** Returns the open file limit of the process, or 0 if it is unavailable. */
 export function fileDescriptorLimit(): number {
   try {
     const soft = /^Max open files\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1];
@@ -74,7 +74,7 @@ export function fileDescriptorLimit(): number {
   }
 }
 
-/** Node shows the number on the handle only; -1 where there is none. */
+/** Returns the file descriptor from the socket's private handle, or -1 if it is unavailable. */
 function descriptorOf(socket: Socket): number {
   const { _handle: handle } = socket as unknown as { readonly _handle?: { readonly fd?: number } | null };
   return handle?.fd ?? -1;

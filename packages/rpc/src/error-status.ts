@@ -1,23 +1,21 @@
 /**
- * Turns errors into gRPC statuses; the errors themselves are in `proto/src/errors.ts`, except
- * for the text that a message is too large for a connection, which is here. KvErrors carry
- * status and text; StatusError is for the statuses of the transport itself, whose texts are Go's
- * because clients were written against them.
+ * Converts errors to gRPC statuses. A KvError carries its own status and message. StatusError is
+ * for transport errors, whose messages match grpc-go because clients depend on them.
  */
 import { FatalError, type Logger } from '@quorate/base';
 import { DecodeError, KvError, Status, type StatusCode } from '@quorate/proto';
 
-/** How a call ends. */
+/** The final status of a call. */
 export interface RpcStatus {
   readonly code: StatusCode;
-  /** Any text; it is percent-encoded on the wire. */
+  /** Arbitrary text, which is percent-encoded on the wire. */
   readonly message: string;
 }
 
-/** Success. */
+/** The status of a successful call. */
 export const okStatus: RpcStatus = { code: Status.OK, message: '' };
 
-/** An answer with a status of its own, outside the table of KvErrors. */
+/** An error with an explicit gRPC status, for failures that have no KvError code. */
 export class StatusError extends Error {
   readonly status: StatusCode;
 
@@ -28,15 +26,15 @@ export class StatusError extends Error {
   }
 }
 
-/** The code {@link toStatus} gives an error. */
+/** Returns the status code that {@link toStatus} assigns to an error. */
 export function statusCodeOf(error: unknown): StatusCode {
   if (error instanceof KvError || error instanceof StatusError) return error.status;
   return error instanceof DecodeError ? Status.INTERNAL : Status.UNKNOWN;
 }
 
 /**
- * Status of a failed call. Unexpected errors become UNKNOWN and are logged with the call's path; a
- * FatalError is not an answer and is thrown on.
+ * Returns the status for a failed call. Unexpected errors are logged with the method path and
+ * become UNKNOWN. A FatalError is rethrown.
  */
 export function toStatus(error: unknown, path: string, logger: Logger): RpcStatus {
   if (error instanceof FatalError) throw error;
@@ -49,15 +47,15 @@ export function toStatus(error: unknown, path: string, logger: Logger): RpcStatu
   return { code, message };
 }
 
-/** Go's text for a message over the limit; the status is RESOURCE_EXHAUSTED. */
+/** Returns grpc-go's RESOURCE_EXHAUSTED message for a received message that is too large. */
 export function tooLargeText(sizeBytes: number, limitBytes: number): string {
   return `grpc: received message larger than max (${sizeBytes} vs. ${limitBytes})`;
 }
 
-/** Largest message a gRPC server sends: Go's limit. */
+/** Maximum size of a sent message, as in grpc-go. */
 export const messageBytesLimit: number = 0x7fff_ffff;
 
-/** The refusal to send `sizeBytes` in one message, in Go's words. */
+/** Returns grpc-go's error for a message that is too large to send. */
 export function messageTooLong(sizeBytes: number): StatusError {
   const text = `grpc: trying to send message larger than max (${sizeBytes} vs. ${messageBytesLimit})`;
   return new StatusError(Status.RESOURCE_EXHAUSTED, text);

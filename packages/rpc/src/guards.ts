@@ -1,6 +1,6 @@
 /**
- * Checks before any handler, as etcd makes them (api/v3rpc/interceptor.go): what a learner serves,
- * the client's API version, and clients that want to be refused by a member without a leader.
+ * Checks that run before every handler, as in etcd's interceptor: learner restrictions, the client
+ * API version, and the require-leader metadata.
  */
 import { isUtf8 } from 'node:buffer';
 import type { Clock, Counter, Meter, Timer } from '@quorate/base';
@@ -8,7 +8,7 @@ import { KvError, methodsByPath, type RangeRequest } from '@quorate/proto';
 import type { CallGuard, StreamKeeper } from './instrument.ts';
 import type { ServerCall } from './service.ts';
 
-/** Lets a learner serve only what proto/methods.json says. */
+/** Rejects calls that a learner does not serve, according to proto/methods.json. */
 export function learnerGuard(isLearner: () => boolean): CallGuard {
   return (_call, { path }, request) => {
     if (!isLearner()) return undefined;
@@ -19,13 +19,13 @@ export function learnerGuard(isLearner: () => boolean): CallGuard {
 }
 
 /**
- * Clients choose what they call their version; beyond this many, the rest is counted as "other".
+ * Bounds the cardinality of the client-supplied version label. Further versions count as "other".
  */
 const versionsMax = 64;
 
 /**
- * Counts calls by the client's API version in `etcd_server_client_requests_total`; refuses versions
- * that are no text.
+ * Counts calls by client API version in `etcd_server_client_requests_total`, and rejects versions
+ * that are not valid UTF-8.
  */
 export function clientVersionGuard(meter: Meter): CallGuard {
   const counters = { unary: new Map<string, Counter>(), stream: new Map<string, Counter>() };
@@ -46,7 +46,7 @@ export function clientVersionGuard(meter: Meter): CallGuard {
     const type = kind === 'unary' ? 'unary' : 'stream';
     let counter = counters[type].get(version);
     if (counter === undefined) {
-      // What has a counter is text: looking again would take a twentieth of the time of a read.
+      // Validate only unseen versions. Checking every call would add 5% to the cost of a read.
       if (!isUtf8(Buffer.from(version, 'latin1'))) return new KvError('invalidClientApiVersion');
       counter = counterOf(type, version);
     }
@@ -56,8 +56,8 @@ export function clientVersionGuard(meter: Meter): CallGuard {
 }
 
 /**
- * Checks without a leader after which streams are ended. More patient than with new calls, since
- * reconnecting costs more.
+ * Consecutive leaderless checks before streams are closed. This is more lenient than for new calls,
+ * because reconnecting is expensive.
  */
 const leaderlessChecksMax = 3;
 
@@ -65,23 +65,23 @@ export interface LeaderMonitorOptions {
   readonly clock: Clock;
   readonly electionMs: number;
   /**
-   * Since when (clock) this member sees no leader; -Infinity when it never saw one, undefined while
-   * it sees one.
+   * Returns the clock time since which this member has had no leader: -Infinity if it never had
+   * one, or undefined if it has one now.
    */
   readonly leaderlessSinceMs: () => number | undefined;
 }
 
 /**
- * Election time-outs after the loss of a leader in which calls are still let in: it is about to
- * have a successor, and programs give up a watch that is refused. A follower of etcd names a dead
- * leader for as long.
+ * Election timeouts after losing the leader during which calls are still accepted. A new leader is
+ * likely soon, and applications abandon a rejected watch. An etcd follower reports a dead leader
+ * for just as long.
  */
 const successionMax = 2;
 
 /**
- * For clients that send `hasleader: true`: refuses their calls while this member sees no leader,
- * but for a moment between two of them, and ends their streams after three election time-outs
- * without one.
+ * Implements the `hasleader: true` metadata. Rejects such calls while the member has no leader,
+ * except during a short grace period, and closes such streams after three election timeouts without
+ * one.
  */
 export class LeaderMonitor implements StreamKeeper {
   readonly #options: LeaderMonitorOptions;

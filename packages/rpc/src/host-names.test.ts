@@ -11,7 +11,9 @@ function failure(code: string): () => Promise<never> {
   return () => Promise.reject(Object.assign(new Error(`query ${code}`), { code }));
 }
 
-/** Has addresses or an error code for each name; the system itself knows `printer.local`. */
+/**
+ * Fakes DNS with addresses or an error code per name. The system resolver knows `printer.local`.
+ */
 function names(
   addresses: Readonly<Record<string, readonly string[] | string>>,
   others: Partial<NameSources['resolver']> = {},
@@ -33,60 +35,60 @@ function names(
   return { asked, found: new HostNames({ resolver, system, readFile: async (path) => files[path]! }) };
 }
 
-describe('a host name', () => {
-  test('is taken from /etc/hosts without a question to a name server', async () => {
+describe('hostname resolution', () => {
+  test('uses /etc/hosts without querying DNS', async () => {
     const { asked, found } = names({});
     expect((await found.addresses('kvm1')).map(({ address }) => address)).toEqual(['10.0.0.7', 'fd00::7']);
     expect(asked).toEqual([]);
   });
 
-  test('that is short is completed with the search domains, in their order', async () => {
+  test('tries the search domains in order for a short name', async () => {
     const { asked, found } = names({ 'kvd.example': ['10.0.0.8'] });
     expect(await found.addresses('kvd')).toEqual([{ address: '10.0.0.8', family: 4 }]);
     expect(asked).toEqual(['kvd.store.svc', 'kvd.example']);
   });
 
-  test('that DNS does not know is looked up by the system', async () => {
+  test('falls back to the system resolver for a name that is not in DNS', async () => {
     expect(await names({}).found.addresses('printer.local')).toEqual([{ address: '10.0.0.9', family: 4 }]);
     await expect(names({}).found.addresses('nowhere.example')).rejects.toMatchObject({ code: 'ENOTFOUND' });
   });
 
-  test('whose server is silent fails with the reason, and the system is not asked', async () => {
+  test('reports a DNS timeout without falling back to the system resolver', async () => {
     const silent = { resolve4: failure('ETIMEOUT'), resolve6: failure('ETIMEOUT') };
     await expect(names({}, silent).found.addresses('printer.local')).rejects.toThrow(
       'lookup printer.local: the name server does not answer',
     );
   });
 
-  test.each(['ESERVFAIL', 'EREFUSED'])('is found after a search domain fails with %s', async (code) => {
+  test.each(['ESERVFAIL', 'EREFUSED'])('continues after a search domain fails with %s', async (code) => {
     const { found } = names({ 'kvd.store.svc': code, 'kvd.example': ['10.0.0.8'], 'printer.local.example': code });
     expect(await found.addresses('kvd')).toEqual([{ address: '10.0.0.8', family: 4 }]);
     expect(await found.addresses('printer.local')).toEqual([{ address: '10.0.0.9', family: 4 }]);
   });
 
-  test('that is found nowhere is rejected with the failure of a search domain', async () => {
+  test('reports the failure of a search domain if no candidate resolves', async () => {
     const { found } = names({ 'kvd.store.svc': 'ESERVFAIL' });
     await expect(found.addresses('kvd')).rejects.toMatchObject({ code: 'ESERVFAIL', hostname: 'kvd' });
   });
 
-  test('is tried only as given after a search domain times out', async () => {
+  test('tries only the name as given after a search domain times out', async () => {
     const { asked, found } = names({ 'kvd.shop.store.svc': 'ETIMEOUT', 'kvd.shop': ['10.0.0.8'] });
     expect(await found.addresses('kvd.shop')).toEqual([{ address: '10.0.0.8', family: 4 }]);
     expect(asked).toEqual(['kvd.shop.store.svc', 'kvd.shop']);
   });
 
-  test('is not tried further after the lookup is canceled', async () => {
+  test('stops trying candidates once canceled', async () => {
     const { asked, found } = names({ 'kvd.store.svc': 'ECANCELLED', kvd: ['10.0.0.8'] });
     await expect(found.addresses('kvd')).rejects.toMatchObject({ code: 'ECANCELLED' });
     expect(asked).toEqual(['kvd.store.svc']);
   });
 
-  test('has the addresses of one family when the question for the other fails', async () => {
+  test('returns the addresses of one family if the query for the other fails', async () => {
     const { found } = names({ 'a.b.c': ['10.0.0.1'] }, { resolve6: failure('ETIMEOUT') });
     expect(await found.addresses('a.b.c')).toEqual([{ address: '10.0.0.1', family: 4 }]);
   });
 
-  test('is given to net.connect in the form that it asks for', async () => {
+  test('returns results in the format that net.connect requests', async () => {
     const { found } = names({ 'a.b.c': ['10.0.0.1'] });
     const one = await new Promise((resolve) => found.lookup('a.b.c', {}, (...answer) => resolve(answer)));
     expect(one).toEqual([null, '10.0.0.1', 4]);
@@ -95,7 +97,7 @@ describe('a host name', () => {
   });
 });
 
-test('SRV records are found behind a search domain', async () => {
+test('resolves SRV records through a search domain', async () => {
   const records = [{ name: 'kvm1.example', port: 2379, priority: 0, weight: 0 }];
   const { found } = names(
     {},
@@ -105,24 +107,24 @@ test('SRV records are found behind a search domain', async () => {
   await expect(found.srvRecords('_etcd-client._tcp.other')).rejects.toMatchObject({ code: 'ENOTFOUND' });
 });
 
-test('a full name is tried as it is first, and alone when it ends with a dot', () => {
+test('tries a qualified name as is first, and exclusively if it ends with a dot', () => {
   const file = readResolverFile('search a.test b.test', 'host');
   expect(candidateNames('kvm1.x', file)).toEqual(['kvm1.x', 'kvm1.x.a.test', 'kvm1.x.b.test']);
   expect(candidateNames('kvm1', file)).toEqual(['kvm1.a.test', 'kvm1.b.test', 'kvm1']);
   expect(candidateNames('kvm1.', file)).toEqual(['kvm1']);
 });
 
-test("without search domains, that of the machine's name counts", () => {
+test('uses the domain of the hostname if there are no search domains', () => {
   expect(readResolverFile('', 'kvm1.rack.test')).toEqual({ search: ['rack.test'], dotsMin: 1 });
   expect(readResolverFile('search .', 'kvm1.rack.test').search).toEqual([]);
 });
 
-test('a hosts file gives a name by any spelling of its letters', () => {
+test('matches names in the hosts file case-insensitively', () => {
   expect(addressesInHosts(files['/etc/hosts']!, 'kvm1.EXAMPLE.')).toEqual([{ address: '10.0.0.7', family: 4 }]);
   expect(addressesInHosts(files['/etc/hosts']!, 'first')).toEqual([]);
 });
 
-test('public IPv6 addresses come first only on a machine that has one', () => {
+test('prefers public IPv6 addresses only if the host has one', () => {
   const all = ['10.0.0.1', '2001:db8::1', 'fd00::1'].map((address) => ({
     address,
     family: address.includes(':') ? 6 : 4,

@@ -1,8 +1,8 @@
 /**
- * Resolves host names as getaddrinfo does (/etc/hosts, search domains, DNS), but on Node's event
- * loop. For getaddrinfo holds a thread of Node's pool for as long as a name server is silent: other
- * look-ups wait for it, and the process cannot end. It is still asked for names that neither the
- * file nor DNS knows, since a system can have further sources.
+ * Resolves hostnames like getaddrinfo (/etc/hosts, search domains, DNS), but on the event loop.
+ * getaddrinfo blocks a libuv thread while a DNS server is unresponsive, which stalls other lookups
+ * and prevents the process from exiting. It remains the fallback for names not found otherwise,
+ * because the system may have other sources.
  */
 import { lookup as systemLookup } from 'node:dns';
 import { Resolver } from 'node:dns/promises';
@@ -16,28 +16,28 @@ export interface HostAddress {
   readonly family: number;
 }
 
-/** Where names come from; tests replace some of them. */
+/** The sources of name resolution, which tests can replace. */
 export interface NameSources {
   readonly resolver: Pick<Resolver, 'resolve4' | 'resolve6' | 'resolveSrv' | 'cancel'>;
-  /** The text of a file; rejects when it cannot be read. */
+  /** Reads a text file, and rejects if that fails. */
   readonly readFile: (path: string) => Promise<string>;
-  /** What the system itself finds. */
+  /** Resolves a name with the system resolver. */
   readonly system: (name: string) => Promise<readonly HostAddress[]>;
 }
 
-/** A name server that has not answered the first question by then is asked again, once. */
+/** Timeout of the first DNS query, which is retried once. */
 const answerTimeoutMs = 2_500;
-/** The error while a name server is silent. */
+/** Returns the error message for a DNS timeout. */
 export function unansweredText(name: string): string {
   return `lookup ${name}: the name server does not answer`;
 }
 
-/** Answers that say that there is no such name, or no server to ask. */
+/** Error codes that mean that the name does not exist or no DNS server is running. */
 const notFoundCodes: readonly unknown[] = ['ENOTFOUND', 'ENODATA', 'ECONNREFUSED'];
 /** Errors of queries that got no response. */
 const unansweredCodes: readonly unknown[] = ['ETIMEOUT', 'ECANCELLED'];
 
-/** The look-ups of one caller, who may give them up. */
+/** A resolver whose pending lookups can be canceled together. */
 export class HostNames {
   readonly #sources: NameSources;
 
@@ -49,7 +49,7 @@ export class HostNames {
     };
   }
 
-  /** For `net.connect`. */
+  /** The `lookup` option for `net.connect`. */
   readonly lookup: LookupFunction = (name, { all, family }, callback) => {
     this.addresses(name).then(
       (found) => {
@@ -64,10 +64,10 @@ export class HostNames {
     );
   };
 
-  /** At least one address, the best first; rejects with an error whose message names the host. */
+  /** Returns at least one address, in order of preference. Errors include the hostname. */
   async addresses(name: string): Promise<readonly HostAddress[]> {
     if (isIP(name) !== 0) return [{ address: name, family: isIP(name) }];
-    // Elsewhere, name servers can differ by domain or network, which only the system knows.
+    // On other platforms, only the system knows the per-domain or per-network DNS servers.
     if (platform() !== 'linux') return this.#sources.system(name);
     const listed = addressesInHosts(await this.#textOf('/etc/hosts'), name);
     if (listed.length > 0) return listed;
@@ -82,15 +82,13 @@ export class HostNames {
     return this.#sources.system(name);
   }
 
-  /**
-   * SRV records, also for a name that only a search domain completes. Rejects as node:dns does.
-   */
+  /** Resolves SRV records, applying the search domains. Rejects with the errors of node:dns. */
   async srvRecords(name: string): Promise<readonly { readonly name: string; readonly port: number }[]> {
     const { resolver } = this.#sources;
     return (await this.#firstOf(name, (candidate) => resolver.resolveSrv(candidate))) ?? resolver.resolveSrv(name);
   }
 
-  /** Ends look-ups under way; they reject. */
+  /** Cancels pending lookups, which then reject. */
   cancel(): void {
     this.#sources.resolver.cancel();
   }
@@ -122,7 +120,7 @@ export class HostNames {
     const { resolver } = this.#sources;
     const [four, six] = await Promise.allSettled([resolver.resolve4(name), resolver.resolve6(name)]);
     if (four.status === 'rejected' && six.status === 'rejected') {
-      // That there is no address of one kind says nothing when the other question was not answered.
+      // A missing record for one family is inconclusive if the other query failed.
       const isSixWorse = notFoundCodes.includes(four.reason.code) || unansweredCodes.includes(six.reason.code);
       throw isSixWorse ? six.reason : four.reason;
     }
@@ -135,7 +133,7 @@ export class HostNames {
     return readResolverFile(await this.#textOf('/etc/resolv.conf'), hostname());
   }
 
-  /** Empty when there is none. */
+  /** Reads a file, or returns an empty string if it is unreadable. */
   #textOf(path: string): Promise<string> {
     return this.#sources.readFile(path).catch(() => '');
   }
@@ -147,7 +145,7 @@ function systemAddresses(name: string): Promise<readonly HostAddress[]> {
   });
 }
 
-/** Whether this machine can reach IPv6 addresses beyond its own link. */
+/** Returns whether this host has an IPv6 address that is not link-local. */
 function hasPublicIpv6(): boolean {
   const all = Object.values(networkInterfaces()).flatMap((addresses) => addresses ?? []);
   return all.some(({ family, internal, address }) => family === 'IPv6' && !internal && !address.startsWith('fe80:'));

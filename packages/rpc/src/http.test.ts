@@ -1,4 +1,4 @@
-/** Plain HTTP over HTTP/2, beside gRPC and on a port without it. */
+/** Tests plain HTTP over HTTP/2, on ports with and without gRPC. */
 import { once } from 'node:events';
 import { type ClientHttp2Session, connect } from 'node:http2';
 import { silentLogger } from '@quorate/base';
@@ -19,14 +19,14 @@ afterEach(async () => {
   for (const step of undo.splice(0).reverse()) await step();
 });
 
-/** Called when the answer to /late was lost. */
+/** Called when the response to /late is discarded. */
 let onLost = (): void => {};
 
-/** Says what it was asked, at length when asked for /large, and gives up /broken. */
+/** Echoes the request. /large returns a large body, and /broken aborts the response. */
 const http: HttpListener = async (request, response) => {
   if (request.url === '/late') {
     response.once('close', () => {
-      // An answer after the client has left, as from a slow health check, must not fail.
+      // Responding after the client disconnected, as a slow health check might, must not throw.
       response.end('too late');
       onLost();
     });
@@ -64,14 +64,14 @@ function ask(session: ClientHttp2Session, headers: Record<string, string>, body 
       answer = { ...answer, body: answer.body + data };
     });
     stream.on('error', () => {
-      // Reset by the server; 'close' follows.
+      // The server reset the stream. The 'close' event follows.
     });
     stream.on('close', () => resolve({ ...answer, body: shortened(answer.body) }));
     if (body !== '') stream.end(body);
   });
 }
 
-/** So that a failure can be read. */
+/** Summarize long bodies to keep failures readable. */
 function shortened(text: string): string {
   return text.length < 100 ? text : `${text.length} bytes, ${new Set(text).size} different`;
 }
@@ -88,7 +88,7 @@ describe.each([true, false])('on a port that serves gRPC: %s', (isGrpc) => {
     return opened;
   }
 
-  test('requests that are no gRPC are answered, with and without a body, short and long, at the same time', async () => {
+  test('serves concurrent plain HTTP requests with empty, small and large bodies', async () => {
     const on = await session();
     const type = 'text/plain';
     const answers = await Promise.all([
@@ -109,7 +109,7 @@ describe.each([true, false])('on a port that serves gRPC: %s', (isGrpc) => {
     ]);
   });
 
-  test('an answer may repeat whatever a header of the request has', async () => {
+  test('allows a response to echo any valid request header value', async () => {
     const on = await session();
     const origin = 'http://a.example/\u00e9';
     const stream = on.request({ ':path': '/health', origin });
@@ -117,13 +117,13 @@ describe.each([true, false])('on a port that serves gRPC: %s', (isGrpc) => {
     expect(headers).toMatchObject({ ':status': 200, 'access-control-allow-origin': origin });
   });
 
-  test('an answer that nobody waits for any more is dropped', async () => {
+  test('discards a response after the client cancels', async () => {
     const on = await session();
     const lost = new Promise<void>((resolve) => {
       onLost = resolve;
     });
     const stream = on.request({ ':path': '/late' });
-    // The second request has been read when it is answered, and the first one before it.
+    // The response to the second request shows that the first one was read too.
     await ask(on, { ':path': '/health' });
     stream.close();
     await lost;

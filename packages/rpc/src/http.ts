@@ -1,24 +1,23 @@
 /**
- * The types of plain HTTP requests and answers, for HTTP/1.1 and HTTP/2 alike; endpoints are in
- * `runtime/src/serving/http`. Node's own requests and responses have these shapes, for HTTP/1.1 and
- * for HTTP/2; the direct transport makes its own (h2/http-exchange.ts).
+ * Request and response types for plain HTTP. Both the HTTP/1.1 objects of Node.js and our HTTP/2
+ * streams implement them.
  */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Duplex, Readable, Writable } from 'node:stream';
 import { plainAddress } from '@quorate/base';
 
-/** A request; its body is what can be read from it, and must be read or resumed. */
+/** An HTTP request. Its body must be consumed or resumed. */
 export interface HttpRequest extends Readable {
   readonly method?: string | undefined;
-  /** Path and query. */
+  /** The path and query string. */
   readonly url?: string | undefined;
   readonly headers: IncomingHttpHeaders;
-  /** The connection it came on, to tell who asks; not to be read or written. */
+  /** Identifies the connection and its peer. Do not read from or write to it. */
   readonly socket: Socket;
 }
 
-/** Where it is answered. The headers leave with the first write. */
+/** An HTTP response. Its headers are sent with the first write. */
 export interface HttpResponse extends Writable {
   statusCode: number;
   setHeader(name: string, value: string | number): unknown;
@@ -27,17 +26,18 @@ export interface HttpResponse extends Writable {
 export type HttpListener = (request: HttpRequest, response: HttpResponse) => void;
 
 /**
- * Takes over a connection whose HTTP/1.1 request asks for a WebSocket; `head` was read behind it.
+ * Takes over a connection that requested a WebSocket upgrade. `head` holds the bytes read after the
+ * request.
  */
 export type WebSocketListener = (request: IncomingMessage, socket: Duplex, head: Buffer) => void;
 
-/** The other end of a connection as `host:port`. */
+/** Returns the remote address of a connection as `host:port`. */
 export function peerOf({ remoteAddress, remotePort }: Socket): string {
   const address = plainAddress(remoteAddress);
   return address.includes(':') ? `[${address}]:${remotePort}` : `${address}:${remotePort}`;
 }
 
-/** 404, in Go's words. */
+/** Responds with 404 and the same body as Go's net/http. */
 export function noPage(request: HttpRequest, response: HttpResponse): void {
   request.resume();
   response.statusCode = 404;

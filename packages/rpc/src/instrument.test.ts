@@ -21,7 +21,7 @@ import type { ServerCall, ServiceMethod } from './service.ts';
 import { serviceHandlers } from './service-table.ts';
 import { callUnary, ManualClock, realClock, Served } from './testing/served.ts';
 
-/** Remembers counters and what histograms observed, by name and labels. */
+/** Records counter values and histogram observations by name and labels. */
 class MemoryMeter implements Meter {
   readonly counts = new Map<string, number>();
   readonly observed = new Map<string, number[]>();
@@ -40,7 +40,7 @@ class MemoryMeter implements Meter {
     return { observe: (value) => void values.push(value) };
   }
 
-  /** The counters that are not 0. */
+  /** Returns the nonzero counters. */
   get nonZero(): Record<string, number> {
     return Object.fromEntries([...this.counts].filter(([, count]) => count !== 0));
   }
@@ -84,7 +84,7 @@ async function failureOf(answer: Promise<unknown>): Promise<ServiceError> {
   );
 }
 
-/** Ends of a stream: everything received, and the status it closed with. */
+/** Collects the messages and the final status of a stream. */
 function drainStream(call: ClientReadableStream<Buffer>): Promise<{ messages: number; code: number }> {
   return new Promise((resolve) => {
     let messages = 0;
@@ -97,7 +97,7 @@ function drainStream(call: ClientReadableStream<Buffer>): Promise<{ messages: nu
 }
 
 describe('counters', () => {
-  test('of a unary call: started, received, sent, handled by code', async () => {
+  test('counts started, received, sent and handled for unary calls', async () => {
     const meter = new MemoryMeter();
     const answers = [
       (reply: { ok(m: PutResponse): void }) => reply.ok(PutResponse.create()),
@@ -119,7 +119,7 @@ describe('counters', () => {
     });
   });
 
-  test('exist with 0 for every code before the first call', async () => {
+  test('initializes the counter of every status code to 0', async () => {
     const meter = new MemoryMeter();
     instrument(serviceHandlers(services.kv, { put: () => {} }), { meter, guards: [], keepers: [] });
     const handled = [...meter.counts].filter(([key]) => key.startsWith('grpc_server_handled_total'));
@@ -127,7 +127,7 @@ describe('counters', () => {
     expect(handled.every(([, count]) => count === 0)).toBe(true);
   });
 
-  test('of a bidirectional stream count its messages and its end', async () => {
+  test('counts the messages and the status of a bidirectional stream', async () => {
     const meter = new MemoryMeter();
     const client = await open(
       serviceHandlers(services.lease, {
@@ -150,7 +150,7 @@ describe('counters', () => {
     });
   });
 
-  test('of a stream its client cancels say Canceled', async () => {
+  test('counts a stream canceled by the client as Canceled', async () => {
     const meter = new MemoryMeter();
     const cancelled = new Deferred<void>();
     const client = await open(
@@ -173,7 +173,7 @@ describe('counters', () => {
     });
   });
 
-  test('of a stream whose handler throws say its code, and the handler is told to let go', async () => {
+  test('counts the status of a handler that throws, and cancels the handler', async () => {
     const meter = new MemoryMeter();
     const events: string[] = [];
     const client = await open(
@@ -198,7 +198,7 @@ describe('counters', () => {
     });
   });
 
-  test('time calls only when asked to', async () => {
+  test('records call latency only if enabled', async () => {
     const meter = new MemoryMeter();
     const client = await open(
       serviceHandlers(services.kv, { put: (_q, _c, reply) => reply.ok(PutResponse.create()) }),
@@ -224,7 +224,7 @@ describe('guards', () => {
   const lease = serviceHandlers(services.lease, { leaseKeepAlive: (_requests, _call, stream) => stream.sendHeaders() });
   const methods = [...kv, ...maintenance, ...lease];
 
-  test('a learner serves serializable reads, its status and its snapshot, and nothing else', async () => {
+  test('a learner serves only serializable reads, Status and Snapshot', async () => {
     let learner = true;
     const client = await open(methods, { guards: [learnerGuard(() => learner)] });
     const range = (serializable: boolean) =>
@@ -244,7 +244,7 @@ describe('guards', () => {
     await callUnary(client, putPath, emptyPut);
   });
 
-  test('client versions are counted by type, and beyond 64 of them as other', async () => {
+  test('counts client versions by call type, and versions beyond 64 as other', async () => {
     const meter = new MemoryMeter();
     const client = await open(methods, { guards: [clientVersionGuard(meter)] });
     await callUnary(client, putPath, emptyPut);
@@ -262,7 +262,7 @@ describe('guards', () => {
     });
   });
 
-  test('a client version that is no text is refused each time, and not counted', () => {
+  test('always rejects a client version that is not UTF-8, without counting it', () => {
     const meter = new MemoryMeter();
     const guard = clientVersionGuard(meter);
     const call = { metadata: { get: () => 'v\xff' } } as unknown as ServerCall;
@@ -271,7 +271,7 @@ describe('guards', () => {
     expect(meter.nonZero).toEqual({});
   });
 
-  test('without a leader, calls that ask for one are refused and others are not', async () => {
+  test('rejects only calls that require a leader while there is none', async () => {
     const clock = new ManualClock();
     const monitor = new LeaderMonitor({ clock, electionMs: 1_000, leaderlessSinceMs: () => Number.NEGATIVE_INFINITY });
     const client = await open(methods, { guards: [monitor.guard] });
@@ -281,7 +281,7 @@ describe('guards', () => {
     await callUnary(client, putPath, emptyPut, metadataOf({ hasleader: 'false' }));
   });
 
-  test('a call that asks for a leader is let in until a successor is overdue', async () => {
+  test('accepts calls that require a leader during the grace period after losing it', async () => {
     const clock = new ManualClock();
     const lostMs = clock.nowMs();
     const monitor = new LeaderMonitor({ clock, electionMs: 1_000, leaderlessSinceMs: () => lostMs });
@@ -293,7 +293,7 @@ describe('guards', () => {
     expect(await failureOf(put())).toMatchObject({ details: 'etcdserver: no leader' });
   });
 
-  test('streams that ask for a leader end after three election time-outs without one, others stay', async () => {
+  test('closes only streams that require a leader after three election timeouts without one', async () => {
     const clock = new ManualClock();
     let hasLeader = true;
     const leaderlessSinceMs = (): number | undefined => (hasLeader ? undefined : 0);

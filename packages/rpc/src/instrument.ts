@@ -1,6 +1,6 @@
 /**
- * Wraps the handlers of all methods with guards that may refuse a call (guards.ts), keepers that
- * may end it, and counters.
+ * Wraps method handlers with metrics, guards that can reject calls, and keepers that can terminate
+ * streams.
  */
 import type { Clock, Meter } from '@quorate/base';
 import { type KvError, Status, type StatusCode } from '@quorate/proto';
@@ -21,30 +21,27 @@ import type {
 } from './service.ts';
 
 /**
- * Looks at a call before its handler does; an error refuses it. `request` is undefined when the
+ * Runs before the handler, and returns an error to reject the call. `request` is undefined if the
  * client streams.
  */
 export type CallGuard = (call: ServerCall, method: ServiceMethod, request: unknown) => KvError | undefined;
 
-/** May end streaming calls that were let in, from outside their handlers. */
+/** Can terminate active streaming calls from outside their handlers. */
 export interface StreamKeeper {
-  /** Returns what to call when the stream is over; undefined when it does not care for this one. */
+  /** Starts tracking a stream and returns a cleanup function, or undefined to ignore the stream. */
   keep(call: ServerCall, end: (error: KvError) => void): (() => void) | undefined;
 }
 
 export interface InstrumentOptions {
   readonly meter: Meter;
-  /** Asked in order; the first error wins. */
+  /** Guards run in order, and the first error rejects the call. */
   readonly guards: readonly CallGuard[];
   readonly keepers: readonly StreamKeeper[];
-  /**
-   * Given for `--metrics=extensive`: the time of every call goes into
-   * `grpc_server_handling_seconds`.
-   */
+  /** Set with `--metrics=extensive` to record call latency in `grpc_server_handling_seconds`. */
   readonly handlingClock?: Clock;
 }
 
-/** `methods` with guards, keepers and counters around their handlers. */
+/** Returns `methods` with their handlers wrapped in guards, keepers and metrics. */
 export function instrument(methods: readonly ServiceMethod[], options: InstrumentOptions): ServiceMethod[] {
   return methods.map((method) => {
     const stats = new MethodStats(method, options.meter, options.handlingClock);
@@ -117,12 +114,14 @@ function firstRefusal(
 }
 
 /**
- * A transport gives a Reply or a ServerStream, as the kind of the call asks; its handler uses only
- * that half.
+ * Either a Reply or a ServerStream, depending on the method type. A handler uses only the matching
+ * half.
  */
 type Out = Reply<unknown> & ServerStream<unknown>;
 
-/** Private by keyword and not by #, as Writer is: one is made per call. */
+/**
+ * Records the metrics of a unary call. Uses `private` because `#` fields slow down construction.
+ */
 class ObservedReply implements Reply<unknown> {
   private readonly stats: MethodStats;
   private readonly reply: Reply<unknown>;
@@ -169,7 +168,7 @@ interface Around {
   readonly options: InstrumentOptions;
 }
 
-/** A streaming call as its handler sees it. */
+/** Wraps a streaming call to apply guards and keepers and record metrics. */
 class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown>, ClientStream<unknown> {
   readonly path: string;
   cancelled = false;
@@ -305,14 +304,17 @@ class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown
     }
   }
 
-  /** Ends the call with an error its handler does not know of. */
+  /** Fails the call from outside its handler, and notifies the handler through cancellation. */
   #abort(error: unknown): void {
     if (this.#over) return;
     this.fail(error);
     cancelCall(this);
   }
 
-  /** Counts the end and lets the keepers go; false when that was done before. */
+  /**
+   * Records the final status and releases the keepers. Returns false if the call was already
+   * closed.
+   */
   #close(code: StatusCode): boolean {
     if (this.#over) return false;
     this.#over = true;

@@ -9,7 +9,7 @@ function frame(message: Buffer, flag = 0): Buffer {
   return Buffer.concat([header, message]);
 }
 
-/** Cuts `bytes` into pieces of the given sizes, over and over. */
+/** Splits `bytes` into chunks, cycling through the given sizes. */
 function pieces(bytes: Buffer, sizes: readonly number[]): Buffer[] {
   const result: Buffer[] = [];
   let at = 0;
@@ -22,7 +22,7 @@ function pieces(bytes: Buffer, sizes: readonly number[]): Buffer[] {
 }
 
 describe('MessageDecoder', () => {
-  test('gives back the frames whatever the pieces they arrive in', () => {
+  test('returns the same messages for any chunking', () => {
     const messages = fc.array(fc.uint8Array({ maxLength: 70_000, size: 'medium' }), { maxLength: 6 });
     const sizes = fc.array(fc.oneof(fc.integer({ min: 1, max: 9 }), fc.integer({ min: 1, max: 40_000 })), {
       minLength: 1,
@@ -39,7 +39,7 @@ describe('MessageDecoder', () => {
     );
   });
 
-  test('refuses a length over the limit from the header alone, as Go words it', () => {
+  test('rejects an oversized length from the prefix alone, with the message of grpc-go', () => {
     const header = Buffer.from([0, 0xff, 0xff, 0xff, 0xff]);
     const decoder = new MessageDecoder(100, false);
     decoder.write(header.subarray(0, 4));
@@ -48,22 +48,22 @@ describe('MessageDecoder', () => {
     );
   });
 
-  test('takes a message of exactly the limit', () => {
+  test('accepts a message exactly at the limit', () => {
     const bytes = frame(Buffer.alloc(100, 7));
     expect(new MessageDecoder(100, false).write(bytes)).toEqual([bytes]);
   });
 
-  test('refuses a compressed message on a call that named no encoding', () => {
+  test('rejects a compressed message if the call has no grpc-encoding', () => {
     const bytes = frame(Buffer.from('x'), 1);
     expect(() => new MessageDecoder(100, false).write(bytes)).toThrow('compressed flag set');
     expect(new MessageDecoder(100, true).write(bytes)).toEqual([bytes]);
   });
 
-  test('refuses a flag that is neither 0 nor 1', () => {
+  test('rejects a compressed flag other than 0 or 1', () => {
     expect(() => new MessageDecoder(100, true).write(frame(Buffer.from('x'), 2))).toThrow('payload format 2');
   });
 
-  test('keeps no reference to the pieces of an unfinished frame', () => {
+  test('does not retain the input chunks of an incomplete message', () => {
     const bytes = frame(Buffer.from('hello'));
     const piece = Buffer.from(bytes.subarray(0, 8));
     const decoder = new MessageDecoder(100, false);

@@ -1,20 +1,20 @@
 /**
- * Cuts the body of a gRPC call into its length-prefixed messages:
+ * Splits the body of a gRPC call into its length-prefixed messages:
  *
  *   offset 0  1 byte   compressed flag, 0 or 1
  *   offset 1  4 bytes  length of the message, big endian
  *   offset 5  message
  *
- * The length is checked before any of the message is kept, and memory grows with what has arrived,
- * never with what is promised.
+ * The length is checked before anything is buffered. Memory grows with the bytes received, not with
+ * the declared length.
  */
 import { Status, type StatusCode } from '@quorate/proto';
 import { tooLargeText } from './error-status.ts';
 
-/** Bytes of the prefix of every message. */
+/** Size of the gRPC message prefix. */
 const messageHeaderBytes = 5;
 
-/** A body that must not be read on; status and texts as Go says them. */
+/** Invalid gRPC message framing. Statuses and messages match grpc-go. */
 export class FrameError extends Error {
   readonly status: StatusCode;
 
@@ -25,34 +25,34 @@ export class FrameError extends Error {
   }
 }
 
-// First room for a message that does not arrive in one piece.
+// Initial buffer size for a message that spans chunks.
 const firstRoomBytes = 16 * 1024;
 /**
- * Room made, as a multiple of what has arrived: the first full frame of HTTP/2 then makes room for
- * a message of 64 KiB.
+ * Buffer size as a multiple of the bytes received. One full 16 KiB frame allocates enough for a 64
+ * KiB message.
  */
 const roomPerArrived = 4;
 
-/** State of one body; feed it the body's bytes in order. */
+/** An incremental decoder for the body of one call. */
 export class MessageDecoder {
   readonly #limitBytes: number;
   readonly #compressed: boolean;
   #room: Buffer = Buffer.alloc(0);
-  /** Bytes of an unfinished frame in #room. */
+  /** Number of buffered bytes of the incomplete message. */
   #held = 0;
-  /** Size of the unfinished frame with its header; 0 until the header is complete. */
+  /** Size of the incomplete message including its prefix, or 0 until the prefix is complete. */
   #frameBytes = 0;
 
-  /** `compressed`: the call named an encoding, so messages may carry the flag. */
+  /** `compressed` is true if the call has a grpc-encoding, which allows the compressed flag. */
   constructor(limitBytes: number, compressed: boolean) {
     this.#limitBytes = limitBytes;
     this.#compressed = compressed;
   }
 
   /**
-   * The frames (header and message) that `data` completes. Frames that lie within `data` are views
-   * of it. Throws FrameError as soon as a header is wrong or has a length over the limit; the
-   * decoder must not be used after that.
+   * Returns the prefixed messages that `data` completes, as views of `data` where possible. Throws
+   * FrameError for an invalid prefix or a length over the limit, after which the decoder is
+   * unusable.
    */
   write(data: Buffer): Buffer[] {
     const frames: Buffer[] = [];
@@ -85,7 +85,9 @@ export class MessageDecoder {
     return messageHeaderBytes + size;
   }
 
-  /** Copies what the unfinished frame still lacks, at most; returns where it stopped in `data`. */
+  /**
+   * Copies at most the missing bytes of the incomplete message. Returns the next offset in `data`.
+   */
   #hold(data: Buffer, at: number): number {
     const goal = this.#frameBytes > 0 ? this.#frameBytes : messageHeaderBytes;
     const count = Math.min(goal - this.#held, data.length - at);

@@ -1,7 +1,6 @@
 /**
- * The metrics of each RPC, such as `grpc_server_handled_total`, under the names of Go's Prometheus
- * interceptor. All series exist from the start with 0, as on etcd: a rate over a series that
- * appears with its first error shows nothing.
+ * Per-method metrics such as `grpc_server_handled_total`, named as in go-grpc-prometheus. As in
+ * etcd, all series are initialized to 0, because a rate misses the first increment of a new series.
  */
 import type { Clock, Counter, Histogram, Meter } from '@quorate/base';
 import { goStatusName, Status, type StatusCode } from '@quorate/proto';
@@ -24,12 +23,12 @@ export class MethodStats {
   readonly received: Counter;
   readonly sent: Counter;
   readonly #started: Counter;
-  /** By status code. */
+  /** Counters indexed by status code. */
   readonly #handled: readonly Counter[];
   readonly #seconds: Histogram | undefined;
   readonly #clock: Clock | undefined;
 
-  /** With a clock, the time of every call is observed too. */
+  /** If `clock` is given, call latency is recorded too. */
   constructor(method: ServiceMethod, meter: Meter, clock: Clock | undefined) {
     const { service = '', method: name = '' } = splitPath(method.path) ?? {};
     const labels = { grpc_type: goKinds[method.kind], grpc_service: service, grpc_method: name };
@@ -56,7 +55,7 @@ export class MethodStats {
     );
   }
 
-  /** Counts a start; the result goes into {@link end}. */
+  /** Counts a started call. Returns the start time to pass to {@link end}. */
   begin(): number {
     this.#started.add();
     return this.#clock === undefined ? 0 : this.#clock.nowMs();

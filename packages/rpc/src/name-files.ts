@@ -1,15 +1,15 @@
-/** Reads /etc/hosts and /etc/resolv.conf, and sorts the addresses of a host. */
+/** Parses /etc/hosts and /etc/resolv.conf, and sorts the addresses of a host. */
 import { isIP } from 'node:net';
 import type { HostAddress } from './host-names.ts';
 
 export interface ResolverFile {
-  /** Domains that complete a short name, in order. */
+  /** Search domains, in order. */
   readonly search: readonly string[];
-  /** A name with at least so many dots is tried as it is first. */
+  /** The `ndots` option: a name with at least this many dots is first tried as is. */
   readonly dotsMin: number;
 }
 
-/** The addresses that a hosts file gives a name; it may stand on several lines. */
+/** Returns the addresses of `name` from all matching lines of a hosts file. */
 export function addressesInHosts(text: string, name: string): readonly HostAddress[] {
   const wanted = name.replace(/\.$/, '').toLowerCase();
   const found: HostAddress[] = [];
@@ -21,7 +21,9 @@ export function addressesInHosts(text: string, name: string): readonly HostAddre
   return found;
 }
 
-/** Without `search` and `domain`, the domain of the machine's own name counts, as in glibc. */
+/**
+ * Parses resolv.conf. As in glibc, the search list defaults to the domain of the local hostname.
+ */
 export function readResolverFile(text: string, ownName: string): ResolverFile {
   let search = ownName.includes('.') ? [ownName.slice(ownName.indexOf('.') + 1)] : [];
   let dotsMin = 1;
@@ -37,7 +39,7 @@ export function readResolverFile(text: string, ownName: string): ResolverFile {
   return { search: search.map((domain) => domain.replace(/\.$/, '')).filter((domain) => domain !== ''), dotsMin };
 }
 
-/** The full names that a name can stand for, in the order in which they are asked for. */
+/** Returns the fully qualified names to try for `name`, in order. */
 export function candidateNames(name: string, { search, dotsMin }: ResolverFile): readonly string[] {
   if (name.endsWith('.')) return [name.slice(0, -1)];
   const completed = search.map((domain) => `${name}.${domain}`);
@@ -46,8 +48,8 @@ export function candidateNames(name: string, { search, dotsMin }: ResolverFile):
 }
 
 /**
- * Public IPv6 addresses first where this machine has one, private ones last (RFC 6724, table of
- * precedence).
+ * Sorts addresses by RFC 6724 precedence: public IPv6 first if this host has it, then IPv4, then
+ * other IPv6.
  */
 export function sortAddresses(addresses: readonly HostAddress[], hasPublicIpv6: boolean): readonly HostAddress[] {
   const rank = ({ address, family }: HostAddress): number => {

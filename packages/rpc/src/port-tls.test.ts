@@ -29,7 +29,7 @@ afterEach(async () => {
   rmSync(directory, { recursive: true });
 });
 
-/** A certificate that is its own authority, for both ends. */
+/** A self-signed certificate that both sides use as their CA. */
 function certificate(commonName: string): { cert: Buffer; key: Buffer; certFile: string; keyFile: string } {
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const name = { commonName };
@@ -50,7 +50,7 @@ function certificate(commonName: string): { cert: Buffer; key: Buffer; certFile:
   return { cert, key, certFile, keyFile };
 }
 
-test('a handler knows the common name of a verified client, plain HTTP is served beside it', async () => {
+test('exposes the common name of a verified client, and serves plain HTTP on the same port', async () => {
   const { cert, key, certFile, keyFile } = certificate('alice');
   const names: (string | undefined)[] = [];
   const method = {

@@ -54,7 +54,7 @@ function httpGet(port: number, path: string, host = '127.0.0.1'): Promise<string
   });
 }
 
-/** Everything the other side says until it closes. */
+/** Reads everything until the peer closes the connection. */
 function untilClosed(socket: Socket): Promise<string> {
   return new Promise((resolve) => {
     let text = '';
@@ -65,7 +65,7 @@ function untilClosed(socket: Socket): Promise<string> {
   });
 }
 
-describe('one port', () => {
+describe('Port', () => {
   test('serves gRPC and HTTP/1.1 at the same time', async () => {
     const on = await open();
     const client = on.client();
@@ -77,7 +77,7 @@ describe('one port', () => {
     expect(answers).toEqual(Array.from({ length: 20 }, (_, i) => (i % 2 === 0 ? 0 : `plain /${i}`)));
   });
 
-  test('takes as long headers over HTTP/1.1 as over HTTP/2, and answers 431 to longer ones', async () => {
+  test('applies the same header size limit to HTTP/1.1 and HTTP/2, and responds with 431 above it', async () => {
     const { port } = await open();
     const statusFor = async (bytes: number): Promise<string> => {
       const socket = tcp(port);
@@ -88,7 +88,7 @@ describe('one port', () => {
     expect(await statusFor(66_000)).toBe('HTTP/1.1 431 Request Header Fields Too Large');
   });
 
-  test('hands over every byte of an HTTP/1.1 request, wherever it was cut', async () => {
+  test('preserves every byte of an HTTP/1.1 request split at any offset', async () => {
     const on = await open();
     const request = 'POST /echo HTTP/1.1\r\nHost: kvd\r\nContent-Length: 3\r\nConnection: close\r\n\r\nabc';
     for (const cut of [1, 2, 3, 4, 10, 20]) {
@@ -101,7 +101,7 @@ describe('one port', () => {
     }
   });
 
-  test('hands over every byte of an HTTP/2 preface, wherever it was cut', async () => {
+  test('preserves every byte of an HTTP/2 preface split at any offset', async () => {
     const on = await open();
     for (const cut of [1, 3, 13, 14, 15, 23, 24]) {
       const socket = tcp(on.port);
@@ -122,7 +122,7 @@ describe('one port', () => {
     }
   });
 
-  test('tells POST, PUT and PATCH from the preface at the first byte that differs', () => {
+  test('distinguishes POST, PUT and PATCH from the preface at the first differing byte', () => {
     expect(protocolOf(Buffer.from('P'))).toBeUndefined();
     expect(protocolOf(Buffer.from('PO'))).toBe('http1');
     expect(protocolOf(Buffer.from('PRI * HTTP/1.1'))).toBe('http1');
@@ -130,7 +130,7 @@ describe('one port', () => {
     expect(protocolOf(Buffer.from('PRI * HTTP/2.0'))).toBe('http2');
   });
 
-  test('decides the same from any longer head', () => {
+  test('detects the same protocol from any longer prefix', () => {
     fc.assert(
       fc.property(fc.oneof(fc.uint8Array(), fc.constant(Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'))), (bytes) => {
         const whole = protocolOf(Buffer.from(bytes));
@@ -142,7 +142,7 @@ describe('one port', () => {
     );
   });
 
-  test('survives garbage and goes on serving', async () => {
+  test('keeps serving after receiving garbage', async () => {
     const on = await open();
     const garbage = [
       Buffer.from([0x16, 0x03, 0x01, 0x02, 0x00, 0x01]),
@@ -161,7 +161,7 @@ describe('one port', () => {
     expect(await httpGet(on.port, '/')).toBe('plain /');
   });
 
-  test('closes connections that say nothing, little, or only the preface', async () => {
+  test('closes connections that send nothing, a partial request or only the preface', async () => {
     const on = await open({ handshakeTimeoutMs: 300 });
     const closed = ['', 'P', 'PRI * HTTP/2', 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n', 'GET / HTTP/1.1\r\nHost: a\r\n'].map(
       (text) => {
@@ -173,7 +173,7 @@ describe('one port', () => {
     await Promise.all(closed);
   });
 
-  test('survives connections that are reset while it finds out what they speak', async () => {
+  test('survives connection resets during protocol detection', async () => {
     const on = await open();
     for (let i = 0; i < 10; i++) {
       const socket = tcp(on.port);
@@ -183,7 +183,7 @@ describe('one port', () => {
     expect(await httpGet(on.port, '/still')).toBe('plain /still');
   });
 
-  test('stops listening at once and lets requests end', async () => {
+  test('stops listening immediately and lets in-flight requests complete', async () => {
     const on = await open();
     const port = on.port;
     const idle = tcp(port);
@@ -192,7 +192,7 @@ describe('one port', () => {
     await expect(httpGet(port, '/')).rejects.toThrow('ECONNREFUSED');
   });
 
-  test('closes a connection with its last request, although the client would keep it', async () => {
+  test('closes a keep-alive connection after its last request during shutdown', async () => {
     const port = await Port.listen({ host: '127.0.0.1', port: 0, clock: realClock, logger: silentLogger });
     const asked = new Promise<HttpResponse>((resolve) => {
       port.serve({ http: (_request, response) => resolve(response) });
@@ -201,21 +201,21 @@ describe('one port', () => {
     const answer = untilClosed(socket);
     socket.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n');
     const response = await asked;
-    // Longer than a test may take.
+    // Longer than the test timeout.
     const closed = port.close(600_000);
     response.end('the last');
     expect(await answer).toMatch(/the last$/);
     await closed;
   });
 
-  test('names the address it cannot listen on, and why', async () => {
+  test('reports the address and the reason when it cannot listen', async () => {
     const on = await open();
     const again = Port.listen({ host: '127.0.0.1', port: on.port, clock: realClock, logger: on.logger });
     await expect(again).rejects.toThrow(ListenError);
     await expect(again).rejects.toThrow(`listen tcp 127.0.0.1:${on.port}: bind: address already in use`);
   });
 
-  test('says on Bun that it cannot serve there', async () => {
+  test('fails with a clear error on Bun', async () => {
     vi.stubGlobal('Bun', {});
     try {
       const port = Port.listen({ host: '127.0.0.1', port: 0, clock: realClock, logger: silentLogger });
@@ -225,7 +225,7 @@ describe('one port', () => {
     }
   });
 
-  test('listens on a Unix socket, also where a process that was killed left one', async () => {
+  test('listens on a Unix socket, replacing a stale socket file', async () => {
     const directory = mkdtempSync(join(tmpdir(), 'port-'));
     const path = join(directory, 'kvd.sock');
     const listen = (at = path): Promise<Port> =>
@@ -251,14 +251,14 @@ describe('one port', () => {
     rmSync(directory, { recursive: true });
   });
 
-  test('listens on the IPv4 address of a name', async () => {
+  test('listens on the IPv4 address of a hostname', async () => {
     const port = await Port.listen({ host: 'localhost', port: 0, clock: realClock, logger: silentLogger });
     port.serve({ http: (_request, response) => response.end('named') });
     expect(await httpGet(port.number, '/')).toBe('named');
     await port.close(100);
   });
 
-  test.skipIf(!hasIpv6)('listens on IPv4 and IPv6 when it is given the wildcard address of either', async () => {
+  test.skipIf(!hasIpv6)('listens on both IPv4 and IPv6 for either wildcard address', async () => {
     for (const host of ['0.0.0.0', '::']) {
       const port = await Port.listen({ host, port: 0, clock: realClock, logger: silentLogger });
       port.serve({ http: (request, response) => response.end(peerOf(request.socket).replace(/\d+$/, 'port')) });
@@ -268,7 +268,7 @@ describe('one port', () => {
     }
   });
 
-  test('lets connections wait until it is served', async () => {
+  test('queues connections until serve() is called', async () => {
     const port = await Port.listen({ host: '127.0.0.1', port: 0, clock: realClock, logger: silentLogger });
     let answered = false;
     const answer = httpGet(port.number, '/early').then((text) => {
@@ -285,7 +285,7 @@ describe('one port', () => {
     await port.close(100);
   });
 
-  test('closes waiting connections when it is closed without ever having been served', async () => {
+  test('closes queued connections if closed before serve()', async () => {
     const port = await Port.listen({ host: '127.0.0.1', port: 0, clock: realClock, logger: silentLogger });
     const socket = tcp(port.number);
     await new Promise((resolve) => socket.once('connect', resolve));

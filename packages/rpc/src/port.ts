@@ -1,12 +1,10 @@
 /**
- * One TCP port, or Unix socket, for gRPC and for plain HTTP, and the errors when it cannot listen;
- * the first bytes of a connection tell the two apart. An HTTP/2 connection begins with the fixed
- * preface "PRI * HTTP/2.0", which no HTTP/1.1 request can begin with; the first byte that differs
- * decides. What was read to find out is handed over to the byte. With TLS, both sides agree on it
- * in the handshake (ALPN) and nothing is guessed.
+ * A TCP port or Unix socket that serves both gRPC and plain HTTP. Without TLS, the protocol is
+ * detected from the first bytes: no HTTP/1.1 request starts with the preface "PRI * HTTP/2.0". The
+ * bytes read for detection are passed on. With TLS, ALPN selects the protocol.
  *
- * An http.Server owns the listening socket and serves HTTP/1.1 itself, so that its own time-outs
- * for slow headers hold; this file stands between it and its connections.
+ * An http.Server owns the listening socket and serves HTTP/1.1, so that its header timeouts apply.
+ * This module intercepts its connections.
  */
 import { once } from 'node:events';
 import { createServer, type IncomingMessage, type Server } from 'node:http';
@@ -25,80 +23,71 @@ import { prepareSocketPath } from './unix-socket.ts';
 
 const preface = Buffer.from('PRI * HTTP/2.0', 'latin1');
 
-/** Connections that may wait for {@link Port.serve}; more are closed. */
+/** Maximum number of connections queued before {@link Port.serve}. Further ones are closed. */
 const waitingMax = 1_024;
-/**
- * A connection that is silent for so long is asked by TCP whether its other end is there, as etcd
- * does.
- */
+/** Idle time before TCP keepalive probes start, as in etcd. */
 const tcpKeepaliveMs = 30_000;
 /**
- * Connections that the kernel may hold until they are accepted; it takes its own limit,
- * net.core.somaxconn, when that is lower. With Node's 511, some are lost when thousands come at
- * once.
+ * The listen backlog, which the kernel caps at net.core.somaxconn. The Node.js default of 511 drops
+ * connections when thousands arrive at once.
  */
 const acceptQueueMax = 65_535;
-/** Why listening on an IPv6 address fails on a machine without IPv6. */
+/** Error codes from binding an IPv6 address on a host without IPv6. */
 const ipv6MissingCodes: readonly unknown[] = ['EAFNOSUPPORT', 'EADDRNOTAVAIL'];
 
 export interface PortOptions {
-  /** Name or address to listen on; a name listens on its IPv4 address if it has one, as Go does. */
+  /** Hostname or address to listen on. As in Go, the IPv4 address of a hostname is preferred. */
   readonly host: string;
-  /** 0 picks a free one. */
+  /** Port number, or 0 to pick a free port. */
   readonly port: number;
   /** A Unix socket to listen on, instead of host and port. */
   readonly path?: string | undefined;
   readonly clock: Clock;
   readonly logger: Logger;
-  /**
-   * A connection that has not shown what it speaks by then is closed; so is one whose HTTP/1.1
-   * headers take longer.
-   */
+  /** Timeout for protocol detection, the TLS handshake and HTTP/1.1 request headers. */
   readonly firstBytesTimeoutMs?: number;
-  /** Certificates and rules; without them the port is not secure. */
+  /** Enables TLS. The default is plaintext. */
   readonly tls?: TlsSettings | undefined;
   /**
-   * File descriptors that connections of this port leave to the rest of the process; default
+   * Number of file descriptors that this port's connections cannot use. Defaults to
    * {@link clientReserve}.
    */
   readonly descriptorReserve?: number;
-  /** Counts connections that were closed to keep them. */
+  /** Counts connections refused to protect the descriptor reserve. */
   readonly refused?: Counter;
 }
 
 /** The services behind a port. */
 export interface PortServices {
-  /** Takes the connections that speak HTTP/2; without it no gRPC is served. */
+  /** Handles HTTP/2 connections. Without it, the port serves no gRPC. */
   readonly rpc?: RpcTransport;
-  /**
-   * Answers requests that are no gRPC, over either version of HTTP; without it there is no page.
-   */
+  /** Handles plain HTTP requests over HTTP/1.1 and HTTP/2. Without it, they receive 404. */
   readonly http?: HttpListener;
-  /** Takes WebSockets; without it such requests are answered like others. */
+  /** Handles WebSocket upgrades. Without it, they are treated as ordinary requests. */
   readonly webSocket?: WebSocketListener | undefined;
 }
 
-/** The port could not be opened; the message names the address and the reason. */
+/** Thrown when a port cannot be opened. The message includes the address and the reason. */
 export class ListenError extends Error {
-  /** `address` begins with the kind of network: `tcp` or `unix`. */
+  /** `address` starts with the network type, `tcp` or `unix`. */
   constructor(address: string, reason: string, cause: unknown) {
     super(`listen ${address}: ${reason}`, { cause });
     this.name = 'ListenError';
   }
 }
 
-/** An open port. */
+/** A listening port. */
 export class Port {
   readonly #options: PortOptions;
   readonly #server: Server;
   readonly #serveHttp1: (socket: Socket) => void;
   readonly #sniffing = new Set<Socket>();
-  /** Connections that the HTTP server knows no more. */
+  /** Upgraded connections, which the HTTP server no longer tracks. */
   readonly #webSockets = new Set<Socket>();
   /** Connections accepted before {@link Port.serve}. */
   #waiting: Socket[] = [];
   #services: PortServices | undefined;
-  /** For HTTP/2 where no gRPC is served. */
+  /** Serves plain HTTP/2 on a port without gRPC. */
   #ownTransport: RpcTransport | undefined;
   readonly #firstBytesTimeoutMs: number;
   readonly #tls: TlsAcceptor | undefined;
@@ -106,8 +95,8 @@ export class Port {
   readonly #closed = new Deferred<void>();
 
   /**
-   * Opens a port. Connections are accepted from now on, and wait until {@link serve}. Rejects with
-   * ListenError, and with TlsError when the certificates cannot be used.
+   * Opens a port. Connections are accepted immediately and queued until {@link serve}. Rejects with
+   * ListenError, or with TlsError if the certificates are unusable.
    */
   static async listen(options: PortOptions): Promise<Port> {
     const port = new Port(options);
@@ -126,9 +115,9 @@ export class Port {
       keepAlive: true,
       keepAliveInitialDelay: tcpKeepaliveMs,
       headersTimeout: this.#firstBytesTimeoutMs,
-      // A watch may go on sending requests for as long as it lives.
+      // The request body of a watch can stay open indefinitely.
       requestTimeout: 0,
-      // As Go's server: who closes idle connections cuts off requests that are just being sent.
+      // As in Go, keep idle connections open. Closing them races with new requests.
       keepAliveTimeout: 0,
       connectionsCheckingInterval: Math.min(5_000, this.#firstBytesTimeoutMs),
     });
@@ -149,18 +138,18 @@ export class Port {
     this.#server.on('close', () => this.#closed.resolve());
   }
 
-  /** The port's number, also when 0 was asked for. */
+  /** The bound port number, which is useful when listening on port 0. */
   get number(): number {
     return (this.#server.address() as AddressInfo).port;
   }
 
-  /** Serves the connections that wait and all that come. Call it once. */
+  /** Starts serving queued and future connections. Call it only once. */
   serve(services: PortServices): void {
     this.#services = services;
     const { clock, logger } = this.#options;
     if (services.rpc === undefined) this.#ownTransport = serveH2([], { ...serveDefaults, clock, logger });
     this.#server.on('request', (_request, response) => {
-      // Node closes the connections that are idle when the server closes, not those that become so.
+      // On close, Node.js only closes connections that are already idle.
       response.once('close', () => {
         if (!this.#server.listening) this.#server.closeIdleConnections();
       });
@@ -184,9 +173,8 @@ export class Port {
   }
 
   /**
-   * Stops to listen at once, lets HTTP/1.1 requests and WebSockets end for `limitMs`, then cuts
-   * them off. Connections that went to the transport are the transport's: drain or close it too, or
-   * this does not resolve.
+   * Stops listening immediately, and gives HTTP/1.1 requests and WebSockets `limitMs` to finish.
+   * The gRPC transport owns its connections: drain or close it too, or this never resolves.
    */
   async close(limitMs: number): Promise<void> {
     this.#server.close();
@@ -203,9 +191,8 @@ export class Port {
   }
 
   /**
-   * Some clients offer HTTP/2 with their first request and go on with HTTP/1.1 when it is answered
-   * there. Node.js before 24.9 gives the connection away before it asks which protocol is meant, so
-   * the request is put back without the offer.
+   * Serves a request that offers an h2c upgrade over HTTP/1.1. Node.js before 24.9 detaches the
+   * connection for any upgrade, so the request is replayed without its upgrade headers.
    */
   #serveWithoutUpgrade(request: IncomingMessage, socket: Socket, head: Buffer): void {
     socket.unshift(Buffer.concat([Buffer.from(plainHead(request), 'latin1'), head]));
@@ -220,19 +207,21 @@ export class Port {
       const problem = await prepareSocketPath(path);
       if (problem !== undefined) throw new ListenError(name, `bind: ${problem}`, undefined);
     }
-    // Its HTTP server takes every connection itself, also those of gRPC.
+    // Bun's HTTP server handles all connections itself, including those for gRPC.
     if ('Bun' in globalThis) throw new ListenError(name, 'Bun cannot serve this port; use Node.js', undefined);
     const place = path === undefined ? { host: await resolveHost(host, name), port } : { path };
     await this.#bind(place).catch((error: NodeJS.ErrnoException) => {
       throw new ListenError(name, `bind: ${reasonOf(error)}`, error);
     });
-    // EMFILE and its like: the connection is lost, the port stays.
+    // Errors such as EMFILE drop the connection but leave the port open.
     this.#server.on('error', (error) => {
       this.#options.logger.error('accepting a connection failed', { address: name, error: error.message });
     });
   }
 
-  /** As in Go, either wildcard address stands for IPv4 and IPv6, where the machine has both. */
+  /**
+   * Binds the server. As in Go, either wildcard address listens on both IPv4 and IPv6 if available.
+   */
   async #bind(place: ListenOptions): Promise<void> {
     if (place.host === '0.0.0.0') {
       try {
@@ -254,7 +243,7 @@ export class Port {
 
   #accept(socket: Socket): void {
     socket.on('error', () => {
-      // A reset connection; 'close' follows.
+      // The connection was reset. The 'close' event follows.
     });
     if (!this.#descriptors.admits(socket)) socket.destroy();
     else if (this.#services !== undefined) this.#begin(socket);
@@ -308,7 +297,9 @@ export class Port {
   }
 }
 
-/** The option of Node.js 24.9 and later that says which connections are given to `upgrade`. */
+/**
+ * Returns the server option (Node.js 24.9 and later) that selects which requests emit `upgrade`.
+ */
 function upgradesOnly(shouldUpgradeCallback: (request: IncomingMessage) => boolean): object {
   return { shouldUpgradeCallback };
 }
@@ -317,7 +308,7 @@ function isWebSocket(request: IncomingMessage): boolean {
   return request.headers.upgrade?.toLowerCase() === 'websocket';
 }
 
-/** The head of a request without its wish to upgrade. */
+/** Serializes the request line and headers, without the upgrade headers. */
 function plainHead({ method, url, httpVersion, rawHeaders }: IncomingMessage): string {
   const lines = [`${method} ${url} HTTP/${httpVersion}`];
   for (let i = 0; i < rawHeaders.length; i += 2) {
@@ -326,7 +317,9 @@ function plainHead({ method, url, httpVersion, rawHeaders }: IncomingMessage): s
   return `${lines.join('\r\n')}\r\n\r\n`;
 }
 
-/** The protocol of a connection from its first bytes; undefined when more are needed. */
+/**
+ * Detects the protocol from the first bytes of a connection. Returns undefined if more are needed.
+ */
 export function protocolOf(head: Buffer): 'http1' | 'http2' | undefined {
   const count = Math.min(head.length, preface.length);
   if (head.compare(preface, 0, count, 0, count) !== 0) return 'http1';

@@ -10,7 +10,7 @@ import { Served } from './testing/served.ts';
 let served: Served;
 afterEach(() => served.close());
 
-/** Asks one question after the other on one stream, as tools do. */
+/** Sends requests sequentially on one stream, as reflection clients do. */
 async function ask(
   version: string,
   questions: readonly Partial<ServerReflectionRequest>[],
@@ -30,7 +30,7 @@ async function ask(
   return answers;
 }
 
-test.each(['v1', 'v1alpha'])('%s tells what is served, and enough to call it', async (version) => {
+test.each(['v1', 'v1alpha'])('%s lists the services and describes them well enough to call them', async (version) => {
   const [list, kv, member, file, none] = await ask(version, [
     { host: 'a', listServices: '' },
     { fileContainingSymbol: 'etcdserverpb.KV.Put' },

@@ -1,7 +1,7 @@
 /**
- * gRPC server reflection, by which tools such as grpcurl and Postman learn services and messages
- * without .proto files. Some ask for v1alpha, which has the same messages. It is not listed,
- * because tools look up what is, and there is no file that has it.
+ * gRPC server reflection, which lets tools such as grpcurl and Postman discover services without
+ * .proto files. The v1alpha service has the same messages and is served too. It is not listed,
+ * because tools look up each listed service and no file declares it.
  */
 import {
   type FileDescriptor,
@@ -14,7 +14,7 @@ import {
 import type { ServiceMethod } from './service.ts';
 import { serviceHandlers, splitPath } from './service-table.ts';
 
-/** The reflection service for those who serve `methods`. */
+/** Returns the reflection methods for a server that serves `methods`. */
 export function reflectionMethods(methods: readonly ServiceMethod[]): ServiceMethod[] {
   const own = serviceHandlers(services.reflection, {
     serverReflectionInfo: (requests, _call, stream) => {
@@ -40,14 +40,14 @@ function answerOf(request: ServerReflectionRequest, names: readonly string[]): P
   return filesOf(undefined);
 }
 
-/** The file that declares a service or a message, or has it around a method or a field. */
+/** Returns the file that declares a symbol, or the service or message that contains it. */
 function fileWith(symbol: string): FileDescriptor | undefined {
   return fileDescriptors.find((file) =>
     file.declares.some((name) => `${symbol}.`.startsWith(`${file.package}.${name}.`)),
   );
 }
 
-/** A file behind those it imports, so that clients need not ask for these. */
+/** Returns a file together with its imports, so that clients need not request them. */
 function filesOf(file: FileDescriptor | undefined): Partial<ServerReflectionResponse> {
   if (file === undefined) return { errorResponse: { errorCode: Status.NOT_FOUND, errorMessage: 'not found' } };
   const all = [file, ...fileDescriptors.filter(({ name }) => file.imports.includes(name))];

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { RequestQueue } from './request-queue.ts';
 
-/** A service that records its calls; `onRequest` runs while it handles a request. */
+/** A service that records its calls and runs `onRequest` for each request. */
 function served({ onRequest = () => {} }: { readonly onRequest?: (queue: RequestQueue<number>) => void } = {}) {
   const told: (number | 'end')[] = [];
   const call = { isOver: false };
@@ -14,7 +14,7 @@ function served({ onRequest = () => {} }: { readonly onRequest?: (queue: Request
   return { queue, told, call };
 }
 
-test('requests wait while the service pauses, and the end comes after the last one', () => {
+test('queues requests while paused and signals the end after the last one', () => {
   const { queue, told } = served();
   queue.push(1);
   queue.pause();
@@ -26,7 +26,7 @@ test('requests wait while the service pauses, and the end comes after the last o
   expect(told).toEqual([1, 2, 3, 'end']);
 });
 
-test('a service that pauses and resumes while it handles a request gets the next one afterwards', () => {
+test('does not deliver reentrantly when a handler pauses and resumes', () => {
   const depths: number[] = [];
   let depth = 0;
   const { queue, told } = served({
@@ -43,7 +43,7 @@ test('a service that pauses and resumes while it handles a request gets the next
   expect(depths).toEqual([1, 1, 1]);
 });
 
-test('nothing is delivered once the call is over', () => {
+test('delivers nothing after the call has ended', () => {
   const { queue, told, call } = served();
   queue.pause();
   queue.push(1);

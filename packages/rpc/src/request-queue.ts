@@ -1,7 +1,4 @@
-/**
- * Requests of a stream that wait for their service, for calls that do not come over HTTP/2, which
- * has flow control of its own.
- */
+/** Queues the requests of a streaming call, for transports that lack HTTP/2 flow control. */
 import { Fifo } from '@quorate/base';
 import type { ClientStream } from './service.ts';
 
@@ -11,7 +8,7 @@ export class RequestQueue<Request> implements ClientStream<Request> {
   #onMessage: ((request: Request) => void) | undefined;
   #onEnd: (() => void) | undefined;
   #isPaused = false;
-  /** The service handles a request. It may pause, resume and cause further requests meanwhile. */
+  /** Prevents reentrant delivery when a handler pauses, resumes or causes further requests. */
   #isDelivering = false;
   #hasEnded = false;
 
@@ -25,7 +22,7 @@ export class RequestQueue<Request> implements ClientStream<Request> {
     this.#deliver();
   }
 
-  /** No more requests follow; the service learns of it after the last one. */
+  /** Ends the stream. The handler is notified after the last queued request. */
   end(): void {
     this.#hasEnded = true;
     this.#deliver();

@@ -1,28 +1,24 @@
 /**
- * The options of the gRPC server with their defaults: size of requests, streams per connection,
- * pings, time for the handshake. The server never listens: a port (port.ts) accepts connections and
- * hands over those that speak HTTP/2.
+ * gRPC server options and their defaults. The server does not listen itself: a Port accepts
+ * connections and hands over those that use HTTP/2.
  */
 import type { Socket } from 'node:net';
 import type { Clock, Counter, Logger } from '@quorate/base';
 import type { RpcStatus } from './error-status.ts';
 import type { HttpListener } from './http.ts';
 
-/**
- * Bytes a request message may be larger than the largest request: what gRPC and the message around
- * it need. etcd: 512 KiB.
- */
+/** Allowance for gRPC overhead on top of the maximum request size: 512 KiB, as in etcd. */
 export const requestOverheadBytes: number = 512 * 1024;
 
-/** How the server treats silent and impatient connections. Defaults are etcd's. */
+/** Keepalive and ping enforcement options. The defaults match etcd. */
 export interface KeepaliveOptions {
   /**
    * `--grpc-keepalive-min-time`: clients that ping more often are disconnected with too_many_pings.
    */
   readonly minTimeMs: number;
-  /** `--grpc-keepalive-interval`: a connection is pinged that often; 0 never. */
+  /** `--grpc-keepalive-interval`: idle time before the server sends a ping. 0 disables pings. */
   readonly intervalMs: number;
-  /** `--grpc-keepalive-timeout`: a connection that does not answer a ping that long is closed. */
+  /** `--grpc-keepalive-timeout`: time to wait after a ping before closing the connection. */
   readonly timeoutMs: number;
 }
 
@@ -48,8 +44,8 @@ export interface ServeOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   /**
-   * Largest request message, as sent and after decompression; etcd: `--max-request-bytes` +
-   * {@link requestOverheadBytes}.
+   * Maximum request size, both compressed and decompressed. As in etcd, this is
+   * `--max-request-bytes` plus {@link requestOverheadBytes}.
    */
   readonly receiveBytesMax: number;
   /**
@@ -57,23 +53,22 @@ export interface ServeOptions {
    * buffered or decompressed. Default: accepts all.
    */
   readonly admit?: (call: IncomingCall) => Admission;
-  /** `--max-concurrent-streams`, per connection. */
+  /** `--max-concurrent-streams`: maximum number of open streams per connection. */
   readonly maxConcurrentStreams: number;
   readonly keepalive: KeepaliveOptions;
   /**
-   * A connection that has not finished its HTTP/2 handshake (preface and SETTINGS) by then is
-   * closed.
+   * Time allowed for the HTTP/2 handshake (preface and SETTINGS) before the connection is closed.
    */
   readonly handshakeTimeoutMs: number;
   /**
-   * Counts request and response messages in bytes: `etcd_network_client_grpc_received_bytes_total`
-   * and `…_sent_…`.
+   * Byte counters for request and response messages, such as
+   * `etcd_network_client_grpc_received_bytes_total`.
    */
   readonly bytesReceived?: Counter;
   readonly bytesSent?: Counter;
 }
 
-/** etcd's settings for a client port. */
+/** etcd's defaults for a client port. */
 export const serveDefaults: Omit<ServeOptions, 'clock' | 'logger'> = {
   receiveBytesMax: 1_572_864 + requestOverheadBytes,
   maxConcurrentStreams: 0xffff_ffff,
@@ -83,15 +78,15 @@ export const serveDefaults: Omit<ServeOptions, 'clock' | 'logger'> = {
 
 export interface RpcTransport {
   /**
-   * Serves a connection that speaks HTTP/2. `head` is what was read from it already, to the byte.
-   * `http` answers requests that are no gRPC; without it they are refused.
+   * Serves an HTTP/2 connection. `head` holds the bytes already read from it. `http` handles plain
+   * HTTP requests, which are rejected without it.
    */
   attach(socket: Socket, head: Buffer, http?: HttpListener): void;
   /**
-   * Takes no new calls and waits until the running ones ended and the connections are gone, at most
-   * `limitMs`. Resolves with whether all ended by themselves.
+   * Stops accepting calls, and waits up to `limitMs` for in-flight calls and connections to finish.
+   * Resolves to false on timeout.
    */
   drain(limitMs: number): Promise<boolean>;
-  /** Ends every connection now. */
+  /** Closes all connections immediately. */
   close(): void;
 }

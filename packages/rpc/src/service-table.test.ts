@@ -2,7 +2,7 @@ import { services } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { serviceHandlers, splitPath, unknownMethodText } from './service-table.ts';
 
-test('every method gets its path, kind and codecs from the description', () => {
+test('takes the path, type and codecs of each method from the service table', () => {
   const [watch] = serviceHandlers(services.watch, { watch: () => {} });
   expect(watch).toMatchObject({
     kind: 'bidi',
@@ -17,19 +17,19 @@ test('every method gets its path, kind and codecs from the description', () => {
   ]);
 });
 
-test('methods without a handler are left out', () => {
+test('omits methods without a handler', () => {
   const methods = serviceHandlers(services.kv, { put: () => {} });
   expect(methods.map(({ path }) => path)).toEqual(['/etcdserverpb.KV/Put']);
 });
 
-test('paths split at the last slash', () => {
+test('splits paths at the last slash', () => {
   expect(splitPath('/a.B/C')).toEqual({ service: 'a.B', method: 'C' });
   expect(splitPath('/a/b/C')).toEqual({ service: 'a/b', method: 'C' });
   expect(splitPath('/C')).toBeUndefined();
   expect(splitPath('')).toBeUndefined();
 });
 
-test('unknown paths are described as Go describes them', () => {
+test('reports unknown paths with the messages of grpc-go', () => {
   const known = new Set(['a.B']);
   expect(unknownMethodText('/a.B/C', known)).toBe('unknown method C for service a.B');
   expect(unknownMethodText('/x.Y/C', known)).toBe('unknown service x.Y');

@@ -1,8 +1,6 @@
 /**
- * Joins the generated service descriptions with handlers:
- * `serviceHandlers(services.kv, { range, put })` gives the methods a transport serves. The types of
- * request, response and streaming follow from the description, so a handler of the wrong kind does
- * not compile.
+ * Binds handlers to the generated service tables, as in `serviceHandlers(services.kv, { range, put
+ * })`. Handler types are derived from the table, so a mismatched handler does not compile.
  */
 import type { MethodInfo, ServiceInfo } from '@quorate/proto';
 import type {
@@ -14,7 +12,7 @@ import type {
   UnaryHandler,
 } from './service.ts';
 
-/** The handler a method needs. */
+/** The handler type for a method. */
 export type HandlerOf<Method> =
   Method extends MethodInfo<infer Req, infer Res, infer ReqStream, infer ResStream>
     ? ReqStream extends true
@@ -27,13 +25,14 @@ export type HandlerOf<Method> =
     : never;
 
 /**
- * Handlers of a service by method name in lower camel case; methods left out answer UNIMPLEMENTED.
+ * The handlers of a service, keyed by lower camel case method name. Omitted methods return
+ * UNIMPLEMENTED.
  */
 export type HandlersOf<Service extends ServiceInfo> = {
   readonly [Name in keyof Service['methods']]?: HandlerOf<Service['methods'][Name]>;
 };
 
-/** The methods of `service` that have a handler. */
+/** Returns the methods of `service` that have a handler. */
 export function serviceHandlers<const Service extends ServiceInfo>(
   service: Service,
   handlers: HandlersOf<Service>,
@@ -43,16 +42,16 @@ export function serviceHandlers<const Service extends ServiceInfo>(
     const handler: unknown = handlers[name];
     if (handler === undefined) continue;
     const kind = kindOf(info.requestStream, info.responseStream);
-    // HandlersOf ties each handler to the kind of its method; this is where the compiler loses
-    // sight of it.
+    // HandlersOf guarantees that the handler matches its method, but the compiler cannot see that
+    // here.
     methods.push({ kind, path: info.path, request: info.request, response: info.response, handler } as ServiceMethod);
   }
   return methods;
 }
 
 /**
- * `{ service: 'etcdserverpb.KV', method: 'Put' }` of `/etcdserverpb.KV/Put`; undefined when it has
- * no such form.
+ * Splits a path such as `/etcdserverpb.KV/Put` into service and method. Returns undefined if it is
+ * malformed.
  */
 export function splitPath(path: string): { readonly service: string; readonly method: string } | undefined {
   const start = path.startsWith('/') ? 1 : 0;
@@ -62,8 +61,8 @@ export function splitPath(path: string): { readonly service: string; readonly me
 }
 
 /**
- * The message of Go's gRPC, with UNIMPLEMENTED, for a path that is not served. `services` are the
- * full names of the services that are served at least in part.
+ * Returns grpc-go's UNIMPLEMENTED message for an unknown path. `services` holds the names of the
+ * services that have at least one handler.
  */
 export function unknownMethodText(path: string, services: ReadonlySet<string>): string {
   const parts = splitPath(path);

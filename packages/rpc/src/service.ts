@@ -1,109 +1,107 @@
 /**
- * The interface between services and transports: HTTP/2 (h2/call.ts) or calls inside the process.
- * Unary handlers answer through a Reply instead of returning a promise, so that a put costs no
- * promise chain; a handler must call exactly one of the reply's methods, once, now or later.
+ * The interface between services and transports (HTTP/2 or in-process). Unary handlers respond
+ * through a Reply instead of returning a promise, which avoids a promise chain per put. A handler
+ * must call exactly one Reply method exactly once, synchronously or later.
  */
 import type { Socket } from 'node:net';
 import type { Codec } from '@quorate/proto';
 
 /**
- * Request metadata; names are lower case, the first value wins. Binary (`-bin`) values are base64
- * text.
+ * Request metadata. Names are lowercase, the first value wins, and binary (`-bin`) values are
+ * base64.
  */
 export interface Metadata {
   get(name: string): string | undefined;
 }
 
-/** One call in progress. */
+/** An in-flight call on the server. */
 export interface ServerCall {
-  /** `/etcdserverpb.KV/Put` */
+  /** The method path, such as `/etcdserverpb.KV/Put`. */
   readonly path: string;
   readonly metadata: Metadata;
   /** Remote address as `host:port`, for logs. */
   readonly peer: string;
-  /**
-   * Common name in the caller's certificate, which was verified; undefined when it had to show
-   * none.
-   */
+  /** Common name of the verified client certificate, or undefined if none was required. */
   readonly commonName: string | undefined;
   /**
-   * The connection it came on, to tell callers apart; not to be read or written. Undefined for
-   * calls that came another way.
+   * Identifies the connection, and is undefined for transports without one. Do not read from or
+   * write to it.
    */
   readonly socket?: Socket | undefined;
   /**
-   * Milliseconds the caller still waits (from grpc-timeout) at the start of the call; undefined
-   * when it set no deadline.
+   * The caller's timeout (grpc-timeout) at the start of the call, or undefined if it has no
+   * deadline.
    */
   readonly timeoutMs: number | undefined;
-  /** True once the caller went away or the deadline passed; answers are then dropped. */
+  /** Whether the caller canceled or the deadline passed. Responses are then discarded. */
   readonly cancelled: boolean;
   /**
-   * Calls `fn` once if the call is cancelled before the handler ended it, at once when it already
-   * is. A call whose handler threw, or whose client sent what is no message, ends with that error
-   * and counts as cancelled too: whatever the handler holds for the call is to be let go here.
+   * Calls `fn` once if the call is canceled before the handler completes it, or immediately if it
+   * already was. A handler exception or a malformed request also cancels the call, so release
+   * per-call resources here.
    */
   onCancel(fn: () => void): void;
   /**
-   * Response metadata that leaves before the first message; too late afterwards, then ignored.
-   * Names in lower case.
+   * Sets response metadata with a lowercase name. It is ignored once the headers have been sent.
    */
   setHeader(name: string, value: string): void;
-  /** Response metadata that leaves with the status. */
+  /** Sets trailing metadata, which is sent with the status. */
   setTrailer(name: string, value: string): void;
 }
 
-/** Where a unary (or client-streaming) handler answers. */
+/** Receives the response of a unary or client-streaming handler. */
 export interface Reply<Res> {
   /**
-   * There is no wire behind it: a message that is not encoded yet is best given to {@link ok}.
-   * Default false.
+   * True for in-process transports, where passing an unencoded message to {@link ok} is cheapest.
+   * Defaults to false.
    */
   readonly takesMessages?: boolean;
   ok(response: Res): void;
-  /** An answer that is encoded already. */
+  /** Responds with a pre-encoded message. */
   encoded(bytes: Buffer): void;
   /**
-   * The same in pieces that are one message together, for answers too long to be put into one
-   * buffer in one turn.
+   * Responds with a pre-encoded message in pieces, if it is too large to concatenate without
+   * blocking the event loop.
    */
   pieces(pieces: readonly Buffer[]): void;
   /**
-   * KvError and StatusError keep their status and text; anything else becomes UNKNOWN with its
-   * message and is logged. A FatalError is thrown on: it is no answer, it ends the process.
+   * Fails the call. KvError and StatusError keep their status and message. Other errors are logged
+   * and become UNKNOWN. A FatalError is rethrown and terminates the process.
    */
   fail(error: unknown): void;
 }
 
-/** The sending half of a streaming answer. */
+/** The response stream of a streaming call. */
 export interface ServerStream<Res> {
   /**
-   * False means: wait for onDrain before sending more. What was given is sent in any case, unless
-   * the call is cancelled.
+   * Sends a response, unless the call is canceled. If it returns false, the response was still
+   * queued, but wait for onDrain before sending more.
    */
   send(response: Res): boolean;
   sendEncoded(bytes: Buffer): boolean;
   /**
-   * `fn` is called each time sending may go on after a send returned false. Never called once the
-   * call is cancelled.
+   * Calls `fn` whenever sending can resume after `send` returned false, but never after
+   * cancellation.
    */
   onDrain(fn: () => void): void;
-  /** Bytes accepted and not yet taken by the network. */
+  /** Bytes queued but not yet written to the network. */
   readonly queuedBytes: number;
-  /** Sends the response headers now; otherwise they leave with the first message. */
+  /** Sends the response headers now, instead of with the first message. */
   sendHeaders(): void;
-  /** Status OK after everything sent so far. */
+  /** Ends the stream with status OK after the queued responses. */
   end(): void;
-  /** Another status, see {@link Reply.fail}, after everything sent so far. */
+  /** Ends the stream with an error after the queued responses. See {@link Reply.fail}. */
   fail(error: unknown): void;
 }
 
-/** The receiving half of a streaming request. Set the callbacks synchronously in the handler. */
+/**
+ * The request stream of a streaming call. The handler must register its callbacks synchronously.
+ */
 export interface ClientStream<Req> {
   onMessage(fn: (request: Req) => void): void;
-  /** The client closed its side; no more messages. */
+  /** Calls `fn` when the client half-closes the stream. */
   onEnd(fn: () => void): void;
-  /** Stops and resumes reading from the network; no message is delivered in between. */
+  /** Pauses message delivery until `resume`. */
   pause(): void;
   resume(): void;
 }
@@ -113,17 +111,14 @@ export type ServerStreamHandler<Req, Res> = (request: Req, call: ServerCall, str
 export type ClientStreamHandler<Req, Res> = (requests: ClientStream<Req>, call: ServerCall, reply: Reply<Res>) => void;
 export type BidiHandler<Req, Res> = (requests: ClientStream<Req>, call: ServerCall, stream: ServerStream<Res>) => void;
 
-/**
- * One method with its codecs and its handler; which handler it is follows from the two stream
- * flags.
- */
+/** A method with its codecs and a handler that matches its streaming type. */
 export type ServiceMethod =
   | MethodOf<'unary', UnaryHandler<never, never>>
   | MethodOf<'serverStream', ServerStreamHandler<never, never>>
   | MethodOf<'clientStream', ClientStreamHandler<never, never>>
   | MethodOf<'bidi', BidiHandler<never, never>>;
 
-/** The four shapes of an RPC. */
+/** The four types of RPC. */
 export type MethodKind = ServiceMethod['kind'];
 
 interface MethodOf<Kind extends string, Handler> {

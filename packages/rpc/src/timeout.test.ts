@@ -9,10 +9,10 @@ test.each([
   ['5000u', 5],
   ['6000000n', 6],
   ['99999999H', 359_999_996_400_000],
-])('%s is %d ms', (header, ms) => {
+])('parses %s as %d ms', (header, ms) => {
   expect(parseTimeoutMs(header)).toBeCloseTo(ms);
 });
 
-test.each(['', '1', 'S', '1s', '-1S', '1.5S', '123456789S', ' 1S', '1S '])('"%s" is malformed', (header) => {
+test.each(['', '1', 'S', '1s', '-1S', '1.5S', '123456789S', ' 1S', '1S '])('rejects "%s" as malformed', (header) => {
   expect(parseTimeoutMs(header)).toBeUndefined();
 });

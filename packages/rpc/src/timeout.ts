@@ -1,14 +1,11 @@
-/**
- * Parses the deadline that a gRPC client sends with a call: the header grpc-timeout, up to eight
- * digits and a unit.
- */
+/** Parses the grpc-timeout header, which consists of up to eight digits and a unit. */
 
 const unitMs: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1, u: 0.001, n: 0.000_001 };
 const digitsMax = 8;
 
 /**
- * Milliseconds a grpc-timeout header stands for, fractions allowed; undefined when it is malformed.
- * Read digit by digit, since clients with deadlines send another one with every call.
+ * Returns a grpc-timeout value in possibly fractional milliseconds, or undefined if it is
+ * malformed. Parses by hand because it runs for every call with a deadline.
  */
 export function parseTimeoutMs(header: string): number | undefined {
   const digits = header.length - 1;

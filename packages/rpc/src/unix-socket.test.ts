@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { prepareSocketPath } from './unix-socket.ts';
 
-test('a path that the system has no socket for is refused with the reason', async () => {
+test('explains why a socket path is unsupported on the platform', async () => {
   const path = `/tmp/${'x'.repeat(99)}`;
   expect(await prepareSocketPath(path, 'linux')).toBeUndefined();
   expect(await prepareSocketPath(path, 'darwin')).toBe('the path is longer than 103 bytes');

@@ -1,18 +1,15 @@
-/**
- * Prepares the path of a Unix socket: removes the file of a dead server, and refuses a path that is
- * too long.
- */
+/** Validates a Unix socket path and removes a stale socket file. */
 import { lstat, stat, unlink } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { platform } from 'node:os';
 import { dirname } from 'node:path';
 
-/** Longest path of a Unix socket (unix(7)); Node cuts longer ones off without an error. */
+/** Maximum length of a socket path (unix(7)). Node.js silently truncates longer ones. */
 const pathBytesMax = { linux: 107, others: 103 };
 
 /**
- * Removes the socket that a killed process left at `path`, which would be in the way. Resolves with
- * the reason when no server can listen there and Node would not say why.
+ * Removes a stale socket left at `path` by a killed process. Resolves to an error message for
+ * problems that Node.js would not report clearly.
  */
 export async function prepareSocketPath(
   path: string,
@@ -21,7 +18,7 @@ export async function prepareSocketPath(
   if (system === 'win32') return 'Node.js has no Unix sockets on Windows; listen on 127.0.0.1';
   const bytesMax = system === 'linux' ? pathBytesMax.linux : pathBytesMax.others;
   if (Buffer.byteLength(path) > bytesMax) return `the path is longer than ${bytesMax} bytes`;
-  // Node takes a missing directory for a lack of permission.
+  // Node.js reports a missing directory as a permission error.
   const directory = await stat(dirname(path)).catch((error: NodeJS.ErrnoException) => error);
   if (directory instanceof Error && directory.code === 'ENOENT') return 'no such file or directory';
   const found = await lstat(path).catch(() => undefined);

@@ -27,7 +27,7 @@ afterEach(async () => {
 
 const token = (call: ServerCall): string => String(call.metadata.get('authorization'));
 
-test('a call reaches its service with message and token, and its answer comes back', async () => {
+test('passes the message and token to the service and returns its response', async () => {
   served = await serveGateway(
     serviceHandlers(services.kv, {
       put: ({ key, value }, call, reply) => {
@@ -52,7 +52,7 @@ test('a call reaches its service with message and token, and its answer comes ba
   expect((await served.ask('/v3/kv/range', body)).status).toBe(404);
 });
 
-test('messages may be as large as over gRPC, and bodies are not kept beyond that', async () => {
+test('applies the gRPC message size limit and does not buffer larger bodies', async () => {
   const put = serviceHandlers(services.kv, { put: (_request, _call, reply) => reply.ok(PutResponse.create()) });
   served = await serveGateway(put, 10_000);
   const sizes = [9_990, 10_000, 100_000].map((size) => `{"value":"${Buffer.alloc(size).toString('base64')}"}`);
@@ -61,7 +61,7 @@ test('messages may be as large as over gRPC, and bodies are not kept beyond that
   expect(answers[1]!.text).toContain('grpc: received message larger than max (10003 vs. 10000)');
 });
 
-test('a call ends for its service when the client leaves, and when its time is up', async () => {
+test('cancels a call when the client disconnects or the deadline passes', async () => {
   const cancelled = [new Deferred<void>(), new Deferred<void>()];
   const begun = new Deferred<void>();
   let count = 0;
@@ -84,7 +84,7 @@ test('a call ends for its service when the client leaves, and when its time is u
   await cancelled[1]!.promise;
 });
 
-/** Answers each request with its id, and ends when the client has no more. */
+/** Echoes the id of each request, and ends the stream when the client does. */
 const echo = serviceHandlers(services.lease, {
   leaseKeepAlive: (requests, _call, stream) => {
     requests.onMessage(({ id }) => {
@@ -95,7 +95,7 @@ const echo = serviceHandlers(services.lease, {
   },
 });
 
-test('requests and answers of a stream go on side by side, each answer in a chunk of its own', async () => {
+test('streams requests and responses concurrently, with one chunk per response', async () => {
   served = await serveGateway(echo);
   const { port } = new URL(`http://${served.address}`);
   const socket = connect({ host: '127.0.0.1', port: Number(port) }).setEncoding('latin1');
@@ -119,7 +119,7 @@ test('requests and answers of a stream go on side by side, each answer in a chun
   socket.destroy();
 });
 
-test('a stream that fails says so with its status, or in its last line', async () => {
+test('reports a stream error in the HTTP status or in the last line', async () => {
   served = await serveGateway(echo);
   const message = 'etcdserver: requested lease not found';
   const error = { grpc_code: 5, http_code: 404, message, http_status: 'Not Found', code: 5 };
@@ -134,7 +134,7 @@ test('a stream that fails says so with its status, or in its last line', async (
   expect((await served.ask('/v3/lease/keepalive', '{"ID":')).text).toContain('unexpected EOF');
 });
 
-test('a client that does not read makes the service wait, and gets everything when it does', async () => {
+test('applies backpressure to the service until a slow client has read everything', async () => {
   const filled = new Deferred<number>();
   const text = Buffer.alloc(100_000, 'x');
   const total = 120;
@@ -165,7 +165,7 @@ test('a client that does not read makes the service wait, and gets everything wh
   expect(bytes).toBe(total * (text.length + '{"result":{"cancel_reason":""}}\n'.length));
 });
 
-test('a large answer is written as its client reads, and is whole', async () => {
+test('streams a large response completely, at the pace of the client', async () => {
   const kvs = Array.from({ length: 20_000 }, (_, i) =>
     KeyValue.create({ key: Buffer.from(`key ${i}`), value: Buffer.alloc(100) }),
   );
@@ -175,7 +175,7 @@ test('a large answer is written as its client reads, and is whole', async () => 
   expect(JSON.parse(text).kvs).toHaveLength(kvs.length);
 });
 
-test('WebSockets carry a stream, a message for a line, and the token where browsers can put it', async () => {
+test('serves streams over WebSockets, with one message per line and the token in a subprotocol or cookie', async () => {
   const ended = new Deferred<void>();
   served = await serveGateway(
     serviceHandlers(services.lease, {
@@ -221,7 +221,7 @@ test('decompresses neither request bodies nor WebSocket messages', async () => {
   socket.terminate();
 });
 
-describe('a WebSocket to a method that takes one request', () => {
+describe('WebSocket calls with a single request', () => {
   async function answersOf(path: string, ...parts: readonly string[]): Promise<readonly string[]> {
     const socket = new WebSocket(`ws://${served!.address}${path}`);
     const messages: string[] = [];
@@ -232,7 +232,7 @@ describe('a WebSocket to a method that takes one request', () => {
     return messages;
   }
 
-  test('a WebSocket to a method that takes one request is answered as soon as the request is complete, in one message, and closed', async () => {
+  test('responds to a complete unary request with one message and closes', async () => {
     const kvs = Array.from({ length: 20_000 }, (_, i) => KeyValue.create({ key: Buffer.from(`key ${i}`) }));
     served = await serveGateway(
       serviceHandlers(services.kv, {
@@ -249,7 +249,7 @@ describe('a WebSocket to a method that takes one request', () => {
     );
   });
 
-  test('a WebSocket to a method that takes one request gets a stream of answers, a message each', async () => {
+  test('sends each response of a server stream as one message', async () => {
     served = await serveGateway(
       serviceHandlers(services.maintenance, {
         snapshot: (_request, _call, stream) => {
@@ -265,7 +265,7 @@ describe('a WebSocket to a method that takes one request', () => {
   });
 });
 
-test('a port closes in time though a WebSocket stays open', async () => {
+test('closes the port within the timeout even if a WebSocket stays open', async () => {
   served = await serveGateway(echo);
   const socket = new WebSocket(`ws://${served.address}/v3/lease/keepalive`);
   await once(socket, 'open');
@@ -275,14 +275,14 @@ test('a port closes in time though a WebSocket stays open', async () => {
   served = undefined;
 });
 
-test('a client that offers HTTP/2 with its request is answered over HTTP/1.1', async () => {
+test('responds over HTTP/1.1 to a request that offers an HTTP/2 upgrade', async () => {
   served = await serveGateway(echo);
   const headers = { connection: 'Upgrade, HTTP2-Settings', upgrade: 'h2c', 'http2-settings': 'AAEAAEAA' };
   const { status, text } = await served.ask('/v3/lease/keepalive', '{"ID":1}', headers);
   expect([status, text]).toEqual([200, '{"result":{"ID":"1"}}\n']);
 });
 
-test('HTTP/2 serves calls and streams, too', async () => {
+test('serves unary and streaming calls over HTTP/2', async () => {
   served = await serveGateway(echo);
   const session = connectH2(`http://${served.address}`);
   const stream = session.request({ ':method': 'POST', ':path': '/v3/lease/keepalive' }).setEncoding('utf8');

@@ -1,6 +1,6 @@
 /**
- * etcd's JSON gateway: finds the method of a path and calls it in this process. A path stands for a
- * method (proto/methods.json), a body is its request in proto3 JSON.
+ * The etcd-compatible JSON gateway. It maps each path to a method (see proto/methods.json), parses
+ * the body as proto3 JSON, and calls the handler in process.
  */
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
@@ -19,7 +19,7 @@ import { WebSockets } from './web-sockets.ts';
 export interface GatewayOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** Largest request message, as over gRPC. */
+  /** Maximum size of a request message, the same as for gRPC. */
   readonly receiveBytesMax: number;
 }
 
@@ -28,19 +28,19 @@ export class Gateway {
   readonly #routes: ReadonlyMap<string, ServiceMethod>;
   readonly #webSockets: WebSockets;
 
-  /** Serves those of `methods` that have a path. */
+  /** Serves the `methods` that have a gateway path. */
   constructor(methods: readonly ServiceMethod[], options: GatewayOptions) {
     this.#context = { ...options, reader: new MessageReader() };
     this.#routes = routesOf(methods);
     this.#webSockets = new WebSockets((request, response) => this.#serve(request, response, firstValue), this.#context);
   }
 
-  /** Answers a request to a path below `/v3/`. */
+  /** Handles a request for a path under `/v3/`. */
   serve(request: HttpRequest, response: HttpResponse): void {
     this.#serve(request, response, bodyText);
   }
 
-  /** Takes a connection that asks for a WebSocket: its messages are the lines of a stream. */
+  /** Upgrades a connection to a WebSocket, on which each message is one line of a stream. */
   upgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void {
     this.#webSockets.accept(request, socket, head);
   }
@@ -82,7 +82,7 @@ export class Gateway {
     this.#withBody(exchange, call, (message) => handler(message, call, call));
   }
 
-  /** Reads the one request of a call and begins it. */
+  /** Reads the single request of a call, then invokes the handler. */
   #withBody(exchange: Exchange, call: UnaryCall | StreamCall, begin: (message: unknown) => void): void {
     const { method, request, readText } = exchange;
     readText(request, this.#context)
@@ -105,7 +105,9 @@ function routesOf(methods: readonly ServiceMethod[]): ReadonlyMap<string, Servic
   return routes;
 }
 
-/** Without the query. Older clients ask below /v3beta/, which etcd serves, too. */
+/**
+ * Returns the path without the query. As in etcd, the legacy /v3beta/ prefix is an alias of /v3/.
+ */
 function pathOf({ url = '' }: HttpRequest): string {
   return url.replace(/\?.*$/s, '').replace(/^\/v3beta\//, '/v3/');
 }

@@ -1,6 +1,6 @@
 /**
- * Calls over WebSockets, which browsers use because their requests cannot go on while answers come.
- * A message of the client is a part of the body, a line of the answer is a message.
+ * Gateway calls over WebSockets, for browsers, which cannot stream a request while reading the
+ * response. Each client message is part of the request body, and each response line is one message.
  */
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { type Duplex, Readable, Writable } from 'node:stream';
@@ -42,7 +42,7 @@ function requestOf(request: IncomingMessage, webSocket: WebSocket): HttpRequest 
 }
 
 function responseOf(webSocket: WebSocket): HttpResponse {
-  /** A part of a message was sent, and its end was not. */
+  /** Whether a fragmented message is in progress. */
   let isInMessage = false;
   const lines = new Writable({
     decodeStrings: false,
@@ -57,14 +57,14 @@ function responseOf(webSocket: WebSocket): HttpResponse {
     },
   });
   webSocket.on('close', () => lines.destroy());
-  // 'close' follows.
+  // The 'close' event follows and handles cleanup.
   webSocket.on('error', () => {});
   return Object.assign(lines, { statusCode: 200, setHeader: () => {} });
 }
 
 /**
- * A browser cannot set headers here, so the token may also come as `Sec-WebSocket-Protocol: Bearer,
- * <token>` or as the cookie `token`.
+ * Browsers cannot set WebSocket headers, so the token is also accepted as `Sec-WebSocket-Protocol:
+ * Bearer, <token>` or in the `token` cookie.
  */
 function headersOf(headers: IncomingHttpHeaders): IncomingHttpHeaders {
   const fromProtocol = /^Bearer, *(.*)$/.exec(headers['sec-websocket-protocol'] ?? '')?.[1];

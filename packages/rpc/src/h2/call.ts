@@ -1,7 +1,6 @@
 /**
- * One call at the server's end: its request and response, its deadline, its cancellation. Objects
- * are not used again for later calls: a handler that answers late or twice must hit its own call,
- * never another one.
+ * A server-side gRPC call: its request, response, deadline and cancellation. Call objects are never
+ * pooled, so a handler that responds late or twice cannot affect another call.
  */
 import type { Socket } from 'node:net';
 import { Status } from '@quorate/proto';
@@ -36,7 +35,7 @@ import { headBlock, trailersBlock, trailersOnlyBlock } from './responses.ts';
 import type { Sender } from './sender.ts';
 import { streamQueueBytesMax } from './stream.ts';
 
-/** The connection as a call sees it. */
+/** The connection interface that a call uses. */
 export interface CallHost extends ReceivingHost {
   readonly options: ServeOptions;
   readonly peer: string;
@@ -44,9 +43,9 @@ export interface CallHost extends ReceivingHost {
   readonly socket: Socket;
   readonly sender: Sender;
   readonly wheel: DeadlineWheel;
-  /** Something was given to the sender. */
+  /** Schedules a flush of the output. */
   flushLater(): void;
-  /** The call sent its last frame. */
+  /** Called when the call has sent its last frame. */
   callEnded(call: Call): void;
 }
 
@@ -67,17 +66,17 @@ export class Call
   private headers: FieldText[] | undefined = undefined;
   private trailers: FieldText[] | undefined = undefined;
   private headersSent = false;
-  /** The handler has given its last word; nothing more may be sent. */
+  /** Whether the call has its final status, after which nothing may be sent. */
   private answered = false;
-  /** The handler runs or has run. */
+  /** Whether the handler has been invoked. */
   private started = false;
-  /** A send answered false and the drain listener was not called since. */
+  /** Whether `send` returned false and the drain listener has not been called since. */
   private blocked = false;
   private messageListener: (request: unknown) => void = ignore;
   private endListener: () => void = ignore;
   private drainListener: () => void = ignore;
 
-  /** `method` is the one that `head` names. */
+  /** `method` is the method that `head` requests. */
   constructor(id: number, head: RequestHead, method: ServiceMethod, host: CallHost) {
     super(id, host.sender.streamWindow, host, head.isGzip, head.contentBytes);
     this.path = method.path;
@@ -87,7 +86,7 @@ export class Call
     this.method = method;
   }
 
-  /** The request's headers have arrived, at `nowMs`. */
+  /** Starts the call, whose headers arrived at `nowMs`. */
   begin(nowMs: number): void {
     if (this.timeoutMs !== undefined) this.deadline = this.host.wheel.set(this, nowMs, this.timeoutMs);
     const { kind, handler } = this.method;
@@ -96,7 +95,7 @@ export class Call
     this.try(() => (handler as StreamingRequestHandler)(this, this, this));
   }
 
-  /** The client went away or reset the stream; no answer can be sent. */
+  /** Aborts the call because the client disconnected or reset the stream. */
   abort(): void {
     this.localClosed = true;
     this.remoteClosed = true;
@@ -181,7 +180,7 @@ export class Call
     if (this.mayAnswer()) this.finish(status);
   }
 
-  // ---- stream to the client
+  // ---- response stream
 
   send(response: unknown): boolean {
     const bytes = this.encode(response);
@@ -213,7 +212,7 @@ export class Call
     if (this.mayAnswer()) this.finish(okStatus);
   }
 
-  // ---- stream from the client
+  // ---- request stream
 
   onMessage(fn: (request: unknown) => void): void {
     this.messageListener = fn;
@@ -223,17 +222,17 @@ export class Call
     this.endListener = fn;
   }
 
-  // ---- what the stream tells
+  // ---- stream callbacks
 
   protected receive(message: Buffer): void {
     this.host.options.bytesReceived?.add(message.length);
     const { kind, handler, request } = this.method;
-    // No closure around the step, here it would be one per message.
+    // Uses an inline try block to avoid allocating a closure per message.
     try {
       if (kind === 'bidi' || kind === 'clientStream') {
         this.messageListener(request.decode(message));
       } else if (!this.started) {
-        // Only the first message of such a call counts.
+        // Methods with a single request ignore any further messages.
         this.started = true;
         (handler as SingleRequestHandler)(request.decode(message), this, this);
       }
@@ -310,7 +309,7 @@ export class Call
     this.host.flushLater();
   }
 
-  /** Lets go of everything that waits for the call's end. */
+  /** Releases the deadline and the buffered request body. */
   private over(): void {
     if (this.deadline !== undefined) this.host.wheel.clear(this.deadline);
     this.dropBody();

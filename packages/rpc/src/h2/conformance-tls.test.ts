@@ -1,7 +1,4 @@
-/**
- * RFC 9113, 9.2, and what else is judged differently over TLS: a real port with a certificate, and
- * a bare TLS socket.
- */
+/** Tests the TLS requirements of RFC 9113, 9.2, with a real port and a raw TLS socket. */
 import { generateKeyPairSync } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -29,7 +26,7 @@ let probe: Probe;
 
 beforeAll(async () => {
   directory = mkdtempSync(join(tmpdir(), 'quorate-h2-tls-'));
-  // RSA, since the suite that everyone must have is one of RSA; signed by a key of its own.
+  // A self-signed RSA certificate, because the mandatory cipher suite uses RSA.
   const { publicKey, privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
   const authority = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const issuer = { name: { commonName: 'authority' }, key: authority.privateKey };
@@ -72,22 +69,22 @@ async function greeted(options: ConnectionOptions = {}): Promise<{ client: RawCl
   return made;
 }
 
-test('HTTP/2 begins at once where ALPN chose it', async () => {
+test('starts HTTP/2 immediately when ALPN selects h2', async () => {
   const { client, socket } = await greeted();
   expect(socket.alpnProtocol).toBe('h2');
   await client.put(1);
 });
 
-test('a client that shares no protocol with the server is told so in the handshake', async () => {
+test('fails the handshake if there is no common ALPN protocol', async () => {
   await expect(connected({ ALPNProtocols: ['h2c', 'spdy/3'] })).rejects.toThrow(/no application protocol/i);
 });
 
-test.each(['TLSv1', 'TLSv1.1'] as const)('%s is refused', async (version) => {
+test.each(['TLSv1', 'TLSv1.1'] as const)('refuses %s', async (version) => {
   const ciphers = 'DEFAULT@SECLEVEL=0';
   await expect(connected({ minVersion: version, maxVersion: version, ciphers })).rejects.toThrow(/version|protocol/i);
 });
 
-test('TLS 1.2 with the suite and the curve everyone must have, without compression', async () => {
+test('supports the mandatory TLS 1.2 cipher suite and curve, without compression', async () => {
   const { client, socket } = await greeted({
     maxVersion: 'TLSv1.2',
     ciphers: 'ECDHE-RSA-AES128-GCM-SHA256',
@@ -98,32 +95,32 @@ test('TLS 1.2 with the suite and the curve everyone must have, without compressi
   await client.put(1);
 });
 
-test('a name that the client asks for (SNI) is taken', async () => {
+test('accepts a server name (SNI)', async () => {
   const { client } = await greeted({ servername: 'localhost' });
   await client.put(1);
 });
 
-test('renegotiation of TLS 1.2 ends the connection', async () => {
+test('closes the connection on TLS 1.2 renegotiation', async () => {
   const { client, socket } = await greeted({ maxVersion: 'TLSv1.2' });
   await client.put(1);
   socket.renegotiate({}, () => {
-    // Refused or broken off; that it is over is what counts.
+    // Either a refusal or a reset is fine, as long as the connection closes.
   });
   await client.closed;
 });
 
-/** The usual fields with another scheme. */
+/** Returns the default request fields with a different scheme. */
 function withScheme(scheme: string): FieldText[] {
   return grpcFields().map(([name, value]) => [name, name === ':scheme' ? scheme : value]);
 }
 
-test.each(['http', 'https'])('the scheme may be %s', async (scheme) => {
+test.each(['http', 'https'])('accepts the %s scheme', async (scheme) => {
   const { client } = await greeted();
   client.send(headersFrame(1, withScheme(scheme)), dataFrame(1, emptyPut, Flag.endStream));
   expect(await client.trailers(1)).toMatchObject({ 'grpc-status': '0' });
 });
 
-test.each(['ftp', 'HTTPS', ''])('the scheme "%s" is malformed, as with etcd', async (scheme) => {
+test.each(['ftp', 'HTTPS', ''])('rejects the scheme "%s" as malformed, as etcd does', async (scheme) => {
   const { client } = await greeted();
   client.send(headersFrame(1, withScheme(scheme)));
   await expectStreamError(client, 1, ErrorCode.protocolError);

@@ -1,7 +1,7 @@
 /**
- * Tests the server's handling of frames against RFC 9113, by section. Each test sends what it names
- * over a bare socket; connection errors must leave other connections alone, stream errors must
- * leave the connection working.
+ * Tests the server's frame handling against RFC 9113, section by section, over a raw socket. A
+ * connection error must not affect other connections, and a stream error must leave the connection
+ * usable.
  */
 import { PutRequest } from '@quorate/proto';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
@@ -36,20 +36,20 @@ const nothing = Buffer.alloc(0);
 const openPut = headersFrame(1, grpcFields());
 
 describe('3.4 preface', () => {
-  test('the server begins with SETTINGS, even if the client says nothing else', async () => {
+  test('sends SETTINGS first, even if the client sends nothing further', async () => {
     const client = await probe.connect();
     client.send(preface);
     const first = await client.next(() => true);
     expect([first.type, first.flags, first.streamId]).toEqual([FrameType.settings, 0, 0]);
   });
 
-  test('a preface that goes wrong after its first line ends the connection', async () => {
+  test('closes the connection if the preface is invalid after its first line', async () => {
     const client = await probe.connect();
     client.send(Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r!', 'latin1'));
     await expectConnectionError(probe, client, ErrorCode.protocolError);
   });
 
-  test('the preface may come byte by byte, and requests right behind it', async () => {
+  test('accepts the preface byte by byte, immediately followed by requests', async () => {
     const client = await probe.connect();
     for (const byte of preface) client.socket.write(Buffer.from([byte]));
     client.send(settingsFrame(), putFrames(1));
@@ -58,7 +58,7 @@ describe('3.4 preface', () => {
 
   test.each([
     ['HEADERS', openPut],
-    ['an acknowledgement', rawFrame(FrameType.settings, Flag.ack, 0, nothing)],
+    ['an acknowledgment', rawFrame(FrameType.settings, Flag.ack, 0, nothing)],
     ['PING', pingFrame()],
   ])('the first frame must be SETTINGS, not %s', async (_name, frame) => {
     const client = await probe.connect();
@@ -68,7 +68,7 @@ describe('3.4 preface', () => {
 });
 
 describe('4 frames', () => {
-  test('frames of unknown types are ignored, also on streams', async () => {
+  test('ignores unknown frame types, including on streams', async () => {
     const client = await probe.client();
     client.send(rawFrame(0x77, 0xff, 0, Buffer.from('what')), openPut, rawFrame(0x10, 0xff, 1, nothing));
     client.send(dataFrame(1, emptyPut, Flag.endStream));
@@ -84,7 +84,7 @@ describe('4 frames', () => {
     await client.next((frame) => frame.type === FrameType.ping && frame.payload.toString() === 'abcdefgh');
   });
 
-  test('a frame of the largest size is taken', async () => {
+  test('accepts a frame of the maximum size', async () => {
     const client = await probe.client();
     const message = grpcMessage(Buffer.concat([Buffer.from([0x12, 0xf7, 0x7f]), Buffer.alloc(16_375, 'v')]));
     expect(message.length).toBe(16_383);
@@ -95,7 +95,7 @@ describe('4 frames', () => {
     expect(await client.trailers(1)).toMatchObject({ 'grpc-status': '0' });
   });
 
-  test('4.3: a header block that cannot be decoded ends the connection, wherever it comes', async () => {
+  test('4.3: an undecodable header block is a connection error in any stream state', async () => {
     const bad = Buffer.from([0xff, 0xff, 0xff, 0xff, 0xff]);
     const good = encodeFields(grpcFields());
     for (const frames of [
@@ -110,7 +110,7 @@ describe('4 frames', () => {
     }
   });
 
-  test('4.1: whatever the server sends has known types, defined flags, and the reserved bit unset', async () => {
+  test('4.1: sends only known frame types and flags, with the reserved bit unset', async () => {
     const client = await probe.client();
     client.send(putFrames(1), pingFrame(), headersFrame(3, grpcFields(watchPath)), rstFrame(3));
     client.send(headersFrame(5, [[':method', 'POST']]), headersFrame(7, grpcFields('/no/where')));
@@ -134,7 +134,7 @@ describe('4 frames', () => {
     expect(new Set(client.frames.map(({ type }) => type)).size).toBeGreaterThanOrEqual(7);
   });
 
-  test('4.3: the header block of a stream that is refused still changes the table', async () => {
+  test('4.3: the header block of a refused stream still updates the HPACK table', async () => {
     const client = await probe.client();
     const indexed = Buffer.concat([Buffer.from([0x40, 3]), Buffer.from('x-a'), Buffer.from([1]), Buffer.from('b')]);
     for (const id of [1, 3, 5, 7]) client.send(headersFrame(id, grpcFields(watchPath)));
@@ -151,7 +151,7 @@ describe('4 frames', () => {
     ['SETTINGS', FrameType.settings, 0],
     ['an unknown type', 0x55, 0],
   ])(
-    '%s of more than SETTINGS_MAX_FRAME_SIZE is a connection error before it has arrived',
+    '%s larger than SETTINGS_MAX_FRAME_SIZE is a connection error before its payload arrives',
     async (_n, type, stream) => {
       const client = await probe.client();
       client.send(openPut, rawFrame(type, 0, stream, nothing, 16_385));
@@ -159,7 +159,7 @@ describe('4 frames', () => {
     },
   );
 
-  test('a header block is not interrupted by frames of other streams, of no stream, or of other types', async () => {
+  test('rejects a header block interrupted by a frame of another stream or type', async () => {
     const begin = headersFrame(1, grpcFields(), 0);
     for (const intruder of [
       dataFrame(1, nothing),
@@ -203,7 +203,7 @@ describe('5.1 stream states', () => {
     expect(probe.held[0]?.call.cancelled).toBe(true);
   });
 
-  test('half-closed (remote): WINDOW_UPDATE, PRIORITY and RST_STREAM are taken', async () => {
+  test('half-closed (remote): WINDOW_UPDATE, PRIORITY and RST_STREAM are accepted', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(rangePath)), dataFrame(1, grpcMessage(nothing), Flag.endStream));
     client.send(windowUpdateFrame(1, 100), rawFrame(FrameType.priority, 0, 1, Buffer.alloc(5)), rstFrame(1));
@@ -230,15 +230,15 @@ describe('5.1 stream states', () => {
     await expectStreamError(client, 1, ErrorCode.streamClosed);
   });
 
-  test('closed by the server with RST_STREAM: what was on its way is ignored, headers still change the table', async () => {
+  test('closed by the server with RST_STREAM: in-flight frames are ignored but still update the HPACK table', async () => {
     const client = await probe.client();
     const indexed = Buffer.concat([Buffer.from([0x40, 3]), Buffer.from('x-a'), Buffer.from([1]), Buffer.from('b')]);
-    // Malformed: reset by the server.
+    // The server resets this malformed request.
     client.send(headersFrame(1, [[':method', 'POST']]));
     expect(await client.resetCode(1)).toBe(ErrorCode.protocolError);
     client.send(dataFrame(1, Buffer.alloc(100)), headersFrame(1, indexed, Flag.endHeaders | Flag.endStream));
     client.send(windowUpdateFrame(1, 1), rstFrame(1));
-    // Index 62 exists only if the block before was decoded.
+    // Index 62 exists only if the previous block was decoded.
     client.send(headersFrame(3, Buffer.concat([encodeFields(grpcFields()), Buffer.from([0xbe])])));
     client.send(dataFrame(3, emptyPut, Flag.endStream));
     expect(await client.trailers(3)).toMatchObject({ 'grpc-status': '0' });
@@ -251,7 +251,7 @@ describe('5.1 stream states', () => {
     await client.put(3);
   });
 
-  test('5.1.1: clients open odd streams only', async () => {
+  test('5.1.1: clients may only open odd-numbered streams', async () => {
     const client = await probe.client();
     client.send(headersFrame(2, grpcFields()));
     await expectConnectionError(probe, client, ErrorCode.protocolError);
@@ -260,7 +260,7 @@ describe('5.1 stream states', () => {
   test.each([
     ['HEADERS', headersFrame(3, grpcFields())],
     ['DATA', dataFrame(3, nothing)],
-  ])('5.1.1: %s on a stream whose number was skipped is a connection error', async (_name, frame) => {
+  ])('5.1.1: %s on a skipped stream id is a connection error', async (_name, frame) => {
     const client = await probe.client();
     await client.put(1);
     await client.put(5);
@@ -268,7 +268,7 @@ describe('5.1 stream states', () => {
     await expectConnectionError(probe, client, ErrorCode.protocolError);
   });
 
-  test('5.1.2: streams beyond SETTINGS_MAX_CONCURRENT_STREAMS are refused, and may be tried again later', async () => {
+  test('5.1.2: streams beyond SETTINGS_MAX_CONCURRENT_STREAMS are refused and can be retried', async () => {
     const client = await probe.client();
     const settings = client.frames[0]!.payload;
     expect(settings.indexOf(Buffer.concat([Buffer.from([0, Setting.maxConcurrentStreams]), uint32(4)])) % 6).toBe(0);
@@ -279,7 +279,7 @@ describe('5.1 stream states', () => {
     await client.put(11);
   });
 
-  test('5.4.2: RST_STREAM is not answered with RST_STREAM, whatever its stream and its code', async () => {
+  test('5.4.2: never responds to RST_STREAM with RST_STREAM, for any stream or code', async () => {
     const client = await probe.client();
     await client.put(1);
     client.send(rstFrame(1), headersFrame(3, grpcFields(watchPath)), rstFrame(3, 0xdead_beef), rstFrame(3));
@@ -288,7 +288,7 @@ describe('5.1 stream states', () => {
     expect(probe.watches[0]?.call.cancelled).toBe(true);
   });
 
-  test('5.4.1: GOAWAY names the last stream that was taken', async () => {
+  test('5.4.1: GOAWAY contains the id of the last accepted stream', async () => {
     const client = await probe.client();
     client.send(putFrames(7), putFrames(13), dataFrame(0, nothing));
     await client.closed;
@@ -301,7 +301,7 @@ describe('5.1 stream states', () => {
 });
 
 describe('5.2 and 6.9 flow control', () => {
-  test('more DATA than the window of a stream is an error of that stream', async () => {
+  test('DATA that exceeds the stream window is a stream error', async () => {
     probe.pauseWatches = true;
     const client = await probe.client();
     const part = Buffer.alloc(16_384);
@@ -314,7 +314,7 @@ describe('5.2 and 6.9 flow control', () => {
     expect(probe.watches[0]?.call.cancelled).toBe(true);
   });
 
-  test('padding counts against the windows, and is given back', async () => {
+  test('padding counts against the flow-control windows and is credited back', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(watchPath)));
     const padded = Buffer.concat([Buffer.from([250]), grpcMessage(nothing), Buffer.alloc(250)]);
@@ -331,9 +331,9 @@ describe('5.2 and 6.9 flow control', () => {
 
   test.each([
     ['that the server reset', ErrorCode.protocolError, headersFrame(1, [[':method', 'POST']])],
-    ['that was answered before its end', ErrorCode.noError, headersFrame(1, grpcFields('/no/where'))],
+    ['that received an early response', ErrorCode.noError, headersFrame(1, grpcFields('/no/where'))],
   ])(
-    'DATA of a stream %s counts against the window of the connection, and is given back',
+    'DATA on a stream %s counts against the connection window and is credited back',
     async (_name, code, open) => {
       const client = await probe.client();
       client.send(open);
@@ -348,7 +348,7 @@ describe('5.2 and 6.9 flow control', () => {
     },
   );
 
-  test('an answer whose window is exhausted ends when it is open again; its headers do not wait', async () => {
+  test('sends headers while the window is exhausted, and completes the response once it reopens', async () => {
     const client = await probe.client([[Setting.initialWindowSize, 0]]);
     client.send(putFrames(1));
     await client.settle();
@@ -359,7 +359,7 @@ describe('5.2 and 6.9 flow control', () => {
     expect(types()).toEqual([FrameType.headers, FrameType.data, FrameType.headers]);
   });
 
-  test('answers keep to the window of their stream, set before it was opened', async () => {
+  test('respects a stream window that was set before the stream opened', async () => {
     const client = await probe.client([[Setting.initialWindowSize, 5]]);
     client.send(putFrames(1));
     await client.settle();
@@ -371,7 +371,7 @@ describe('5.2 and 6.9 flow control', () => {
     expect(await client.trailers(1)).toMatchObject({ 'grpc-status': '0' });
   });
 
-  test('a window may become negative, and sending goes on when it is positive again', async () => {
+  test('stops sending while a window is negative and resumes when it is positive', async () => {
     const client = await probe.client([[Setting.initialWindowSize, 5]]);
     client.send(putFrames(1));
     await client.settle();
@@ -386,7 +386,7 @@ describe('5.2 and 6.9 flow control', () => {
     expect(await client.trailers(1)).toMatchObject({ 'grpc-status': '0' });
   });
 
-  test('answers keep to the window of the connection, whatever their streams may', async () => {
+  test('respects the connection window regardless of stream windows', async () => {
     const client = await probe.client([[Setting.initialWindowSize, windowLimit]]);
     const value = Buffer.alloc(60_000, 1);
     client.send(...largePut(1, value), ...largePut(3, value));
@@ -397,7 +397,7 @@ describe('5.2 and 6.9 flow control', () => {
     expect(client.body(3).length).toBeGreaterThan(60_000);
   });
 
-  test('answers are cut into frames of the size the client takes', async () => {
+  test('splits responses according to the maximum frame size of the client', async () => {
     const client = await probe.client([
       [Setting.initialWindowSize, 1 << 20],
       [Setting.maxFrameSize, 20_000],
@@ -423,7 +423,7 @@ describe('5.2 and 6.9 flow control', () => {
     await expectConnectionError(probe, client, code);
   });
 
-  test('an initial window that carries an open stream beyond 2^31-1 is a connection error', async () => {
+  test('an initial window size that overflows the window of an open stream is a connection error', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(watchPath)), windowUpdateFrame(1, windowLimit - 65_535));
     client.send(settingsFrame([[Setting.initialWindowSize, 65_536]]));
@@ -444,12 +444,12 @@ describe('6 frame definitions', () => {
   test.each([
     ['DATA on stream 0', dataFrame(0, nothing), ErrorCode.protocolError],
     [
-      'DATA without room for its padding length',
+      'padded DATA without a pad length',
       rawFrame(FrameType.data, Flag.padded, 1, nothing),
       ErrorCode.frameSizeError,
     ],
     [
-      'DATA of nothing but too much padding',
+      'DATA with only excess padding',
       rawFrame(FrameType.data, Flag.padded, 1, Buffer.from([1])),
       ErrorCode.protocolError,
     ],
@@ -465,12 +465,12 @@ describe('6 frame definitions', () => {
       ErrorCode.protocolError,
     ],
     [
-      'HEADERS too short for a priority',
+      'HEADERS with truncated priority fields',
       rawFrame(FrameType.headers, Flag.priority | Flag.endHeaders, 3, Buffer.alloc(4)),
       ErrorCode.frameSizeError,
     ],
     [
-      'HEADERS whose padding reaches into the priority',
+      'HEADERS whose padding overlaps the priority fields',
       rawFrame(
         FrameType.headers,
         Flag.priority | Flag.padded | Flag.endHeaders,
@@ -485,7 +485,7 @@ describe('6 frame definitions', () => {
     ['SETTINGS on a stream', rawFrame(FrameType.settings, 0, 1, nothing), ErrorCode.protocolError],
     ['SETTINGS of five bytes', rawFrame(FrameType.settings, 0, 0, Buffer.alloc(5)), ErrorCode.frameSizeError],
     [
-      'an acknowledgement with content',
+      'a SETTINGS acknowledgment with a payload',
       rawFrame(FrameType.settings, Flag.ack, 0, Buffer.alloc(6)),
       ErrorCode.frameSizeError,
     ],
@@ -521,14 +521,14 @@ describe('6 frame definitions', () => {
     await expectStreamError(client, 1, ErrorCode.frameSizeError);
   });
 
-  test('PRIORITY is ignored on streams of every state, also about themselves', async () => {
+  test('ignores PRIORITY in every stream state, including self-dependencies', async () => {
     const client = await probe.client();
     client.send(rawFrame(FrameType.priority, 0, 7, Buffer.concat([uint32(7), Buffer.from([1])])));
     client.send(rawFrame(FrameType.priority, 0, 2, Buffer.alloc(5)));
     await client.put(1);
   });
 
-  test('padding and priority of HEADERS are left out, padding of DATA too', async () => {
+  test('strips padding and priority fields from HEADERS, and padding from DATA', async () => {
     const client = await probe.client();
     const block = encodeFields(grpcFields());
     const payload = Buffer.concat([Buffer.from([7]), uint32(0x8000_0001), Buffer.from([16]), block, Buffer.alloc(7)]);
@@ -538,7 +538,7 @@ describe('6 frame definitions', () => {
     expect(await client.trailers(1)).toMatchObject({ 'grpc-status': '0' });
   });
 
-  test('a header block in many pieces is one block', async () => {
+  test('reassembles a header block from many frames', async () => {
     const client = await probe.client();
     const block = encodeFields(grpcFields());
     client.send(headersFrame(1, block.subarray(0, 10), 0));
@@ -550,7 +550,7 @@ describe('6 frame definitions', () => {
     expect(await client.trailers(1)).toMatchObject({ 'grpc-status': '0' });
   });
 
-  test('HEADERS that end their stream may be continued', async () => {
+  test('accepts CONTINUATION after HEADERS with END_STREAM', async () => {
     const client = await probe.client();
     const block = encodeFields(grpcFields(watchPath));
     client.send(headersFrame(1, block.subarray(0, 10), Flag.endStream));
@@ -558,7 +558,7 @@ describe('6 frame definitions', () => {
     expect(await client.trailers(1)).toMatchObject({ 'grpc-status': '0' });
   });
 
-  test('SETTINGS are acknowledged, unknown ones ignored', async () => {
+  test('acknowledges SETTINGS and ignores unknown settings', async () => {
     const client = await probe.client();
     client.send(
       settingsFrame([
@@ -572,7 +572,7 @@ describe('6 frame definitions', () => {
     expect(acks.length).toBe(2);
   });
 
-  test('SETTINGS of one frame are applied in their order', async () => {
+  test('applies the entries of a SETTINGS frame in order', async () => {
     const client = await probe.client([[Setting.initialWindowSize, 0]]);
     client.send(
       settingsFrame([
@@ -585,14 +585,14 @@ describe('6 frame definitions', () => {
     expect(client.body(1).length).toBe(3);
   });
 
-  test('an answer to a ping is not answered', async () => {
+  test('does not respond to a PING acknowledgment', async () => {
     const client = await probe.client();
     client.send(pingFrame('answered', Flag.ack));
     await client.put(1);
     expect(client.frames.some((frame) => frame.type === FrameType.ping)).toBe(false);
   });
 
-  test('a smaller table of the client is acknowledged at the head of the next block', async () => {
+  test('starts the next header block with a size update after the client shrinks the table', async () => {
     const client = await probe.client([[Setting.headerTableSize, 100]]);
     await client.put(1);
     await client.put(3);
@@ -601,7 +601,7 @@ describe('6 frame definitions', () => {
     expect(blocks[0]!.payload[0]).toBe(0x20);
   });
 
-  test('what new settings allow comes after their acknowledgement', async () => {
+  test('acknowledges SETTINGS before sending frames that depend on them', async () => {
     const client = await probe.client([[Setting.initialWindowSize, 0]]);
     client.send(putFrames(1));
     await client.settle();
@@ -623,14 +623,14 @@ describe('6 frame definitions', () => {
     expect(end?.payload[0]).toBe(0x20);
   });
 
-  test('PING is answered with its own content', async () => {
+  test('acknowledges PING with the same payload', async () => {
     const client = await probe.client();
     client.send(pingFrame('\x00\xff\x01ping!'));
     const answer = await client.next((frame) => frame.type === FrameType.ping);
     expect([answer.flags, answer.payload.toString('latin1')]).toEqual([Flag.ack, '\x00\xff\x01ping!']);
   });
 
-  test('a client that says GOAWAY has its calls finished', async () => {
+  test('completes in-flight calls after GOAWAY from the client', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(rangePath)), dataFrame(1, grpcMessage(nothing), Flag.endStream));
     client.send(rawFrame(FrameType.goAway, 0, 0, Buffer.alloc(8)));

@@ -1,7 +1,4 @@
-/**
- * Handles the frames about a whole connection: SETTINGS, PING, GOAWAY; those about calls:
- * `stream-frames.ts`. Servers and clients share them.
- */
+/** Handles the connection-level frames SETTINGS, PING and GOAWAY, for both servers and clients. */
 import type { Clock, IdTable } from '@quorate/base';
 import { FloodGuard, settingsFlood } from './connection-limits.ts';
 import type { ControlFrames } from './control-writer.ts';
@@ -11,34 +8,34 @@ import { PeerSettings, settingBytes } from './peer-settings.ts';
 import type { Sender } from './sender.ts';
 import type { Stream } from './stream.ts';
 
-/** The connection, as frames see it. */
+/** The connection interface that the frame handler uses. */
 export interface ConnectionHost {
   readonly options: { readonly clock: Clock };
   readonly sender: Sender;
   readonly streams: IdTable<Stream>;
   readonly control: ControlFrames;
-  /** The other side's first SETTINGS are in force. */
+  /** Called when the peer's first SETTINGS frame has been applied. */
   handshakeDone(): void;
-  /** `payload`: the eight bytes of a ping of ours that came back, from `start` on. */
+  /** Called for a PING acknowledgment, whose eight-byte payload begins at `start`. */
   pingAnswered(payload: Buffer, start: number): void;
 }
 
-/** Judges the pings of the other side; may throw ConnectionError. */
+/** Enforces the rate limit on the peer's pings. May throw ConnectionError. */
 export interface PingJudge {
   onPing(calls: number, callFramesSent: number): void;
 }
 
 export class ConnectionFrames {
-  /** The other side's first SETTINGS came; they must come before everything else. */
+  /** Whether the peer's initial SETTINGS frame, which must come first, has arrived. */
   hasSettings = false;
-  /** The settings of the other side. */
+  /** The peer's settings. */
   readonly settings: PeerSettings;
   private readonly host: ConnectionHost;
   private readonly settingsFrames: FloodGuard;
   private readonly idleFrames: FloodGuard;
   private readonly pings: PingJudge;
 
-  /** `other`: whose frames these are. */
+  /** `other` is the role of the peer. */
   constructor(host: ConnectionHost, idleFrames: FloodGuard, pings: PingJudge, other: 'client' | 'server') {
     this.host = host;
     this.idleFrames = idleFrames;
@@ -79,7 +76,7 @@ export class ConnectionFrames {
     this.pings.onPing(streams.count, sender.callFramesSent);
   }
 
-  /** Checks it; what it means is for the end that opened the streams to say. */
+  /** Validates a GOAWAY frame. The side that opens streams acts on it. */
   onGoAway(streamId: number, length: number): void {
     if (streamId !== 0) throw protocolError('GOAWAY on a stream');
     if (length < 8) throw new ConnectionError(ErrorCode.frameSizeError, 'GOAWAY too short');

@@ -1,8 +1,7 @@
 /**
- * The limits on headers, bytes and floods of frames on a connection; that on streams
- * (`--max-concurrent-streams`) is checked in `request-opener.ts`. Each is far above the needs of
- * gRPC libraries; a client that exceeds one is broken or hostile and gets ENHANCE_YOUR_CALM. Each
- * prevents a known attack.
+ * Per-connection limits on headers, buffered bytes and frame rates. Each prevents a known attack
+ * and is far above what gRPC libraries need. A client that exceeds one is broken or malicious and
+ * receives ENHANCE_YOUR_CALM.
  */
 import type { Clock } from '@quorate/base';
 import { ErrorCode } from './frames.ts';
@@ -10,35 +9,37 @@ import { ConnectionError } from './h2-errors.ts';
 
 export interface H2Limits {
   /**
-   * SETTINGS_MAX_HEADER_LIST_SIZE; a larger request is answered 431. Go's default is 16 MiB;
-   * metadata here are tokens.
+   * SETTINGS_MAX_HEADER_LIST_SIZE. Larger requests receive a 431 response. Go defaults to 16 MiB,
+   * but the metadata here is mostly auth tokens.
    */
   readonly headerListBytesMax: number;
-  /** Encoded bytes of one header block: more than any list within the limit above needs. */
+  /** Maximum encoded size of a header block, enough for any header list within its limit. */
   readonly headerBlockBytesMax: number;
-  /** CONTINUATION frames of one header block (CVE-2024-27316 and its kin). */
+  /** Maximum CONTINUATION frames per header block (CVE-2024-27316 and related attacks). */
   readonly continuationsMax: number;
-  /** SETTINGS_INITIAL_WINDOW_SIZE: what a client may send on one stream ahead of its handler. */
+  /**
+   * SETTINGS_INITIAL_WINDOW_SIZE: how much a client can send on a stream before the handler
+   * consumes it.
+   */
   readonly streamWindowBytes: number;
-  /** Window of the connection; replenished as bytes arrive, for whatever stream. */
+  /** Size of the connection window, which is replenished as data arrives on any stream. */
   readonly connectionWindowBytes: number;
   /**
-   * Bytes of unfinished and undelivered requests held for one connection; a stream that needs more
+   * Maximum bytes of incomplete or undelivered requests per connection. A stream that exceeds it
    * fails.
    */
   readonly heldBytesMax: number;
   /**
-   * With more unsent answer bytes than this on a connection, on more streams than the next limit,
-   * its new calls are refused (CVE-2019-9517). A few huge answers that are merely under way are no
-   * reason to.
+   * New streams are refused while more than this many response bytes are queued on more than
+   * `queuedStreamsMax` streams (CVE-2019-9517). A few large responses alone do not trigger this.
    */
   readonly queuedBytesMax: number;
   readonly queuedStreamsMax: number;
-  /** Bytes given to a socket beyond which answers wait on their streams. */
+  /** While the socket buffers more than this, responses are queued on their streams. */
   readonly socketBytesMax: number;
   /**
-   * With more than this in the socket, nothing more is read (CVE-2019-9512, -9515): the client must
-   * read first.
+   * While the socket buffers more than this, reading stops until the client catches up
+   * (CVE-2019-9512, CVE-2019-9515).
    */
   readonly socketBytesStop: number;
 }
@@ -56,32 +57,30 @@ export const h2Limits: H2Limits = {
   socketBytesStop: 1024 * 1024,
 };
 
-/** How many cheap frames are forgiven; see {@link FloodGuard}. */
+/** The rate limit of a {@link FloodGuard}. */
 export interface FloodRule {
   readonly burst: number;
   readonly perSecond: number;
 }
 
 /**
- * Streams the client resets (CVE-2023-44487). A client whose thousand calls all run into their
- * deadline is none of them.
+ * Rate limit for stream resets (CVE-2023-44487). It allows for a thousand calls timing out
+ * together.
  */
 export const resetFlood: FloodRule = { burst: 10_000, perSecond: 1_000 };
-/** SETTINGS (CVE-2019-9515). */
+/** Rate limit for SETTINGS frames (CVE-2019-9515). */
 export const settingsFlood: FloodRule = { burst: 100, perSecond: 10 };
 /**
- * Frames that are answered by nothing and change little: empty DATA, PRIORITY, unknown types,
- * WINDOW_UPDATE, frames for streams that are gone (CVE-2019-9511, -9513, -9518). Requests and
- * answers pay for some each, since windows are updated for them.
+ * Rate limit for frames that do little useful work: empty DATA, PRIORITY, unknown types,
+ * WINDOW_UPDATE, and frames on closed streams (CVE-2019-9511, CVE-2019-9513, CVE-2019-9518).
+ * Requests and responses earn extra credit, because they cause window updates.
  */
 export const idleFlood: FloodRule = { burst: 20_000, perSecond: 2_000 };
 
-/** Cheap frames a useful one pays for. */
+/** Tokens earned per useful frame. */
 const paidByUseful = 8;
 
-/**
- * A bucket of tokens, filled by time and by useful work, that looks at neither until it is empty.
- */
+/** A token bucket that is refilled by elapsed time and useful work, lazily, when it is empty. */
 export class FloodGuard {
   private readonly name: string;
   private readonly rule: FloodRule;
@@ -92,8 +91,8 @@ export class FloodGuard {
   private usefulSeen = 0;
 
   /**
-   * The client gets `name`, as `too_many_<name>`. `useful` counts what a client may send such
-   * frames for; it never falls.
+   * The GOAWAY debug data is `too_many_<name>`. `useful` returns a monotonic count of the frames
+   * that earn tokens.
    */
   constructor(name: string, rule: FloodRule, clock: Clock, useful: () => number = () => 0) {
     this.name = name;
@@ -104,7 +103,7 @@ export class FloodGuard {
     this.filledAtMs = clock.nowMs();
   }
 
-  /** One frame more. Throws ConnectionError when it is one too many. */
+  /** Counts a frame. Throws ConnectionError if it exceeds the limit. */
   count(): void {
     if (this.tokens === 0) this.refill();
     this.tokens--;

@@ -1,13 +1,12 @@
 /**
- * A connection at the server's end, from its preface to its end: reads from the socket, lets the
- * frame handler act, writes what came of it.
+ * The server side of an HTTP/2 connection: reads from the socket, dispatches frames and writes the
+ * resulting output.
  *
  *   socket ── chunk ──► FrameReader ── frames ──► ServerFrames ──► Call ──► handler
- *   socket ◄── one write per turn ── Output ◄── Sender, ControlFrames ◄── reply
+ *   socket ◄── one write per tick ── Output ◄── Sender, ControlFrames ◄── reply
  *
- * All frames of one read are handled in one go and what they lead to leaves in one write after it.
- * Answers that come later, from another turn, are written together at the end of the microtasks of
- * that turn.
+ * All frames of one read are handled together, and their output is sent in one write. Responses
+ * produced later are batched and flushed in a microtask.
  */
 import type { Socket } from 'node:net';
 import { IdTable, type Timer } from '@quorate/base';
@@ -40,15 +39,15 @@ export interface ConnectionContext {
   readonly wheel: DeadlineWheel;
   readonly pool: ChunkPool;
   readonly decompressor: Decompressor;
-  /** Calls `connection.flush()` when the microtasks of this turn are done. */
+  /** Schedules `connection.flush()` in a microtask. */
   flushSoon(connection: Connection): void;
-  /** The socket is closed. */
+  /** Called when the socket has closed. */
   gone(connection: Connection): void;
 }
 
 /**
- * How long the client has to read our last words before the socket is destroyed; and to answer the
- * ping of a drain.
+ * Time allowed for the client to read the final frames before the socket is destroyed, and to
+ * acknowledge the drain PING.
  */
 const lastWordsMs = 1_000;
 const drainPing = Buffer.from('draining');
@@ -71,7 +70,7 @@ export class Connection implements ServerFrameHost {
   readonly keepalive: Keepalive;
   heldBytes = 0;
   nowMs = 0;
-  /** No frame counts any more. */
+  /** Once set, incoming frames are ignored. */
   closed = false;
   refusing = false;
   private readonly context: ConnectionContext;
@@ -82,7 +81,7 @@ export class Connection implements ServerFrameHost {
   private readonly preface = new PrefaceReader();
   private reading = false;
   private flushScheduled = false;
-  /** Calls that were answered before their request was complete; see {@link resetEarlyAnswers}. */
+  /** Calls whose response completed before their request did. They are reset at the next flush. */
   private answeredEarly: ServedStream[] = [];
   private draining = false;
   private endTimer: Timer | undefined = undefined;
@@ -114,13 +113,12 @@ export class Connection implements ServerFrameHost {
     this.handshake = options.clock.after(options.handshakeTimeoutMs, () => this.fail('http2 handshake timed out'));
   }
 
-  /** Begins to serve; `head` was read from the socket already. */
+  /** Starts serving. `head` holds the bytes already read from the socket. */
   start(head: Buffer): void {
     const { socket } = this;
     socket.setNoDelay(true);
     readSocket(socket, (chunk) => this.onData(chunk));
-    // The client will send nothing more: its requests will not be completed, and it could not say
-    // that it is still there.
+    // A half-closed client can neither complete its requests nor acknowledge pings.
     socket.on('end', () => this.end());
     socket.on('error', (error) => this.options.logger.debug('connection failed', { error: error.message }));
     socket.on('close', () => this.destroy());
@@ -129,7 +127,7 @@ export class Connection implements ServerFrameHost {
     socket.resume();
   }
 
-  /** Ends every call and the connection, now. */
+  /** Aborts all calls and closes the connection immediately. */
   destroy(): void {
     this.socket.destroy();
     this.cease();
@@ -138,9 +136,8 @@ export class Connection implements ServerFrameHost {
   }
 
   /**
-   * Tells the client to open no more streams, and ends the connection with the last one. The client
-   * may have opened some before it hears of it, so the number of the last one that counts is sent
-   * only after it answered a ping (RFC 9113, 6.8).
+   * Starts a graceful shutdown, and closes the connection after its last stream. New streams may
+   * already be in flight, so the final GOAWAY is only sent after a PING round trip (RFC 9113, 6.8).
    */
   drain(): void {
     if (this.closed || this.draining) return;
@@ -154,14 +151,14 @@ export class Connection implements ServerFrameHost {
     this.endTimer = this.options.clock.after(lastWordsMs, () => this.refuseNew());
   }
 
-  /** Writes what has been gathered. */
+  /** Writes the buffered output. */
   flush(): void {
     this.flushScheduled = false;
     if (this.answeredEarly.length > 0) this.resetEarlyAnswers();
     this.writer.write();
   }
 
-  // ---- what calls and frames ask for
+  // ---- callbacks for calls and frames
 
   flushLater(): void {
     if (this.reading || this.flushScheduled) return;
@@ -202,7 +199,7 @@ export class Connection implements ServerFrameHost {
     this.flushLater();
   }
 
-  // ---- from the first byte to the last
+  // ---- connection lifecycle
 
   private onData(chunk: Buffer): void {
     if (this.closed) return;
@@ -226,9 +223,9 @@ export class Connection implements ServerFrameHost {
   }
 
   /**
-   * A call that was answered before its request was complete is reset, which tells the client to
-   * stop (RFC 9113, 8.1). Not at once: the end of the request may lie in the next frame of the same
-   * read, as with clients that send it on its own.
+   * Resets streams whose response completed before the request, so that the client stops sending
+   * (RFC 9113, 8.1). This is deferred because some clients send END_STREAM in a separate frame,
+   * which may be in the same read.
    */
   private resetEarlyAnswers(): void {
     const calls = this.answeredEarly;
@@ -239,7 +236,7 @@ export class Connection implements ServerFrameHost {
     this.endIfDrained();
   }
 
-  /** The stream is over on both sides. */
+  /** Removes a stream that both sides have closed. */
   private forget(call: ServedStream): void {
     this.streams.delete(call.id);
     this.endIfDrained();
@@ -257,7 +254,7 @@ export class Connection implements ServerFrameHost {
     if (this.refusing && this.streams.count === 0) this.end();
   }
 
-  /** The other side broke the rules: says so and ends. */
+  /** Sends GOAWAY and closes the connection after a protocol violation by the client. */
   private goAway(error: ConnectionError): void {
     const { peer } = this;
     this.options.logger.warn('closing connection: client broke the protocol', { peer, reason: error.message });
@@ -271,8 +268,8 @@ export class Connection implements ServerFrameHost {
   }
 
   /**
-   * Writes what is left and closes; a client that does not read it in time, or close its side, is
-   * cut off.
+   * Flushes and closes the connection. The socket is destroyed if the client does not close its
+   * side in time.
    */
   private end(): void {
     if (this.closed) return;
@@ -282,7 +279,7 @@ export class Connection implements ServerFrameHost {
     this.endTimer = this.options.clock.after(lastWordsMs, () => this.socket.destroy());
   }
 
-  /** Ends every call; no frame counts any more. */
+  /** Aborts all calls and stops processing frames. */
   private cease(): void {
     this.closed = true;
     this.writer.close();

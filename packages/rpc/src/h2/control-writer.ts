@@ -5,7 +5,7 @@ import type { Output } from './output.ts';
 /** One entry of a SETTINGS frame. */
 export type SettingEntry = readonly [id: number, value: number];
 
-/** GOAWAY carries no more text than this. */
+/** Maximum size of GOAWAY debug data. */
 const debugBytesMax = 256;
 
 export class ControlFrames {
@@ -27,13 +27,13 @@ export class ControlFrames {
     this.frame(0, FrameType.settings, Flag.ack, 0);
   }
 
-  /** `payload` has eight bytes from `start` on. */
+  /** Writes a PING with the eight bytes of `payload` that begin at `start`. */
   ping(payload: Buffer, start: number, flags: number): void {
     const at = this.frame(8, FrameType.ping, flags, 0);
     payload.copy(this.output.chunk, at, start, start + 8);
   }
 
-  /** Grows a window at the client; stream 0 is the connection. */
+  /** Writes a WINDOW_UPDATE. Stream 0 refers to the connection window. */
   windowUpdate(streamId: number, bytes: number): void {
     const at = this.frame(4, FrameType.windowUpdate, 0, streamId);
     writeUint32(this.output.chunk, at, bytes);
@@ -44,7 +44,7 @@ export class ControlFrames {
     writeUint32(this.output.chunk, at, code);
   }
 
-  /** Streams above `lastStreamId` are not and will not be processed. */
+  /** Writes a GOAWAY, which announces that streams above `lastStreamId` will not be processed. */
   goAway(lastStreamId: number, code: ErrorCode, debug = ''): void {
     const text = Buffer.from(debug).subarray(0, debugBytesMax);
     const at = this.frame(8 + text.length, FrameType.goAway, 0, 0);
@@ -53,7 +53,7 @@ export class ControlFrames {
     text.copy(this.output.chunk, at + 8);
   }
 
-  /** Room for a frame, its header written; returns where the payload goes. */
+  /** Reserves a frame, writes its header and returns the offset of its payload. */
   private frame(length: number, type: number, flags: number, streamId: number): number {
     const at = this.output.reserve(frameHeaderBytes + length);
     writeFrameHeader(this.output.chunk, at, length, type, flags, streamId);

@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { ManualClock } from '../testing/served.ts';
 import { type Deadline, DeadlineWheel } from './deadline-wheel.ts';
 
-/** Longest lateness: a tick, and the timer's own tick before it. */
+/** Maximum delay: one wheel tick plus one timer tick. */
 const lateMsMax = 8;
 
 class Expired {
@@ -18,7 +18,7 @@ class Expired {
   }
 }
 
-test('every deadline passes once, never early, at most a tick late, unless it was cleared', () => {
+test('fires each uncleared deadline once, never early and at most one tick late', () => {
   const plan = fc.record({
     setAtMs: fc.integer({ min: 0, max: 200 }),
     delayMs: fc.oneof(fc.integer({ min: 0, max: 60 }), fc.integer({ min: 0, max: 12_000 })),
@@ -52,7 +52,7 @@ test('every deadline passes once, never early, at most a tick late, unless it wa
   );
 });
 
-test('a clock that jumps far lets everything pass that is due, and nothing else', () => {
+test('fires exactly the due deadlines after a large clock jump', () => {
   const clock = new ManualClock();
   const wheel = new DeadlineWheel(clock);
   const calls = [10, 5_000, 3_600_000, 3_600_001, 1e15].map((delayMs) => {
@@ -64,7 +64,7 @@ test('a clock that jumps far lets everything pass that is due, and nothing else'
   expect(calls.map((call) => call.atMs !== undefined)).toEqual([true, true, true, true, false]);
 });
 
-test('a deadline that ends another one, or sets a new one, may do so', () => {
+test('allows an expiry callback to clear or set other deadlines', () => {
   const clock = new ManualClock();
   const wheel = new DeadlineWheel(clock);
   const late = new Expired(clock);
@@ -86,7 +86,7 @@ test('a deadline that ends another one, or sets a new one, may do so', () => {
   expect(late.atMs).toBeDefined();
 });
 
-test('one timer is set for many deadlines, and none without any', () => {
+test('uses one timer for many deadlines, and none when there are no deadlines', () => {
   const clock = new ManualClock();
   let timers = 0;
   const counting = {

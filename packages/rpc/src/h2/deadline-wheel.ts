@@ -1,9 +1,8 @@
 /**
- * The deadlines of all calls of a server on one timer. It is a wheel of slots, each a list of the
- * deadlines that fall into it, now or some turns later. Setting and clearing a deadline moves a few
- * references; the timer is set for the next slot that is not empty, and left alone when that
- * becomes empty meanwhile, as nearly always. A deadline is never early and at most one tick late,
- * beside the lateness of the clock's own timers.
+ * A hashed timing wheel that tracks all call deadlines of a server with one timer. Each slot is a
+ * linked list, so setting and clearing a deadline is O(1). The timer targets the next non-empty
+ * slot and is not rescheduled if that slot empties, which is the common case. A deadline never
+ * fires early, and is at most one tick later than the clock's own timers.
  */
 import type { Clock, Timer } from '@quorate/base';
 
@@ -12,14 +11,14 @@ const slotCount = 1_024;
 
 /** An object with a deadline. */
 export interface Expiring {
-  /** The deadline passed; called once, the deadline is off the wheel. */
+  /** Called once when the deadline passes, after it is removed from the wheel. */
   expire(): void;
 }
 
 /** A deadline on the wheel. */
 export class Deadline {
   readonly call: Expiring;
-  /** The tick at whose end it passes. */
+  /** The tick at which the deadline expires. */
   readonly tick: number;
   next: Deadline | undefined = undefined;
   previous: Deadline | undefined = undefined;
@@ -35,10 +34,10 @@ export class DeadlineWheel {
   private readonly clock: Clock;
   private readonly slots: (Deadline | undefined)[] = new Array<Deadline | undefined>(slotCount).fill(undefined);
   private count = 0;
-  /** All deadlines up to this tick are off the wheel. */
+  /** All deadlines up to this tick have been processed. */
   private doneTick: number;
   private timer: Timer | undefined = undefined;
-  /** The tick the timer waits for. */
+  /** The tick for which the timer is set. */
   private timerTick = Number.POSITIVE_INFINITY;
 
   constructor(clock: Clock) {
@@ -46,7 +45,7 @@ export class DeadlineWheel {
     this.doneTick = Math.floor(clock.nowMs() / tickMs);
   }
 
-  /** Has `call` expire `delayMs` after `nowMs`. */
+  /** Schedules `call` to expire `delayMs` after `nowMs`. */
   set(call: Expiring, nowMs: number, delayMs: number): Deadline {
     const deadline = new Deadline(call, Math.max(Math.ceil((nowMs + delayMs) / tickMs), this.doneTick + 1));
     const slot = deadline.tick % slotCount;
@@ -59,7 +58,7 @@ export class DeadlineWheel {
     return deadline;
   }
 
-  /** Takes a deadline off; does nothing when it is off already. */
+  /** Removes a deadline. Idempotent. */
   clear(deadline: Deadline): void {
     if (!deadline.onWheel) return;
     if (deadline.previous === undefined) this.slots[deadline.tick % slotCount] = deadline.next;
@@ -71,7 +70,7 @@ export class DeadlineWheel {
     this.count--;
   }
 
-  /** Stops the timer; nothing expires any more. */
+  /** Stops the timer without expiring pending deadlines. */
   stop(): void {
     this.timer?.cancel();
     this.timer = undefined;
@@ -88,7 +87,7 @@ export class DeadlineWheel {
     });
   }
 
-  /** The next tick whose slot is not empty, at most one turn of the wheel ahead. */
+  /** Returns the next tick with a non-empty slot, at most one rotation ahead. */
   private nextTick(): number {
     const turnEnd = this.doneTick + slotCount;
     for (let tick = this.doneTick + 1; tick < turnEnd; tick++) {
@@ -97,10 +96,10 @@ export class DeadlineWheel {
     return turnEnd;
   }
 
-  /** Expires everything up to `nowTick`. */
+  /** Expires all deadlines up to `nowTick`. */
   private turnTo(nowTick: number): void {
     const due: Deadline[] = [];
-    // A clock that jumped far needs to see every slot once, not more.
+    // After a large clock jump, visit each slot only once.
     const from = Math.max(this.doneTick + 1, nowTick - slotCount + 1);
     for (let tick = from; tick <= nowTick; tick++) {
       for (let deadline = this.slots[tick % slotCount]; deadline !== undefined; deadline = deadline.next) {
@@ -109,7 +108,7 @@ export class DeadlineWheel {
     }
     this.doneTick = Math.max(this.doneTick, nowTick);
     for (const deadline of due) {
-      // One that expired before may have ended the call of this one.
+      // An earlier callback may have cleared this deadline.
       if (!deadline.onWheel) continue;
       this.clear(deadline);
       deadline.call.expire();

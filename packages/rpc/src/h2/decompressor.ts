@@ -1,7 +1,7 @@
 /**
- * Decompresses messages (gzip, deflate), only so much in each turn. It is done on the spot, since
- * the thread pool belongs to the disk; but only so much per turn, since a few kilobytes of request
- * may cost milliseconds. The rest waits for the next turn.
+ * Decompresses gzip and deflate messages synchronously, because the thread pool is reserved for
+ * disk I/O. A few kilobytes of input can cost milliseconds, so each event loop iteration has a
+ * budget and further messages wait for the next one.
  */
 import { constants } from 'node:buffer';
 import { unzipSync } from 'node:zlib';
@@ -9,7 +9,7 @@ import type { Clock } from '@quorate/base';
 import { Status } from '@quorate/proto';
 import { StatusError } from '../error-status.ts';
 
-/** Decompressed bytes after which a turn has done enough; about a millisecond's worth. */
+/** Decompression budget per event loop iteration, about one millisecond of work. */
 const turnBytesMax = 512 * 1024;
 
 export class Decompressor {
@@ -21,12 +21,12 @@ export class Decompressor {
     this.clock = clock;
   }
 
-  /** Whether this turn may decompress one more message. */
+  /** Whether budget remains in this event loop iteration. */
   get isFree(): boolean {
     return this.turnBytes < turnBytesMax;
   }
 
-  /** Calls `fn` in a later turn, once {@link isFree}. */
+  /** Calls `fn` in a later event loop iteration, once budget is available. */
   whenFree(fn: () => void): void {
     this.waiting.push(fn);
   }
@@ -52,7 +52,7 @@ export class Decompressor {
     this.waiting = [];
     let served = 0;
     while (served < waiting.length && this.isFree) waiting[served++]?.();
-    // Calls that could not be served yet go before those that arrived meanwhile.
+    // Calls that are still waiting keep their place ahead of new ones.
     this.waiting = [...waiting.slice(served), ...this.waiting];
   }
 }

@@ -1,4 +1,4 @@
-/** How a connection ends by the server's own will: RFC 9113, 6.8. */
+/** Tests graceful shutdown by the server (RFC 9113, 6.8). */
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { ManualClock } from '../testing/served.ts';
 import { h2Limits } from './connection-limits.ts';
@@ -44,7 +44,7 @@ async function answerPing(client: RawClient): Promise<void> {
 
 const isGoAway = ({ type }: RawFrame): boolean => type === FrameType.goAway;
 
-test('streams opened before the client heard of it are served, later ones refused, and the last one ends it', async () => {
+test('serves streams opened before the client saw GOAWAY, refuses later ones, then closes', async () => {
   const client = await probe.client();
   startRange(client, 1);
   await client.settle();
@@ -62,7 +62,7 @@ test('streams opened before the client heard of it are served, later ones refuse
   expect(await drained).toBe(true);
 });
 
-test('what comes for streams that are not served any more still counts for table and window', async () => {
+test('applies frames of refused streams to the HPACK table and the connection window', async () => {
   const client = await probe.client();
   startRange(client, 1);
   await client.settle();
@@ -71,12 +71,12 @@ test('what comes for streams that are not served any more still counts for table
   await client.next((frame) => isGoAway(frame) && readUint31(frame.payload, 0) === 1);
   const indexed = Buffer.concat([Buffer.from([0x40, 3]), Buffer.from('x-a'), Buffer.from([1]), Buffer.from('b')]);
   client.send(headersFrame(3, Buffer.concat([encodeFields(grpcFields()), indexed])));
-  // Index 62 exists only if the block before was decoded; an index that does not would end the
+  // Index 62 exists only if the previous block was decoded. An invalid index would close the
   // connection.
   client.send(headersFrame(5, Buffer.concat([encodeFields(grpcFields()), Buffer.from([0xbe])])));
   const part = dataFrame(3, Buffer.alloc(16_384));
   for (let sent = 0; sent < h2Limits.connectionWindowBytes / 2; sent += 16_384) client.send(part);
-  // The first one is part of the greeting.
+  // The first WINDOW_UPDATE is part of the connection preface.
   const isUpdate = ({ type, streamId }: RawFrame): boolean => type === FrameType.windowUpdate && streamId === 0;
   await client.next(() => client.frames.filter(isUpdate).length === 2);
   probe.held[0]?.reply.encoded(nothing);
@@ -85,7 +85,7 @@ test('what comes for streams that are not served any more still counts for table
   expect(await drained).toBe(true);
 });
 
-test('a connection without calls ends once its client answered', async () => {
+test('closes an idle connection once the client acknowledges the ping', async () => {
   const client = await probe.client();
   const drained = probe.served.transport.drain(5_000);
   await answerPing(client);
@@ -94,7 +94,7 @@ test('a connection without calls ends once its client answered', async () => {
   expect(goAways(client).length).toBe(2);
 });
 
-test('a client that does not answer is not waited for', async () => {
+test('closes the connection if the client does not acknowledge the ping', async () => {
   const client = await probe.client();
   const drained = probe.served.transport.drain(5_000);
   await client.next(isGoAway);
@@ -103,10 +103,10 @@ test('a client that does not answer is not waited for', async () => {
   expect(await drained).toBe(true);
 });
 
-test('a connection that has not begun is closed at once, and a new one not taken', async () => {
+test('immediately closes connections without a preface, and refuses new ones', async () => {
   const silent = await probe.connect();
   silent.send(preface.subarray(0, 20));
-  // The server's settings show that it serves the connection.
+  // Receiving SETTINGS shows that the server has accepted the connection.
   await silent.next(({ type }) => type === FrameType.settings);
   expect(await probe.served.transport.drain(5_000)).toBe(true);
   await silent.closed;
@@ -116,7 +116,7 @@ test('a connection that has not begun is closed at once, and a new one not taken
   expect(late.frames).toEqual([]);
 });
 
-test('a client that keeps its side open after the end is cut off', async () => {
+test('destroys the socket if the client does not close its side', async () => {
   const client = await probe.client();
   client.socket.allowHalfOpen = true;
   const drained = probe.served.transport.drain(5_000);

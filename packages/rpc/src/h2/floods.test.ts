@@ -1,4 +1,4 @@
-/** Attacks that are known by name, and clients that merely do not read. */
+/** Tests known HTTP/2 denial-of-service attacks and clients that do not read. */
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { ManualClock } from '../testing/served.ts';
 import { h2Limits, idleFlood, resetFlood, settingsFlood } from './connection-limits.ts';
@@ -40,8 +40,8 @@ async function lastWords(client: RawClient): Promise<string> {
   return client.frames.at(-1)?.payload.subarray(8).toString() ?? '';
 }
 
-describe('floods end the connection with ENHANCE_YOUR_CALM', () => {
-  test('rapid reset (CVE-2023-44487): streams opened and reset, over and over', async () => {
+describe('floods close the connection with ENHANCE_YOUR_CALM', () => {
+  test('rapid reset (CVE-2023-44487): repeatedly opening and resetting streams', async () => {
     const client = await probe.client();
     const parts: Buffer[] = [];
     for (let i = 0; i <= resetFlood.burst; i++) parts.push(headersFrame(2 * i + 1, grpcFields()), rstFrame(2 * i + 1));
@@ -50,7 +50,7 @@ describe('floods end the connection with ENHANCE_YOUR_CALM', () => {
     await expectConnectionError(probe, client, ErrorCode.enhanceYourCalm);
   });
 
-  test('made to reset: streams the client makes the server reset count as well', async () => {
+  test('server resets that the client provokes count toward the reset limit', async () => {
     const client = await probe.client();
     const parts: Buffer[] = [];
     for (let i = 0; i <= resetFlood.burst; i++) {
@@ -60,7 +60,7 @@ describe('floods end the connection with ENHANCE_YOUR_CALM', () => {
     expect(await lastWords(client)).toBe('too_many_resets');
   });
 
-  test('resets are forgiven with time', async () => {
+  test('the reset limit recovers over time', async () => {
     const client = await probe.client();
     let id = 1;
     for (let round = 0; round < 3; round++) {
@@ -89,14 +89,14 @@ describe('floods end the connection with ENHANCE_YOUR_CALM', () => {
 
   test.each<[string, Buffer]>([
     ['empty DATA (CVE-2019-9518)', dataFrame(1, nothing)],
-    ['DATA of padding', rawFrame(FrameType.data, Flag.padded, 1, Buffer.from([3, 0, 0, 0]))],
+    ['padding-only DATA', rawFrame(FrameType.data, Flag.padded, 1, Buffer.from([3, 0, 0, 0]))],
     ['WINDOW_UPDATE', windowUpdateFrame(1, 1)],
-    ['WINDOW_UPDATE of the connection', windowUpdateFrame(0, 1)],
+    ['connection-level WINDOW_UPDATE', windowUpdateFrame(0, 1)],
     ['PRIORITY (CVE-2019-9513)', rawFrame(FrameType.priority, 0, 1, Buffer.alloc(5))],
     ['unknown frames', rawFrame(0x42, 0, 1, nothing)],
     ['GOAWAY', rawFrame(FrameType.goAway, 0, 0, Buffer.alloc(8))],
-    ['acknowledgements nobody asked for', rawFrame(FrameType.settings, Flag.ack, 0, nothing)],
-    ['answers to pings nobody sent', pingFrame('whatever', Flag.ack)],
+    ['unsolicited SETTINGS acknowledgments', rawFrame(FrameType.settings, Flag.ack, 0, nothing)],
+    ['unsolicited PING acknowledgments', pingFrame('whatever', Flag.ack)],
   ])('%s', async (_name, frame) => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields()), repeat(frame, idleFlood.burst + 100));
@@ -104,7 +104,7 @@ describe('floods end the connection with ENHANCE_YOUR_CALM', () => {
     await expectConnectionError(probe, client, ErrorCode.enhanceYourCalm);
   });
 
-  test('data dribble (CVE-2019-9511): an answer fetched byte by byte', async () => {
+  test('data dribble (CVE-2019-9511): fetching a response one byte at a time', async () => {
     const client = await probe.client([[Setting.initialWindowSize, 0]]);
     client.send(headersFrame(1, grpcFields(rangePath)), dataFrame(1, grpcMessage(nothing), Flag.endStream));
     await client.settle();
@@ -113,7 +113,7 @@ describe('floods end the connection with ENHANCE_YOUR_CALM', () => {
     expect(await lastWords(client)).toBe('too_many_idle_frames');
   });
 
-  test('work pays for window updates', async () => {
+  test('allows window updates in proportion to useful frames', async () => {
     const client = await probe.client();
     for (let i = 0; i < 3 * idleFlood.burst; i += 1_000) {
       client.send(repeat(windowUpdateFrame(0, 1), 1_000));
@@ -125,7 +125,7 @@ describe('floods end the connection with ENHANCE_YOUR_CALM', () => {
   test.each<[string, Buffer]>([
     ['empty CONTINUATION', nothing],
     ['CONTINUATION with content (CVE-2024-27316)', encodeFields([['x-a', 'b'.repeat(10_000)]])],
-  ])('%s without end', async (_name, part) => {
+  ])('an endless sequence of %s', async (_name, part) => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(), 0));
     client.send(repeat(rawFrame(FrameType.continuation, 0, 1, part), h2Limits.continuationsMax + 1));
@@ -133,19 +133,19 @@ describe('floods end the connection with ENHANCE_YOUR_CALM', () => {
   });
 });
 
-test('a small block that decodes to a huge list is cut off without being built (HPACK bomb)', async () => {
+test('rejects an HPACK bomb without building the header list', async () => {
   const client = await probe.client();
   const field = Buffer.concat([Buffer.from([0x40, 1, 0x61, 0x7f, 0x81, 0x1e]), Buffer.alloc(4_000 - 32, 'x')]);
   expect(field.readUInt8(3) + field.readUInt8(4) - 0x80 + field.readUInt8(5) * 128).toBe(3_968);
   client.send(headersFrame(1, Buffer.concat([encodeFields(grpcFields()), field]), Flag.endHeaders | Flag.endStream));
-  // Four thousand bytes each.
+  // Each field is 4,000 bytes.
   client.send(headersFrame(3, Buffer.alloc(16_000, 0xbe), Flag.endHeaders | Flag.endStream));
   expect(await client.trailers(3)).toEqual({ ':status': '431' });
   await client.put(5);
 });
 
 describe('clients that do not read', () => {
-  /** Opens a connection whose answers stay in the server. */
+  /** Opens a connection that does not read its responses. */
   async function deafClient(): Promise<RawClient> {
     const client = await probe.client([[Setting.initialWindowSize, 2 ** 31 - 1]]);
     client.send(windowUpdateFrame(0, 2 ** 31 - 1 - 65_535));
@@ -153,11 +153,10 @@ describe('clients that do not read', () => {
     return client;
   }
 
-  test('make the server stop reading from them, and are served when they read again', async () => {
+  test('stops reading from the client until it reads its responses', async () => {
     const client = await deafClient();
     const value: FieldText[] = grpcFields(`/${'z'.repeat(4_000)}/m`);
-    // Refused by name, so each costs four kilobytes of answer; none of it is subject to flow
-    // control.
+    // Each error repeats the 4 KB method name in its headers, which are not flow-controlled.
     const requests = Array.from({ length: 10_000 }, (_, i) =>
       headersFrame(2 * i + 1, value, Flag.endHeaders | Flag.endStream),
     );
@@ -171,7 +170,7 @@ describe('clients that do not read', () => {
     await client.put(2 * all + 1);
   });
 
-  test('have new calls refused while many answers wait for them', async () => {
+  test('refuses new streams while many responses are queued', async () => {
     await probe.close();
     probe = await Probe.open({ clock }, { queuedBytesMax: 10_000, queuedStreamsMax: 2 });
     const client = await probe.client([[Setting.initialWindowSize, 0]]);
@@ -194,7 +193,7 @@ describe('clients that do not read', () => {
 });
 
 describe('silent clients', () => {
-  test('that do not finish their handshake are closed', async () => {
+  test('closes connections that do not complete the handshake', async () => {
     const silent = await probe.connect();
     silent.send(preface);
     await silent.next(() => true);
@@ -204,7 +203,7 @@ describe('silent clients', () => {
     await ready.put(1);
   });
 
-  test('are pinged after the interval and closed after the time-out', async () => {
+  test('pings after the keepalive interval and closes after the timeout', async () => {
     await probe.close();
     probe = await Probe.open({ clock, keepalive: { minTimeMs: 5_000, intervalMs: 1_000, timeoutMs: 500 } });
     const client = await probe.client();
@@ -224,7 +223,7 @@ describe('silent clients', () => {
   });
 });
 
-/** Waits until `read` gives the same for a while. */
+/** Waits until the result of `read` stops changing. */
 async function stable(read: () => number): Promise<void> {
   let last = -1;
   for (let same = 0; same < 20; same++) {
@@ -234,7 +233,7 @@ async function stable(read: () => number): Promise<void> {
   }
 }
 
-test('a request header may be as large as the limit says, in however many pieces', async () => {
+test('accepts request headers up to the size limit in any number of frames', async () => {
   const client = await probe.client();
   const block = encodeFields(grpcFields(putPath, ['token', 'x'.repeat(60_000)]));
   const size = Math.ceil(block.length / (h2Limits.continuationsMax - 1));

@@ -35,7 +35,7 @@ const frame = fc.record({
   payload: fc.uint8Array({ maxLength: 100 }).map((bytes) => Buffer.from(bytes)),
 });
 
-test('frames are the same however the bytes are cut, and are never written to afterwards', () => {
+test('yields the same frames for any chunking and never overwrites them', () => {
   fc.assert(
     fc.property(
       fc.array(frame, { maxLength: 12 }),
@@ -55,7 +55,7 @@ test('frames are the same however the bytes are cut, and are never written to af
   );
 });
 
-test('nothing is handed on once nothing is wanted, whole or in pieces', () => {
+test('stops delivering frames once the sink is closed', () => {
   const two = Buffer.concat([rawFrame(1, 0, 1, Buffer.alloc(3)), rawFrame(2, 0, 1, Buffer.alloc(3))]);
   const whole = new Sink(1);
   new FrameReader(100).read(two, whole);
@@ -66,7 +66,7 @@ test('nothing is handed on once nothing is wanted, whole or in pieces', () => {
   expect([whole.seen.length, pieces.seen.length]).toEqual([1, 1]);
 });
 
-test.each([9, 5])('a frame that is too long is refused as soon as its header is known, even in pieces (%d)', (cut) => {
+test.each([9, 5])('rejects an oversized frame as soon as its header is complete (%d)', (cut) => {
   const bytes = rawFrame(0, 0, 1, Buffer.alloc(0), 101);
   const reader = new FrameReader(100);
   const refused = expect.objectContaining({ code: ErrorCode.frameSizeError });

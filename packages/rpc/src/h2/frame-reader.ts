@@ -1,36 +1,37 @@
 /**
- * Cuts what a socket reads into frames. Frames that lie within one read are handed on as a range of
- * it, without an object of their own; the one that a read ends in is copied into a buffer of its
- * own, exactly as large as the frame.
+ * Splits socket reads into frames. A frame within one read is passed on as a range of it, without
+ * allocation. A frame that spans reads is copied into a buffer of exactly its size.
  */
 import { ErrorCode, frameHeaderBytes, readUint31 } from './frames.ts';
 import { ConnectionError } from './h2-errors.ts';
 
 export interface FrameSink {
   /**
-   * The payload is `bytes` in [start, end); it is never written to again, so views of it may be
-   * kept.
+   * Receives a frame whose payload is [start, end) of `bytes`. The buffer is never reused, so views
+   * of it may be retained.
    */
   onFrame(type: number, flags: number, streamId: number, bytes: Buffer, start: number, end: number): void;
-  /** True once no more frames are wanted. */
+  /** Whether frame delivery should stop. */
   readonly closed: boolean;
 }
 
 export class FrameReader {
   private readonly frameBytesMax: number;
-  /** The frame the last read ended in: its header at first, then the whole frame. */
+  /**
+   * The incomplete frame from the last read. It is header-sized until the frame length is known.
+   */
   private partial: Buffer = noBytes;
-  /** Bytes of `partial` that have arrived. */
+  /** Number of bytes received in `partial`. */
   private arrived = 0;
 
-  /** `frameBytesMax`: the largest payload taken, SETTINGS_MAX_FRAME_SIZE. */
+  /** `frameBytesMax` is the maximum accepted payload size (SETTINGS_MAX_FRAME_SIZE). */
   constructor(frameBytesMax: number) {
     this.frameBytesMax = frameBytesMax;
   }
 
   /**
-   * Hands all frames that `chunk` completes to `sink`, in order. Throws ConnectionError at a frame
-   * that is too long.
+   * Passes each frame that `chunk` completes to `sink`. Throws ConnectionError for an oversized
+   * frame.
    */
   read(chunk: Buffer, sink: FrameSink): void {
     let at = this.arrived === 0 ? 0 : this.complete(chunk, sink);
@@ -45,7 +46,7 @@ export class FrameReader {
   }
 
   /**
-   * Adds to the frame held back until it is whole, then hands it on. Returns where `chunk` goes on.
+   * Continues the partial frame and delivers it once complete. Returns the next offset in `chunk`.
    */
   private complete(chunk: Buffer, sink: FrameSink): number {
     let at = 0;
@@ -71,7 +72,7 @@ export class FrameReader {
     this.take(chunk, next, this.partial.length);
   }
 
-  /** Copies from `chunk` until `goal` bytes have arrived, or it ends. */
+  /** Copies from `chunk` until `partial` holds `goal` bytes or the chunk is exhausted. */
   private take(chunk: Buffer, at: number, goal: number): number {
     const count = Math.min(goal - this.arrived, chunk.length - at);
     chunk.copy(this.partial, this.arrived, at, at + count);

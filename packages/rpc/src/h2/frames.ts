@@ -1,30 +1,29 @@
-/**
- * The vocabulary of HTTP/2 frames (RFC 9113, sections 4, 6 and 7) and the one routine that writes a
- * frame's header.
- */
+/** HTTP/2 frame constants (RFC 9113, sections 4, 6 and 7) and frame header encoding. */
 
-/** The first bytes of every client (RFC 9113, 3.4). */
+/** The client connection preface (RFC 9113, 3.4). */
 export const prefaceText = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n';
 
-/** Length (3 bytes), type, flags, stream (4 bytes). */
+/** Size of a frame header: length (3 bytes), type, flags and stream id (4 bytes). */
 export const frameHeaderBytes = 9;
 
-/** Largest payload every peer takes until it says otherwise. */
+/** Initial value of SETTINGS_MAX_FRAME_SIZE. */
 export const frameBytesDefault = 16_384;
 
-/** Largest payload a peer may allow. */
+/** Maximum value of SETTINGS_MAX_FRAME_SIZE. */
 export const frameBytesLimit = 0xff_ffff;
 
-/** Largest payload we send, whatever the peer allows, so that streams can share a connection. */
+/**
+ * Maximum payload sent, even if the peer allows more, so that streams share a connection fairly.
+ */
 export const frameBytesSentMax: number = 64 * 1024;
 
-/** Windows are 31 bits; a larger one is a flow-control error. */
+/** Maximum window size. Exceeding it is a flow-control error. */
 export const windowLimit = 0x7fff_ffff;
 
-/** Window of the connection, and of every stream until SETTINGS change it. */
+/** Initial size of the connection window and of stream windows. */
 export const windowDefault = 65_535;
 
-/** Highest stream number. */
+/** Maximum stream id. */
 export const streamIdLimit = 0x7fff_ffff;
 
 export const FrameType = {
@@ -70,8 +69,8 @@ export const ErrorCode = {
 export type ErrorCode = (typeof ErrorCode)[keyof typeof ErrorCode];
 
 /**
- * Writes the nine bytes before a payload of `length` bytes. Positional arguments, in the order of
- * the wire: it is the hottest function.
+ * Writes a nine-byte frame header. Takes positional arguments in wire order, because it is on the
+ * hot path.
  */
 export function writeFrameHeader(
   into: Buffer,
@@ -89,7 +88,7 @@ export function writeFrameHeader(
   writeUint32(into, at + 5, streamId);
 }
 
-/** Big endian, without the range checks of Buffer. */
+/** Writes a big-endian uint32 without Buffer's range checks. */
 export function writeUint32(into: Buffer, at: number, value: number): void {
   into[at] = value >>> 24;
   into[at + 1] = value >>> 16;
@@ -97,12 +96,12 @@ export function writeUint32(into: Buffer, at: number, value: number): void {
   into[at + 3] = value;
 }
 
-/** Big endian, unsigned. */
+/** Reads a big-endian uint32. */
 export function readUint32(bytes: Buffer, at: number): number {
   return ((bytes[at]! << 24) | (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!) >>> 0;
 }
 
-/** Big endian, the reserved top bit left out: stream numbers and window increments. */
+/** Reads a big-endian stream id or window increment, ignoring the reserved bit. */
 export function readUint31(bytes: Buffer, at: number): number {
   return ((bytes[at]! & 0x7f) << 24) | (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!;
 }

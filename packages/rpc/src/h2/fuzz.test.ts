@@ -1,7 +1,7 @@
 /**
- * Random clients. Hostile ones send random and mutated frames: the server must neither crash nor
- * hang, must let go of every call, and must serve others meanwhile. Decent ones send valid frames
- * in every order, cut and padded at random: everything must be answered, and rightly.
+ * Fuzzes the server. With random and mutated frames, it must not crash or hang, must release every
+ * call, and must keep serving other clients. With valid frames that are randomly ordered, split and
+ * padded, it must respond correctly to every request.
  */
 import { gzipSync } from 'node:zlib';
 import { applyEdits, edits, fuzz, fuzzing } from '@quorate/base/testing';
@@ -37,13 +37,13 @@ beforeAll(async () => {
 });
 afterAll(() => probe.close());
 
-/** Mostly streams that the sequence opened itself, at its beginning or later. */
+/** Mostly picks streams that the sequence itself opens. */
 const openId = fc.nat({ max: 7 }).map((n) => 2 * n + 1);
 const anyId = fc.oneof(fc.nat({ max: 12 }), fc.nat({ max: 0x7fff_ffff }));
 const streamId = fc.oneof({ weight: 20, arbitrary: openId }, { weight: 1, arbitrary: anyId });
 const bytes = (maxLength: number): fc.Arbitrary<Buffer> =>
   fc.uint8Array({ maxLength }).map((part) => Buffer.from(part));
-/** Right flags mostly, so that a sequence lives long enough to become interesting. */
+/** Mostly picks valid flags, so that sequences survive long enough to reach interesting states. */
 const flags = (...right: number[]): fc.Arbitrary<number> =>
   fc.oneof({ weight: 12, arbitrary: fc.constantFrom(...right) }, { weight: 1, arbitrary: fc.nat({ max: 255 }) });
 const path = fc.constantFrom(putPath, rangePath, watchPath, snapshotPath, '/nobody/home');
@@ -58,7 +58,7 @@ const setting = fc.oneof(
   { weight: 1, arbitrary: fc.tuple(fc.nat({ max: 9 }), fc.nat()) },
 );
 
-/** Frames that mean something, by themselves or after each other. */
+/** Frames that are meaningful alone or in sequence. */
 const plausible = fc.oneof(
   fc.tuple(streamId, path, flags(4, 5)).map(([id, to, flag]) => headersFrame(id, grpcFields(to), flag)),
   fc.tuple(streamId, flags(0, 1)).map(([id, flag]) => dataFrame(id, emptyPut, flag)),
@@ -73,7 +73,7 @@ const plausible = fc.oneof(
   fc.tuple(flags(0, 1), fc.string({ minLength: 8, maxLength: 8 })).map(([flag, text]) => pingFrame(text, flag)),
   fc.tuple(streamId, bytes(5)).map(([id, part]) => rawFrame(FrameType.priority, 0, id, part)),
 );
-/** A header block in two frames, whose second may be another one. */
+/** A header block split across two frames, where the second may be the wrong frame. */
 const split = fc.tuple(streamId, path, fc.nat({ max: 100 }), fc.boolean()).map(([id, to, at, right]) => {
   const block = encodeFields(grpcFields(to));
   const second = rawFrame(FrameType.continuation, Flag.endHeaders, right ? id : id + 2, block.subarray(at));
@@ -121,17 +121,16 @@ const input = fc.oneof(
   fc.tuple(sequence, edits()),
   fc.tuple(fc.constant(validFrames), edits()),
 );
-/** Whether the client begins as it should. */
+/** Whether the client sends a valid preface. */
 const greeting = fc.oneof({ weight: 9, arbitrary: fc.constant(true) }, { weight: 1, arbitrary: fc.constant(false) });
 const cuts = fc.array(fc.integer({ min: 1, max: 200 }), { maxLength: 20 });
 
 /**
- * Ends every connection: DATA on stream 0, behind as many bytes as a frame that was announced may
- * still lack.
+ * Forces a connection error: enough filler to complete any partial frame, then DATA on stream 0.
  */
 const poison = Buffer.alloc(3 * (16_384 + frameHeaderBytes));
 
-test('hostile frames end at most their own connection', fuzzing, async () => {
+test('malicious frames affect only their own connection', fuzzing, async () => {
   await fuzz(fc.tuple(input, cuts, greeting), 300, async ([[frames, changes], sizes, greet]) => {
     probe.held.length = probe.watches.length = probe.watched.length = probe.snapshots.length = 0;
     const client = await probe.connect();
@@ -157,9 +156,9 @@ test('hostile frames end at most their own connection', fuzzing, async () => {
 });
 
 interface PlannedCall {
-  /** Bytes of the value put. */
+  /** Size of the value to put. */
   readonly valueBytes: number;
-  /** Into how many pieces headers and body are cut. */
+  /** Number of frames that the headers and body are split into. */
   readonly headerParts: number;
   readonly bodyParts: number;
   readonly paddingBytes: number;
@@ -174,7 +173,7 @@ const plannedCall: fc.Arbitrary<PlannedCall> = fc.record({
   trailers: fc.boolean(),
 });
 
-/** The frames of a put; those of one inner list must stay together. */
+/** Returns the frames of a put, in groups that must not be interleaved. */
 function framesOf(id: number, call: PlannedCall): Buffer[][] {
   const block = pieces(encodeFields(grpcFields()), call.headerParts);
   const headers = block.map((part, i) =>
@@ -206,7 +205,7 @@ function pieces(whole: Buffer, count: number): Buffer[] {
   return parts;
 }
 
-test('valid frames are answered rightly, however they are cut, padded and interleaved', fuzzing, async () => {
+test('responds correctly to valid frames with any splitting, padding and interleaving', fuzzing, async () => {
   const inputs = fc.tuple(
     fc.array(plannedCall, { minLength: 1, maxLength: 8 }),
     fc.infiniteStream(fc.nat()),
@@ -217,7 +216,7 @@ test('valid frames are answered rightly, however they are cut, padded and interl
     const client = await RawClient.connect(probe.served.port);
     const waiting = calls.map((call, i) => framesOf(2 * i + 1, call));
     const sent: Buffer[] = [preface, settingsFrame([[4, window]])];
-    // Streams open in order; after that, any order.
+    // Streams must open in order. Their remaining frames can interleave freely.
     for (const frames of waiting) sent.push(...(frames.shift() ?? []));
     while (waiting.some((frames) => frames.length > 0)) {
       const open = waiting.filter((frames) => frames.length > 0);
@@ -239,7 +238,7 @@ test('valid frames are answered rightly, however they are cut, padded and interl
       expect(answer.prevKv?.key.toString()).toBe(`key${id}`);
       expect(answer.prevKv?.value.equals(Buffer.alloc(valueBytes, id))).toBe(true);
     }
-    // An answer may overtake trailers, which are then not waited for.
+    // The server may respond without waiting for the request trailers.
     for (const { type, streamId: id, payload } of client.frames) {
       if (type !== FrameType.rstStream) continue;
       expect([calls[(id - 1) / 2]?.trailers, payload.readUInt32BE()]).toEqual([true, ErrorCode.noError]);

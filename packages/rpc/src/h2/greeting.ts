@@ -1,6 +1,6 @@
 /**
- * How a connection begins (RFC 9113, 3.4): the client's preface, both sides' settings, and the
- * windows of the connection.
+ * The connection preface (RFC 9113, 3.4), with the initial settings and connection window of each
+ * side.
  */
 
 import type { H2Limits } from './connection-limits.ts';
@@ -11,10 +11,10 @@ import type { Output } from './output.ts';
 
 const preface = Buffer.from(prefaceText, 'latin1');
 
-/** As many streams as the setting can name. */
+/** The maximum value of a setting, which is treated as unlimited. */
 const noLimit = 0xffff_ffff;
 
-/** Sends the first frames of a client; `output`, to which `control` writes, is empty. */
+/** Writes the client preface. `control` must write to `output`, which must be empty. */
 export function greetServer(output: Output, control: ControlFrames, limits: H2Limits): void {
   output.append(preface);
   control.settings([
@@ -25,10 +25,11 @@ export function greetServer(output: Output, control: ControlFrames, limits: H2Li
   control.windowUpdate(0, limits.connectionWindowBytes - windowDefault);
 }
 
-/** Sends the first frames of a server. */
+/** Writes the server preface. */
 export function greetClient(control: ControlFrames, limits: H2Limits, maxConcurrentStreams: number): void {
   control.settings([
-    // No value is no limit (RFC 9113, 6.5.2). Some clients open as many streams as they may.
+    // Omit the setting if unlimited (RFC 9113, 6.5.2). Some clients open as many streams as it
+    // allows.
     ...(maxConcurrentStreams === noLimit ? [] : [[Setting.maxConcurrentStreams, maxConcurrentStreams] as const]),
     [Setting.initialWindowSize, limits.streamWindowBytes],
     [Setting.maxHeaderListSize, limits.headerListBytesMax],
@@ -36,18 +37,18 @@ export function greetClient(control: ControlFrames, limits: H2Limits, maxConcurr
   control.windowUpdate(0, limits.connectionWindowBytes - windowDefault);
 }
 
-/** Compares the first bytes a client sends with its preface. */
+/** Validates the client preface incrementally. */
 export class PrefaceReader {
   private seenBytes = 0;
 
-  /** All of it came. */
+  /** Whether the whole preface has arrived. */
   get isDone(): boolean {
     return this.seenBytes === preface.length;
   }
 
   /**
-   * Returns where the frames begin in `chunk`. Throws ConnectionError at the first byte that
-   * differs.
+   * Consumes the preface and returns the offset of the frames in `chunk`. Throws ConnectionError on
+   * a mismatch.
    */
   read(chunk: Buffer): number {
     const count = Math.min(preface.length - this.seenBytes, chunk.length);

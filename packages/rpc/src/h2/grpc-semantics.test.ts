@@ -1,4 +1,4 @@
-/** gRPC over HTTP/2 and RFC 9113, section 8: what requests and answers look like on the wire. */
+/** Tests the wire format of requests and responses: gRPC over HTTP/2 and RFC 9113, section 8. */
 import { gzipSync } from 'node:zlib';
 import { WatchRequest, WatchResponse } from '@quorate/proto';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
@@ -32,7 +32,7 @@ afterEach(() => probe.close());
 const nothing = Buffer.alloc(0);
 const ended = Flag.endHeaders | Flag.endStream;
 
-/** The usual fields with some of them replaced; undefined leaves one out. */
+/** Returns the default request fields with overrides. An undefined value omits the field. */
 function fieldsWith(changes: Record<string, string | undefined>): FieldText[] {
   return grpcFields()
     .map(([name, value]): [string, string | undefined] => [name, name in changes ? changes[name] : value])
@@ -41,39 +41,39 @@ function fieldsWith(changes: Record<string, string | undefined>): FieldText[] {
 
 describe('8.2 and 8.3: malformed requests are stream errors', () => {
   test.each<[string, FieldText[]]>([
-    ['without :method', fieldsWith({ ':method': undefined })],
-    ['without :scheme', fieldsWith({ ':scheme': undefined })],
-    ['without :path', fieldsWith({ ':path': undefined })],
-    ['with an empty :path', fieldsWith({ ':path': '' })],
-    ['with two :method', [[':method', 'POST'], ...grpcFields()]],
-    ['with two :path', [[':path', '/a'], ...grpcFields()]],
-    ['with two :scheme', [[':scheme', 'http'], ...grpcFields()]],
-    ['with two :authority', [[':authority', 'kvd'], ...grpcFields()]],
-    ['with :protocol, which was not offered', [[':protocol', 'websocket'], ...grpcFields()]],
-    ['with a pseudo field of responses', [[':status', '200'], ...grpcFields()]],
-    ['with an unknown pseudo field', [[':what', 'x'], ...grpcFields()]],
-    ['with a pseudo field after others', [...fieldsWith({ ':authority': undefined }), [':authority', 'kvd']]],
-    ['with upper case in a name', grpcFields(putPath, ['Token', 'x'])],
-    ['with an empty name', grpcFields(putPath, ['', 'x'])],
-    ['with a blank in a name', grpcFields(putPath, ['to ken', 'x'])],
-    ['with a colon in a name', grpcFields(putPath, ['to:ken', 'x'])],
-    ['with DEL in a name', grpcFields(putPath, ['to\x7fken', 'x'])],
-    ['with a byte above 0x7f in a name', grpcFields(putPath, ['t\xf6ken', 'x'])],
-    ['with NUL in a value', grpcFields(putPath, ['token', 'a\0b'])],
-    ['with a line feed in a value', grpcFields(putPath, ['token', 'a\nb'])],
-    ['with a carriage return in a value', grpcFields(putPath, ['token', 'a\rb'])],
-    ['with a blank before a value', grpcFields(putPath, ['token', ' a'])],
-    ['with a tab after a value', grpcFields(putPath, ['token', 'a\t'])],
-    ['with a line feed in :path', fieldsWith({ ':path': '/a\nb' })],
-    ['with connection', grpcFields(putPath, ['connection', 'keep-alive'])],
-    ['with proxy-connection', grpcFields(putPath, ['proxy-connection', 'keep-alive'])],
-    ['with keep-alive', grpcFields(putPath, ['keep-alive', '1'])],
-    ['with transfer-encoding', grpcFields(putPath, ['transfer-encoding', 'chunked'])],
-    ['with upgrade', grpcFields(putPath, ['upgrade', 'h2c'])],
-    ['with te other than trailers', fieldsWith({ te: 'gzip' })],
-    ['with a content-length that is no number', grpcFields(putPath, ['content-length', 'x'])],
-    ['with two different content-lengths', grpcFields(putPath, ['content-length', '1'], ['content-length', '2'])],
-    ['CONNECT with a path', fieldsWith({ ':method': 'CONNECT', ':scheme': undefined })],
+    ['rejects a missing :method', fieldsWith({ ':method': undefined })],
+    ['rejects a missing :scheme', fieldsWith({ ':scheme': undefined })],
+    ['rejects a missing :path', fieldsWith({ ':path': undefined })],
+    ['rejects an empty :path', fieldsWith({ ':path': '' })],
+    ['rejects a duplicate :method', [[':method', 'POST'], ...grpcFields()]],
+    ['rejects a duplicate :path', [[':path', '/a'], ...grpcFields()]],
+    ['rejects a duplicate :scheme', [[':scheme', 'http'], ...grpcFields()]],
+    ['rejects a duplicate :authority', [[':authority', 'kvd'], ...grpcFields()]],
+    ['rejects :protocol, which is not enabled', [[':protocol', 'websocket'], ...grpcFields()]],
+    ['rejects a response pseudo-header', [[':status', '200'], ...grpcFields()]],
+    ['rejects an unknown pseudo-header', [[':what', 'x'], ...grpcFields()]],
+    ['rejects a pseudo-header after a regular field', [...fieldsWith({ ':authority': undefined }), [':authority', 'kvd']]],
+    ['rejects an uppercase field name', grpcFields(putPath, ['Token', 'x'])],
+    ['rejects an empty field name', grpcFields(putPath, ['', 'x'])],
+    ['rejects a space in a field name', grpcFields(putPath, ['to ken', 'x'])],
+    ['rejects a colon in a field name', grpcFields(putPath, ['to:ken', 'x'])],
+    ['rejects DEL in a field name', grpcFields(putPath, ['to\x7fken', 'x'])],
+    ['rejects a byte above 0x7f in a field name', grpcFields(putPath, ['t\xf6ken', 'x'])],
+    ['rejects NUL in a field value', grpcFields(putPath, ['token', 'a\0b'])],
+    ['rejects a line feed in a field value', grpcFields(putPath, ['token', 'a\nb'])],
+    ['rejects a carriage return in a field value', grpcFields(putPath, ['token', 'a\rb'])],
+    ['rejects a leading space in a field value', grpcFields(putPath, ['token', ' a'])],
+    ['rejects a trailing tab in a field value', grpcFields(putPath, ['token', 'a\t'])],
+    ['rejects a line feed in :path', fieldsWith({ ':path': '/a\nb' })],
+    ['rejects the connection header', grpcFields(putPath, ['connection', 'keep-alive'])],
+    ['rejects the proxy-connection header', grpcFields(putPath, ['proxy-connection', 'keep-alive'])],
+    ['rejects the keep-alive header', grpcFields(putPath, ['keep-alive', '1'])],
+    ['rejects the transfer-encoding header', grpcFields(putPath, ['transfer-encoding', 'chunked'])],
+    ['rejects the upgrade header', grpcFields(putPath, ['upgrade', 'h2c'])],
+    ['rejects a te header other than trailers', fieldsWith({ te: 'gzip' })],
+    ['rejects a non-numeric content-length', grpcFields(putPath, ['content-length', 'x'])],
+    ['rejects conflicting content-length headers', grpcFields(putPath, ['content-length', '1'], ['content-length', '2'])],
+    ['rejects CONNECT with a path', fieldsWith({ ':method': 'CONNECT', ':scheme': undefined })],
   ])('%s', async (_what, fields) => {
     const client = await probe.client();
     client.send(headersFrame(1, fields));
@@ -83,14 +83,14 @@ describe('8.2 and 8.3: malformed requests are stream errors', () => {
   test.each([
     ['shorter', '4', ErrorCode.protocolError],
     ['longer', '5000', ErrorCode.protocolError],
-  ])('8.1.1: content %s than its content-length', async (_what, length, code) => {
+  ])('8.1.1: rejects content %s than its content-length', async (_what, length, code) => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(putPath, ['content-length', length])));
     client.send(dataFrame(1, emptyPut, Flag.endStream));
     await expectStreamError(client, 1, code);
   });
 
-  test('8.1.1: padding is not content', async () => {
+  test('8.1.1: padding does not count toward content-length', async () => {
     const client = await probe.client();
     const padded = Buffer.concat([Buffer.from([3]), emptyPut, Buffer.alloc(3)]);
     for (const [id, length] of [
@@ -104,43 +104,43 @@ describe('8.2 and 8.3: malformed requests are stream errors', () => {
     await expectStreamError(client, 3, ErrorCode.protocolError);
   });
 
-  test('no content at all for a content-length', async () => {
+  test('rejects a content-length without content', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(putPath, ['content-length', '5']), ended));
     await expectStreamError(client, 1, ErrorCode.protocolError);
   });
 
-  test('8.1: header fields after the body must end the stream', async () => {
+  test('8.1: trailers must have END_STREAM', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(watchPath)), headersFrame(1, [['x', 'y']]));
     await expectStreamError(client, 1, ErrorCode.protocolError);
   });
 
   test.each<[string, FieldText]>([
-    ['a pseudo field', [':path', '/a']],
+    ['a pseudo-header', [':path', '/a']],
     ['a malformed field', ['Token', 'x']],
-  ])('8.1: %s in trailers', async (_what, field) => {
+  ])('8.1: rejects %s in trailers', async (_what, field) => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(watchPath)), headersFrame(1, [field], ended));
     await expectStreamError(client, 1, ErrorCode.protocolError);
   });
 });
 
-describe('requests that are well-formed', () => {
-  test('with a content-length that is right, given twice', async () => {
+describe('well-formed requests', () => {
+  test('accepts a correct content-length given twice', async () => {
     const client = await probe.client();
     const length: FieldText = ['content-length', String(emptyPut.length)];
     client.send(headersFrame(1, grpcFields(putPath, length, length)), dataFrame(1, emptyPut, Flag.endStream));
     expect(await client.trailers(1)).toMatchObject({ 'grpc-status': '0' });
   });
 
-  test.each(['https', 'ftp', 'HTTP', ''])('whose :scheme is "%s", which counts only over TLS', async (scheme) => {
+  test.each(['https', 'ftp', 'HTTP', ''])('accepts the :scheme "%s" without TLS', async (scheme) => {
     const client = await probe.client();
     client.send(headersFrame(1, fieldsWith({ ':scheme': scheme })), dataFrame(1, emptyPut, Flag.endStream));
     expect(await client.trailers(1)).toMatchObject({ 'grpc-status': '0' });
   });
 
-  test('ended by trailers, or by an empty DATA frame, without a reset', async () => {
+  test('accepts a request ended by trailers or an empty DATA frame, without a reset', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields()), dataFrame(1, emptyPut), headersFrame(1, [['x-a', 'b']], ended));
     client.send(headersFrame(3, grpcFields()), dataFrame(3, emptyPut), dataFrame(3, nothing, Flag.endStream));
@@ -150,7 +150,7 @@ describe('requests that are well-formed', () => {
     expect(client.frames.some((frame) => frame.type === FrameType.rstStream)).toBe(false);
   });
 
-  test('whose message comes byte by byte', async () => {
+  test('accepts a message that arrives byte by byte', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields()));
     for (const byte of emptyPut) client.send(dataFrame(1, Buffer.from([byte])));
@@ -158,7 +158,7 @@ describe('requests that are well-formed', () => {
     expect(await client.trailers(1)).toMatchObject({ 'grpc-status': '0' });
   });
 
-  test('answered before their end are reset without an error, and the rest of them is ignored', async () => {
+  test('resets the stream with NO_ERROR after an early response and ignores the rest', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields()), dataFrame(1, emptyPut));
     expect(await client.trailers(1)).toMatchObject({ 'grpc-status': '0' });
@@ -167,7 +167,7 @@ describe('requests that are well-formed', () => {
     await client.put(3);
   });
 
-  test('whose messages follow each other in one frame reach a stream in order', async () => {
+  test('delivers several messages from one frame in order', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(watchPath)));
     client.send(
@@ -181,10 +181,10 @@ describe('requests that are well-formed', () => {
   });
 });
 
-describe('refusals in the words of Go', () => {
+describe('rejections with the messages of grpc-go', () => {
   test.each<[string, Record<string, string | undefined>, string, string, string]>([
     [
-      'another content-type',
+      'a non-gRPC content-type',
       { 'content-type': 'text/plain' },
       '415',
       '3',
@@ -192,14 +192,14 @@ describe('refusals in the words of Go', () => {
     ],
     ['no content-type', { 'content-type': undefined }, '415', '3', 'invalid gRPC request content-type ""'],
     [
-      'a content-type that only begins right',
+      'a content-type with only a matching prefix',
       { 'content-type': 'application/grpcx' },
       '415',
       '3',
       'invalid gRPC request content-type "application/grpcx"',
     ],
     [
-      'another method',
+      'a method other than POST',
       { ':method': 'GET' },
       '405',
       '13',
@@ -213,7 +213,7 @@ describe('refusals in the words of Go', () => {
       '12',
       'unknown method Z for service etcdserverpb.KV',
     ],
-    ['a path that is none', { ':path': 'x' }, '200', '12', 'malformed method name: "x"'],
+    ['a malformed path', { ':path': 'x' }, '200', '12', 'malformed method name: "x"'],
   ])('%s', async (_what, changes, httpStatus, status, message) => {
     const client = await probe.client();
     client.send(headersFrame(1, fieldsWith(changes)));
@@ -227,14 +227,14 @@ describe('refusals in the words of Go', () => {
     expect(probe.puts).toBe(1);
   });
 
-  test('CONNECT, which has neither scheme nor path', async () => {
+  test('CONNECT without scheme or path', async () => {
     const client = await probe.client();
     const fields = fieldsWith({ ':method': 'CONNECT', ':scheme': undefined, ':path': undefined });
     client.send(headersFrame(1, fields, ended));
     expect(await client.trailers(1)).toMatchObject({ ':status': '405' });
   });
 
-  test('a request that is complete is refused without a reset', async () => {
+  test('rejects a complete request without resetting the stream', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, fieldsWith({ ':path': '/x.Y/Z' }), ended));
     await client.put(3);
@@ -242,7 +242,7 @@ describe('refusals in the words of Go', () => {
   });
 
   test.each(['application/grpc+proto', 'application/grpc;charset=utf-8', 'Application/GRPC+proto'])(
-    'content-type %s is served',
+    'accepts content-type %s',
     async (contentType) => {
       const client = await probe.client();
       client.send(headersFrame(1, fieldsWith({ 'content-type': contentType })), dataFrame(1, emptyPut, Flag.endStream));
@@ -250,13 +250,13 @@ describe('refusals in the words of Go', () => {
     },
   );
 
-  test('a malformed grpc-timeout', async () => {
+  test('rejects a malformed grpc-timeout', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(putPath, ['grpc-timeout', '5 minutes']), ended));
     expect(await client.trailers(1)).toMatchObject({ ':status': '400', 'grpc-status': '13' });
   });
 
-  test('an encoding that is not understood, with those that are', async () => {
+  test('rejects an unsupported encoding and lists the supported ones', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(putPath, ['grpc-encoding', 'snappy']), ended));
     expect(await client.trailers(1)).toMatchObject({
@@ -266,7 +266,7 @@ describe('refusals in the words of Go', () => {
     });
   });
 
-  test('10.5.1: a header list beyond the limit is answered 431, and the connection goes on', async () => {
+  test('10.5.1: responds with 431 to an oversized header list and keeps the connection open', async () => {
     const client = await probe.client();
     const settings = client.frames[0]!.payload;
     expect(settings.readUInt32BE(settings.indexOf(Buffer.from([0, Setting.maxHeaderListSize])) + 2)).toBe(
@@ -285,7 +285,7 @@ describe('refusals in the words of Go', () => {
 
 describe('messages', () => {
   test.each<[string, Buffer, string, string]>([
-    ['of another format', Buffer.from([2, 0, 0, 0, 0]), '13', 'grpc: received unexpected payload format 2'],
+    ['with an unknown payload format', Buffer.from([2, 0, 0, 0, 0]), '13', 'grpc: received unexpected payload format 2'],
     [
       'compressed without an encoding',
       grpcMessage(nothing, 1),
@@ -293,15 +293,15 @@ describe('messages', () => {
       'grpc: compressed flag set with identity or empty encoding',
     ],
     [
-      'that are promised larger than the limit',
+      'with a declared length over the limit',
       Buffer.from([0, 0x7f, 0xff, 0xff, 0xff]),
       '8',
       `grpc: received message larger than max (2147483647 vs. ${serveDefaults.receiveBytesMax})`,
     ],
-    ['cut off', emptyPut.subarray(0, 6), '13', 'unexpected EOF'],
-    ['cut off in their prefix', emptyPut.subarray(0, 3), '13', 'unexpected EOF'],
+    ['with a truncated payload', emptyPut.subarray(0, 6), '13', 'unexpected EOF'],
+    ['with a truncated prefix', emptyPut.subarray(0, 3), '13', 'unexpected EOF'],
     ['that are missing', nothing, '13', 'unexpected EOF'],
-  ])('%s are refused', async (_what, body, status, message) => {
+  ])('rejects messages %s', async (_what, body, status, message) => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields()), dataFrame(1, body, Flag.endStream));
     expect(await client.trailers(1)).toMatchObject({ 'grpc-status': status, 'grpc-message': message });
@@ -309,7 +309,7 @@ describe('messages', () => {
   });
 
   test.each([serveDefaults.receiveBytesMax, 2 ** 40, Number.POSITIVE_INFINITY])(
-    'in gzip are decompressed, on calls that say so, beside plain ones, up to %d bytes',
+    'decompresses gzip messages mixed with uncompressed ones, up to %d bytes',
     async (receiveBytesMax) => {
       await probe.close();
       probe = await Probe.open({ receiveBytesMax });
@@ -324,7 +324,7 @@ describe('messages', () => {
     },
   );
 
-  test('in gzip that is none are refused', async () => {
+  test('rejects invalid gzip data', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(putPath, ['grpc-encoding', 'gzip'])));
     client.send(dataFrame(1, grpcMessage(Buffer.from('no gzip'), 1), Flag.endStream));
@@ -335,7 +335,7 @@ describe('messages', () => {
     ]);
   });
 
-  test('that are held for more than one connection may hold fail their call, and only that', async () => {
+  test('fails only the call that exceeds the buffer limit of the connection', async () => {
     await probe.close();
     probe = await Probe.open({}, { heldBytesMax: 100_000 });
     probe.pauseWatches = true;
@@ -358,7 +358,7 @@ describe('messages', () => {
     expect(probe.watched.length).toBe(18_002);
   });
 
-  test('that cost much to decompress take turns, in order', async () => {
+  test('spreads expensive decompression over event loop iterations, in order', async () => {
     const client = await probe.client();
     const large = WatchRequest.encode(
       WatchRequest.create({ createRequest: { ...createRequest, key: Buffer.alloc(1_000_000) } }),
@@ -387,8 +387,8 @@ const createRequest: NonNullable<WatchRequest['createRequest']> = {
   fragment: false,
 };
 
-describe('answers', () => {
-  test('a unary answer is headers, one message and trailers', async () => {
+describe('responses', () => {
+  test('sends headers, one message and trailers for a unary response', async () => {
     const client = await probe.client();
     await client.put(1);
     const [head, data, end] = client.frames.filter((frame) => frame.streamId === 1);
@@ -401,7 +401,7 @@ describe('answers', () => {
     expect([head?.flags, data?.flags, end?.flags]).toEqual([Flag.endHeaders, 0, ended]);
   });
 
-  test('an error is headers alone, its text in percent code', async () => {
+  test('sends an error as a trailers-only response with a percent-encoded message', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(rangePath)), dataFrame(1, grpcMessage(nothing), Flag.endStream));
     await client.settle();
@@ -415,7 +415,7 @@ describe('answers', () => {
     expect(client.frames.filter((frame) => frame.streamId === 1).length).toBe(1);
   });
 
-  test('header fields of a handler leave even if the call fails', async () => {
+  test('sends the response headers of a handler even if the call fails', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(rangePath)), dataFrame(1, grpcMessage(nothing), Flag.endStream));
     await client.settle();
@@ -431,7 +431,7 @@ describe('answers', () => {
     expect(() => call.setTrailer('x', 'a\nb')).toThrow(TypeError);
   });
 
-  test('trailers too long for one frame are continued', async () => {
+  test('splits large trailers into CONTINUATION frames', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(rangePath)), dataFrame(1, grpcMessage(nothing), Flag.endStream));
     await client.settle();
@@ -447,7 +447,7 @@ describe('answers', () => {
     expect(Math.max(...frames.map((frame) => frame.payload.length))).toBe(16_384);
   });
 
-  test('the status waits for messages that wait for a window; a deadline does not', async () => {
+  test('sends the status after flow-controlled messages, unless the deadline passes', async () => {
     await probe.close();
     const clock = new ManualClock();
     probe = await Probe.open({ clock });
@@ -472,7 +472,7 @@ describe('answers', () => {
     expect(client.body(1).length).toBe(105);
   });
 
-  test('a stream that is held back tells its handler when it may go on', async () => {
+  test('notifies the handler when a blocked stream drains', async () => {
     const client = await probe.client([[Setting.initialWindowSize, 0]]);
     client.send(headersFrame(1, grpcFields(watchPath)));
     await client.settle();
@@ -494,7 +494,7 @@ describe('answers', () => {
     expect(stream.send(WatchResponse.create())).toBe(true);
   });
 
-  test('many streams with much to say share the connection', async () => {
+  test('shares the connection fairly among busy streams', async () => {
     const client = await probe.client([[Setting.initialWindowSize, 1 << 30]]);
     client.send(windowUpdateFrame(0, 1 << 30));
     for (const id of [1, 3, 5]) {
@@ -515,7 +515,7 @@ describe('answers', () => {
 });
 
 describe('calls that end early', () => {
-  test('RST_STREAM cancels a call and drops what it had to send', async () => {
+  test('RST_STREAM cancels a call and discards its queued output', async () => {
     const client = await probe.client([[Setting.initialWindowSize, 0]]);
     client.send(headersFrame(1, grpcFields(snapshotPath)), dataFrame(1, grpcMessage(nothing), Flag.endStream));
     client.send(headersFrame(3, grpcFields(rangePath)), dataFrame(3, grpcMessage(nothing), Flag.endStream));
@@ -534,7 +534,7 @@ describe('calls that end early', () => {
     expect(probe.served.logger.lines).toEqual([]);
   });
 
-  test('the end of the connection cancels every call', async () => {
+  test('closing the connection cancels every call', async () => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields(rangePath)), dataFrame(1, grpcMessage(nothing), Flag.endStream));
     client.send(headersFrame(3, grpcFields(watchPath)));
@@ -550,7 +550,7 @@ describe('calls that end early', () => {
   });
 });
 
-/** Lets `bytes` more of a stream come, and waits until the server has acted on it. */
+/** Grows a stream's window by `bytes` and waits until the server has processed the update. */
 async function takeAll(client: RawClient, streamId: number, bytes: number): Promise<void> {
   client.send(windowUpdateFrame(0, bytes), windowUpdateFrame(streamId, bytes));
   await client.settle();

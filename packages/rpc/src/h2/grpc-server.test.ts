@@ -57,7 +57,7 @@ function put(on: Served, request: Buffer = emptyPut, metadata?: Metadata, deadli
   return callUnary(on.client(), putPath, request, metadata, options);
 }
 
-/** The next uncaught exception or unhandled rejection, kept from the test runner. */
+/** Captures the next uncaught exception or unhandled rejection, hiding it from the test runner. */
 function nextCrash(): Promise<unknown> {
   const events = ['uncaughtException', 'unhandledRejection'] as const;
   const others = events.map((event) => process.listeners(event as 'uncaughtException'));
@@ -96,7 +96,7 @@ function putOfSize(size: number): Buffer {
 }
 
 describe('unary calls', () => {
-  test('decode the request and encode the answer', async () => {
+  test('decodes the request and encodes the response', async () => {
     const on = await open(
       putMethods((request, call, reply) => {
         expect(call.path).toBe('/etcdserverpb.KV/Put');
@@ -109,24 +109,24 @@ describe('unary calls', () => {
     expect(response.prevKv?.key.toString()).toBe('k');
   });
 
-  test('may answer with bytes that are encoded already', async () => {
+  test('accepts a pre-encoded response', async () => {
     const bytes = PutResponse.encode(PutResponse.create({ prevKv: keyValue }));
     const on = await open(putMethods((_request, _call, reply) => reply.encoded(bytes)));
     expect(await put(on)).toEqual(bytes);
   });
 
-  test.each([0, 100, 40_000])('may answer in pieces of %d bytes that are one message', async (size) => {
+  test.each([0, 100, 40_000])('accepts a response in pieces of %d bytes', async (size) => {
     const pieces = Array.from({ length: 20 }, (_, i) => Buffer.alloc(size, i));
     const on = await open(putMethods((_request, _call, reply) => reply.pieces(pieces)));
     expect((await put(on)).equals(Buffer.concat(pieces))).toBe(true);
   });
 
-  test('may answer later', async () => {
+  test('allows the handler to respond asynchronously', async () => {
     const on = await open(putMethods((_request, _call, reply) => setImmediate(() => reply.ok(PutResponse.create()))));
     expect(PutResponse.decode(await put(on))).toEqual(PutResponse.create());
   });
 
-  test('carry a KvError with its status and exact text', async () => {
+  test('returns a KvError with its status and exact message', async () => {
     const on = await open(
       putMethods(() => {
         throw new KvError('compacted');
@@ -137,7 +137,7 @@ describe('unary calls', () => {
     expect(on.logger.lines).toEqual([]);
   });
 
-  test('carry texts beyond ASCII, percent signs and lone surrogates', async () => {
+  test('preserves non-ASCII text and percent signs in status messages, and handles lone surrogates', async () => {
     const text = 'Größe 100% – 中文 \n "quoted" \ud800';
     const on = await open(
       putMethods((_request, _call, reply) => reply.fail(new StatusError(status.FAILED_PRECONDITION, text))),
@@ -147,7 +147,7 @@ describe('unary calls', () => {
     expect(error.details).toBe(text.replace('\ud800', '\ufffd'));
   });
 
-  test('turn an unforeseen error into UNKNOWN and log it', async () => {
+  test('logs an unexpected error and returns UNKNOWN', async () => {
     const on = await open(
       putMethods(() => {
         throw new TypeError('x is not a function');
@@ -157,7 +157,7 @@ describe('unary calls', () => {
     expect(on.logger.lines).toMatchObject([{ level: 'error', message: 'handler failed', facts: { path: putPath } }]);
   });
 
-  test('do not turn a fatal error into an answer', async () => {
+  test('rethrows a FatalError instead of responding', async () => {
     const fatal = nextCrash();
     const on = await open(
       putMethods(() => {
@@ -170,21 +170,21 @@ describe('unary calls', () => {
     expect(await answer).toBe('no answer');
   });
 
-  test('refuse bytes that are no message', async () => {
+  test('rejects a malformed request message', async () => {
     const on = await open(putMethods((_request, _call, reply) => reply.ok(PutResponse.create())));
     const error = await failureOf(put(on, Buffer.from([0x0a, 0xff])));
     expect(error.code).toBe(status.INTERNAL);
     expect(error.details).toContain('grpc: error unmarshalling request: malformed message');
   });
 
-  test('without a message are refused', async () => {
+  test('rejects a call without a request message', async () => {
     const on = await open(putMethods((_request, _call, reply) => reply.ok(PutResponse.create())));
     const { headers } = await rawCall(on.port, putPath, Buffer.alloc(0));
     expect(headers['grpc-status']).toBe(String(status.INTERNAL));
     expect(decodeURIComponent(String(headers['grpc-message']))).toBe('unexpected EOF');
   });
 
-  test('answered twice keep the first answer and log the second', async () => {
+  test('keeps the first response and logs a second one', async () => {
     const on = await open(
       putMethods((_request, _call, reply) => {
         reply.ok(PutResponse.create());
@@ -195,7 +195,7 @@ describe('unary calls', () => {
     expect(on.logger.lines).toMatchObject([{ level: 'error', message: 'call answered twice' }]);
   });
 
-  test('see request metadata, first value first, binary as base64', async () => {
+  test('exposes the first value of each metadata key, with binary values as base64', async () => {
     const seen: (string | undefined)[] = [];
     const on = await open(
       putMethods((_request, call, reply) => {
@@ -210,7 +210,7 @@ describe('unary calls', () => {
     expect(seen).toEqual(['one', 'AP8=', undefined]);
   });
 
-  test('may send headers and trailers', async () => {
+  test('sends custom headers and trailers', async () => {
     const on = await open(
       putMethods((_request, call, reply) => {
         call.setHeader('x-first', 'head');
@@ -241,7 +241,7 @@ const keyValue = {
 };
 
 describe('deadlines and cancellation', () => {
-  test('tell the handler how long the caller waits', async () => {
+  test('exposes the timeout to the handler', async () => {
     let timeoutMs: number | undefined;
     const on = await open(
       putMethods((_request, call, reply) => {
@@ -254,7 +254,7 @@ describe('deadlines and cancellation', () => {
     expect(timeoutMs).toBeLessThanOrEqual(30_000);
   });
 
-  test('end a call at its deadline, tell the handler, and drop its late answer', async () => {
+  test('cancels a call at its deadline and discards a late response', async () => {
     const cancelled = new Deferred<ServerCall>();
     const on = await open(
       putMethods((_request, call, reply) => {
@@ -264,14 +264,14 @@ describe('deadlines and cancellation', () => {
         });
       }),
     );
-    // A client that keeps the time itself may give up before its request is on its way.
+    // A client that enforces the deadline itself may time out before sending the request.
     const { headers, trailers } = await rawCall(on.port, putPath, frame(emptyPut), { 'grpc-timeout': '500m' });
     expect({ ...headers, ...trailers }['grpc-status']).toBe(String(status.DEADLINE_EXCEEDED));
     expect((await cancelled.promise).cancelled).toBe(true);
     expect(on.logger.lines).toEqual([]);
   });
 
-  test('take a deadline beyond 2^31 ms for far away, not for over', async () => {
+  test('does not treat a timeout above 2^31 ms as expired', async () => {
     const on = await open(
       putMethods((_request, call, reply) => reply.ok(PutResponse.create({ header: headerWith(call) }))),
     );
@@ -280,7 +280,7 @@ describe('deadlines and cancellation', () => {
     expect(PutResponse.decode(answer.body.subarray(5)).header?.revision).toBeGreaterThan(2_000_000_000);
   });
 
-  test('tell the handler when the client cancels, once, and late listeners at once', async () => {
+  test('notifies the handler once on cancellation, and late listeners immediately', async () => {
     const events: string[] = [];
     const cancelled = new Promise<void>((resolve) => {
       void open(
@@ -303,7 +303,7 @@ describe('deadlines and cancellation', () => {
     expect(events).toEqual(['first', 'late']);
   });
 
-  test('do not cancel a call that ended', async () => {
+  test('does not cancel a completed call', async () => {
     let cancels = 0;
     const on = await open(
       putMethods((_request, call, reply) => {
@@ -316,7 +316,7 @@ describe('deadlines and cancellation', () => {
     expect(cancels).toBe(0);
   });
 
-  test('cancel the calls of a connection that breaks', async () => {
+  test('cancels all calls when the connection fails', async () => {
     const cancelled = new Promise<void>((resolve) => {
       void open(
         watchMethods((_requests, call, stream) => {
@@ -341,7 +341,7 @@ function headerWith(call: ServerCall): PutResponse['header'] {
 }
 
 describe('streaming calls', () => {
-  test('from the server: everything sent arrives, then the status', async () => {
+  test('server streaming delivers all messages before the status', async () => {
     const on = await open(
       serviceHandlers(services.maintenance, {
         snapshot: (_request, _call, stream) => {
@@ -358,7 +358,7 @@ describe('streaming calls', () => {
     expect(error).toMatchObject({ code: status.UNAVAILABLE, details: 'etcdserver: server stopped' });
   });
 
-  test('from the client: all messages, then the end, then the answer', async () => {
+  test('client streaming delivers all messages and the end of the stream before responding', async () => {
     const ids: bigint[] = [];
     const method = serviceHandlers(services.lease, { leaseKeepAlive: () => {} })[0] as ServiceMethod;
     const on = await open([
@@ -381,7 +381,7 @@ describe('streaming calls', () => {
     expect(ids).toEqual([1n, 2n, 3n]);
   });
 
-  test('both ways: requests are answered while the stream stays open', async () => {
+  test('bidirectional streaming responds while the stream stays open', async () => {
     const on = await open(
       serviceHandlers(services.lease, {
         leaseKeepAlive: (requests, _call, stream) => {
@@ -405,7 +405,7 @@ describe('streaming calls', () => {
     expect(got).toEqual(Array.from({ length: 100 }, (_, i) => BigInt(i)));
   });
 
-  test('deliver nothing while paused and thousands of held messages after it, in order', async () => {
+  test('delivers nothing while paused, then thousands of buffered messages in order', async () => {
     const seen: number[] = [];
     let requestsSeen: { resume(): void } | undefined;
     const count = 5_000;
@@ -439,7 +439,7 @@ describe('streaming calls', () => {
     expect(seen).toEqual(Array.from({ length: count }, (_, i) => i));
   });
 
-  test('hold back a sender whose client does not read, and go on when it does', async () => {
+  test('applies backpressure until the client reads', async () => {
     const blob = Buffer.alloc(64 * 1024, 1);
     const total = 64;
     let sentBeforeDrain = 0;
@@ -478,7 +478,7 @@ describe('streaming calls', () => {
     expect(queued).toBeGreaterThan(0);
   });
 
-  test('end when the client sends what is no message, and the handler lets go of what it holds', async () => {
+  test('fails the call and cancels the handler on a malformed message', async () => {
     const letGo = new Deferred<void>();
     const seen: number[] = [];
     const on = await open(
@@ -497,7 +497,7 @@ describe('streaming calls', () => {
     expect(seen).toEqual([1]);
   });
 
-  test('may be refused before anything was read', async () => {
+  test('allows rejecting a call before reading any message', async () => {
     const on = await open(watchMethods((_requests, _call, stream) => stream.fail(new KvError('noLeader'))));
     const call = on.client().makeBidiStreamRequest(watchPath, same, same);
     call.write(WatchRequest.encode(createRequest(1)));
@@ -522,7 +522,7 @@ function createRequest(startRevision: number): WatchRequest {
 }
 
 describe('message sizes', () => {
-  test('a request of exactly the limit is served, one byte more is refused with the text of Go', async () => {
+  test('accepts a request at the size limit, and rejects one more byte as grpc-go does', async () => {
     const on = await open(putMethods((_request, _call, reply) => reply.ok(PutResponse.create())));
     await put(on, putOfSize(receiveMax));
     const error = await failureOf(put(on, putOfSize(receiveMax + 1)));
@@ -532,7 +532,7 @@ describe('message sizes', () => {
     });
   });
 
-  test('answers have no limit', async () => {
+  test('does not apply the request size limit to responses', async () => {
     const value = Buffer.alloc(8 * 1024 * 1024, 3);
     const on = await open(
       putMethods((_request, _call, reply) => reply.ok(PutResponse.create({ prevKv: { ...keyValue, value } }))),
@@ -541,7 +541,7 @@ describe('message sizes', () => {
     expect(response.prevKv?.value.equals(value)).toBe(true);
   });
 
-  test('gzip is accepted, and its content held to the same limit', async () => {
+  test('accepts gzip and applies the limit to the decompressed size', async () => {
     const on = await open(
       putMethods((request, _call, reply) =>
         reply.ok(PutResponse.create({ prevKv: { ...keyValue, key: request.key } })),
@@ -556,13 +556,13 @@ describe('message sizes', () => {
     expect(bomb.headers['grpc-status']).toBe(String(status.RESOURCE_EXHAUSTED));
   });
 
-  test('a promised length over the limit is refused before the message comes', async () => {
+  test('rejects a declared length over the limit before the message arrives', async () => {
     const on = await open(putMethods((_request, _call, reply) => reply.ok(PutResponse.create())));
     const answer = await rawCall(on.port, putPath, Buffer.from([0, 0xff, 0xff, 0xff, 0xff]), {}, { keepOpen: true });
     expect(answer.headers['grpc-status']).toBe(String(status.RESOURCE_EXHAUSTED));
   });
 
-  test('bytes in and out are counted', async () => {
+  test('counts received and sent bytes', async () => {
     const counted = { received: 0, sent: 0 };
     const response = PutResponse.encode(PutResponse.create({ prevKv: keyValue }));
     const on = await open(
@@ -585,18 +585,18 @@ describe('message sizes', () => {
   });
 });
 
-describe('paths nobody serves', () => {
+describe('unknown paths', () => {
   test.each([
     ['/etcdserverpb.KV/Nothing', 'unknown method Nothing for service etcdserverpb.KV'],
     ['/etcdserverpb.Nothing/Put', 'unknown service etcdserverpb.Nothing'],
     ['/nothing', 'malformed method name: "/nothing"'],
-  ])('%s is UNIMPLEMENTED in the words of Go', async (path, text) => {
+  ])('returns UNIMPLEMENTED for %s with the message of grpc-go', async (path, text) => {
     const on = await open(putMethods((_request, _call, reply) => reply.ok(PutResponse.create())));
     const error = await failureOf(callUnary(on.client(), path, emptyPut));
     expect(error).toMatchObject({ code: status.UNIMPLEMENTED, details: text });
   });
 
-  test('a method of a served service without a handler is one of them', async () => {
+  test('returns UNIMPLEMENTED for a method without a handler', async () => {
     const on = await open(putMethods((_request, _call, reply) => reply.ok(PutResponse.create())));
     const error = await failureOf(
       callUnary(on.client(), services.kv.methods.range.path, RangeRequest.encode(RangeRequest.create())),
@@ -605,15 +605,15 @@ describe('paths nobody serves', () => {
     expect(RangeResponse.name).toBe('etcdserverpb.RangeResponse');
   });
 
-  test('a call whose content is not gRPC gets 415', async () => {
+  test('responds with 415 to a non-gRPC content type', async () => {
     const on = await open(putMethods((_request, _call, reply) => reply.ok(PutResponse.create())));
     const answer = await rawCall(on.port, putPath, Buffer.alloc(0), { 'content-type': 'text/plain' });
     expect(answer.headers[':status']).toBe(415);
   });
 });
 
-describe('ending', () => {
-  test('draining lets running calls end and takes no new connections', async () => {
+describe('shutdown', () => {
+  test('draining completes in-flight calls and refuses new connections', async () => {
     const started = new Deferred<Reply<PutResponse>>();
     const on = await open(putMethods((_request, _call, reply) => started.resolve(reply)));
     const running = callUnary(on.client(), putPath, emptyPut);
@@ -625,7 +625,7 @@ describe('ending', () => {
     expect(await drained).toBe(true);
   });
 
-  test('draining ends after its limit when a call does not', async () => {
+  test('draining times out if a call does not complete', async () => {
     const on = await open(watchMethods((_requests, _call, stream) => stream.sendHeaders()));
     const call = on.client().makeBidiStreamRequest(watchPath, same, same);
     const failed = new Promise<ServiceError>((resolve) => call.on('error', resolve));
@@ -655,7 +655,7 @@ interface RawAnswer {
   readonly body: Buffer;
 }
 
-/** A call without a gRPC library, for what such a library would not send. */
+/** Makes a raw HTTP/2 call, for requests that a gRPC library would not send. */
 function rawCall(
   port: number,
   path: string,

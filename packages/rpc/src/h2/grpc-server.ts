@@ -1,7 +1,6 @@
 /**
- * The gRPC server, on HTTP/2 without a library; the port in front of it: `port.ts`, its options:
- * `server-options.ts`. It does for a call only what the call needs, which is why it serves several
- * times as many as grpc-js would.
+ * The gRPC server, with its own HTTP/2 implementation. It does minimal work per call, which gives
+ * it several times the throughput of grpc-js.
  */
 import type { Socket } from 'node:net';
 import { Deferred, microtask } from '@quorate/base';
@@ -35,7 +34,7 @@ class H2Transport implements RpcTransport, ConnectionContext {
   private readonly connections = new Set<Connection>();
   private readonly drained = new Deferred<void>();
   private draining = false;
-  /** Connections with something to write at the end of this turn. */
+  /** Connections with output waiting for the next flush. */
   private unflushed: Connection[] = [];
   private readonly flushAll: () => void;
 

@@ -1,11 +1,10 @@
 /**
- * The two levels at which HTTP/2 knows errors (RFC 9113, 5.4). Thrown where a frame turns out to be
- * wrong, caught by the connection, which ends itself with GOAWAY or one stream with RST_STREAM.
- * They never reach a handler.
+ * HTTP/2 connection and stream errors (RFC 9113, 5.4). Frame handlers throw them, and the
+ * connection responds with GOAWAY or RST_STREAM. They never reach a call handler.
  */
 import { ErrorCode } from './frames.ts';
 
-/** The connection cannot go on: GOAWAY with `code`, and `message` as its debug data. */
+/** Closes the connection with a GOAWAY that carries `code`, and `message` as debug data. */
 export class ConnectionError extends Error {
   readonly code: ErrorCode;
 
@@ -16,7 +15,7 @@ export class ConnectionError extends Error {
   }
 }
 
-/** One stream cannot go on: RST_STREAM with `code`. */
+/** Resets one stream with `code`. */
 export class StreamError extends Error {
   readonly code: ErrorCode;
   readonly streamId: number;
@@ -29,7 +28,7 @@ export class StreamError extends Error {
   }
 }
 
-/** The usual ConnectionError. */
+/** Creates a ConnectionError with code PROTOCOL_ERROR. */
 export function protocolError(message: string): ConnectionError {
   return new ConnectionError(ErrorCode.protocolError, message);
 }

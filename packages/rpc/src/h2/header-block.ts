@@ -1,4 +1,4 @@
-/** A header block that comes in several frames: HEADERS and its CONTINUATIONs. */
+/** Reassembles a header block from a HEADERS frame and its CONTINUATION frames. */
 
 import type { H2Limits } from './connection-limits.ts';
 import { ErrorCode } from './frames.ts';
@@ -6,7 +6,7 @@ import { ConnectionError } from './h2-errors.ts';
 
 export class HeaderBlock {
   readonly streamId: number;
-  /** HEADERS had END_STREAM. */
+  /** Whether the HEADERS frame had END_STREAM. */
   readonly endStream: boolean;
   private readonly limits: H2Limits;
   private readonly parts: Buffer[];
@@ -21,8 +21,8 @@ export class HeaderBlock {
   }
 
   /**
-   * Throws ConnectionError at a part too many: the block must not be left out, so there is no way
-   * to go on.
+   * Appends a fragment. Exceeding a limit throws ConnectionError, because skipping a block would
+   * desynchronize HPACK.
    */
   add(part: Buffer): void {
     this.parts.push(part);
@@ -32,7 +32,7 @@ export class HeaderBlock {
     }
   }
 
-  /** The whole block. */
+  /** Returns the complete block. */
   bytes(): Buffer {
     return Buffer.concat(this.parts);
   }

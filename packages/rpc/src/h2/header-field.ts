@@ -1,10 +1,9 @@
 /**
- * One decoded header field, and which names and values are valid. Its meaning for a gRPC server is
- * determined once, when it is created; fields of the static and the dynamic table are then used
- * again and again by the requests that refer to them.
+ * A decoded header field. It is validated and classified once, on creation, so requests that refer
+ * to the static or dynamic table reuse that work.
  */
 
-/** The handling of a field by the request reader. */
+/** How the request parser treats a field. */
 export const FieldKind = {
   regular: 0,
   method: 1,
@@ -15,24 +14,21 @@ export const FieldKind = {
   contentLength: 6,
   timeout: 7,
   encoding: 8,
-  /** A field no request may have; the request is malformed (RFC 9113, 8.1.1). */
+  /** An invalid field, which makes the request malformed (RFC 9113, 8.1.1). */
   malformed: 9,
 } as const;
 export type FieldKind = (typeof FieldKind)[keyof typeof FieldKind];
 
-/**
- * Bytes a field counts beyond its text, in the dynamic table and in header list sizes (RFC 7541,
- * 4.1).
- */
+/** Per-field overhead in dynamic table and header list sizes (RFC 7541, 4.1). */
 export const fieldOverheadBytes = 32;
 
 export class HeaderField {
-  /** One character per byte. */
+  /** Decoded as latin1. */
   readonly name: string;
-  /** One character per byte. */
+  /** Decoded as latin1. */
   readonly value: string;
   readonly kind: FieldKind;
-  /** Size as HPACK counts it. */
+  /** Size of the field as defined by HPACK. */
   readonly sizeBytes: number;
 
   constructor(name: string, value: string) {
@@ -44,8 +40,7 @@ export class HeaderField {
 }
 
 /**
- * Names with a meaning of their own. Those that belong to one connection are not for HTTP/2 (RFC
- * 9113, 8.2.2).
+ * Field names with special handling. Connection-specific fields are forbidden (RFC 9113, 8.2.2).
  */
 const kinds: ReadonlyMap<string, FieldKind> = new Map([
   [':method', FieldKind.method],
@@ -71,7 +66,7 @@ function kindOf(name: string, value: string): FieldKind {
   return isFieldName(name) ? FieldKind.regular : FieldKind.malformed;
 }
 
-/** Whether a regular field may be called `name` in HTTP/2: a token without upper-case letters. */
+/** Returns whether `name` is a valid regular field name: a token without uppercase letters. */
 export function isFieldName(name: string): boolean {
   if (name.length === 0) return false;
   for (let i = 0; i < name.length; i++) {
@@ -81,7 +76,7 @@ export function isFieldName(name: string): boolean {
 }
 
 /**
- * Whether `value` has no NUL, line feed or carriage return, and no blank at either end (RFC 9113,
+ * Returns whether `value` has no NUL, LF or CR, and no leading or trailing whitespace (RFC 9113,
  * 8.2.1).
  */
 export function isFieldValue(value: string): boolean {

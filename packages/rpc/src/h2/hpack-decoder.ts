@@ -1,7 +1,6 @@
 /**
- * Decodes header blocks (RFC 7541). Fields that refer to a table are handed on as they are, without
- * a new object. Whatever is wrong ends the connection with COMPRESSION_ERROR, since the tables of
- * both sides may differ from then on.
+ * The HPACK decoder (RFC 7541). Indexed fields are returned without allocation. Any error is a
+ * connection error of type COMPRESSION_ERROR, because the dynamic tables may have diverged.
  */
 import { ErrorCode } from './frames.ts';
 import { ConnectionError } from './h2-errors.ts';
@@ -10,17 +9,17 @@ import { decodeHuffman, huffmanDecodedBytesMax } from './hpack-huffman.ts';
 import { staticEntryMax, staticTable } from './hpack-static.ts';
 import { DynamicTable } from './hpack-table.ts';
 
-/** Size of the dynamic table clients may use; HTTP/2's default (SETTINGS_HEADER_TABLE_SIZE). */
+/** Maximum size of the dynamic table: the default SETTINGS_HEADER_TABLE_SIZE. */
 const headerTableBytes = 4_096;
 
-/** More bytes than this after the first one make no integer that could be valid. */
+/** Maximum number of continuation bytes in an integer. */
 const integerBytesMax = 4;
 
-/** The fields of one block. */
+/** A decoded header block. */
 export interface DecodedBlock {
-  /** In order; cut off once the limit was passed. */
+  /** The fields in order, truncated at the size limit. */
   readonly fields: HeaderField[];
-  /** The sum of the sizes of all fields exceeded the limit. */
+  /** Whether the header list exceeded the size limit. */
   readonly tooLarge: boolean;
 }
 
@@ -32,14 +31,14 @@ export class HpackDecoder {
   private end = 0;
 
   /**
-   * `listBytesMax`: SETTINGS_MAX_HEADER_LIST_SIZE; what lies beyond is decoded, for the tables'
-   * sake, and dropped.
+   * `listBytesMax` is SETTINGS_MAX_HEADER_LIST_SIZE. Fields beyond it are decoded to keep the table
+   * in sync, then discarded.
    */
   constructor(listBytesMax: number) {
     this.listBytesMax = listBytesMax;
   }
 
-  /** Decodes the block in `bytes` from `start` to `end`. Throws ConnectionError. */
+  /** Decodes the block in [start, end) of `bytes`. Throws ConnectionError. */
   decode(bytes: Buffer, start: number, end: number): DecodedBlock {
     this.bytes = bytes;
     this.at = start;
@@ -55,7 +54,7 @@ export class HpackDecoder {
     return { fields, tooLarge: listBytes > this.listBytesMax };
   }
 
-  /** Changes of the table's size come before all fields, at most two of them (RFC 7541, 4.2). */
+  /** Reads up to two table size updates, which must precede all fields (RFC 7541, 4.2). */
   private sizeUpdates(): void {
     let count = 0;
     while (this.at < this.end && (this.bytes[this.at]! & 0xe0) === 0x20) {
@@ -93,7 +92,7 @@ export class HpackDecoder {
     return new HeaderField(name, this.string());
   }
 
-  /** An integer whose first bits are under `mask` (RFC 7541, 5.1). */
+  /** Reads an integer whose prefix bits are selected by `mask` (RFC 7541, 5.1). */
   private integer(mask: number): number {
     let value = this.next() & mask;
     if (value < mask) return value;
@@ -125,7 +124,7 @@ export class HpackDecoder {
   }
 }
 
-/** Where strings are decoded to before they become strings; longer ones get memory of their own. */
+/** Scratch space for Huffman decoding. Longer strings get their own buffer. */
 const scratch: Buffer = Buffer.allocUnsafeSlow(8 * 1024);
 
 function scratchFor(encodedBytes: number): Buffer {

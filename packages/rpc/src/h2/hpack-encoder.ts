@@ -1,35 +1,31 @@
 /**
- * Encodes header fields without a dynamic table: indices of the static table and literals only, as
- * plain text. Such a block means the same on every connection at any time, so blocks can be made
- * once and sent for ever.
+ * A stateless HPACK encoder that uses only the static table and plain literals. Its blocks are
+ * valid on any connection at any time, so they can be cached.
  */
 import { isFieldName } from './header-field.ts';
 import { staticNameIndex, staticTable } from './hpack-static.ts';
 
-/** A field to be sent; both parts hold one character per byte. */
+/** A field to encode, as latin1 strings. */
 export type FieldText = readonly [name: string, value: string];
 
-/** The block of `fields`. */
+/** Encodes `fields` as a header block. */
 export function encodeFields(fields: readonly FieldText[]): Buffer {
   return Buffer.concat(fields.map(([name, value]) => encodeField(name, value)));
 }
 
-/**
- * Announces that this side uses a dynamic table of `sizeBytes`; goes before a block (RFC 7541,
- * 6.3).
- */
+/** Encodes a dynamic table size update, which precedes a header block (RFC 7541, 6.3). */
 export function encodeTableSize(sizeBytes: number): Buffer {
   return encodeInteger(0x20, 0x1f, sizeBytes);
 }
 
-/** The values that gRPC allows. */
+/** Returns whether `value` is printable ASCII, as gRPC requires of metadata. */
 function isPrintable(value: string): boolean {
   return /^[ -~]*$/.test(value);
 }
 
 /**
- * `fields` with `name` set to `value` in the place of an earlier one. Throws TypeError when it is
- * no header field.
+ * Returns `fields` with `name` set to `value`, replacing any earlier value. Throws TypeError if the
+ * name or value is invalid.
  */
 export function withField(
   fields: FieldText[] | undefined,
@@ -55,8 +51,7 @@ function encodeString(text: string): Buffer {
 }
 
 /**
- * `value` in the bits under `mask`, beside `pattern`, and in as many bytes as it needs (RFC 7541,
- * 5.1).
+ * Encodes an integer with the prefix bits in `mask` and the flag bits in `pattern` (RFC 7541, 5.1).
  */
 function encodeInteger(pattern: number, mask: number, value: number): Buffer {
   if (value < mask) return Buffer.from([pattern | value]);

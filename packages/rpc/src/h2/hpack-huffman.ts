@@ -1,11 +1,10 @@
 /**
- * The Huffman code of HPACK (RFC 7541, 5.2 and Appendix B). The code is canonical: codes of one
- * length are consecutive numbers in the order of their symbols, so the lengths alone define it.
- * Decoding goes by half bytes through a table of states, one state per inner node of the code tree;
- * the shortest code has five bits, so a half byte ends one symbol at most.
+ * The HPACK Huffman code (RFC 7541, 5.2 and Appendix B). It is canonical, so the code lengths alone
+ * define it. The decoder is a state machine over nibbles, with one state per internal node of the
+ * code tree. The shortest code has five bits, so a nibble completes at most one symbol.
  */
 
-/** Bits of the code of each byte, then of the end-of-string symbol. */
+/** Code length in bits for each byte value, followed by that of the EOS symbol. */
 const codeBits: readonly number[] = [
   13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28, 28,
   28, 28, 28, 6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6, 5, 5, 5, 6, 6, 6, 6, 6, 6, 6, 7, 8, 15, 6, 12, 10,
@@ -20,24 +19,24 @@ const codeBits: readonly number[] = [
 const endOfString = 256;
 const longestBits = 30;
 
-/** One code: the low `bits` bits of `code`. Index 256 is the end of string. */
+/** A Huffman code, stored in the low `bits` bits of `code`. */
 export interface HuffmanCode {
   readonly code: number;
   readonly bits: number;
 }
 
-/** Longest decoded form of `encodedBytes` bytes: five bits a symbol. */
+/** Returns the maximum decoded size, given that each symbol takes at least five bits. */
 export function huffmanDecodedBytesMax(encodedBytes: number): number {
   return Math.floor((encodedBytes * 8) / 5);
 }
 
 /**
- * Decodes `bytes` in [start, end) to `into`, which has room for {@link huffmanDecodedBytesMax}.
- * Returns the number of bytes written, or -1 when the bits are no text: an end-of-string symbol, or
- * padding that is longer than seven bits or not all ones.
+ * Decodes [start, end) of `bytes` into `into`, which must hold {@link huffmanDecodedBytesMax}
+ * bytes. Returns the decoded size, or -1 for an EOS symbol or for padding that exceeds seven bits
+ * or is not all ones.
  */
 export function decodeHuffman(bytes: Buffer, start: number, end: number, into: Buffer): number {
-  // Not when the program is loaded: a member serves sooner.
+  // Build the table lazily to speed up startup.
   states ??= buildStates();
   const { transitions, accepting } = states;
   let written = 0;
@@ -48,19 +47,19 @@ export function decodeHuffman(bytes: Buffer, start: number, end: number, into: B
     if ((step & emits) !== 0) into[written++] = step >>> symbolShift;
     step = transitions[((step & stateMask) << 4) | (byte & 15)]!;
     if ((step & emits) !== 0) into[written++] = step >>> symbolShift;
-    // A failed state leads to itself, so looking once per byte is enough.
+    // The failed state is absorbing, so one check per byte is enough.
     if ((step & failed) !== 0) return -1;
     state = step & stateMask;
   }
   return accepting[state] === 1 ? written : -1;
 }
 
-// A transition: next state in the low bits, then two flags, then the symbol.
+// Transition layout, from the low bits: next state, two flags, symbol.
 const stateMask = 0x1ff;
 const emits = 0x200;
 const failed = 0x400;
 const symbolShift = 11;
-/** One more than there are inner nodes. */
+/** The state that follows the 256 internal nodes. */
 const failedState = 256;
 
 interface States {
@@ -70,7 +69,7 @@ interface States {
 
 let states: States | undefined;
 
-/** The code of every byte and of the end of string, by symbol. */
+/** Returns the codes indexed by symbol. Symbol 256 is EOS. */
 export function makeHuffmanCodes(): readonly HuffmanCode[] {
   const codes: HuffmanCode[] = [];
   let next = 0;
@@ -83,7 +82,7 @@ export function makeHuffmanCodes(): readonly HuffmanCode[] {
   return codes;
 }
 
-/** An inner node of the code tree; what each bit leads to is another one or a symbol. */
+/** An internal node of the code tree. Each bit leads to a child node or a symbol. */
 interface Node {
   readonly index: number;
   readonly children: [Node | undefined, Node | undefined];
@@ -98,7 +97,7 @@ function buildStates(): States {
     for (let nibble = 0; nibble < 16; nibble++) table[node.index * 16 + nibble] = transition(node, root, nibble);
   }
   const accepts = new Uint8Array(failedState + 1);
-  // Padding is the beginning of the end-of-string symbol, which is all ones, of at most seven bits.
+  // Valid padding is a prefix of EOS (all ones) of at most seven bits.
   let node = root;
   for (let bits = 0; bits <= 7; bits++) {
     accepts[node.index] = 1;
@@ -107,7 +106,7 @@ function buildStates(): States {
   return { transitions: table, accepting: accepts };
 }
 
-/** All inner nodes, the root first. */
+/** Returns all internal nodes, starting with the root. */
 function codeTree(): Node[] {
   const nodes: Node[] = [];
   const newNode = (): Node => {

@@ -1,7 +1,4 @@
-/**
- * The static table of HPACK (RFC 7541, Appendix A). Entry 1 of the RFC is at index 1; index 0 is
- * never used.
- */
+/** The HPACK static table (RFC 7541, Appendix A). As in the RFC, indexes start at 1. */
 import { HeaderField } from './header-field.ts';
 
 const entries: readonly (readonly [name: string, value?: string])[] = [
@@ -68,16 +65,16 @@ const entries: readonly (readonly [name: string, value?: string])[] = [
   ['www-authenticate'],
 ];
 
-/** Fields by index; index 0 holds a field that is never looked up. */
+/** Static table entries by index. Index 0 is an unused placeholder. */
 export const staticTable: readonly HeaderField[] = [
   new HeaderField('', ''),
   ...entries.map(([name, value]) => new HeaderField(name, value ?? '')),
 ];
 
-/** Index of the last static entry; dynamic ones follow. */
+/** Index of the last static entry. Dynamic entries follow it. */
 export const staticEntryMax: number = entries.length;
 
-/** Index of the first entry with `name`; undefined when there is none. */
+/** Returns the index of the first entry with `name`, or undefined if there is none. */
 export function staticNameIndex(name: string): number | undefined {
   return nameIndices.get(name);
 }

@@ -1,18 +1,18 @@
 /**
- * The dynamic table of HPACK (RFC 7541, 2.3.2 and 4): a ring of fields, newest first, bounded by
- * the sum of their sizes. A field larger than the whole table empties it.
+ * The HPACK dynamic table (RFC 7541, 2.3.2 and 4): a ring buffer bounded by the total size of its
+ * fields. Adding a field larger than the table empties it.
  */
 import { fieldOverheadBytes, type HeaderField } from './header-field.ts';
 
 export class DynamicTable {
-  /** Sum of the sizes of the entries that are held at most. */
+  /** Maximum total size of the entries. */
   sizeBytesMax: number;
   sizeBytes = 0;
   /** Number of entries. */
   count = 0;
   private ring: (HeaderField | undefined)[];
   /**
-   * Where the newest entry is. Entries grow older upwards, modulo the ring's length, a power of
+   * Position of the newest entry. Older entries follow, modulo the ring length, which is a power of
    * two.
    */
   private newest = 0;
@@ -22,12 +22,12 @@ export class DynamicTable {
     this.ring = new Array<HeaderField | undefined>(64).fill(undefined);
   }
 
-  /** The entry that came `age` entries before the newest one; undefined beyond the oldest. */
+  /** Returns an entry by age, where 0 is the newest, or undefined if it is out of range. */
   get(age: number): HeaderField | undefined {
     return age < this.count ? this.ring[(this.newest + age) & (this.ring.length - 1)] : undefined;
   }
 
-  /** Evicts what has to go, then adds `field` as the newest entry, if it has room at all. */
+  /** Evicts entries as needed, then adds `field` if it fits. */
   add(field: HeaderField): void {
     this.evictTo(this.sizeBytesMax - field.sizeBytes);
     if (field.sizeBytes > this.sizeBytesMax) return;
@@ -38,7 +38,7 @@ export class DynamicTable {
     this.sizeBytes += field.sizeBytes;
   }
 
-  /** Changes the bound, evicting what no longer has room. */
+  /** Changes the maximum size and evicts entries that no longer fit. */
   resize(sizeBytesMax: number): void {
     this.sizeBytesMax = sizeBytesMax;
     this.evictTo(sizeBytesMax);
@@ -54,8 +54,8 @@ export class DynamicTable {
   }
 
   /**
-   * Entries are at least {@link fieldOverheadBytes} large, so this ends at sizeBytesMax / 32
-   * entries.
+   * Doubles the ring. Each entry takes at least {@link fieldOverheadBytes}, which bounds its
+   * length.
    */
   private grow(): void {
     const room = Math.min(this.ring.length * 2, 2 ** Math.ceil(Math.log2(this.sizeBytesMax / fieldOverheadBytes + 1)));

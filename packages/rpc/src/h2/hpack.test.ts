@@ -60,7 +60,7 @@ const responses: [FieldText[], number][] = [
   ],
 ];
 
-describe('the examples of RFC 7541, appendix C', () => {
+describe('examples from RFC 7541, Appendix C', () => {
   test.each<[string, string, FieldText]>([
     ['2.1', '400a 6375 7374 6f6d 2d6b 6579 0d63 7573 746f 6d2d 6865 6164 6572', ['custom-key', 'custom-header']],
     ['2.2', '040c 2f73 616d 706c 652f 7061 7468', [':path', '/sample/path']],
@@ -72,7 +72,7 @@ describe('the examples of RFC 7541, appendix C', () => {
 
   test.each([
     [
-      'C.3: requests without Huffman code',
+      'C.3: requests without Huffman coding',
       requests,
       '',
       [
@@ -82,7 +82,7 @@ describe('the examples of RFC 7541, appendix C', () => {
       ],
     ],
     [
-      'C.4: requests with Huffman code',
+      'C.4: requests with Huffman coding',
       requests,
       '',
       [
@@ -92,7 +92,7 @@ describe('the examples of RFC 7541, appendix C', () => {
       ],
     ],
     [
-      'C.5: responses without Huffman code, evicting',
+      'C.5: responses without Huffman coding, with eviction',
       responses,
       '3fe101',
       [
@@ -105,7 +105,7 @@ describe('the examples of RFC 7541, appendix C', () => {
       ],
     ],
     [
-      'C.6: responses with Huffman code, evicting',
+      'C.6: responses with Huffman coding, with eviction',
       responses,
       '3fe101',
       [
@@ -126,23 +126,23 @@ describe('the examples of RFC 7541, appendix C', () => {
   });
 });
 
-describe('blocks that are wrong end the connection', () => {
+describe('invalid header blocks are connection errors', () => {
   test.each([
     ['an index of zero', '80'],
     ['an index beyond both tables', 'be'],
     ['a name index beyond both tables', '7e 01 61'],
-    ['an integer that never ends', 'ff 80 80 80 80 80 80 01'],
-    ['an integer cut off', 'ff 80'],
+    ['an unterminated integer', 'ff 80 80 80 80 80 80 01'],
+    ['a truncated integer', 'ff 80'],
     ['a string longer than the block', '40 0a 61'],
     ['a name without a value', '40 01 61'],
-    ['a literal that is only a prefix', '40'],
-    ['a table size above the limit', '3f e2 1f'],
-    ['a table size after a field', '82 20'],
-    ['three table sizes', '20 20 20 82'],
-    ['a name index of zero bytes behind it', '7f'],
-    ['a table size that never ends', '3f ff ff ff ff ff 0f'],
-    ['a string length that never ends', '00 7f ff ff ff ff 0f'],
-    ['an end-of-string symbol in Huffman code', '00 84 ff ff ff ff 01 61'],
+    ['a literal truncated after its prefix', '40'],
+    ['a table size update above the limit', '3f e2 1f'],
+    ['a table size update after a field', '82 20'],
+    ['three table size updates', '20 20 20 82'],
+    ['a truncated name index', '7f'],
+    ['an unterminated table size', '3f ff ff ff ff ff 0f'],
+    ['an unterminated string length', '00 7f ff ff ff ff 0f'],
+    ['an EOS symbol in a Huffman string', '00 84 ff ff ff ff 01 61'],
     ['padding of eight bits', '00 82 1f ff 01 61'],
     ['padding that is not all ones', '00 81 1a 01 61'],
   ])('%s', (_what, block) => {
@@ -152,7 +152,7 @@ describe('blocks that are wrong end the connection', () => {
     );
   });
 
-  test('random bytes decode or are refused, nothing else', () => {
+  test('decodes or cleanly rejects random bytes', () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 64 }), { maxLength: 8 }), (blocks) => {
         const decoder = newDecoder();
@@ -168,7 +168,7 @@ describe('blocks that are wrong end the connection', () => {
   });
 });
 
-describe('the dynamic table', () => {
+describe('dynamic table', () => {
   test('an entry larger than the table empties it', () => {
     const decoder = newDecoder();
     decode(decoder, hex('40 01 61 01 62'));
@@ -176,25 +176,25 @@ describe('the dynamic table', () => {
     expect([decoder.table.count, decoder.table.sizeBytes]).toEqual([0, 0]);
   });
 
-  test('a name may be taken from the entry that its own field evicts', () => {
+  test('a field can take its name from the entry that it evicts', () => {
     const decoder = newDecoder();
-    // Room for one entry of 34 bytes.
+    // The table fits one 34-byte entry.
     decode(decoder, hex('3f 03 40 01 61 01 62'));
     expect(decode(decoder, hex('7e 01 63'))).toEqual([['a', 'c']]);
     expect(decode(decoder, hex('be'))).toEqual([['a', 'c']]);
   });
 
-  test('a smaller size evicts the oldest, a larger one later brings nothing back', () => {
+  test('shrinking evicts the oldest entries, and growing does not restore them', () => {
     const decoder = newDecoder();
     decode(decoder, hex('40 01 61 01 62 40 01 63 01 64'));
-    // 34 bytes, then the largest size that is allowed.
+    // Resize to 34 bytes, then to the maximum.
     expect(decode(decoder, hex('3f 03 be'))).toEqual([['c', 'd']]);
     expect(decode(decoder, hex('3f e1 1f be'))).toEqual([['c', 'd']]);
     expect(decoder.table.count).toBe(1);
     expect(() => decode(decoder, hex('bf'))).toThrow('index beyond the table');
   });
 
-  test('equal entries are separate entries', () => {
+  test('stores duplicate entries separately', () => {
     const decoder = newDecoder();
     decode(decoder, hex('40 01 61 01 62 40 01 61 01 62'));
     expect(decode(decoder, hex('be bf'))).toEqual([
@@ -203,7 +203,7 @@ describe('the dynamic table', () => {
     ]);
   });
 
-  test('literals that are not to be indexed, ever or this time, leave it alone', () => {
+  test('does not store literals without indexing or never-indexed literals', () => {
     const decoder = newDecoder();
     expect(decode(decoder, hex('00 01 61 01 62 10 01 63 01 64'))).toEqual([
       ['a', 'b'],
@@ -212,7 +212,7 @@ describe('the dynamic table', () => {
     expect(decoder.table.count).toBe(0);
   });
 
-  test('more small entries than its ring had room for at first are found by their age', () => {
+  test('keeps entries in order when the ring buffer grows', () => {
     const decoder = newDecoder();
     for (let i = 0; i < 200; i++) decode(decoder, Buffer.from([0x40, 1, 0x61, 1, i]));
     const held = decoder.table.count;
@@ -223,7 +223,7 @@ describe('the dynamic table', () => {
   });
 });
 
-test('a list beyond the limit is cut, and the table still follows', () => {
+test('truncates an oversized header list but still updates the table', () => {
   const decoder = newDecoder(100);
   const block = hex('40 01 61 01 62 be be be 40 01 63 01 64');
   expect(decoder.decode(block, 0, block.length)).toMatchObject({ tooLarge: true });
@@ -235,9 +235,9 @@ test('a list beyond the limit is cut, and the table still follows', () => {
 
 const huffmanCodes = makeHuffmanCodes();
 
-describe('the Huffman code', () => {
-  test('is complete: every infinite string of bits means something', () => {
-    // Kraft's sum, in units of the longest code.
+describe('Huffman code', () => {
+  test('is a complete prefix code', () => {
+    // The Kraft sum, in units of the longest code.
     expect(huffmanCodes.length).toBe(257);
     expect(huffmanCodes.reduce((sum, { bits }) => sum + 2 ** (30 - bits), 0)).toBe(2 ** 30);
   });
@@ -257,7 +257,7 @@ describe('the Huffman code', () => {
     expect(huffmanCodes[symbol]).toEqual({ code, bits });
   });
 
-  test('decoding undoes encoding', () => {
+  test('decodes what was encoded', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
         const encoded = encodeHuffman(bytes);
@@ -269,7 +269,7 @@ describe('the Huffman code', () => {
   });
 });
 
-/** Bit by bit, as the RFC says it. */
+/** A bit-by-bit reference implementation of the RFC. */
 function encodeHuffman(bytes: Uint8Array): Buffer {
   let bits = '';
   for (const byte of bytes) {
@@ -280,7 +280,7 @@ function encodeHuffman(bytes: Uint8Array): Buffer {
   return Buffer.from(bits.match(/.{8}/g)?.map((byte) => Number.parseInt(byte, 2)) ?? []);
 }
 
-test('what the encoder writes, the decoder reads, leaving no trace in the table', () => {
+test('encoded fields round-trip without changing the dynamic table', () => {
   const text = fc.string({ unit: fc.integer({ min: 0x20, max: 0x7e }).map((code) => String.fromCharCode(code)) });
   const known = fc.constantFrom(...staticTable.slice(1)).map(({ name, value }): FieldText => [name, value]);
   const free = fc.tuple(text, text).map(([name, value]): FieldText => [name, value]);
@@ -295,7 +295,7 @@ test('what the encoder writes, the decoder reads, leaving no trace in the table'
 });
 
 describe('nghttp2 as an oracle', () => {
-  test('whatever headers it sends on one connection are read as they were given', async () => {
+  test('decodes arbitrary headers sent by nghttp2 on one connection', async () => {
     const captured = await captureBlocks();
     const value = fc.string({
       unit: fc
@@ -321,10 +321,7 @@ describe('nghttp2 as an oracle', () => {
   });
 });
 
-/**
- * A node:http2 client whose header blocks are caught on their way and decoded by us, all by one
- * decoder.
- */
+/** A node:http2 client whose header blocks are captured and fed to a single decoder. */
 async function captureBlocks(): Promise<{
   send(headers: Record<string, string>): Promise<FieldText[]>;
   close(): void;

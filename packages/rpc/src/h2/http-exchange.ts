@@ -1,7 +1,6 @@
 /**
- * Plain HTTP on an HTTP/2 connection, such as /health for a monitor. To the frames it is a stream
- * like a call, to its listener a pair of Node's streams, as with HTTP/1.1. Nothing here is made for
- * speed.
+ * Serves plain HTTP requests, such as /health, on an HTTP/2 connection. It adapts an HTTP/2 stream
+ * to the pair of Node.js streams that HTTP/1.1 listeners expect. It is not optimized for speed.
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Socket } from 'node:net';
@@ -16,11 +15,11 @@ import type { RequestHead } from './request-head.ts';
 import type { Sender } from './sender.ts';
 import { Stream } from './stream.ts';
 
-/** With more unsent bytes than this the response takes no more for the moment. */
+/** Backpressure starts when more than this many bytes are unsent. */
 const queueBytesMax = 256 * 1024;
 const noTrailers = Buffer.alloc(0);
 
-/** The connection as an exchange sees it. */
+/** The connection interface that an exchange uses. */
 export interface HttpHost {
   readonly options: { readonly clock: Clock };
   readonly limits: { readonly streamWindowBytes: number };
@@ -28,9 +27,9 @@ export interface HttpHost {
   readonly socket: Socket;
   flushLater(): void;
   sendWindowUpdate(id: number, bytes: number): void;
-  /** The exchange sent its last frame. */
+  /** Called when the exchange has sent its last frame. */
   callEnded(exchange: HttpExchange): void;
-  /** Ends a stream whose answer cannot be completed. */
+  /** Resets a stream whose response cannot be completed. */
   resetStream(id: number): void;
 }
 
@@ -38,10 +37,10 @@ export class HttpExchange extends Stream {
   private readonly host: HttpHost;
   private readonly request: RequestStream;
   private readonly response: ResponseStream;
-  /** The content-length; -1 without one. */
+  /** The content-length, or -1 if absent. */
   private readonly contentBytes: number;
   private bodyBytes = 0;
-  /** Bytes that counted against the client's window, and how many of them it got back. */
+  /** Flow-controlled bytes received, and how many of them were credited back. */
   private receivedBytes = 0;
   private creditedBytes = 0;
 
@@ -53,13 +52,13 @@ export class HttpExchange extends Stream {
     this.response = new ResponseStream(this, this.request.method === 'HEAD');
   }
 
-  /** The request's headers have arrived. */
+  /** Passes the request to `listener` once its headers have arrived. */
   begin(listener: HttpListener): void {
     listener(this.request, this.response);
   }
 
   /**
-   * DATA: content in `bytes` from `start` to `end`, and `flowBytes` with its padding. Throws
+   * Handles DATA with content in [start, end) of `bytes`. `flowBytes` includes padding. Throws
    * StreamError.
    */
   onData(bytes: Buffer, start: number, end: number, flowBytes: number): void {
@@ -73,14 +72,14 @@ export class HttpExchange extends Stream {
     this.credit();
   }
 
-  /** END_STREAM. Throws StreamError when the content is shorter than promised. */
+  /** Handles END_STREAM. Throws StreamError if the content is shorter than its content-length. */
   onRemoteEnd(): void {
     this.remoteClosed = true;
     if (this.contentBytes !== -1 && this.bodyBytes !== this.contentBytes) throw this.wrongContentLength();
     this.request.push(null);
   }
 
-  /** The client went away or reset the stream. */
+  /** Aborts the exchange because the client disconnected or reset the stream. */
   abort(): void {
     this.localClosed = true;
     this.remoteClosed = true;
@@ -98,7 +97,7 @@ export class HttpExchange extends Stream {
     this.host.callEnded(this);
   }
 
-  // ---- what the response asks for
+  // ---- used by the response
 
   sendHeaders(status: number, fields: readonly FieldText[] | undefined): void {
     const date = new Date(this.host.options.clock.wallMs()).toUTCString();
@@ -107,7 +106,7 @@ export class HttpExchange extends Stream {
     this.host.flushLater();
   }
 
-  /** False: wait for {@link ResponseStream.goOn}. */
+  /** Sends body data. If it returns false, wait for {@link ResponseStream.goOn}. */
   sendBody(bytes: Buffer): boolean {
     this.host.sender.data(this, [bytes], bytes.length);
     this.host.flushLater();
@@ -119,12 +118,12 @@ export class HttpExchange extends Stream {
     this.host.flushLater();
   }
 
-  /** The response was destroyed before its end. */
+  /** Resets the stream because the response was destroyed before it finished. */
   giveUp(): void {
     if (!this.localClosed) this.host.resetStream(this.id);
   }
 
-  /** Gives the window back what the listener has read, in large pieces. */
+  /** Sends WINDOW_UPDATE once the listener has consumed half a window. */
   private credit(): void {
     if (this.remoteClosed) return;
     const bytes = this.receivedBytes - this.request.readableLength - this.creditedBytes;
@@ -162,11 +161,11 @@ class RequestStream extends Readable implements HttpRequest {
 class ResponseStream extends Writable implements HttpResponse {
   statusCode = 200;
   readonly #exchange: HttpExchange;
-  /** An answer to HEAD has no body. */
+  /** Whether the request is HEAD, whose response has no body. */
   readonly #isHead: boolean;
   #fields: FieldText[] | undefined;
   #headersSent = false;
-  /** Takes the next write. */
+  /** Callback of the write that is blocked by backpressure. */
   #next: (() => void) | undefined;
 
   constructor(exchange: HttpExchange, isHead: boolean) {
@@ -175,7 +174,7 @@ class ResponseStream extends Writable implements HttpResponse {
     this.#isHead = isHead;
   }
 
-  /** Throws TypeError when it is no header field. */
+  /** Sets a response header. Throws TypeError if the name or value is invalid. */
   setHeader(name: string, value: string | number): this {
     this.#fields = withField(this.#fields, name.toLowerCase(), String(value), isHttpValue);
     return this;
@@ -211,12 +210,16 @@ class ResponseStream extends Writable implements HttpResponse {
   }
 }
 
-/** Whatever a request may have, so that an answer can repeat it: not only the ASCII of gRPC. */
+/**
+ * Accepts any value that is valid in a request, not just ASCII, so that responses can echo headers.
+ */
 function isHttpValue(value: string): boolean {
   return isFieldValue(value) && !/[\u0100-\uffff]/.test(value);
 }
 
-/** As HTTP/1.1 has them: the authority is the host, and fields that come more than once are one. */
+/**
+ * Converts fields to HTTP/1.1 headers: `:authority` becomes `host`, and repeated fields are joined.
+ */
 function headersOf(fields: readonly HeaderField[]): IncomingHttpHeaders {
   const headers: Record<string, string> = Object.create(null);
   for (const { name, value } of fields) {

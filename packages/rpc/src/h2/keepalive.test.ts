@@ -44,7 +44,7 @@ function ping(on: ClientHttp2Session): Promise<void> {
   });
 }
 
-/** The words of the GOAWAY that ends the connection. */
+/** Returns the debug data of the final GOAWAY. */
 function lastWords(on: ClientHttp2Session): Promise<string> {
   return new Promise((resolve) =>
     on.once('goaway', (_code, _last, data) => resolve(Buffer.from(data ?? []).toString())),
@@ -65,16 +65,16 @@ async function openStream(on: ClientHttp2Session): Promise<{ send(): Promise<voi
   };
 }
 
-test('the third ping too soon ends the connection with too_many_pings', async () => {
+test('closes the connection with too_many_pings on the third early ping', async () => {
   const on = await connected();
   const words = lastWords(on);
   await openStream(on);
-  // The first is measured against the headers of the stream, which forgive; three strikes follow.
+  // The stream's headers excuse the first ping. Three strikes follow.
   for (let i = 0; i < 4; i++) await ping(on);
   expect(await words).toBe('too_many_pings');
 });
 
-test('pings as far apart as asked for are answered for ever while a call is open', async () => {
+test('accepts pings at the minimum interval indefinitely while a call is open', async () => {
   const on = await connected();
   await openStream(on);
   for (let i = 0; i < 10; i++) {
@@ -84,7 +84,7 @@ test('pings as far apart as asked for are answered for ever while a call is open
   expect(on.closed).toBe(false);
 });
 
-test('an answer sent between pings forgives them', async () => {
+test('resets the strikes when a response is sent between pings', async () => {
   const on = await connected();
   const stream = await openStream(on);
   for (let i = 0; i < 10; i++) {
@@ -94,7 +94,7 @@ test('an answer sent between pings forgives them', async () => {
   expect(on.closed).toBe(false);
 });
 
-test('a client that pings on every piece of a large answer, to measure the bandwidth, gets it whole', async () => {
+test('completes a large response for a client that sends BDP pings on every chunk', async () => {
   const on = await connected();
   const stream = on.request({
     ':method': 'POST',
@@ -114,7 +114,7 @@ test('a client that pings on every piece of a large answer, to measure the bandw
   expect(pings).toBeGreaterThan(20);
 });
 
-test('without calls, pings every 5 seconds are too many', async () => {
+test('treats pings every 5 seconds as too many when there are no calls', async () => {
   const on = await connected();
   const words = lastWords(on);
   for (let i = 0; i < 4; i++) {

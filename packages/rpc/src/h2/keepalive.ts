@@ -1,32 +1,30 @@
 /**
- * Pings connections on which nothing is read, closes those that do not answer, and clients that
- * ping too often (`too_many_pings`).
+ * gRPC keepalive and ping enforcement. Each side sends a PING after an interval without reads, and
+ * closes the connection if nothing is read within the timeout.
  *
- * Each side pings a connection on which nothing was read for the interval, and closes it when
- * nothing is read within the time-out after that. Pings of the client are judged as etcd's Go
- * server does: one that comes less than `minTimeMs` after the one before is a strike, on a
- * connection without calls less than two hours; frames sent for calls in between forgive all
- * strikes, since clients ping to measure the bandwidth of answers. The third strike ends the
- * connection with "too_many_pings", words that clients know (gRFC A8).
+ * Client pings are limited as in grpc-go. A ping within `minTimeMs` of the previous one, or within
+ * two hours if there are no calls, is a strike. Sending frames for a call resets the strikes,
+ * because clients use pings to estimate bandwidth. The third strike closes the connection with
+ * "too_many_pings" (gRFC A8).
  */
 import type { Timer } from '@quorate/base';
 import type { ServeOptions } from '../server-options.ts';
 import { ErrorCode } from './frames.ts';
 import { ConnectionError } from './h2-errors.ts';
 
-/** Pings on a connection without calls must be further apart than this. */
+/** Minimum interval between pings on a connection without calls. */
 const idlePingMinTimeMs = 2 * 60 * 60 * 1000;
-/** Strikes that are borne. */
+/** Maximum number of strikes tolerated. */
 const strikesMax = 2;
 
-/** The clock, and how silent and impatient others are treated. */
+/** The clock and the keepalive options. */
 export type KeepaliveSettings = Pick<ServeOptions, 'clock' | 'keepalive'>;
 
 export interface KeepaliveHost {
   sendPing(): void;
-  /** The client does not answer. */
+  /** Called when a keepalive ping times out. */
   keepaliveFailed(): void;
-  /** The other side need not be checked until {@link Keepalive.wake}. */
+  /** Returns true to suspend keepalive until {@link Keepalive.wake}. */
   isAsleep?(): boolean;
 }
 
@@ -46,20 +44,20 @@ export class Keepalive {
     if (options.keepalive.intervalMs > 0) this.sleepUntil(this.lastReadMs + options.keepalive.intervalMs);
   }
 
-  /** Resumes the checks. Sends a ping at once when the connection was silent for long. */
+  /** Resumes keepalive. Sends a ping immediately if the interval has already elapsed. */
   wake(): void {
     const { intervalMs } = this.options.keepalive;
     if (this.timer === undefined && intervalMs > 0) this.sleepUntil(this.lastReadMs + intervalMs);
   }
 
-  /** Something was read. */
+  /** Records that data was received. */
   onRead(nowMs: number): void {
     this.lastReadMs = nowMs;
   }
 
   /**
-   * The client pings. `calls` are in progress, `callFramesSent` have been sent for calls on this
-   * connection so far. Throws ConnectionError when it is a ping too many.
+   * Records a client ping. `calls` is the number of active calls, and `callFramesSent` the total
+   * frames sent for calls. Throws ConnectionError after too many pings.
    */
   onPing(calls: number, callFramesSent: number): void {
     const now = this.options.clock.nowMs();

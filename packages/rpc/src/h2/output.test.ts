@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { ChunkPool, Output } from './output.ts';
 
-test('everything leaves in the order it was given, and memory in use is not used again', () => {
+test('writes data in order and never reuses memory that is still in use', () => {
   const part = fc.oneof(fc.integer({ min: 0, max: 200 }), fc.integer({ min: 3_000, max: 40_000 }));
   const step = fc.oneof(
     { weight: 6, arbitrary: fc.record({ op: fc.constantFrom('append' as const, 'reserve' as const), size: part }) },
@@ -45,10 +45,7 @@ test('everything leaves in the order it was given, and memory in use is not used
   );
 });
 
-/**
- * Takes bytes at once, as a socket whose kernel has room, or keeps referring to them, as one that
- * has to wait.
- */
+/** A fake socket that either consumes writes immediately or retains their buffers. */
 class FakeSocket {
   writableLength = 0;
   readonly #slow: boolean;
@@ -72,7 +69,7 @@ class FakeSocket {
   }
 }
 
-test('nothing is written when there is nothing', () => {
+test('does not write when the output is empty', () => {
   const socket = new PassThrough();
   let writes = 0;
   socket.on('data', () => writes++);
@@ -84,7 +81,7 @@ test('nothing is written when there is nothing', () => {
   expect(writes).toBe(0);
 });
 
-test('with TLS, memory is used again once the socket has taken it', () => {
+test('with TLS, reuses a chunk once its write completes', () => {
   const taken: (() => void)[] = [];
   const write = (_bytes: Buffer, onTaken?: () => void): void => {
     if (onTaken !== undefined) taken.push(onTaken);

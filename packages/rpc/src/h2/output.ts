@@ -1,18 +1,17 @@
 /**
- * Gathers the output of a connection until the end of a turn and writes it at once. Small things
- * are copied into a chunk of memory; large ones are only referred to. A chunk whose bytes the
- * kernel took during the write, or TLS soon after it, is used again; one that is still being
- * written is left to the garbage collector.
+ * Batches a connection's output into one write. Small buffers are copied into a pooled chunk, and
+ * large ones are referenced. A chunk returns to the pool if the write completed synchronously or,
+ * with TLS, when it completes. Otherwise, it is left to the garbage collector.
  */
 import type { Socket } from 'node:net';
 import { isEncrypted } from '../tls/is-encrypted.ts';
 
 const chunkBytes = 32 * 1024;
 const pooledMax = 32;
-/** Buffers from this size on are not copied. */
+/** Buffers of at least this size are referenced instead of copied. */
 const referenceBytesMin = 4 * 1024;
 
-/** Unused chunks, shared by the connections of a transport. */
+/** A pool of free chunks, shared by the connections of a transport. */
 export class ChunkPool {
   private readonly chunks: Buffer[] = [];
 
@@ -26,12 +25,12 @@ export class ChunkPool {
 }
 
 export class Output {
-  /** Where {@link reserve} found room. */
+  /** The chunk that the last {@link reserve} call allocated from. */
   chunk: Buffer = noChunk;
-  /** Bytes gathered since the last flush. */
+  /** Bytes buffered since the last flush. */
   sizeBytes = 0;
   private readonly pool: ChunkPool;
-  /** Everything before what lies in `chunk` from `start` on. */
+  /** Output that precedes offset `start` of the current chunk. */
   private readonly pieces: Buffer[] = [];
   private start = 0;
   private at = 0;
@@ -41,8 +40,8 @@ export class Output {
   }
 
   /**
-   * Room for `count` bytes, much less than a chunk, in {@link chunk} from the returned offset on;
-   * to be filled at once.
+   * Reserves `count` bytes in {@link chunk} and returns their offset. `count` must be well below
+   * the chunk size, and the caller must fill the space immediately.
    */
   reserve(count: number): number {
     if (this.at + count > this.chunk.length) this.nextChunk();
@@ -52,10 +51,10 @@ export class Output {
     return at;
   }
 
-  /** Appends `bytes`, which must not be changed afterwards. */
+  /** Appends `bytes`, which must not be modified afterward. */
   append(bytes: Buffer): void {
     if (bytes.length < referenceBytesMin) {
-      // reserve may exchange the chunk, so it comes first.
+      // Call reserve first, because it may replace the chunk.
       const at = this.reserve(bytes.length);
       this.chunk.set(bytes, at);
       return;
@@ -65,12 +64,12 @@ export class Output {
     this.sizeBytes += bytes.length;
   }
 
-  /** Writes everything to `socket`. */
+  /** Writes all buffered output to `socket`. */
   flush(socket: Socket): void {
     if (this.sizeBytes === 0) return;
     this.sizeBytes = 0;
     const { chunk, pieces } = this;
-    // With TLS no write is done when it returns, so the socket is asked to say when.
+    // TLS writes never complete synchronously, so recycle the chunk in the write callback.
     const onTaken = isEncrypted(socket) && chunk !== noChunk ? () => this.pool.give(chunk) : undefined;
     if (pieces.length === 0) {
       socket.write(chunk.subarray(0, this.at), onTaken);
@@ -81,14 +80,14 @@ export class Output {
       socket.uncork();
       pieces.length = 0;
     }
-    // Nothing left to write means that the kernel has it all, so the memory is free again.
+    // If nothing is pending, the kernel has copied the data and the chunk can be reused.
     if (onTaken === undefined && socket.writableLength === 0 && chunk !== noChunk) this.pool.give(chunk);
     this.chunk = noChunk;
     this.start = 0;
     this.at = 0;
   }
 
-  /** Forgets everything. */
+  /** Discards all buffered output. */
   clear(): void {
     this.pieces.length = 0;
     this.chunk = noChunk;

@@ -3,7 +3,8 @@ import { ErrorCode } from './frames.ts';
 import { ConnectionError, protocolError } from './h2-errors.ts';
 
 /**
- * Length of the padding from the first byte, which must fit into the frame. Throws ConnectionError.
+ * Returns the pad length of a DATA or HEADERS frame (RFC 9113, 6.1). Throws ConnectionError if the
+ * padding does not fit.
  */
 export function paddingOf(bytes: Buffer, start: number, end: number): number {
   if (start === end) throw new ConnectionError(ErrorCode.frameSizeError, 'no room for the padding length');

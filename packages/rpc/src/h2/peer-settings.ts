@@ -1,4 +1,4 @@
-/** SETTINGS of the other side: checks them and puts them in force (RFC 9113, 6.5). */
+/** Validates and applies the peer's SETTINGS (RFC 9113, 6.5). */
 import {
   ErrorCode,
   frameBytesDefault,
@@ -13,11 +13,11 @@ import { encodeTableSize } from './hpack-encoder.ts';
 import type { Sender } from './sender.ts';
 import type { Stream } from './stream.ts';
 
-/** Bytes of one entry: an id and a value. */
+/** Size of one setting: a 16-bit id and a 32-bit value. */
 export const settingBytes = 6;
 
 export class PeerSettings {
-  /** Streams the other side lets us open. */
+  /** The peer's SETTINGS_MAX_CONCURRENT_STREAMS. */
   concurrentStreamsMax: number = Number.POSITIVE_INFINITY;
   private readonly sender: Sender;
   private readonly other: 'client' | 'server';
@@ -25,14 +25,14 @@ export class PeerSettings {
   private headerTableBytes = 4_096;
   private windowsGrew = false;
 
-  /** `other`: whose settings these are. */
+  /** `other` is the role of the peer. */
   constructor(sender: Sender, openStreams: () => Stream[], other: 'client' | 'server') {
     this.sender = sender;
     this.other = other;
     this.openStreams = openStreams;
   }
 
-  /** The entries in `bytes` from `start` to `end`, in order. Throws ConnectionError. */
+  /** Applies the settings in [start, end) of `bytes`, in order. Throws ConnectionError. */
   apply(bytes: Buffer, start: number, end: number): void {
     for (let at = start; at < end; at += settingBytes) {
       this.applyOne(bytes.readUInt16BE(at), readUint32(bytes, at + 2));
@@ -40,8 +40,8 @@ export class PeerSettings {
   }
 
   /**
-   * Goes on with streams whose windows grew. To be called after the acknowledgement is written:
-   * before it the client need not expect what the new settings allow.
+   * Resumes streams whose windows grew. Call it after writing the acknowledgment, because the peer
+   * need not expect the new settings to apply before that.
    */
   resumeStreams(): void {
     if (!this.windowsGrew) return;
@@ -52,8 +52,7 @@ export class PeerSettings {
   private applyOne(id: number, value: number): void {
     switch (id) {
       case Setting.headerTableSize:
-        // A smaller table must be acknowledged in the next block; ours is empty for good (RFC 7541,
-        // 4.2).
+        // The next block must confirm a smaller table (RFC 7541, 4.2). The encoder never uses it.
         if (value < this.headerTableBytes) this.sender.tableSizeUpdate = encodeTableSize(0);
         this.headerTableBytes = value;
         break;
@@ -77,12 +76,15 @@ export class PeerSettings {
         this.sender.frameBytesMax = Math.min(value, frameBytesSentMax);
         break;
       default:
-        // Hints and the unknown.
+        // Ignore advisory and unknown settings.
         break;
     }
   }
 
-  /** Open streams' windows change by the difference and may become negative (RFC 9113, 6.9.2). */
+  /**
+   * Adjusts the windows of open streams by the difference, which can make them negative (RFC 9113,
+   * 6.9.2).
+   */
   private changeStreamWindows(value: number): void {
     const change = value - this.sender.streamWindow;
     this.sender.streamWindow = value;

@@ -10,9 +10,7 @@ afterEach(() => {
   for (const one of open.splice(0)) one.close();
 });
 
-/**
- * Two ends of a connection over loopback: one that a server accepted, paused, and one that dialled.
- */
+/** Returns both ends of a loopback connection. The accepted end is paused. */
 async function pair(): Promise<{ accepted: Socket; dialled: Socket }> {
   const server = createServer({ pauseOnConnect: true }).listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -31,7 +29,7 @@ async function pair(): Promise<{ accepted: Socket; dialled: Socket }> {
   return { accepted, dialled };
 }
 
-/** Reads all of it until the end. */
+/** Reads the socket until it ends. */
 async function readAll(socket: Socket, chunks: Buffer[]): Promise<void> {
   readSocket(socket, (chunk) => chunks.push(chunk));
   socket.resume();
@@ -39,7 +37,7 @@ async function readAll(socket: Socket, chunks: Buffer[]): Promise<void> {
 }
 
 describe.each(['accepted', 'dialled'] as const)('a socket that was %s', (side) => {
-  test('is read to its end, and what was read first is not written over by what comes later', async () => {
+  test('reads to the end without overwriting earlier chunks', async () => {
     const ends = await pair();
     const [reading, writing] = side === 'accepted' ? [ends.accepted, ends.dialled] : [ends.dialled, ends.accepted];
     const sent = [1, 300, 5_000, 70_000, 500_000, 8, 64 * 1024].map((size) => randomBytes(size));
@@ -53,11 +51,11 @@ describe.each(['accepted', 'dialled'] as const)('a socket that was %s', (side) =
     await read;
     expect(Buffer.concat(chunks).equals(Buffer.concat(sent))).toBe(true);
     expect(chunks.length).toBeGreaterThan(sent.length);
-    // Nothing went through the stream.
+    // The data bypassed the stream.
     expect(reading.listenerCount('data')).toBe(0);
   });
 
-  test('waits while it is paused', async () => {
+  test('delivers nothing while paused', async () => {
     const ends = await pair();
     const [reading, writing] = side === 'accepted' ? [ends.accepted, ends.dialled] : [ends.dialled, ends.accepted];
     const chunks: Buffer[] = [];
@@ -84,7 +82,7 @@ describe.each(['accepted', 'dialled'] as const)('a socket that was %s', (side) =
   });
 });
 
-test('what the stream has read already comes first', async () => {
+test('delivers data already buffered by the stream first', async () => {
   const { accepted, dialled } = await pair();
   dialled.write('first');
   accepted.read(0);
@@ -97,7 +95,7 @@ test('what the stream has read already comes first', async () => {
   expect(Buffer.concat(chunks).toString()).toBe('firstthen');
 });
 
-test('a stream that is none of Node’s own sockets is read as a stream', async () => {
+test('falls back to stream reads for a stream that is not a net.Socket', async () => {
   const stream = new PassThrough() as unknown as Socket;
   const chunks: Buffer[] = [];
   const read = readAll(stream, chunks);

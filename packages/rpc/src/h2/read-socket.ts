@@ -1,48 +1,46 @@
 /**
- * Reads sockets past Node's streams, which saves a third of the work for small messages. A stream
- * makes memory of 64 KiB for every read, gives most of it back, and passes what was read through
- * its queue: for a process that has just woken up for one small message that is a third of all
- * work. Node can read into one buffer instead (`onread` of net.connect), but offers that for no
- * socket that a server accepted. This module sets the same internals by name; where they differ
- * from those of Node 20, and with TLS, the stream is read.
+ * Reads sockets without going through Node.js streams, which allocate 64 KiB per read and queue the
+ * data. That is a third of the work for a small message. The `onread` option of net.connect avoids
+ * this, but is unavailable for accepted sockets, so this module sets the same internals by name. It
+ * falls back to stream reads with TLS, or if the internals differ from those of Node.js 20.
  */
 
 import { Socket } from 'node:net';
 import { platform } from 'node:process';
 import { isEncrypted } from '../tls/is-encrypted.ts';
 
-/** Node's names: what is read into, and who is called with the number of bytes. */
+/** Names of the Node.js symbols for the read buffer and its callback. */
 const bufferName = 'kBuffer';
 const callbackName = 'kBufferCb';
 
-/** Internals of a socket that its type does not declare. */
+/** Private socket fields that the type declarations omit. */
 interface Internals {
   [name: symbol]: unknown;
   readonly _handle?: { useUserBuffer?(buffer: Buffer): void } | null;
 }
 
 /**
- * Smaller reads share memory of 8 KiB, as Node's small buffers do: keeping a part of one keeps all
- * of that.
+ * Reads up to this size are copied into the shared 8 KiB Buffer pool, where any live slice retains
+ * the whole slab.
  */
 const pooledBytesMax = 1_024;
 
 /**
- * As much as Node reads at once. All sockets share it: the callback must copy its contents before
- * the next read.
+ * The read buffer, shared by all sockets and as large as one Node.js read. The callback must copy
+ * the data before the next read.
  */
 const shared: Buffer = Buffer.allocUnsafeSlow(64 * 1024);
 
 /**
- * Calls `onData` with everything that `socket` reads from now on; the memory is the callee's.
- * `pause`, `resume`, `end` and `close` do and mean what they do for every socket.
+ * Calls `onData` with each chunk read from `socket`. The callee owns the chunk. `pause`, `resume`,
+ * `end` and `close` behave as usual.
  */
 export function readSocket(socket: Socket, onData: (chunk: Buffer) => void): void {
   if (!readsPast(socket, onData)) socket.on('data', onData);
 }
 
 function readsPast(socket: Socket, onData: (chunk: Buffer) => void): boolean {
-  // Elsewhere the system may write into the buffer while it is another socket's turn.
+  // On other platforms, asynchronous reads could overwrite the shared buffer while it is in use.
   if (platform !== 'linux' || isEncrypted(socket) || !(socket instanceof Socket)) return false;
   // There is no other way to get bytes that the stream already holds.
   if (socket.readableLength > 0) return false;

@@ -1,23 +1,22 @@
-/**
- * Collects request messages that did not come one per frame, until they are wanted;
- * `message-decoder.ts` cuts them.
- */
+/** Buffers messages that do not map one-to-one to DATA frames until they can be delivered. */
 import { Fifo } from '@quorate/base';
 import { StatusError } from '../error-status.ts';
 import { FrameError, MessageDecoder } from '../message-decoder.ts';
 
-/** Memory of a piece beside its bytes. */
+/** Estimated memory overhead of each buffered chunk. */
 const pieceOverheadBytes = 256;
 
 export class RequestBody {
-  /** Bytes that were not looked at yet. */
+  /** Bytes not parsed yet. */
   waitingBytes = 0;
-  /** Memory that is in use: waiting pieces, and the message that is not complete yet. */
+  /** Memory in use by unparsed chunks and undelivered messages. */
   heldBytes = 0;
   private readonly decoder: MessageDecoder;
-  /** Pieces that were not looked at yet. */
+  /** Chunks not parsed yet. */
   private readonly pieces = new Fifo<Buffer>();
-  /** Messages with their prefixes, cut from the last piece, from `nextFrame` on. */
+  /**
+   * Length-prefixed messages parsed from the last chunk. Those from `nextFrame` on are undelivered.
+   */
   private frames: Buffer[] = [];
   private nextFrame = 0;
 
@@ -25,7 +24,7 @@ export class RequestBody {
     this.decoder = new MessageDecoder(receiveBytesMax, isGzip);
   }
 
-  /** Takes the next bytes. */
+  /** Appends a chunk. */
   add(piece: Buffer): void {
     this.pieces.push(piece);
     this.waitingBytes += piece.length;
@@ -33,8 +32,8 @@ export class RequestBody {
   }
 
   /**
-   * The next complete message with its prefix, which stays; undefined when there is none, and then
-   * nothing waits. Throws StatusError when the bytes are no messages; the body is useless then.
+   * Returns the next complete message with its prefix, without consuming it, or undefined if more
+   * data is needed. Throws StatusError on invalid framing, after which the body is unusable.
    */
   peek(): Buffer | undefined {
     while (this.nextFrame === this.frames.length) {
@@ -46,7 +45,7 @@ export class RequestBody {
     return this.frames[this.nextFrame];
   }
 
-  /** Lets go of the message that {@link peek} returned. */
+  /** Consumes the message that {@link peek} returned. */
   drop(frame: Buffer): void {
     this.nextFrame++;
     this.heldBytes -= frame.length;

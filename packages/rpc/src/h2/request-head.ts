@@ -1,7 +1,6 @@
 /**
- * Reads the header fields of a request: method, encoding and deadline, or the reason for a refusal.
- * The order of the checks and the words of refusals are Go's (grpc-go,
- * internal/transport/http2_server.go).
+ * Parses request headers into a method, encoding and deadline, or a rejection. The order of checks
+ * and the error messages follow grpc-go (internal/transport/http2_server.go).
  */
 import { Status, type StatusCode } from '@quorate/proto';
 import type { Metadata, ServiceMethod } from '../service.ts';
@@ -9,45 +8,43 @@ import { splitPath, unknownMethodText } from '../service-table.ts';
 import { parseTimeoutMs } from '../timeout.ts';
 import { FieldKind, type HeaderField } from './header-field.ts';
 
-/** The methods of a transport, prepared for look-ups. */
+/** Lookup tables for the methods of a transport. */
 export interface Routes {
-  /** By path. */
+  /** Methods by path. */
   readonly methods: ReadonlyMap<string, ServiceMethod>;
-  /** Full names of services of which at least one method is served. */
+  /** Fully qualified names of the services that have at least one handler. */
   readonly services: ReadonlySet<string>;
 }
 
-/** A request that is answered at once, by headers alone. */
+/** A trailers-only response that rejects a request. */
 export interface Refusal {
   readonly httpStatus: number;
   readonly code: StatusCode;
   readonly message: string;
-  /** Names the encodings that are understood. */
+  /** Whether to include the grpc-accept-encoding header. */
   readonly acceptEncoding: boolean;
 }
 
 /** Properties of a connection that all its requests share. */
 export interface RequestOrigin {
   /**
-   * It is TLS, where etcd takes the schemes of HTTP only; which of them it is counts nowhere, and
-   * without TLS etcd takes any.
+   * Whether the connection uses TLS. As in etcd, the scheme must then be http or https. Otherwise,
+   * any scheme is accepted.
    */
   readonly isSecure: boolean;
-  /** There when requests that are no gRPC are answered too. */
+  /** Defined if the connection also serves plain HTTP. */
   readonly http: unknown;
 }
 
-/**
- * A well-formed request without its body. Immutable: requests with the same header block share one.
- */
+/** The parsed headers of a well-formed request. Immutable. */
 export class RequestHead implements Metadata {
   readonly path: string;
-  /** Undefined when the request is refused, or no gRPC. */
+  /** The requested method, or undefined for a rejected or plain HTTP request. */
   readonly method: ServiceMethod | undefined;
   readonly refusal: Refusal | undefined;
-  /** From grpc-timeout. */
+  /** The parsed grpc-timeout header. */
   readonly timeoutMs: number | undefined;
-  /** From content-length; -1 when it is absent. */
+  /** The content-length, or -1 if absent. */
   readonly contentBytes: number;
   readonly isGzip: boolean;
   readonly fields: readonly HeaderField[];
@@ -83,7 +80,7 @@ interface Parts {
   contentBytes: number;
 }
 
-/** Reads a request's fields; undefined when the request is malformed (RFC 9113, 8.1.1). */
+/** Parses request headers. Returns undefined if the request is malformed (RFC 9113, 8.1.1). */
 export function readRequestHead(
   fields: readonly HeaderField[],
   routes: Routes,
@@ -98,7 +95,7 @@ export function readRequestHead(
     encoding: 'identity',
     contentBytes: -1,
   };
-  // Bit k: a pseudo field of kind k was seen.
+  // A bit set of the pseudo-headers seen, indexed by FieldKind.
   let pseudoSeen = 0;
   let regularSeen = false;
   for (const field of fields) {
@@ -118,7 +115,7 @@ export function readRequestHead(
   return new RequestHead(parts, fields, routes, http !== undefined);
 }
 
-/** Whether `fields` may follow a request's body: none of them a pseudo field. */
+/** Returns whether `fields` are valid trailers, which cannot contain pseudo-headers. */
 export function areTrailers(fields: readonly HeaderField[]): boolean {
   return fields.every((field) => field.kind !== FieldKind.malformed && !isPseudo(field.kind));
 }
@@ -127,7 +124,7 @@ function isPseudo(kind: FieldKind): boolean {
   return kind >= FieldKind.method && kind <= FieldKind.authority;
 }
 
-/** False when the field makes the request malformed. */
+/** Records a field in `parts`. Returns false if it makes the request malformed. */
 function takeField(field: HeaderField, parts: Parts): boolean {
   switch (field.kind) {
     case FieldKind.contentType:
@@ -155,15 +152,15 @@ const schemeAndPath = (1 << FieldKind.scheme) | (1 << FieldKind.path);
 
 function isComplete(parts: Parts, pseudoSeen: number, isSecure: boolean): boolean {
   if (parts.httpMethod === '') return false;
-  // CONNECT has neither scheme nor path (RFC 9113, 8.5), everything else both.
+  // CONNECT has neither scheme nor path (RFC 9113, 8.5). All other methods require both.
   if (parts.httpMethod === 'CONNECT') return (pseudoSeen & schemeAndPath) === 0;
   if (isSecure && parts.scheme !== 'https' && parts.scheme !== 'http') return false;
   return (pseudoSeen & schemeAndPath) === schemeAndPath && parts.path !== '';
 }
 
 /**
- * Not for gRPC: neither by its content nor by its path, which would make it a call that is written
- * wrongly.
+ * Returns whether a request is plain HTTP. A gRPC service path with the wrong content type is an
+ * invalid gRPC call instead.
  */
 function isPlainHttp({ contentType, path, httpMethod }: Parts, routes: Routes): boolean {
   if (isGrpc(contentType) || httpMethod === 'CONNECT') return false;
@@ -199,7 +196,7 @@ function refusal(httpStatus: number, code: StatusCode, message: string): Refusal
   return { httpStatus, code, message, acceptEncoding: false };
 }
 
-/** `application/grpc`, alone or with a subtype or a parameter after it. */
+/** Matches `application/grpc`, optionally followed by a subtype or parameter. */
 function isGrpc(contentType: string): boolean {
   const expected = 'application/grpc';
   if (contentType === expected) return true;
@@ -207,9 +204,7 @@ function isGrpc(contentType: string): boolean {
   return contentType.toLowerCase().startsWith(expected) && (next === '+' || next === ';');
 }
 
-/**
- * The first of the values, which may stand in one field with commas between them, with its padding.
- */
+/** Returns the first of a field's comma-separated values as padded base64. */
 function firstBase64(value: string): string {
   const comma = value.indexOf(',');
   return Buffer.from(comma === -1 ? value : value.slice(0, comma), 'base64').toString('base64');

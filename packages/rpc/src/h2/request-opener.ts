@@ -1,7 +1,7 @@
 /**
- * Opens a call for each request, and refuses unknown methods and more streams than
- * `--max-concurrent-streams` allows. Every block is decoded, whatever becomes of it, since the
- * tables of both sides must stay the same.
+ * Opens a call for each request. Rejects unknown methods and streams beyond
+ * `--max-concurrent-streams`. Every header block is decoded, even if discarded, to keep the HPACK
+ * tables in sync.
  */
 import type { IdTable } from '@quorate/base';
 import type { HttpListener } from '../http.ts';
@@ -17,30 +17,33 @@ import { headersTooLargeBlock, refusalBlock, trailersOnlyBlock } from './respons
 /** A stream opened by a client: a gRPC call or a plain HTTP request. */
 export type ServedStream = Call | HttpExchange;
 
-/** The connection, as new requests see it. */
+/** The connection interface used to open streams. */
 export interface OpenerHost extends Omit<CallHost, 'callEnded'>, Omit<HttpHost, 'options' | 'limits' | 'callEnded'> {
   readonly streams: IdTable<ServedStream>;
-  /** Answers requests that are no gRPC; without it they are refused. */
+  /** Handles plain HTTP requests, which are rejected if it is undefined. */
   readonly http: HttpListener | undefined;
   readonly routes: Routes;
-  /** The client came over TLS. */
+  /** Whether the connection uses TLS. */
   readonly isSecure: boolean;
-  /** No new streams are taken. */
+  /** Whether new streams are refused. */
   readonly refusing: boolean;
-  /** Time of this turn. */
+  /** Time of the current socket read. */
   readonly nowMs: number;
-  /** A stream was answered without becoming a call; `endStream`: the client has sent all of it. */
+  /**
+   * Called when a stream was rejected without becoming a call. `endStream` tells whether the
+   * request was complete.
+   */
   answeredAtOnce(streamId: number, endStream: boolean): void;
-  /** The stream sent its last frame. */
+  /** Called when the stream has sent its last frame. */
   callEnded(stream: ServedStream): void;
-  /** The client has sent all of a request. */
+  /** Called when the client has half-closed the stream. */
   remoteEnded(stream: ServedStream): void;
 }
 
 export class RequestOpener {
-  /** The highest stream the client has opened. */
+  /** The highest stream id that the client has opened. */
   lastStreamId = 0;
-  /** Requests so far. */
+  /** Number of requests received. */
   count = 0;
   private readonly host: OpenerHost;
   private readonly decoder: HpackDecoder;
@@ -50,7 +53,9 @@ export class RequestOpener {
     this.decoder = new HpackDecoder(host.limits.headerListBytesMax);
   }
 
-  /** Opens stream `id`, which is higher than all before. Throws ConnectionError, StreamError. */
+  /**
+   * Opens stream `id`, which must exceed all earlier ids. Throws ConnectionError or StreamError.
+   */
   open(id: number, endStream: boolean, bytes: Buffer, start: number, end: number): void {
     this.lastStreamId = id;
     this.count++;
@@ -68,13 +73,13 @@ export class RequestOpener {
     }
   }
 
-  /** Header fields after the body of an open stream. Throws ConnectionError, StreamError. */
+  /** Decodes and validates request trailers. Throws ConnectionError or StreamError. */
   trailers(id: number, bytes: Buffer, start: number, end: number): void {
     const { fields } = this.decoder.decode(bytes, start, end);
     if (!areTrailers(fields)) throw new StreamError(id, ErrorCode.protocolError, 'malformed trailers');
   }
 
-  /** A block of a stream that is closed. */
+  /** Decodes and discards a header block for a closed stream. */
   skip(bytes: Buffer, start: number, end: number): void {
     this.decoder.decode(bytes, start, end);
   }

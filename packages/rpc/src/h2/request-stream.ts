@@ -1,7 +1,6 @@
 /**
- * Receives the messages of one call, and keeps a client from sending faster than they are handled
- * (flow control). A message that lies whole in one frame, which is nearly every one, goes straight
- * through; everything else is gathered in a {@link RequestBody}.
+ * Receives the messages of one call and applies flow control. A message that fills exactly one
+ * frame, the common case, is delivered directly. Other data is buffered in a {@link RequestBody}.
  */
 import { Status } from '@quorate/proto';
 import { StatusError } from '../error-status.ts';
@@ -14,35 +13,35 @@ import { RequestBody } from './request-body.ts';
 import { messagePrefixBytes } from './responses.ts';
 import { Stream } from './stream.ts';
 
-/** The connection as the receiving half sees it. */
+/** The connection interface that the receiving half of a stream uses. */
 export interface ReceivingHost {
   readonly options: Pick<ServeOptions, 'receiveBytesMax'>;
   readonly limits: H2Limits;
   readonly decompressor: Decompressor;
-  /** Bytes held for all streams of the connection. */
+  /** Bytes buffered for all streams of the connection. */
   heldBytes: number;
-  /** Grows the window of stream `id` at the client. */
+  /** Sends WINDOW_UPDATE for stream `id`. */
   sendWindowUpdate(id: number, bytes: number): void;
 }
 
 export abstract class RequestStream extends Stream {
-  /** Largest message, as sent and after decompression. Set before the first DATA frame. */
+  /** Maximum message size, both compressed and decompressed. Set it before the first DATA frame. */
   receiveBytesMax: number;
   private readonly receivingHost: ReceivingHost;
-  /** Messages may be compressed. */
+  /** Whether messages may be compressed. */
   protected isGzip: boolean;
-  /** The content-length; -1 without one. */
+  /** The content-length, or -1 if absent. */
   protected contentBytes: number;
   private body: RequestBody | undefined = undefined;
-  /** Bytes of messages and their prefixes so far. */
+  /** Content bytes received, including message prefixes. */
   private bodyBytes = 0;
-  /** Bytes that counted against the window, and how many of them were given back. */
+  /** Flow-controlled bytes received, and how many of them were credited back. */
   private receivedBytes = 0;
   private creditedBytes = 0;
   private paused = false;
-  /** A compressed message waits for another turn. */
+  /** Whether a compressed message is waiting for decompression budget. */
   private deferred = false;
-  /** deliver is on the stack. */
+  /** Guards against reentrant calls to deliver(). */
   private delivering = false;
   private endDelivered = false;
 
@@ -54,17 +53,17 @@ export abstract class RequestStream extends Stream {
     this.contentBytes = contentBytes;
   }
 
-  /** One message, the buffer being a view of what was read from the socket. */
+  /** Receives a message as a view of the socket data. */
   protected abstract receive(message: Buffer): void;
-  /** The client closed its side and everything before was handed on. */
+  /** Called once the peer has half-closed the stream and all messages are delivered. */
   protected abstract receiveEnd(): void;
-  /** The received bytes are not a sequence of messages. */
+  /** Called if the received data cannot be decoded into messages. */
   protected abstract receiveFailed(error: unknown): void;
-  /** Nothing more is to be handed on. */
+  /** Whether message delivery has stopped for good. */
   protected abstract get isDone(): boolean;
 
   /**
-   * DATA: content in `bytes` from `start` to `end`, and `flowBytes` with its padding. Throws
+   * Handles DATA with content in [start, end) of `bytes`. `flowBytes` includes padding. Throws
    * StreamError.
    */
   onData(bytes: Buffer, start: number, end: number, flowBytes: number): void {
@@ -83,7 +82,7 @@ export abstract class RequestStream extends Stream {
     this.credit();
   }
 
-  /** END_STREAM. Throws StreamError when the content is shorter than promised. */
+  /** Handles END_STREAM. Throws StreamError if the content is shorter than its content-length. */
   onRemoteEnd(): void {
     this.remoteClosed = true;
     if (this.contentBytes !== -1 && this.bodyBytes !== this.contentBytes) throw this.wrongContentLength();
@@ -101,7 +100,7 @@ export abstract class RequestStream extends Stream {
     this.credit();
   }
 
-  /** Lets go of what was gathered. */
+  /** Discards the buffered data. */
   protected dropBody(): void {
     if (this.body === undefined) return;
     this.receivingHost.heldBytes -= this.body.heldBytes;
@@ -127,7 +126,10 @@ export abstract class RequestStream extends Stream {
     }
   }
 
-  /** Hands on what there is, as far as the handler and the turn allow, and the end behind it. */
+  /**
+   * Delivers buffered messages until paused or out of decompression budget, and then the end of the
+   * stream.
+   */
   private deliver(): void {
     if (this.delivering) return;
     this.delivering = true;
@@ -155,7 +157,7 @@ export abstract class RequestStream extends Stream {
       failure = error;
     }
     host.heldBytes += body.heldBytes - heldBefore;
-    // An empty body means that the next message may go straight through again.
+    // Dropping the empty buffer re-enables the fast path.
     if (body.heldBytes === 0) this.body = undefined;
     if (failure !== undefined) this.receiveFailed(failure);
     return message;
@@ -180,10 +182,7 @@ export abstract class RequestStream extends Stream {
     return isCompressed ? decompressor.decompress(message, this.receiveBytesMax) : message;
   }
 
-  /**
-   * Gives the window back what was handed on, in large pieces; a request that is complete needs
-   * none.
-   */
+  /** Sends WINDOW_UPDATE once half a window has been consumed, unless the stream has ended. */
   private credit(): void {
     if (this.remoteClosed || this.isDone) return;
     const bytes = this.receivedBytes - (this.body?.waitingBytes ?? 0) - this.creditedBytes;

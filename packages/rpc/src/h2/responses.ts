@@ -1,6 +1,6 @@
 /**
- * Writes the headers and trailers of answers. The common ones are made once; the rest are made of
- * literals, so that no block depends on the state of a connection.
+ * Encodes response headers and trailers. Common blocks are precomputed. No block depends on the
+ * state of a connection.
  */
 import { Status } from '@quorate/proto';
 import type { RpcStatus } from '../error-status.ts';
@@ -8,9 +8,7 @@ import { Flag, FrameType, frameHeaderBytes, writeFrameHeader } from './frames.ts
 import { encodeFields, type FieldText } from './hpack-encoder.ts';
 import type { Refusal } from './request-head.ts';
 
-/**
- * Bytes before a message in the body of a call: the compressed flag, always 0 here, and the length.
- */
+/** Size of the gRPC message prefix: the compressed flag and the length. */
 export const messagePrefixBytes = 5;
 
 const headFields: readonly FieldText[] = [
@@ -22,19 +20,19 @@ const acceptEncoding: FieldText = ['grpc-accept-encoding', 'gzip'];
 const plainHead = encodeFields(headFields);
 const okTrailers = encodeFields([['grpc-status', '0']]);
 
-/** Headers that come before the first message. */
+/** Returns the response headers that precede the first message. */
 export function headBlock(fields: readonly FieldText[] | undefined, isGzip: boolean): Buffer {
   if (fields === undefined && !isGzip) return plainHead;
   return encodeFields([...headFields, ...(isGzip ? [acceptEncoding] : []), ...(fields ?? [])]);
 }
 
-/** Trailers that end a call whose headers have been sent. */
+/** Returns the trailers for a call whose headers were already sent. */
 export function trailersBlock(status: RpcStatus, fields: readonly FieldText[] | undefined): Buffer {
   if (status.code === Status.OK && fields === undefined) return okTrailers;
   return encodeFields([...statusFields(status), ...(fields ?? [])]);
 }
 
-/** Headers that are the whole answer. */
+/** Returns the header block of a trailers-only response. */
 export function trailersOnlyBlock(
   status: RpcStatus,
   fields: readonly FieldText[] | undefined,
@@ -44,7 +42,7 @@ export function trailersOnlyBlock(
   return encodeFields([...headFields, ...encoding, ...statusFields(status), ...(fields ?? [])]);
 }
 
-/** Headers that refuse a request. */
+/** Returns the header block that rejects a request. */
 export function refusalBlock({ httpStatus, code, message, acceptEncoding: accept }: Refusal): Buffer {
   return encodeFields([
     [':status', String(httpStatus)],
@@ -54,19 +52,18 @@ export function refusalBlock({ httpStatus, code, message, acceptEncoding: accept
   ]);
 }
 
-/** Headers for a request whose own headers are too long to be looked at (RFC 6585, 5). */
+/** The 431 response for oversized request headers (RFC 6585, 5). */
 export const headersTooLargeBlock: Buffer = encodeFields([[':status', '431']]);
 
 /**
- * The frames of a successful unary answer without its message: HEADERS with the header of the DATA
- * frame, to be followed by the message, then HEADERS with the trailers. Stream numbers and lengths
- * are to be filled in.
+ * Template for the start of a successful unary response: the HEADERS frame, the DATA frame header
+ * and the message prefix. The sender fills in stream ids and lengths.
  */
 export const answerStart: Buffer = Buffer.concat([
   headersFrame(plainHead, Flag.endHeaders),
   Buffer.alloc(frameHeaderBytes + messagePrefixBytes),
 ]);
-/** Where the DATA frame begins in {@link answerStart}. */
+/** Offset of the DATA frame in {@link answerStart}. */
 export const answerDataAt: number = frameHeaderBytes + plainHead.length;
 export const answerEnd: Buffer = headersFrame(okTrailers, Flag.endHeaders | Flag.endStream);
 
@@ -83,8 +80,7 @@ function statusFields({ code, message }: RpcStatus): FieldText[] {
 }
 
 /**
- * UTF-8 with everything but printable ASCII, and the percent sign, as %XX (gRPC over HTTP/2,
- * Status-Message).
+ * Percent-encodes a grpc-message value: `%` and all UTF-8 bytes outside printable ASCII become %XX.
  */
 function percentEncode(text: string): string {
   if (/^[ -$&-~]*$/.test(text)) return text;

@@ -1,8 +1,7 @@
 /**
- * Sends the answers of a connection in turn, within the windows of the client and the capacity of
- * the socket. Data that may leave at once does; the rest waits on its stream, and streams that wait
- * for the connection queue up and are served in turn, a piece each, so that one huge answer does
- * not hold up the small ones.
+ * Sends the frames of a connection's streams, subject to flow control and socket backpressure. Data
+ * that cannot be sent immediately is queued on its stream. Blocked streams are served round-robin,
+ * so that a large response does not starve small ones.
  */
 import { Fifo } from '@quorate/base';
 import {
@@ -19,41 +18,35 @@ import type { Output } from './output.ts';
 import { answerDataAt, answerEnd, answerStart, messagePrefixBytes } from './responses.ts';
 import type { Stream } from './stream.ts';
 
-/** Bytes one stream sends before the next in line has its turn, give or take a frame. */
+/** Approximate number of bytes that a stream sends per round. */
 const quantumBytes = 64 * 1024;
-/**
- * A smaller piece of an answer is all that a window update was worth; see
- * {@link Sender.usefulFramesSent}.
- */
+/** Minimum size of a partial DATA frame that counts toward {@link Sender.usefulFramesSent}. */
 const usefulBytesMin = 1_024;
-/** Answers up to this size are copied into one piece with their headers. */
+/** Unary messages up to this size are copied into one buffer with their headers. */
 const smallAnswerBytesMax = 4 * 1024;
 
 export class Sender {
-  /** Bytes the client lets us send on the connection. */
+  /** The connection-level send window. */
   window: number = windowDefault;
-  /** Window new streams begin with; from the client's SETTINGS. */
+  /** Initial send window of new streams, from the peer's SETTINGS. */
   streamWindow: number = windowDefault;
-  /** Largest payload to send; from the client's SETTINGS. */
+  /** Maximum payload size to send, from the peer's SETTINGS. */
   frameBytesMax: number = frameBytesDefault;
-  /** The socket has more than it can take; DATA has to wait. */
+  /** Whether socket backpressure is blocking DATA frames. */
   congested = false;
-  /** Bytes that wait on streams, and on how many streams. */
+  /** Total bytes queued on streams, and the number of such streams. */
   queuedBytes = 0;
   queuedStreams = 0;
-  /**
-   * Goes before the next header block: a change of the dynamic table's size, which the client asked
-   * for.
-   */
+  /** A pending dynamic table size update, to prepend to the next header block. */
   tableSizeUpdate: Buffer | undefined = undefined;
-  /** Frames sent as part of calls. */
+  /** Number of frames sent for calls. */
   callFramesSent = 0;
   /**
-   * Of those, the ones a client may send window updates for: not the crumbs of an answer that it
-   * has asked for as such.
+   * Number of DATA frames that earn the peer flood credit. Tiny frames forced by a small window do
+   * not count.
    */
   usefulFramesSent = 0;
-  /** DATA waits while that much is on its way out. */
+  /** DATA frames are queued while this many bytes are waiting to be written. */
   private readonly socketBytesMax: number;
   private readonly output: Output;
   private readonly line = new Fifo<Stream>();
@@ -64,8 +57,8 @@ export class Sender {
   }
 
   /**
-   * A whole successful answer: headers, one message, trailers. False, and nothing sent, when it
-   * cannot leave at once in one piece; it is then to be sent part by part.
+   * Fast path that sends a successful unary response: headers, message and trailers. Returns false,
+   * without sending anything, if it cannot all be sent immediately.
    */
   answer(stream: Stream, message: Buffer): boolean {
     const length = message.length;
@@ -88,8 +81,8 @@ export class Sender {
   }
 
   /**
-   * A whole request: headers and one message, with which the stream ends. False, and nothing sent,
-   * when it cannot leave at once in one piece.
+   * Fast path that sends a complete request: headers and one message with END_STREAM. Returns
+   * false, without sending anything, if it cannot all be sent immediately.
    */
   request(stream: Stream, block: Buffer, message: Buffer): boolean {
     const dataBytes = message.length + messagePrefixBytes;
@@ -110,7 +103,7 @@ export class Sender {
     return true;
   }
 
-  /** Sends a header block; with `endStream` nothing may follow on the stream. */
+  /** Sends a header block, and closes the local side of the stream if `endStream` is set. */
   headers(streamId: number, block: Buffer, endStream: boolean): void {
     let rest = block;
     if (this.tableSizeUpdate !== undefined) {
@@ -131,8 +124,8 @@ export class Sender {
   }
 
   /**
-   * Sends a message, or what of it may leave now; the rest follows by itself. The stream's headers
-   * have been sent.
+   * Sends a message, and queues whatever cannot be sent yet. The headers must already have been
+   * sent.
    */
   message(stream: Stream, message: Buffer): void {
     const bytes = messagePrefixBytes + message.length;
@@ -149,17 +142,14 @@ export class Sender {
     this.messageInPieces(stream, [message], message.length);
   }
 
-  /**
-   * The same of a message that lies in pieces, `sizeBytes` in all; they are referred to until they
-   * are sent.
-   */
+  /** Sends a message made of `pieces`, `sizeBytes` in total. They are referenced until sent. */
   messageInPieces(stream: Stream, pieces: readonly Buffer[], sizeBytes: number): void {
     const prefix = Buffer.allocUnsafe(messagePrefixBytes);
     writePrefix(prefix, 0, sizeBytes);
     this.data(stream, [prefix, ...pieces], messagePrefixBytes + sizeBytes);
   }
 
-  /** Sends bytes that are no message of gRPC, or have their prefix; `sizeBytes` in all. */
+  /** Sends raw data of `sizeBytes` in total, without adding a gRPC message prefix. */
   data(stream: Stream, pieces: readonly Buffer[], sizeBytes: number): void {
     if (sizeBytes === 0) return;
     if (stream.queuedBytes === 0) this.queuedStreams++;
@@ -170,10 +160,7 @@ export class Sender {
     if (!stream.inLine) this.sendQueued(stream);
   }
 
-  /**
-   * Ends the stream with `block` after everything it still has to send; an empty block means
-   * without trailers.
-   */
+  /** Ends the stream after its queued data, with `block` as trailers unless it is empty. */
   end(stream: Stream, block: Buffer): void {
     if (stream.queuedBytes > 0) {
       stream.lastBlock = block;
@@ -183,22 +170,21 @@ export class Sender {
     stream.sendingEnded();
   }
 
-  /** Drops what `stream` still has to send. */
+  /** Discards the queued data of `stream`. */
   drop(stream: Stream): void {
     if (stream.queuedBytes === 0) return;
     this.queuedStreams--;
     this.queuedBytes -= stream.dropQueue();
   }
 
-  /** Sends what `stream` has, its window having changed. */
+  /** Resumes `stream` after its window changed. */
   resume(stream: Stream): void {
     if (stream.queuedBytes > 0 && !stream.inLine) this.sendQueued(stream);
   }
 
-  /** Serves the line as far as the connection's window and the socket allow. */
+  /** Resumes blocked streams as far as the connection window and the socket allow. */
   resumeAll(): void {
-    // Streams that are not done go to the end of the line, so this ends when nothing moves any
-    // more.
+    // Unfinished streams are requeued, so the loop runs until none can make progress.
     while (this.line.length > 0 && this.window > 0 && !this.congested) {
       const stream = this.line.shift()!;
       stream.inLine = false;
@@ -206,12 +192,12 @@ export class Sender {
     }
   }
 
-  /** Whether streams stand in line. */
+  /** Whether any stream is waiting to send. */
   get hasLine(): boolean {
     return this.line.length > 0;
   }
 
-  /** Adds to the connection's window; false when that is more than a window may be. */
+  /** Grows the connection window. Returns false if it overflows. */
   addWindow(increment: number): boolean {
     this.window += increment;
     return this.window <= windowLimit;

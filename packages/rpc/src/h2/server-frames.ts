@@ -1,7 +1,4 @@
-/**
- * Handles the frames that only a server gets, those that open calls; the part that both ends have
- * is in `stream-frames.ts`. They are read from the socket's bytes by `frame-reader.ts`.
- */
+/** Server-specific frame handling: opening streams for new requests, and limiting resets. */
 import { ConnectionFrames, type PingJudge } from './connection-frames.ts';
 import { FloodGuard, resetFlood } from './connection-limits.ts';
 import { ErrorCode } from './frames.ts';
@@ -9,7 +6,7 @@ import { ConnectionError, protocolError, StreamError } from './h2-errors.ts';
 import { type OpenerHost, RequestOpener, type ServedStream } from './request-opener.ts';
 import { StreamFrames, type StreamHost } from './stream-frames.ts';
 
-/** The connection, as the frames of a client see it. */
+/** The connection interface that the server's frame handler uses. */
 export interface ServerFrameHost extends OpenerHost, Omit<StreamHost<ServedStream>, 'options'> {
   readonly keepalive: PingJudge;
 }
@@ -26,7 +23,7 @@ export class ServerFrames extends StreamFrames<ServedStream, ServerFrameHost> {
     this.connectionFrames = new ConnectionFrames(host, this.idleFrames, host.keepalive, 'client');
   }
 
-  /** Ends a stream with RST_STREAM. */
+  /** Sends RST_STREAM and aborts the call. */
   reset(streamId: number, code: ErrorCode): void {
     const call = this.host.streams.get(streamId);
     this.host.streams.delete(streamId);
@@ -44,7 +41,7 @@ export class ServerFrames extends StreamFrames<ServedStream, ServerFrameHost> {
   }
 
   protected onStreamError(error: StreamError): void {
-    // A client that makes the server reset streams is counted as if it reset them itself.
+    // Resets that the client provokes count toward its reset limit.
     this.resets.count();
     this.reset(error.streamId, error.code);
   }
@@ -57,7 +54,7 @@ export class ServerFrames extends StreamFrames<ServedStream, ServerFrameHost> {
     if ((streamId & 1) === 0) throw protocolError('clients open odd streams');
   }
 
-  /** A new request, or the trailers of one. */
+  /** Handles the headers of a new request, or the trailers of an open one. */
   protected onBlock(streamId: number, isLast: boolean, bytes: Buffer, start: number, end: number): void {
     const { lastStreamId } = this.opener;
     if (streamId > lastStreamId) {
@@ -94,7 +91,7 @@ export class ServerFrames extends StreamFrames<ServedStream, ServerFrameHost> {
   }
 
   protected onGoAway(): void {
-    // It speaks of streams that the server opened, and there are none.
+    // Nothing to do: it only concerns server-initiated streams, and there are none.
   }
 
   protected refusedPush(): ConnectionError {
@@ -103,7 +100,7 @@ export class ServerFrames extends StreamFrames<ServedStream, ServerFrameHost> {
 
   protected wrongPriority(streamId: number): ConnectionError | StreamError {
     const text = 'PRIORITY of wrong length';
-    // There is no way to reset a stream that was never opened.
+    // An idle stream cannot be reset.
     if (this.isIdle(streamId)) return new ConnectionError(ErrorCode.frameSizeError, text);
     return new StreamError(streamId, ErrorCode.frameSizeError, text);
   }

@@ -1,7 +1,6 @@
 /**
- * Writes a connection's output to its socket, and stops reading from clients that do not read their
- * answers. While the socket holds much that the client has not read, answers wait on their streams;
- * while it holds very much, nothing more is read from that client either.
+ * Writes a connection's output to its socket and applies backpressure. Above one threshold of
+ * unsent bytes, data is queued on streams. Above a higher one, reading from the peer stops too.
  */
 import type { Socket } from 'node:net';
 import type { Clock } from '@quorate/base';
@@ -15,7 +14,7 @@ export interface WriterParts {
   readonly sender: Sender;
   readonly limits: H2Limits;
   readonly clock: Clock;
-  /** Has the connection write again, streams having gone on. */
+  /** Flushes the connection after streams have resumed. */
   readonly flush: () => void;
 }
 
@@ -41,18 +40,18 @@ export class SocketWriter {
     if (sender.hasLine && !sender.congested && sender.window > 0) this.resumeSoon();
   }
 
-  /** Writes what has been gathered and then the end; nothing is written after that. */
+  /** Flushes the output and ends the socket. Nothing is written afterward. */
   end(): void {
     if (this.closed) return;
     this.write();
     const { socket } = this.parts;
     socket.end();
     this.close();
-    // Reads on, so that the client's end is seen.
+    // Keep reading in order to see the peer's FIN.
     socket.resume();
   }
 
-  /** Drops what was not written. */
+  /** Discards unwritten output. */
   close(): void {
     this.closed = true;
     this.parts.output.clear();
@@ -75,8 +74,8 @@ export class SocketWriter {
   }
 
   /**
-   * Goes on with answers that had to wait, on another turn: a socket that takes everything at once
-   * must not keep the rest of the process waiting for the length of a large answer.
+   * Resumes blocked streams in a later event loop iteration, so that a large response on a fast
+   * socket does not block the process.
    */
   private resumeSoon(): void {
     if (this.resumeScheduled) return;

@@ -1,12 +1,10 @@
 /**
- * Handles the frames about single calls at both ends of a connection, and ends those that break the
- * rules of RFC 9113, sections 5 and 6. Every violation throws: a ConnectionError when the
- * connection cannot go on, a StreamError when only one stream cannot. The parts for one end are in
- * server-frames.ts (the server) and client/client-frames.ts; frames about the connection are in
- * connection-frames.ts.
+ * Dispatches incoming frames and enforces the stream rules of RFC 9113, sections 5 and 6.
+ * Violations throw ConnectionError or StreamError. ServerFrames and ClientFrames add the
+ * role-specific handling.
  *
- * Every frame comes through here: nothing is allocated for one, and what the ends add are methods,
- * not functions in fields.
+ * This is the hot path: it allocates nothing per frame, and subclasses override methods instead of
+ * passing callbacks.
  */
 import type { IdTable } from '@quorate/base';
 import { ClosedStreams } from './closed-streams.ts';
@@ -19,23 +17,23 @@ import { HeaderBlock } from './header-block.ts';
 import { paddingOf } from './padding.ts';
 import type { Stream } from './stream.ts';
 
-/** A stream that takes what the other side sends. Both methods may throw StreamError. */
+/** A stream that receives frames. Both methods may throw StreamError. */
 export interface FramedStream extends Stream {
-  /** DATA: content in `bytes` from `start` to `end`, and `flowBytes` with its padding. */
+  /** Handles DATA with content in [start, end) of `bytes`. `flowBytes` includes padding. */
   onData(bytes: Buffer, start: number, end: number, flowBytes: number): void;
-  /** END_STREAM. */
+  /** Handles END_STREAM. */
   onRemoteEnd(): void;
 }
 
-/** The connection, as the frames of its streams see it. */
+/** The connection interface that the stream frame handler uses. */
 export interface StreamHost<C extends FramedStream> extends Omit<ConnectionHost, 'streams'> {
   readonly limits: H2Limits;
   readonly streams: IdTable<C>;
-  /** No frame counts any more. */
+  /** Once set, incoming frames are ignored. */
   readonly closed: boolean;
 }
 
-/** A stream dependency and a weight, both without a meaning since RFC 9113. */
+/** Size of the priority fields (stream dependency and weight), which RFC 9113 deprecates. */
 const priorityBytes = 5;
 
 export abstract class StreamFrames<C extends FramedStream, Host extends StreamHost<C>> implements FrameSink {
@@ -43,7 +41,7 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
   protected readonly closedStreams: ClosedStreams = new ClosedStreams();
   protected readonly idleFrames: FloodGuard;
   protected abstract readonly connectionFrames: ConnectionFrames;
-  /** A header block that is not complete; nothing may come between its frames. */
+  /** The incomplete header block, if any. No other frame may interrupt it. */
   private block: HeaderBlock | undefined = undefined;
   /** Bytes of DATA since the connection's window was last replenished. */
   private receivedBytes = 0;
@@ -53,34 +51,32 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
     this.idleFrames = new FloodGuard('idle_frames', idleFlood, host.options.clock, () => this.usefulFrames());
   }
 
-  /** The highest stream the client has opened; 0 before. */
+  /** The highest stream id that the client has opened, or 0 if there is none. */
   protected abstract get lastStreamId(): number;
-  /** Frames so far that the other side may send cheap ones for. */
+  /** Returns the number of frames that have earned the peer flood credit. */
   protected abstract usefulFrames(): number;
-  /** Counts a StreamError against the other side, and resets the stream. */
+  /** Resets the stream and counts the error against the peer's flood limit. */
   protected abstract onStreamError(error: StreamError): void;
   /**
-   * A DATA frame came; `isUseful`: with content or the end, `isOpen`: for an open stream. Nothing
-   * was done about it yet.
+   * Counts a DATA frame before it is processed. `isUseful` means that it has content or END_STREAM,
+   * and `isOpen` that its stream is open.
    */
   protected abstract countData(isUseful: boolean, isOpen: boolean): void;
-  /** Throws ConnectionError when no header block can be meant for the stream. */
+  /** Throws ConnectionError if HEADERS is not allowed on the stream. */
   protected abstract mustTakeHeaders(streamId: number): void;
   /**
-   * A complete header block, which must be decoded whatever it is for: the tables of both sides
-   * must stay the same.
+   * Handles a complete header block. It must always be decoded, to keep the HPACK tables in sync.
    */
   protected abstract onBlock(streamId: number, isLast: boolean, bytes: Buffer, start: number, end: number): void;
-  /** The other side has sent all of a call. Throws StreamError. */
+  /** Handles END_STREAM from the peer. Throws StreamError. */
   protected abstract end(call: C): void;
-  /** The other side has reset the stream of an open call. */
+  /** Handles RST_STREAM on an open stream. */
   protected abstract onReset(call: C, code: number): void;
-  /** The other side takes no streams above this one. */
-  /** `reason` is text for people, often empty. */
+  /** Handles GOAWAY. `reason` is its debug data, which is often empty. */
   protected abstract onGoAway(lastStreamId: number, reason: string): void;
-  /** The error for a PUSH_PROMISE. */
+  /** Returns the error for a PUSH_PROMISE frame. */
   protected abstract refusedPush(): ConnectionError;
-  /** The error for a PRIORITY of wrong length. */
+  /** Returns the error for a PRIORITY frame with an invalid length. */
   protected abstract wrongPriority(streamId: number): ConnectionError | StreamError;
 
   get closed(): boolean {
@@ -96,7 +92,7 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
     }
   }
 
-  /** DATA or HEADERS came for a stream that is not open (RFC 9113, 5.1). */
+  /** Handles DATA or HEADERS on a stream that is not open (RFC 9113, 5.1). */
   protected onClosedStream(streamId: number): void {
     if (this.isIdle(streamId)) throw protocolError('frame on an idle stream');
     switch (this.closedStreams.reason(streamId)) {
@@ -107,14 +103,14 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
       case 'byPeer':
         throw new StreamError(streamId, ErrorCode.streamClosed, 'frame after RST_STREAM');
       default:
-        // Sent before the other side knew.
+        // The peer may have sent the frame before it saw the reset.
         this.idleFrames.count();
     }
   }
 
   /**
-   * Streams no client opened yet; servers open none, so all even ones, and stream 0, which is not a
-   * stream.
+   * Returns whether a stream was never opened. This includes 0 and all even ids, because servers
+   * open no streams.
    */
   protected isIdle(streamId: number): boolean {
     return streamId > this.lastStreamId || (streamId & 1) === 0;
@@ -159,7 +155,7 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
         this.onContinuation(flags, bytes, start, end);
         break;
       default:
-        // Frames of unknown types are to be ignored (RFC 9113, 5.5).
+        // Unknown frame types must be ignored (RFC 9113, 5.5).
         this.idleFrames.count();
     }
   }
@@ -246,8 +242,8 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
   }
 
   /**
-   * The connection's window is replenished as bytes arrive, long before it is used up: a stream
-   * that is not read must not hold up the others. The windows of the streams limit the data.
+   * Replenishes the connection window as data arrives, so that a paused stream cannot block the
+   * others. The stream windows bound the buffered data.
    */
   private replenish(flowBytes: number): void {
     this.receivedBytes += flowBytes;

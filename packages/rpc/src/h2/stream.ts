@@ -1,40 +1,35 @@
 /**
- * The sending half of one HTTP/2 stream: its window, the data that waits for it, and its end. The
- * {@link Sender} decides the order of streams; the call, which extends this class so that a request
- * costs one object, provides the data.
+ * The sending half of an HTTP/2 stream: its window, queued data and closing state. The
+ * {@link Sender} schedules streams. Calls extend this class, so that a request needs only one
+ * object.
  *
- * Fields are private by keyword and not by #: a private name costs 25 ns per object and name.
+ * Subclasses use `private` because each `#` field adds 25 ns per instance.
  */
 
 /**
- * More unsent bytes than this on a streaming call make `send` answer false; sending may go on at
- * half of it.
+ * `send` returns false when more than this many bytes are queued. The stream drains at half of it.
  */
 export const streamQueueBytesMax: number = 256 * 1024;
 
-/** The state of one stream that frames read and change. */
+/** The state of one HTTP/2 stream. */
 export abstract class Stream {
-  /** 0 for a call that waits until it may open one. */
+  /** The stream id, or 0 while a client call is queued. */
   id: number;
-  /**
-   * Bytes the client lets us send on this stream. May be negative after SETTINGS (RFC 9113, 6.9.2).
-   */
+  /** The stream's send window, which SETTINGS can make negative (RFC 9113, 6.9.2). */
   sendWindow: number;
-  /** Bytes that wait in {@link queue}. */
+  /** Number of bytes in {@link queue}. */
   queuedBytes = 0;
-  /**
-   * Length-prefixed messages, or what is left of them, that wait for a window or for the socket.
-   */
+  /** Data that is waiting for flow control or the socket. */
   queue: Buffer[] | undefined = undefined;
-  /** Bytes of the first buffer in the queue that have left. */
+  /** Bytes already sent from the first buffer in the queue. */
   queueOffset = 0;
   /** Header block that ends the stream once the queue is empty. */
   lastBlock: Buffer | undefined = undefined;
-  /** Whether the stream stands in the sender's line. */
+  /** Whether the stream is in the sender's round-robin queue. */
   inLine = false;
-  /** We have sent END_STREAM or RST_STREAM. */
+  /** Whether END_STREAM or RST_STREAM was sent. */
   localClosed = false;
-  /** The client has sent END_STREAM or RST_STREAM. */
+  /** Whether END_STREAM or RST_STREAM was received. */
   remoteClosed = false;
 
   constructor(id: number, sendWindow: number) {
@@ -42,12 +37,12 @@ export abstract class Stream {
     this.sendWindow = sendWindow;
   }
 
-  /** Something of the queue left. */
+  /** Called after queued data was sent. */
   abstract sendingProgressed(): void;
-  /** END_STREAM left. */
+  /** Called after END_STREAM was sent. */
   abstract sendingEnded(): void;
 
-  /** Drops what waits. */
+  /** Discards the queued data and returns its size. */
   dropQueue(): number {
     const dropped = this.queuedBytes;
     this.queue = undefined;

@@ -1,7 +1,4 @@
-/**
- * Helpers for the tests of this package: a served port, a raw client, clocks, a log that remembers.
- * Not exported.
- */
+/** Test support: a running server, a grpc-js client, clocks and an in-memory logger. */
 import { type CallOptions, Client, credentials, type Metadata, type ServiceError } from '@grpc/grpc-js';
 import type { Facts, Logger } from '@quorate/base';
 import { realClock, ManualClock as StandingClock } from '@quorate/base/testing';
@@ -12,7 +9,10 @@ import { type RpcTransport, type ServeOptions, serveDefaults } from '../server-o
 import type { ServiceMethod } from '../service.ts';
 import type { TlsSettings } from '../tls/settings.ts';
 
-/** Time stands until a test moves it; `soon` is real, as sockets are. */
+/**
+ * A clock that only advances when the test tells it to. `soon` uses the real event loop, as sockets
+ * do.
+ */
 export class ManualClock extends StandingClock {
   override soon(fn: () => void): void {
     setImmediate(fn);
@@ -46,7 +46,10 @@ export class MemoryLogger implements Logger {
   }
 }
 
-/** A port serving `methods`, without TLS by default, and 'plain <url>' over HTTP/1.1. */
+/**
+ * A port that serves `methods`, in plaintext by default, and responds to plain HTTP with 'plain
+ * <url>'.
+ */
 export class Served {
   readonly transport: RpcTransport;
   readonly logger: MemoryLogger;
@@ -107,7 +110,7 @@ export class Served {
 
 const same = (bytes: Buffer): Buffer => bytes;
 
-/** One unary call with raw bytes. */
+/** Makes a unary call with raw bytes. */
 export function callUnary(
   client: Client,
   path: string,

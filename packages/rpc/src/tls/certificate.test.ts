@@ -19,7 +19,7 @@ afterEach(() => rmSync(directory, { recursive: true }));
 
 const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
-test('OpenSSL reads in a certificate what was to be written', () => {
+test('generates certificates whose fields OpenSSL reads correctly', () => {
   const text = writeCertificate({
     subject: { organization: 'Ü & co', commonName: 'käse' },
     issuer: { name: { commonName: 'ca' }, key: privateKey },
@@ -43,7 +43,7 @@ test('OpenSSL reads in a certificate what was to be written', () => {
   expect(certificate.keyUsage).toEqual(['1.3.6.1.5.5.7.3.2']);
 });
 
-test('values written as DER are read as they were', () => {
+test('DER values round-trip', () => {
   const sizes = fc.oneof(fc.nat(300), fc.constantFrom(127, 128, 255, 256, 65_535, 65_536));
   fc.assert(
     fc.property(fc.array(fc.tuple(fc.integer({ min: 1, max: 0x30 }), sizes), { maxLength: 4 }), (specs) => {
@@ -55,7 +55,7 @@ test('values written as DER are read as they were', () => {
   );
 });
 
-test('any bytes are refused or read as DER, and never read beyond their end', () => {
+test('parses or rejects arbitrary bytes as DER without reading out of bounds', () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
       try {
@@ -70,7 +70,7 @@ test('any bytes are refused or read as DER, and never read beyond their end', ()
   );
 });
 
-test('a list names the revoked certificates, whatever the zeros in front of their numbers', () => {
+test('finds revoked serial numbers regardless of leading zeros', () => {
   const serial = fc.uint8Array({ minLength: 1, maxLength: 20 }).map((bytes) => Buffer.from(bytes).toString('hex'));
   fc.assert(
     fc.property(
@@ -87,12 +87,12 @@ test('a list names the revoked certificates, whatever the zeros in front of thei
   );
 });
 
-test('numbers in a certificate are written as positive ones', () => {
+test('encodes integers as positive numbers', () => {
   expect(integer(Buffer.from([0, 0, 0x80])).toString('hex')).toBe('02020080');
   expect(integer(Buffer.from([0])).toString('hex')).toBe('020100');
 });
 
-test('a member makes its certificate once, and again when it has expired or is damaged', () => {
+test('reuses the self-signed certificate unless it is expired or corrupt', () => {
   const dayMs = 86_400_000;
   const at = (wallMs: number, years = 1) =>
     selfSignedFiles({
@@ -119,7 +119,7 @@ test('a member makes its certificate once, and again when it has expired or is d
   expect(() => at(startMs, 0)).toThrow('selfSignedCertValidity is invalid,it should be greater than 0');
 });
 
-test('cipher suites have their names from Go, and those of TLS 1.3 are always there', () => {
+test('accepts Go cipher suite names and always enables the TLS 1.3 suites', () => {
   expect(isCipherSuite('TLS_RSA_WITH_RC4_128_SHA')).toBe(false);
   expect(openSslCiphers([])).toBeUndefined();
   expect(openSslCiphers(['TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256'])).toBe(

@@ -1,6 +1,6 @@
 /**
- * Writes certificates and revocation lists (RFC 5280), which Node.js can read but not make: for
- * `--auto-tls`, and for tests. Keys are on the curve P-256, signatures ECDSA with SHA-256.
+ * Generates certificates and revocation lists (RFC 5280) for `--auto-tls` and tests, because
+ * Node.js cannot. Uses P-256 keys and ECDSA with SHA-256.
  */
 import { createHash, type KeyObject, randomBytes, sign } from 'node:crypto';
 import { isIPv4, isIPv6 } from 'node:net';
@@ -18,11 +18,11 @@ export interface CertificateRequest {
   readonly issuer: { readonly name: DistinguishedName; readonly key: KeyObject };
   readonly notBefore: Date;
   readonly notAfter: Date;
-  /** Host names, with `*.` in front also wildcards, and addresses it is good for. */
+  /** Subject alternative names: hostnames, `*.` wildcards and IP addresses. */
   readonly hosts?: readonly string[];
-  /** Both when not given. */
+  /** Extended key usages. Defaults to both. */
   readonly usages?: readonly ('server' | 'client')[];
-  /** May sign other certificates. */
+  /** Whether this is a CA certificate. */
   readonly isAuthority?: boolean;
 }
 
@@ -34,7 +34,7 @@ const usageIds = { server: '1.3.6.1.5.5.7.3.1', client: '1.3.6.1.5.5.7.3.2' } as
  */
 const keyUsage = { authority: Buffer.from([0x01, 0x06]), leaf: Buffer.from([0x05, 0xa0]) } as const;
 
-/** A certificate as PEM text. */
+/** Returns a signed certificate in PEM format. */
 export function writeCertificate(request: CertificateRequest): string {
   const body = sequence(
     der(0xa0, integer(Buffer.from([2]))),
@@ -51,12 +51,12 @@ export function writeCertificate(request: CertificateRequest): string {
 
 export interface RevocationListRequest {
   readonly issuer: { readonly name: DistinguishedName; readonly key: KeyObject };
-  /** Hexadecimal, as X509Certificate has them. */
+  /** Serial numbers in hexadecimal, as in X509Certificate. */
   readonly serials: readonly string[];
   readonly thisUpdate: Date;
 }
 
-/** A list of revoked certificates, as DER or PEM. */
+/** Returns a signed certificate revocation list in DER or PEM format. */
 export function writeRevocationList(request: RevocationListRequest, format: 'der' | 'pem'): Buffer {
   const { issuer, serials, thisUpdate } = request;
   const entries = serials.map((serial) => sequence(integer(Buffer.from(serial, 'hex')), time(thisUpdate)));
@@ -71,7 +71,7 @@ export function writeRevocationList(request: RevocationListRequest, format: 'der
   return format === 'der' ? list : Buffer.from(toPem('X509 CRL', list));
 }
 
-/** A body with the signature over it. */
+/** Signs `body` and returns it with its signature. */
 function signed(body: Buffer, key: KeyObject): Buffer {
   return sequence(body, ecdsaWithSha256, bitString(sign('sha256', body, key)));
 }
@@ -93,7 +93,7 @@ function toPem(label: string, bytes: Buffer): string {
   return `-----BEGIN ${label}-----\n${lines.join('\n')}\n-----END ${label}-----\n`;
 }
 
-/** 127 bits by chance: positive, and never the same again. */
+/** Returns a random, positive 127-bit serial number. */
 function serialNumber(): Buffer {
   const bytes = randomBytes(16);
   bytes[0] = (bytes[0]! & 0x7f) | 0x40;
@@ -104,7 +104,7 @@ function spkiOf(key: KeyObject): Buffer {
   return key.export({ type: 'spki', format: 'der' });
 }
 
-/** RFC 5280, 4.2.1.2: the usual way to name a key. */
+/** Returns the SHA-1 key identifier (RFC 5280, 4.2.1.2). */
 function keyId(key: KeyObject): Buffer {
   return createHash('sha1').update(spkiOf(key)).digest();
 }

@@ -1,13 +1,13 @@
 /**
- * Ties the proof of a secret to its connection, so that whoever stands between the two ends cannot
- * pass it on (RFC 9266, tls-exporter).
+ * TLS channel binding (RFC 9266, tls-exporter). It ties a proof of a secret to one connection, so
+ * that a man in the middle cannot relay it.
  */
 import type { Socket } from 'node:net';
 import { isEncrypted } from './is-encrypted.ts';
 
 /**
- * The same bytes at both ends of a secure connection, and others on every other one; none where a
- * connection is not secure. Throws before its handshake is done.
+ * Returns keying material that is unique to a TLS connection and equal at both ends, or an empty
+ * buffer without TLS. Throws if the handshake is incomplete.
  */
 export function channelBinding(socket: Socket): Buffer {
   if (!isEncrypted(socket)) return Buffer.alloc(0);

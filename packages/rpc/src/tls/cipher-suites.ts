@@ -1,4 +1,4 @@
-/** Translates the names of cipher suites (`--cipher-suites`) from Go's to OpenSSL's. */
+/** Translates cipher suite names (`--cipher-suites`) from Go's spelling to OpenSSL's. */
 
 const openSslNames: ReadonlyMap<string, string> = new Map([
   ['TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256', 'ECDHE-ECDSA-AES128-GCM-SHA256'],
@@ -22,7 +22,7 @@ const openSslNames: ReadonlyMap<string, string> = new Map([
   ['TLS_RSA_WITH_AES_256_CBC_SHA', 'AES256-SHA'],
 ]);
 
-/** TLS 1.3 has its own suites, which are not to be chosen from, in Go either. */
+/** As in Go, the TLS 1.3 suites are not configurable. */
 const suitesOfTls13 = ['TLS_AES_128_GCM_SHA256', 'TLS_AES_256_GCM_SHA384', 'TLS_CHACHA20_POLY1305_SHA256'];
 
 export function isCipherSuite(name: string): boolean {
@@ -30,7 +30,8 @@ export function isCipherSuite(name: string): boolean {
 }
 
 /**
- * OpenSSL's list for these names, in their order; undefined, for the default, when there are none.
+ * Returns the OpenSSL cipher list for `names`, in order, or undefined (the default list) if it is
+ * empty.
  */
 export function openSslCiphers(names: readonly string[]): string | undefined {
   const chosen = names.map((name) => openSslNames.get(name)).filter((name) => name !== undefined);

@@ -1,8 +1,7 @@
 /**
- * Checks the names in the certificate of a client or member that connects
- * (`--client-cert-allowed-hostname`, `--peer-cert-allowed-cn`), and whether it was revoked; the
- * names of a server that is connected to: `h2-client.ts`. These rules go beyond the signature,
- * and are those of etcd's listener (client/pkg/transport/listener_tls.go).
+ * Checks a client or peer certificate beyond its signature: allowed names
+ * (`--client-cert-allowed-hostname`, `--peer-cert-allowed-cn`), revocation and source address. The
+ * rules follow etcd's listener (client/pkg/transport/listener_tls.go).
  */
 import type { X509Certificate } from 'node:crypto';
 import { lookup, lookupService } from 'node:dns/promises';
@@ -13,15 +12,13 @@ import { isEncrypted } from './is-encrypted.ts';
 import { findRevoked } from './revocation.ts';
 import type { TlsSettings } from './settings.ts';
 
-/**
- * The common name in the verified certificate of a connection's other end; undefined without one.
- */
+/** Returns the common name of the peer's verified certificate, or undefined if there is none. */
 export function commonNameOf(socket: unknown): string | undefined {
   if (!isEncrypted(socket) || !socket.authorized) return undefined;
   return lastCommonName(socket);
 }
 
-/** Why a client with this certificate is not let in; undefined when it is. */
+/** Returns the reason to reject the client's certificate, or undefined if it is accepted. */
 export async function clientRefusal(
   socket: TLSSocket,
   settings: TlsSettings,
@@ -40,7 +37,9 @@ export async function clientRefusal(
   return settings.skipClientSanVerify ? undefined : addressRefusal(certificate, plainAddress(socket.remoteAddress));
 }
 
-/** A certificate that names hosts or addresses is good for a client that comes from one of them. */
+/**
+ * If the certificate has subject alternative names, one of them must match the client's address.
+ */
 async function addressRefusal(certificate: X509Certificate, address: string): Promise<string | undefined> {
   const { names, hasAddresses } = alternativeNames(certificate);
   if (names.length === 0 && !hasAddresses) return undefined;
@@ -53,7 +52,7 @@ async function addressRefusal(certificate: X509Certificate, address: string): Pr
 async function isAddressOf(names: readonly string[], address: string): Promise<boolean> {
   const reversed = await lookupService(address, 0).then(
     ({ hostname }) => hostname.replace(/\.$/, ''),
-    // An address without a name: the names are looked up below.
+    // Reverse lookup failed, so fall back to the forward lookups below.
     () => undefined,
   );
   if (reversed !== undefined && names.some((name) => matchesName(name, reversed))) return true;
@@ -81,7 +80,7 @@ function isFor(certificate: X509Certificate, host: string): boolean {
   return certificate.checkHost(host, { subject: 'never' }) !== undefined;
 }
 
-/** As in Go, the last one counts. */
+/** Returns the common name. As in Go, the last one wins if there are several. */
 function lastCommonName(socket: TLSSocket): string | undefined {
   const name: string | readonly string[] | undefined = socket.getPeerCertificate().subject?.CN;
   return typeof name === 'string' || name === undefined ? name : name.at(-1);

@@ -1,13 +1,11 @@
-/**
- * Makes TLS options of the texts of certificate files, for both ends; changed files are noticed in
- * `reload-files.ts`.
- */
+/** Builds secure context options from certificate files, for both servers and clients. */
 import type { SecureContextOptions } from 'node:tls';
 import { openSslCiphers } from './cipher-suites.ts';
 import type { TlsSettings } from './settings.ts';
 
 /**
- * `contents` are the bytes of certificate, key and authorities, undefined where there is no file.
+ * `contents` holds the certificate, key and CA files, with undefined for any that is not
+ * configured.
  */
 export function contextOptionsOf(
   settings: TlsSettings,

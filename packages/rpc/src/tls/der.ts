@@ -1,12 +1,12 @@
-/** Writes and reads the part of DER (X.690) that certificates and revocation lists need. */
+/** Encodes and decodes the subset of DER (X.690) that certificates and revocation lists use. */
 
-/** A value's tag, where its content lies, and where the next value begins. */
+/** A decoded DER value. */
 export interface DerValue {
   readonly tag: number;
   readonly content: Buffer;
 }
 
-/** Tags used here. */
+/** The DER tags in use. */
 export const DerTag = {
   boolean: 0x01,
   integer: 0x02,
@@ -20,7 +20,7 @@ export const DerTag = {
   generalizedTime: 0x18,
 } as const;
 
-/** Bytes that are no DER. */
+/** Thrown for malformed DER. */
 export class DerError extends Error {
   constructor(reason: string) {
     super(`malformed DER: ${reason}`);
@@ -28,7 +28,7 @@ export class DerError extends Error {
   }
 }
 
-/** One value: tag, length, the parts after each other. */
+/** Encodes a value with `tag` whose content is the concatenation of `parts`. */
 export function der(tag: number, ...parts: readonly Buffer[]): Buffer {
   const content = Buffer.concat(parts);
   return Buffer.concat([Buffer.from([tag]), lengthOf(content.length), content]);
@@ -38,32 +38,32 @@ export function sequence(...parts: readonly Buffer[]): Buffer {
   return der(DerTag.sequence, ...parts);
 }
 
-/** A number that is not negative, from its bytes, most significant first. */
+/** Encodes a non-negative INTEGER from its big-endian bytes. */
 export function integer(bytes: Buffer): Buffer {
   const first = bytes.findIndex((byte) => byte !== 0);
   const digits = first < 0 ? Buffer.alloc(1) : bytes.subarray(first);
   return der(DerTag.integer, digits[0]! >= 0x80 ? Buffer.concat([Buffer.alloc(1), digits]) : digits);
 }
 
-/** `1.2.840.10045.4.3.2` */
+/** Encodes a dotted OBJECT IDENTIFIER, such as `1.2.840.10045.4.3.2`. */
 export function oid(text: string): Buffer {
   const [first = 0, second = 0, ...rest] = text.split('.').map(Number);
   return der(DerTag.oid, Buffer.from([40 * first + second, ...rest.flatMap(base128)]));
 }
 
-/** Whole bytes. */
+/** Encodes a BIT STRING with no unused bits. */
 export function bitString(bytes: Buffer): Buffer {
   return der(DerTag.bitString, Buffer.alloc(1), bytes);
 }
 
-/** To the second. Years up to 2049 are written with two digits, as RFC 5280 (4.1.2.5) wants it. */
+/** Encodes a time in whole seconds. Years through 2049 use UTCTime (RFC 5280, 4.1.2.5). */
 export function time(date: Date): Buffer {
   const digits = `${date.toISOString().slice(0, 19).replace(/[-:T]/g, '')}Z`;
   const isShort = date.getUTCFullYear() < 2050;
   return der(isShort ? DerTag.utcTime : DerTag.generalizedTime, Buffer.from(isShort ? digits.slice(2) : digits));
 }
 
-/** The values that lie after each other in `bytes`. Throws DerError. */
+/** Decodes the consecutive values in `bytes`. Throws DerError. */
 export function derValues(bytes: Buffer): DerValue[] {
   const values: DerValue[] = [];
   for (let at = 0; at < bytes.length; ) {
@@ -93,7 +93,7 @@ function lengthOf(size: number): Buffer {
   return Buffer.from([0x80 + bytes.length, ...bytes]);
 }
 
-/** Seven bits a byte, all but the last marked. */
+/** Encodes a number in base 128, with the high bit set on all but the last byte. */
 function base128(value: number): number[] {
   const bytes = [value % 128];
   for (let rest = Math.floor(value / 128); rest > 0; rest = Math.floor(rest / 128)) bytes.unshift(0x80 + (rest % 128));

@@ -1,6 +1,6 @@
 /**
- * TLS for clients of HTTP/2, which are the library's and members that connect to others: what
- * they show, and the check that the server's certificate has the name it was reached by.
+ * TLS options for HTTP/2 clients, both in the library and between members: the client certificate
+ * and server hostname verification.
  */
 import { constants } from 'node:crypto';
 import { isIP } from 'node:net';
@@ -12,23 +12,23 @@ import {
   type SecureContextOptions,
 } from 'node:tls';
 
-/** What a client trusts and shows. Throws Error for certificates that cannot be used. */
+/** Creates a client's secure context. Throws if the certificates are unusable. */
 export function h2ClientContext(options: SecureContextOptions): SecureContext {
-  // HTTP/2 forbids to negotiate again (RFC 9113, 9.2.1). `disableRenegotiation` of a socket has no
-  // effect at a client's end.
+  // HTTP/2 forbids renegotiation (RFC 9113, 9.2.1). `disableRenegotiation` has no effect on client
+  // sockets.
   return createSecureContext({ ...options, secureOptions: constants.SSL_OP_NO_RENEGOTIATION });
 }
 
-/** What a connection needs beside the host. */
+/** TLS options of a client connection, other than the host. */
 export interface H2ClientTerms {
   readonly secureContext: SecureContext;
-  /** False: any certificate will do. */
+  /** Whether to verify the server certificate. */
   readonly verifies: boolean;
-  /** The name that the certificate must be valid for; default: the host. */
+  /** The name that the server certificate must match. Defaults to the host. */
   readonly serverName?: string | undefined;
 }
 
-/** For `tls.connect`. */
+/** Returns the options for `tls.connect`. */
 export function h2ConnectOptions(
   host: string,
   { secureContext, verifies, serverName = host }: H2ClientTerms,
@@ -39,7 +39,7 @@ export function h2ConnectOptions(
     ALPNProtocols: ['h2'],
     rejectUnauthorized: verifies,
     checkServerIdentity: (_, certificate) => checkServerIdentity(serverName, certificate),
-    // TLS names servers in its handshake, but not by address (RFC 6066, section 3).
+    // SNI does not allow IP addresses (RFC 6066, section 3).
     ...(isIP(serverName) === 0 ? { servername: serverName } : {}),
   };
 }

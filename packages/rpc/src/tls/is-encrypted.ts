@@ -1,7 +1,4 @@
-/**
- * Whether a connection speaks TLS, found without loading node:tls, which members and clients
- * without TLS never need.
- */
+/** Detects TLS sockets without loading node:tls, which plaintext members and clients never need. */
 import type { TLSSocket } from 'node:tls';
 
 export function isEncrypted(socket: unknown): socket is TLSSocket {

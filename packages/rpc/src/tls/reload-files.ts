@@ -1,18 +1,18 @@
 /**
- * Reads certificate files again when they change, without a restart; TLS options are made of them
- * in `context-options.ts`. The files are checked each time the value is needed, which is once per
- * connection; Kubernetes and others replace files in ways that change notifications miss. Files
- * that make no value, a certificate whose key is not there yet, leave the value before in place.
+ * Reloads certificate files when they change, without a restart. The files are checked on each use,
+ * once per connection, because file watchers miss the way Kubernetes replaces them. If the new
+ * files are invalid, such as a certificate whose key is not written yet, the previous value stays
+ * in use.
  */
 import { readFileSync, statSync } from 'node:fs';
 import { TlsError } from './settings.ts';
 
 export interface FromFilesOptions<T> {
-  /** Empty paths stand for no file. */
+  /** File paths. An empty path means that the file is not configured. */
   readonly paths: readonly string[];
-  /** Makes the value from the files' bytes, undefined for those without a path. May throw. */
+  /** Builds the value from the file contents, with undefined for empty paths. May throw. */
   readonly make: (contents: readonly (Buffer | undefined)[]) => T;
-  /** Changed files that make no value; said once per change. */
+  /** Called once per change if the new files are invalid. */
   readonly onFailure: (error: TlsError) => void;
 }
 
@@ -21,14 +21,14 @@ export class FromFiles<T> {
   #stamp: string;
   #value: T;
 
-  /** Throws TlsError when the files make no value now. */
+  /** Loads the files. Throws TlsError if they are invalid. */
   constructor(options: FromFilesOptions<T>) {
     this.#options = options;
     this.#stamp = this.#stampNow();
     this.#value = this.#make();
   }
 
-  /** The value of the files as they are. */
+  /** The current value, reloaded if the files have changed. */
   get current(): T {
     const stamp = this.#stampNow();
     if (stamp === this.#stamp) return this.#value;
@@ -42,7 +42,9 @@ export class FromFiles<T> {
     return this.#value;
   }
 
-  /** Changes whenever a file is written or replaced, or can be reached no more. */
+  /**
+   * Returns a fingerprint that changes when a file is written, replaced or becomes inaccessible.
+   */
   #stampNow(): string {
     return this.#options.paths.map(stampOf).join(', ');
   }
@@ -79,8 +81,8 @@ function read(path: string): Buffer {
 }
 
 /**
- * Go's messages for the two most common mistakes, plain ones for things that a newer OpenSSL
- * refuses, OpenSSL's own for the others.
+ * Describes an OpenSSL error. Uses Go's messages for the two most common mistakes, and explains
+ * keys and hashes that newer versions reject.
  */
 function reasonOf(error: unknown): string {
   const { code, message } = error as NodeJS.ErrnoException;

@@ -1,6 +1,6 @@
 /**
- * Reads the serial numbers of a certificate revocation list (RFC 5280, 5). As etcd does, it looks
- * at nothing else of the list.
+ * Reads the serial numbers from a certificate revocation list (RFC 5280, 5). Like etcd, it ignores
+ * the other fields.
  */
 import type { X509Certificate } from 'node:crypto';
 import { DerError, DerTag, type DerValue, derValues } from './der.ts';
@@ -8,8 +8,8 @@ import { DerError, DerTag, type DerValue, derValues } from './der.ts';
 const extensionsTag = 0xa0;
 
 /**
- * Serial numbers in hexadecimal capitals without zeros in front. `file` is DER or PEM. Throws
- * DerError.
+ * Returns the serial numbers in a DER or PEM file, as uppercase hexadecimal without leading zeros.
+ * Throws DerError.
  */
 export function revokedSerials(file: Buffer): ReadonlySet<string> {
   const [list] = derValues(derOf(file));
@@ -19,14 +19,16 @@ export function revokedSerials(file: Buffer): ReadonlySet<string> {
   const [, issuer, entries] = derValues(body.content).filter(
     (value) => value.tag !== DerTag.integer && value.tag !== extensionsTag && !isTime(value),
   );
-  // A corrupt list must not pass for one that revokes nothing.
+  // A corrupt list must not be mistaken for an empty one.
   if (issuer?.tag !== DerTag.sequence) throw new DerError('a revocation list without an issuer');
   if (entries === undefined) return new Set();
   if (entries.tag !== DerTag.sequence) throw new DerError('an unexpected field in a revocation list');
   return new Set(derValues(entries.content).map((entry) => serialOf(derValues(entry.content)[0])));
 }
 
-/** The first certificate on the way from `leaf` to its authority that is on the list. */
+/**
+ * Returns the serial number of the first revoked certificate in the chain that starts at `leaf`.
+ */
 export function findRevoked(leaf: X509Certificate, serials: ReadonlySet<string>): string | undefined {
   for (let certificate: X509Certificate | undefined = leaf; certificate !== undefined; ) {
     const serial = certificate.serialNumber.replace(/^0+(?=.)/, '').toUpperCase();

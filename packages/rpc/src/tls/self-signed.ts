@@ -1,4 +1,4 @@
-/** `--auto-tls`: makes a self-signed certificate and keeps it in the data directory. */
+/** Generates a self-signed certificate for `--auto-tls` and stores it in the data directory. */
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,11 +8,11 @@ import { TlsError } from './settings.ts';
 
 export interface SelfSignedOptions {
   readonly directory: string;
-  /** Names and addresses the certificate is for. */
+  /** Hostnames and IP addresses to include in the certificate. */
   readonly hosts: readonly string[];
-  /** `--self-signed-cert-validity` */
+  /** Validity in years (`--self-signed-cert-validity`). */
   readonly years: number;
-  /** Now, since 1970. */
+  /** The current Unix time in milliseconds. */
   readonly wallMs: number;
   readonly logger: Logger;
 }
@@ -20,7 +20,10 @@ export interface SelfSignedOptions {
 const yearMs = 365 * 24 * 3_600_000;
 const organization = 'quorate';
 
-/** The paths of both files; made now unless they are there and valid. Throws TlsError. */
+/**
+ * Returns the certificate and key paths, generating the files if they are missing or invalid.
+ * Throws TlsError.
+ */
 export function selfSignedFiles(options: SelfSignedOptions): { certFile: string; keyFile: string } {
   const { directory, years, wallMs, logger } = options;
   if (years === 0) throw new TlsError('selfSignedCertValidity is invalid,it should be greater than 0');
@@ -46,13 +49,16 @@ export function selfSignedFiles(options: SelfSignedOptions): { certFile: string;
   return files;
 }
 
-/** etcd goes on with an expired one, and its clients do not. */
+/**
+ * Returns whether the files exist and have not expired. etcd keeps using an expired certificate,
+ * which clients then reject.
+ */
 function isValid({ certFile, keyFile }: { certFile: string; keyFile: string }, wallMs: number): boolean {
   if (!existsSync(certFile) || !existsSync(keyFile)) return false;
   try {
     return Date.parse(new X509Certificate(readFileSync(certFile)).validTo) > wallMs;
   } catch {
-    // Half written in a crash.
+    // The file was partially written before a crash.
     return false;
   }
 }

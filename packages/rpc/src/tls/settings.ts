@@ -1,9 +1,6 @@
-/** The TLS settings of a port, and the errors in them that are reported before it listens. */
+/** The TLS settings of a port and their validation. */
 
-/**
- * The end of a configuration that cannot work; the message says what to change, in etcd's words
- * where etcd has some.
- */
+/** Thrown for an invalid TLS configuration. Uses etcd's message where there is one. */
 export class TlsError extends Error {
   constructor(message: string, options?: ErrorOptions) {
     super(message, options);
@@ -11,43 +8,52 @@ export class TlsError extends Error {
   }
 }
 
-/** One end's settings; empty paths mean that there is no such file. */
+/**
+ * TLS settings for one side of a connection. An empty path means that the file is not configured.
+ */
 export interface TlsSettings {
-  /** The certificate and its chain, PEM; `--cert-file`. */
+  /** `--cert-file`: the certificate and its chain in PEM format. */
   readonly certFile: string;
   readonly keyFile: string;
-  /** Shown to other servers in place of `certFile`; `--peer-client-cert-file`. Both or none. */
+  /**
+   * `--peer-client-cert-file`: replaces `certFile` for outgoing connections. Requires
+   * `clientKeyFile`, and vice versa.
+   */
   readonly clientCertFile: string;
   readonly clientKeyFile: string;
   /**
-   * Authorities that others are to be signed by; `--trusted-ca-file`. With it, clients must show a
-   * certificate.
+   * `--trusted-ca-file`: the trusted CA certificates. If set, clients must present a certificate.
    */
   readonly trustedCaFile: string;
   /**
-   * `--client-cert-auth`: clients must show a certificate; without `trustedCaFile` one the system
-   * trusts.
+   * `--client-cert-auth`: requires a client certificate. Without `trustedCaFile`, the system CAs
+   * are used.
    */
   readonly clientCertAuth: boolean;
-  /** Certificates that count no more; `--client-crl-file`. */
+  /** `--client-crl-file`: the certificate revocation list. */
   readonly crlFile: string;
-  /** Clients' common names that are let in; empty: all. */
+  /** Allowed common names of client certificates. Empty allows all. */
   readonly allowedCommonNames: readonly string[];
-  /** Names of which a client's certificate must hold one; empty: none needed. */
+  /** A client certificate must match one of these hostnames. Empty allows all. */
   readonly allowedHostnames: readonly string[];
-  /** A client's certificate need not name the address it comes from. */
+  /**
+   * Skips checking the client's address against the subject alternative names in its certificate.
+   */
   readonly skipClientSanVerify: boolean;
   readonly minVersion: TlsVersion;
   readonly maxVersion: TlsVersion;
-  /** Names of cipher suites up to TLS 1.2 as Go spells them; empty: Node's. */
+  /** Cipher suites for TLS 1.2, using Go's names. Empty selects the Node.js defaults. */
   readonly cipherSuites: readonly string[];
-  /** The certificate was made here: others that dial are not verified either. */
+  /**
+   * Whether the certificate was generated automatically, in which case peer certificates are not
+   * verified.
+   */
   readonly isSelfSigned: boolean;
 }
 
 export type TlsVersion = 'TLSv1.2' | 'TLSv1.3';
 
-/** No files, no rules. */
+/** Default settings, with no files or restrictions. */
 export const tlsDefaults: TlsSettings = {
   certFile: '',
   keyFile: '',
@@ -65,7 +71,7 @@ export const tlsDefaults: TlsSettings = {
   isSelfSigned: false,
 };
 
-/** Throws TlsError for what contradicts itself. Files are not looked at. */
+/** Throws TlsError if the settings are inconsistent. Does not read the files. */
 export function checkTlsSettings(settings: TlsSettings): void {
   const { certFile, keyFile, clientCertFile, clientKeyFile, allowedCommonNames, allowedHostnames } = settings;
   if (certFile === '' || keyFile === '') {
@@ -85,7 +91,7 @@ export function checkTlsSettings(settings: TlsSettings): void {
   }
 }
 
-/** True when a client must show a certificate. */
+/** Returns whether clients must present a certificate. */
 export function wantsClientCertificate({ clientCertAuth, trustedCaFile }: TlsSettings): boolean {
   return clientCertAuth || trustedCaFile !== '';
 }

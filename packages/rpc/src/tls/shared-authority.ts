@@ -1,15 +1,15 @@
-/** Finds out whether two ports accept the same certificates. */
+/** Detects whether two ports trust a common CA. */
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 
-/** Whether both PEM files hold the same authority. False for files that cannot be read. */
+/** Returns whether two PEM files have a CA in common. Returns false if either is unreadable. */
 export function shareAuthority(a: string, b: string): boolean {
   if (a === '' || b === '') return false;
   const others = authoritiesIn(b);
   return [...authoritiesIn(a)].some((authority) => others.has(authority));
 }
 
-/** The keys, since an authority keeps its own when its certificate is renewed. */
+/** Returns the public keys of the CAs, which stay the same when a CA certificate is renewed. */
 function authoritiesIn(path: string): Set<string> {
   try {
     const certificates =
@@ -20,7 +20,7 @@ function authoritiesIn(path: string): Set<string> {
       ),
     );
   } catch {
-    // Whoever serves with the file reports what is wrong with it.
+    // The port that uses the file reports the error.
     return new Set();
   }
 }

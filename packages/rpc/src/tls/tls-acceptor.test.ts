@@ -34,7 +34,7 @@ function keyPair(): { publicKey: KeyObject; privateKey: KeyObject } {
   return generateKeyPairSync('ec', { namedCurve: 'P-256' });
 }
 
-/** An authority, and what it signs; files lie in the directory of the test. */
+/** A test CA that issues certificates into the test directory. */
 function authority(file = 'ca.pem') {
   const own = keyPair();
   const times = { notBefore: new Date(Date.now() - dayMs), notAfter: new Date(Date.now() + dayMs) };
@@ -63,7 +63,7 @@ function authority(file = 'ca.pem') {
 
 function write(file: string, content: string | Buffer): string {
   const path = join(directory, file);
-  // As tools that renew certificates do: a new file in the place of the old one.
+  // Replaces the file with a new one, as certificate renewal tools do.
   writeFileSync(`${path}.new`, content);
   renameSync(`${path}.new`, path);
   return path;
@@ -85,7 +85,7 @@ async function listen(settings: Partial<TlsSettings>): Promise<{ port: number; a
       socket.write(`${commonNameOf(socket) ?? 'somebody'} by ${socket.alpnProtocol}`);
     },
   });
-  // As servers of HTTP have it.
+  // Same setting as in HTTP servers.
   server = createServer({ allowHalfOpen: true }, (socket) => {
     socket.on('error', () => {});
     acceptor.accept(socket);
@@ -94,7 +94,7 @@ async function listen(settings: Partial<TlsSettings>): Promise<{ port: number; a
   return { port: (server.address() as AddressInfo).port, acceptor };
 }
 
-/** The first bytes from the server, or the reason why there are none. */
+/** Returns the first bytes from the server, or the connection error. */
 function dial(port: number, options: ConnectionOptions): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect({ host: '127.0.0.1', port, ALPNProtocols: ['h2', 'http/1.1'], ...options });
@@ -107,7 +107,7 @@ function dial(port: number, options: ConnectionOptions): Promise<string> {
   });
 }
 
-test('a connection is secure, and both sides agree on a protocol', async () => {
+test('completes the handshake and negotiates a protocol with ALPN', async () => {
   const { ca, issue } = authority();
   const { port } = await listen(pair('server', issue('server')));
   expect(await dial(port, { ca })).toBe('somebody by h2');
@@ -118,7 +118,7 @@ test('a connection is secure, and both sides agree on a protocol', async () => {
   await expect(dial(port, { ca, host: '127.0.0.1', servername: 'elsewhere.example' })).rejects.toThrow('altnames');
 });
 
-test('with an authority for clients, each must show a certificate of it, and is known by its name', async () => {
+test('requires a client certificate from the trusted CA and exposes its common name', async () => {
   const { ca, path, issue } = authority();
   const { port } = await listen({ ...pair('server', issue('server')), trustedCaFile: path });
   expect(await dial(port, { ca, ...issue('alice') })).toBe('alice by h2');
@@ -136,7 +136,7 @@ test('with an authority for clients, each must show a certificate of it, and is 
   ]);
 });
 
-test.each([['TLSv1.2'], ['TLSv1.3']] as const)('no client comes in on an earlier session of %s', async (version) => {
+test.each([['TLSv1.2'], ['TLSv1.3']] as const)('does not allow clients to resume a %s session', async (version) => {
   const { ca, path, issue } = authority();
   const { port } = await listen({ ...pair('server', issue('server')), trustedCaFile: path });
   const alice = issue('alice');
@@ -161,7 +161,7 @@ test.each([['TLSv1.2'], ['TLSv1.3']] as const)('no client comes in on an earlier
   expect(isReused).toBe(false);
 });
 
-test('a certificate must be for where the client comes from, if it says where', async () => {
+test('checks the client address against the subject alternative names, if there are any', async () => {
   const { ca, path, issue } = authority();
   const own = pair('server', issue('server'));
   const { port } = await listen({ ...own, trustedCaFile: path });
@@ -171,7 +171,7 @@ test('a certificate must be for where the client comes from, if it says where', 
   expect(logged.at(-1)?.facts).toMatchObject({ error: 'x509: certificate is not valid for 127.0.0.1' });
 });
 
-test('only clients whose certificate has an allowed common name are let in', async () => {
+test('accepts only client certificates with an allowed common name', async () => {
   const { ca, path, issue } = authority();
   const own = pair('server', issue('server'));
   const { port } = await listen({ ...own, trustedCaFile: path, allowedCommonNames: ['m1', 'm2'] });
@@ -180,7 +180,7 @@ test('only clients whose certificate has an allowed common name are let in', asy
   expect(logged).toMatchObject([{ facts: { error: 'client certificate authentication failed' } }]);
 });
 
-test('only clients whose certificate is for an allowed host are let in', async () => {
+test('accepts only client certificates for an allowed hostname', async () => {
   const { ca, path, issue } = authority();
   const own = pair('server', issue('server'));
   const allowedHostnames = ['a.b.example', '127.0.0.1'];
@@ -191,7 +191,7 @@ test('only clients whose certificate is for an allowed host are let in', async (
 });
 
 test.each(['der', 'pem'] as const)(
-  'revoked certificates are refused as soon as the list in %s says so',
+  'rejects a certificate as soon as the %s revocation list includes it',
   async (format) => {
     const { ca, path, issue, revoke } = authority();
     const [alice, bob] = [issue('alice'), issue('bob')];
@@ -205,7 +205,7 @@ test.each(['der', 'pem'] as const)(
   },
 );
 
-test('renewed certificates and authorities count from the next connection on', async () => {
+test('uses renewed certificates and CAs for the next connection', async () => {
   const [old, young] = [authority('old.pem'), authority('young.pem')];
   pair('server', old.issue('server'));
   const trustedCaFile = write('trusted.pem', old.ca);
@@ -214,7 +214,7 @@ test('renewed certificates and authorities count from the next connection on', a
   expect(await dial(port, { ca: old.ca, ...old.issue('alice') })).toBe('alice by h2');
   const renewed = young.issue('server');
   write('server.pem', renewed.cert);
-  // The key is not there yet: the pair from before serves on.
+  // The new key is not written yet, so the previous pair stays in use.
   expect(await dial(port, { ca: old.ca, ...old.issue('alice') })).toBe('alice by h2');
   expect(logged.map(({ message }) => message)).toEqual([
     'changed TLS files are invalid; the previous ones stay in use',
@@ -225,7 +225,7 @@ test('renewed certificates and authorities count from the next connection on', a
   await expect(dial(port, { ca: young.ca, ...old.issue('alice') })).rejects.toThrow();
 });
 
-test('TLS files that cannot be reached any more leave the certificate in use', async () => {
+test('keeps the current certificate if the files become inaccessible', async () => {
   const { ca, issue } = authority();
   const own = pair('server', issue('server'));
   const { port } = await listen(own);
@@ -236,7 +236,7 @@ test('TLS files that cannot be reached any more leave the certificate in use', a
   expect(logged).toMatchObject([{ facts: { error: expect.stringContaining('ELOOP') } }]);
 });
 
-test('TLS versions and cipher suites are those that were asked for', async () => {
+test('enforces the configured TLS versions and cipher suites', async () => {
   const { ca, issue } = authority();
   const own = pair('server', issue('server'));
   const suite = 'TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384';
@@ -246,7 +246,7 @@ test('TLS versions and cipher suites are those that were asked for', async () =>
   expect(await dial(port, { ca, ciphers: 'ECDHE-ECDSA-AES256-GCM-SHA384' })).toBe('somebody by h2');
 });
 
-test('a client that speaks no TLS is cut off, and so are handshakes under way when the port closes', async () => {
+test('disconnects plaintext clients, and aborts pending handshakes on close', async () => {
   const { issue } = authority();
   const { port, acceptor } = await listen(pair('server', issue('server')));
   const closed = (first: string): Promise<void> =>
@@ -266,7 +266,7 @@ test('a client that speaks no TLS is cut off, and so are handshakes under way wh
   await cut;
 });
 
-test('a client that hangs up during the handshake is not waited for, and not logged', async () => {
+test('closes without logging when a client disconnects during the handshake', async () => {
   const { port } = await listen(pair('server', authority().issue('server')));
   const socket = connectTcp(port, '127.0.0.1');
   const closed = new Promise((resolve) => socket.once('close', resolve));
@@ -276,7 +276,7 @@ test('a client that hangs up during the handshake is not waited for, and not log
   expect(logged).toEqual([]);
 });
 
-test('TLS settings that cannot work are refused before anything is accepted', () => {
+test('rejects invalid TLS settings before accepting connections', () => {
   const { path, issue } = authority();
   const own = pair('server', issue('server'));
   const other = pair('other', issue('other'));

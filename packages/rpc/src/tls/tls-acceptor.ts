@@ -1,10 +1,7 @@
 /**
- * Accepts TLS connections on a server: the handshake, then the rules for clients' certificates
- * (client-rules.ts). Certificates, authorities and revocations are those of the files at the time
- * of the connection.
- *
- *   socket ──► handshake (in time) ──► rules for the client's certificate ──► onSecure
- *                   └── refused: closed, and logged with the reason
+ * Accepts TLS connections: performs the handshake with a timeout, checks the client certificate,
+ * and calls `onSecure`. Rejected connections are logged and closed. Each connection uses the
+ * current certificate, CA and revocation files.
  */
 import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
@@ -20,10 +17,7 @@ export interface TlsAcceptorOptions {
   readonly settings: TlsSettings;
   readonly logger: Logger;
   readonly handshakeTimeoutMs: number;
-  /**
-   * Called with every connection that is secure and let in. `alpnProtocol` is `h2`, `http/1.1`, or
-   * false.
-   */
+  /** Called with each accepted connection. Its `alpnProtocol` is `h2`, `http/1.1` or false. */
   readonly onSecure: (socket: TLSSocket) => void;
 }
 
@@ -32,12 +26,12 @@ export class TlsAcceptor {
   readonly #server: Server;
   readonly #contexts: FromFiles<SecureContextOptions>;
   readonly #revoked: FromFiles<ReadonlySet<string>>;
-  /** Of the newest connection; replaced in the server when the files made another. */
+  /** The options that the server currently uses. They are replaced when the files change. */
   #context: SecureContextOptions;
-  /** Connections on their way through handshake and rules, by where they come from. */
+  /** Connections in the handshake or certificate check, by remote address. */
   readonly #underWay = new Map<string, Socket>();
 
-  /** Throws TlsError when settings or files cannot work. */
+  /** Throws TlsError if the settings or files are invalid. */
   constructor(options: TlsAcceptorOptions) {
     this.#options = options;
     const { settings, handshakeTimeoutMs } = options;
@@ -68,7 +62,7 @@ export class TlsAcceptor {
     });
   }
 
-  /** Takes a connection as it was accepted; nothing may have been read from it. */
+  /** Starts the handshake on a new connection, from which nothing may have been read. */
   accept(socket: Socket): void {
     const context = this.#contexts.current;
     if (context !== this.#context) {
@@ -80,24 +74,23 @@ export class TlsAcceptor {
     socket.once('close', () => {
       if (this.#underWay.get(remote) === socket) this.#underWay.delete(remote);
     });
-    // A client that does not like our certificate hangs up, and is not to be waited for.
+    // Close immediately if the client rejects our certificate and disconnects.
     const { allowHalfOpen } = socket;
     socket.allowHalfOpen = false;
     this.#server.emit('connection', socket);
     socket.allowHalfOpen = allowHalfOpen;
   }
 
-  /** Ends the connections that were not handed over yet. */
+  /** Destroys the connections that have not been handed over yet. */
   close(): void {
     for (const socket of [...this.#underWay.values()]) socket.destroy();
   }
 
   async #admit(socket: TLSSocket): Promise<void> {
     const { settings, onSecure } = this.#options;
-    // A connection that was reset, or a client that wants another handshake, which Node reports and
-    // leaves open.
+    // Handles resets and renegotiation attempts, which Node.js reports without closing the socket.
     socket.on('error', () => socket.destroy());
-    // HTTP/2 forbids it (RFC 9113, 9.2.1), and Go's servers never have it.
+    // HTTP/2 forbids renegotiation (RFC 9113, 9.2.1), and Go servers never support it.
     socket.disableRenegotiation();
     if (wantsClientCertificate(settings)) {
       const refusal = await clientRefusal(socket, settings, this.#revoked.current);
@@ -107,7 +100,7 @@ export class TlsAcceptor {
         return;
       }
     }
-    // From here on the server closes the connection.
+    // The server owns the connection from here on.
     const remote = remoteOf(socket);
     socket.allowHalfOpen = this.#underWay.get(remote)?.allowHalfOpen ?? false;
     this.#underWay.delete(remote);
@@ -143,21 +136,20 @@ function remoteOf({ remoteAddress, remotePort }: Socket): string {
 function acceptorOptions(settings: TlsSettings, contents: readonly (Buffer | undefined)[]): SecureContextOptions {
   const options: SecureContextOptions = {
     ...contextOptionsOf(settings, contents),
-    // A resumed session would not show its certificate again: one revoked meanwhile would still get
-    // in.
+    // A resumed session skips the certificate check, which would let a revoked client in.
     ...(wantsClientCertificate(settings) ? { secureOptions: constants.SSL_OP_NO_TICKET } : {}),
   };
-  // Throws when key and certificate do not belong together, while nothing depends on them yet.
+  // Throws on a key mismatch before the options are put into use.
   createSecureContext(options);
   return options;
 }
 
 /**
- * Undefined for a client that went away: Node reports that, and often once more for a handshake
- * that failed.
+ * Returns the reason for a failed handshake, or undefined for a disconnect, which Node.js often
+ * reports in addition to the real error.
  */
 function refusalOf(error: NodeJS.ErrnoException, socket: TLSSocket): string | undefined {
-  // Node gives a refused certificate as a lost connection; the socket knows better.
+  // Node.js reports a rejected certificate as a connection reset. The socket has the real reason.
   const reason: unknown = socket.authorizationError;
   if (reason !== undefined && reason !== null) return `client certificate refused: ${String(reason)}`;
   if (error.code === 'ECONNRESET') return undefined;

@@ -1,4 +1,4 @@
-/** Connects to other members with TLS, from the files as they are at the time of the connection. */
+/** Provides TLS options for connections to peers, using the current certificate files. */
 import type { ConnectionOptions, SecureContext } from 'node:tls';
 import type { Logger } from '@quorate/base';
 import { contextOptionsOf } from './context-options.ts';
@@ -10,7 +10,7 @@ export class TlsDialer {
   readonly #settings: TlsSettings;
   readonly #contexts: FromFiles<SecureContext>;
 
-  /** Throws TlsError when settings or files cannot work. */
+  /** Throws TlsError if the settings or files are invalid. */
   constructor(settings: TlsSettings, logger: Logger) {
     checkTlsSettings(settings);
     this.#settings = settings;
@@ -29,19 +29,19 @@ export class TlsDialer {
   }
 
   /**
-   * Whether the other end must prove who it is. Certificates that servers made for themselves prove
-   * nothing.
+   * Whether to verify the peer's certificate. Automatically generated certificates cannot be
+   * verified.
    */
   get verifies(): boolean {
     return !this.#settings.isSelfSigned;
   }
 
-  /** The certificate, key and authorities as they are now. */
+  /** The secure context for the current certificate, key and CA files. */
   get secureContext(): SecureContext {
     return this.#contexts.current;
   }
 
-  /** For `tls.connect`, to `host`, which the other end's certificate must name. */
+  /** Returns the `tls.connect` options for `host`, which the peer's certificate must match. */
   connectOptions(host: string): ConnectionOptions {
     return h2ConnectOptions(host, this);
   }

@@ -1,6 +1,6 @@
 /**
- * What all calls over HTTP have in common: who calls, until when, and that the service hears of it
- * when the client goes away.
+ * The base class of gateway calls. Handles metadata, deadlines and cancellation when the client
+ * disconnects.
  */
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Clock, Logger, Timer } from '@quorate/base';
@@ -16,16 +16,16 @@ export interface CallContext {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly reader: MessageReader;
-  /** Largest request message, encoded. */
+  /** Maximum size of an encoded request message. */
   readonly receiveBytesMax: number;
 }
 
-/** One request with where it is answered. */
+/** An HTTP request and its response. */
 export interface Exchange {
   readonly method: ServiceMethod;
   readonly request: HttpRequest;
   readonly response: HttpResponse;
-  /** Reads the request of a call that has one only. */
+  /** Reads the body of a call that takes a single request. */
   readonly readText: (request: HttpRequest, context: CallContext) => Promise<string>;
 }
 
@@ -42,7 +42,7 @@ export abstract class HttpCall implements ServerCall {
   #isOver = false;
   #deadline: Timer | undefined;
 
-  /** Throws StatusError when the request's headers are wrong. */
+  /** Throws StatusError if the request headers are invalid. */
   constructor({ method, request, response }: Exchange, context: CallContext) {
     this.path = method.path;
     this.metadata = metadataOf(request.headers);
@@ -52,7 +52,7 @@ export abstract class HttpCall implements ServerCall {
     this.response = response;
     this.context = context;
     response.on('close', () => this.#cancel());
-    // 'close' follows.
+    // The 'close' event follows and handles cleanup.
     response.on('error', () => {});
     request.on('error', () => {});
     if (this.timeoutMs === undefined) return;
@@ -65,8 +65,8 @@ export abstract class HttpCall implements ServerCall {
   }
 
   /**
-   * None, as in etcd: a browser shows its user's certificate for every page that sends a request,
-   * so it does not identify the caller. A token does.
+   * Always undefined, as in etcd. A browser presents its user's certificate on behalf of any page,
+   * so only a token identifies the caller.
    */
   get commonName(): undefined {
     return undefined;
@@ -76,7 +76,7 @@ export abstract class HttpCall implements ServerCall {
     listenForCancel(this, fn);
   }
 
-  /** The answer has no place for metadata. */
+  /** Does nothing, because gateway responses carry no metadata. */
   setHeader(): void {}
   setTrailer(): void {}
 
@@ -86,7 +86,7 @@ export abstract class HttpCall implements ServerCall {
     this.answerError(toStatus(asAnswer, this.path, this.context.logger));
   }
 
-  /** Ends the call with an error that its service does not know of. */
+  /** Fails the call from outside its handler, and notifies the handler through cancellation. */
   abort(error: unknown): void {
     if (this.#isOver) return;
     this.fail(error);
@@ -99,7 +99,7 @@ export abstract class HttpCall implements ServerCall {
     return this.#isOver;
   }
 
-  /** The service has ended the call; false when it was over before. */
+  /** Marks the call as finished. Returns false if it already was. */
   protected finish(): boolean {
     if (this.#isOver) return false;
     this.#isOver = true;
@@ -113,8 +113,8 @@ export abstract class HttpCall implements ServerCall {
 }
 
 /**
- * `Authorization` and what comes as `Grpc-Metadata-<name>` under their own names, other headers as
- * `grpcgateway-<name>`, as etcd's gateway passes them on.
+ * Maps HTTP headers to metadata as etcd's gateway does. `Authorization` and `Grpc-Metadata-<name>`
+ * keep their names, and other headers become `grpcgateway-<name>`.
  */
 function metadataOf(headers: IncomingHttpHeaders): Metadata {
   const prefix = 'grpcgateway-';

@@ -1,7 +1,6 @@
 /**
- * Errors of the JSON gateway: their HTTP status and their JSON. Three generations of grpc-gateway
- * have written them differently, and programs read what theirs wrote, so an answer holds the fields
- * of all of them.
+ * The HTTP status and JSON body of gateway errors. Three generations of grpc-gateway used different
+ * formats, so responses include the fields of all of them.
  */
 import { STATUS_CODES } from 'node:http';
 import { Status, type StatusCode } from '@quorate/proto';
@@ -27,17 +26,17 @@ const httpStatuses: Readonly<Record<StatusCode, number>> = {
   [Status.UNAUTHENTICATED]: 401,
 };
 
-/** The HTTP status that stands for a gRPC status. */
+/** Maps a gRPC status to an HTTP status. */
 export function httpStatusOf(code: StatusCode): number {
   return httpStatuses[code];
 }
 
-/** The body of a failed call with one answer. */
+/** Returns the response body of a failed unary call. */
 export function errorBody({ code, message }: RpcStatus): string {
   return JSON.stringify({ error: message, message, code });
 }
 
-/** The last line of a failed stream. */
+/** Returns the last line of a failed stream. */
 export function errorLine({ code, message }: RpcStatus): string {
   const status = httpStatusOf(code);
   const older = { grpc_code: code, http_code: status, message, http_status: STATUS_CODES[status] ?? '' };

@@ -1,7 +1,6 @@
 /**
- * Makes the request's message of its JSON body, with a limit on the size; how fields are read:
- * `proto/src/json/message-reader.ts`. It goes through the codec, so that a service sees the same as
- * over gRPC: bytes in one buffer of their own, the same limits.
+ * Converts a size-limited JSON body to a request message. The message is encoded and decoded again,
+ * so that services see the same buffer layout and limits as over gRPC.
  */
 import { Status, ValueSplitter } from '@quorate/proto';
 import { StatusError, tooLargeText } from '../../error-status.ts';
@@ -10,24 +9,26 @@ import type { ServiceMethod } from '../../service.ts';
 import type { CallContext } from './http-call.ts';
 
 /**
- * How much larger than its message a request may be: base64 makes four bytes of three, and some
- * libraries write a slash as two characters.
+ * Allowed ratio of JSON size to message size. Base64 adds a third, and some libraries escape
+ * slashes.
  */
 const jsonFactor = 2;
 
-/** Bytes of JSON that a request may have. */
+/** Returns the maximum size of a JSON request. */
 export function jsonBytesMax({ receiveBytesMax }: CallContext): number {
   return jsonFactor * receiveBytesMax;
 }
 
-/** Throws JsonError, and StatusError for a message that is too large. */
+/** Parses a request. Throws JsonError if it is invalid, or StatusError if it is too large. */
 export function requestMessage({ request: codec }: ServiceMethod, text: string, context: CallContext): never {
   const bytes = codec.encode(context.reader.read(codec, text));
   if (bytes.length > context.receiveBytesMax) throw tooLarge(bytes.length, context);
   return codec.decode(bytes) as never;
 }
 
-/** The whole body of a request. Rejects with StatusError, or when the client goes away. */
+/**
+ * Reads the whole request body. Rejects if it is too large (StatusError) or the client disconnects.
+ */
 export async function bodyText(request: HttpRequest, context: CallContext): Promise<string> {
   const chunks: Buffer[] = [];
   let bytes = 0;
@@ -41,8 +42,8 @@ export async function bodyText(request: HttpRequest, context: CallContext): Prom
 }
 
 /**
- * The first JSON value of a body that goes on for as long as its connection; what follows is
- * dropped. Rejects with StatusError.
+ * Reads the first JSON value of a body that stays open, and discards the rest. Rejects with
+ * StatusError if the value is too large.
  */
 export function firstValue(request: HttpRequest, context: CallContext): Promise<string> {
   return new Promise((resolve, reject) => {

@@ -1,6 +1,7 @@
 /**
- * A call of the gateway with many answers, such as a watch: each is a line, and for some there are
- * many requests, too. These are the JSON values in the body, which may go on while answers come.
+ * A streaming gateway call, such as a watch. Each response is one line. For bidirectional methods,
+ * each JSON value in the request body is a request, and requests may arrive while responses are
+ * sent.
  */
 import { messageText, ValueSplitter } from '@quorate/proto';
 import type { RpcStatus } from '../../error-status.ts';
@@ -10,17 +11,17 @@ import { HttpCall } from './http-call.ts';
 import { errorLine, httpStatusOf } from './http-status.ts';
 import { jsonBytesMax, requestMessage, tooLarge } from './request-message.ts';
 
-/** With more unsent bytes than this the service is asked to wait. */
+/** Backpressure starts when this many bytes are unsent. */
 const unsentBytesMax = 1024 * 1024;
 
 export class StreamCall extends HttpCall implements ServerStream<unknown>, ClientStream<unknown> {
   #hasAnswered = false;
-  /** The service was asked to wait. */
+  /** Whether `send` returned false and the handler is waiting for a drain. */
   #isFull = false;
-  /** As text: they are decoded when the service takes them. */
+  /** Queued JSON requests, which are parsed on delivery. */
   readonly #requests = new RequestQueue<string>(() => this.isOver);
 
-  // ---- answers
+  // ---- responses
 
   send(response: unknown): boolean {
     if (this.isOver) return false;
@@ -45,7 +46,7 @@ export class StreamCall extends HttpCall implements ServerStream<unknown>, Clien
     });
   }
 
-  /** The status of HTTP leaves with the first line, which may be an error. */
+  /** Does nothing: the HTTP status is sent with the first line, which may be an error. */
   sendHeaders(): void {}
 
   end(): void {
@@ -58,18 +59,18 @@ export class StreamCall extends HttpCall implements ServerStream<unknown>, Clien
     this.response.end();
   }
 
-  /** One write, so that a line is one chunk of HTTP/1.1: some clients take chunks for lines. */
+  /** Writes a line as a single HTTP/1.1 chunk, because some clients treat each chunk as a line. */
   #write(line: string): void {
     if (!this.#hasAnswered) this.response.setHeader('Content-Type', 'application/json');
     this.#hasAnswered = true;
     this.response.write(line);
-    // Else Node.js 24 and later make one chunk of all writes of a turn.
+    // Otherwise, Node.js 24 and later merge all writes of a tick into one chunk.
     if (this.response.writableCorked > 0) this.response.uncork();
   }
 
   // ---- requests
 
-  /** Begins to read requests from the body. */
+  /** Starts reading requests from the body. */
   readRequests(): void {
     const splitter = new ValueSplitter((text) => this.#requests.push(text));
     this.request.on('data', (chunk: Buffer) => {

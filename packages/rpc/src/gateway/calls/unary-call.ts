@@ -1,4 +1,4 @@
-/** A call of the gateway with one answer. */
+/** A unary gateway call. */
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { messagePieces, Status } from '@quorate/proto';
@@ -22,7 +22,7 @@ export class UnaryCall extends HttpCall implements Reply<unknown> {
       this.#end(first);
       return;
     }
-    // Written as fast as the client reads. It may leave in the middle, which is no fault.
+    // Stream with backpressure. A client that disconnects midway is not an error.
     const all = function* (): Generator<string, void, undefined> {
       yield first + second.value;
       yield* pieces;

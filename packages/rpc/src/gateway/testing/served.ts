@@ -1,4 +1,4 @@
-/** A gateway over services of a test, on a port of its own. Not exported. */
+/** Test support: a gateway that serves test handlers on a local port. */
 
 import { type IncomingMessage, type RequestOptions, request } from 'node:http';
 import { silentLogger } from '@quorate/base';
@@ -10,11 +10,11 @@ import type { ServiceMethod } from '../../service.ts';
 import { Gateway } from '../gateway.ts';
 
 export interface Served {
-  /** `127.0.0.1:<port>` */
+  /** The listen address, as `127.0.0.1:<port>`. */
   readonly address: string;
-  /** Begins a request; its body is for the caller to write. */
+  /** Starts a request and lets the caller write the body. */
   open(path: string, options?: RequestOptions): OpenRequest;
-  /** One request with its whole answer. */
+  /** Sends a request and reads the whole response. */
   ask(path: string, body?: string, headers?: Record<string, string>): Promise<{ status: number; text: string }>;
   close(): Promise<void>;
 }
@@ -22,7 +22,7 @@ export interface Served {
 interface OpenRequest {
   send(text: string): void;
   end(): void;
-  /** Breaks the connection. */
+  /** Aborts the connection. */
   destroy(): void;
   readonly response: Promise<IncomingMessage>;
 }
@@ -43,7 +43,7 @@ export async function serveGateway(methods: readonly ServiceMethod[], receiveByt
     const response = new Promise<IncomingMessage>((resolve, reject) =>
       call.on('response', resolve).on('error', reject),
     );
-    // A test that leaves does not wait for the answer.
+    // Tests that disconnect never await the response.
     response.catch(() => {});
     return {
       response,

@@ -1,8 +1,7 @@
 /**
- * One call at the client's end: its stream, its response headers, its deadline, and its end. It
- * ends once, by the first of these: the server's trailers, a reset of either side, the deadline, or
- * the end of the connection. A call that the server does not allow yet waits with what it has to
- * send.
+ * A client-side gRPC call: its stream, response headers, deadline and status. It ends exactly once:
+ * on trailers, a reset by either side, the deadline or connection loss. While the call is queued
+ * behind the server's concurrency limit, it buffers its messages.
  */
 import type { Timer } from '@quorate/base';
 import { DecodeError, Status, type StatusCode } from '@quorate/proto';
@@ -15,38 +14,35 @@ import type { Sender } from '../sender.ts';
 import { streamQueueBytesMax } from '../stream.ts';
 import type { AnswerBlock } from './response-head.ts';
 
-/** The connection as a call sees it. */
+/** The connection interface that a call uses. */
 export interface ClientCallHost extends ReceivingHost {
   readonly sender: Sender;
-  /** Something was given to the sender. */
+  /** Schedules a flush of the output. */
   flushLater(): void;
-  /**
-   * Resets the stream of a call that is over on this side only, or lets go of it when it is over on
-   * both.
-   */
+  /** Releases the stream of a finished call, and resets it unless both sides have closed it. */
   callEnded(call: ClientCall): void;
 }
 
-/** Ends a request without trailers. */
+/** An empty block, which ends a request without trailers. */
 const noTrailers: Buffer = Buffer.alloc(0);
 
 export class ClientCall extends RequestStream implements RpcCall {
   private readonly host: ClientCallHost;
   private readonly listener: CallListener;
-  /** The header block it begins with. */
+  /** The encoded request headers. */
   private readonly head: Buffer;
-  /** Messages that it sends as soon as it has begun. */
+  /** Messages buffered until the stream opens. */
   private readonly early: Buffer[];
   private earlyBytes = 0;
   private isEndEarly: boolean;
   private deadline: Timer | undefined = undefined;
   private headSeen = false;
-  /** How the server ends the call, once everything before is handed on. */
+  /** The server's status, reported after all preceding messages are delivered. */
   private lastStatus: RpcStatus | undefined = undefined;
   private ended = false;
   private blocked = false;
 
-  /** Does nothing before {@link begin}. With a `request` nothing more is sent. */
+  /** Sends nothing until {@link begin}. If `request` is given, it is the only message. */
   constructor(host: ClientCallHost, listener: CallListener, head: Buffer, request: Buffer | undefined) {
     super(0, 0, host, false, -1);
     this.host = host;
@@ -56,7 +52,7 @@ export class ClientCall extends RequestStream implements RpcCall {
     this.isEndEarly = request !== undefined;
   }
 
-  /** Opens the stream, and sends what there is. */
+  /** Opens the stream and sends the buffered messages. */
   begin(id: number): void {
     const { sender } = this.host;
     const { early, isEndEarly } = this;
@@ -71,12 +67,12 @@ export class ClientCall extends RequestStream implements RpcCall {
     if (isEndEarly) sender.end(this, noTrailers);
   }
 
-  /** `deadline` ends the call; it is cancelled with it. */
+  /** Sets the deadline timer, which is canceled when the call ends. */
   setDeadline(deadline: Timer): void {
     this.deadline = deadline;
   }
 
-  // ---- what the caller does
+  // ---- caller interface
 
   send(message: Buffer): boolean {
     if (this.ended || this.localClosed || this.isEndEarly) return false;
@@ -108,30 +104,30 @@ export class ClientCall extends RequestStream implements RpcCall {
     this.finish({ code: Status.DEADLINE_EXCEEDED, message: 'context deadline exceeded' }, 'ended');
   }
 
-  // ---- what the frames say
+  // ---- incoming frames
 
-  /** A complete header block. Throws StreamError when it is not what may come now. */
+  /** Handles a complete header block. Throws StreamError if it is invalid in the current state. */
   onBlock(block: AnswerBlock, isLast: boolean): void {
     if (this.headSeen) this.onTrailers(block, isLast);
     else this.onHead(block, isLast);
   }
 
-  /** DATA, which must not come before the head. Throws StreamError. */
+  /** Handles a DATA frame. Throws StreamError if it precedes the response headers. */
   override onData(bytes: Buffer, start: number, end: number, flowBytes: number): void {
     if (!this.headSeen) throw this.malformed('DATA before HEADERS');
     super.onData(bytes, start, end, flowBytes);
   }
 
-  /** The server reset the stream. */
+  /** Handles RST_STREAM from the server. */
   onReset(code: number): void {
     this.abort(resets.get(code) ?? resetStatus(code), code === ErrorCode.refusedStream ? 'untouched' : 'ended');
   }
 
-  /** The stream is no more; nothing may be sent on it. */
+  /** Ends the call without sending anything further on its stream. */
   abort(status: RpcStatus, end: CallEnd): void {
     this.remoteClosed = true;
     this.localClosed = true;
-    // A call that waited for its turn was never sent.
+    // A queued call was never sent.
     this.finish(status, this.id === 0 ? 'untouched' : end);
   }
 
@@ -159,7 +155,7 @@ export class ClientCall extends RequestStream implements RpcCall {
     return new StreamError(this.id, ErrorCode.protocolError, reason);
   }
 
-  // ---- what the stream tells
+  // ---- stream callbacks
 
   protected receive(message: Buffer): void {
     try {
@@ -205,7 +201,7 @@ export class ClientCall extends RequestStream implements RpcCall {
   }
 }
 
-/** Ends without a status of the server's (PROTOCOL-HTTP2.md, "Errors"), in grpc-js' words. */
+/** Statuses for RST_STREAM codes (PROTOCOL-HTTP2.md, "Errors"), with the messages of grpc-js. */
 const resets: ReadonlyMap<number, RpcStatus> = new Map<number, RpcStatus>([
   [ErrorCode.refusedStream, { code: Status.UNAVAILABLE, message: 'Stream refused by server' }],
   [ErrorCode.cancel, { code: Status.CANCELLED, message: 'Call cancelled' }],
@@ -217,9 +213,9 @@ const resets: ReadonlyMap<number, RpcStatus> = new Map<number, RpcStatus>([
   [ErrorCode.internalError, resetStatus(ErrorCode.internalError, ' (Internal server error)')],
 ]);
 
-/** Trailers that do not say how the call ended. */
+/** The status for trailers that lack grpc-status. */
 const silent: RpcStatus = { code: Status.UNKNOWN, message: 'Received HTTP status code 200' };
-/** No trailers. */
+/** The status for a stream that ends without trailers. */
 const noStatus: RpcStatus = resetStatus(ErrorCode.noError, ' (Call ended without gRPC status)');
 
 function resetStatus(errorCode: number, meaning = ''): RpcStatus {

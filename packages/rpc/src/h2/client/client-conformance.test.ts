@@ -55,8 +55,8 @@ function fieldsOf(block: Buffer): FieldText[] {
 
 const isReset = ({ type }: RawFrame): boolean => type === FrameType.rstStream;
 
-describe('what is sent', () => {
-  test('a request is its pseudo fields first, each once, and names in lower case', async () => {
+describe('sent frames', () => {
+  test('sends each pseudo-header once and first, and uses lowercase names', async () => {
     const { server } = await calling();
     server.connection.unary('/a.B/C', nothing, 2_500).catch(() => {});
     const opened = await server.next(({ type, streamId }) => type === FrameType.headers && streamId === 3);
@@ -72,7 +72,7 @@ describe('what is sent', () => {
     ]);
   });
 
-  test('known frames with defined flags and without the reserved bit, on odd streams that go up', async () => {
+  test('sends only known frame types and flags, on increasing odd streams, with the reserved bit unset', async () => {
     const { server, call } = await calling();
     for (let i = 0; i < 3; i++) server.connection.open('/a/b', new Heard()).end();
     call.cancel();
@@ -97,7 +97,7 @@ describe('what is sent', () => {
     expect(opened).toEqual([1, 3, 5, 7]);
   });
 
-  test('the end of a request does not wait for a window', async () => {
+  test('sends END_STREAM without waiting for the flow-control window', async () => {
     const { server, call } = await calling();
     server.send(settingsFrame([[Setting.initialWindowSize, 0]]));
     await server.settle();
@@ -106,7 +106,7 @@ describe('what is sent', () => {
     expect([last.flags, last.payload.length]).toEqual([Flag.endStream, 0]);
   });
 
-  test('nothing follows a RST_STREAM of the server, and none answers it', async () => {
+  test('sends nothing on a stream after receiving RST_STREAM', async () => {
     const { server, call, heard } = await calling();
     server.send(settingsFrame([[Setting.initialWindowSize, 0]]));
     await server.settle();
@@ -124,7 +124,7 @@ describe('what is sent', () => {
     expect(server.frames.some(isReset)).toBe(false);
   });
 
-  test('a stream window that became negative lets nothing out until it is positive', async () => {
+  test('sends no data while the stream window is negative', async () => {
     const { server, call } = await calling();
     call.send(Buffer.alloc(995));
     await server.next(({ type }) => type === FrameType.data);
@@ -141,8 +141,8 @@ describe('what is sent', () => {
   });
 });
 
-describe('what is borne', () => {
-  test('frames, settings and flags that are unknown', async () => {
+describe('accepted input', () => {
+  test('ignores unknown frames, settings and flags', async () => {
     const { server } = await calling();
     server.send(rawFrame(0x77, 0xff, 0, Buffer.from('what')), rawFrame(0x10, 0xff, 1, nothing));
     server.send(settingsFrame([[0x99, 7]]), rawFrame(FrameType.ping, 0xfe, 0x8000_0000, Buffer.from('abcdefgh')));
@@ -150,7 +150,7 @@ describe('what is borne', () => {
     await server.mustWork();
   });
 
-  test('a frame of the largest size, padding, and priorities', async () => {
+  test('accepts maximum-size frames, padding and priorities', async () => {
     const { server, heard } = await calling();
     const block = encodeFields(headFields);
     const prioritized = Buffer.concat([Buffer.from([2]), Buffer.alloc(5), block, Buffer.alloc(2)]);
@@ -164,14 +164,14 @@ describe('what is borne', () => {
     expect(heard.messages.map((text) => text.length)).toEqual([16_377]);
   });
 
-  test('an answer to a ping is not answered', async () => {
+  test('does not respond to a PING acknowledgment', async () => {
     const { server } = await calling();
     server.send(pingFrame('answered', Flag.ack));
     await server.mustWork();
     expect(server.frames.some(({ type }) => type === FrameType.ping)).toBe(false);
   });
 
-  test('an answer stays what it was when the server resets its stream behind it', async () => {
+  test('keeps a complete response when the server then resets the stream', async () => {
     const { server, heard, call } = await calling();
     server.send(head, dataFrame(1, grpcMessage(Buffer.from('kept'))), headersFrame(1, okTrailers, lastFlags));
     server.send(rstFrame(1, ErrorCode.noError));
@@ -181,7 +181,7 @@ describe('what is borne', () => {
     await server.mustWork();
   });
 
-  test('what comes for a call that was cancelled still changes the table, and counts for the connection', async () => {
+  test('applies frames for a canceled call to the HPACK table and the connection window', async () => {
     const { server, call } = await calling();
     call.cancel();
     await server.resetCode(1);
@@ -190,7 +190,7 @@ describe('what is borne', () => {
     const frame = dataFrame(1, Buffer.alloc(16_384));
     for (let sent = 0; sent < h2Limits.connectionWindowBytes / 2; sent += 16_384) server.send(frame);
     const isUpdate = ({ type, streamId }: RawFrame): boolean => type === FrameType.windowUpdate && streamId === 0;
-    // The first one is part of the greeting.
+    // The first WINDOW_UPDATE is part of the connection preface.
     await server.next(() => server.frames.filter(isUpdate).length === 2);
     const second = new Heard();
     server.connection.open('/a/c', second).end();
@@ -200,7 +200,7 @@ describe('what is borne', () => {
     expect(await second.ended).toMatchObject({ code: Status.OK });
   });
 
-  test('content as long as its content-length', async () => {
+  test('accepts content that matches its content-length', async () => {
     const { server, heard } = await calling();
     const message = grpcMessage(Buffer.from('abc'));
     const length: FieldText = ['content-length', String(message.length)];
@@ -210,7 +210,7 @@ describe('what is borne', () => {
   });
 });
 
-describe('what is not', () => {
+describe('rejected input', () => {
   const withLength = (length: string, ...more: FieldText[]): Buffer =>
     headersFrame(1, [...headFields, ['content-length', length], ...more]);
   const message = grpcMessage(Buffer.from('abc'));
@@ -222,12 +222,12 @@ describe('what is not', () => {
       'a content-length without content',
       [headersFrame(1, [...headFields, ['content-length', '5'], ...okTrailers], lastFlags)],
     ],
-    ['a content-length that is no number', [withLength('-1')]],
-    ['two different content-lengths', [withLength('8', ['content-length', '9'])]],
+    ['a non-numeric content-length', [withLength('-1')]],
+    ['a conflicting content-length', [withLength('8', ['content-length', '9'])]],
     ['status 101', [headersFrame(1, [[':status', '101']])]],
     ['a connection-specific field', [headersFrame(1, [...headFields, ['transfer-encoding', 'chunked']])]],
     ['a line feed in a value', [headersFrame(1, [...headFields, ['x', 'a\nb']])]],
-  ])('%s is a stream error, and no answer', async (_name, frames) => {
+  ])('%s is a stream error that fails the call', async (_name, frames) => {
     const { server, heard } = await calling();
     server.send(...frames);
     expect(await server.resetCode(1)).toBe(ErrorCode.protocolError);
@@ -247,7 +247,7 @@ describe('what is not', () => {
   });
 });
 
-/** A server of TLS that shows who connected, and takes the frames of the first connection apart. */
+/** A TLS server that records its clients and parses the frames of the first connection. */
 async function secureServer(settings: Partial<TlsSettings> = {}) {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-h2-client-'));
   const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
@@ -298,7 +298,7 @@ async function secureServer(settings: Partial<TlsSettings> = {}) {
   return { connection, socket: await socket };
 }
 
-/** The payload of the first HEADERS that comes. */
+/** Returns the payload of the first HEADERS frame. */
 function firstBlock(socket: TLSSocket): Promise<Buffer> {
   return new Promise((resolve) => {
     let bytes: Buffer = nothing;
@@ -315,31 +315,31 @@ function firstBlock(socket: TLSSocket): Promise<Buffer> {
 }
 
 describe('over TLS', () => {
-  test('a request says https, and the server is named in the handshake (SNI) and chosen h2', async () => {
+  test('uses the https scheme, sends SNI and negotiates h2', async () => {
     const { connection, socket } = await secureServer();
     connection.open('/a/b', new Heard());
     expect(fieldsOf(await firstBlock(socket))).toContainEqual([':scheme', 'https']);
     expect([socket.servername, socket.alpnProtocol]).toEqual(['localhost', 'h2']);
   });
 
-  test('a server that asks for renegotiation is refused, which ends the connection', async () => {
+  test('refuses TLS renegotiation and closes the connection', async () => {
     const { connection, socket } = await secureServer({ maxVersion: 'TLSv1.2' });
     const heard = new Heard();
     connection.open('/a/b', heard);
     await firstBlock(socket);
     const error = new Promise((resolve) => socket.once('error', resolve));
     socket.renegotiate({}, () => {
-      // The error tells.
+      // The failure is reported through the error.
     });
     expect(await error).toMatchObject({ code: 'ERR_SSL_NO_RENEGOTIATION' });
     expect(await heard.ended).toMatchObject({ code: Status.UNAVAILABLE });
     expect(connection.isClosed).toBe(true);
   });
 
-  test('a server that sends nothing but HTTP/1.1 is left', async () => {
+  test('disconnects from a server that only speaks HTTP/1.1', async () => {
     const server = createTcpServer((socket) => {
       socket.on('error', () => {
-        // The client may be gone before it has read everything.
+        // The client may disconnect before reading everything.
       });
       socket.resume().end('HTTP/1.1 400 Bad Request\r\n\r\n');
     });

@@ -1,6 +1,6 @@
 /**
- * The client's end of one HTTP/2 connection, made of the same parts as the server's: all frames of
- * a socket read are handled in one go, all that was sent in a turn leaves in one write.
+ * The client side of an HTTP/2 connection, built from the same components as the server. All frames
+ * of a socket read are handled together, and output is batched into one write per tick.
  */
 import { isIP, type Socket } from 'node:net';
 import { IdTable, microtask, type Timer } from '@quorate/base';
@@ -34,12 +34,14 @@ import { dial, failureOf, languageOf } from './dial.ts';
 import { RequestHeaders } from './request-headers.ts';
 import { UnaryAnswer } from './unary-answer.ts';
 
-/** How long the server has to read our last words before the socket is destroyed. */
+/** Time allowed for the server to read the final frames before the socket is destroyed. */
 const lastWordsMs = 1_000;
 const keepalivePing = Buffer.from('is there');
 const noTerms: CallTerms = {};
 
-/** Connects to a server that speaks HTTP/2 from the first byte. Returns at once. */
+/**
+ * Connects to an HTTP/2 server with prior knowledge. Returns without waiting for the connection.
+ */
 export function connectH2(options: ConnectOptions, limits: H2Limits = h2Limits): RpcConnection {
   return new ClientConnection(options, limits);
 }
@@ -53,7 +55,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   readonly control: ControlFrames;
   heldBytes = 0;
   lastStreamId = 0;
-  /** No frame counts any more. */
+  /** Once set, incoming frames are ignored. */
   closed = false;
   private readonly socket: Socket;
   private readonly writer: SocketWriter;
@@ -62,19 +64,22 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   private readonly headers: RequestHeaders;
   private readonly keepalive: Keepalive;
   private readonly handshake: Timer;
-  /** Calls beyond what the server allows, in order. There may be thousands, and end all at once. */
+  /**
+   * Calls queued behind the server's concurrency limit, in order. A Set, because thousands may be
+   * removed at once.
+   */
   private readonly waiting = new Set<ClientCall>();
   private endTimer: Timer | undefined = undefined;
   private reading = false;
   private flushScheduled = false;
   private greeted = false;
-  /** Calls may begin, as far as the server allows. */
+  /** Whether the `prepare` hook has completed, so that calls can start. */
   private prepared: boolean;
-  /** The highest stream the server will look at, once it goes away. */
+  /** The last stream id from the server's GOAWAY. */
   private lastServed = streamIdLimit;
-  /** No more calls are taken, for this reason. */
+  /** The reason why the connection stopped accepting calls. */
   private leaving: string | undefined = undefined;
-  /** Why the socket closed. */
+  /** The reason why the socket closed. */
   private failure: string | undefined = undefined;
   private socketError: Error | undefined = undefined;
   private readonly scheduledFlush: () => void;
@@ -120,13 +125,13 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     });
     socket.on('end', () => this.fail('the server closed the connection'));
     socket.on('close', () => this.onClose());
-    // A socket that tries several addresses loses its settings.
+    // A socket loses its unref state when it tries several addresses.
     socket.once('connect', () => this.mayFallAsleep());
     this.mayFallAsleep();
     this.flushLater();
   }
 
-  // ---- what the owner does
+  // ---- public interface
 
   get isClosed(): boolean {
     return this.closed || this.leaving !== undefined || this.socket.destroyed;
@@ -166,7 +171,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     else this.socket.destroy();
   }
 
-  // ---- what calls and frames ask for
+  // ---- callbacks for calls and frames
 
   flushLater(): void {
     if (this.reading || this.flushScheduled) return;
@@ -187,7 +192,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   }
 
   pingAnswered(): void {
-    // Any received bytes count as an answer.
+    // Nothing to do: any received data counts as a sign of life.
   }
 
   callEnded(call: ClientCall): void {
@@ -197,20 +202,20 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
       return;
     }
     if (!(call.localClosed && call.remoteClosed)) {
-      // The server may not have ended the call, or may wait for our end of it.
+      // Either side may still consider the stream open.
       this.frames.reset(id, call.remoteClosed ? ErrorCode.noError : ErrorCode.cancel);
     }
     call.localClosed = true;
     call.remoteClosed = true;
     this.streams.delete(id);
-    // It may have ended outside of a read, when its caller resumed it; the next one begins then.
+    // The call may have ended outside a read, after a resume. Flush to start the next one.
     if (this.waiting.size > 0) this.flushLater();
     if (this.streams.count > 0) return;
     this.mayFallAsleep();
     if (this.leaving !== undefined) this.closeSoon();
   }
 
-  /** Throws ConnectionError when the server takes back what it said before. */
+  /** Handles GOAWAY. Throws ConnectionError if its last stream id increased. */
   goingAway(lastStreamId: number, reason: string): void {
     if (reason === 'too_many_pings') this.options.onTooManyPings?.();
     if (lastStreamId > this.lastServed) throw new ConnectionError(ErrorCode.protocolError, 'GOAWAY goes up');
@@ -221,7 +226,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     }
   }
 
-  // ---- from the first byte to the last
+  // ---- connection lifecycle
 
   private start(call: ClientCall, { timeoutMs }: CallTerms, goesFirst = false): RpcCall {
     const { clock } = this.options;
@@ -270,7 +275,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.lastStreamId = this.lastStreamId === 0 ? 1 : this.lastStreamId + 2;
     call.begin(this.lastStreamId);
     this.streams.add(call);
-    // What it had to send before may have left already.
+    // Its buffered messages may already have been sent.
     call.sendingProgressed();
     if (this.streams.count === 1 && this.options.sleepsWhenIdle === true) {
       this.socket.ref();
@@ -295,7 +300,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.flush();
   }
 
-  /** Lets the process end while there are no calls. */
+  /** Unreferences the socket while there are no calls, so that the process can exit. */
   private mayFallAsleep(): void {
     if (this.options.sleepsWhenIdle === true && this.streams.count === 0) this.socket.unref();
   }
@@ -305,7 +310,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.flushLater();
   }
 
-  /** The server broke the rules: says so and ends. */
+  /** Sends GOAWAY and closes the connection after a protocol violation by the server. */
   private goAway(error: ConnectionError): void {
     const { host, port, logger } = this.options;
     logger.warn('closing connection: server broke the protocol', { server: `${host}:${port}`, reason: error.message });
@@ -320,17 +325,17 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.socket.destroy();
   }
 
-  /** Takes no more calls; the connection ends with the last. */
+  /** Stops accepting calls. The connection closes when the last call ends. */
   private leave(reason: string): void {
     if (this.isClosed) return;
     this.leaving = reason;
     this.options.onClosed?.(reason, undefined);
-    // Their turn will not come.
+    // Queued calls can no longer start.
     for (const call of this.waiting) call.abort(unavailable(reason), 'untouched');
     if (this.streams.count === 0) this.closeSoon();
   }
 
-  /** Not at once: the stream that was the last may have ended in the middle of a read. */
+  /** Defers closing, because the last stream may have ended in the middle of a read. */
   private closeSoon(): void {
     microtask(() => this.close());
   }
@@ -347,7 +352,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.endTimer = this.options.clock.after(lastWordsMs, () => this.socket.destroy());
   }
 
-  /** Ends every call; no frame counts any more. */
+  /** Aborts all calls and stops processing frames. */
   private cease(status: RpcStatus, end: CallEnd): void {
     if (this.closed) return;
     const isNews = this.leaving === undefined;

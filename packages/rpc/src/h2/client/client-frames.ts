@@ -1,7 +1,4 @@
-/**
- * Handles the frames that only a client gets; the part that both ends have is in
- * `h2/stream-frames.ts`. A server cannot open streams, since we do not let it push.
- */
+/** Client-specific frame handling. The server cannot open streams, because push is disabled. */
 import { Status } from '@quorate/proto';
 import { ConnectionFrames } from '../connection-frames.ts';
 import { ErrorCode } from '../frames.ts';
@@ -10,19 +7,19 @@ import { StreamFrames, type StreamHost } from '../stream-frames.ts';
 import type { ClientCall, ClientCallHost } from './client-call.ts';
 import { AnswerReader } from './response-head.ts';
 
-/** The connection, as the frames of a server see it. */
+/** The connection interface that the client's frame handler uses. */
 export interface ClientFrameHost extends ClientCallHost, Omit<StreamHost<ClientCall>, 'options'> {
   readonly options: StreamHost<ClientCall>['options'] & ClientCallHost['options'];
-  /** The last stream we opened; 0 before. */
+  /** The id of the last stream opened, or 0 if there is none. */
   readonly lastStreamId: number;
-  /** The server takes no streams above `lastStreamId`. */
+  /** Called on GOAWAY: the server will not process streams above `lastStreamId`. */
   goingAway(lastStreamId: number, reason: string): void;
 }
 
 export class ClientFrames extends StreamFrames<ClientCall, ClientFrameHost> {
   readonly connectionFrames: ConnectionFrames;
   private readonly answers: AnswerReader;
-  /** Whole messages and answers that came: what cheap frames may come with. */
+  /** Number of header blocks and useful DATA frames received, which earn flood credit. */
   private usefulReceived = 0;
 
   constructor(host: ClientFrameHost) {
@@ -32,7 +29,7 @@ export class ClientFrames extends StreamFrames<ClientCall, ClientFrameHost> {
     this.connectionFrames = new ConnectionFrames(host, this.idleFrames, pings, 'server');
   }
 
-  /** Tells the server that nothing more is wanted of a stream. */
+  /** Sends RST_STREAM. */
   reset(streamId: number, code: ErrorCode): void {
     this.closedStreams.add(streamId, 'byUs');
     this.host.control.rstStream(streamId, code);
@@ -54,7 +51,7 @@ export class ClientFrames extends StreamFrames<ClientCall, ClientFrameHost> {
   }
 
   protected countData(isUseful: boolean, isOpen: boolean): void {
-    // Frames for a closed stream are counted as such.
+    // Frames on closed streams are counted separately.
     if (!isOpen) return;
     if (isUseful) this.usefulReceived++;
     else this.idleFrames.count();

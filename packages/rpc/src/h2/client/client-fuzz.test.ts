@@ -1,6 +1,6 @@
 /**
- * Random servers: whatever they send, the client neither throws nor hangs, every call ends exactly
- * once, and the connection ends or still works.
+ * Fuzzes the client with random server output. It must not throw or hang, every call must end
+ * exactly once, and the connection must either close or keep working.
  */
 import { gzipSync } from 'node:zlib';
 import { applyEdits, edits, fuzz, fuzzing } from '@quorate/base/testing';
@@ -100,7 +100,7 @@ const input = fc.oneof(
   fc.tuple(fc.constant(validFrames), edits()),
 );
 
-test('hostile servers end at most their own connection, and every call ends once', fuzzing, async () => {
+test('survives arbitrary server frames and ends every call exactly once', fuzzing, async () => {
   await fuzz(input, 200, async ([frames, changes]) => {
     const server = await RawServer.open();
     const heard = [new Heard(), new Heard(), new Heard()];
@@ -108,8 +108,7 @@ test('hostile servers end at most their own connection, and every call ends once
     calls[0]!.send(Buffer.alloc(100_000));
     const all = applyEdits(Buffer.concat([settingsFrame(), ...frames]), changes);
     server.send(all, pingFrame('the end!'));
-    // A frame that announced more than it has swallows the ping: what is left is that the owner
-    // gives up.
+    // A truncated frame can swallow the ping, so the owner has to close the connection.
     server.hangUpSoon();
     for (const { ended } of heard) await ended;
     await vi.waitFor(() => expect(server.connection.isClosed).toBe(true), 30_000);

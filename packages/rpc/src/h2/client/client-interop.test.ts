@@ -1,4 +1,4 @@
-/** The client against servers that work: our own, and grpc-js, whose HTTP/2 is nghttp2's. */
+/** Tests the client against our server and against grpc-js, which uses nghttp2. */
 import {
   Server,
   ServerCredentials,
@@ -38,7 +38,7 @@ function connect(port: number): RpcConnection {
 const countPath = '/t.T/Count';
 const notFound = (bytes: number) => ({ code: Status.NOT_FOUND, details: `${bytes} bytes, ä` });
 
-/** Answers puts, sends the ids of watches back, and counts bytes; gives the port. */
+/** Starts a server that handles puts, echoes watch ids and counts bytes. Returns its port. */
 async function serveOurs(): Promise<number> {
   const counted: ClientStreamHandler<PutRequest, PutResponse> = (requests, _call, reply) => {
     let bytes = 0;
@@ -67,7 +67,7 @@ async function serveOurs(): Promise<number> {
   return served.port;
 }
 
-/** The same on grpc-js. */
+/** Starts an equivalent grpc-js server. */
 async function serveGrpcJs(): Promise<number> {
   const same = (bytes: Buffer): Buffer => bytes;
   const server = new Server({ 'grpc.max_receive_message_length': 1 << 24 });
@@ -104,7 +104,7 @@ async function serveGrpcJs(): Promise<number> {
 test.each([
   ['our own server', serveOurs],
   ['grpc-js', serveGrpcJs],
-])('calls of every kind against %s', async (_name, serve) => {
+])('makes every type of call against %s', async (_name, serve) => {
   const connection = connect(await serve());
   const put = PutRequest.encode(PutRequest.create({ value: Buffer.alloc(500_000) }));
   const answer = await connection.unary(services.kv.methods.put.path, put, 30_000);

@@ -1,6 +1,6 @@
 /**
- * Tests the client against RFC 9113 and gRPC's PROTOCOL-HTTP2.md with servers that break the rules,
- * made of a bare socket.
+ * Tests the client against RFC 9113 and gRPC's PROTOCOL-HTTP2.md, using a raw socket as a
+ * misbehaving server.
  */
 import { type AddressInfo, createServer } from 'node:net';
 import { platform } from 'node:os';
@@ -44,71 +44,71 @@ const head = headersFrame(1, headFields);
 const goAwayFrame = (last: number, code: number = ErrorCode.noError): Buffer =>
   rawFrame(FrameType.goAway, 0, 0, Buffer.concat([uint32(last), uint32(code)]));
 
-test('a connection begins with the preface and with settings that forbid push', async () => {
+test('sends the connection preface with push disabled', async () => {
   const { server } = await calling();
   const [first] = server.frames;
   expect([first!.type, first!.flags, first!.streamId]).toEqual([FrameType.settings, 0, 0]);
   expect([first!.payload.readUInt16BE(0), first!.payload.readUInt32BE(2)]).toEqual([Setting.enablePush, 0]);
 });
 
-describe('a server that breaks the rules is left with the right code, and calls end', () => {
+describe('connection errors send the right GOAWAY code and fail all calls', () => {
   const { protocolError, frameSizeError, flowControlError, compressionError, streamClosed } = ErrorCode;
   test.each<[string, number, Buffer[]]>([
     ['DATA on stream 0', protocolError, [dataFrame(0, nothing)]],
-    ['DATA on a stream we did not open', protocolError, [dataFrame(3, nothing)]],
+    ['DATA on an idle stream', protocolError, [dataFrame(3, nothing)]],
     ['DATA on an even stream', protocolError, [dataFrame(2, nothing)]],
-    ['DATA without room for its padding', frameSizeError, [head, dataFrame(1, nothing, Flag.padded)]],
+    ['padded DATA without a pad length', frameSizeError, [head, dataFrame(1, nothing, Flag.padded)]],
     ['padding longer than DATA', protocolError, [head, dataFrame(1, Buffer.from([9, 0]), Flag.padded)]],
     ['HEADERS on stream 0', protocolError, [headersFrame(0, headFields)]],
-    ['HEADERS on a stream we did not open', protocolError, [headersFrame(3, headFields)]],
+    ['HEADERS on an idle stream', protocolError, [headersFrame(3, headFields)]],
     [
-      'HEADERS that break off in their priority',
+      'HEADERS with truncated priority fields',
       frameSizeError,
       [headersFrame(1, Buffer.alloc(3), Flag.endHeaders | Flag.priority)],
     ],
-    ['a header block that is no HPACK', compressionError, [headersFrame(1, Buffer.from([0x80]))]],
+    ['a header block with invalid HPACK', compressionError, [headersFrame(1, Buffer.from([0x80]))]],
     ['an interrupted header block', protocolError, [headersFrame(1, headFields, 0), pingFrame()]],
     [
       'a header block continued on another stream',
       protocolError,
       [headersFrame(1, headFields, 0), rawFrame(FrameType.continuation, Flag.endHeaders, 3, nothing)],
     ],
-    ['CONTINUATION from nowhere', protocolError, [rawFrame(FrameType.continuation, Flag.endHeaders, 1, nothing)]],
+    ['CONTINUATION without HEADERS', protocolError, [rawFrame(FrameType.continuation, Flag.endHeaders, 1, nothing)]],
     [
-      'a header block in frames without end',
+      'endless CONTINUATION frames',
       ErrorCode.enhanceYourCalm,
       [headersFrame(1, headFields, 0), ...new Array<Buffer>(100).fill(rawFrame(FrameType.continuation, 0, 1, nothing))],
     ],
-    ['PRIORITY of wrong length', frameSizeError, [rawFrame(FrameType.priority, 0, 1, Buffer.alloc(4))]],
+    ['PRIORITY with an invalid length', frameSizeError, [rawFrame(FrameType.priority, 0, 1, Buffer.alloc(4))]],
     ['PRIORITY on stream 0', protocolError, [rawFrame(FrameType.priority, 0, 0, Buffer.alloc(5))]],
-    ['RST_STREAM of wrong length', frameSizeError, [rawFrame(FrameType.rstStream, 0, 1, Buffer.alloc(3))]],
+    ['RST_STREAM with an invalid length', frameSizeError, [rawFrame(FrameType.rstStream, 0, 1, Buffer.alloc(3))]],
     ['RST_STREAM on stream 0', protocolError, [rstFrame(0)]],
     ['RST_STREAM on an idle stream', protocolError, [rstFrame(5)]],
     ['SETTINGS on a stream', protocolError, [rawFrame(FrameType.settings, 0, 1, nothing)]],
-    ['SETTINGS of wrong length', frameSizeError, [rawFrame(FrameType.settings, 0, 0, Buffer.alloc(5))]],
-    ['an acknowledgement with content', frameSizeError, [rawFrame(FrameType.settings, Flag.ack, 0, Buffer.alloc(6))]],
-    ['ENABLE_PUSH by a server', protocolError, [settingsFrame([[Setting.enablePush, 1]])]],
+    ['SETTINGS with an invalid length', frameSizeError, [rawFrame(FrameType.settings, 0, 0, Buffer.alloc(5))]],
+    ['a SETTINGS acknowledgment with a payload', frameSizeError, [rawFrame(FrameType.settings, Flag.ack, 0, Buffer.alloc(6))]],
+    ['ENABLE_PUSH from a server', protocolError, [settingsFrame([[Setting.enablePush, 1]])]],
     [
-      'an initial window beyond 31 bits',
+      'an initial window above 2^31-1',
       flowControlError,
       [settingsFrame([[Setting.initialWindowSize, windowLimit + 1]])],
     ],
-    ['a frame size below the least', protocolError, [settingsFrame([[Setting.maxFrameSize, 1_000]])]],
+    ['MAX_FRAME_SIZE below the minimum', protocolError, [settingsFrame([[Setting.maxFrameSize, 1_000]])]],
     [
       'PUSH_PROMISE',
       protocolError,
       [rawFrame(FrameType.pushPromise, Flag.endHeaders, 1, Buffer.concat([uint32(2), encodeFields(headFields)]))],
     ],
-    ['PING of wrong length', frameSizeError, [rawFrame(FrameType.ping, 0, 0, Buffer.alloc(7))]],
+    ['PING with an invalid length', frameSizeError, [rawFrame(FrameType.ping, 0, 0, Buffer.alloc(7))]],
     ['PING on a stream', protocolError, [rawFrame(FrameType.ping, 0, 1, Buffer.alloc(8))]],
     ['GOAWAY on a stream', protocolError, [rawFrame(FrameType.goAway, 0, 1, Buffer.alloc(8))]],
     ['GOAWAY too short', frameSizeError, [rawFrame(FrameType.goAway, 0, 0, Buffer.alloc(7))]],
-    ['GOAWAY that takes back the former', protocolError, [goAwayFrame(1), goAwayFrame(3)]],
-    ['WINDOW_UPDATE of wrong length', frameSizeError, [rawFrame(FrameType.windowUpdate, 0, 0, Buffer.alloc(3))]],
-    ['WINDOW_UPDATE by nothing', protocolError, [windowUpdateFrame(0, 0)]],
+    ['GOAWAY with an increased last stream id', protocolError, [goAwayFrame(1), goAwayFrame(3)]],
+    ['WINDOW_UPDATE with an invalid length', frameSizeError, [rawFrame(FrameType.windowUpdate, 0, 0, Buffer.alloc(3))]],
+    ['WINDOW_UPDATE with a zero increment', protocolError, [windowUpdateFrame(0, 0)]],
     ['WINDOW_UPDATE on an idle stream', protocolError, [windowUpdateFrame(7, 1)]],
-    ['a window beyond 31 bits', flowControlError, [windowUpdateFrame(0, windowLimit)]],
-    ['a frame beyond the largest', frameSizeError, [rawFrame(FrameType.data, 0, 1, nothing, 16_385)]],
+    ['a window above 2^31-1', flowControlError, [windowUpdateFrame(0, windowLimit)]],
+    ['a frame above the maximum size', frameSizeError, [rawFrame(FrameType.data, 0, 1, nothing, 16_385)]],
   ])('%s', async (_name, code, frames) => {
     const { server, heard } = await calling();
     server.send(...frames);
@@ -121,53 +121,53 @@ describe('a server that breaks the rules is left with the right code, and calls 
     );
   });
 
-  test('DATA after the end of a call that we ended too', async () => {
+  test('DATA on a stream that both sides have closed', async () => {
     const { server, call } = await calling();
     call.end();
     server.send(headersFrame(1, [...headFields, ...okTrailers], lastFlags), dataFrame(1, nothing));
     expect(await server.goAwayCode()).toBe(streamClosed);
   });
 
-  test('something else before SETTINGS', async () => {
+  test('a first frame other than SETTINGS', async () => {
     const server = await RawServer.open();
     open.push(server);
     server.send(pingFrame());
     expect(await server.goAwayCode()).toBe(protocolError);
   });
 
-  test('a flood of frames that mean nothing', async () => {
+  test('a flood of useless frames', async () => {
     const { server } = await calling();
-    // Hardly more than is allowed: with unread bytes the kernel would drop the GOAWAY.
+    // Send just over the limit. If bytes remain unread, the kernel drops the GOAWAY.
     server.send(...new Array<Buffer>(idleFlood.burst + 100).fill(pingFrame()));
     expect(await server.goAwayCode()).toBe(ErrorCode.enhanceYourCalm);
   });
 });
 
-describe('a stream on which the rules are broken is reset, the connection lives', () => {
+describe('stream errors reset the stream and keep the connection open', () => {
   const { protocolError, flowControlError, streamClosed } = ErrorCode;
   const trailing = (...fields: FieldText[]): Buffer => headersFrame(1, fields, lastFlags);
   test.each<[string, number, Buffer[]]>([
     ['DATA before HEADERS', protocolError, [dataFrame(1, grpcMessage(nothing))]],
-    ['headers without a status', protocolError, [headersFrame(1, [['content-type', 'application/grpc']])]],
-    ['two statuses', protocolError, [headersFrame(1, [[':status', '200'], ...headFields])]],
-    ['a status behind other fields', protocolError, [headersFrame(1, [...headFields].reverse())]],
-    ['a status that is none', protocolError, [headersFrame(1, [[':status', '2oo']])]],
-    ['a pseudo-header of requests', protocolError, [headersFrame(1, [...headFields.slice(0, 1), [':path', '/']])]],
+    ['headers without :status', protocolError, [headersFrame(1, [['content-type', 'application/grpc']])]],
+    ['duplicate :status', protocolError, [headersFrame(1, [[':status', '200'], ...headFields])]],
+    [':status after a regular field', protocolError, [headersFrame(1, [...headFields].reverse())]],
+    ['an invalid status', protocolError, [headersFrame(1, [[':status', '2oo']])]],
+    ['a request pseudo-header in a response', protocolError, [headersFrame(1, [...headFields.slice(0, 1), [':path', '/']])]],
     [
-      'a field in capitals',
+      'an uppercase field name',
       protocolError,
       [headersFrame(1, Buffer.concat([encodeFields(headFields), Buffer.from('\0\x01A\x01b')]))],
     ],
     [
-      'a field of one connection',
+      'a connection-specific field',
       protocolError,
       [headersFrame(1, Buffer.concat([encodeFields(headFields), Buffer.from('\0\x07upgrade\x01b')]))],
     ],
-    ['an interim answer that ends the stream', protocolError, [headersFrame(1, [[':status', '100']], lastFlags)]],
+    ['an interim response with END_STREAM', protocolError, [headersFrame(1, [[':status', '100']], lastFlags)]],
     ['trailers without END_STREAM', protocolError, [head, headersFrame(1, okTrailers)]],
-    ['a status in trailers', protocolError, [head, trailing([':status', '200'])]],
-    ['WINDOW_UPDATE by nothing', protocolError, [windowUpdateFrame(1, 0)]],
-    ['a window beyond 31 bits', flowControlError, [windowUpdateFrame(1, windowLimit)]],
+    [':status in trailers', protocolError, [head, trailing([':status', '200'])]],
+    ['WINDOW_UPDATE with a zero increment', protocolError, [windowUpdateFrame(1, 0)]],
+    ['a window above 2^31-1', flowControlError, [windowUpdateFrame(1, windowLimit)]],
     ['HEADERS after a reset', streamClosed, [rstFrame(1), head]],
     ['DATA after a reset', streamClosed, [rstFrame(1), dataFrame(1, nothing)]],
   ])('%s', async (_name, code, frames) => {
@@ -179,21 +179,21 @@ describe('a stream on which the rules are broken is reset, the connection lives'
   });
 });
 
-describe('how a call ends', () => {
+describe('call status', () => {
   const ends = (...fields: FieldText[]): Buffer => headersFrame(1, fields, lastFlags);
   const reset = (code: number): Buffer => rstFrame(1, code);
   test.each<[string, Buffer[], number, string | RegExp]>([
-    ['trailers alone', [ends(...headFields, ['grpc-status', '9'], ['grpc-message', 'no'])], 9, 'no'],
+    ['a trailers-only response', [ends(...headFields, ['grpc-status', '9'], ['grpc-message', 'no'])], 9, 'no'],
     ['trailers', [head, ends(...okTrailers)], 0, ''],
-    ['a text that is percent-encoded', [head, ends(['grpc-status', '5'], ['grpc-message', '%C3%A4%zz'])], 5, 'ä%zz'],
-    ['an interim answer before', [headersFrame(1, [[':status', '103']]), head, ends(...okTrailers)], 0, ''],
+    ['a percent-encoded status message', [head, ends(['grpc-status', '5'], ['grpc-message', '%C3%A4%zz'])], 5, 'ä%zz'],
+    ['an interim response before the final one', [headersFrame(1, [[':status', '103']]), head, ends(...okTrailers)], 0, ''],
     ['no status', [head, ends(['other', 'x'])], Status.UNKNOWN, 'Received HTTP status code 200'],
     ['DATA with END_STREAM', [head, dataFrame(1, nothing, Flag.endStream)], Status.INTERNAL, /without gRPC status/],
-    ['a status that is none', [head, ends(['grpc-status', 'x'])], Status.UNKNOWN, 'unknown status: x'],
-    ['a proxy', [headersFrame(1, [[':status', '503']])], Status.UNAVAILABLE, /503/],
-    ['a proxy with nothing to say', [ends([':status', '404'])], Status.UNIMPLEMENTED, /404/],
+    ['an invalid status', [head, ends(['grpc-status', 'x'])], Status.UNKNOWN, 'unknown status: x'],
+    ['an HTTP error from a proxy', [headersFrame(1, [[':status', '503']])], Status.UNAVAILABLE, /503/],
+    ['an HTTP error with END_STREAM', [ends([':status', '404'])], Status.UNIMPLEMENTED, /404/],
     [
-      'a web server',
+      'a non-gRPC response from a web server',
       [
         headersFrame(1, [
           [':status', '200'],
@@ -203,19 +203,19 @@ describe('how a call ends', () => {
       Status.INTERNAL,
       /text\/html/,
     ],
-    ['a server without a content type', [headersFrame(1, [[':status', '200']]), ends(...okTrailers)], Status.OK, ''],
-    ['half a message', [head, dataFrame(1, Buffer.alloc(3)), ends(...okTrailers)], Status.INTERNAL, 'unexpected EOF'],
+    ['a response without a content type', [headersFrame(1, [[':status', '200']]), ends(...okTrailers)], Status.OK, ''],
+    ['a truncated message', [head, dataFrame(1, Buffer.alloc(3)), ends(...okTrailers)], Status.INTERNAL, 'unexpected EOF'],
     [
-      'a message too large',
+      'an oversized message',
       [head, dataFrame(1, Buffer.concat([Buffer.alloc(1), uint32(1 << 21)]))],
       Status.RESOURCE_EXHAUSTED,
       /larger/,
     ],
     ['a compressed message', [head, dataFrame(1, grpcMessage(nothing, 1))], Status.INTERNAL, /compressed/],
     ['a refused stream', [reset(ErrorCode.refusedStream)], Status.UNAVAILABLE, /refused/],
-    ['a cancelled stream', [reset(ErrorCode.cancel)], Status.CANCELLED, /cancelled/],
-    ['a calmed stream', [reset(ErrorCode.enhanceYourCalm)], Status.RESOURCE_EXHAUSTED, /exhausted/],
-    ['a reset of another kind', [reset(ErrorCode.internalError)], Status.INTERNAL, /code 2/],
+    ['a canceled stream', [reset(ErrorCode.cancel)], Status.CANCELLED, /cancelled/],
+    ['a reset with ENHANCE_YOUR_CALM', [reset(ErrorCode.enhanceYourCalm)], Status.RESOURCE_EXHAUSTED, /exhausted/],
+    ['a reset with another error code', [reset(ErrorCode.internalError)], Status.INTERNAL, /code 2/],
     [
       'headers too large',
       [
@@ -237,7 +237,7 @@ describe('how a call ends', () => {
     await server.mustWork();
   });
 
-  test('messages come in order, however they are cut, and the end after them', async () => {
+  test('delivers messages in order regardless of framing, followed by the status', async () => {
     const { server, heard } = await calling();
     const body = Buffer.concat(['a', 'bb', '', 'ccc'].map((text) => grpcMessage(Buffer.from(text))));
     server.send(head, ...[...body].map((byte) => dataFrame(1, Buffer.from([byte]))), ends(...okTrailers));
@@ -245,7 +245,7 @@ describe('how a call ends', () => {
     expect(heard.messages).toEqual(['a', 'bb', '', 'ccc']);
   });
 
-  test('a listener that cannot read a message ends the call; the connection lives', async () => {
+  test('fails only the call when its listener cannot decode a message', async () => {
     const { server } = await calling();
     const heard = new Heard();
     heard.onMessage = () => {
@@ -258,7 +258,7 @@ describe('how a call ends', () => {
     await server.mustWork();
   });
 
-  test('a call that is cancelled is reset, and what still comes for it is ignored', async () => {
+  test('resets a canceled call and ignores its remaining frames', async () => {
     const { server, heard, call } = await calling();
     call.cancel();
     expect(await server.resetCode(1)).toBe(ErrorCode.cancel);
@@ -268,7 +268,7 @@ describe('how a call ends', () => {
     expect(heard.messages).toEqual([]);
   });
 
-  test('the deadline ends a call and is told to the server', async () => {
+  test('sends the deadline to the server and fails the call when it passes', async () => {
     const clock = new ManualClock();
     const { server } = await calling({ clock });
     const answer = server.connection.unary('/a/c', nothing, 1_500).catch((error: unknown) => error);
@@ -280,7 +280,7 @@ describe('how a call ends', () => {
 });
 
 describe('flow control', () => {
-  test('no more than the windows allow is sent, of one stream and of all', async () => {
+  test('respects the stream and connection windows', async () => {
     const { server, call } = await calling();
     expect(call.send(Buffer.alloc(300_000))).toBe(true);
     expect(call.send(Buffer.alloc(300_000))).toBe(false);
@@ -294,7 +294,7 @@ describe('flow control', () => {
     expect(Math.max(...server.frames.map(({ payload }) => payload.length))).toBeLessThanOrEqual(16_384);
   });
 
-  test('settings move the windows of open streams; whoever waited is told', async () => {
+  test('adjusts the windows of open streams on SETTINGS and notifies blocked senders', async () => {
     const { server, call, heard } = await calling();
     call.send(Buffer.alloc(400_000));
     server.send(windowUpdateFrame(0, 1_000_000), settingsFrame([[Setting.initialWindowSize, 0]]));
@@ -308,7 +308,7 @@ describe('flow control', () => {
     expect(call.queuedBytes).toBe(0);
   });
 
-  test('windows at the server grow with what is handed on', async () => {
+  test('sends WINDOW_UPDATE as messages are delivered', async () => {
     const { server, heard } = await calling();
     server.send(head);
     for (let i = 0; i < 400; i++) server.send(dataFrame(1, grpcMessage(Buffer.alloc(16_000))));
@@ -318,7 +318,7 @@ describe('flow control', () => {
     await vi.waitFor(() => expect(heard.messages.length).toBe(400), 30_000);
   });
 
-  test('frames of the size that the server takes', async () => {
+  test('respects the maximum frame size of the server', async () => {
     const { server, call } = await calling();
     server.send(settingsFrame([[Setting.maxFrameSize, 50_000]]));
     await server.settle();
@@ -327,15 +327,15 @@ describe('flow control', () => {
   });
 });
 
-describe('the connection', () => {
-  test('pings are answered', async () => {
+describe('connection lifecycle', () => {
+  test('acknowledges pings', async () => {
     const { server } = await calling();
     server.send(pingFrame('abcdefgh'));
     const pong = await server.next(({ type, flags }) => type === FrameType.ping && flags === Flag.ack);
     expect(pong.payload.toString()).toBe('abcdefgh');
   });
 
-  test('a server that does not answer pings is given up', async () => {
+  test('closes the connection when a keepalive ping times out', async () => {
     const clock = new ManualClock();
     const { server, heard } = await calling({ clock, keepalive: { intervalMs: 1_000, timeoutMs: 500 } });
     clock.advance(1_000);
@@ -344,7 +344,7 @@ describe('the connection', () => {
     expect(await heard.ended).toMatchObject({ code: Status.UNAVAILABLE, message: 'the server does not answer pings' });
   });
 
-  test('a server that never greets us is given up', async () => {
+  test('times out if the server never sends its preface', async () => {
     const clock = new ManualClock();
     const server = await RawServer.open({ clock, connectTimeoutMs: 1_000 });
     open.push(server);
@@ -354,10 +354,10 @@ describe('the connection', () => {
     expect(await heard.ended).toMatchObject({ code: Status.UNAVAILABLE, message: 'connecting timed out' });
   });
 
-  test('a name that is still looked up at the end of the time is named', async () => {
+  test('names the host if the connect timeout expires during DNS lookup', async () => {
     const clock = new ManualClock();
     const connection = connectH2({
-      // Nobody listens there, and nobody is asked: the time is over before the name is found.
+      // No connection is attempted, because the timeout expires before the lookup completes.
       ...{ host: 'localhost', port: 1, connectTimeoutMs: 1_000 },
       ...{ clock, logger: new MemoryLogger(), receiveBytesMax: 1 << 20 },
       keepalive: { intervalMs: 60_000, timeoutMs: 60_000 },
@@ -368,7 +368,7 @@ describe('the connection', () => {
     expect((await heard.ended).message).toBe('lookup localhost: the name server does not answer');
   });
 
-  test('a server that hangs up ends all calls; later ones fail at once, and later than their opening', async () => {
+  test('fails all calls when the server disconnects, and fails later calls asynchronously', async () => {
     const { server, heard } = await calling();
     server.hangUp();
     expect((await heard.ended).code).toBe(Status.UNAVAILABLE);
@@ -379,7 +379,7 @@ describe('the connection', () => {
     expect((await late.ended).code).toBe(Status.UNAVAILABLE);
   });
 
-  test.skipIf(platform() === 'darwin')('a connection comes from the address that was asked for', async () => {
+  test.skipIf(platform() === 'darwin')('binds to the requested local address', async () => {
     const listener = createServer();
     await new Promise<void>((resolve) => listener.listen(0, '127.0.0.1', resolve));
     const { port } = listener.address() as AddressInfo;
@@ -394,7 +394,7 @@ describe('the connection', () => {
     await new Promise((resolve) => listener.close(resolve));
   });
 
-  test('nobody listening is told by name', async () => {
+  test('includes the address in a connection refused error', async () => {
     const probe = createServer();
     await new Promise<void>((resolve) => probe.listen(0, '127.0.0.1', resolve));
     const { port } = probe.address() as AddressInfo;
@@ -403,7 +403,7 @@ describe('the connection', () => {
     await expect(refused).rejects.toMatchObject({ status: Status.UNAVAILABLE, message: /ECONNREFUSED/ });
   });
 
-  test('GOAWAY ends the calls that will not be served, lets the others end, and then the connection', async () => {
+  test('on GOAWAY, fails unprocessed calls, completes the others and then closes', async () => {
     const { server, heard } = await calling();
     const second = new Heard();
     server.connection.open('/a/c', second);
@@ -416,7 +416,7 @@ describe('the connection', () => {
     expect(await server.goAwayCode()).toBe(ErrorCode.noError);
   });
 
-  test('a call more than the server allows waits, with what it sends, until another has ended', async () => {
+  test('queues calls and their messages beyond the concurrency limit of the server', async () => {
     const { server, call } = await calling();
     server.send(settingsFrame([[Setting.maxConcurrentStreams, 1]]));
     await server.settle();
@@ -435,7 +435,7 @@ describe('the connection', () => {
     expect((await second.ended).code).toBe(Status.OK);
   });
 
-  test('calls that wait are told that the server never saw them', async () => {
+  test('reports queued calls as unprocessed', async () => {
     const { server } = await calling();
     server.send(settingsFrame([[Setting.maxConcurrentStreams, 1]]));
     await server.settle();
@@ -446,7 +446,7 @@ describe('the connection', () => {
     expect(waiting.end).toBe('untouched');
   });
 
-  test('a call that waits begins when another one ends, also when that was only paused', async () => {
+  test('starts a queued call when another ends, even one that was paused', async () => {
     const { server, call, heard } = await calling();
     server.send(settingsFrame([[Setting.maxConcurrentStreams, 1]]));
     call.end();
@@ -461,7 +461,7 @@ describe('the connection', () => {
     await server.next(({ type, streamId }) => type === FrameType.headers && streamId === 3);
   });
 
-  test('a call that waits takes no more messages than one under way', async () => {
+  test('applies the same backpressure to queued and active calls', async () => {
     const { server, call } = await calling();
     server.send(settingsFrame([[Setting.maxConcurrentStreams, 1]]));
     await server.settle();
@@ -477,7 +477,7 @@ describe('the connection', () => {
     expect(server.dataBytes(3)).toBeGreaterThan(100_000);
   });
 
-  test('any number of calls that wait end at once', async () => {
+  test('ends a large number of queued calls at once', async () => {
     const { server } = await calling();
     server.send(settingsFrame([[Setting.maxConcurrentStreams, 1]]));
     await server.settle();
@@ -485,13 +485,13 @@ describe('the connection', () => {
     let ended = 0;
     const listener = { onMessage: () => {}, onEnd: () => void ended++ };
     const calls = Array.from({ length: count }, () => server.connection.ask('/a/c', nothing, listener));
-    // Those that wait longest, as when their deadline passes, then the rest.
+    // End the oldest calls first, as deadlines would, and then the rest.
     for (const call of calls.slice(0, count / 2)) call.cancel();
     server.connection.close();
     expect(ended).toBe(count);
   });
 
-  test('one that sleeps when idle is pinged during calls only', async () => {
+  test('with sleepsWhenIdle, sends pings only while calls are active', async () => {
     const clock = new ManualClock();
     const keepalive = { intervalMs: 1_000, timeoutMs: 500 };
     const { server, call } = await calling({ clock, keepalive, sleepsWhenIdle: true });
@@ -506,7 +506,7 @@ describe('the connection', () => {
     expect(pings()).toBe(1);
   });
 
-  test('a server that shrinks the header table is answered with an update of its size', async () => {
+  test('sends a table size update after the server shrinks the header table', async () => {
     const { server } = await calling();
     server.send(settingsFrame([[Setting.headerTableSize, 0]]));
     await server.settle();
@@ -515,14 +515,14 @@ describe('the connection', () => {
     expect(opened.payload[0]).toBe(0x20);
   });
 
-  test('closing ends calls with CANCELLED and says goodbye', async () => {
+  test('close() cancels calls and sends GOAWAY', async () => {
     const { server, heard } = await calling();
     server.connection.close();
     expect((await heard.ended).code).toBe(Status.CANCELLED);
     expect(await server.goAwayCode()).toBe(ErrorCode.noError);
   });
 
-  test('what a turn sends leaves at its end, or at once when told', async () => {
+  test('flushes output at the end of the tick, or immediately on flush()', async () => {
     const { server, call } = await calling();
     call.send(Buffer.from('a'));
     server.connection.flush();
@@ -548,6 +548,6 @@ function connect(port: number, localAddress?: string): RpcConnection {
   return connection;
 }
 
-test('percent signs that encode nothing stay', () => {
+test('leaves invalid percent escapes unchanged', () => {
   expect(percentDecode('100%, %41%')).toBe('100%, A%');
 });

@@ -1,4 +1,4 @@
-/** Connects a client's socket, plain or with TLS, and words its errors. */
+/** Opens a plaintext or TLS client socket, and formats connection errors. */
 import { connect, type IpcNetConnectOpts, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { openSslReason } from '@quorate/base';
@@ -6,17 +6,17 @@ import type { ConnectOptions } from '../../client-api.ts';
 import { HostNames } from '../../host-names.ts';
 
 /**
- * Each address of a name gets this share of the time to connect. Node's own limit of 250 ms is too
- * short for distant servers and links that lose packets.
+ * Fraction of the connect timeout given to each resolved address. The Node.js default of 250 ms is
+ * too short for distant servers and lossy links.
  */
 const attemptShare = 0.25;
 
-/** Connects. Bytes written before a secure connection is established wait for it. */
+/** Opens the socket. Writes are buffered until the TLS handshake completes. */
 export function dial(
   options: Pick<ConnectOptions, 'host' | 'port' | 'localAddress' | 'tls' | 'connectTimeoutMs'>,
 ): Socket {
   const { host, port, localAddress, tls } = options;
-  // A certificate names no path.
+  // A certificate cannot match a socket path, so verify against localhost.
   const secure = tls?.connectOptions(port === 0 ? 'localhost' : host);
   const open = (address: TcpNetConnectOpts | IpcNetConnectOpts): Socket =>
     secure === undefined ? connect(address) : connectTls({ ...secure, ...address });
@@ -29,17 +29,17 @@ export function dial(
   return socket.setNoDelay(true).once('close', () => names.cancel());
 }
 
-/** Why the connection to `address` failed, in one line. */
+/** Returns a one-line description of why the connection to `address` failed. */
 export function failureOf({ message, code }: NodeJS.ErrnoException, address: string): string {
-  // With several addresses the error is a list without a message of its own.
+  // An AggregateError from trying several addresses has no message.
   if (message === '') return `connect ${code} ${address}`;
   const reason = openSslReason(message);
   return reason === undefined ? message : `${address}: tls: ${reason}`;
 }
 
-/** The protocol of a server that does not speak HTTP/2, by its first bytes. */
+/** Describes the protocol of a non-HTTP/2 server, based on its first bytes. */
 export function languageOf(chunk: Buffer): string {
   if (chunk.toString('latin1', 0, 5) === 'HTTP/') return 'the server speaks HTTP/1, not HTTP/2';
-  // An alert: the first message of a handshake was none.
+  // A TLS alert, sent because the preface was not a valid ClientHello.
   return chunk[0] === 21 && chunk[1] === 3 ? 'the server speaks TLS' : 'the server does not speak HTTP/2';
 }

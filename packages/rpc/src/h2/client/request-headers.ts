@@ -1,15 +1,15 @@
-/** Writes the headers with which a client opens a call (PROTOCOL-HTTP2.md, "Requests"). */
+/** Encodes the request headers of a gRPC call (PROTOCOL-HTTP2.md, "Requests"). */
 import type { CallTerms, ConnectOptions } from '../../client-api.ts';
 import { encodeFields, type FieldText, withField } from '../hpack-encoder.ts';
 
-/** Highest number grpc-timeout may have. */
+/** Maximum numeric value of grpc-timeout. */
 const timeoutDigitsMax = 99_999_999;
-/** Paths whose blocks are kept: a program calls a handful of methods. */
+/** Maximum number of cached header blocks. Applications typically call only a few methods. */
 const keptBlocksMax = 128;
 
 type Metadata = NonNullable<CallTerms['metadata']>;
 
-/** The block of the last call to one path, without its deadline. */
+/** The header block of the last call to a path, without grpc-timeout. */
 interface Kept {
   readonly metadata: Metadata;
   readonly block: Buffer;
@@ -22,10 +22,10 @@ export class RequestHeaders {
   private readonly authority: string;
   private readonly kept = new Map<string, Kept>();
 
-  /** For calls on a connection made with these options. */
+  /** Derives the scheme and authority from the connection options. */
   constructor({ host, port, tls }: Pick<ConnectOptions, 'host' | 'port' | 'tls'>) {
     this.scheme = tls === undefined ? 'http' : 'https';
-    // Only an IPv6 address has colons; node:net would compile large expressions to say so.
+    // Only IPv6 addresses contain colons. net.isIPv6 would compile a large regular expression.
     this.authority = port === 0 ? 'localhost' : `${host.includes(':') ? `[${host}]` : host}:${port}`;
   }
 
@@ -36,7 +36,7 @@ export class RequestHeaders {
     return Buffer.concat([block, encodeFields([['grpc-timeout', timeoutText(timeoutMs)]])]);
   }
 
-  /** Throws TypeError for metadata that cannot be sent. */
+  /** Encodes and caches a header block. Throws TypeError for invalid metadata. */
   private make(path: string, metadata: Metadata): Buffer {
     let fields: FieldText[] = [
       [':method', 'POST'],
@@ -55,7 +55,7 @@ export class RequestHeaders {
   }
 }
 
-/** In the smallest unit that has room for it. */
+/** Formats a grpc-timeout value in the smallest unit that fits in eight digits. */
 function timeoutText(timeoutMs: number): string {
   const ms = Math.ceil(timeoutMs);
   if (ms <= timeoutDigitsMax) return `${ms}m`;

@@ -1,32 +1,33 @@
 /**
- * Reads the headers of a response, and the status of answers that are no gRPC (PROTOCOL-HTTP2.md).
- * Texts for answers that are none of gRPC's are those of grpc-js, which programs know.
+ * Parses response headers and trailers, and maps non-gRPC responses to a status
+ * (PROTOCOL-HTTP2.md), with the same messages as grpc-js.
  */
 import { Status, type StatusCode } from '@quorate/proto';
 import type { RpcStatus } from '../../error-status.ts';
 import { FieldKind, type HeaderField } from '../header-field.ts';
 import { HpackDecoder } from '../hpack-decoder.ts';
 
-/** One header block: the headers of an answer, its trailers, or both. */
+/** A parsed header block: response headers, trailers, or a trailers-only response. */
 export interface AnswerBlock {
-  /** HTTP's status; undefined when these are no well-formed headers (RFC 9113, 8.3.2). */
+  /**
+   * The HTTP status, or undefined if the block is not valid as response headers (RFC 9113, 8.3.2).
+   */
   readonly httpStatus: number | undefined;
-  /** Whether the fields may follow a body. */
+  /** Whether the block is valid as trailers. */
   readonly isTrailing: boolean;
   /**
-   * The content-length, -1 when there is none; undefined when it is no number, or several (RFC
-   * 9110, 8.6).
+   * The content-length: -1 if absent, or undefined if non-numeric or conflicting (RFC 9110, 8.6).
    */
   readonly contentBytes: number | undefined;
-  /** Messages may be compressed. */
+  /** Whether messages may be compressed. */
   readonly isCompressed: boolean;
-  /** How the call ends; undefined when the fields do not say. */
+  /** The gRPC status, or undefined if the block has no grpc-status. */
   readonly status: RpcStatus | undefined;
-  /** Why this is no answer of gRPC; undefined when it may be one. */
+  /** The status to report if this is not a gRPC response. */
   readonly stranger: RpcStatus | undefined;
 }
 
-/** Reads the header blocks of one connection. */
+/** Decodes the response header blocks of one connection. */
 export class AnswerReader {
   private readonly decoder: HpackDecoder;
 
@@ -34,7 +35,7 @@ export class AnswerReader {
     this.decoder = new HpackDecoder(listBytesMax);
   }
 
-  /** The block in `bytes` from `start` to `end`. Throws ConnectionError. */
+  /** Decodes the block in [start, end) of `bytes`. Throws ConnectionError. */
   read(bytes: Buffer, start: number, end: number): AnswerBlock {
     const { fields, tooLarge } = this.decoder.decode(bytes, start, end);
     return tooLarge ? tooLargeBlock : readBlock(fields);
@@ -108,7 +109,7 @@ function strangerStatus(fields: readonly HeaderField[], httpStatus: number | und
   return { code: Status.INTERNAL, message: `received unexpected content-type "${type}"` };
 }
 
-/** gRPC's http-grpc-status-mapping.md. */
+/** Maps HTTP statuses to gRPC statuses, following gRPC's http-grpc-status-mapping.md. */
 const codeByHttpStatus: ReadonlyMap<number, StatusCode> = new Map([
   [400, Status.INTERNAL],
   [401, Status.UNAUTHENTICATED],
@@ -122,9 +123,7 @@ const codeByHttpStatus: ReadonlyMap<number, StatusCode> = new Map([
 
 const codes: ReadonlySet<number> = new Set(Object.values(Status));
 
-/**
- * `text` without its %XX; what is no such thing stays as it is, and so do bytes that are no UTF-8.
- */
+/** Decodes %XX escapes as UTF-8. Invalid escapes are left unchanged. */
 export function percentDecode(text: string): string {
   if (!text.includes('%')) return text;
   const latin1 = text.replace(/%([0-9A-Fa-f]{2})/g, (_, hex: string) => String.fromCharCode(Number.parseInt(hex, 16)));

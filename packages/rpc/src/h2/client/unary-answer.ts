@@ -1,4 +1,4 @@
-/** Makes a promise of a call with one answer. */
+/** Settles a promise with the response of a unary call. */
 import { Status } from '@quorate/proto';
 import type { CallListener } from '../../client-api.ts';
 import { type RpcStatus, StatusError } from '../../error-status.ts';

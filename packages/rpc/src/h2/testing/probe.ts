@@ -1,6 +1,6 @@
 /**
- * Shared by the conformance tests: a server with handlers for every kind of call, and connections
- * to it. Not exported.
+ * Test support for the conformance tests: a server with handlers for each type of call, and raw
+ * connections to it.
  */
 import type { ConnectionOptions } from 'node:tls';
 import {
@@ -20,7 +20,7 @@ import type { TlsSettings } from '../../tls/settings.ts';
 import { type H2Limits, h2Limits } from '../connection-limits.ts';
 import { RawClient } from './raw-client.ts';
 
-/** Calls that reached a handler and were not answered by it. */
+/** A call whose handler has not responded yet. */
 export interface Held {
   readonly call: ServerCall;
   readonly reply: Reply<RangeResponse>;
@@ -38,23 +38,22 @@ export const snapshotPath: string = services.maintenance.methods.snapshot.path;
 
 export class Probe {
   readonly served: Served;
-  /** Puts that were answered. */
+  /** Number of completed puts. */
   puts = 0;
-  /** Ranges are held here until a test answers them. */
+  /** Range calls waiting for the test to respond. */
   readonly held: Held[] = [];
-  /** Watches that have not ended. */
+  /** Open watch streams. */
   watches: HeldWatch[] = [];
-  /** Watches pause as soon as they begin. */
+  /** Whether new watch streams start paused. */
   pauseWatches = false;
-  /** Messages that came on watches. */
+  /** Requests received on watch streams. */
   readonly watched: WatchRequest[] = [];
   readonly snapshots: ServerStream<SnapshotResponse>[] = [];
   readonly #clients: RawClient[] = [];
 
   /**
-   * Put answers at once with the request's key, Range never, Watch takes messages and ends when the
-   * client does, Snapshot is handed to the test. The server's clock is stopped unless `options`
-   * have one.
+   * Starts the server. Put echoes the key, Range never responds, Watch records requests until the
+   * client ends the stream, and Snapshot is controlled by the test. Uses a manual clock by default.
    */
   static async open(
     options: Partial<ServeOptions> = {},
@@ -103,14 +102,14 @@ export class Probe {
     this.served = served;
   }
 
-  /** A connection on which nothing was said; over TLS with `tls`. */
+  /** Opens a connection without sending the preface, optionally over TLS. */
   async connect(tls?: ConnectionOptions): Promise<RawClient> {
     const client = await RawClient.connect(this.served.port, tls);
     this.#clients.push(client);
     return client;
   }
 
-  /** A connection that is ready. */
+  /** Opens a connection and completes the HTTP/2 handshake. */
   async client(settings: readonly (readonly [number, number])[] = []): Promise<RawClient> {
     const client = await RawClient.open(this.served.port, settings);
     this.#clients.push(client);
@@ -123,13 +122,13 @@ export class Probe {
   }
 }
 
-/** The connection is ended with `code`; others live. */
+/** Asserts that the connection closes with `code` and that the server still serves others. */
 export async function expectConnectionError(probe: Probe, client: RawClient, code: number): Promise<void> {
   expect(await client.goAwayCode()).toBe(code);
   await (await probe.client()).put(1);
 }
 
-/** The stream is reset with `code`; the connection lives, its tables and windows intact. */
+/** Asserts that the stream is reset with `code` and that the connection remains usable. */
 export async function expectStreamError(client: RawClient, streamId: number, code: number): Promise<void> {
   expect(await client.resetCode(streamId)).toBe(code);
   await client.put(1_001);

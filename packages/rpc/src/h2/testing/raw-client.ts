@@ -1,6 +1,6 @@
 /**
- * A client made of nothing but a socket, for everything a decent client would not send: writes any
- * frame, shows every frame that comes back. Not exported.
+ * Test support: a raw HTTP/2 client that can send arbitrary frames and records all frames it
+ * receives.
  */
 import { connect, type Socket } from 'node:net';
 import { type ConnectionOptions, connect as connectTls } from 'node:tls';
@@ -9,11 +9,11 @@ import { ErrorCode, Flag, FrameType, frameHeaderBytes, prefaceText, readUint32, 
 import { HpackDecoder } from '../hpack-decoder.ts';
 import { encodeFields, type FieldText } from '../hpack-encoder.ts';
 
-/** A frame as it came. */
+/** A received frame. */
 export interface RawFrame {
   readonly type: number;
   readonly flags: number;
-  /** With the reserved bit, which must be 0: what sets it is no stream of any test. */
+  /** Includes the reserved bit, so that a frame that sets it matches no expected stream. */
   readonly streamId: number;
   readonly payload: Buffer;
 }
@@ -21,7 +21,7 @@ export interface RawFrame {
 export const preface: Buffer = Buffer.from(prefaceText, 'latin1');
 export const putPath: string = services.kv.methods.put.path;
 
-/** A frame with a length that may lie. */
+/** Builds a frame. `length` overrides the declared payload length. */
 export function rawFrame(type: number, flags: number, streamId: number, payload: Buffer, length?: number): Buffer {
   const bytes = Buffer.alloc(frameHeaderBytes + payload.length);
   writeFrameHeader(bytes, 0, length ?? payload.length, type, flags, streamId);
@@ -56,7 +56,7 @@ export function pingFrame(text = '12345678', flags = 0): Buffer {
   return rawFrame(FrameType.ping, flags, 0, Buffer.from(text, 'latin1'));
 }
 
-/** The fields of a call. */
+/** Returns the request headers of a gRPC call. */
 export function grpcFields(path: string = putPath, ...more: FieldText[]): FieldText[] {
   return [
     [':method', 'POST'],
@@ -82,20 +82,20 @@ export function dataFrame(streamId: number, payload: Buffer, flags = 0): Buffer 
   return rawFrame(FrameType.data, flags, streamId, payload);
 }
 
-/** A message with its prefix. */
+/** Adds the gRPC prefix to a message. */
 export function grpcMessage(message: Buffer, flag = 0): Buffer {
   return Buffer.concat([Buffer.from([flag]), uint32(message.length), message]);
 }
 
 export const emptyPut: Buffer = grpcMessage(PutRequest.encode(PutRequest.create({ key: Buffer.from('k') })));
 
-/** A whole put. */
+/** Returns the frames of a complete put request. */
 export function putFrames(streamId: number): Buffer {
   return Buffer.concat([headersFrame(streamId, grpcFields()), dataFrame(streamId, emptyPut, Flag.endStream)]);
 }
 
 export class RawClient {
-  /** Everything that came, in order. */
+  /** All received frames, in order. */
   readonly frames: RawFrame[] = [];
   /** Resolves when the server has closed the connection. */
   readonly closed: Promise<void>;
@@ -107,7 +107,7 @@ export class RawClient {
   #pending: Buffer = Buffer.alloc(0);
   #waiters: (() => void)[] = [];
 
-  /** Connects without a word; over TLS with `tls`. */
+  /** Connects without sending the preface, optionally over TLS. */
   static async connect(port: number, tls?: ConnectionOptions): Promise<RawClient> {
     const address = { port, host: '127.0.0.1' };
     const socket = tls === undefined ? connect({ ...address, noDelay: true }) : connectTls({ ...address, ...tls });
@@ -119,7 +119,7 @@ export class RawClient {
     return client;
   }
 
-  /** Connects, says hello, and waits for the server to be ready. */
+  /** Connects, sends the preface and waits for the SETTINGS acknowledgment. */
   static async open(port: number, settings: readonly (readonly [number, number])[] = []): Promise<RawClient> {
     const client = await RawClient.connect(port);
     client.send(preface, settingsFrame(settings));
@@ -136,7 +136,7 @@ export class RawClient {
         resolve();
       });
     });
-    // Errors of the server arrive as a frame or as the end.
+    // Server errors are observed as frames or as the connection closing.
     socket.on('error', () => {});
     socket.on('data', (chunk) => this.#onData(chunk));
   }
@@ -147,7 +147,7 @@ export class RawClient {
   }
 
   /**
-   * The first frame, come or to come, that is wanted; rejects when the connection closes before.
+   * Returns the first matching frame, waiting if necessary. Rejects if the connection closes first.
    */
   async next(isWanted: (frame: RawFrame) => boolean): Promise<RawFrame> {
     for (;;) {
@@ -158,50 +158,44 @@ export class RawClient {
     }
   }
 
-  /**
-   * The error code of the GOAWAY that ends the connection, once it is closed; undefined when it
-   * ended without.
-   */
+  /** Waits for the connection to close and returns the error code of the last GOAWAY, if any. */
   async goAwayCode(): Promise<number | undefined> {
     await this.closed;
     const goAway = this.frames.findLast((frame) => frame.type === FrameType.goAway);
     return goAway === undefined ? undefined : readUint32(goAway.payload, 4);
   }
 
-  /** The code of the RST_STREAM of a stream. */
+  /** Waits for RST_STREAM on a stream and returns its error code. */
   async resetCode(streamId: number): Promise<number> {
     const reset = await this.next((frame) => frame.type === FrameType.rstStream && frame.streamId === streamId);
     return readUint32(reset.payload, 0);
   }
 
-  /** The fields of the last header block of a stream. */
+  /** Waits for the end of a stream and returns its trailers. */
   async trailers(streamId: number): Promise<Record<string, string>> {
     const isEnd = (frame: RawFrame): boolean => frame.streamId === streamId && (frame.flags & Flag.endStream) !== 0;
     return Object.fromEntries(this.fieldsOf(await this.next(isEnd)));
   }
 
-  /** The fields of a HEADERS frame that is not continued. */
+  /** Returns the fields of a HEADERS frame that has END_HEADERS. */
   fieldsOf(frame: RawFrame): FieldText[] {
     return this.#fields.get(frame) ?? [];
   }
 
-  /** Messages with their prefixes, as far as they came on a stream. */
+  /** Returns the data received on a stream so far, including message prefixes. */
   body(streamId: number): Buffer {
     const frames = this.frames.filter((frame) => frame.type === FrameType.data && frame.streamId === streamId);
     return Buffer.concat(frames.map((frame) => frame.payload));
   }
 
-  /**
-   * Makes sure that the server has handled everything sent so far: SETTINGS are acknowledged in
-   * turn.
-   */
+  /** Waits until the server has processed all frames sent so far, using a SETTINGS round trip. */
   async settle(): Promise<void> {
     this.send(settingsFrame());
     const goal = this.#settingsSent;
     await this.next(() => this.frames.filter(isSettingsAck).length >= goal);
   }
 
-  /** A put on `streamId`, which must succeed. */
+  /** Sends a put on `streamId` and throws unless it succeeds. */
   async put(streamId: number): Promise<void> {
     this.send(putFrames(streamId));
     const trailers = await this.trailers(streamId);

@@ -1,6 +1,6 @@
 /**
- * A server made of nothing but a socket, for everything a decent server would not send: writes any
- * frame, shows every frame that comes. Not exported.
+ * Test support: a raw HTTP/2 server that can send arbitrary frames and records all frames it
+ * receives.
  */
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
 import type { CallEnd, CallListener, ConnectOptions, RpcCall, RpcConnection } from '../../client-api.ts';
@@ -11,16 +11,16 @@ import { Flag, FrameType, frameHeaderBytes, readUint32 } from '../frames.ts';
 import type { FieldText } from '../hpack-encoder.ts';
 import { headersFrame, preface, type RawFrame, settingsFrame } from './raw-client.ts';
 
-/** Headers that come before the first message. */
+/** The response headers of a gRPC call. */
 export const headFields: readonly FieldText[] = [
   [':status', '200'],
   ['content-type', 'application/grpc'],
 ];
-/** A call's end, status OK. */
+/** Trailers with status OK. */
 export const okTrailers: readonly FieldText[] = [['grpc-status', '0']];
 export const lastFlags: number = Flag.endHeaders | Flag.endStream;
 
-/** The messages and the end of a call. */
+/** Records the messages and the status of a call. */
 export class Heard implements CallListener {
   readonly messages: string[] = [];
   drains = 0;
@@ -52,7 +52,7 @@ export class Heard implements CallListener {
 }
 
 export class RawServer {
-  /** Everything the client said after its preface. */
+  /** All frames received after the client preface. */
   readonly frames: RawFrame[] = [];
   readonly logger: MemoryLogger = new MemoryLogger();
   isClosed = false;
@@ -64,8 +64,8 @@ export class RawServer {
   #waiters: (() => void)[] = [];
 
   /**
-   * A server and a client that connects to it, whose clock is stopped; the server sends nothing by
-   * itself.
+   * Starts a server and connects a client with a manual clock. The server sends nothing
+   * automatically.
    */
   static async open(options: Partial<ConnectOptions> = {}): Promise<RawServer> {
     const made = new RawServer();
@@ -85,7 +85,7 @@ export class RawServer {
     return made;
   }
 
-  /** The same, greeted, with one call opened. */
+  /** Like `open`, but also sends the server preface and opens one call. */
   static async calling(
     options: Partial<ConnectOptions> = {},
   ): Promise<{ server: RawServer; heard: Heard; call: RpcCall }> {
@@ -102,7 +102,7 @@ export class RawServer {
   }
 
   /**
-   * The first frame, come or to come, that is wanted; rejects when the connection closes before.
+   * Returns the first matching frame, waiting if necessary. Rejects if the connection closes first.
    */
   async next(isWanted: (frame: RawFrame) => boolean): Promise<RawFrame> {
     await this.#until(() => this.frames.some(isWanted) || this.isClosed);
@@ -111,26 +111,28 @@ export class RawServer {
     return found;
   }
 
-  /** The code with which the client went away, once the connection is closed. */
+  /**
+   * Waits for the connection to close and returns the error code of the client's GOAWAY, if any.
+   */
   async goAwayCode(): Promise<number | undefined> {
     await this.#until(() => this.isClosed);
     const goAway = this.frames.findLast((frame) => frame.type === FrameType.goAway);
     return goAway === undefined ? undefined : readUint32(goAway.payload, 4);
   }
 
-  /** The code of the RST_STREAM of a stream. */
+  /** Waits for RST_STREAM on a stream and returns its error code. */
   async resetCode(streamId: number): Promise<number> {
     const reset = await this.next((frame) => frame.type === FrameType.rstStream && frame.streamId === streamId);
     return readUint32(reset.payload, 0);
   }
 
-  /** Bytes of DATA that came on a stream. */
+  /** Returns the number of DATA bytes received on a stream. */
   dataBytes(streamId: number): number {
     const data = this.frames.filter((frame) => frame.type === FrameType.data && frame.streamId === streamId);
     return data.reduce((sum, { payload }) => sum + payload.length, 0);
   }
 
-  /** Makes sure that the client has handled everything sent so far. */
+  /** Waits until the client has processed all frames sent so far. */
   async settle(): Promise<void> {
     const acks = (): number =>
       this.frames.filter(({ type, flags }) => type === FrameType.settings && (flags & Flag.ack) !== 0).length;
@@ -139,7 +141,7 @@ export class RawServer {
     await this.#until(() => acks() > before || this.isClosed);
   }
 
-  /** A call on the same connection that must succeed. */
+  /** Makes another call on the connection and throws unless it succeeds. */
   async mustWork(): Promise<void> {
     const heard = new Heard();
     const before = this.frames.length;
@@ -152,12 +154,12 @@ export class RawServer {
     if (code !== 0) throw new Error(`the connection does not work any more: ${code}`);
   }
 
-  /** Ends the connection once everything sent is on its way. */
+  /** Closes the connection after flushing pending writes. */
   hangUpSoon(): void {
     this.#socket?.end();
   }
 
-  /** Breaks the connection. */
+  /** Aborts the connection. */
   hangUp(): void {
     this.#socket?.destroy();
   }
@@ -171,7 +173,7 @@ export class RawServer {
   #accept(socket: Socket): void {
     this.#socket = socket;
     socket.on('error', () => {
-      // Errors of the client arrive as a frame or as the end.
+      // Client errors are observed as frames or as the connection closing.
     });
     socket.on('data', (chunk) => this.#onData(chunk));
     socket.on('close', () => {
