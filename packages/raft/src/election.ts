@@ -6,7 +6,7 @@
 import { formatId, noMember } from '@quorate/base';
 import type { Message } from '@quorate/proto';
 import { jointIds, VoteResult } from './quorum.ts';
-import type { Raft } from './raft.ts';
+import type { RaftState } from './raft-state.ts';
 import { broadcastAppend } from './replication.ts';
 import { emptyBytes, MessageType, newMessage, Role } from './types.ts';
 
@@ -23,7 +23,7 @@ export type Campaign = (typeof Campaign)[keyof typeof Campaign];
 export const campaignTransferContext: Buffer = Buffer.from('CampaignTransfer');
 
 /** Starts a campaign if this member is eligible to become leader. */
-export function hup(raft: Raft, campaign: Campaign): void {
+export function hup(raft: RaftState, campaign: Campaign): void {
   const { logger } = raft;
   if (raft.role === Role.leader) {
     logger.debug('not campaigning: already leader');
@@ -42,7 +42,7 @@ export function hup(raft: Raft, campaign: Campaign): void {
   startCampaign(raft, campaign);
 }
 
-function startCampaign(raft: Raft, campaign: Campaign): void {
+function startCampaign(raft: RaftState, campaign: Campaign): void {
   const isPreVote = campaign === Campaign.preElection;
   if (isPreVote) raft.becomePreCandidate();
   else raft.becomeCandidate();
@@ -73,7 +73,7 @@ function startCampaign(raft: Raft, campaign: Campaign): void {
  * local configuration, and learners vote too: a member can be a voter before it learns of the
  * change, and its vote may be needed to elect the leader that replicates that change.
  */
-export function handleVoteRequest(raft: Raft, message: Message): void {
+export function handleVoteRequest(raft: RaftState, message: Message): void {
   const preVote = message.type === MessageType.MSG_PRE_VOTE;
   const { index, logTerm, from } = message;
   const canVote =
@@ -93,7 +93,7 @@ export function handleVoteRequest(raft: Raft, message: Message): void {
 }
 
 /** Rejects a vote or pre-vote request, reporting the local term and commit position. */
-export function rejectVote(raft: Raft, message: Message): void {
+export function rejectVote(raft: RaftState, message: Message): void {
   const preVote = message.type === MessageType.MSG_PRE_VOTE;
   const response = newMessage(preVote ? MessageType.MSG_PRE_VOTE_RESP : MessageType.MSG_VOTE_RESP, message.from);
   response.term = raft.term;
@@ -107,7 +107,7 @@ export function rejectVote(raft: Raft, message: Message): void {
 const numberBytes = 6;
 
 /** Encodes the index and term of the last committed entry for a vote rejection. */
-function commitProof(raft: Raft): Buffer {
+function commitProof(raft: RaftState): Buffer {
   const { committed } = raft.log;
   const proof = Buffer.allocUnsafe(2 * numberBytes);
   proof.writeUIntBE(committed, 0, numberBytes);
@@ -124,7 +124,7 @@ function commitProof(raft: Raft): Buffer {
  * for a vote that it no longer needs. It must apply such a change before it can tell whose votes
  * count.
  */
-export function learnCommit(raft: Raft, proof: Buffer): void {
+export function learnCommit(raft: RaftState, proof: Buffer): void {
   if (raft.role === Role.leader || proof.length !== 2 * numberBytes) return;
   const index = proof.readUIntBE(0, numberBytes);
   const term = proof.readUIntBE(numberBytes, numberBytes);
@@ -133,7 +133,7 @@ export function learnCommit(raft: Raft, proof: Buffer): void {
 }
 
 /** Records a vote response and changes role once the election is decided. */
-export function countVote(raft: Raft, message: Message): void {
+export function countVote(raft: RaftState, message: Message): void {
   raft.tracker.recordVote(message.from, !message.reject);
   const { granted, rejected, result } = raft.tracker.tallyVotes();
   raft.logger.info('received a vote', { from: formatId(message.from), granted, rejected });

@@ -1,7 +1,7 @@
 export { asV2, leaveJointChange } from './confchange.ts';
 export type { RaftConfig } from './config.ts';
 export { ProgressState, type ProgressView } from './progress.ts';
-export type { StepResult } from './raft.ts';
+export type { StepResult } from './raft-state.ts';
 export { RawNode, type StepOutcome } from './raw-node.ts';
 export { pendingReadsMax } from './read-confirmations.ts';
 export type { Ready } from './ready.ts';

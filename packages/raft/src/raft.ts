@@ -14,6 +14,7 @@ import { restoreMembership } from './confchange.ts';
 import { type RaftConfig, type ResolvedConfig, resolveConfig } from './config.ts';
 import { Campaign, campaignTransferContext, handleVoteRequest, hup, learnCommit, rejectVote } from './election.ts';
 import { RaftLog } from './raft-log.ts';
+import type { RaftState, StepResult } from './raft-state.ts';
 import { ReadConfirmations, type ReadRequest } from './read-confirmations.ts';
 import { leaveJointWhenApplied, switchMembership } from './reconfigure.ts';
 import { stepCandidate, stepFollower } from './step-follower.ts';
@@ -32,14 +33,7 @@ import {
   Role,
 } from './types.ts';
 
-/**
- * Result of stepping a message. `taken`: it was processed. `dropped`: a proposal, read or transfer
- * cannot be served now (no leader, a transfer in progress, or a limit reached). `rejected`: a
- * configuration change is not allowed in the current configuration.
- */
-export type StepResult = 'taken' | 'dropped' | 'rejected';
-
-export class Raft {
+export class Raft implements RaftState {
   readonly id: MemberId;
   readonly config: ResolvedConfig;
   readonly logger: Logger;

@@ -15,7 +15,8 @@ import type { ConfChange, ConfChangeV2, ConfState, Entry, HardState, Message } f
 import { asV2 } from './confchange.ts';
 import type { RaftConfig } from './config.ts';
 import { ProgressState, type ProgressView } from './progress.ts';
-import { Raft, type StepResult } from './raft.ts';
+import { Raft } from './raft.ts';
+import type { StepResult } from './raft-state.ts';
 import {
   mustSync,
   type Ready,

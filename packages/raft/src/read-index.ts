@@ -3,12 +3,12 @@
  * 6.4). A read records the commit index once the leader has committed an entry in its term, and
  * completes when a quorum confirms the leadership.
  */
-import type { Raft, StepResult } from './raft.ts';
+import type { RaftState, StepResult } from './raft-state.ts';
 import { pendingReadsMax, type ReadRequest } from './read-confirmations.ts';
 import { emptyBytes, MessageType, newMessage } from './types.ts';
 
 /** Accepts a local or forwarded ReadIndex request. */
-export function read(raft: Raft, request: ReadRequest): StepResult {
+export function read(raft: RaftState, request: ReadRequest): StepResult {
   if (raft.earlyReads.length + raft.readConfirmations.pending >= pendingReadsMax) return 'dropped';
   if (!raft.committedInTerm) {
     // Until an entry of this term is committed, the commit index may lag writes that a previous
@@ -25,7 +25,7 @@ export function read(raft: Raft, request: ReadRequest): StepResult {
  * Starts reads at the current commit index. One heartbeat round confirms them all; a sole voter
  * needs none.
  */
-function startReads(raft: Raft, requests: readonly ReadRequest[]): void {
+function startReads(raft: RaftState, requests: readonly ReadRequest[]): void {
   const { log, tracker, readConfirmations } = raft;
   if (tracker.isSingleton && tracker.isVoter(raft.id)) {
     for (const request of requests) respondToRead(raft, request, log.committed);
@@ -36,7 +36,7 @@ function startReads(raft: Raft, requests: readonly ReadRequest[]): void {
 }
 
 /** Starts the reads that were waiting for the first commit of this term. */
-export function releaseEarlyReads(raft: Raft): void {
+export function releaseEarlyReads(raft: RaftState): void {
   if (raft.earlyReads.length === 0 || !raft.committedInTerm) return;
   const requests = raft.earlyReads;
   raft.earlyReads = [];
@@ -44,12 +44,12 @@ export function releaseEarlyReads(raft: Raft): void {
 }
 
 /** Responds to the reads that a quorum has confirmed. */
-export function respondToConfirmedReads(raft: Raft): void {
+export function respondToConfirmedReads(raft: RaftState): void {
   const { voters } = raft.tracker.membership;
   for (const round of raft.readConfirmations.takeConfirmed(voters)) respondToRead(raft, round.request, round.index);
 }
 
-function respondToRead(raft: Raft, request: ReadRequest, index: number): void {
+function respondToRead(raft: RaftState, request: ReadRequest, index: number): void {
   if (request.from === raft.id) {
     raft.readStates.push({ index, requestContext: request.context });
     return;
@@ -64,7 +64,7 @@ function respondToRead(raft: Raft, request: ReadRequest, index: number): void {
  * Sends heartbeats to all peers. They carry the newest pending read round, so their responses
  * confirm it and all earlier rounds.
  */
-export function broadcastHeartbeat(raft: Raft): void {
+export function broadcastHeartbeat(raft: RaftState): void {
   const context = raft.readConfirmations.lastPendingContext() ?? emptyBytes;
   for (const { id, progress } of raft.tracker.peers) {
     if (id === raft.id) continue;

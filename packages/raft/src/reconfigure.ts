@@ -6,14 +6,14 @@
 import { formatId, invariant, noMember } from '@quorate/base';
 import type { ConfChangeV2, ConfState, Entry } from '@quorate/proto';
 import { applyChange, asV2, type ChangeBase, leaveJointChange, leavesJoint } from './confchange.ts';
-import type { Raft } from './raft.ts';
+import type { RaftState } from './raft-state.ts';
 import { respondToConfirmedReads } from './read-index.ts';
 import { advanceCommit, maybeSendAppend } from './replication.ts';
 import type { Membership, ProgressMap } from './tracker.ts';
 import { EntryType, emptyBytes, MessageType, newEntry, newMessage, Role } from './types.ts';
 
 /** Returns why the change in `entry` cannot be appended, or undefined if it can. */
-export function confChangeRejection(raft: Raft, entry: Entry): string | undefined {
+export function confChangeRejection(raft: RaftState, entry: Entry): string | undefined {
   const { tracker, log } = raft;
   if (raft.pendingConfIndex > log.applied) return 'an earlier configuration change may still be pending';
   // A leader must first commit in its own term. Otherwise, leaders of different terms could each
@@ -32,7 +32,7 @@ export function confChangeRejection(raft: Raft, entry: Entry): string | undefine
  * Decodes a proposed change. Any member can propose, so malformed payloads are rejected before they
  * reach the log.
  */
-function decodeChange(raft: Raft, entry: Entry): ConfChangeV2 | undefined {
+function decodeChange(raft: RaftState, entry: Entry): ConfChangeV2 | undefined {
   const { v1, v2 } = raft.config.confChangeCodec;
   // An empty payload is the empty change, whatever the codec.
   if (entry.type === EntryType.ENTRY_CONF_CHANGE_V2 && entry.data.length === 0) return leaveJointChange();
@@ -44,7 +44,7 @@ function decodeChange(raft: Raft, entry: Entry): ConfChangeV2 | undefined {
   }
 }
 
-function changeBase(raft: Raft): ChangeBase {
+function changeBase(raft: RaftState): ChangeBase {
   const { membership, progress, inflightLimits } = raft.tracker;
   return { membership, progress, lastIndex: raft.log.lastIndex(), inflightLimits };
 }
@@ -53,7 +53,7 @@ function changeBase(raft: Raft): ChangeBase {
  * Applies a committed change. Failure is an invariant violation, because every member would fail on
  * the same entry.
  */
-export function applyConfChange(raft: Raft, change: ConfChangeV2): ConfState {
+export function applyConfChange(raft: RaftState, change: ConfChangeV2): ConfState {
   const result = applyChange(changeBase(raft), change);
   invariant(result.ok, 'a committed configuration change cannot be applied', {
     reason: result.ok ? '' : result.reason,
@@ -64,7 +64,7 @@ export function applyConfChange(raft: Raft, change: ConfChangeV2): ConfState {
 }
 
 /** Replaces the configuration and progress, and updates the local learner flag. */
-export function switchMembership(raft: Raft, membership: Membership, progress: ProgressMap): void {
+export function switchMembership(raft: RaftState, membership: Membership, progress: ProgressMap): void {
   raft.tracker.switchTo(membership, progress);
   raft.learner = progress.get(raft.id)?.learner ?? false;
   const { voters, learners } = membership;
@@ -76,7 +76,7 @@ export function switchMembership(raft: Raft, membership: Membership, progress: P
 }
 
 /** Adapts a leader to a configuration that just took effect. */
-function actOnMembership(raft: Raft): void {
+function actOnMembership(raft: RaftState): void {
   const { tracker } = raft;
   const own = tracker.progress.get(raft.id);
   if (own === undefined || own.learner) {
@@ -98,7 +98,7 @@ function actOnMembership(raft: Raft): void {
  * The leader calls this after applying entries and after aborting a transfer, which blocks
  * proposals. A duplicate proposal would be rejected.
  */
-export function leaveJointWhenApplied(raft: Raft): void {
+export function leaveJointWhenApplied(raft: RaftState): void {
   if (raft.role !== Role.leader || !raft.tracker.membership.autoLeave) return;
   // The proposal would be rejected before the first commit of the term.
   if (raft.log.applied < raft.pendingConfIndex || !raft.committedInTerm) return;

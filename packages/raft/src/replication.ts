@@ -4,7 +4,7 @@
  */
 import { formatId, invariant, type MemberId } from '@quorate/base';
 import type { Progress } from './progress.ts';
-import type { Raft } from './raft.ts';
+import type { RaftState } from './raft-state.ts';
 import { releaseEarlyReads } from './read-index.ts';
 import type { Peer } from './tracker.ts';
 import { MessageType, newMessage, payloadSizeBytes } from './types.ts';
@@ -13,7 +13,7 @@ import { MessageType, newMessage, payloadSizeBytes } from './types.ts';
  * Sends the next append unless the follower is paused. With `evenEmpty`, sends one even without
  * entries, to carry the commit index or to probe. Returns whether an append or a snapshot was sent.
  */
-export function maybeSendAppend(raft: Raft, peer: Peer, evenEmpty: boolean): boolean {
+export function maybeSendAppend(raft: RaftState, peer: Peer, evenEmpty: boolean): boolean {
   const { id, progress } = peer;
   if (progress.paused) return false;
   const { log } = raft;
@@ -34,21 +34,21 @@ export function maybeSendAppend(raft: Raft, peer: Peer, evenEmpty: boolean): boo
 }
 
 /** Sends as many further appends as the window allows. */
-export function sendRemaining(raft: Raft, peer: Peer): void {
+export function sendRemaining(raft: RaftState, peer: Peer): void {
   while (maybeSendAppend(raft, peer, false)) {
     // Each iteration sends the next batch of entries.
   }
 }
 
 /** Sends every peer the new entries, or just the commit index. */
-export function broadcastAppend(raft: Raft): void {
+export function broadcastAppend(raft: RaftState): void {
   for (const peer of raft.tracker.peers) {
     // A batch of proposals can be larger than one message.
     if (peer.id !== raft.id && maybeSendAppend(raft, peer, true)) sendRemaining(raft, peer);
   }
 }
 
-function maybeSendSnapshot(raft: Raft, id: MemberId, progress: Progress): boolean {
+function maybeSendSnapshot(raft: RaftState, id: MemberId, progress: Progress): boolean {
   const { logger } = raft;
   if (!progress.recentActive) {
     logger.debug('not sending a snapshot to an inactive member', { to: formatId(id) });
@@ -73,7 +73,7 @@ function maybeSendSnapshot(raft: Raft, id: MemberId, progress: Progress): boolea
  * Commits the entries replicated on a quorum, broadcasts the new commit index, and starts reads
  * that were waiting for the first commit of the term.
  */
-export function advanceCommit(raft: Raft): boolean {
+export function advanceCommit(raft: RaftState): boolean {
   if (!raft.log.maybeCommit(raft.tracker.committed(), raft.term)) return false;
   releaseEarlyReads(raft);
   broadcastAppend(raft);

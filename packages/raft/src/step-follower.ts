@@ -6,12 +6,12 @@ import { formatId, invariant, type MemberId, noMember } from '@quorate/base';
 import type { ConfState, Message, Snapshot } from '@quorate/proto';
 import { restoreMembership } from './confchange.ts';
 import { Campaign, countVote, hup } from './election.ts';
-import type { Raft, StepResult } from './raft.ts';
+import type { RaftState, StepResult } from './raft-state.ts';
 import { switchMembership } from './reconfigure.ts';
 import { limitSize, MessageType, newMessage, Role } from './types.ts';
 
 /** Handles a message on a follower. */
-export function stepFollower(raft: Raft, message: Message): StepResult {
+export function stepFollower(raft: RaftState, message: Message): StepResult {
   switch (message.type) {
     case MessageType.MSG_APP:
       followLeader(raft, message.from);
@@ -50,7 +50,7 @@ export function stepFollower(raft: Raft, message: Message): StepResult {
 }
 
 /** Handles a message on a candidate or pre-candidate. */
-export function stepCandidate(raft: Raft, message: Message): StepResult {
+export function stepCandidate(raft: RaftState, message: Message): StepResult {
   switch (message.type) {
     case MessageType.MSG_PROP:
       raft.logger.debug('dropped a proposal: no leader', { term: raft.term });
@@ -83,14 +83,14 @@ export function stepCandidate(raft: Raft, message: Message): StepResult {
   }
 }
 
-function followLeader(raft: Raft, leader: MemberId): void {
+function followLeader(raft: RaftState, leader: MemberId): void {
   invariant(raft.leader === noMember || raft.leader === leader, 'two leaders in one term', { term: raft.term, leader });
   raft.electionElapsed = 0;
   raft.leader = leader;
 }
 
 /** Forwards proposals to the leader, split into messages of at most maxSizePerMsg. */
-function forwardProposals(raft: Raft, message: Message): StepResult {
+function forwardProposals(raft: RaftState, message: Message): StepResult {
   const { entries } = message;
   let lo = 0;
   let result: StepResult;
@@ -103,7 +103,7 @@ function forwardProposals(raft: Raft, message: Message): StepResult {
   return result;
 }
 
-function forwardToLeader(raft: Raft, message: Message): StepResult {
+function forwardToLeader(raft: RaftState, message: Message): StepResult {
   if (raft.leader === noMember) {
     raft.logger.debug('no leader to forward to', { type: message.type, term: raft.term });
     return 'dropped';
@@ -118,14 +118,14 @@ function forwardToLeader(raft: Raft, message: Message): StepResult {
 /**
  * Forgets the leader, so that this member can grant votes before an election timeout has passed.
  */
-function forgetLeader(raft: Raft): void {
+function forgetLeader(raft: RaftState): void {
   if (raft.leader === noMember) return;
   raft.logger.info('forgetting the leader', { leader: formatId(raft.leader), term: raft.term });
   raft.leader = noMember;
 }
 
 /** Appends the leader's entries, or rejects them with a hint of where the logs may match. */
-function handleAppend(raft: Raft, message: Message): void {
+function handleAppend(raft: RaftState, message: Message): void {
   const { index, logTerm, from } = message;
   const { log } = raft;
   const response = newMessage(MessageType.MSG_APP_RESP, from);
@@ -153,7 +153,7 @@ function handleAppend(raft: Raft, message: Message): void {
   raft.logger.debug('rejected an append', { from: formatId(from), index, logTerm, hint: hint.index });
 }
 
-function handleHeartbeat(raft: Raft, message: Message): void {
+function handleHeartbeat(raft: RaftState, message: Message): void {
   raft.log.commitTo(message.commit);
   const response = newMessage(MessageType.MSG_HEARTBEAT_RESP, message.from);
   response.context = message.context;
@@ -161,7 +161,7 @@ function handleHeartbeat(raft: Raft, message: Message): void {
 }
 
 /** Restores the leader's snapshot unless the log already contains all of its entries. */
-function handleSnapshot(raft: Raft, message: Message): void {
+function handleSnapshot(raft: RaftState, message: Message): void {
   const { snapshot } = message;
   const response = newMessage(MessageType.MSG_APP_RESP, message.from);
   const restored = snapshot !== undefined && restore(raft, snapshot);
@@ -170,7 +170,7 @@ function handleSnapshot(raft: Raft, message: Message): void {
   raft.logger.info(restored ? 'restored a snapshot' : 'ignored a snapshot', { committed: raft.log.committed });
 }
 
-function restore(raft: Raft, snapshot: Snapshot): boolean {
+function restore(raft: RaftState, snapshot: Snapshot): boolean {
   const { metadata } = snapshot;
   const { log, tracker } = raft;
   invariant(raft.role === Role.follower, 'only a follower restores a snapshot');

@@ -5,7 +5,7 @@
 import { formatId, invariant, noMember } from '@quorate/base';
 import type { Entry, Message } from '@quorate/proto';
 import { type Progress, ProgressState } from './progress.ts';
-import type { Raft, StepResult } from './raft.ts';
+import type { RaftState, StepResult } from './raft-state.ts';
 import { broadcastHeartbeat, read, respondToConfirmedReads } from './read-index.ts';
 import { confChangeRejection } from './reconfigure.ts';
 import { advanceCommit, broadcastAppend, maybeSendAppend, sendRemaining } from './replication.ts';
@@ -13,7 +13,7 @@ import type { Peer } from './tracker.ts';
 import { EntryType, emptyBytes, MessageType, newEntry, newMessage } from './types.ts';
 
 /** Handles a message on the leader. */
-export function stepLeader(raft: Raft, message: Message): StepResult {
+export function stepLeader(raft: RaftState, message: Message): StepResult {
   switch (message.type) {
     case MessageType.MSG_BEAT:
       for (const { progress } of raft.tracker.peers) progress.startHeartbeatInterval();
@@ -57,7 +57,7 @@ export function stepLeader(raft: Raft, message: Message): StepResult {
   }
 }
 
-function checkQuorum(raft: Raft): void {
+function checkQuorum(raft: RaftState): void {
   const { tracker, term } = raft;
   if (!tracker.quorumActive()) {
     raft.logger.warn('stepping down: no contact with a quorum', { term });
@@ -68,7 +68,7 @@ function checkQuorum(raft: Raft): void {
 
 // ── proposals ──
 
-function propose(raft: Raft, entries: Entry[]): StepResult {
+function propose(raft: RaftState, entries: Entry[]): StepResult {
   // A removed leader must not append to the log.
   if (!raft.tracker.progress.has(raft.id)) return 'dropped';
   if (raft.leadTransferee !== noMember) {
@@ -99,7 +99,7 @@ function propose(raft: Raft, entries: Entry[]): StepResult {
 
 // ── responses ──
 
-function appendAccepted(raft: Raft, peer: Peer, index: number): void {
+function appendAccepted(raft: RaftState, peer: Peer, index: number): void {
   const { id, progress } = peer;
   progress.recentActive = true;
   // A response that does not advance match still ends a probe, since the logs match up to there. It
@@ -116,7 +116,7 @@ function appendAccepted(raft: Raft, peer: Peer, index: number): void {
   if (id === raft.leadTransferee && progress.match === raft.log.lastIndex()) sendTimeoutNow(raft);
 }
 
-function advanceProgress(raft: Raft, peer: Peer, index: number): void {
+function advanceProgress(raft: RaftState, peer: Peer, index: number): void {
   const { progress } = peer;
   switch (progress.state) {
     case ProgressState.probe:
@@ -134,7 +134,7 @@ function advanceProgress(raft: Raft, peer: Peer, index: number): void {
   }
 }
 
-function appendRejected(raft: Raft, peer: Peer, message: Message): void {
+function appendRejected(raft: RaftState, peer: Peer, message: Message): void {
   const { id, progress } = peer;
   progress.recentActive = true;
   const { index, rejectHint, logTerm } = message;
@@ -147,7 +147,7 @@ function appendRejected(raft: Raft, peer: Peer, message: Message): void {
   maybeSendAppend(raft, peer, true);
 }
 
-function handleHeartbeatResponse(raft: Raft, peer: Peer, context: Buffer): void {
+function handleHeartbeatResponse(raft: RaftState, peer: Peer, context: Buffer): void {
   const { id, progress } = peer;
   progress.recentActive = true;
   // Send an append to a lagging follower, which also detects lost in-flight messages. A follower in
@@ -161,7 +161,7 @@ function handleHeartbeatResponse(raft: Raft, peer: Peer, context: Buffer): void 
 
 // ── status reports ──
 
-function snapshotReported(raft: Raft, progress: Progress, message: Message): void {
+function snapshotReported(raft: RaftState, progress: Progress, message: Message): void {
   if (progress.state !== ProgressState.snapshot) return;
   // The snapshot failed, so probe from the match index.
   if (message.reject) progress.pendingSnapshot = 0;
@@ -174,7 +174,7 @@ function snapshotReported(raft: Raft, progress: Progress, message: Message): voi
 
 // ── leadership transfer ──
 
-function transferLeader(raft: Raft, peer: Peer): StepResult {
+function transferLeader(raft: RaftState, peer: Peer): StepResult {
   const { id, progress } = peer;
   if (progress.learner || id === raft.id) return 'dropped';
   if (raft.leadTransferee === id) return 'taken';
@@ -187,6 +187,6 @@ function transferLeader(raft: Raft, peer: Peer): StepResult {
 }
 
 /** Tells the caught-up transferee to campaign immediately (thesis 3.10). */
-function sendTimeoutNow(raft: Raft): void {
+function sendTimeoutNow(raft: RaftState): void {
   raft.send(newMessage(MessageType.MSG_TIMEOUT_NOW, raft.leadTransferee));
 }
