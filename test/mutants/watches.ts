@@ -59,7 +59,7 @@ export const watches: readonly Mutant[] = [
       to: 'this.#store?.recordAt(change.key, change.modRevision)',
     },
   ]),
-  ...faultsIn('packages/mvcc/src/watch/changes.ts', hubTest, [
+  ...faultsIn('packages/mvcc/src/past-changes.ts', hubTest, [
     {
       id: 'revision-cut-off',
       fault: 'Of a transaction at the end of a slice of history a watch gets the first changes only.',

@@ -15,6 +15,7 @@ import type { TreeIndex } from './index/tree-index.ts';
 import { none } from './index/version-table.ts';
 import { type IndexRestore, restoreIndex, type SavedIndex } from './index-restore.ts';
 import { StoreMetrics } from './metrics.ts';
+import { readChanges, readRest } from './past-changes.ts';
 import { type PinnedRead, StorePinnedRead } from './pinned-read.ts';
 import { RangeCounts } from './range-counts.ts';
 import { type StoreParts, StoreReadTxn } from './read-txn.ts';
@@ -32,7 +33,6 @@ import type {
   StoreOptions,
   WriteTxn,
 } from './types.ts';
-import { readChanges, readRest } from './watch/changes.ts';
 import { StoreWriteTxn } from './write-txn.ts';
 
 /** etcd's defaults for --compaction-batch-limit and --compaction-sleep-interval. */

@@ -1,8 +1,8 @@
 /** Bulk-loads a B+ tree from sorted keys when a store opens. */
 import { invariant, type Key } from '@quorate/base';
 import { Inner, Leaf, type Node } from './btree-node.ts';
-import type { KeySlice } from './key-run.ts';
 import { NodeMemory } from './node-memory.ts';
+import type { KeySlice } from './packed-keys.ts';
 
 /** Entries per node: 75% of capacity, so that a few inserts do not cause splits. */
 const nodeFill = 48;

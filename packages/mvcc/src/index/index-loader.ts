@@ -8,7 +8,8 @@
 import { invariant, type Key, KeyMap, type LeaseId, noLease } from '@quorate/base';
 import { BTreeBuilder, type BuiltTree } from './btree-builder.ts';
 import { KeyMerge } from './key-merge.ts';
-import { compareBytes, KeyRun, type KeySlice, runRowsMax } from './key-run.ts';
+import { compareBytes, KeyRun, runRowsMax } from './key-run.ts';
+import type { KeySlice } from './packed-keys.ts';
 import { packedMax } from './packed-keys.ts';
 import { type Generation, none, type VersionTable } from './version-table.ts';
 

@@ -4,7 +4,8 @@
  * all keys share.
  */
 import { Heap } from '@quorate/base';
-import { compareBytes, type KeyRun, type KeySlice } from './key-run.ts';
+import { compareBytes, type KeyRun } from './key-run.ts';
+import type { KeySlice } from './packed-keys.ts';
 
 const headBytes = 6;
 

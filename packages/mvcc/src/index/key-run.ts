@@ -5,7 +5,7 @@
  * faster than string comparisons, which miss the cache at every step.
  */
 import { invariant } from '@quorate/base';
-import { packedMax } from './packed-keys.ts';
+import { type KeySlice, packedMax } from './packed-keys.ts';
 
 /** Maximum rows per run. Sorting a run blocks the event loop for a few milliseconds. */
 export const runRowsMax: number = 1 << 16;
@@ -206,13 +206,6 @@ export class KeyRun {
       { bytes: this.bytes, start: this.start(b) + depth, end: this.end(b) },
     );
   }
-}
-
-/** A key referenced in place in a buffer. */
-export interface KeySlice {
-  readonly bytes: Buffer;
-  readonly start: number;
-  readonly end: number;
 }
 
 /** Compares two keys bytewise and returns a negative number, 0 or a positive number. */

@@ -21,8 +21,14 @@
  */
 import type { Key } from '@quorate/base';
 import { headOfBytes, headOfKey } from './key-head.ts';
-import type { KeySlice } from './key-run.ts';
 import { NodeMemory } from './node-memory.ts';
+
+/** A key referenced in place in a buffer. */
+export interface KeySlice {
+  readonly bytes: Buffer;
+  readonly start: number;
+  readonly end: number;
+}
 
 /** Maximum number of keys in a node. */
 export const nodeMax = 64;

@@ -3,10 +3,10 @@
  * exceeds a slice.
  */
 import { readKeyValueKey } from '@quorate/proto';
-import type { Revision } from '../revision.ts';
-import type { StoredRow } from '../row-checksum.ts';
-import { type ChunkSize, encodeDeleted, type RowStore, type ScanLimits } from '../row-store.ts';
-import type { Change, PastChanges } from '../types.ts';
+import type { Revision } from './revision.ts';
+import type { StoredRow } from './row-checksum.ts';
+import { type ChunkSize, encodeDeleted, type RowStore, type ScanLimits } from './row-store.ts';
+import type { Change, PastChanges } from './types.ts';
 
 /**
  * Reads the changes of revisions `from` to `through` inclusive, approximately within `limits`.
