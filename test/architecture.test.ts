@@ -191,7 +191,7 @@ describe('packages', () => {
 });
 
 describe('import cycles', () => {
-  const exempt = ['client', 'mvcc', 'proto', 'quorate', 'raft', 'rpc'];
+  const exempt = ['client', 'quorate'];
 
   test.each(packageNames.filter((name) => !exempt.includes(name)))('%s has none between files or folders', (name) => {
     expect(cyclesOf(importGraph(join(root, 'packages', name, 'src')))).toEqual([]);

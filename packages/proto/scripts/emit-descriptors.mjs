@@ -22,7 +22,7 @@ export function emitDescriptors(files) {
   });
   return [
     header('the public .proto files'),
-    "import type { FileDescriptor } from '../services.ts';",
+    "import type { FileDescriptor } from '../method-info.ts';",
     '',
     '/** Imports come before importers. */',
     'export const fileDescriptors: readonly FileDescriptor[] = [',

@@ -18,7 +18,7 @@ export function emitServices(files, facts) {
   }
   const lines = [header('the services of all .proto files')];
   for (const [from, names] of imports) lines.push(`import { ${[...names].sort().join(', ')} } from './${from}.ts';`);
-  lines.push("import type { MethodInfo } from '../services.ts';");
+  lines.push("import type { MethodInfo } from '../method-info.ts';");
   return [lines.join('\n'), '', parts.join('\n\n'), ''].join('\n');
 }
 

@@ -32,17 +32,9 @@ export {
   sizeKeyValue,
   writeKeyValue,
 } from './key-value.ts';
+export type { AnyMethod, FileDescriptor, MethodInfo, RequestOf, ResponseOf, ServiceInfo } from './method-info.ts';
 export { nestingMax, Reader } from './reader.ts';
-export {
-  type AnyMethod,
-  type FileDescriptor,
-  type MethodInfo,
-  methodsByPath,
-  type RequestOf,
-  type ResponseOf,
-  type ServiceInfo,
-  services,
-} from './services.ts';
+export { methodsByPath, services } from './services.ts';
 export {
   type DeleteRangeParts,
   encodeDeleteRangeResponse,

@@ -9,12 +9,14 @@ import { Resolver } from 'node:dns/promises';
 import { readFile } from 'node:fs/promises';
 import { isIP, type LookupFunction } from 'node:net';
 import { hostname, networkInterfaces, platform } from 'node:os';
-import { addressesInHosts, candidateNames, type ResolverFile, readResolverFile, sortAddresses } from './name-files.ts';
-
-export interface HostAddress {
-  readonly address: string;
-  readonly family: number;
-}
+import {
+  addressesInHosts,
+  candidateNames,
+  type HostAddress,
+  type ResolverFile,
+  readResolverFile,
+  sortAddresses,
+} from './name-files.ts';
 
 /** The sources of name resolution, which tests can replace. */
 export interface NameSources {

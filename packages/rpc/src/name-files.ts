@@ -1,6 +1,10 @@
 /** Parses /etc/hosts and /etc/resolv.conf, and sorts the addresses of a host. */
 import { isIP } from 'node:net';
-import type { HostAddress } from './host-names.ts';
+
+export interface HostAddress {
+  readonly address: string;
+  readonly family: number;
+}
 
 export interface ResolverFile {
   /** Search domains, in order. */

@@ -332,21 +332,18 @@ describe('5.2 and 6.9 flow control', () => {
   test.each([
     ['that the server reset', ErrorCode.protocolError, headersFrame(1, [[':method', 'POST']])],
     ['that received an early response', ErrorCode.noError, headersFrame(1, grpcFields('/no/where'))],
-  ])(
-    'DATA on a stream %s counts against the connection window and is credited back',
-    async (_name, code, open) => {
-      const client = await probe.client();
-      client.send(open);
-      expect(await client.resetCode(1)).toBe(code);
-      const half = h2Limits.connectionWindowBytes / 2;
-      const frame = dataFrame(1, Buffer.alloc(16_384));
-      for (let sent = 0; sent < half; sent += 16_384) client.send(frame);
-      const isUpdate = ({ type, payload }: RawFrame) =>
-        type === FrameType.windowUpdate && readUint32(payload, 0) === half;
-      expect((await client.next(isUpdate)).streamId).toBe(0);
-      await client.put(3);
-    },
-  );
+  ])('DATA on a stream %s counts against the connection window and is credited back', async (_name, code, open) => {
+    const client = await probe.client();
+    client.send(open);
+    expect(await client.resetCode(1)).toBe(code);
+    const half = h2Limits.connectionWindowBytes / 2;
+    const frame = dataFrame(1, Buffer.alloc(16_384));
+    for (let sent = 0; sent < half; sent += 16_384) client.send(frame);
+    const isUpdate = ({ type, payload }: RawFrame) =>
+      type === FrameType.windowUpdate && readUint32(payload, 0) === half;
+    expect((await client.next(isUpdate)).streamId).toBe(0);
+    await client.put(3);
+  });
 
   test('sends headers while the window is exhausted, and completes the response once it reopens', async () => {
     const client = await probe.client([[Setting.initialWindowSize, 0]]);
@@ -443,11 +440,7 @@ describe('5.2 and 6.9 flow control', () => {
 describe('6 frame definitions', () => {
   test.each([
     ['DATA on stream 0', dataFrame(0, nothing), ErrorCode.protocolError],
-    [
-      'padded DATA without a pad length',
-      rawFrame(FrameType.data, Flag.padded, 1, nothing),
-      ErrorCode.frameSizeError,
-    ],
+    ['padded DATA without a pad length', rawFrame(FrameType.data, Flag.padded, 1, nothing), ErrorCode.frameSizeError],
     [
       'DATA with only excess padding',
       rawFrame(FrameType.data, Flag.padded, 1, Buffer.from([1])),

@@ -52,7 +52,10 @@ describe('8.2 and 8.3: malformed requests are stream errors', () => {
     ['rejects :protocol, which is not enabled', [[':protocol', 'websocket'], ...grpcFields()]],
     ['rejects a response pseudo-header', [[':status', '200'], ...grpcFields()]],
     ['rejects an unknown pseudo-header', [[':what', 'x'], ...grpcFields()]],
-    ['rejects a pseudo-header after a regular field', [...fieldsWith({ ':authority': undefined }), [':authority', 'kvd']]],
+    [
+      'rejects a pseudo-header after a regular field',
+      [...fieldsWith({ ':authority': undefined }), [':authority', 'kvd']],
+    ],
     ['rejects an uppercase field name', grpcFields(putPath, ['Token', 'x'])],
     ['rejects an empty field name', grpcFields(putPath, ['', 'x'])],
     ['rejects a space in a field name', grpcFields(putPath, ['to ken', 'x'])],
@@ -72,7 +75,10 @@ describe('8.2 and 8.3: malformed requests are stream errors', () => {
     ['rejects the upgrade header', grpcFields(putPath, ['upgrade', 'h2c'])],
     ['rejects a te header other than trailers', fieldsWith({ te: 'gzip' })],
     ['rejects a non-numeric content-length', grpcFields(putPath, ['content-length', 'x'])],
-    ['rejects conflicting content-length headers', grpcFields(putPath, ['content-length', '1'], ['content-length', '2'])],
+    [
+      'rejects conflicting content-length headers',
+      grpcFields(putPath, ['content-length', '1'], ['content-length', '2']),
+    ],
     ['rejects CONNECT with a path', fieldsWith({ ':method': 'CONNECT', ':scheme': undefined })],
   ])('%s', async (_what, fields) => {
     const client = await probe.client();
@@ -285,7 +291,12 @@ describe('rejections with the messages of grpc-go', () => {
 
 describe('messages', () => {
   test.each<[string, Buffer, string, string]>([
-    ['with an unknown payload format', Buffer.from([2, 0, 0, 0, 0]), '13', 'grpc: received unexpected payload format 2'],
+    [
+      'with an unknown payload format',
+      Buffer.from([2, 0, 0, 0, 0]),
+      '13',
+      'grpc: received unexpected payload format 2',
+    ],
     [
       'compressed without an encoding',
       grpcMessage(nothing, 1),

@@ -14,7 +14,6 @@ import type { FrameSink } from './frame-reader.ts';
 import { ErrorCode, Flag, FrameType, readUint31, readUint32, windowLimit } from './frames.ts';
 import { ConnectionError, protocolError, StreamError } from './h2-errors.ts';
 import { HeaderBlock } from './header-block.ts';
-import { paddingOf } from './padding.ts';
 import type { Stream } from './stream.ts';
 
 /** A stream that receives frames. Both methods may throw StreamError. */
@@ -251,4 +250,15 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
     this.host.control.windowUpdate(0, this.receivedBytes);
     this.receivedBytes = 0;
   }
+}
+
+/**
+ * Returns the pad length of a DATA or HEADERS frame (RFC 9113, 6.1). Throws ConnectionError if the
+ * padding does not fit.
+ */
+function paddingOf(bytes: Buffer, start: number, end: number): number {
+  if (start === end) throw new ConnectionError(ErrorCode.frameSizeError, 'no room for the padding length');
+  const paddingBytes = bytes[start]!;
+  if (paddingBytes >= end - start) throw protocolError('padding exceeds the frame');
+  return paddingBytes;
 }

@@ -14,7 +14,7 @@ import type {
   RpcCall,
   RpcConnection,
 } from '../../client-api.ts';
-import type { RpcStatus } from '../../error-status.ts';
+import { type RpcStatus, StatusError } from '../../error-status.ts';
 import { unansweredText } from '../../host-names.ts';
 import { type H2Limits, h2Limits } from '../connection-limits.ts';
 import { ControlFrames } from '../control-writer.ts';
@@ -32,7 +32,6 @@ import { ClientCall } from './client-call.ts';
 import { type ClientFrameHost, ClientFrames } from './client-frames.ts';
 import { dial, failureOf, languageOf } from './dial.ts';
 import { RequestHeaders } from './request-headers.ts';
-import { UnaryAnswer } from './unary-answer.ts';
 
 /** Time allowed for the server to read the final frames before the socket is destroyed. */
 const lastWordsMs = 1_000;
@@ -366,4 +365,29 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
 
 function unavailable(message: string): RpcStatus {
   return { code: Status.UNAVAILABLE, message };
+}
+
+/** Settles a promise with the response of a unary call. */
+class UnaryAnswer implements CallListener {
+  private readonly resolve: (answer: Buffer) => void;
+  private readonly reject: (error: StatusError) => void;
+  private answer: Buffer | undefined = undefined;
+  private count = 0;
+
+  constructor(resolve: (answer: Buffer) => void, reject: (error: StatusError) => void) {
+    this.resolve = resolve;
+    this.reject = reject;
+  }
+
+  onMessage(message: Buffer): void {
+    this.answer = message;
+    this.count++;
+  }
+
+  onEnd({ code, message }: RpcStatus): void {
+    if (code !== Status.OK) this.reject(new StatusError(code, message));
+    else if (this.answer === undefined || this.count > 1) {
+      this.reject(new StatusError(Status.INTERNAL, `a unary call was answered with ${this.count} messages`));
+    } else this.resolve(this.answer);
+  }
 }

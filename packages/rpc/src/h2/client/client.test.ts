@@ -86,7 +86,11 @@ describe('connection errors send the right GOAWAY code and fail all calls', () =
     ['RST_STREAM on an idle stream', protocolError, [rstFrame(5)]],
     ['SETTINGS on a stream', protocolError, [rawFrame(FrameType.settings, 0, 1, nothing)]],
     ['SETTINGS with an invalid length', frameSizeError, [rawFrame(FrameType.settings, 0, 0, Buffer.alloc(5))]],
-    ['a SETTINGS acknowledgment with a payload', frameSizeError, [rawFrame(FrameType.settings, Flag.ack, 0, Buffer.alloc(6))]],
+    [
+      'a SETTINGS acknowledgment with a payload',
+      frameSizeError,
+      [rawFrame(FrameType.settings, Flag.ack, 0, Buffer.alloc(6))],
+    ],
     ['ENABLE_PUSH from a server', protocolError, [settingsFrame([[Setting.enablePush, 1]])]],
     [
       'an initial window above 2^31-1',
@@ -152,7 +156,11 @@ describe('stream errors reset the stream and keep the connection open', () => {
     ['duplicate :status', protocolError, [headersFrame(1, [[':status', '200'], ...headFields])]],
     [':status after a regular field', protocolError, [headersFrame(1, [...headFields].reverse())]],
     ['an invalid status', protocolError, [headersFrame(1, [[':status', '2oo']])]],
-    ['a request pseudo-header in a response', protocolError, [headersFrame(1, [...headFields.slice(0, 1), [':path', '/']])]],
+    [
+      'a request pseudo-header in a response',
+      protocolError,
+      [headersFrame(1, [...headFields.slice(0, 1), [':path', '/']])],
+    ],
     [
       'an uppercase field name',
       protocolError,
@@ -186,7 +194,12 @@ describe('call status', () => {
     ['a trailers-only response', [ends(...headFields, ['grpc-status', '9'], ['grpc-message', 'no'])], 9, 'no'],
     ['trailers', [head, ends(...okTrailers)], 0, ''],
     ['a percent-encoded status message', [head, ends(['grpc-status', '5'], ['grpc-message', '%C3%A4%zz'])], 5, 'ä%zz'],
-    ['an interim response before the final one', [headersFrame(1, [[':status', '103']]), head, ends(...okTrailers)], 0, ''],
+    [
+      'an interim response before the final one',
+      [headersFrame(1, [[':status', '103']]), head, ends(...okTrailers)],
+      0,
+      '',
+    ],
     ['no status', [head, ends(['other', 'x'])], Status.UNKNOWN, 'Received HTTP status code 200'],
     ['DATA with END_STREAM', [head, dataFrame(1, nothing, Flag.endStream)], Status.INTERNAL, /without gRPC status/],
     ['an invalid status', [head, ends(['grpc-status', 'x'])], Status.UNKNOWN, 'unknown status: x'],
@@ -204,7 +217,12 @@ describe('call status', () => {
       /text\/html/,
     ],
     ['a response without a content type', [headersFrame(1, [[':status', '200']]), ends(...okTrailers)], Status.OK, ''],
-    ['a truncated message', [head, dataFrame(1, Buffer.alloc(3)), ends(...okTrailers)], Status.INTERNAL, 'unexpected EOF'],
+    [
+      'a truncated message',
+      [head, dataFrame(1, Buffer.alloc(3)), ends(...okTrailers)],
+      Status.INTERNAL,
+      'unexpected EOF',
+    ],
     [
       'an oversized message',
       [head, dataFrame(1, Buffer.concat([Buffer.alloc(1), uint32(1 << 21)]))],
