@@ -197,7 +197,7 @@ describe('rejects malformed input', () => {
   test('reports the error offset without including the input', () => {
     const secret = Buffer.from('secret');
     const bytes = Buffer.concat([hex('0a 06'), secret, hex('12 7f')]);
-    expect(() => PutRequest.decode(bytes)).toThrow(/^malformed message: length past the end at byte 9$/);
+    expect(() => PutRequest.decode(bytes)).toThrow(/^malformed message: length exceeds the input at byte 9$/);
   });
 });
 

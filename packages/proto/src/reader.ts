@@ -176,7 +176,7 @@ export class Reader {
       length = unsignedFromHalves(this.low, this.high);
     }
     const end = this.pos + length;
-    if (end > this.buffer.length) throw new DecodeError('length past the end', at);
+    if (end > this.buffer.length) throw new DecodeError('length exceeds the input', at);
     return end;
   }
 
@@ -194,7 +194,7 @@ export class Reader {
 
   /** Checks that the last field ended exactly at the end of its message. */
   checkEnd(end: number): void {
-    if (this.pos !== end) throw new DecodeError('field past the end of its message', end);
+    if (this.pos !== end) throw new DecodeError('field overruns its message', end);
   }
 
   /** Skips the value of an unknown field whose tag was just read. */
@@ -267,7 +267,7 @@ export class Reader {
     for (let shift = 3; byte >= 0x80; shift += 7) {
       byte = this.buffer[this.pos++];
       if (byte === undefined) throw new DecodeError('truncated varint', start);
-      if (shift === 31 && byte > 1) throw new DecodeError('varint beyond 64 bits', start);
+      if (shift === 31 && byte > 1) throw new DecodeError('varint exceeds 64 bits', start);
       high |= (byte & 0x7f) << shift;
     }
     this.high = high >>> 0;

@@ -173,7 +173,7 @@ export class Writer {
    * such as an out-of-range number or a message modified after it was sized.
    */
   finish(): Buffer {
-    invariant(this.pos === this.buffer.length, 'encoded size differs from the computed one');
+    invariant(this.pos === this.buffer.length, 'encoded size does not match the computed size');
     return this.buffer;
   }
 

@@ -56,7 +56,7 @@ describe('hostname resolution', () => {
   test('reports a DNS timeout without falling back to the system resolver', async () => {
     const silent = { resolve4: failure('ETIMEOUT'), resolve6: failure('ETIMEOUT') };
     await expect(names({}, silent).found.addresses('printer.local')).rejects.toThrow(
-      'lookup printer.local: the name server does not answer',
+      'lookup printer.local: the DNS server did not respond',
     );
   });
 

@@ -31,7 +31,7 @@ export interface NameSources {
 const answerTimeoutMs = 2_500;
 /** Returns the error message for a DNS timeout. */
 export function unansweredText(name: string): string {
-  return `lookup ${name}: the name server does not answer`;
+  return `lookup ${name}: the DNS server did not respond`;
 }
 
 /** Error codes that mean that the name does not exist or no DNS server is running. */

@@ -215,7 +215,7 @@ export class Port {
     });
     // Errors such as EMFILE drop the connection but leave the port open.
     this.#server.on('error', (error) => {
-      this.#options.logger.error('accepting a connection failed', { address: name, error: error.message });
+      this.#options.logger.error('failed to accept a connection', { address: name, error: error.message });
     });
   }
 

@@ -286,7 +286,7 @@ export class Call
   private mayAnswer(): boolean {
     if (this.cancelled) return false;
     if (!this.answered) return true;
-    this.host.options.logger.error('call answered twice', { path: this.path });
+    this.host.options.logger.error('handler responded twice', { path: this.path });
     return false;
   }
 

@@ -48,12 +48,12 @@ export class ConnectionFrames {
     if (streamId !== 0) throw protocolError('SETTINGS on a stream');
     const length = end - start;
     if ((flags & Flag.ack) !== 0) {
-      if (!this.hasSettings) throw protocolError('the first frame is an acknowledgement');
-      if (length !== 0) throw new ConnectionError(ErrorCode.frameSizeError, 'acknowledgement with content');
+      if (!this.hasSettings) throw protocolError('the first frame is a SETTINGS acknowledgment');
+      if (length !== 0) throw new ConnectionError(ErrorCode.frameSizeError, 'SETTINGS acknowledgment with a payload');
       this.idleFrames.count();
       return;
     }
-    if (length % settingBytes !== 0) throw new ConnectionError(ErrorCode.frameSizeError, 'SETTINGS of wrong length');
+    if (length % settingBytes !== 0) throw new ConnectionError(ErrorCode.frameSizeError, 'SETTINGS with an invalid length');
     this.settingsFrames.count();
     this.settings.apply(bytes, start, end);
     this.host.control.settingsAck();
@@ -65,7 +65,7 @@ export class ConnectionFrames {
 
   onPing(flags: number, streamId: number, bytes: Buffer, start: number, end: number): void {
     if (streamId !== 0) throw protocolError('PING on a stream');
-    if (end - start !== 8) throw new ConnectionError(ErrorCode.frameSizeError, 'PING of wrong length');
+    if (end - start !== 8) throw new ConnectionError(ErrorCode.frameSizeError, 'PING with an invalid length');
     if ((flags & Flag.ack) !== 0) {
       this.idleFrames.count();
       this.host.pingAnswered(bytes, start);

@@ -107,7 +107,7 @@ export class Connection implements ServerFrameHost {
     this.writer = new SocketWriter({ socket, output, sender, limits, clock: options.clock, flush });
     this.keepalive = new Keepalive(options, {
       sendPing: () => this.ping(keepalivePing),
-      keepaliveFailed: () => this.fail('client does not answer pings'),
+      keepaliveFailed: () => this.fail('keepalive ping timed out'),
     });
     this.frames = new ServerFrames(this);
     this.handshake = options.clock.after(options.handshakeTimeoutMs, () => this.fail('http2 handshake timed out'));
@@ -257,7 +257,7 @@ export class Connection implements ServerFrameHost {
   /** Sends GOAWAY and closes the connection after a protocol violation by the client. */
   private goAway(error: ConnectionError): void {
     const { peer } = this;
-    this.options.logger.warn('closing connection: client broke the protocol', { peer, reason: error.message });
+    this.options.logger.warn('closing connection after a protocol error by the client', { peer, reason: error.message });
     this.control.goAway(this.frames.opener.lastStreamId, error.code, error.message);
     this.end();
   }

@@ -219,7 +219,7 @@ describe('silent clients', () => {
     await client.next((frame) => isPing(frame) && frame !== ping);
     clock.advance(500);
     await client.closed;
-    expect(probe.served.logger.lines.at(-1)?.facts).toMatchObject({ reason: 'client does not answer pings' });
+    expect(probe.served.logger.lines.at(-1)?.facts).toMatchObject({ reason: 'keepalive ping timed out' });
   });
 });
 

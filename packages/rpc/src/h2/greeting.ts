@@ -53,7 +53,7 @@ export class PrefaceReader {
   read(chunk: Buffer): number {
     const count = Math.min(preface.length - this.seenBytes, chunk.length);
     if (chunk.compare(preface, this.seenBytes, this.seenBytes + count, 0, count) !== 0) {
-      throw new ConnectionError(ErrorCode.protocolError, 'not the preface of HTTP/2');
+      throw new ConnectionError(ErrorCode.protocolError, 'invalid HTTP/2 connection preface');
     }
     this.seenBytes += count;
     return count;

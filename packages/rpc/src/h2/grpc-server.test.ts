@@ -192,7 +192,7 @@ describe('unary calls', () => {
       }),
     );
     expect(PutResponse.decode(await put(on))).toEqual(PutResponse.create());
-    expect(on.logger.lines).toMatchObject([{ level: 'error', message: 'call answered twice' }]);
+    expect(on.logger.lines).toMatchObject([{ level: 'error', message: 'handler responded twice' }]);
   });
 
   test('exposes the first value of each metadata key, with binary values as base64', async () => {

@@ -83,7 +83,7 @@ export class HpackDecoder {
       return staticTable[index]!;
     }
     const field = this.table.get(index - staticEntryMax - 1);
-    if (field === undefined) throw corrupt('index beyond the table');
+    if (field === undefined) throw corrupt('index out of range');
     return field;
   }
 
@@ -105,11 +105,11 @@ export class HpackDecoder {
   }
 
   private string(): string {
-    if (this.at >= this.end) throw corrupt('block ends early');
+    if (this.at >= this.end) throw corrupt('truncated header block');
     const isHuffman = (this.bytes[this.at]! & 0x80) !== 0;
     const length = this.integer(0x7f);
     const start = this.at;
-    if (length > this.end - start) throw corrupt('string beyond the block');
+    if (length > this.end - start) throw corrupt('string length exceeds the header block');
     this.at = start + length;
     if (!isHuffman) return this.bytes.toString('latin1', start, this.at);
     const into = scratchFor(length);
@@ -119,7 +119,7 @@ export class HpackDecoder {
   }
 
   private next(): number {
-    if (this.at >= this.end) throw corrupt('block ends early');
+    if (this.at >= this.end) throw corrupt('truncated header block');
     return this.bytes[this.at++]!;
   }
 }

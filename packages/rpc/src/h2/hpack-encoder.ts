@@ -33,7 +33,7 @@ export function withField(
   value: string,
   isValue: (value: string) => boolean = isPrintable,
 ): FieldText[] {
-  if (!isFieldName(name) || !isValue(value)) throw new TypeError(`not a header field: ${name}`);
+  if (!isFieldName(name) || !isValue(value)) throw new TypeError(`invalid name or value for header field ${name}`);
   return [...(fields ?? []).filter(([other]) => other !== name), [name, value]];
 }
 

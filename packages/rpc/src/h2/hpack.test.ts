@@ -191,7 +191,7 @@ describe('dynamic table', () => {
     expect(decode(decoder, hex('3f 03 be'))).toEqual([['c', 'd']]);
     expect(decode(decoder, hex('3f e1 1f be'))).toEqual([['c', 'd']]);
     expect(decoder.table.count).toBe(1);
-    expect(() => decode(decoder, hex('bf'))).toThrow('index beyond the table');
+    expect(() => decode(decoder, hex('bf'))).toThrow('index out of range');
   });
 
   test('stores duplicate entries separately', () => {

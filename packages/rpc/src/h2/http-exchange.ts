@@ -65,7 +65,7 @@ export class HttpExchange extends Stream {
     this.receivedBytes += flowBytes;
     this.bodyBytes += end - start;
     if (this.receivedBytes - this.creditedBytes > this.host.limits.streamWindowBytes) {
-      throw new StreamError(this.id, ErrorCode.flowControlError, 'window exceeded');
+      throw new StreamError(this.id, ErrorCode.flowControlError, 'flow-control window exceeded');
     }
     if (this.contentBytes !== -1 && this.bodyBytes > this.contentBytes) throw this.wrongContentLength();
     if (end > start && !this.request.destroyed) this.request.push(bytes.subarray(start, end));
@@ -133,7 +133,7 @@ export class HttpExchange extends Stream {
   }
 
   private wrongContentLength(): StreamError {
-    return new StreamError(this.id, ErrorCode.protocolError, 'content-length differs from content');
+    return new StreamError(this.id, ErrorCode.protocolError, 'content does not match content-length');
   }
 }
 

@@ -70,7 +70,7 @@ export abstract class RequestStream extends Stream {
     this.receivedBytes += flowBytes;
     this.bodyBytes += end - start;
     if (this.receivedBytes - this.creditedBytes > this.receivingHost.limits.streamWindowBytes) {
-      throw new StreamError(this.id, ErrorCode.flowControlError, 'window exceeded');
+      throw new StreamError(this.id, ErrorCode.flowControlError, 'flow-control window exceeded');
     }
     if (this.contentBytes !== -1 && this.bodyBytes > this.contentBytes) throw this.wrongContentLength();
     if (this.isDone) return;
@@ -192,6 +192,6 @@ export abstract class RequestStream extends Stream {
   }
 
   private wrongContentLength(): StreamError {
-    return new StreamError(this.id, ErrorCode.protocolError, 'content-length differs from content');
+    return new StreamError(this.id, ErrorCode.protocolError, 'content does not match content-length');
   }
 }

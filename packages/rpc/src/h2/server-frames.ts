@@ -51,7 +51,7 @@ export class ServerFrames extends StreamFrames<ServedStream, ServerFrameHost> {
   }
 
   protected mustTakeHeaders(streamId: number): void {
-    if ((streamId & 1) === 0) throw protocolError('clients open odd streams');
+    if ((streamId & 1) === 0) throw protocolError('client stream ids must be odd');
   }
 
   /** Handles the headers of a new request, or the trailers of an open one. */
@@ -70,7 +70,7 @@ export class ServerFrames extends StreamFrames<ServedStream, ServerFrameHost> {
     }
     if (call.remoteClosed) {
       this.opener.skip(bytes, start, end);
-      throw new StreamError(streamId, ErrorCode.streamClosed, 'HEADERS after the end');
+      throw new StreamError(streamId, ErrorCode.streamClosed, 'HEADERS after END_STREAM');
     }
     this.opener.trailers(streamId, bytes, start, end);
     if (!isLast) throw new StreamError(streamId, ErrorCode.protocolError, 'trailers without END_STREAM');
@@ -99,7 +99,7 @@ export class ServerFrames extends StreamFrames<ServedStream, ServerFrameHost> {
   }
 
   protected wrongPriority(streamId: number): ConnectionError | StreamError {
-    const text = 'PRIORITY of wrong length';
+    const text = 'PRIORITY with an invalid length';
     // An idle stream cannot be reset.
     if (this.isIdle(streamId)) return new ConnectionError(ErrorCode.frameSizeError, text);
     return new StreamError(streamId, ErrorCode.frameSizeError, text);

@@ -96,7 +96,7 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
     if (this.isIdle(streamId)) throw protocolError('frame on an idle stream');
     switch (this.closedStreams.reason(streamId)) {
       case 'skipped':
-        throw protocolError('stream numbers go up only');
+        throw protocolError('stream ids must increase');
       case 'normally':
         throw new ConnectionError(ErrorCode.streamClosed, 'frame after the end of its stream');
       case 'byPeer':
@@ -175,7 +175,7 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
       this.onClosedStream(streamId);
       return;
     }
-    if (call.remoteClosed) throw new StreamError(streamId, ErrorCode.streamClosed, 'DATA after the end');
+    if (call.remoteClosed) throw new StreamError(streamId, ErrorCode.streamClosed, 'DATA after END_STREAM');
     call.onData(bytes, from, to, flowBytes);
     if (isLast) this.end(call);
   }
@@ -213,7 +213,7 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
   }
 
   private onRstStream(streamId: number, bytes: Buffer, start: number, end: number): void {
-    if (end - start !== 4) throw new ConnectionError(ErrorCode.frameSizeError, 'RST_STREAM of wrong length');
+    if (end - start !== 4) throw new ConnectionError(ErrorCode.frameSizeError, 'RST_STREAM with an invalid length');
     if (this.isIdle(streamId)) throw protocolError('RST_STREAM on an idle stream');
     const call = this.host.streams.get(streamId);
     if (call === undefined) this.idleFrames.count();
@@ -221,12 +221,12 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
   }
 
   private onWindowUpdate(streamId: number, bytes: Buffer, start: number, end: number): void {
-    if (end - start !== 4) throw new ConnectionError(ErrorCode.frameSizeError, 'WINDOW_UPDATE of wrong length');
+    if (end - start !== 4) throw new ConnectionError(ErrorCode.frameSizeError, 'WINDOW_UPDATE with an invalid length');
     this.idleFrames.count();
     const increment = readUint31(bytes, start);
     const { sender, streams } = this.host;
     if (streamId === 0) {
-      if (increment === 0) throw protocolError('WINDOW_UPDATE by nothing');
+      if (increment === 0) throw protocolError('WINDOW_UPDATE with a zero increment');
       if (!sender.addWindow(increment)) throw new ConnectionError(ErrorCode.flowControlError, 'window too large');
       sender.resumeAll();
       return;
@@ -234,7 +234,7 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
     if (this.isIdle(streamId)) throw protocolError('WINDOW_UPDATE on an idle stream');
     const call = streams.get(streamId);
     if (call === undefined) return;
-    if (increment === 0) throw new StreamError(streamId, ErrorCode.protocolError, 'WINDOW_UPDATE by nothing');
+    if (increment === 0) throw new StreamError(streamId, ErrorCode.protocolError, 'WINDOW_UPDATE with a zero increment');
     call.sendWindow += increment;
     if (call.sendWindow > windowLimit) throw new StreamError(streamId, ErrorCode.flowControlError, 'window too large');
     sender.resume(call);
@@ -257,7 +257,7 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
  * padding does not fit.
  */
 function paddingOf(bytes: Buffer, start: number, end: number): number {
-  if (start === end) throw new ConnectionError(ErrorCode.frameSizeError, 'no room for the padding length');
+  if (start === end) throw new ConnectionError(ErrorCode.frameSizeError, 'padded frame without a pad length');
   const paddingBytes = bytes[start]!;
   if (paddingBytes >= end - start) throw protocolError('padding exceeds the frame');
   return paddingBytes;

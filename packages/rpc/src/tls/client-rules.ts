@@ -25,7 +25,7 @@ export async function clientRefusal(
   revoked: ReadonlySet<string>,
 ): Promise<string | undefined> {
   const certificate = socket.getPeerX509Certificate();
-  if (certificate === undefined) return 'the client shows no certificate';
+  if (certificate === undefined) return 'the client did not provide a certificate';
   const { allowedCommonNames, allowedHostnames } = settings;
   const isAllowed =
     allowedCommonNames.length > 0

@@ -76,13 +76,13 @@ export function derValues(bytes: Buffer): DerValue[] {
 
 function extentOf(bytes: Buffer, at: number): { contentAt: number; end: number } {
   const first = bytes[at + 1];
-  if (first === undefined) throw new DerError('a value without a length');
+  if (first === undefined) throw new DerError('missing length');
   const extra = first < 0x80 ? 0 : first & 0x7f;
-  if (first === 0x80 || extra > 4) throw new DerError('an indefinite or enormous length');
+  if (first === 0x80 || extra > 4) throw new DerError('indefinite or oversized length');
   const contentAt = at + 2 + extra;
-  if (contentAt > bytes.length) throw new DerError('a length is cut off');
+  if (contentAt > bytes.length) throw new DerError('truncated length');
   const size = extra === 0 ? first : bytes.readUIntBE(at + 2, extra);
-  if (contentAt + size > bytes.length) throw new DerError('a value is cut off');
+  if (contentAt + size > bytes.length) throw new DerError('truncated value');
   return { contentAt, end: contentAt + size };
 }
 

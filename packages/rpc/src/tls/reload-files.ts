@@ -92,7 +92,7 @@ function reasonOf(error: unknown): string {
     return 'the key is too short for this version of Node.js: use RSA with at least 2048 bits, or ECDSA';
   }
   if (code?.endsWith('_MD_TOO_WEAK') === true) {
-    return 'the certificate is signed with a hash that this version of Node.js refuses: use SHA-256';
+    return 'the certificate is signed with a hash that this version of Node.js rejects: use SHA-256';
   }
   return message;
 }

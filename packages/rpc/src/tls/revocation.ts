@@ -14,15 +14,15 @@ const extensionsTag = 0xa0;
 export function revokedSerials(file: Buffer): ReadonlySet<string> {
   const [list] = derValues(derOf(file));
   const body = list === undefined ? undefined : derValues(list.content)[0];
-  if (body === undefined) throw new DerError('an empty revocation list');
+  if (body === undefined) throw new DerError('empty revocation list');
   // version?, signature, issuer, thisUpdate, nextUpdate?, revokedCertificates?, extensions?
   const [, issuer, entries] = derValues(body.content).filter(
     (value) => value.tag !== DerTag.integer && value.tag !== extensionsTag && !isTime(value),
   );
   // A corrupt list must not be mistaken for an empty one.
-  if (issuer?.tag !== DerTag.sequence) throw new DerError('a revocation list without an issuer');
+  if (issuer?.tag !== DerTag.sequence) throw new DerError('revocation list has no issuer');
   if (entries === undefined) return new Set();
-  if (entries.tag !== DerTag.sequence) throw new DerError('an unexpected field in a revocation list');
+  if (entries.tag !== DerTag.sequence) throw new DerError('unexpected field in revocation list');
   return new Set(derValues(entries.content).map((entry) => serialOf(derValues(entry.content)[0])));
 }
 
@@ -49,7 +49,7 @@ function isTime({ tag }: DerValue): boolean {
 
 function serialOf(value: DerValue | undefined): string {
   if (value?.tag !== DerTag.integer || value.content.length === 0)
-    throw new DerError('a revoked certificate without a serial number');
+    throw new DerError('revoked certificate has no serial number');
   return value.content
     .toString('hex')
     .replace(/^0+(?=.)/, '')

@@ -151,7 +151,7 @@ function acceptorOptions(settings: TlsSettings, contents: readonly (Buffer | und
 function refusalOf(error: NodeJS.ErrnoException, socket: TLSSocket): string | undefined {
   // Node.js reports a rejected certificate as a connection reset. The socket has the real reason.
   const reason: unknown = socket.authorizationError;
-  if (reason !== undefined && reason !== null) return `client certificate refused: ${String(reason)}`;
+  if (reason !== undefined && reason !== null) return `client certificate rejected: ${String(reason)}`;
   if (error.code === 'ECONNRESET') return undefined;
   return openSslReason(error.message) ?? error.message;
 }

@@ -97,7 +97,7 @@ export class ClientCall extends RequestStream implements RpcCall {
   }
 
   cancel(): void {
-    this.finish({ code: Status.CANCELLED, message: 'the caller cancelled' }, 'ended');
+    this.finish({ code: Status.CANCELLED, message: 'the caller canceled' }, 'ended');
   }
 
   expire(): void {
@@ -134,7 +134,7 @@ export class ClientCall extends RequestStream implements RpcCall {
   private onHead({ httpStatus, contentBytes, isCompressed, status, stranger }: AnswerBlock, isLast: boolean): void {
     if (httpStatus === undefined) throw this.malformed('malformed headers');
     if (httpStatus < 200) {
-      if (isLast) throw this.malformed('an interim answer ends the stream');
+      if (isLast) throw this.malformed('interim response with END_STREAM');
       return;
     }
     this.headSeen = true;

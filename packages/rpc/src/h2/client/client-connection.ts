@@ -103,7 +103,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
       { clock, keepalive: { ...keepalive, minTimeMs: 0 } },
       {
         sendPing: () => this.ping(),
-        keepaliveFailed: () => this.fail('the server does not answer pings'),
+        keepaliveFailed: () => this.fail('keepalive ping timed out'),
         isAsleep: () => sleepsWhenIdle && this.streams.count === 0,
       },
     );
@@ -114,7 +114,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
       isFound = true;
     });
     this.handshake = clock.after(options.connectTimeoutMs, () => {
-      this.fail(isFound ? 'connecting timed out' : unansweredText(host));
+      this.fail(isFound ? 'connection timed out' : unansweredText(host));
     });
     readSocket(socket, (chunk) => this.onData(chunk));
     socket.resume();
@@ -217,7 +217,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   /** Handles GOAWAY. Throws ConnectionError if its last stream id increased. */
   goingAway(lastStreamId: number, reason: string): void {
     if (reason === 'too_many_pings') this.options.onTooManyPings?.();
-    if (lastStreamId > this.lastServed) throw new ConnectionError(ErrorCode.protocolError, 'GOAWAY goes up');
+    if (lastStreamId > this.lastServed) throw new ConnectionError(ErrorCode.protocolError, 'GOAWAY increased the last stream id');
     this.lastServed = lastStreamId;
     this.leave('the server is going away');
     for (const call of this.streams.all()) {
@@ -280,7 +280,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
       this.socket.ref();
       this.keepalive.wake();
     }
-    if (this.lastStreamId >= streamIdLimit - 1) this.leave('the connection has no more numbers for calls');
+    if (this.lastStreamId >= streamIdLimit - 1) this.leave('the connection ran out of stream ids');
     this.flushLater();
   }
 
@@ -312,8 +312,8 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   /** Sends GOAWAY and closes the connection after a protocol violation by the server. */
   private goAway(error: ConnectionError): void {
     const { host, port, logger } = this.options;
-    logger.warn('closing connection: server broke the protocol', { server: `${host}:${port}`, reason: error.message });
-    this.failure ??= `the server broke the protocol: ${error.message}`;
+    logger.warn('closing connection after a protocol error by the server', { server: `${host}:${port}`, reason: error.message });
+    this.failure ??= `the server violated the HTTP/2 protocol: ${error.message}`;
     this.control.goAway(0, error.code, error.message);
     this.cease(unavailable(this.failure), 'lost');
     this.lastWords();
@@ -340,7 +340,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   }
 
   private onClose(): void {
-    this.failure ??= 'the connection broke';
+    this.failure ??= 'the connection was lost';
     this.cease(unavailable(this.failure), 'lost');
     this.writer.close();
     this.endTimer?.cancel();
@@ -387,7 +387,7 @@ class UnaryAnswer implements CallListener {
   onEnd({ code, message }: RpcStatus): void {
     if (code !== Status.OK) this.reject(new StatusError(code, message));
     else if (this.answer === undefined || this.count > 1) {
-      this.reject(new StatusError(Status.INTERNAL, `a unary call was answered with ${this.count} messages`));
+      this.reject(new StatusError(Status.INTERNAL, `expected one response message for a unary call, received ${this.count}`));
     } else this.resolve(this.answer);
   }
 }

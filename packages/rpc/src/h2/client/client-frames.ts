@@ -69,7 +69,7 @@ export class ClientFrames extends StreamFrames<ClientCall, ClientFrameHost> {
       return;
     }
     this.usefulReceived++;
-    if (call.remoteClosed) throw new StreamError(streamId, ErrorCode.streamClosed, 'HEADERS after the end');
+    if (call.remoteClosed) throw new StreamError(streamId, ErrorCode.streamClosed, 'HEADERS after END_STREAM');
     call.onBlock(block, isLast);
     if (isLast) this.end(call);
   }
@@ -88,10 +88,10 @@ export class ClientFrames extends StreamFrames<ClientCall, ClientFrameHost> {
   }
 
   protected refusedPush(): ConnectionError {
-    return protocolError('PUSH_PROMISE although push is off');
+    return protocolError('PUSH_PROMISE while push is disabled');
   }
 
   protected wrongPriority(): ConnectionError {
-    return new ConnectionError(ErrorCode.frameSizeError, 'PRIORITY of wrong length');
+    return new ConnectionError(ErrorCode.frameSizeError, 'PRIORITY with an invalid length');
   }
 }

@@ -121,7 +121,7 @@ describe('connection errors send the right GOAWAY code and fail all calls', () =
     expect(status.code).toBe(Status.UNAVAILABLE);
     expect(server.connection.isClosed).toBe(true);
     expect(server.logger.lines.map(({ message }) => message)).toContain(
-      'closing connection: server broke the protocol',
+      'closing connection after a protocol error by the server',
     );
   });
 
@@ -359,7 +359,7 @@ describe('connection lifecycle', () => {
     clock.advance(1_000);
     await server.next(({ type }) => type === FrameType.ping);
     clock.advance(500);
-    expect(await heard.ended).toMatchObject({ code: Status.UNAVAILABLE, message: 'the server does not answer pings' });
+    expect(await heard.ended).toMatchObject({ code: Status.UNAVAILABLE, message: 'keepalive ping timed out' });
   });
 
   test('times out if the server never sends its preface', async () => {
@@ -369,7 +369,7 @@ describe('connection lifecycle', () => {
     const heard = new Heard();
     server.connection.open('/a/b', heard);
     clock.advance(1_000);
-    expect(await heard.ended).toMatchObject({ code: Status.UNAVAILABLE, message: 'connecting timed out' });
+    expect(await heard.ended).toMatchObject({ code: Status.UNAVAILABLE, message: 'connection timed out' });
   });
 
   test('names the host if the connect timeout expires during DNS lookup', async () => {
@@ -383,7 +383,7 @@ describe('connection lifecycle', () => {
     const heard = new Heard();
     connection.open('/a/b', heard);
     clock.advance(1_000);
-    expect((await heard.ended).message).toBe('lookup localhost: the name server does not answer');
+    expect((await heard.ended).message).toBe('lookup localhost: the DNS server did not respond');
   });
 
   test('fails all calls when the server disconnects, and fails later calls asynchronously', async () => {

@@ -54,7 +54,7 @@ function readBlock(fields: readonly HeaderField[]): AnswerBlock {
   };
 }
 
-const tooLarge: RpcStatus = { code: Status.INTERNAL, message: 'headers of the answer are too large' };
+const tooLarge: RpcStatus = { code: Status.INTERNAL, message: 'response headers are too large' };
 const tooLargeBlock: AnswerBlock = {
   httpStatus: 200,
   isTrailing: true,

@@ -151,7 +151,7 @@ export class RawServer {
     const last = await this.next(isNew);
     this.send(headersFrame(last.streamId, [...headFields, ...okTrailers], lastFlags));
     const { code } = await heard.ended;
-    if (code !== 0) throw new Error(`the connection does not work any more: ${code}`);
+    if (code !== 0) throw new Error(`the connection is no longer usable: ${code}`);
   }
 
   /** Closes the connection after flushing pending writes. */
