@@ -22,7 +22,7 @@ import {
   TxnRequest,
   UserAddOptions,
 } from '@quorate/proto';
-import { type CallListener, type CallTerms, connectH2, type RpcConnection } from '@quorate/rpc/client';
+import { type CallListener, connectH2, type RpcCallOptions, type RpcConnection } from '@quorate/rpc/client';
 import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { EtcdProcess, installedEtcds } from '../support/etcd-process.ts';
@@ -186,9 +186,9 @@ const founding: readonly Step[] = [
 /** One of the two servers. */
 class Side {
   readonly #connection: RpcConnection;
-  #tokens = new Map<string, CallTerms>();
+  #tokens = new Map<string, RpcCallOptions>();
   /** Those of {@link founding}, while its users are as it left them. */
-  #founders: Map<string, CallTerms> | undefined;
+  #founders: Map<string, RpcCallOptions> | undefined;
   /** What did not fail since a sequence began, and so may have changed something. */
   readonly #succeeded = new Set<MethodName>();
 
@@ -273,12 +273,12 @@ class Side {
 }
 
 const callLimitMs = 20_000;
-const withToken = (token: string): CallTerms => ({ timeoutMs: callLimitMs, metadata: { token } });
-const nobody: CallTerms = { timeoutMs: callLimitMs };
+const withToken = (token: string): RpcCallOptions => ({ timeoutMs: callLimitMs, metadata: { token } });
+const nobody: RpcCallOptions = { timeoutMs: callLimitMs };
 const wrong = withToken('wrong.1');
 
 /** Never rejects: a broken connection is a status too. */
-function ask(connection: RpcConnection, path: string, request: Buffer, terms: CallTerms): Promise<Answer> {
+function ask(connection: RpcConnection, path: string, request: Buffer, terms: RpcCallOptions): Promise<Answer> {
   return new Promise((resolve) => {
     let body: Buffer | undefined;
     const listener: CallListener = {
@@ -287,7 +287,7 @@ function ask(connection: RpcConnection, path: string, request: Buffer, terms: Ca
       },
       onEnd: ({ code, message }) => resolve({ code, message, body: code === Status.OK ? body : undefined }),
     };
-    connection.ask(path, request, listener, terms);
+    connection.openWithRequest(path, request, listener, terms);
   });
 }
 

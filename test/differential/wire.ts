@@ -71,7 +71,7 @@ export class OwnWire implements Wire {
       const onEnd = ({ code, message: text }: Ending): void =>
         resolve({ code, message: text, body: code === Status.OK ? body : undefined });
       const terms = { timeoutMs: callLimitMs, metadata: this.#metadata };
-      this.#connected().ask(path, message, { onMessage, onEnd }, terms);
+      this.#connected().openWithRequest(path, message, { onMessage, onEnd }, terms);
     });
   }
 

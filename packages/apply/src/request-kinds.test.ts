@@ -20,16 +20,16 @@ const logged: readonly Logged[] = Object.values<ServiceInfo>(services)
   });
 
 test('requests authorized by key are rechecked at apply time', () => {
-  const byKeys: readonly AnyMethod['mayCall'][] = ['readers', 'writers', 'readersAndWriters'];
+  const byKeys: readonly AnyMethod['access'][] = ['readers', 'writers', 'readersAndWriters'];
   const askedOnce = logged.filter(
-    ({ kind, method }) => byKeys.includes(method.mayCall) && kind.authorizeOnApply !== 'propose',
+    ({ kind, method }) => byKeys.includes(method.access) && kind.authorizeOnApply !== 'propose',
   );
   expect(askedOnce.map(({ field }) => field)).toEqual([]);
   expect(logged.map(({ field }) => field)).toContain('put');
 });
 
 test('key and lease requests declare touchesData, so the CORRUPT alarm rejects them', () => {
-  const aboutData = logged.filter(({ method }) => method.namesKeys || /\.(KV|Lease)\//.test(method.path));
+  const aboutData = logged.filter(({ method }) => method.hasKeys || /\.(KV|Lease)\//.test(method.path));
   expect(aboutData.filter(({ kind }) => !kind.touchesData).map(({ field }) => field)).toEqual([]);
   expect(aboutData.map(({ field }) => field)).toContain('compaction');
 });

@@ -142,14 +142,14 @@ test('a permission on all keys applies only to the current revision and the gran
 
 test('a readersAndWriters method requires both permissions on the requested keys', () => {
   // Pretend that proto/methods.json declares this for a proposed request.
-  const { range } = services.kv.methods as { range: { mayCall: string } };
-  const { mayCall } = range;
+  const { range } = services.kv.methods as { range: { access: string } };
+  const { access } = range;
   try {
-    range.mayCall = 'readersAndWriters';
+    range.access = 'readersAndWriters';
     const request = logged({ range: RangeRequest.create({ key, rangeEnd }) });
     const allowed = callers.filter((caller) => decide(auth, caller, 'propose', request) === undefined);
     expect(allowed.map(({ username }) => username)).toEqual(['both', 'root']);
   } finally {
-    range.mayCall = mayCall;
+    range.access = access;
   }
 });

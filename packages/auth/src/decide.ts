@@ -83,8 +83,8 @@ const proposers = InternalRaftRequest.fields.flatMap(({ property, message }) => 
   return method === undefined ? [] : [[property as keyof InternalRaftRequest, method] as const];
 });
 
-/** Permissions required on a request's keys, by the method's `mayCall` value. */
-const keyRights: Readonly<Partial<Record<AnyMethod['mayCall'], readonly Right[]>>> = {
+/** Permissions required on a request's keys, by the method's `access` value. */
+const keyRights: Readonly<Partial<Record<AnyMethod['access'], readonly Right[]>>> = {
   readers: ['read'],
   writers: ['write'],
   readersAndWriters: ['read', 'write'],
@@ -157,9 +157,9 @@ class Decision {
   /**
    * Applies the access rule that proto/methods.json declares for a method without special rules.
    */
-  private declared({ mayCall }: AnyMethod, { key, rangeEnd = emptyBytes }: Partial<KeyRange>): KvErrorCode | undefined {
-    if (mayCall === 'users') return this.authenticated();
-    const rights = keyRights[mayCall];
+  private declared({ access }: AnyMethod, { key, rangeEnd = emptyBytes }: Partial<KeyRange>): KvErrorCode | undefined {
+    if (access === 'users') return this.authenticated();
+    const rights = keyRights[access];
     if (key === undefined || rights === undefined) return this.root();
     for (const right of rights) {
       const denial = this.range(right, { key, rangeEnd });

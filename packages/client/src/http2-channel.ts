@@ -172,7 +172,7 @@ export class Http2Channel implements Channel {
   #send(unary: UnaryCall): void {
     const { path, request } = unary.pending;
     const { attempt } = unary;
-    const call = this.#connection!.ask(path, request, unary, attempt);
+    const call = this.#connection!.openWithRequest(path, request, unary, attempt);
     if (attempt.signal !== undefined) unary.cancelWith(attempt.signal, call);
   }
 
@@ -188,7 +188,7 @@ export class Http2Channel implements Channel {
   readonly #failed = (unary: UnaryCall, status: RpcStatus, end: CallEnd): void => {
     const { attempt, pending } = unary;
     // Retry once if the member did not process the request, like gRPC's transparent retry.
-    if (end === 'untouched' && !unary.wasRetried && attempt.signal?.aborted !== true) {
+    if (end === 'unprocessed' && !unary.wasRetried && attempt.signal?.aborted !== true) {
       unary.wasRetried = true;
       this.#sendWhenConnected(unary);
     } else pending.reject(this.#failure(status, end, attempt));
@@ -211,7 +211,7 @@ export class Http2Channel implements Channel {
     const call =
       request === undefined
         ? connection?.open(path, listener, attempt)
-        : connection?.ask(path, request, listener, attempt);
+        : connection?.openWithRequest(path, request, listener, attempt);
     if (call === undefined) responses.fail(this.#unreachable());
     else if (signal?.aborted === true) cancel();
     else signal?.addEventListener('abort', cancel, { once: true });
@@ -229,7 +229,7 @@ export class Http2Channel implements Channel {
   #failure({ code, message }: RpcStatus, end: CallEnd, { signal }: Attempt): unknown {
     if (signal?.aborted === true) return signal.reason;
     const endpoint = this.#endpoint.text;
-    const sent = end !== 'untouched';
+    const sent = end !== 'unprocessed';
     if (code === Status.DEADLINE_EXCEEDED) return deadlineError({ endpoint, sent });
     if (code === Status.CANCELLED && message === 'Call cancelled') return endedByMember(endpoint);
     return new RpcError({ status: code, details: detailsOf(message, end), endpoint, sent });
@@ -288,9 +288,9 @@ const tooManyMessages: RpcStatus = { code: Status.UNIMPLEMENTED, message: 'Too m
 
 /** Translates a client-side error to the message that grpc-js would report. */
 function detailsOf(message: string, end: CallEnd): string {
-  if (end === 'untouched') return 'Stream refused by server';
+  if (end === 'unprocessed') return 'Stream refused by server';
   if (end === 'lost') return /^(?:read|write) E/.test(message) ? message : 'Connection dropped';
-  if (end === 'answered') return message;
+  if (end === 'completed') return message;
   return message
     .replace(
       /^grpc: received message larger than max \((\d+) vs\. (\d+)\)$/,

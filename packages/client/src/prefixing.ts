@@ -16,8 +16,8 @@ export interface Translation {
 /**
  * Returns the translation for a method. Throws TypeError if its calls could escape the namespace.
  */
-export function translationOf({ path, namesKeys, request, response }: AnyMethod): Translation {
-  if (!namesKeys) return untouched;
+export function translationOf({ path, hasKeys, request, response }: AnyMethod): Translation {
+  if (!hasKeys) return untouched;
   // The Lock and Election services encode keys differently. Namespaces use the client-side
   // versions.
   if (!path.startsWith('/etcdserverpb.')) throw new TypeError(`a namespace does not offer ${path}`);

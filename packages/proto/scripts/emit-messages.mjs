@@ -91,7 +91,7 @@ function emitCodec(type, fields, context) {
       return `      ${field.property}: init?.${field.property},`;
     return `      ${field.property}: init?.${field.property} ?? ${scalar(field, context).zero},`;
   });
-  const hasIds = context.file.isForClients && fields.some((field) => field.bigint !== undefined);
+  const hasIds = context.file.isPublic && fields.some((field) => field.bigint !== undefined);
   const byNumber = fields.toSorted((a, b) => a.number - b.number);
   const sizes = byNumber.flatMap((field) => emitSize(field, context));
   const writes = byNumber.flatMap((field) => emitWrite(field, context));

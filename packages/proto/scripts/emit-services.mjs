@@ -4,16 +4,16 @@ import { header } from './emit-messages.mjs';
 import { fullName, packageFile, typeName } from './field.mjs';
 
 /**
- * Returns the source of services.ts. `facts` maps each full method name to its metadata and JSON
+ * Returns the source of services.ts. `metadata` maps each full method name to its metadata and JSON
  * gateway paths. It must list every method of the etcd API.
  */
-export function emitServices(files, facts) {
+export function emitServices(files, metadata) {
   const imports = new Map();
   const parts = [];
   for (const file of files) {
     for (const service of file.namespace.nestedArray) {
       if (!(service instanceof protobuf.Service)) continue;
-      parts.push(emitService(service, { files, imports, facts }));
+      parts.push(emitService(service, { files, imports, metadata }));
     }
   }
   const lines = [header('the services of all .proto files')];
@@ -23,12 +23,12 @@ export function emitServices(files, facts) {
 }
 
 /** Default metadata for peer and standard gRPC methods. `http` lists the JSON gateway paths. */
-const inner = { effect: 'write', mayCall: 'byRequest', namesKeys: false, learnerServes: 'none', http: [] };
-const innerPackages = ['peerpb', 'grpc'];
+const internalDefaults = { effect: 'write', access: 'byRequest', hasKeys: false, learnerServes: 'none', http: [] };
+const internalPackages = ['peerpb', 'grpc'];
 /** Fields required for every method. */
-const factNames = Object.keys(inner);
+const requiredFields = Object.keys(internalDefaults);
 
-function emitService(service, { files, imports, facts }) {
+function emitService(service, { files, imports, metadata }) {
   const methods = service.methodsArray.map((method) => {
     const of = (type) => {
       const home = packageFile(type, files);
@@ -37,11 +37,11 @@ function emitService(service, { files, imports, facts }) {
       return typeName(type);
     };
     const name = fullName(method);
-    const isInner = innerPackages.includes(name.split('.')[0]);
-    const row = facts[name] ?? (isInner ? inner : {});
-    const missing = factNames.filter((fact) => row[fact] === undefined);
+    const isInternal = internalPackages.includes(name.split('.')[0]);
+    const row = metadata[name] ?? (isInternal ? internalDefaults : {});
+    const missing = requiredFields.filter((field) => row[field] === undefined);
     // Only streaming methods may omit a gateway path.
-    if (!isInner && !method.responseStream && row.http?.length === 0) missing.push('http');
+    if (!isInternal && !method.responseStream && row.http?.length === 0) missing.push('http');
     if (missing.length > 0) throw new Error(`proto/methods.json is missing fields for ${name}: ${missing.join(', ')}`);
     return {
       ...row,
@@ -76,8 +76,8 @@ function emitService(service, { files, imports, facts }) {
       `      request: ${m.request},`,
       `      response: ${m.response},`,
       `      effect: '${m.effect}',`,
-      `      mayCall: '${m.mayCall}',`,
-      `      namesKeys: ${m.namesKeys},`,
+      `      access: '${m.access}',`,
+      `      hasKeys: ${m.hasKeys},`,
       `      learnerServes: '${m.learnerServes}',`,
       ...(m.http.length === 0 ? [] : [`      httpPaths: [${m.http.map((path) => `'${path}'`).join(', ')}],`]),
       '    },',

@@ -14,13 +14,13 @@ import { emitServices } from './emit-services.mjs';
 
 // Sources in dependency order. `out` names the file in src/gen, one per protobuf package.
 const sources = [
-  { proto: 'kv.proto', out: 'mvccpb', isForClients: true },
-  { proto: 'auth.proto', out: 'authpb', isForClients: true },
-  { proto: 'rpc.proto', out: 'etcdserverpb', isForClients: true },
-  { proto: 'v3lock.proto', out: 'v3lockpb', isForClients: true },
-  { proto: 'v3election.proto', out: 'v3electionpb', isForClients: true },
-  { proto: 'health.proto', out: 'health', isForClients: true },
-  { proto: 'reflection.proto', out: 'reflection', isForClients: true },
+  { proto: 'kv.proto', out: 'mvccpb', isPublic: true },
+  { proto: 'auth.proto', out: 'authpb', isPublic: true },
+  { proto: 'rpc.proto', out: 'etcdserverpb', isPublic: true },
+  { proto: 'v3lock.proto', out: 'v3lockpb', isPublic: true },
+  { proto: 'v3election.proto', out: 'v3electionpb', isPublic: true },
+  { proto: 'health.proto', out: 'health', isPublic: true },
+  { proto: 'reflection.proto', out: 'reflection', isPublic: true },
   { proto: 'raft.proto', out: 'raftpb' },
   { proto: 'wal.proto', out: 'walpb' },
   { proto: 'snap.proto', out: 'snappb' },
@@ -34,22 +34,22 @@ const outDirectory = join(here, '../src/gen');
 
 /** Returns the contents of all generated files by path. */
 function generate() {
-  const facts = JSON.parse(readFileSync(join(protoDirectory, 'methods.json'), 'utf8'));
+  const metadata = JSON.parse(readFileSync(join(protoDirectory, 'methods.json'), 'utf8'));
   const root = new protobuf.Root();
-  const files = sources.map(({ proto, out, isForClients = false }) => {
+  const files = sources.map(({ proto, out, isPublic = false }) => {
     const text = readFileSync(join(protoDirectory, proto), 'utf8');
     const parsed = protobuf.parse(text, root, { keepCase: true, alternateCommentMode: true });
-    return { proto, out, isForClients, imports: parsed.imports ?? [], namespace: root.lookup(parsed.package) };
+    return { proto, out, isPublic, imports: parsed.imports ?? [], namespace: root.lookup(parsed.package) };
   });
   root.resolveAll();
   const outputs = new Map();
   for (const file of files) outputs.set(join(outDirectory, `${file.out}.ts`), emitMessages(file, files));
-  outputs.set(join(outDirectory, 'services.ts'), emitServices(files, facts));
-  outputs.set(join(outDirectory, 'descriptors.ts'), emitDescriptors(files.filter(({ isForClients }) => isForClients)));
+  outputs.set(join(outDirectory, 'services.ts'), emitServices(files, metadata));
+  outputs.set(join(outDirectory, 'descriptors.ts'), emitDescriptors(files.filter(({ isPublic }) => isPublic)));
   return outputs;
 }
 
-function readIfThere(path) {
+function readIfExists(path) {
   try {
     return readFileSync(path, 'utf8');
   } catch (error) {
@@ -59,4 +59,4 @@ function readIfThere(path) {
 }
 
 mkdirSync(outDirectory, { recursive: true });
-for (const [path, text] of generate()) if (readIfThere(path) !== text) writeFileSync(path, text);
+for (const [path, text] of generate()) if (readIfExists(path) !== text) writeFileSync(path, text);

@@ -2,7 +2,7 @@
 import type { Codec } from './codec.ts';
 
 /** Metadata of an RPC, declared in proto/methods.json. */
-interface MethodFacts {
+interface MethodMetadata {
   /**
    * Whether the method reads or writes. `byRequest` means that only some requests are read-only.
    */
@@ -12,16 +12,16 @@ interface MethodFacts {
    * `readersAndWriters` require those permissions on the requested keys. `byRequest` means that it
    * depends on the request.
    */
-  readonly mayCall: 'anybody' | 'users' | 'readers' | 'writers' | 'readersAndWriters' | 'root' | 'byRequest';
+  readonly access: 'anyone' | 'users' | 'readers' | 'writers' | 'readersAndWriters' | 'root' | 'byRequest';
   /** Whether requests or responses contain keys, which a namespace must prefix. */
-  readonly namesKeys: boolean;
+  readonly hasKeys: boolean;
   /** Which requests a learner serves. `serializable` means only serializable reads. */
   readonly learnerServes: 'all' | 'serializable' | 'none';
 }
 
 /** Describes an RPC method. */
 export interface MethodInfo<Request, Response, RequestStream extends boolean, ResponseStream extends boolean>
-  extends MethodFacts {
+  extends MethodMetadata {
   /** Name in the .proto file, such as `LeaseGrant`. */
   readonly name: string;
   /** HTTP/2 path, such as `/etcdserverpb.Lease/LeaseGrant`. */

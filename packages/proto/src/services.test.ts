@@ -44,7 +44,7 @@ describe('method metadata', () => {
 
   test('marks every method whose messages contain keys, so that namespaces apply to it', () => {
     const silent = api.filter(
-      ({ namesKeys, request, response }) => !namesKeys && [request, response].some((one) => mayHaveKeys(one)),
+      ({ hasKeys, request, response }) => !hasKeys && [request, response].some((one) => mayHaveKeys(one)),
     );
     // Keys in permissions are not namespaced.
     expect(silent.map(nameOf)).toEqual(['Auth/RoleGet', 'Auth/RoleGrantPermission', 'Auth/RoleRevokePermission']);
@@ -60,8 +60,8 @@ describe('method metadata', () => {
   });
 
   test('allows no writes or linearizable reads on learners', () => {
-    const wrong = api.filter(({ effect, namesKeys, learnerServes, request }) => {
-      if (learnerServes === 'all') return effect !== 'read' || namesKeys;
+    const wrong = api.filter(({ effect, hasKeys, learnerServes, request }) => {
+      if (learnerServes === 'all') return effect !== 'read' || hasKeys;
       return learnerServes === 'serializable' && !request.fields.some(({ property }) => property === 'serializable');
     });
     expect(wrong.map(nameOf)).toEqual([]);

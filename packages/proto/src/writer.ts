@@ -44,7 +44,7 @@ export class Slab {
 }
 
 /** The default slab, for short-lived messages. */
-const passing = new Slab(64 * 1024, 2_048);
+const defaultSlab = new Slab(64 * 1024, 2_048);
 
 /**
  * Creates a slab for data that is retained for a while and released in order, such as log entries
@@ -63,7 +63,7 @@ export class Writer {
   pos: number;
 
   /** Allocates `sizeBytes` from `slab`. */
-  constructor(sizeBytes: number, slab: Slab = passing) {
+  constructor(sizeBytes: number, slab: Slab = defaultSlab) {
     this.buffer = slab.allocate(sizeBytes);
     this.pos = 0;
   }

@@ -1,6 +1,6 @@
 /**
- * The part of a Raft node that the role-specific message handlers work on. The Raft class implements
- * it, documents its members and dispatches to the handlers.
+ * The part of a Raft node that the role-specific message handlers work on. The Raft class
+ * implements it, documents its members and dispatches to the handlers.
  */
 import type { Logger, MemberId } from '@quorate/base';
 import type { Entry, Message } from '@quorate/proto';

@@ -75,12 +75,12 @@ export interface ConnectOptions {
 /**
  * How a call ended.
  *
- * - `answered`: the server sent a status
- * - `untouched`: the server did not process the call and never will
+ * - `completed`: the server sent a status
+ * - `unprocessed`: the server did not process the call and never will
  * - `lost`: the connection failed, so the outcome is unknown
- * - `ended`: the client terminated the call, or the server did without a status
+ * - `aborted`: the client terminated the call, or the server did without a status
  */
-export type CallEnd = 'answered' | 'untouched' | 'lost' | 'ended';
+export type CallEnd = 'completed' | 'unprocessed' | 'lost' | 'aborted';
 
 /** Receives the messages and the final status of a call. */
 export interface CallListener {
@@ -96,7 +96,7 @@ export interface CallListener {
 }
 
 /** Per-call options, sent in the request headers. */
-export interface CallTerms {
+export interface RpcCallOptions {
   /** The call fails with DEADLINE_EXCEEDED after this time. */
   readonly timeoutMs?: number | undefined;
   /**
@@ -137,9 +137,9 @@ export interface RpcConnection {
    * Opens a call of any type to `path`. If the connection is closed, the call fails asynchronously
    * with UNAVAILABLE. Calls beyond the server's concurrency limit are queued.
    */
-  open(path: string, listener: CallListener, terms?: CallTerms): RpcCall;
+  open(path: string, listener: CallListener, options?: RpcCallOptions): RpcCall;
   /** Opens a call with a single request, and sends the headers, message and END_STREAM together. */
-  ask(path: string, request: Buffer, listener: CallListener, terms?: CallTerms): RpcCall;
+  openWithRequest(path: string, request: Buffer, listener: CallListener, options?: RpcCallOptions): RpcCall;
   /** Makes a unary call. Rejects with StatusError. */
   unary(path: string, request: Buffer, timeoutMs: number): Promise<Buffer>;
   /** Flushes buffered output now, instead of in a later microtask. */

@@ -3,9 +3,9 @@
 export type {
   CallEnd,
   CallListener,
-  CallTerms,
   ConnectOptions,
   RpcCall,
+  RpcCallOptions,
   RpcConnection,
   SecureOptions,
 } from './client-api.ts';

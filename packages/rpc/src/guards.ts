@@ -76,7 +76,7 @@ export interface LeaderMonitorOptions {
  * likely soon, and applications abandon a rejected watch. An etcd follower reports a dead leader
  * for just as long.
  */
-const successionMax = 2;
+const graceElectionTimeouts = 2;
 
 /**
  * Implements the `hasleader: true` metadata. Rejects such calls while the member has no leader,
@@ -97,8 +97,8 @@ export class LeaderMonitor implements StreamKeeper {
     if (!wantsLeader(call)) return undefined;
     const { clock, electionMs, leaderlessSinceMs } = this.#options;
     const sinceMs = leaderlessSinceMs();
-    const isLed = sinceMs === undefined || clock.nowMs() - sinceMs < successionMax * electionMs;
-    return isLed ? undefined : new KvError('noLeader');
+    const hasRecentLeader = sinceMs === undefined || clock.nowMs() - sinceMs < graceElectionTimeouts * electionMs;
+    return hasRecentLeader ? undefined : new KvError('noLeader');
   };
 
   keep(call: ServerCall, end: (error: KvError) => void): (() => void) | undefined {

@@ -28,16 +28,16 @@ export interface NameSources {
 }
 
 /** Timeout of the first DNS query, which is retried once. */
-const answerTimeoutMs = 2_500;
+const queryTimeoutMs = 2_500;
 /** Returns the error message for a DNS timeout. */
-export function unansweredText(name: string): string {
+export function dnsTimeoutMessage(name: string): string {
   return `lookup ${name}: the DNS server did not respond`;
 }
 
 /** Error codes that mean that the name does not exist or no DNS server is running. */
 const notFoundCodes: readonly unknown[] = ['ENOTFOUND', 'ENODATA', 'ECONNREFUSED'];
 /** Errors of queries that got no response. */
-const unansweredCodes: readonly unknown[] = ['ETIMEOUT', 'ECANCELLED'];
+const noResponseCodes: readonly unknown[] = ['ETIMEOUT', 'ECANCELLED'];
 
 /** A resolver whose pending lookups can be canceled together. */
 export class HostNames {
@@ -45,7 +45,7 @@ export class HostNames {
 
   constructor(sources: Partial<NameSources> = {}) {
     this.#sources = {
-      resolver: sources.resolver ?? new Resolver({ timeout: answerTimeoutMs, tries: 2 }),
+      resolver: sources.resolver ?? new Resolver({ timeout: queryTimeoutMs, tries: 2 }),
       readFile: sources.readFile ?? ((path) => readFile(path, 'utf8')),
       system: sources.system ?? systemAddresses,
     };
@@ -74,10 +74,10 @@ export class HostNames {
     const listed = addressesInHosts(await this.#textOf('/etc/hosts'), name);
     if (listed.length > 0) return listed;
     try {
-      const found = await this.#firstOf(name, (candidate) => this.#ask(candidate));
+      const found = await this.#firstOf(name, (candidate) => this.#query(candidate));
       if (found !== undefined) return sortAddresses(found, hasPublicIpv6());
     } catch (error) {
-      if (unansweredCodes.includes((error as NodeJS.ErrnoException).code)) throw error;
+      if (noResponseCodes.includes((error as NodeJS.ErrnoException).code)) throw error;
       // The name server responds, so getaddrinfo will not hang, and it may have other sources.
       return this.#sources.system(name).catch(() => Promise.reject(error));
     }
@@ -100,16 +100,16 @@ export class HostNames {
    * library, it continues after a failure such as SERVFAIL, and after a timeout tries only the name
    * as given. Rejects with the last failure if no candidate exists.
    */
-  async #firstOf<Answer>(name: string, ask: (candidate: string) => Promise<Answer>): Promise<Answer | undefined> {
+  async #firstOf<Result>(name: string, query: (candidate: string) => Promise<Result>): Promise<Result | undefined> {
     let failure: NodeJS.ErrnoException | undefined;
     for (const candidate of candidateNames(name, await this.#resolverFile())) {
       if (failure?.code === 'ETIMEOUT' && candidate !== name) continue;
       try {
-        return await ask(candidate);
+        return await query(candidate);
       } catch (error) {
         const { code, message } = error as NodeJS.ErrnoException;
         if (notFoundCodes.includes(code)) continue;
-        const text = code === 'ETIMEOUT' ? unansweredText(name) : `lookup ${name}: ${message}`;
+        const text = code === 'ETIMEOUT' ? dnsTimeoutMessage(name) : `lookup ${name}: ${message}`;
         failure = Object.assign(new Error(text, { cause: error }), { code, syscall: 'getaddrinfo', hostname: name });
         if (code === 'ECANCELLED') break;
       }
@@ -118,16 +118,16 @@ export class HostNames {
     return undefined;
   }
 
-  async #ask(name: string): Promise<readonly HostAddress[]> {
+  async #query(name: string): Promise<readonly HostAddress[]> {
     const { resolver } = this.#sources;
     const [four, six] = await Promise.allSettled([resolver.resolve4(name), resolver.resolve6(name)]);
     if (four.status === 'rejected' && six.status === 'rejected') {
       // A missing record for one family is inconclusive if the other query failed.
-      const isSixWorse = notFoundCodes.includes(four.reason.code) || unansweredCodes.includes(six.reason.code);
+      const isSixWorse = notFoundCodes.includes(four.reason.code) || noResponseCodes.includes(six.reason.code);
       throw isSixWorse ? six.reason : four.reason;
     }
-    const of = (answer: typeof four, family: number): HostAddress[] =>
-      answer.status === 'rejected' ? [] : answer.value.map((address) => ({ address, family }));
+    const of = (result: typeof four, family: number): HostAddress[] =>
+      result.status === 'rejected' ? [] : result.value.map((address) => ({ address, family }));
     return [...of(four, 4), ...of(six, 6)];
   }
 

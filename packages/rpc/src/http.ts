@@ -38,7 +38,7 @@ export function peerOf({ remoteAddress, remotePort }: Socket): string {
 }
 
 /** Responds with 404 and the same body as Go's net/http. */
-export function noPage(request: HttpRequest, response: HttpResponse): void {
+export function notFound(request: HttpRequest, response: HttpResponse): void {
   request.resume();
   response.statusCode = 404;
   response.end('404 page not found\n');

@@ -1,4 +1,4 @@
-export { cancelCall, listenForCancel } from './cancelling.ts';
+export { cancelCall, listenForCancel } from './cancellation.ts';
 export type { CallListener, ConnectOptions, NewConnection, RpcCall, RpcConnection } from './client-api.ts';
 export { clientReserve, fileDescriptorLimit, innerReserve } from './descriptor-guard.ts';
 export { okStatus, type RpcStatus, StatusError, tooLargeText, toStatus } from './error-status.ts';

@@ -4,7 +4,7 @@
  */
 import type { Clock, Meter } from '@quorate/base';
 import { type KvError, Status, type StatusCode } from '@quorate/proto';
-import { cancelCall, listenForCancel } from './cancelling.ts';
+import { cancelCall, listenForCancel } from './cancellation.ts';
 import { statusCodeOf } from './error-status.ts';
 import { MethodStats } from './method-stats.ts';
 import type {
@@ -59,9 +59,9 @@ function unary(
   const handler = method.handler as UnaryHandler<unknown, unknown>;
   return (request, call, reply) => {
     const observed = new ObservedReply(stats, reply);
-    const refused = firstRefusal(guards, call, method, request);
-    if (refused !== undefined) {
-      observed.fail(refused);
+    const rejection = firstRejection(guards, call, method, request);
+    if (rejection !== undefined) {
+      observed.fail(rejection);
       return;
     }
     try {
@@ -73,7 +73,7 @@ function unary(
 }
 
 function streaming(method: ServiceMethod, stats: MethodStats, options: InstrumentOptions): ServiceMethod {
-  const around = { stats, method, options };
+  const context = { stats, method, options };
   switch (method.kind) {
     case 'unary':
       return method;
@@ -81,34 +81,34 @@ function streaming(method: ServiceMethod, stats: MethodStats, options: Instrumen
       const inner = method.handler as ServerStreamHandler<unknown, unknown>;
       const handler: ServerStreamHandler<unknown, unknown> = (request, call, stream) => {
         stats.received.add();
-        new ObservedStream(around, call, stream, undefined).run(request, (self) => inner(request, self, self));
+        new ObservedStream(context, call, stream, undefined).run(request, (self) => inner(request, self, self));
       };
       return { ...method, handler };
     }
     case 'clientStream': {
       const inner = method.handler as ClientStreamHandler<unknown, unknown>;
       const handler: ClientStreamHandler<unknown, unknown> = (requests, call, reply) =>
-        new ObservedStream(around, call, reply, requests).run(undefined, (self) => inner(self, self, self));
+        new ObservedStream(context, call, reply, requests).run(undefined, (self) => inner(self, self, self));
       return { ...method, handler };
     }
     case 'bidi': {
       const inner = method.handler as BidiHandler<unknown, unknown>;
       const handler: BidiHandler<unknown, unknown> = (requests, call, stream) =>
-        new ObservedStream(around, call, stream, requests).run(undefined, (self) => inner(self, self, self));
+        new ObservedStream(context, call, stream, requests).run(undefined, (self) => inner(self, self, self));
       return { ...method, handler };
     }
   }
 }
 
-function firstRefusal(
+function firstRejection(
   guards: readonly CallGuard[],
   call: ServerCall,
   method: ServiceMethod,
   request: unknown,
 ): KvError | undefined {
   for (const guard of guards) {
-    const refused = guard(call, method, request);
-    if (refused !== undefined) return refused;
+    const rejection = guard(call, method, request);
+    if (rejection !== undefined) return rejection;
   }
   return undefined;
 }
@@ -162,7 +162,7 @@ class ObservedReply implements Reply<unknown> {
   }
 }
 
-interface Around {
+interface StreamContext {
   readonly stats: MethodStats;
   readonly method: ServiceMethod;
   readonly options: InstrumentOptions;
@@ -173,7 +173,7 @@ class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown
   readonly path: string;
   cancelled = false;
   cancelListeners: (() => void)[] | undefined;
-  readonly #around: Around;
+  readonly #context: StreamContext;
   readonly #call: ServerCall;
   readonly #out: Out;
   readonly #requests: ClientStream<unknown> | undefined;
@@ -182,24 +182,24 @@ class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown
   #over = false;
 
   constructor(
-    around: Around,
+    context: StreamContext,
     call: ServerCall,
     out: Reply<unknown> | ServerStream<unknown>,
     requests: ClientStream<unknown> | undefined,
   ) {
     this.path = call.path;
-    this.#around = around;
+    this.#context = context;
     this.#call = call;
     this.#out = out as Out;
     this.#requests = requests;
-    this.#beganMs = around.stats.begin();
+    this.#beganMs = context.stats.begin();
   }
 
   run(request: unknown, step: (self: ObservedStream) => void): void {
-    const { method, options } = this.#around;
-    const refused = firstRefusal(options.guards, this.#call, method, request);
-    if (refused !== undefined) {
-      this.fail(refused);
+    const { method, options } = this.#context;
+    const rejection = firstRejection(options.guards, this.#call, method, request);
+    if (rejection !== undefined) {
+      this.fail(rejection);
       return;
     }
     this.#call.onCancel(() => {
@@ -240,28 +240,28 @@ class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown
   }
 
   ok(response: unknown): void {
-    this.#around.stats.sent.add();
+    this.#context.stats.sent.add();
     this.#close(Status.OK);
     this.#out.ok(response);
   }
   encoded(bytes: Buffer): void {
-    this.#around.stats.sent.add();
+    this.#context.stats.sent.add();
     this.#close(Status.OK);
     this.#out.encoded(bytes);
   }
   pieces(pieces: readonly Buffer[]): void {
-    this.#around.stats.sent.add();
+    this.#context.stats.sent.add();
     this.#close(Status.OK);
     this.#out.pieces(pieces);
   }
   send(response: unknown): boolean {
     if (this.#over) return false;
-    this.#around.stats.sent.add();
+    this.#context.stats.sent.add();
     return this.#out.send(response);
   }
   sendEncoded(bytes: Buffer): boolean {
     if (this.#over) return false;
-    this.#around.stats.sent.add();
+    this.#context.stats.sent.add();
     return this.#out.sendEncoded(bytes);
   }
   sendHeaders(): void {
@@ -282,7 +282,7 @@ class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown
   onMessage(fn: (request: unknown) => void): void {
     this.#requests?.onMessage((request) => {
       if (this.#over) return;
-      this.#around.stats.received.add();
+      this.#context.stats.received.add();
       this.#try(() => fn(request));
     });
   }
@@ -318,7 +318,7 @@ class ObservedStream implements ServerCall, Reply<unknown>, ServerStream<unknown
   #close(code: StatusCode): boolean {
     if (this.#over) return false;
     this.#over = true;
-    this.#around.stats.end(code, this.#beganMs);
+    this.#context.stats.end(code, this.#beganMs);
     for (const release of this.#releases) release();
     return true;
   }

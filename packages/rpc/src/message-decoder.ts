@@ -26,18 +26,18 @@ export class FrameError extends Error {
 }
 
 // Initial buffer size for a message that spans chunks.
-const firstRoomBytes = 16 * 1024;
+const initialBufferBytes = 16 * 1024;
 /**
  * Buffer size as a multiple of the bytes received. One full 16 KiB frame allocates enough for a 64
  * KiB message.
  */
-const roomPerArrived = 4;
+const growthFactor = 4;
 
 /** An incremental decoder for the body of one call. */
 export class MessageDecoder {
   readonly #limitBytes: number;
   readonly #compressed: boolean;
-  #room: Buffer = Buffer.alloc(0);
+  #buffer: Buffer = Buffer.alloc(0);
   /** Number of buffered bytes of the incomplete message. */
   #held = 0;
   /** Size of the incomplete message including its prefix, or 0 until the prefix is complete. */
@@ -92,23 +92,24 @@ export class MessageDecoder {
     const goal = this.#frameBytes > 0 ? this.#frameBytes : messageHeaderBytes;
     const count = Math.min(goal - this.#held, data.length - at);
     this.#reserve(this.#held + count);
-    data.copy(this.#room, this.#held, at, at + count);
+    data.copy(this.#buffer, this.#held, at, at + count);
     this.#held += count;
-    if (this.#frameBytes === 0 && this.#held === messageHeaderBytes) this.#frameBytes = this.#frameSize(this.#room, 0);
+    if (this.#frameBytes === 0 && this.#held === messageHeaderBytes)
+      this.#frameBytes = this.#frameSize(this.#buffer, 0);
     return at + count;
   }
 
   #reserve(bytes: number): void {
-    if (bytes <= this.#room.length) return;
-    const generous = Math.min(Math.max(firstRoomBytes, bytes * roomPerArrived), this.#frameBytes);
-    const room = Buffer.allocUnsafeSlow(Math.max(bytes, generous));
-    this.#room.copy(room, 0, 0, this.#held);
-    this.#room = room;
+    if (bytes <= this.#buffer.length) return;
+    const generous = Math.min(Math.max(initialBufferBytes, bytes * growthFactor), this.#frameBytes);
+    const buffer = Buffer.allocUnsafeSlow(Math.max(bytes, generous));
+    this.#buffer.copy(buffer, 0, 0, this.#held);
+    this.#buffer = buffer;
   }
 
   #takeHeld(): Buffer {
-    const frame = this.#room.subarray(0, this.#held);
-    this.#room = Buffer.alloc(0);
+    const frame = this.#buffer.subarray(0, this.#held);
+    this.#buffer = Buffer.alloc(0);
     this.#held = 0;
     this.#frameBytes = 0;
     return frame;

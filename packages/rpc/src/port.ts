@@ -15,7 +15,7 @@ import { clientReserve, DescriptorGuard } from './descriptor-guard.ts';
 import { h2Limits } from './h2/connection-limits.ts';
 import { serveH2 } from './h2/grpc-server.ts';
 import { HostNames } from './host-names.ts';
-import { type HttpListener, noPage, type WebSocketListener } from './http.ts';
+import { type HttpListener, notFound, type WebSocketListener } from './http.ts';
 import { type RpcTransport, serveDefaults } from './server-options.ts';
 import type { TlsSettings } from './tls/settings.ts';
 import { TlsAcceptor } from './tls/tls-acceptor.ts';
@@ -154,7 +154,7 @@ export class Port {
         if (!this.#server.listening) this.#server.closeIdleConnections();
       });
     });
-    this.#server.on('request', services.http ?? noPage);
+    this.#server.on('request', services.http ?? notFound);
     const { webSocket } = services;
     if (webSocket !== undefined) {
       this.#server.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
@@ -209,8 +209,8 @@ export class Port {
     }
     // Bun's HTTP server handles all connections itself, including those for gRPC.
     if ('Bun' in globalThis) throw new ListenError(name, 'Bun cannot serve this port; use Node.js', undefined);
-    const place = path === undefined ? { host: await resolveHost(host, name), port } : { path };
-    await this.#bind(place).catch((error: NodeJS.ErrnoException) => {
+    const address = path === undefined ? { host: await resolveHost(host, name), port } : { path };
+    await this.#bind(address).catch((error: NodeJS.ErrnoException) => {
       throw new ListenError(name, `bind: ${reasonOf(error)}`, error);
     });
     // Errors such as EMFILE drop the connection but leave the port open.
@@ -222,22 +222,22 @@ export class Port {
   /**
    * Binds the server. As in Go, either wildcard address listens on both IPv4 and IPv6 if available.
    */
-  async #bind(place: ListenOptions): Promise<void> {
-    if (place.host === '0.0.0.0') {
+  async #bind(address: ListenOptions): Promise<void> {
+    if (address.host === '0.0.0.0') {
       try {
-        await this.#tryToBind({ ...place, host: '::' });
+        await this.#tryToBind({ ...address, host: '::' });
         return;
       } catch (error) {
         if (!ipv6MissingCodes.includes((error as NodeJS.ErrnoException).code)) throw error;
       }
     }
-    await this.#tryToBind(place);
+    await this.#tryToBind(address);
   }
 
-  async #tryToBind(place: ListenOptions): Promise<void> {
+  async #tryToBind(address: ListenOptions): Promise<void> {
     const listening = once(this.#server, 'listening');
     // Otherwise node:cluster workers share the port, and clients alternate between their stores.
-    this.#server.listen({ ...place, backlog: acceptQueueMax, exclusive: true });
+    this.#server.listen({ ...address, backlog: acceptQueueMax, exclusive: true });
     await listening;
   }
 
@@ -287,7 +287,7 @@ export class Port {
 
   #handOver(socket: Socket, protocol: 'http1' | 'http2', head: Buffer): void {
     if (protocol === 'http2') {
-      const { rpc = this.#ownTransport, http = noPage } = this.#services!;
+      const { rpc = this.#ownTransport, http = notFound } = this.#services!;
       rpc?.attach(socket, head, http);
       return;
     }

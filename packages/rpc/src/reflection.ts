@@ -19,8 +19,10 @@ export function reflectionMethods(methods: readonly ServiceMethod[]): ServiceMet
   const own = serviceHandlers(services.reflection, {
     serverReflectionInfo: (requests, _call, stream) => {
       requests.onMessage((request) => {
-        const answer = answerOf(request, names);
-        stream.send(ServerReflectionResponse.create({ validHost: request.host, originalRequest: request, ...answer }));
+        const response = responseTo(request, names);
+        stream.send(
+          ServerReflectionResponse.create({ validHost: request.host, originalRequest: request, ...response }),
+        );
       });
       requests.onEnd(() => stream.end());
     },
@@ -29,7 +31,7 @@ export function reflectionMethods(methods: readonly ServiceMethod[]): ServiceMet
   return own.flatMap((method) => [method, { ...method, path: method.path.replace('.v1.', '.v1alpha.') }]);
 }
 
-function answerOf(request: ServerReflectionRequest, names: readonly string[]): Partial<ServerReflectionResponse> {
+function responseTo(request: ServerReflectionRequest, names: readonly string[]): Partial<ServerReflectionResponse> {
   const { fileByFilename, fileContainingSymbol, allExtensionNumbersOfType, listServices } = request;
   if (listServices !== undefined) return { listServicesResponse: { service: names.map((name) => ({ name })) } };
   if (fileByFilename !== undefined) return filesOf(fileDescriptors.find(({ name }) => name === fileByFilename));

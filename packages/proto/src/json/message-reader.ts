@@ -22,7 +22,7 @@ export class MessageReader {
     const start = skipSpace(text, 0);
     if (start === text.length) return codec.create();
     const value = text.slice(start, endOfValue(text, start));
-    return new Reading(value, (of) => this.#fieldsOf(of)).message(codec as Codec<unknown>) as T;
+    return new JsonParser(value, (of) => this.#fieldsOf(of)).message(codec as Codec<unknown>) as T;
   }
 
   #fieldsOf(codec: Codec<unknown>): ReadonlyMap<string, FieldInfo> {
@@ -36,7 +36,7 @@ export class MessageReader {
 }
 
 /** A single pass over JSON whose syntax was already validated. */
-class Reading {
+class JsonParser {
   readonly #text: string;
   readonly #fieldsOf: (codec: Codec<unknown>) => ReadonlyMap<string, FieldInfo>;
   #pos = 0;
@@ -134,14 +134,14 @@ class Reading {
     const start = this.#pos;
     const isBracket = /[[{]/.test(this.#text[start] ?? '');
     const token = this.#text.slice(start, isBracket ? start + 1 : endOfValue(this.#text, start));
-    return new JsonError(`proto: syntax error ${this.#place(start)}: unexpected token ${token}`);
+    return new JsonError(`proto: syntax error ${this.#position(start)}: unexpected token ${token}`);
   }
 
   #error(pos: number, reason: string): JsonError {
-    return new JsonError(`proto: ${this.#place(pos)}: ${reason}`);
+    return new JsonError(`proto: ${this.#position(pos)}: ${reason}`);
   }
 
-  #place(pos: number): string {
+  #position(pos: number): string {
     const lines = this.#text.slice(0, pos).split('\n');
     return `(line ${lines.length}:${[...lines.at(-1)!].length + 1})`;
   }

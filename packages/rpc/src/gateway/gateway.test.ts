@@ -222,7 +222,7 @@ test('decompresses neither request bodies nor WebSocket messages', async () => {
 });
 
 describe('WebSocket calls with a single request', () => {
-  async function answersOf(path: string, ...parts: readonly string[]): Promise<readonly string[]> {
+  async function responsesOf(path: string, ...parts: readonly string[]): Promise<readonly string[]> {
     const socket = new WebSocket(`ws://${served!.address}${path}`);
     const messages: string[] = [];
     socket.on('message', (data) => messages.push(String(data)));
@@ -239,12 +239,12 @@ describe('WebSocket calls with a single request', () => {
         range: ({ key }, _call, reply) => reply.ok(RangeResponse.create({ kvs: key.length > 0 ? kvs : [] })),
       }),
     );
-    const [large, ...further] = await answersOf('/v3/kv/range', '{"key":', '"Zm9v"}', '{"key":"Zm9v"}');
+    const [large, ...further] = await responsesOf('/v3/kv/range', '{"key":', '"Zm9v"}', '{"key":"Zm9v"}');
     expect(JSON.parse(large!).kvs).toHaveLength(kvs.length);
     expect(further).toEqual([]);
-    expect(await answersOf('/v3/kv/range', '{}')).toEqual(['{}']);
-    expect((await answersOf('/v3/kv/range', '{"key":1}')).map((text) => JSON.parse(text).code)).toEqual([3]);
-    expect((await answersOf('/v3/kv/range', `{"key":"${'A'.repeat(19_000)}`, 'A'.repeat(2_000))).join()).toMatch(
+    expect(await responsesOf('/v3/kv/range', '{}')).toEqual(['{}']);
+    expect((await responsesOf('/v3/kv/range', '{"key":1}')).map((text) => JSON.parse(text).code)).toEqual([3]);
+    expect((await responsesOf('/v3/kv/range', `{"key":"${'A'.repeat(19_000)}`, 'A'.repeat(2_000))).join()).toMatch(
       /larger than max/,
     );
   });
@@ -258,7 +258,7 @@ describe('WebSocket calls with a single request', () => {
         },
       }),
     );
-    expect(await answersOf('/v3/maintenance/snapshot', '{}')).toEqual([
+    expect(await responsesOf('/v3/maintenance/snapshot', '{}')).toEqual([
       '{"result":{"remaining_bytes":"2"}}',
       '{"result":{"remaining_bytes":"1"}}',
     ]);

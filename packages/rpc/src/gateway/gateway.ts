@@ -47,9 +47,9 @@ export class Gateway {
 
   #serve(request: HttpRequest, response: HttpResponse, readText: Exchange['readText']): void {
     const method = this.#routes.get(pathOf(request));
-    if (method === undefined) refuse(request, response, new StatusError(Status.NOT_FOUND, 'Not Found'));
+    if (method === undefined) reject(request, response, new StatusError(Status.NOT_FOUND, 'Not Found'));
     else if (request.method !== 'POST') {
-      refuse(request, response, new StatusError(Status.UNIMPLEMENTED, 'Method Not Allowed'));
+      reject(request, response, new StatusError(Status.UNIMPLEMENTED, 'Method Not Allowed'));
     } else {
       this.#begin({ method, request, response, readText });
     }
@@ -61,7 +61,7 @@ export class Gateway {
       else this.#stream(exchange);
     } catch (error) {
       if (!(error instanceof StatusError)) throw error;
-      refuse(exchange.request, exchange.response, error);
+      reject(exchange.request, exchange.response, error);
     }
   }
 
@@ -112,7 +112,7 @@ function pathOf({ url = '' }: HttpRequest): string {
   return url.replace(/\?.*$/s, '').replace(/^\/v3beta\//, '/v3/');
 }
 
-function refuse(request: HttpRequest, response: HttpResponse, { status, message }: StatusError): void {
+function reject(request: HttpRequest, response: HttpResponse, { status, message }: StatusError): void {
   request.resume();
   response.statusCode = httpStatusOf(status);
   response.setHeader('Content-Type', 'application/json');

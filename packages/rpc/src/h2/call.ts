@@ -4,7 +4,7 @@
  */
 import type { Socket } from 'node:net';
 import { Status } from '@quorate/proto';
-import { cancelCall, listenForCancel } from '../cancelling.ts';
+import { cancelCall, listenForCancel } from '../cancellation.ts';
 import {
   messageBytesLimit,
   messageTooLong,
@@ -67,7 +67,7 @@ export class Call
   private trailers: FieldText[] | undefined = undefined;
   private headersSent = false;
   /** Whether the call has its final status, after which nothing may be sent. */
-  private answered = false;
+  private responded = false;
   /** Whether the handler has been invoked. */
   private started = false;
   /** Whether `send` returned false and the drain listener has not been called since. */
@@ -101,11 +101,11 @@ export class Call
     this.remoteClosed = true;
     this.host.sender.drop(this);
     this.over();
-    if (!this.answered) cancelCall(this);
+    if (!this.responded) cancelCall(this);
   }
 
   expire(): void {
-    if (this.answered || this.cancelled) return;
+    if (this.responded || this.cancelled) return;
     this.host.sender.drop(this);
     this.finish({ code: Status.DEADLINE_EXCEEDED, message: 'context deadline exceeded' });
     cancelCall(this);
@@ -145,12 +145,12 @@ export class Call
   }
 
   encoded(bytes: Buffer): void {
-    if (!this.mayAnswer()) return;
+    if (!this.canRespond()) return;
     this.host.options.bytesSent?.add(bytes.length);
     const isPlain = !(this.headersSent || this.isGzip) && this.headers === undefined && this.trailers === undefined;
-    if (isPlain && this.host.sender.answer(this, bytes)) {
+    if (isPlain && this.host.sender.unaryResponse(this, bytes)) {
       this.headersSent = true;
-      this.answered = true;
+      this.responded = true;
       this.over();
       this.sendingEnded();
     } else {
@@ -167,7 +167,7 @@ export class Call
       this.fail(messageTooLong(sizeBytes));
       return;
     }
-    if (!this.mayAnswer()) return;
+    if (!this.canRespond()) return;
     this.host.options.bytesSent?.add(sizeBytes);
     this.flushHeaders();
     this.host.sender.messageInPieces(this, pieces, sizeBytes);
@@ -177,7 +177,7 @@ export class Call
 
   fail(error: unknown): void {
     const status = toStatus(error, this.path, this.host.options.logger);
-    if (this.mayAnswer()) this.finish(status);
+    if (this.canRespond()) this.finish(status);
   }
 
   // ---- response stream
@@ -188,7 +188,7 @@ export class Call
   }
 
   sendEncoded(bytes: Buffer): boolean {
-    if (this.cancelled || this.answered) return false;
+    if (this.cancelled || this.responded) return false;
     this.flushHeaders();
     this.host.options.bytesSent?.add(bytes.length);
     this.host.sender.message(this, bytes);
@@ -203,13 +203,13 @@ export class Call
   }
 
   sendHeaders(): void {
-    if (this.cancelled || this.answered) return;
+    if (this.cancelled || this.responded) return;
     this.flushHeaders();
     this.host.flushLater();
   }
 
   end(): void {
-    if (this.mayAnswer()) this.finish(okStatus);
+    if (this.canRespond()) this.finish(okStatus);
   }
 
   // ---- request stream
@@ -252,11 +252,11 @@ export class Call
   }
 
   protected get isDone(): boolean {
-    return this.answered || this.cancelled;
+    return this.responded || this.cancelled;
   }
 
   sendingProgressed(): void {
-    if (!this.blocked || this.queuedBytes > streamQueueBytesMax / 2 || this.cancelled || this.answered) return;
+    if (!this.blocked || this.queuedBytes > streamQueueBytesMax / 2 || this.cancelled || this.responded) return;
     this.blocked = false;
     this.try(this.drainListener);
   }
@@ -283,9 +283,9 @@ export class Call
     }
   }
 
-  private mayAnswer(): boolean {
+  private canRespond(): boolean {
     if (this.cancelled) return false;
-    if (!this.answered) return true;
+    if (!this.responded) return true;
     this.host.options.logger.error('handler responded twice', { path: this.path });
     return false;
   }
@@ -297,7 +297,7 @@ export class Call
   }
 
   private finish(status: RpcStatus): void {
-    this.answered = true;
+    this.responded = true;
     this.over();
     if (this.headersSent || this.headers !== undefined) {
       this.flushHeaders();

@@ -63,14 +63,14 @@ async function connected(options: ConnectionOptions = {}): Promise<{ client: Raw
   return { client, socket: client.socket as TLSSocket };
 }
 
-async function greeted(options: ConnectionOptions = {}): Promise<{ client: RawClient; socket: TLSSocket }> {
+async function prefaceReceived(options: ConnectionOptions = {}): Promise<{ client: RawClient; socket: TLSSocket }> {
   const made = await connected(options);
   made.client.send(preface, settingsFrame());
   return made;
 }
 
 test('starts HTTP/2 immediately when ALPN selects h2', async () => {
-  const { client, socket } = await greeted();
+  const { client, socket } = await prefaceReceived();
   expect(socket.alpnProtocol).toBe('h2');
   await client.put(1);
 });
@@ -85,7 +85,7 @@ test.each(['TLSv1', 'TLSv1.1'] as const)('refuses %s', async (version) => {
 });
 
 test('supports the mandatory TLS 1.2 cipher suite and curve, without compression', async () => {
-  const { client, socket } = await greeted({
+  const { client, socket } = await prefaceReceived({
     maxVersion: 'TLSv1.2',
     ciphers: 'ECDHE-RSA-AES128-GCM-SHA256',
     ecdhCurve: 'P-256',
@@ -96,12 +96,12 @@ test('supports the mandatory TLS 1.2 cipher suite and curve, without compression
 });
 
 test('accepts a server name (SNI)', async () => {
-  const { client } = await greeted({ servername: 'localhost' });
+  const { client } = await prefaceReceived({ servername: 'localhost' });
   await client.put(1);
 });
 
 test('closes the connection on TLS 1.2 renegotiation', async () => {
-  const { client, socket } = await greeted({ maxVersion: 'TLSv1.2' });
+  const { client, socket } = await prefaceReceived({ maxVersion: 'TLSv1.2' });
   await client.put(1);
   socket.renegotiate({}, () => {
     // Either a refusal or a reset is fine, as long as the connection closes.
@@ -115,13 +115,13 @@ function withScheme(scheme: string): FieldText[] {
 }
 
 test.each(['http', 'https'])('accepts the %s scheme', async (scheme) => {
-  const { client } = await greeted();
+  const { client } = await prefaceReceived();
   client.send(headersFrame(1, withScheme(scheme)), dataFrame(1, emptyPut, Flag.endStream));
   expect(await client.trailers(1)).toMatchObject({ 'grpc-status': '0' });
 });
 
 test.each(['ftp', 'HTTPS', ''])('rejects the scheme "%s" as malformed, as etcd does', async (scheme) => {
-  const { client } = await greeted();
+  const { client } = await prefaceReceived();
   client.send(headersFrame(1, withScheme(scheme)));
   await expectStreamError(client, 1, ErrorCode.protocolError);
 });

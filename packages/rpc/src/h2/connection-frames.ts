@@ -17,11 +17,11 @@ export interface ConnectionHost {
   /** Called when the peer's first SETTINGS frame has been applied. */
   handshakeDone(): void;
   /** Called for a PING acknowledgment, whose eight-byte payload begins at `start`. */
-  pingAnswered(payload: Buffer, start: number): void;
+  pingAcknowledged(payload: Buffer, start: number): void;
 }
 
 /** Enforces the rate limit on the peer's pings. May throw ConnectionError. */
-export interface PingJudge {
+export interface PingPolicy {
   onPing(calls: number, callFramesSent: number): void;
 }
 
@@ -33,10 +33,10 @@ export class ConnectionFrames {
   private readonly host: ConnectionHost;
   private readonly settingsFrames: FloodGuard;
   private readonly idleFrames: FloodGuard;
-  private readonly pings: PingJudge;
+  private readonly pings: PingPolicy;
 
   /** `other` is the role of the peer. */
-  constructor(host: ConnectionHost, idleFrames: FloodGuard, pings: PingJudge, other: 'client' | 'server') {
+  constructor(host: ConnectionHost, idleFrames: FloodGuard, pings: PingPolicy, other: 'client' | 'server') {
     this.host = host;
     this.idleFrames = idleFrames;
     this.pings = pings;
@@ -53,7 +53,8 @@ export class ConnectionFrames {
       this.idleFrames.count();
       return;
     }
-    if (length % settingBytes !== 0) throw new ConnectionError(ErrorCode.frameSizeError, 'SETTINGS with an invalid length');
+    if (length % settingBytes !== 0)
+      throw new ConnectionError(ErrorCode.frameSizeError, 'SETTINGS with an invalid length');
     this.settingsFrames.count();
     this.settings.apply(bytes, start, end);
     this.host.control.settingsAck();
@@ -68,7 +69,7 @@ export class ConnectionFrames {
     if (end - start !== 8) throw new ConnectionError(ErrorCode.frameSizeError, 'PING with an invalid length');
     if ((flags & Flag.ack) !== 0) {
       this.idleFrames.count();
-      this.host.pingAnswered(bytes, start);
+      this.host.pingAcknowledged(bytes, start);
       return;
     }
     const { control, streams, sender } = this.host;

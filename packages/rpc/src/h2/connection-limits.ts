@@ -78,7 +78,7 @@ export const settingsFlood: FloodRule = { burst: 100, perSecond: 10 };
 export const idleFlood: FloodRule = { burst: 20_000, perSecond: 2_000 };
 
 /** Tokens earned per useful frame. */
-const paidByUseful = 8;
+const tokensPerUsefulFrame = 8;
 
 /** A token bucket that is refilled by elapsed time and useful work, lazily, when it is empty. */
 export class FloodGuard {
@@ -113,7 +113,7 @@ export class FloodGuard {
     const now = this.clock.nowMs();
     const useful = this.useful();
     const byTime = Math.floor(((now - this.filledAtMs) * this.rule.perSecond) / 1000);
-    const tokens = byTime + (useful - this.usefulSeen) * paidByUseful;
+    const tokens = byTime + (useful - this.usefulSeen) * tokensPerUsefulFrame;
     if (tokens < 1) throw new ConnectionError(ErrorCode.enhanceYourCalm, `too_many_${this.name}`);
     this.tokens = Math.min(this.rule.burst, tokens);
     this.filledAtMs = now;

@@ -20,10 +20,10 @@ import type { DeadlineWheel } from './deadline-wheel.ts';
 import type { Decompressor } from './decompressor.ts';
 import { FrameReader } from './frame-reader.ts';
 import { ErrorCode, frameBytesDefault, streamIdLimit } from './frames.ts';
-import { greetClient, PrefaceReader } from './greeting.ts';
 import { ConnectionError } from './h2-errors.ts';
 import { Keepalive } from './keepalive.ts';
 import { type ChunkPool, Output } from './output.ts';
+import { PrefaceReader, writeServerPreface } from './preface.ts';
 import { readSocket } from './read-socket.ts';
 import type { Routes } from './request-head.ts';
 import type { ServedStream } from './request-opener.ts';
@@ -49,7 +49,7 @@ export interface ConnectionContext {
  * Time allowed for the client to read the final frames before the socket is destroyed, and to
  * acknowledge the drain PING.
  */
-const lastWordsMs = 1_000;
+const closeGraceMs = 1_000;
 const drainPing = Buffer.from('draining');
 const keepalivePing = Buffer.from('is there');
 
@@ -82,7 +82,7 @@ export class Connection implements ServerFrameHost {
   private reading = false;
   private flushScheduled = false;
   /** Calls whose response completed before their request did. They are reset at the next flush. */
-  private answeredEarly: ServedStream[] = [];
+  private earlyResponses: ServedStream[] = [];
   private draining = false;
   private endTimer: Timer | undefined = undefined;
 
@@ -122,7 +122,7 @@ export class Connection implements ServerFrameHost {
     socket.on('end', () => this.end());
     socket.on('error', (error) => this.options.logger.debug('connection failed', { error: error.message }));
     socket.on('close', () => this.destroy());
-    greetClient(this.control, this.limits, this.options.maxConcurrentStreams);
+    writeServerPreface(this.control, this.limits, this.options.maxConcurrentStreams);
     this.onData(head);
     socket.resume();
   }
@@ -130,7 +130,7 @@ export class Connection implements ServerFrameHost {
   /** Aborts all calls and closes the connection immediately. */
   destroy(): void {
     this.socket.destroy();
-    this.cease();
+    this.abortAll();
     this.endTimer?.cancel();
     this.context.gone(this);
   }
@@ -148,13 +148,13 @@ export class Connection implements ServerFrameHost {
     }
     this.control.goAway(streamIdLimit, ErrorCode.noError);
     this.ping(drainPing);
-    this.endTimer = this.options.clock.after(lastWordsMs, () => this.refuseNew());
+    this.endTimer = this.options.clock.after(closeGraceMs, () => this.refuseNewStreams());
   }
 
   /** Writes the buffered output. */
   flush(): void {
     this.flushScheduled = false;
-    if (this.answeredEarly.length > 0) this.resetEarlyAnswers();
+    if (this.earlyResponses.length > 0) this.resetEarlyResponses();
     this.writer.write();
   }
 
@@ -175,22 +175,22 @@ export class Connection implements ServerFrameHost {
     this.handshake.cancel();
   }
 
-  pingAnswered(payload: Buffer, start: number): void {
+  pingAcknowledged(payload: Buffer, start: number): void {
     if (this.draining && payload.compare(drainPing, 0, drainPing.length, start, start + drainPing.length) === 0) {
-      this.refuseNew();
+      this.refuseNewStreams();
     }
   }
 
   callEnded(call: ServedStream): void {
     if (call.remoteClosed) this.forget(call);
-    else this.answeredEarly.push(call);
+    else this.earlyResponses.push(call);
   }
 
   remoteEnded(call: ServedStream): void {
     if (call.localClosed) this.forget(call);
   }
 
-  answeredAtOnce(streamId: number, endStream: boolean): void {
+  streamRejected(streamId: number, endStream: boolean): void {
     if (!endStream) this.frames.reset(streamId, ErrorCode.noError);
   }
 
@@ -227,9 +227,9 @@ export class Connection implements ServerFrameHost {
    * (RFC 9113, 8.1). This is deferred because some clients send END_STREAM in a separate frame,
    * which may be in the same read.
    */
-  private resetEarlyAnswers(): void {
-    const calls = this.answeredEarly;
-    this.answeredEarly = [];
+  private resetEarlyResponses(): void {
+    const calls = this.earlyResponses;
+    this.earlyResponses = [];
     for (const call of calls) {
       if (!call.remoteClosed) this.frames.reset(call.id, ErrorCode.noError);
     }
@@ -242,7 +242,7 @@ export class Connection implements ServerFrameHost {
     this.endIfDrained();
   }
 
-  private refuseNew(): void {
+  private refuseNewStreams(): void {
     if (this.closed || this.refusing) return;
     this.refusing = true;
     this.control.goAway(this.frames.opener.lastStreamId, ErrorCode.noError);
@@ -257,7 +257,10 @@ export class Connection implements ServerFrameHost {
   /** Sends GOAWAY and closes the connection after a protocol violation by the client. */
   private goAway(error: ConnectionError): void {
     const { peer } = this;
-    this.options.logger.warn('closing connection after a protocol error by the client', { peer, reason: error.message });
+    this.options.logger.warn('closing connection after a protocol error by the client', {
+      peer,
+      reason: error.message,
+    });
     this.control.goAway(this.frames.opener.lastStreamId, error.code, error.message);
     this.end();
   }
@@ -274,13 +277,13 @@ export class Connection implements ServerFrameHost {
   private end(): void {
     if (this.closed) return;
     this.writer.end();
-    this.cease();
+    this.abortAll();
     this.endTimer?.cancel();
-    this.endTimer = this.options.clock.after(lastWordsMs, () => this.socket.destroy());
+    this.endTimer = this.options.clock.after(closeGraceMs, () => this.socket.destroy());
   }
 
   /** Aborts all calls and stops processing frames. */
-  private cease(): void {
+  private abortAll(): void {
     this.closed = true;
     this.writer.close();
     this.handshake.cancel();

@@ -35,7 +35,7 @@ function repeat(frame: Buffer, count: number): Buffer {
   return Buffer.concat(Array.from({ length: count }, () => frame));
 }
 
-async function lastWords(client: RawClient): Promise<string> {
+async function endSocket(client: RawClient): Promise<string> {
   await client.closed;
   return client.frames.at(-1)?.payload.subarray(8).toString() ?? '';
 }
@@ -46,7 +46,7 @@ describe('floods close the connection with ENHANCE_YOUR_CALM', () => {
     const parts: Buffer[] = [];
     for (let i = 0; i <= resetFlood.burst; i++) parts.push(headersFrame(2 * i + 1, grpcFields()), rstFrame(2 * i + 1));
     client.send(...parts);
-    expect(await lastWords(client)).toBe('too_many_resets');
+    expect(await endSocket(client)).toBe('too_many_resets');
     await expectConnectionError(probe, client, ErrorCode.enhanceYourCalm);
   });
 
@@ -57,7 +57,7 @@ describe('floods close the connection with ENHANCE_YOUR_CALM', () => {
       parts.push(headersFrame(2 * i + 1, grpcFields()), windowUpdateFrame(2 * i + 1, 0));
     }
     client.send(...parts);
-    expect(await lastWords(client)).toBe('too_many_resets');
+    expect(await endSocket(client)).toBe('too_many_resets');
   });
 
   test('the reset limit recovers over time', async () => {
@@ -82,7 +82,7 @@ describe('floods close the connection with ENHANCE_YOUR_CALM', () => {
   test('PING (CVE-2019-9512)', async () => {
     const client = await probe.client();
     client.send(repeat(pingFrame(), 1_000));
-    expect(await lastWords(client)).toBe('too_many_pings');
+    expect(await endSocket(client)).toBe('too_many_pings');
     await expectConnectionError(probe, client, ErrorCode.enhanceYourCalm);
     expect(client.frames.filter((frame) => frame.type === FrameType.ping).length).toBeLessThan(10);
   });
@@ -100,7 +100,7 @@ describe('floods close the connection with ENHANCE_YOUR_CALM', () => {
   ])('%s', async (_name, frame) => {
     const client = await probe.client();
     client.send(headersFrame(1, grpcFields()), repeat(frame, idleFlood.burst + 100));
-    expect(await lastWords(client)).toBe('too_many_idle_frames');
+    expect(await endSocket(client)).toBe('too_many_idle_frames');
     await expectConnectionError(probe, client, ErrorCode.enhanceYourCalm);
   });
 
@@ -110,7 +110,7 @@ describe('floods close the connection with ENHANCE_YOUR_CALM', () => {
     await client.settle();
     probe.held[0]?.reply.encoded(Buffer.alloc(100_000));
     client.send(repeat(windowUpdateFrame(1, 1), idleFlood.burst + 100));
-    expect(await lastWords(client)).toBe('too_many_idle_frames');
+    expect(await endSocket(client)).toBe('too_many_idle_frames');
   });
 
   test('allows window updates in proportion to useful frames', async () => {

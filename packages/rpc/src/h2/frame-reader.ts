@@ -53,7 +53,7 @@ export class FrameReader {
     if (this.arrived < frameHeaderBytes) {
       at = this.take(chunk, at, frameHeaderBytes);
       if (this.arrived < frameHeaderBytes) return at;
-      this.makeRoomForFrame();
+      this.allocateFrame();
     }
     at = this.take(chunk, at, this.partial.length);
     if (this.arrived < this.partial.length) return at;
@@ -68,7 +68,7 @@ export class FrameReader {
     this.partial = Buffer.allocUnsafeSlow(frameHeaderBytes);
     const next = this.take(chunk, at, frameHeaderBytes);
     if (this.arrived < frameHeaderBytes) return;
-    this.makeRoomForFrame();
+    this.allocateFrame();
     this.take(chunk, next, this.partial.length);
   }
 
@@ -80,7 +80,7 @@ export class FrameReader {
     return at + count;
   }
 
-  private makeRoomForFrame(): void {
+  private allocateFrame(): void {
     const header = this.partial;
     this.partial = Buffer.allocUnsafeSlow(frameHeaderBytes + this.payloadBytes(header, 0));
     header.copy(this.partial);

@@ -649,7 +649,7 @@ function grpcHeaders(path: string): Record<string, string> {
   return { ':method': 'POST', ':path': path, 'content-type': 'application/grpc', te: 'trailers' };
 }
 
-interface RawAnswer {
+interface RawResponse {
   readonly headers: Record<string, unknown>;
   readonly trailers: Record<string, unknown>;
   readonly body: Buffer;
@@ -662,7 +662,7 @@ function rawCall(
   body: Buffer,
   extra: Record<string, string> = {},
   { keepOpen = false }: { keepOpen?: boolean } = {},
-): Promise<RawAnswer> {
+): Promise<RawResponse> {
   return new Promise((resolve, reject) => {
     const session = connect(`http://127.0.0.1:${port}`);
     session.on('error', reject);

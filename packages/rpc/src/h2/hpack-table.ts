@@ -58,8 +58,11 @@ export class DynamicTable {
    * length.
    */
   private grow(): void {
-    const room = Math.min(this.ring.length * 2, 2 ** Math.ceil(Math.log2(this.sizeBytesMax / fieldOverheadBytes + 1)));
-    const ring = new Array<HeaderField | undefined>(room).fill(undefined);
+    const capacity = Math.min(
+      this.ring.length * 2,
+      2 ** Math.ceil(Math.log2(this.sizeBytesMax / fieldOverheadBytes + 1)),
+    );
+    const ring = new Array<HeaderField | undefined>(capacity).fill(undefined);
     for (let age = 0; age < this.count; age++) ring[age] = this.get(age);
     this.ring = ring;
     this.newest = 0;

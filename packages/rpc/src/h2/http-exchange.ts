@@ -89,7 +89,7 @@ export class HttpExchange extends Stream {
   }
 
   sendingProgressed(): void {
-    if (this.queuedBytes <= queueBytesMax / 2) this.response.goOn();
+    if (this.queuedBytes <= queueBytesMax / 2) this.response.resumeWriting();
   }
 
   sendingEnded(): void {
@@ -106,7 +106,7 @@ export class HttpExchange extends Stream {
     this.host.flushLater();
   }
 
-  /** Sends body data. If it returns false, wait for {@link ResponseStream.goOn}. */
+  /** Sends body data. If it returns false, wait for {@link ResponseStream.resumeWriting}. */
   sendBody(bytes: Buffer): boolean {
     this.host.sender.data(this, [bytes], bytes.length);
     this.host.flushLater();
@@ -119,7 +119,7 @@ export class HttpExchange extends Stream {
   }
 
   /** Resets the stream because the response was destroyed before it finished. */
-  giveUp(): void {
+  resetUnfinished(): void {
     if (!this.localClosed) this.host.resetStream(this.id);
   }
 
@@ -180,7 +180,7 @@ class ResponseStream extends Writable implements HttpResponse {
     return this;
   }
 
-  goOn(): void {
+  resumeWriting(): void {
     const next = this.#next;
     this.#next = undefined;
     next?.();
@@ -199,7 +199,7 @@ class ResponseStream extends Writable implements HttpResponse {
   }
 
   override _destroy(error: Error | null, done: (error?: Error | null) => void): void {
-    if (!this.writableFinished) this.#exchange.giveUp();
+    if (!this.writableFinished) this.#exchange.resetUnfinished();
     done(error);
   }
 

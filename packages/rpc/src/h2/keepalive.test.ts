@@ -45,7 +45,7 @@ function ping(on: ClientHttp2Session): Promise<void> {
 }
 
 /** Returns the debug data of the final GOAWAY. */
-function lastWords(on: ClientHttp2Session): Promise<string> {
+function endSocket(on: ClientHttp2Session): Promise<string> {
   return new Promise((resolve) =>
     on.once('goaway', (_code, _last, data) => resolve(Buffer.from(data ?? []).toString())),
   );
@@ -67,7 +67,7 @@ async function openStream(on: ClientHttp2Session): Promise<{ send(): Promise<voi
 
 test('closes the connection with too_many_pings on the third early ping', async () => {
   const on = await connected();
-  const words = lastWords(on);
+  const words = endSocket(on);
   await openStream(on);
   // The stream's headers excuse the first ping. Three strikes follow.
   for (let i = 0; i < 4; i++) await ping(on);
@@ -116,7 +116,7 @@ test('completes a large response for a client that sends BDP pings on every chun
 
 test('treats pings every 5 seconds as too many when there are no calls', async () => {
   const on = await connected();
-  const words = lastWords(on);
+  const words = endSocket(on);
   for (let i = 0; i < 4; i++) {
     await ping(on);
     clock.advance(5_000);

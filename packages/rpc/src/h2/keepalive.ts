@@ -85,16 +85,16 @@ export class Keepalive {
       this.timer = undefined;
       if (this.host.isAsleep?.() === true) return;
       if (clock.nowMs() < idleUntilMs) this.sleepUntil(idleUntilMs);
-      else this.askAndWait();
+      else this.pingAndWait();
     });
   }
 
-  private askAndWait(): void {
+  private pingAndWait(): void {
     const { clock, keepalive } = this.options;
-    const askedMs = clock.nowMs();
+    const pingedAtMs = clock.nowMs();
     this.host.sendPing();
     this.timer = clock.after(keepalive.timeoutMs, () => {
-      if (this.lastReadMs < askedMs) this.host.keepaliveFailed();
+      if (this.lastReadMs < pingedAtMs) this.host.keepaliveFailed();
       else this.sleepUntil(this.lastReadMs + keepalive.intervalMs);
     });
   }

@@ -17,7 +17,7 @@ export interface Routes {
 }
 
 /** A trailers-only response that rejects a request. */
-export interface Refusal {
+export interface Rejection {
   readonly httpStatus: number;
   readonly code: StatusCode;
   readonly message: string;
@@ -41,7 +41,7 @@ export class RequestHead implements Metadata {
   readonly path: string;
   /** The requested method, or undefined for a rejected or plain HTTP request. */
   readonly method: ServiceMethod | undefined;
-  readonly refusal: Refusal | undefined;
+  readonly rejection: Rejection | undefined;
   /** The parsed grpc-timeout header. */
   readonly timeoutMs: number | undefined;
   /** The content-length, or -1 if absent. */
@@ -57,8 +57,8 @@ export class RequestHead implements Metadata {
     this.fields = fields;
     const method = routes.methods.get(parts.path);
     const isHttp = takesHttp && isPlainHttp(parts, routes);
-    this.refusal = isHttp ? undefined : refusalOf(parts, this.timeoutMs, method, routes);
-    this.method = isHttp || this.refusal !== undefined ? undefined : method;
+    this.rejection = isHttp ? undefined : rejectionOf(parts, this.timeoutMs, method, routes);
+    this.method = isHttp || this.rejection !== undefined ? undefined : method;
   }
 
   get(name: string): string | undefined {
@@ -167,32 +167,32 @@ function isPlainHttp({ contentType, path, httpMethod }: Parts, routes: Routes): 
   return !routes.services.has(splitPath(path)?.service ?? '');
 }
 
-function refusalOf(
+function rejectionOf(
   parts: Parts,
   timeoutMs: number | undefined,
   method: ServiceMethod | undefined,
   routes: Routes,
-): Refusal | undefined {
+): Rejection | undefined {
   const { contentType, timeout, httpMethod, encoding, path } = parts;
   if (!isGrpc(contentType)) {
-    return refusal(415, Status.INVALID_ARGUMENT, `invalid gRPC request content-type ${JSON.stringify(contentType)}`);
+    return rejection(415, Status.INVALID_ARGUMENT, `invalid gRPC request content-type ${JSON.stringify(contentType)}`);
   }
   if (timeout !== undefined && timeoutMs === undefined) {
-    return refusal(400, Status.INTERNAL, `malformed grpc-timeout: ${JSON.stringify(timeout)}`);
+    return rejection(400, Status.INTERNAL, `malformed grpc-timeout: ${JSON.stringify(timeout)}`);
   }
   if (httpMethod !== 'POST') {
     const text = `Received a HEADERS frame with :method ${JSON.stringify(httpMethod)} which should be POST`;
-    return refusal(405, Status.INTERNAL, text);
+    return rejection(405, Status.INTERNAL, text);
   }
-  if (method === undefined) return refusal(200, Status.UNIMPLEMENTED, unknownMethodText(path, routes.services));
+  if (method === undefined) return rejection(200, Status.UNIMPLEMENTED, unknownMethodText(path, routes.services));
   if (encoding !== 'identity' && encoding !== 'gzip') {
     const text = `grpc: Decompressor is not installed for grpc-encoding ${JSON.stringify(encoding)}`;
-    return { ...refusal(200, Status.UNIMPLEMENTED, text), acceptEncoding: true };
+    return { ...rejection(200, Status.UNIMPLEMENTED, text), acceptEncoding: true };
   }
   return undefined;
 }
 
-function refusal(httpStatus: number, code: StatusCode, message: string): Refusal {
+function rejection(httpStatus: number, code: StatusCode, message: string): Rejection {
   return { httpStatus, code, message, acceptEncoding: false };
 }
 

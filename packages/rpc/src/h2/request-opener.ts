@@ -12,7 +12,7 @@ import { StreamError } from './h2-errors.ts';
 import { HpackDecoder } from './hpack-decoder.ts';
 import { HttpExchange, type HttpHost } from './http-exchange.ts';
 import { areTrailers, type RequestHead, type Routes, readRequestHead } from './request-head.ts';
-import { headersTooLargeBlock, refusalBlock, trailersOnlyBlock } from './responses.ts';
+import { headersTooLargeBlock, rejectionBlock, trailersOnlyBlock } from './responses.ts';
 
 /** A stream opened by a client: a gRPC call or a plain HTTP request. */
 export type ServedStream = Call | HttpExchange;
@@ -33,7 +33,7 @@ export interface OpenerHost extends Omit<CallHost, 'callEnded'>, Omit<HttpHost, 
    * Called when a stream was rejected without becoming a call. `endStream` tells whether the
    * request was complete.
    */
-  answeredAtOnce(streamId: number, endStream: boolean): void;
+  streamRejected(streamId: number, endStream: boolean): void;
   /** Called when the stream has sent its last frame. */
   callEnded(stream: ServedStream): void;
   /** Called when the client has half-closed the stream. */
@@ -61,13 +61,13 @@ export class RequestOpener {
     this.count++;
     const head = this.decode(id, bytes, start, end);
     const host = this.host;
-    if (this.isTooMuch()) throw new StreamError(id, ErrorCode.refusedStream, 'too many streams');
+    if (this.isOverloaded()) throw new StreamError(id, ErrorCode.refusedStream, 'too many streams');
     if (head === 'too large') {
-      this.answer(id, headersTooLargeBlock, endStream);
+      this.reject(id, headersTooLargeBlock, endStream);
     } else if (head.method !== undefined) {
       this.openCall(id, head, head.method, endStream);
-    } else if (head.refusal !== undefined) {
-      this.answer(id, refusalBlock(head.refusal), endStream);
+    } else if (head.rejection !== undefined) {
+      this.reject(id, rejectionBlock(head.rejection), endStream);
     } else {
       this.openHttp(new HttpExchange(id, head, host), endStream);
     }
@@ -94,7 +94,7 @@ export class RequestOpener {
       openStreams: host.streams.count,
     });
     if (admission?.rejection !== undefined) {
-      this.answer(id, trailersOnlyBlock(admission.rejection, undefined, false), endStream);
+      this.reject(id, trailersOnlyBlock(admission.rejection, undefined, false), endStream);
       return;
     }
     const call = new Call(id, head, method, host);
@@ -123,14 +123,14 @@ export class RequestOpener {
     return head;
   }
 
-  private isTooMuch(): boolean {
+  private isOverloaded(): boolean {
     const { streams, options, sender, limits, refusing } = this.host;
     if (refusing || streams.count >= options.maxConcurrentStreams) return true;
     return sender.queuedBytes > limits.queuedBytesMax && sender.queuedStreams > limits.queuedStreamsMax;
   }
 
-  private answer(id: number, block: Buffer, endStream: boolean): void {
+  private reject(id: number, block: Buffer, endStream: boolean): void {
     this.host.sender.headers(id, block, true);
-    this.host.answeredAtOnce(id, endStream);
+    this.host.streamRejected(id, endStream);
   }
 }

@@ -6,7 +6,7 @@ import { Status } from '@quorate/proto';
 import type { RpcStatus } from '../error-status.ts';
 import { Flag, FrameType, frameHeaderBytes, writeFrameHeader } from './frames.ts';
 import { encodeFields, type FieldText } from './hpack-encoder.ts';
-import type { Refusal } from './request-head.ts';
+import type { Rejection } from './request-head.ts';
 
 /** Size of the gRPC message prefix: the compressed flag and the length. */
 export const messagePrefixBytes = 5;
@@ -43,7 +43,7 @@ export function trailersOnlyBlock(
 }
 
 /** Returns the header block that rejects a request. */
-export function refusalBlock({ httpStatus, code, message, acceptEncoding: accept }: Refusal): Buffer {
+export function rejectionBlock({ httpStatus, code, message, acceptEncoding: accept }: Rejection): Buffer {
   return encodeFields([
     [':status', String(httpStatus)],
     ['content-type', 'application/grpc'],
@@ -59,13 +59,13 @@ export const headersTooLargeBlock: Buffer = encodeFields([[':status', '431']]);
  * Template for the start of a successful unary response: the HEADERS frame, the DATA frame header
  * and the message prefix. The sender fills in stream ids and lengths.
  */
-export const answerStart: Buffer = Buffer.concat([
+export const unaryPrefix: Buffer = Buffer.concat([
   headersFrame(plainHead, Flag.endHeaders),
   Buffer.alloc(frameHeaderBytes + messagePrefixBytes),
 ]);
-/** Offset of the DATA frame in {@link answerStart}. */
-export const answerDataAt: number = frameHeaderBytes + plainHead.length;
-export const answerEnd: Buffer = headersFrame(okTrailers, Flag.endHeaders | Flag.endStream);
+/** Offset of the DATA frame in {@link unaryPrefix}. */
+export const unaryDataOffset: number = frameHeaderBytes + plainHead.length;
+export const unarySuffix: Buffer = headersFrame(okTrailers, Flag.endHeaders | Flag.endStream);
 
 function headersFrame(block: Buffer, flags: number): Buffer {
   const frame = Buffer.alloc(frameHeaderBytes + block.length);

@@ -15,7 +15,7 @@ import {
   writeUint32,
 } from './frames.ts';
 import type { Output } from './output.ts';
-import { answerDataAt, answerEnd, answerStart, messagePrefixBytes } from './responses.ts';
+import { messagePrefixBytes, unaryDataOffset, unaryPrefix, unarySuffix } from './responses.ts';
 import type { Stream } from './stream.ts';
 
 /** Approximate number of bytes that a stream sends per round. */
@@ -23,7 +23,7 @@ const quantumBytes = 64 * 1024;
 /** Minimum size of a partial DATA frame that counts toward {@link Sender.usefulFramesSent}. */
 const usefulBytesMin = 1_024;
 /** Unary messages up to this size are copied into one buffer with their headers. */
-const smallAnswerBytesMax = 4 * 1024;
+const smallMessageBytesMax = 4 * 1024;
 
 export class Sender {
   /** The connection-level send window. */
@@ -49,7 +49,7 @@ export class Sender {
   /** DATA frames are queued while this many bytes are waiting to be written. */
   private readonly socketBytesMax: number;
   private readonly output: Output;
-  private readonly line = new Fifo<Stream>();
+  private readonly scheduled = new Fifo<Stream>();
 
   constructor(output: Output, socketBytesMax: number) {
     this.output = output;
@@ -60,21 +60,21 @@ export class Sender {
    * Fast path that sends a successful unary response: headers, message and trailers. Returns false,
    * without sending anything, if it cannot all be sent immediately.
    */
-  answer(stream: Stream, message: Buffer): boolean {
+  unaryResponse(stream: Stream, message: Buffer): boolean {
     const length = message.length;
     const dataBytes = length + messagePrefixBytes;
-    if (length > smallAnswerBytesMax || this.congested || this.tableSizeUpdate !== undefined) return false;
+    if (length > smallMessageBytesMax || this.congested || this.tableSizeUpdate !== undefined) return false;
     if (dataBytes > this.window || dataBytes > stream.sendWindow) return false;
-    let at = this.output.reserve(answerStart.length + length + answerEnd.length);
+    let at = this.output.reserve(unaryPrefix.length + length + unarySuffix.length);
     const chunk = this.output.chunk;
-    chunk.set(answerStart, at);
+    chunk.set(unaryPrefix, at);
     writeUint32(chunk, at + 5, stream.id);
-    writeFrameHeader(chunk, at + answerDataAt, dataBytes, FrameType.data, 0, stream.id);
-    writePrefix(chunk, at + answerDataAt + frameHeaderBytes, length);
-    at += answerStart.length;
+    writeFrameHeader(chunk, at + unaryDataOffset, dataBytes, FrameType.data, 0, stream.id);
+    writePrefix(chunk, at + unaryDataOffset + frameHeaderBytes, length);
+    at += unaryPrefix.length;
     chunk.set(message, at);
     at += length;
-    chunk.set(answerEnd, at);
+    chunk.set(unarySuffix, at);
     writeUint32(chunk, at + 5, stream.id);
     this.sent(stream, dataBytes);
     return true;
@@ -86,7 +86,7 @@ export class Sender {
    */
   request(stream: Stream, block: Buffer, message: Buffer): boolean {
     const dataBytes = message.length + messagePrefixBytes;
-    if (block.length + dataBytes > smallAnswerBytesMax || this.congested || this.tableSizeUpdate !== undefined) {
+    if (block.length + dataBytes > smallMessageBytesMax || this.congested || this.tableSizeUpdate !== undefined) {
       return false;
     }
     if (dataBytes > this.window || dataBytes > stream.sendWindow) return false;
@@ -157,7 +157,7 @@ export class Sender {
     for (const piece of pieces) if (piece.length > 0) stream.queue.push(piece);
     stream.queuedBytes += sizeBytes;
     this.queuedBytes += sizeBytes;
-    if (!stream.inLine) this.sendQueued(stream);
+    if (!stream.isScheduled) this.sendQueued(stream);
   }
 
   /** Ends the stream after its queued data, with `block` as trailers unless it is empty. */
@@ -179,22 +179,22 @@ export class Sender {
 
   /** Resumes `stream` after its window changed. */
   resume(stream: Stream): void {
-    if (stream.queuedBytes > 0 && !stream.inLine) this.sendQueued(stream);
+    if (stream.queuedBytes > 0 && !stream.isScheduled) this.sendQueued(stream);
   }
 
   /** Resumes blocked streams as far as the connection window and the socket allow. */
   resumeAll(): void {
     // Unfinished streams are requeued, so the loop runs until none can make progress.
-    while (this.line.length > 0 && this.window > 0 && !this.congested) {
-      const stream = this.line.shift()!;
-      stream.inLine = false;
+    while (this.scheduled.length > 0 && this.window > 0 && !this.congested) {
+      const stream = this.scheduled.shift()!;
+      stream.isScheduled = false;
       if (stream.queuedBytes > 0) this.sendQueued(stream);
     }
   }
 
   /** Whether any stream is waiting to send. */
-  get hasLine(): boolean {
-    return this.line.length > 0;
+  get hasScheduled(): boolean {
+    return this.scheduled.length > 0;
   }
 
   /** Grows the connection window. Returns false if it overflows. */
@@ -206,9 +206,9 @@ export class Sender {
   private sendQueued(stream: Stream): void {
     let quantum = quantumBytes;
     while (stream.queuedBytes > 0 && stream.sendWindow > 0) {
-      if ((quantum <= 0 && this.hasLine) || this.window <= 0 || this.congested) {
-        stream.inLine = true;
-        this.line.push(stream);
+      if ((quantum <= 0 && this.hasScheduled) || this.window <= 0 || this.congested) {
+        stream.isScheduled = true;
+        this.scheduled.push(stream);
         break;
       }
       const size = Math.min(stream.queuedBytes, stream.sendWindow, this.window, this.frameBytesMax);

@@ -1,5 +1,5 @@
 /** Server-specific frame handling: opening streams for new requests, and limiting resets. */
-import { ConnectionFrames, type PingJudge } from './connection-frames.ts';
+import { ConnectionFrames, type PingPolicy } from './connection-frames.ts';
 import { FloodGuard, resetFlood } from './connection-limits.ts';
 import { ErrorCode } from './frames.ts';
 import { ConnectionError, protocolError, StreamError } from './h2-errors.ts';
@@ -8,7 +8,7 @@ import { StreamFrames, type StreamHost } from './stream-frames.ts';
 
 /** The connection interface that the server's frame handler uses. */
 export interface ServerFrameHost extends OpenerHost, Omit<StreamHost<ServedStream>, 'options'> {
-  readonly keepalive: PingJudge;
+  readonly keepalive: PingPolicy;
 }
 
 export class ServerFrames extends StreamFrames<ServedStream, ServerFrameHost> {
@@ -50,7 +50,7 @@ export class ServerFrames extends StreamFrames<ServedStream, ServerFrameHost> {
     if (!isUseful) this.idleFrames.count();
   }
 
-  protected mustTakeHeaders(streamId: number): void {
+  protected checkHeadersAllowed(streamId: number): void {
     if ((streamId & 1) === 0) throw protocolError('client stream ids must be odd');
   }
 
@@ -94,11 +94,11 @@ export class ServerFrames extends StreamFrames<ServedStream, ServerFrameHost> {
     // Nothing to do: it only concerns server-initiated streams, and there are none.
   }
 
-  protected refusedPush(): ConnectionError {
+  protected pushError(): ConnectionError {
     return protocolError('a client cannot push');
   }
 
-  protected wrongPriority(streamId: number): ConnectionError | StreamError {
+  protected priorityLengthError(streamId: number): ConnectionError | StreamError {
     const text = 'PRIORITY with an invalid length';
     // An idle stream cannot be reset.
     if (this.isIdle(streamId)) return new ConnectionError(ErrorCode.frameSizeError, text);

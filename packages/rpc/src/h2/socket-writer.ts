@@ -37,7 +37,7 @@ export class SocketWriter {
     const pendingBytes = socket.writableLength;
     sender.congested = pendingBytes > limits.socketBytesMax;
     if (pendingBytes > limits.socketBytesStop) this.stopReading();
-    if (sender.hasLine && !sender.congested && sender.window > 0) this.resumeSoon();
+    if (sender.hasScheduled && !sender.congested && sender.window > 0) this.resumeSoon();
   }
 
   /** Flushes the output and ends the socket. Nothing is written afterward. */
@@ -70,7 +70,7 @@ export class SocketWriter {
       this.readingStopped = false;
       socket.resume();
     }
-    if (sender.hasLine) this.resumeSoon();
+    if (sender.hasScheduled) this.resumeSoon();
   }
 
   /**

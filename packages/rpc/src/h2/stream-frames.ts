@@ -62,7 +62,7 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
    */
   protected abstract countData(isUseful: boolean, isOpen: boolean): void;
   /** Throws ConnectionError if HEADERS is not allowed on the stream. */
-  protected abstract mustTakeHeaders(streamId: number): void;
+  protected abstract checkHeadersAllowed(streamId: number): void;
   /**
    * Handles a complete header block. It must always be decoded, to keep the HPACK tables in sync.
    */
@@ -74,9 +74,9 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
   /** Handles GOAWAY. `reason` is its debug data, which is often empty. */
   protected abstract onGoAway(lastStreamId: number, reason: string): void;
   /** Returns the error for a PUSH_PROMISE frame. */
-  protected abstract refusedPush(): ConnectionError;
+  protected abstract pushError(): ConnectionError;
   /** Returns the error for a PRIORITY frame with an invalid length. */
-  protected abstract wrongPriority(streamId: number): ConnectionError | StreamError;
+  protected abstract priorityLengthError(streamId: number): ConnectionError | StreamError;
 
   get closed(): boolean {
     return this.host.closed;
@@ -139,7 +139,7 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
         this.connectionFrames.onSettings(flags, streamId, bytes, start, end);
         break;
       case FrameType.pushPromise:
-        throw this.refusedPush();
+        throw this.pushError();
       case FrameType.ping:
         this.connectionFrames.onPing(flags, streamId, bytes, start, end);
         break;
@@ -190,7 +190,7 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
     if ((flags & Flag.priority) !== 0) from += priorityBytes;
     if (from > end) throw new ConnectionError(ErrorCode.frameSizeError, 'HEADERS too short');
     if (from > to) throw protocolError('padding exceeds the frame');
-    this.mustTakeHeaders(streamId);
+    this.checkHeadersAllowed(streamId);
     const isLast = (flags & Flag.endStream) !== 0;
     if ((flags & Flag.endHeaders) !== 0) this.onBlock(streamId, isLast, bytes, from, to);
     else this.block = new HeaderBlock(streamId, isLast, bytes.subarray(from, to), this.host.limits);
@@ -209,7 +209,7 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
   private onPriority(streamId: number, length: number): void {
     if (streamId === 0) throw protocolError('PRIORITY on stream 0');
     this.idleFrames.count();
-    if (length !== priorityBytes) throw this.wrongPriority(streamId);
+    if (length !== priorityBytes) throw this.priorityLengthError(streamId);
   }
 
   private onRstStream(streamId: number, bytes: Buffer, start: number, end: number): void {
@@ -234,7 +234,8 @@ export abstract class StreamFrames<C extends FramedStream, Host extends StreamHo
     if (this.isIdle(streamId)) throw protocolError('WINDOW_UPDATE on an idle stream');
     const call = streams.get(streamId);
     if (call === undefined) return;
-    if (increment === 0) throw new StreamError(streamId, ErrorCode.protocolError, 'WINDOW_UPDATE with a zero increment');
+    if (increment === 0)
+      throw new StreamError(streamId, ErrorCode.protocolError, 'WINDOW_UPDATE with a zero increment');
     call.sendWindow += increment;
     if (call.sendWindow > windowLimit) throw new StreamError(streamId, ErrorCode.flowControlError, 'window too large');
     sender.resume(call);

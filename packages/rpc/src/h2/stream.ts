@@ -26,7 +26,7 @@ export abstract class Stream {
   /** Header block that ends the stream once the queue is empty. */
   lastBlock: Buffer | undefined = undefined;
   /** Whether the stream is in the sender's round-robin queue. */
-  inLine = false;
+  isScheduled = false;
   /** Whether END_STREAM or RST_STREAM was sent. */
   localClosed = false;
   /** Whether END_STREAM or RST_STREAM was received. */

@@ -19,7 +19,7 @@ export function commonNameOf(socket: unknown): string | undefined {
 }
 
 /** Returns the reason to reject the client's certificate, or undefined if it is accepted. */
-export async function clientRefusal(
+export async function clientRejection(
   socket: TLSSocket,
   settings: TlsSettings,
   revoked: ReadonlySet<string>,
@@ -34,13 +34,13 @@ export async function clientRefusal(
   if (!isAllowed) return 'client certificate authentication failed';
   const serial = findRevoked(certificate, revoked);
   if (serial !== undefined) return `transport: certificate serial ${serial} revoked`;
-  return settings.skipClientSanVerify ? undefined : addressRefusal(certificate, plainAddress(socket.remoteAddress));
+  return settings.skipClientSanVerify ? undefined : addressRejection(certificate, plainAddress(socket.remoteAddress));
 }
 
 /**
  * If the certificate has subject alternative names, one of them must match the client's address.
  */
-async function addressRefusal(certificate: X509Certificate, address: string): Promise<string | undefined> {
+async function addressRejection(certificate: X509Certificate, address: string): Promise<string | undefined> {
   const { names, hasAddresses } = alternativeNames(certificate);
   if (names.length === 0 && !hasAddresses) return undefined;
   if (hasAddresses && isFor(certificate, address)) return undefined;

@@ -20,7 +20,7 @@ export function h2ClientContext(options: SecureContextOptions): SecureContext {
 }
 
 /** TLS options of a client connection, other than the host. */
-export interface H2ClientTerms {
+export interface H2ClientTlsOptions {
   readonly secureContext: SecureContext;
   /** Whether to verify the server certificate. */
   readonly verifies: boolean;
@@ -31,7 +31,7 @@ export interface H2ClientTerms {
 /** Returns the options for `tls.connect`. */
 export function h2ConnectOptions(
   host: string,
-  { secureContext, verifies, serverName = host }: H2ClientTerms,
+  { secureContext, verifies, serverName = host }: H2ClientTlsOptions,
 ): ConnectionOptions {
   return {
     host,

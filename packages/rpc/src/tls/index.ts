@@ -8,7 +8,7 @@ export {
 export { channelBinding } from './channel-binding.ts';
 export { isCipherSuite } from './cipher-suites.ts';
 export { commonNameOf } from './client-rules.ts';
-export { type H2ClientTerms, h2ClientContext, h2ConnectOptions } from './h2-client.ts';
+export { type H2ClientTlsOptions, h2ClientContext, h2ConnectOptions } from './h2-client.ts';
 export { isEncrypted } from './is-encrypted.ts';
 export { FromFiles } from './reload-files.ts';
 export { type SelfSignedOptions, selfSignedFiles } from './self-signed.ts';

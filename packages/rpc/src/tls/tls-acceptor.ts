@@ -7,7 +7,7 @@ import { constants } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createSecureContext, createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls';
 import { type Logger, openSslReason, plainAddress } from '@quorate/base';
-import { clientRefusal } from './client-rules.ts';
+import { clientRejection } from './client-rules.ts';
 import { contextOptionsOf } from './context-options.ts';
 import { FromFiles } from './reload-files.ts';
 import { revokedSerials } from './revocation.ts';
@@ -29,7 +29,7 @@ export class TlsAcceptor {
   /** The options that the server currently uses. They are replaced when the files change. */
   #context: SecureContextOptions;
   /** Connections in the handshake or certificate check, by remote address. */
-  readonly #underWay = new Map<string, Socket>();
+  readonly #pending = new Map<string, Socket>();
 
   /** Throws TlsError if the settings or files are invalid. */
   constructor(options: TlsAcceptorOptions) {
@@ -39,12 +39,12 @@ export class TlsAcceptor {
     this.#contexts = new FromFiles({
       paths: [settings.certFile, settings.keyFile, settings.trustedCaFile],
       make: (contents) => acceptorOptions(settings, contents),
-      onFailure: (error) => this.#keepsOld(error),
+      onFailure: (error) => this.#logReloadFailure(error),
     });
     this.#revoked = new FromFiles({
       paths: [settings.crlFile],
       make: ([list]) => (list === undefined ? new Set<string>() : revokedSerials(list)),
-      onFailure: (error) => this.#keepsOld(error),
+      onFailure: (error) => this.#logReloadFailure(error),
     });
     this.#context = this.#contexts.current;
     this.#server = createServer({
@@ -56,9 +56,9 @@ export class TlsAcceptor {
     });
     this.#server.on('secureConnection', (socket) => void this.#admit(socket));
     this.#server.on('tlsClientError', (error, socket) => {
-      const reason = refusalOf(error, socket);
+      const reason = rejectionOf(error, socket);
       if (reason === undefined) socket.destroy();
-      else this.#refuse(socket, reason);
+      else this.#reject(socket, reason);
     });
   }
 
@@ -70,9 +70,9 @@ export class TlsAcceptor {
       this.#server.setSecureContext(context);
     }
     const remote = remoteOf(socket);
-    this.#underWay.set(remote, socket);
+    this.#pending.set(remote, socket);
     socket.once('close', () => {
-      if (this.#underWay.get(remote) === socket) this.#underWay.delete(remote);
+      if (this.#pending.get(remote) === socket) this.#pending.delete(remote);
     });
     // Close immediately if the client rejects our certificate and disconnects.
     const { allowHalfOpen } = socket;
@@ -83,7 +83,7 @@ export class TlsAcceptor {
 
   /** Destroys the connections that have not been handed over yet. */
   close(): void {
-    for (const socket of [...this.#underWay.values()]) socket.destroy();
+    for (const socket of [...this.#pending.values()]) socket.destroy();
   }
 
   async #admit(socket: TLSSocket): Promise<void> {
@@ -93,26 +93,26 @@ export class TlsAcceptor {
     // HTTP/2 forbids renegotiation (RFC 9113, 9.2.1), and Go servers never support it.
     socket.disableRenegotiation();
     if (wantsClientCertificate(settings)) {
-      const refusal = await clientRefusal(socket, settings, this.#revoked.current);
+      const rejection = await clientRejection(socket, settings, this.#revoked.current);
       if (socket.destroyed) return;
-      if (refusal !== undefined) {
-        this.#refuse(socket, refusal);
+      if (rejection !== undefined) {
+        this.#reject(socket, rejection);
         return;
       }
     }
     // The server owns the connection from here on.
     const remote = remoteOf(socket);
-    socket.allowHalfOpen = this.#underWay.get(remote)?.allowHalfOpen ?? false;
-    this.#underWay.delete(remote);
+    socket.allowHalfOpen = this.#pending.get(remote)?.allowHalfOpen ?? false;
+    this.#pending.delete(remote);
     onSecure(socket);
   }
 
-  #refuse(socket: TLSSocket, error: string): void {
+  #reject(socket: TLSSocket, error: string): void {
     this.#options.logger.warn('rejected connection', { remote: rejectedRemoteOf(socket), error });
     socket.destroy();
   }
 
-  #keepsOld(error: Error): void {
+  #logReloadFailure(error: Error): void {
     this.#options.logger.error('changed TLS files are invalid; the previous ones stay in use', {
       error: error.message,
     });
@@ -148,7 +148,7 @@ function acceptorOptions(settings: TlsSettings, contents: readonly (Buffer | und
  * Returns the reason for a failed handshake, or undefined for a disconnect, which Node.js often
  * reports in addition to the real error.
  */
-function refusalOf(error: NodeJS.ErrnoException, socket: TLSSocket): string | undefined {
+function rejectionOf(error: NodeJS.ErrnoException, socket: TLSSocket): string | undefined {
   // Node.js reports a rejected certificate as a connection reset. The socket has the real reason.
   const reason: unknown = socket.authorizationError;
   if (reason !== undefined && reason !== null) return `client certificate rejected: ${String(reason)}`;

@@ -89,8 +89,8 @@ export function memberServices(member: MemberServices): ServiceMethod[] {
  * where it is carried out.
  */
 function admitting(method: ServiceMethod, access: Access): ServiceMethod {
-  const mayCall = methodsByPath.get(method.path)?.mayCall;
-  const action = mayCall === 'root' ? 'administer' : mayCall === 'users' ? 'anything' : undefined;
+  const required = methodsByPath.get(method.path)?.access;
+  const action = required === 'root' ? 'administer' : required === 'users' ? 'anything' : undefined;
   if (action === undefined || (method.kind !== 'unary' && method.kind !== 'serverStream')) return method;
   const handler = method.handler as (request: never, call: ServerCall, out: Pick<Reply<unknown>, 'fail'>) => void;
   const admitted: typeof handler = (request, call, out) =>

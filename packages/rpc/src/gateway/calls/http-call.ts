@@ -5,7 +5,7 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import type { Clock, Logger, Timer } from '@quorate/base';
 import { JsonError, type MessageReader, Status } from '@quorate/proto';
-import { cancelCall, listenForCancel } from '../../cancelling.ts';
+import { cancelCall, listenForCancel } from '../../cancellation.ts';
 import { type RpcStatus, StatusError, toStatus } from '../../error-status.ts';
 import { type HttpRequest, type HttpResponse, peerOf } from '../../http.ts';
 import type { Metadata, ServerCall, ServiceMethod } from '../../service.ts';
@@ -82,8 +82,8 @@ export abstract class HttpCall implements ServerCall {
 
   fail(error: unknown): void {
     if (!this.finish()) return;
-    const asAnswer = error instanceof JsonError ? new StatusError(Status.INVALID_ARGUMENT, error.message) : error;
-    this.answerError(toStatus(asAnswer, this.path, this.context.logger));
+    const mapped = error instanceof JsonError ? new StatusError(Status.INVALID_ARGUMENT, error.message) : error;
+    this.sendError(toStatus(mapped, this.path, this.context.logger));
   }
 
   /** Fails the call from outside its handler, and notifies the handler through cancellation. */
@@ -93,7 +93,7 @@ export abstract class HttpCall implements ServerCall {
     cancelCall(this);
   }
 
-  protected abstract answerError(status: RpcStatus): void;
+  protected abstract sendError(status: RpcStatus): void;
 
   protected get isOver(): boolean {
     return this.#isOver;

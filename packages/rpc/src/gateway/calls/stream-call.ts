@@ -15,7 +15,7 @@ import { jsonBytesMax, requestMessage, tooLarge } from './request-message.ts';
 const unsentBytesMax = 1024 * 1024;
 
 export class StreamCall extends HttpCall implements ServerStream<unknown>, ClientStream<unknown> {
-  #hasAnswered = false;
+  #hasResponded = false;
   /** Whether `send` returned false and the handler is waiting for a drain. */
   #isFull = false;
   /** Queued JSON requests, which are parsed on delivery. */
@@ -53,16 +53,16 @@ export class StreamCall extends HttpCall implements ServerStream<unknown>, Clien
     if (this.finish()) this.response.end();
   }
 
-  protected override answerError(status: RpcStatus): void {
-    if (!this.#hasAnswered) this.response.statusCode = httpStatusOf(status.code);
+  protected override sendError(status: RpcStatus): void {
+    if (!this.#hasResponded) this.response.statusCode = httpStatusOf(status.code);
     this.#write(errorLine(status));
     this.response.end();
   }
 
   /** Writes a line as a single HTTP/1.1 chunk, because some clients treat each chunk as a line. */
   #write(line: string): void {
-    if (!this.#hasAnswered) this.response.setHeader('Content-Type', 'application/json');
-    this.#hasAnswered = true;
+    if (!this.#hasResponded) this.response.setHeader('Content-Type', 'application/json');
+    this.#hasResponded = true;
     this.response.write(line);
     // Otherwise, Node.js 24 and later merge all writes of a tick into one chunk.
     if (this.response.writableCorked > 0) this.response.uncork();

@@ -34,7 +34,7 @@ export class UnaryCall extends HttpCall implements Reply<unknown> {
     this.encoded(Buffer.concat(pieces));
   }
 
-  protected override answerError(status: RpcStatus): void {
+  protected override sendError(status: RpcStatus): void {
     this.response.statusCode = httpStatusOf(status.code);
     this.response.setHeader('Content-Type', 'application/json');
     if (status.code === Status.UNAUTHENTICATED) this.response.setHeader('WWW-Authenticate', status.message);

@@ -12,7 +12,7 @@ import { StreamError } from '../h2-errors.ts';
 import { type ReceivingHost, RequestStream } from '../request-stream.ts';
 import type { Sender } from '../sender.ts';
 import { streamQueueBytesMax } from '../stream.ts';
-import type { AnswerBlock } from './response-head.ts';
+import type { ResponseBlock } from './response-head.ts';
 
 /** The connection interface that a call uses. */
 export interface ClientCallHost extends ReceivingHost {
@@ -97,17 +97,17 @@ export class ClientCall extends RequestStream implements RpcCall {
   }
 
   cancel(): void {
-    this.finish({ code: Status.CANCELLED, message: 'the caller canceled' }, 'ended');
+    this.finish({ code: Status.CANCELLED, message: 'the caller canceled' }, 'aborted');
   }
 
   expire(): void {
-    this.finish({ code: Status.DEADLINE_EXCEEDED, message: 'context deadline exceeded' }, 'ended');
+    this.finish({ code: Status.DEADLINE_EXCEEDED, message: 'context deadline exceeded' }, 'aborted');
   }
 
   // ---- incoming frames
 
   /** Handles a complete header block. Throws StreamError if it is invalid in the current state. */
-  onBlock(block: AnswerBlock, isLast: boolean): void {
+  onBlock(block: ResponseBlock, isLast: boolean): void {
     if (this.headSeen) this.onTrailers(block, isLast);
     else this.onHead(block, isLast);
   }
@@ -120,7 +120,7 @@ export class ClientCall extends RequestStream implements RpcCall {
 
   /** Handles RST_STREAM from the server. */
   onReset(code: number): void {
-    this.abort(resets.get(code) ?? resetStatus(code), code === ErrorCode.refusedStream ? 'untouched' : 'ended');
+    this.abort(resets.get(code) ?? resetStatus(code), code === ErrorCode.refusedStream ? 'unprocessed' : 'aborted');
   }
 
   /** Ends the call without sending anything further on its stream. */
@@ -128,10 +128,13 @@ export class ClientCall extends RequestStream implements RpcCall {
     this.remoteClosed = true;
     this.localClosed = true;
     // A queued call was never sent.
-    this.finish(status, this.id === 0 ? 'untouched' : end);
+    this.finish(status, this.id === 0 ? 'unprocessed' : end);
   }
 
-  private onHead({ httpStatus, contentBytes, isCompressed, status, stranger }: AnswerBlock, isLast: boolean): void {
+  private onHead(
+    { httpStatus, contentBytes, isCompressed, status, nonGrpcStatus }: ResponseBlock,
+    isLast: boolean,
+  ): void {
     if (httpStatus === undefined) throw this.malformed('malformed headers');
     if (httpStatus < 200) {
       if (isLast) throw this.malformed('interim response with END_STREAM');
@@ -141,14 +144,14 @@ export class ClientCall extends RequestStream implements RpcCall {
     if (contentBytes === undefined) throw this.malformed('malformed content-length');
     this.contentBytes = contentBytes;
     this.isGzip = isCompressed;
-    if (isLast) this.lastStatus = status ?? stranger ?? silent;
-    else if (stranger !== undefined) this.finish(stranger, 'ended');
+    if (isLast) this.lastStatus = status ?? nonGrpcStatus ?? missingStatus;
+    else if (nonGrpcStatus !== undefined) this.finish(nonGrpcStatus, 'aborted');
   }
 
-  private onTrailers({ isTrailing, status }: AnswerBlock, isLast: boolean): void {
+  private onTrailers({ isTrailing, status }: ResponseBlock, isLast: boolean): void {
     if (!isTrailing) throw this.malformed('malformed trailers');
     if (!isLast) throw this.malformed('trailers without END_STREAM');
-    this.lastStatus = status ?? silent;
+    this.lastStatus = status ?? missingStatus;
   }
 
   private malformed(reason: string): StreamError {
@@ -167,13 +170,13 @@ export class ClientCall extends RequestStream implements RpcCall {
   }
 
   protected receiveEnd(): void {
-    if (this.lastStatus === undefined) this.finish(noStatus, 'ended');
-    else this.finish(this.lastStatus, 'answered');
+    if (this.lastStatus === undefined) this.finish(noStatus, 'aborted');
+    else this.finish(this.lastStatus, 'completed');
   }
 
   protected receiveFailed(error: unknown): void {
     const message = error instanceof Error ? error.message : String(error);
-    this.finish({ code: statusCodeOf(error), message }, 'ended');
+    this.finish({ code: statusCodeOf(error), message }, 'aborted');
   }
 
   protected get isDone(): boolean {
@@ -214,7 +217,7 @@ const resets: ReadonlyMap<number, RpcStatus> = new Map<number, RpcStatus>([
 ]);
 
 /** The status for trailers that lack grpc-status. */
-const silent: RpcStatus = { code: Status.UNKNOWN, message: 'Received HTTP status code 200' };
+const missingStatus: RpcStatus = { code: Status.UNKNOWN, message: 'Received HTTP status code 200' };
 /** The status for a stream that ends without trailers. */
 const noStatus: RpcStatus = resetStatus(ErrorCode.noError, ' (Call ended without gRPC status)');
 

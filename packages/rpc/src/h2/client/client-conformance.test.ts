@@ -31,7 +31,7 @@ import {
   settingsFrame,
   windowUpdateFrame,
 } from '../testing/raw-client.ts';
-import { Heard, headFields, lastFlags, okTrailers, RawServer } from '../testing/raw-server.ts';
+import { headFields, lastFlags, okTrailers, RawServer, RecordingListener } from '../testing/raw-server.ts';
 import { connectH2 } from './client-connection.ts';
 
 vi.setConfig({ testTimeout: 60_000 });
@@ -74,7 +74,7 @@ describe('sent frames', () => {
 
   test('sends only known frame types and flags, on increasing odd streams, with the reserved bit unset', async () => {
     const { server, call } = await calling();
-    for (let i = 0; i < 3; i++) server.connection.open('/a/b', new Heard()).end();
+    for (let i = 0; i < 3; i++) server.connection.open('/a/b', new RecordingListener()).end();
     call.cancel();
     server.send(pingFrame());
     await server.settle();
@@ -107,12 +107,12 @@ describe('sent frames', () => {
   });
 
   test('sends nothing on a stream after receiving RST_STREAM', async () => {
-    const { server, call, heard } = await calling();
+    const { server, call, recorded } = await calling();
     server.send(settingsFrame([[Setting.initialWindowSize, 0]]));
     await server.settle();
     call.send(Buffer.from('waits for a window'));
     server.send(rstFrame(1, 0xdead_beef), rstFrame(1));
-    expect(await heard.ended).toMatchObject({ code: Status.INTERNAL });
+    expect(await recorded.ended).toMatchObject({ code: Status.INTERNAL });
     const before = server.frames.length;
     server.send(settingsFrame([[Setting.initialWindowSize, 100]]));
     expect(call.send(nothing)).toBe(false);
@@ -151,7 +151,7 @@ describe('accepted input', () => {
   });
 
   test('accepts maximum-size frames, padding and priorities', async () => {
-    const { server, heard } = await calling();
+    const { server, recorded } = await calling();
     const block = encodeFields(headFields);
     const prioritized = Buffer.concat([Buffer.from([2]), Buffer.alloc(5), block, Buffer.alloc(2)]);
     server.send(rawFrame(FrameType.priority, 0, 1, Buffer.from([0, 0, 0, 1, 9])));
@@ -160,8 +160,8 @@ describe('accepted input', () => {
     const padded = Buffer.concat([Buffer.from([1]), message, Buffer.alloc(1)]);
     expect(padded.length).toBe(16_384);
     server.send(rawFrame(FrameType.data, Flag.padded, 1, padded), headersFrame(1, okTrailers, lastFlags));
-    expect(await heard.ended).toMatchObject({ code: Status.OK });
-    expect(heard.messages.map((text) => text.length)).toEqual([16_377]);
+    expect(await recorded.ended).toMatchObject({ code: Status.OK });
+    expect(recorded.messages.map((text) => text.length)).toEqual([16_377]);
   });
 
   test('does not respond to a PING acknowledgment', async () => {
@@ -172,11 +172,11 @@ describe('accepted input', () => {
   });
 
   test('keeps a complete response when the server then resets the stream', async () => {
-    const { server, heard, call } = await calling();
+    const { server, recorded, call } = await calling();
     server.send(head, dataFrame(1, grpcMessage(Buffer.from('kept'))), headersFrame(1, okTrailers, lastFlags));
     server.send(rstFrame(1, ErrorCode.noError));
-    expect(await heard.ended).toMatchObject({ code: Status.OK });
-    expect(heard.messages).toEqual(['kept']);
+    expect(await recorded.ended).toMatchObject({ code: Status.OK });
+    expect(recorded.messages).toEqual(['kept']);
     call.end();
     await server.mustWork();
   });
@@ -192,7 +192,7 @@ describe('accepted input', () => {
     const isUpdate = ({ type, streamId }: RawFrame): boolean => type === FrameType.windowUpdate && streamId === 0;
     // The first WINDOW_UPDATE is part of the connection preface.
     await server.next(() => server.frames.filter(isUpdate).length === 2);
-    const second = new Heard();
+    const second = new RecordingListener();
     server.connection.open('/a/c', second).end();
     await server.next(({ type, streamId }) => type === FrameType.headers && streamId === 3);
     const last = Buffer.concat([encodeFields([...headFields, ...okTrailers]), Buffer.from([0xbe])]);
@@ -201,12 +201,12 @@ describe('accepted input', () => {
   });
 
   test('accepts content that matches its content-length', async () => {
-    const { server, heard } = await calling();
+    const { server, recorded } = await calling();
     const message = grpcMessage(Buffer.from('abc'));
     const length: FieldText = ['content-length', String(message.length)];
     server.send(headersFrame(1, [...headFields, length, length]), dataFrame(1, message));
     server.send(headersFrame(1, okTrailers, lastFlags));
-    expect(await heard.ended).toMatchObject({ code: Status.OK });
+    expect(await recorded.ended).toMatchObject({ code: Status.OK });
   });
 });
 
@@ -228,10 +228,10 @@ describe('rejected input', () => {
     ['a connection-specific field', [headersFrame(1, [...headFields, ['transfer-encoding', 'chunked']])]],
     ['a line feed in a value', [headersFrame(1, [...headFields, ['x', 'a\nb']])]],
   ])('%s is a stream error that fails the call', async (_name, frames) => {
-    const { server, heard } = await calling();
+    const { server, recorded } = await calling();
     server.send(...frames);
     expect(await server.resetCode(1)).toBe(ErrorCode.protocolError);
-    expect(await heard.ended).toMatchObject({ code: Status.INTERNAL });
+    expect(await recorded.ended).toMatchObject({ code: Status.INTERNAL });
     await server.mustWork();
   });
 
@@ -317,22 +317,22 @@ function firstBlock(socket: TLSSocket): Promise<Buffer> {
 describe('over TLS', () => {
   test('uses the https scheme, sends SNI and negotiates h2', async () => {
     const { connection, socket } = await secureServer();
-    connection.open('/a/b', new Heard());
+    connection.open('/a/b', new RecordingListener());
     expect(fieldsOf(await firstBlock(socket))).toContainEqual([':scheme', 'https']);
     expect([socket.servername, socket.alpnProtocol]).toEqual(['localhost', 'h2']);
   });
 
   test('refuses TLS renegotiation and closes the connection', async () => {
     const { connection, socket } = await secureServer({ maxVersion: 'TLSv1.2' });
-    const heard = new Heard();
-    connection.open('/a/b', heard);
+    const recorded = new RecordingListener();
+    connection.open('/a/b', recorded);
     await firstBlock(socket);
     const error = new Promise((resolve) => socket.once('error', resolve));
     socket.renegotiate({}, () => {
       // The failure is reported through the error.
     });
     expect(await error).toMatchObject({ code: 'ERR_SSL_NO_RENEGOTIATION' });
-    expect(await heard.ended).toMatchObject({ code: Status.UNAVAILABLE });
+    expect(await recorded.ended).toMatchObject({ code: Status.UNAVAILABLE });
     expect(connection.isClosed).toBe(true);
   });
 

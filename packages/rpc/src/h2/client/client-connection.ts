@@ -8,35 +8,35 @@ import { Status } from '@quorate/proto';
 import type {
   CallEnd,
   CallListener,
-  CallTerms,
   ConnectOptions,
   NewConnection,
   RpcCall,
+  RpcCallOptions,
   RpcConnection,
 } from '../../client-api.ts';
 import { type RpcStatus, StatusError } from '../../error-status.ts';
-import { unansweredText } from '../../host-names.ts';
+import { dnsTimeoutMessage } from '../../host-names.ts';
 import { type H2Limits, h2Limits } from '../connection-limits.ts';
 import { ControlFrames } from '../control-writer.ts';
 import { Decompressor } from '../decompressor.ts';
 import { FrameReader } from '../frame-reader.ts';
 import { ErrorCode, frameBytesDefault, streamIdLimit } from '../frames.ts';
-import { greetServer } from '../greeting.ts';
 import { ConnectionError } from '../h2-errors.ts';
 import { Keepalive } from '../keepalive.ts';
 import { ChunkPool, Output } from '../output.ts';
+import { writeClientPreface } from '../preface.ts';
 import { readSocket } from '../read-socket.ts';
 import { Sender } from '../sender.ts';
 import { SocketWriter } from '../socket-writer.ts';
 import { ClientCall } from './client-call.ts';
 import { type ClientFrameHost, ClientFrames } from './client-frames.ts';
-import { dial, failureOf, languageOf } from './dial.ts';
+import { describeProtocol, dial, failureOf } from './dial.ts';
 import { RequestHeaders } from './request-headers.ts';
 
 /** Time allowed for the server to read the final frames before the socket is destroyed. */
-const lastWordsMs = 1_000;
+const closeGraceMs = 1_000;
 const keepalivePing = Buffer.from('is there');
-const noTerms: CallTerms = {};
+const noOptions: RpcCallOptions = {};
 
 /**
  * Connects to an HTTP/2 server with prior knowledge. Returns without waiting for the connection.
@@ -71,13 +71,13 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   private endTimer: Timer | undefined = undefined;
   private reading = false;
   private flushScheduled = false;
-  private greeted = false;
+  private prefaceReceived = false;
   /** Whether the `prepare` hook has completed, so that calls can start. */
   private prepared: boolean;
   /** The last stream id from the server's GOAWAY. */
-  private lastServed = streamIdLimit;
+  private goAwayStreamId = streamIdLimit;
   /** The reason why the connection stopped accepting calls. */
-  private leaving: string | undefined = undefined;
+  private closingReason: string | undefined = undefined;
   /** The reason why the socket closed. */
   private failure: string | undefined = undefined;
   private socketError: Error | undefined = undefined;
@@ -92,7 +92,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     const output = new Output(new ChunkPool());
     this.sender = new Sender(output, limits.socketBytesMax);
     this.control = new ControlFrames(output);
-    greetServer(output, this.control, limits);
+    writeClientPreface(output, this.control, limits);
     this.scheduledFlush = () => {
       if (this.flushScheduled) this.flush();
     };
@@ -114,7 +114,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
       isFound = true;
     });
     this.handshake = clock.after(options.connectTimeoutMs, () => {
-      this.fail(isFound ? 'connection timed out' : unansweredText(host));
+      this.fail(isFound ? 'connection timed out' : dnsTimeoutMessage(host));
     });
     readSocket(socket, (chunk) => this.onData(chunk));
     socket.resume();
@@ -125,28 +125,28 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     socket.on('end', () => this.fail('the server closed the connection'));
     socket.on('close', () => this.onClose());
     // A socket loses its unref state when it tries several addresses.
-    socket.once('connect', () => this.mayFallAsleep());
-    this.mayFallAsleep();
+    socket.once('connect', () => this.unrefIfIdle());
+    this.unrefIfIdle();
     this.flushLater();
   }
 
   // ---- public interface
 
   get isClosed(): boolean {
-    return this.closed || this.leaving !== undefined || this.socket.destroyed;
+    return this.closed || this.closingReason !== undefined || this.socket.destroyed;
   }
 
-  open(path: string, listener: CallListener, terms: CallTerms = noTerms): RpcCall {
-    return this.start(new ClientCall(this, listener, this.headers.block(path, terms), undefined), terms);
+  open(path: string, listener: CallListener, options: RpcCallOptions = noOptions): RpcCall {
+    return this.start(new ClientCall(this, listener, this.headers.block(path, options), undefined), options);
   }
 
-  ask(path: string, request: Buffer, listener: CallListener, terms: CallTerms = noTerms): RpcCall {
-    return this.start(new ClientCall(this, listener, this.headers.block(path, terms), request), terms);
+  openWithRequest(path: string, request: Buffer, listener: CallListener, options: RpcCallOptions = noOptions): RpcCall {
+    return this.start(new ClientCall(this, listener, this.headers.block(path, options), request), options);
   }
 
   unary(path: string, request: Buffer, timeoutMs: number): Promise<Buffer> {
     return new Promise((resolve, reject) => {
-      this.ask(path, request, new UnaryAnswer(resolve, reject), { timeoutMs });
+      this.openWithRequest(path, request, new UnaryListener(resolve, reject), { timeoutMs });
     });
   }
 
@@ -157,7 +157,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   }
 
   finish(): void {
-    if (this.greeted) this.leave('the connection was closed');
+    if (this.prefaceReceived) this.stopAccepting('the connection was closed');
     else this.close();
   }
 
@@ -165,8 +165,8 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     this.failure ??= 'the connection was closed';
     if (this.closed) return;
     this.control.goAway(0, ErrorCode.noError);
-    this.cease({ code: Status.CANCELLED, message: this.failure }, 'ended');
-    if (this.greeted) this.lastWords();
+    this.abortAll({ code: Status.CANCELLED, message: this.failure }, 'aborted');
+    if (this.prefaceReceived) this.endSocket();
     else this.socket.destroy();
   }
 
@@ -184,13 +184,13 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   }
 
   handshakeDone(): void {
-    this.greeted = true;
+    this.prefaceReceived = true;
     this.handshake.cancel();
     this.options.onReady?.();
     if (!this.prepared) this.prepare();
   }
 
-  pingAnswered(): void {
+  pingAcknowledged(): void {
     // Nothing to do: any received data counts as a sign of life.
   }
 
@@ -210,29 +210,30 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
     // The call may have ended outside a read, after a resume. Flush to start the next one.
     if (this.waiting.size > 0) this.flushLater();
     if (this.streams.count > 0) return;
-    this.mayFallAsleep();
-    if (this.leaving !== undefined) this.closeSoon();
+    this.unrefIfIdle();
+    if (this.closingReason !== undefined) this.closeSoon();
   }
 
   /** Handles GOAWAY. Throws ConnectionError if its last stream id increased. */
   goingAway(lastStreamId: number, reason: string): void {
     if (reason === 'too_many_pings') this.options.onTooManyPings?.();
-    if (lastStreamId > this.lastServed) throw new ConnectionError(ErrorCode.protocolError, 'GOAWAY increased the last stream id');
-    this.lastServed = lastStreamId;
-    this.leave('the server is going away');
+    if (lastStreamId > this.goAwayStreamId)
+      throw new ConnectionError(ErrorCode.protocolError, 'GOAWAY increased the last stream id');
+    this.goAwayStreamId = lastStreamId;
+    this.stopAccepting('the server is going away');
     for (const call of this.streams.all()) {
-      if (call.id > lastStreamId) call.abort(unavailable('the server is going away'), 'untouched');
+      if (call.id > lastStreamId) call.abort(unavailable('the server is going away'), 'unprocessed');
     }
   }
 
   // ---- connection lifecycle
 
-  private start(call: ClientCall, { timeoutMs }: CallTerms, goesFirst = false): RpcCall {
+  private start(call: ClientCall, { timeoutMs }: RpcCallOptions, goesFirst = false): RpcCall {
     const { clock } = this.options;
     if (this.isClosed) {
-      const refusal = unavailable(this.failure ?? this.leaving ?? 'the connection is closed');
+      const status = unavailable(this.failure ?? this.closingReason ?? 'the connection is closed');
       call.localClosed = true;
-      microtask(() => call.abort(refusal, 'untouched'));
+      microtask(() => call.abort(status, 'unprocessed'));
       return call;
     }
     if (timeoutMs !== undefined) call.setDeadline(clock.after(timeoutMs, () => call.expire()));
@@ -244,8 +245,8 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   private prepare(): void {
     const unary: NewConnection['unary'] = (path, request, { timeoutMs, receiveBytesMax }) =>
       new Promise((resolve, reject) => {
-        const answer = new UnaryAnswer(resolve, reject);
-        const call = new ClientCall(this, answer, this.headers.block(path, noTerms), request);
+        const listener = new UnaryListener(resolve, reject);
+        const call = new ClientCall(this, listener, this.headers.block(path, noOptions), request);
         call.receiveBytesMax = receiveBytesMax;
         this.start(call, { timeoutMs }, true);
       });
@@ -280,7 +281,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
       this.socket.ref();
       this.keepalive.wake();
     }
-    if (this.lastStreamId >= streamIdLimit - 1) this.leave('the connection ran out of stream ids');
+    if (this.lastStreamId >= streamIdLimit - 1) this.stopAccepting('the connection ran out of stream ids');
     this.flushLater();
   }
 
@@ -292,7 +293,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
       this.reader.read(chunk, this.frames);
     } catch (error) {
       if (!(error instanceof ConnectionError)) throw error;
-      if (!this.greeted) this.failure ??= languageOf(chunk);
+      if (!this.prefaceReceived) this.failure ??= describeProtocol(chunk);
       this.goAway(error);
     }
     this.reading = false;
@@ -300,7 +301,7 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   }
 
   /** Unreferences the socket while there are no calls, so that the process can exit. */
-  private mayFallAsleep(): void {
+  private unrefIfIdle(): void {
     if (this.options.sleepsWhenIdle === true && this.streams.count === 0) this.socket.unref();
   }
 
@@ -312,11 +313,14 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   /** Sends GOAWAY and closes the connection after a protocol violation by the server. */
   private goAway(error: ConnectionError): void {
     const { host, port, logger } = this.options;
-    logger.warn('closing connection after a protocol error by the server', { server: `${host}:${port}`, reason: error.message });
+    logger.warn('closing connection after a protocol error by the server', {
+      server: `${host}:${port}`,
+      reason: error.message,
+    });
     this.failure ??= `the server violated the HTTP/2 protocol: ${error.message}`;
     this.control.goAway(0, error.code, error.message);
-    this.cease(unavailable(this.failure), 'lost');
-    this.lastWords();
+    this.abortAll(unavailable(this.failure), 'lost');
+    this.endSocket();
   }
 
   private fail(reason: string): void {
@@ -325,12 +329,12 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
   }
 
   /** Stops accepting calls. The connection closes when the last call ends. */
-  private leave(reason: string): void {
+  private stopAccepting(reason: string): void {
     if (this.isClosed) return;
-    this.leaving = reason;
+    this.closingReason = reason;
     this.options.onClosed?.(reason, undefined);
     // Queued calls can no longer start.
-    for (const call of this.waiting) call.abort(unavailable(reason), 'untouched');
+    for (const call of this.waiting) call.abort(unavailable(reason), 'unprocessed');
     if (this.streams.count === 0) this.closeSoon();
   }
 
@@ -341,24 +345,24 @@ class ClientConnection implements RpcConnection, ClientFrameHost {
 
   private onClose(): void {
     this.failure ??= 'the connection was lost';
-    this.cease(unavailable(this.failure), 'lost');
+    this.abortAll(unavailable(this.failure), 'lost');
     this.writer.close();
     this.endTimer?.cancel();
   }
 
-  private lastWords(): void {
+  private endSocket(): void {
     this.writer.end();
-    this.endTimer = this.options.clock.after(lastWordsMs, () => this.socket.destroy());
+    this.endTimer = this.options.clock.after(closeGraceMs, () => this.socket.destroy());
   }
 
   /** Aborts all calls and stops processing frames. */
-  private cease(status: RpcStatus, end: CallEnd): void {
+  private abortAll(status: RpcStatus, end: CallEnd): void {
     if (this.closed) return;
-    const isNews = this.leaving === undefined;
+    const isFirstNotice = this.closingReason === undefined;
     this.closed = true;
     this.handshake.cancel();
     this.keepalive.stop();
-    if (isNews) this.options.onClosed?.(status.message, this.socketError);
+    if (isFirstNotice) this.options.onClosed?.(status.message, this.socketError);
     for (const call of [...this.streams.all(), ...this.waiting]) call.abort(status, end);
   }
 }
@@ -368,26 +372,28 @@ function unavailable(message: string): RpcStatus {
 }
 
 /** Settles a promise with the response of a unary call. */
-class UnaryAnswer implements CallListener {
-  private readonly resolve: (answer: Buffer) => void;
+class UnaryListener implements CallListener {
+  private readonly resolve: (response: Buffer) => void;
   private readonly reject: (error: StatusError) => void;
-  private answer: Buffer | undefined = undefined;
+  private response: Buffer | undefined = undefined;
   private count = 0;
 
-  constructor(resolve: (answer: Buffer) => void, reject: (error: StatusError) => void) {
+  constructor(resolve: (response: Buffer) => void, reject: (error: StatusError) => void) {
     this.resolve = resolve;
     this.reject = reject;
   }
 
   onMessage(message: Buffer): void {
-    this.answer = message;
+    this.response = message;
     this.count++;
   }
 
   onEnd({ code, message }: RpcStatus): void {
     if (code !== Status.OK) this.reject(new StatusError(code, message));
-    else if (this.answer === undefined || this.count > 1) {
-      this.reject(new StatusError(Status.INTERNAL, `expected one response message for a unary call, received ${this.count}`));
-    } else this.resolve(this.answer);
+    else if (this.response === undefined || this.count > 1) {
+      this.reject(
+        new StatusError(Status.INTERNAL, `expected one response message for a unary call, received ${this.count}`),
+      );
+    } else this.resolve(this.response);
   }
 }

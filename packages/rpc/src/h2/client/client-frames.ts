@@ -5,7 +5,7 @@ import { ErrorCode } from '../frames.ts';
 import { ConnectionError, protocolError, StreamError } from '../h2-errors.ts';
 import { StreamFrames, type StreamHost } from '../stream-frames.ts';
 import type { ClientCall, ClientCallHost } from './client-call.ts';
-import { AnswerReader } from './response-head.ts';
+import { ResponseHeadReader } from './response-head.ts';
 
 /** The connection interface that the client's frame handler uses. */
 export interface ClientFrameHost extends ClientCallHost, Omit<StreamHost<ClientCall>, 'options'> {
@@ -18,13 +18,13 @@ export interface ClientFrameHost extends ClientCallHost, Omit<StreamHost<ClientC
 
 export class ClientFrames extends StreamFrames<ClientCall, ClientFrameHost> {
   readonly connectionFrames: ConnectionFrames;
-  private readonly answers: AnswerReader;
+  private readonly responses: ResponseHeadReader;
   /** Number of header blocks and useful DATA frames received, which earn flood credit. */
   private usefulReceived = 0;
 
   constructor(host: ClientFrameHost) {
     super(host);
-    this.answers = new AnswerReader(host.limits.headerListBytesMax);
+    this.responses = new ResponseHeadReader(host.limits.headerListBytesMax);
     const pings = { onPing: () => this.idleFrames.count() };
     this.connectionFrames = new ConnectionFrames(host, this.idleFrames, pings, 'server');
   }
@@ -47,7 +47,7 @@ export class ClientFrames extends StreamFrames<ClientCall, ClientFrameHost> {
   protected onStreamError(error: StreamError): void {
     this.idleFrames.count();
     this.reset(error.streamId, error.code);
-    this.host.streams.get(error.streamId)?.abort({ code: Status.INTERNAL, message: error.message }, 'ended');
+    this.host.streams.get(error.streamId)?.abort({ code: Status.INTERNAL, message: error.message }, 'aborted');
   }
 
   protected countData(isUseful: boolean, isOpen: boolean): void {
@@ -57,12 +57,12 @@ export class ClientFrames extends StreamFrames<ClientCall, ClientFrameHost> {
     else this.idleFrames.count();
   }
 
-  protected mustTakeHeaders(streamId: number): void {
+  protected checkHeadersAllowed(streamId: number): void {
     if (this.isIdle(streamId)) throw protocolError('HEADERS on an idle stream');
   }
 
   protected onBlock(streamId: number, isLast: boolean, bytes: Buffer, start: number, end: number): void {
-    const block = this.answers.read(bytes, start, end);
+    const block = this.responses.read(bytes, start, end);
     const call = this.host.streams.get(streamId);
     if (call === undefined) {
       this.onClosedStream(streamId);
@@ -87,11 +87,11 @@ export class ClientFrames extends StreamFrames<ClientCall, ClientFrameHost> {
     this.host.goingAway(lastStreamId, reason);
   }
 
-  protected refusedPush(): ConnectionError {
+  protected pushError(): ConnectionError {
     return protocolError('PUSH_PROMISE while push is disabled');
   }
 
-  protected wrongPriority(): ConnectionError {
+  protected priorityLengthError(): ConnectionError {
     return new ConnectionError(ErrorCode.frameSizeError, 'PRIORITY with an invalid length');
   }
 }

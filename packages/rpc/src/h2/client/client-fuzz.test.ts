@@ -18,7 +18,7 @@ import {
   settingsFrame,
   windowUpdateFrame,
 } from '../testing/raw-client.ts';
-import { Heard, headFields, lastFlags, okTrailers, RawServer } from '../testing/raw-server.ts';
+import { headFields, lastFlags, okTrailers, RawServer, RecordingListener } from '../testing/raw-server.ts';
 
 const streamId = fc.oneof(
   { weight: 30, arbitrary: fc.constantFrom(1, 3, 5) },
@@ -103,14 +103,14 @@ const input = fc.oneof(
 test('survives arbitrary server frames and ends every call exactly once', fuzzing, async () => {
   await fuzz(input, 200, async ([frames, changes]) => {
     const server = await RawServer.open();
-    const heard = [new Heard(), new Heard(), new Heard()];
-    const calls = heard.map((listener) => server.connection.open('/a/b', listener));
+    const recorded = [new RecordingListener(), new RecordingListener(), new RecordingListener()];
+    const calls = recorded.map((listener) => server.connection.open('/a/b', listener));
     calls[0]!.send(Buffer.alloc(100_000));
     const all = applyEdits(Buffer.concat([settingsFrame(), ...frames]), changes);
     server.send(all, pingFrame('the end!'));
     // A truncated frame can swallow the ping, so the owner has to close the connection.
     server.hangUpSoon();
-    for (const { ended } of heard) await ended;
+    for (const { ended } of recorded) await ended;
     await vi.waitFor(() => expect(server.connection.isClosed).toBe(true), 30_000);
     await server.close();
   });

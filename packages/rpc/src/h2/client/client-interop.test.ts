@@ -13,7 +13,7 @@ import { StatusError } from '../../error-status.ts';
 import type { ClientStreamHandler, ServiceMethod } from '../../service.ts';
 import { serviceHandlers } from '../../service-table.ts';
 import { MemoryLogger, realClock, Served } from '../../testing/served.ts';
-import { Heard } from '../testing/raw-server.ts';
+import { RecordingListener } from '../testing/raw-server.ts';
 import { connectH2 } from './client-connection.ts';
 
 const open: { close(): unknown }[] = [];
@@ -112,7 +112,7 @@ test.each([
   await expect(connection.unary('/no/where', put, 30_000)).rejects.toMatchObject({ status: Status.UNIMPLEMENTED });
 
   const ids: bigint[] = [];
-  const watching = new Heard();
+  const watching = new RecordingListener();
   watching.onMessage = (message) => ids.push(WatchResponse.decode(message).watchId);
   const watch = connection.open(services.watch.methods.watch.path, watching);
   for (let i = 0n; i < 1_000n; i++) {
@@ -122,7 +122,7 @@ test.each([
   expect((await watching.ended).code).toBe(Status.OK);
   expect(ids).toEqual(Array.from({ length: 1_000 }, (_, i) => BigInt(i)));
 
-  const counting = new Heard();
+  const counting = new RecordingListener();
   const count = connection.open(countPath, counting);
   for (let i = 0; i < 20; i++) count.send(put);
   count.end();

@@ -22,7 +22,7 @@ import {
   uint32,
   windowUpdateFrame,
 } from '../testing/raw-client.ts';
-import { Heard, headFields, lastFlags, okTrailers, RawServer } from '../testing/raw-server.ts';
+import { headFields, lastFlags, okTrailers, RawServer, RecordingListener } from '../testing/raw-server.ts';
 import { connectH2 } from './client-connection.ts';
 import { percentDecode } from './response-head.ts';
 
@@ -114,10 +114,10 @@ describe('connection errors send the right GOAWAY code and fail all calls', () =
     ['a window above 2^31-1', flowControlError, [windowUpdateFrame(0, windowLimit)]],
     ['a frame above the maximum size', frameSizeError, [rawFrame(FrameType.data, 0, 1, nothing, 16_385)]],
   ])('%s', async (_name, code, frames) => {
-    const { server, heard } = await calling();
+    const { server, recorded } = await calling();
     server.send(...frames);
     expect(await server.goAwayCode()).toBe(code);
-    const status = await heard.ended;
+    const status = await recorded.ended;
     expect(status.code).toBe(Status.UNAVAILABLE);
     expect(server.connection.isClosed).toBe(true);
     expect(server.logger.lines.map(({ message }) => message)).toContain(
@@ -179,10 +179,10 @@ describe('stream errors reset the stream and keep the connection open', () => {
     ['HEADERS after a reset', streamClosed, [rstFrame(1), head]],
     ['DATA after a reset', streamClosed, [rstFrame(1), dataFrame(1, nothing)]],
   ])('%s', async (_name, code, frames) => {
-    const { server, heard } = await calling();
+    const { server, recorded } = await calling();
     server.send(...frames);
     expect(await server.resetCode(1)).toBe(code);
-    expect((await heard.ended).code).not.toBe(Status.OK);
+    expect((await recorded.ended).code).not.toBe(Status.OK);
     await server.mustWork();
   });
 });
@@ -247,43 +247,43 @@ describe('call status', () => {
       /too large/,
     ],
   ])('%s', async (_name, frames, code, text) => {
-    const { server, heard } = await calling();
+    const { server, recorded } = await calling();
     server.send(...frames);
-    const status = await heard.ended;
+    const status = await recorded.ended;
     expect(status.code).toBe(code);
     expect(status.message).toMatch(text);
     await server.mustWork();
   });
 
   test('delivers messages in order regardless of framing, followed by the status', async () => {
-    const { server, heard } = await calling();
+    const { server, recorded } = await calling();
     const body = Buffer.concat(['a', 'bb', '', 'ccc'].map((text) => grpcMessage(Buffer.from(text))));
     server.send(head, ...[...body].map((byte) => dataFrame(1, Buffer.from([byte]))), ends(...okTrailers));
-    expect((await heard.ended).code).toBe(Status.OK);
-    expect(heard.messages).toEqual(['a', 'bb', '', 'ccc']);
+    expect((await recorded.ended).code).toBe(Status.OK);
+    expect(recorded.messages).toEqual(['a', 'bb', '', 'ccc']);
   });
 
   test('fails only the call when its listener cannot decode a message', async () => {
     const { server } = await calling();
-    const heard = new Heard();
-    heard.onMessage = () => {
+    const recorded = new RecordingListener();
+    recorded.onMessage = () => {
       throw new DecodeError('nonsense', 0);
     };
-    server.connection.open('/a/c', heard);
+    server.connection.open('/a/c', recorded);
     server.send(headersFrame(3, headFields), dataFrame(3, grpcMessage(Buffer.from('x'))));
-    expect(await heard.ended).toMatchObject({ code: Status.INTERNAL, message: expect.stringContaining('nonsense') });
+    expect(await recorded.ended).toMatchObject({ code: Status.INTERNAL, message: expect.stringContaining('nonsense') });
     expect(await server.resetCode(3)).toBe(ErrorCode.cancel);
     await server.mustWork();
   });
 
   test('resets a canceled call and ignores its remaining frames', async () => {
-    const { server, heard, call } = await calling();
+    const { server, recorded, call } = await calling();
     call.cancel();
     expect(await server.resetCode(1)).toBe(ErrorCode.cancel);
-    expect((await heard.ended).code).toBe(Status.CANCELLED);
+    expect((await recorded.ended).code).toBe(Status.CANCELLED);
     server.send(head, dataFrame(1, grpcMessage(nothing)), headersFrame(1, okTrailers, lastFlags));
     await server.mustWork();
-    expect(heard.messages).toEqual([]);
+    expect(recorded.messages).toEqual([]);
   });
 
   test('sends the deadline to the server and fails the call when it passes', async () => {
@@ -313,7 +313,7 @@ describe('flow control', () => {
   });
 
   test('adjusts the windows of open streams on SETTINGS and notifies blocked senders', async () => {
-    const { server, call, heard } = await calling();
+    const { server, call, recorded } = await calling();
     call.send(Buffer.alloc(400_000));
     server.send(windowUpdateFrame(0, 1_000_000), settingsFrame([[Setting.initialWindowSize, 0]]));
     await server.settle();
@@ -322,18 +322,18 @@ describe('flow control', () => {
     expect(server.dataBytes(1)).toBe(before);
     server.send(settingsFrame([[Setting.initialWindowSize, 1_000_000]]));
     await vi.waitFor(() => expect(server.dataBytes(1)).toBe(400_005), 30_000);
-    expect(heard.drains).toBe(1);
+    expect(recorded.drains).toBe(1);
     expect(call.queuedBytes).toBe(0);
   });
 
   test('sends WINDOW_UPDATE as messages are delivered', async () => {
-    const { server, heard } = await calling();
+    const { server, recorded } = await calling();
     server.send(head);
     for (let i = 0; i < 400; i++) server.send(dataFrame(1, grpcMessage(Buffer.alloc(16_000))));
     const isUpdate = (streamId: number) => (frame: { type: number; streamId: number }) =>
       frame.type === FrameType.windowUpdate && frame.streamId === streamId;
     await server.next(isUpdate(1));
-    await vi.waitFor(() => expect(heard.messages.length).toBe(400), 30_000);
+    await vi.waitFor(() => expect(recorded.messages.length).toBe(400), 30_000);
   });
 
   test('respects the maximum frame size of the server', async () => {
@@ -355,21 +355,21 @@ describe('connection lifecycle', () => {
 
   test('closes the connection when a keepalive ping times out', async () => {
     const clock = new ManualClock();
-    const { server, heard } = await calling({ clock, keepalive: { intervalMs: 1_000, timeoutMs: 500 } });
+    const { server, recorded } = await calling({ clock, keepalive: { intervalMs: 1_000, timeoutMs: 500 } });
     clock.advance(1_000);
     await server.next(({ type }) => type === FrameType.ping);
     clock.advance(500);
-    expect(await heard.ended).toMatchObject({ code: Status.UNAVAILABLE, message: 'keepalive ping timed out' });
+    expect(await recorded.ended).toMatchObject({ code: Status.UNAVAILABLE, message: 'keepalive ping timed out' });
   });
 
   test('times out if the server never sends its preface', async () => {
     const clock = new ManualClock();
     const server = await RawServer.open({ clock, connectTimeoutMs: 1_000 });
     open.push(server);
-    const heard = new Heard();
-    server.connection.open('/a/b', heard);
+    const recorded = new RecordingListener();
+    server.connection.open('/a/b', recorded);
     clock.advance(1_000);
-    expect(await heard.ended).toMatchObject({ code: Status.UNAVAILABLE, message: 'connection timed out' });
+    expect(await recorded.ended).toMatchObject({ code: Status.UNAVAILABLE, message: 'connection timed out' });
   });
 
   test('names the host if the connect timeout expires during DNS lookup', async () => {
@@ -380,17 +380,17 @@ describe('connection lifecycle', () => {
       ...{ clock, logger: new MemoryLogger(), receiveBytesMax: 1 << 20 },
       keepalive: { intervalMs: 60_000, timeoutMs: 60_000 },
     });
-    const heard = new Heard();
-    connection.open('/a/b', heard);
+    const recorded = new RecordingListener();
+    connection.open('/a/b', recorded);
     clock.advance(1_000);
-    expect((await heard.ended).message).toBe('lookup localhost: the DNS server did not respond');
+    expect((await recorded.ended).message).toBe('lookup localhost: the DNS server did not respond');
   });
 
   test('fails all calls when the server disconnects, and fails later calls asynchronously', async () => {
-    const { server, heard } = await calling();
+    const { server, recorded } = await calling();
     server.hangUp();
-    expect((await heard.ended).code).toBe(Status.UNAVAILABLE);
-    const late = new Heard();
+    expect((await recorded.ended).code).toBe(Status.UNAVAILABLE);
+    const late = new RecordingListener();
     const call = server.connection.open('/a/b', late);
     expect(call.send(nothing)).toBe(false);
     expect(late.status).toBeUndefined();
@@ -422,15 +422,15 @@ describe('connection lifecycle', () => {
   });
 
   test('on GOAWAY, fails unprocessed calls, completes the others and then closes', async () => {
-    const { server, heard } = await calling();
-    const second = new Heard();
+    const { server, recorded } = await calling();
+    const second = new RecordingListener();
     server.connection.open('/a/c', second);
     server.send(goAwayFrame(0x7fff_ffff), goAwayFrame(1));
     expect(await second.ended).toMatchObject({ code: Status.UNAVAILABLE, message: 'the server is going away' });
     expect(server.connection.isClosed).toBe(true);
-    expect(heard.status).toBeUndefined();
+    expect(recorded.status).toBeUndefined();
     server.send(headersFrame(1, [...headFields, ...okTrailers], lastFlags));
-    expect((await heard.ended).code).toBe(Status.OK);
+    expect((await recorded.ended).code).toBe(Status.OK);
     expect(await server.goAwayCode()).toBe(ErrorCode.noError);
   });
 
@@ -438,7 +438,7 @@ describe('connection lifecycle', () => {
     const { server, call } = await calling();
     server.send(settingsFrame([[Setting.maxConcurrentStreams, 1]]));
     await server.settle();
-    const [second, third] = [new Heard(), new Heard()];
+    const [second, third] = [new RecordingListener(), new RecordingListener()];
     const waiting = server.connection.open('/a/c', second);
     expect(waiting.send(Buffer.from('a'))).toBe(true);
     waiting.end();
@@ -457,25 +457,25 @@ describe('connection lifecycle', () => {
     const { server } = await calling();
     server.send(settingsFrame([[Setting.maxConcurrentStreams, 1]]));
     await server.settle();
-    const waiting = new Heard();
+    const waiting = new RecordingListener();
     server.connection.open('/a/c', waiting);
     server.hangUp();
     await waiting.ended;
-    expect(waiting.end).toBe('untouched');
+    expect(waiting.end).toBe('unprocessed');
   });
 
   test('starts a queued call when another ends, even one that was paused', async () => {
-    const { server, call, heard } = await calling();
+    const { server, call, recorded } = await calling();
     server.send(settingsFrame([[Setting.maxConcurrentStreams, 1]]));
     call.end();
     call.pause();
     server.send(head, dataFrame(1, grpcMessage(nothing)), headersFrame(1, okTrailers, lastFlags));
     await server.settle();
-    server.connection.ask('/a/c', nothing, new Heard());
+    server.connection.openWithRequest('/a/c', nothing, new RecordingListener());
     await server.settle();
-    expect(heard.status).toBeUndefined();
+    expect(recorded.status).toBeUndefined();
     call.resume();
-    expect(heard.status?.code).toBe(Status.OK);
+    expect(recorded.status?.code).toBe(Status.OK);
     await server.next(({ type, streamId }) => type === FrameType.headers && streamId === 3);
   });
 
@@ -502,7 +502,7 @@ describe('connection lifecycle', () => {
     const count = 100_000;
     let ended = 0;
     const listener = { onMessage: () => {}, onEnd: () => void ended++ };
-    const calls = Array.from({ length: count }, () => server.connection.ask('/a/c', nothing, listener));
+    const calls = Array.from({ length: count }, () => server.connection.openWithRequest('/a/c', nothing, listener));
     // End the oldest calls first, as deadlines would, and then the rest.
     for (const call of calls.slice(0, count / 2)) call.cancel();
     server.connection.close();
@@ -518,7 +518,7 @@ describe('connection lifecycle', () => {
     clock.advance(5_000);
     await server.settle();
     expect(pings()).toBe(0);
-    server.connection.open('/a/c', new Heard());
+    server.connection.open('/a/c', new RecordingListener());
     clock.advance(1_000);
     await server.next(({ type }) => type === FrameType.ping);
     expect(pings()).toBe(1);
@@ -528,15 +528,15 @@ describe('connection lifecycle', () => {
     const { server } = await calling();
     server.send(settingsFrame([[Setting.headerTableSize, 0]]));
     await server.settle();
-    server.connection.open('/a/c', new Heard());
+    server.connection.open('/a/c', new RecordingListener());
     const opened = await server.next(({ type, streamId }) => type === FrameType.headers && streamId === 3);
     expect(opened.payload[0]).toBe(0x20);
   });
 
   test('close() cancels calls and sends GOAWAY', async () => {
-    const { server, heard } = await calling();
+    const { server, recorded } = await calling();
     server.connection.close();
-    expect((await heard.ended).code).toBe(Status.CANCELLED);
+    expect((await recorded.ended).code).toBe(Status.CANCELLED);
     expect(await server.goAwayCode()).toBe(ErrorCode.noError);
   });
 

@@ -38,7 +38,7 @@ export function failureOf({ message, code }: NodeJS.ErrnoException, address: str
 }
 
 /** Describes the protocol of a non-HTTP/2 server, based on its first bytes. */
-export function languageOf(chunk: Buffer): string {
+export function describeProtocol(chunk: Buffer): string {
   if (chunk.toString('latin1', 0, 5) === 'HTTP/') return 'the server speaks HTTP/1, not HTTP/2';
   // A TLS alert, sent because the preface was not a valid ClientHello.
   return chunk[0] === 21 && chunk[1] === 3 ? 'the server speaks TLS' : 'the server does not speak HTTP/2';

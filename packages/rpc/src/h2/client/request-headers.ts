@@ -1,16 +1,16 @@
 /** Encodes the request headers of a gRPC call (PROTOCOL-HTTP2.md, "Requests"). */
-import type { CallTerms, ConnectOptions } from '../../client-api.ts';
+import type { ConnectOptions, RpcCallOptions } from '../../client-api.ts';
 import { encodeFields, type FieldText, withField } from '../hpack-encoder.ts';
 
 /** Maximum numeric value of grpc-timeout. */
 const timeoutDigitsMax = 99_999_999;
 /** Maximum number of cached header blocks. Applications typically call only a few methods. */
-const keptBlocksMax = 128;
+const cachedBlocksMax = 128;
 
-type Metadata = NonNullable<CallTerms['metadata']>;
+type Metadata = NonNullable<RpcCallOptions['metadata']>;
 
 /** The header block of the last call to a path, without grpc-timeout. */
-interface Kept {
+interface CachedBlock {
   readonly metadata: Metadata;
   readonly block: Buffer;
 }
@@ -20,7 +20,7 @@ const noMetadata: Metadata = {};
 export class RequestHeaders {
   private readonly scheme: 'http' | 'https';
   private readonly authority: string;
-  private readonly kept = new Map<string, Kept>();
+  private readonly cached = new Map<string, CachedBlock>();
 
   /** Derives the scheme and authority from the connection options. */
   constructor({ host, port, tls }: Pick<ConnectOptions, 'host' | 'port' | 'tls'>) {
@@ -29,9 +29,9 @@ export class RequestHeaders {
     this.authority = port === 0 ? 'localhost' : `${host.includes(':') ? `[${host}]` : host}:${port}`;
   }
 
-  block(path: string, { timeoutMs, metadata = noMetadata }: CallTerms): Buffer {
-    const kept = this.kept.get(path);
-    const block = kept?.metadata === metadata ? kept.block : this.make(path, metadata);
+  block(path: string, { timeoutMs, metadata = noMetadata }: RpcCallOptions): Buffer {
+    const cached = this.cached.get(path);
+    const block = cached?.metadata === metadata ? cached.block : this.make(path, metadata);
     if (timeoutMs === undefined) return block;
     return Buffer.concat([block, encodeFields([['grpc-timeout', timeoutText(timeoutMs)]])]);
   }
@@ -49,8 +49,8 @@ export class RequestHeaders {
     ];
     for (const [name, value] of Object.entries(metadata)) fields = withField(fields, name, value);
     const block = encodeFields(fields);
-    if (this.kept.size >= keptBlocksMax) this.kept.clear();
-    this.kept.set(path, { metadata, block });
+    if (this.cached.size >= cachedBlocksMax) this.cached.clear();
+    this.cached.set(path, { metadata, block });
     return block;
   }
 }

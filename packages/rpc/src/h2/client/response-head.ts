@@ -8,7 +8,7 @@ import { FieldKind, type HeaderField } from '../header-field.ts';
 import { HpackDecoder } from '../hpack-decoder.ts';
 
 /** A parsed header block: response headers, trailers, or a trailers-only response. */
-export interface AnswerBlock {
+export interface ResponseBlock {
   /**
    * The HTTP status, or undefined if the block is not valid as response headers (RFC 9113, 8.3.2).
    */
@@ -24,11 +24,11 @@ export interface AnswerBlock {
   /** The gRPC status, or undefined if the block has no grpc-status. */
   readonly status: RpcStatus | undefined;
   /** The status to report if this is not a gRPC response. */
-  readonly stranger: RpcStatus | undefined;
+  readonly nonGrpcStatus: RpcStatus | undefined;
 }
 
 /** Decodes the response header blocks of one connection. */
-export class AnswerReader {
+export class ResponseHeadReader {
   private readonly decoder: HpackDecoder;
 
   constructor(listBytesMax: number) {
@@ -36,13 +36,13 @@ export class AnswerReader {
   }
 
   /** Decodes the block in [start, end) of `bytes`. Throws ConnectionError. */
-  read(bytes: Buffer, start: number, end: number): AnswerBlock {
+  read(bytes: Buffer, start: number, end: number): ResponseBlock {
     const { fields, tooLarge } = this.decoder.decode(bytes, start, end);
     return tooLarge ? tooLargeBlock : readBlock(fields);
   }
 }
 
-function readBlock(fields: readonly HeaderField[]): AnswerBlock {
+function readBlock(fields: readonly HeaderField[]): ResponseBlock {
   const httpStatus = httpStatusOf(fields);
   return {
     httpStatus,
@@ -50,18 +50,18 @@ function readBlock(fields: readonly HeaderField[]): AnswerBlock {
     contentBytes: contentBytesOf(fields),
     isCompressed: (textOf(fields, 'grpc-encoding') ?? 'identity') !== 'identity',
     status: grpcStatusOf(fields),
-    stranger: strangerStatus(fields, httpStatus),
+    nonGrpcStatus: nonGrpcStatusOf(fields, httpStatus),
   };
 }
 
 const tooLarge: RpcStatus = { code: Status.INTERNAL, message: 'response headers are too large' };
-const tooLargeBlock: AnswerBlock = {
+const tooLargeBlock: ResponseBlock = {
   httpStatus: 200,
   isTrailing: true,
   contentBytes: -1,
   isCompressed: false,
   status: tooLarge,
-  stranger: tooLarge,
+  nonGrpcStatus: tooLarge,
 };
 
 function httpStatusOf(fields: readonly HeaderField[]): number | undefined {
@@ -98,7 +98,7 @@ function grpcStatusOf(fields: readonly HeaderField[]): RpcStatus | undefined {
   return { code: code as StatusCode, message: percentDecode(textOf(fields, 'grpc-message') ?? '') };
 }
 
-function strangerStatus(fields: readonly HeaderField[], httpStatus: number | undefined): RpcStatus | undefined {
+function nonGrpcStatusOf(fields: readonly HeaderField[], httpStatus: number | undefined): RpcStatus | undefined {
   if (httpStatus === undefined) return undefined;
   if (httpStatus !== 200) {
     const code = codeByHttpStatus.get(httpStatus) ?? Status.UNKNOWN;

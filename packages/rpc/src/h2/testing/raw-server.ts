@@ -21,7 +21,7 @@ export const okTrailers: readonly FieldText[] = [['grpc-status', '0']];
 export const lastFlags: number = Flag.endHeaders | Flag.endStream;
 
 /** Records the messages and the status of a call. */
-export class Heard implements CallListener {
+export class RecordingListener implements CallListener {
   readonly messages: string[] = [];
   drains = 0;
   readonly ended: Promise<RpcStatus>;
@@ -60,7 +60,7 @@ export class RawServer {
   #server!: Server;
   #socket: Socket | undefined;
   #pending: Buffer = Buffer.alloc(0);
-  #greeted = false;
+  #prefaceReceived = false;
   #waiters: (() => void)[] = [];
 
   /**
@@ -88,13 +88,13 @@ export class RawServer {
   /** Like `open`, but also sends the server preface and opens one call. */
   static async calling(
     options: Partial<ConnectOptions> = {},
-  ): Promise<{ server: RawServer; heard: Heard; call: RpcCall }> {
+  ): Promise<{ server: RawServer; recorded: RecordingListener; call: RpcCall }> {
     const server = await RawServer.open(options);
-    const heard = new Heard();
-    const call = server.connection.open('/a/b', heard);
+    const recorded = new RecordingListener();
+    const call = server.connection.open('/a/b', recorded);
     server.send(settingsFrame());
     await server.next(({ type, streamId }) => type === FrameType.headers && streamId === 1);
-    return { server, heard, call };
+    return { server, recorded, call };
   }
 
   send(...frames: readonly Buffer[]): void {
@@ -143,14 +143,14 @@ export class RawServer {
 
   /** Makes another call on the connection and throws unless it succeeds. */
   async mustWork(): Promise<void> {
-    const heard = new Heard();
+    const recorded = new RecordingListener();
     const before = this.frames.length;
-    this.connection.open('/still/there', heard).end();
+    this.connection.open('/still/there', recorded).end();
     const isNew = (frame: RawFrame): boolean =>
       frame.type === FrameType.headers && this.frames.indexOf(frame) >= before;
     const last = await this.next(isNew);
     this.send(headersFrame(last.streamId, [...headFields, ...okTrailers], lastFlags));
-    const { code } = await heard.ended;
+    const { code } = await recorded.ended;
     if (code !== 0) throw new Error(`the connection is no longer usable: ${code}`);
   }
 
@@ -185,12 +185,12 @@ export class RawServer {
 
   #onData(chunk: Buffer): void {
     let bytes = Buffer.concat([this.#pending, chunk]);
-    if (!this.#greeted && bytes.length >= preface.length) {
+    if (!this.#prefaceReceived && bytes.length >= preface.length) {
       if (!bytes.subarray(0, preface.length).equals(preface)) throw new Error('not the preface');
-      this.#greeted = true;
+      this.#prefaceReceived = true;
       bytes = bytes.subarray(preface.length);
     }
-    while (this.#greeted && bytes.length >= frameHeaderBytes) {
+    while (this.#prefaceReceived && bytes.length >= frameHeaderBytes) {
       const end = frameHeaderBytes + bytes.readUIntBE(0, 3);
       if (bytes.length < end) break;
       const payload = bytes.subarray(frameHeaderBytes, end);

@@ -15,7 +15,7 @@ const preface = Buffer.from(prefaceText, 'latin1');
 const noLimit = 0xffff_ffff;
 
 /** Writes the client preface. `control` must write to `output`, which must be empty. */
-export function greetServer(output: Output, control: ControlFrames, limits: H2Limits): void {
+export function writeClientPreface(output: Output, control: ControlFrames, limits: H2Limits): void {
   output.append(preface);
   control.settings([
     [Setting.enablePush, 0],
@@ -26,7 +26,7 @@ export function greetServer(output: Output, control: ControlFrames, limits: H2Li
 }
 
 /** Writes the server preface. */
-export function greetClient(control: ControlFrames, limits: H2Limits, maxConcurrentStreams: number): void {
+export function writeServerPreface(control: ControlFrames, limits: H2Limits, maxConcurrentStreams: number): void {
   control.settings([
     // Omit the setting if unlimited (RFC 9113, 6.5.2). Some clients open as many streams as it
     // allows.
