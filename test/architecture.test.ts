@@ -1,7 +1,7 @@
 /**
- * Tests the rules of the code base: allowed imports between packages, limits of pure packages, file
- * sizes, and leftovers. The allowed imports are read from the table in docs/internals/architecture.md, so the
- * document cannot be out of date.
+ * Tests the rules of the code base: allowed imports, import cycles, purity and leftovers. The
+ * allowed imports are read from docs/internals/architecture.md, so that page cannot become
+ * outdated.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';
@@ -11,26 +11,26 @@ import { cyclesOf, importGraph, topLevelOf } from './support/import-graph.ts';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 /**
- * Behind a package's name in the table: its types alone, because raft knows the shapes of messages,
- * not their codecs.
+ * Marks a type-only dependency in the table. For example, raft knows message types but not their
+ * codecs.
  */
 const typesOnlyMark = ' (types)';
 const rules = readRules();
 const testLibraries = ['vitest', 'fast-check', '@grpc/grpc-js'];
 
-/** A row of the table. */
+/** One row of the package table. */
 interface Rule {
-  /** Packages of this repository it may import. */
+  /** Workspace packages that it may import. */
   readonly own: readonly string[];
-  /** Those of them whose types alone it may know. */
+  /** Packages from which it may import only types. */
   readonly typesOnly: readonly string[];
-  /** Libraries it may import. */
+  /** Third-party libraries that it may import. */
   readonly libraries: readonly string[];
-  /** No Node API, clock, chance or process: see architecture, module boundary rules. */
+  /** A pure package uses no Node.js API, clock, randomness or process. */
   readonly isPure: boolean;
 }
 
-/** The rows of the table in docs/internals/architecture.md that begins with this line. */
+/** Returns the rows of the table in docs/internals/architecture.md that starts with this line. */
 function readRules(): Readonly<Record<string, Rule>> {
   const head = '| package | owns | may import | libraries | pure |';
   const lines = readFileSync(join(root, 'docs', 'internals', 'architecture.md'), 'utf8').split('\n');
@@ -92,13 +92,13 @@ function importsOf(source: Source): Import[] {
   return [...source.text.matchAll(pattern)].map((match) => ({ isType: match[1] !== undefined, from: match[2]! }));
 }
 
-/** A package, or the part of one that has a module of its own. */
+/** Matches a package or one of its subpath exports. */
 const ownPackage = new RegExp(
   `^(?:@quorate/)?((?:${packageNames.join('|')})(?:/(?:browser|client|internal|rpc|tls|gateway|node|runner|serving|trailer))?)$`,
 );
 const packageOf = (own: string): string => own.split('/')[0]!;
 
-/** `base/node` is for those who may know Node.js. */
+/** `base/node` is the one folder of a pure package that may use Node.js. */
 function isPure({ package: name, path, isTest }: Source): boolean {
   return rules[name]?.isPure === true && !isTest && !path.startsWith('packages/base/src/node/');
 }
@@ -127,11 +127,11 @@ function problemsOf(source: Source, found: Import): string[] {
 }
 
 describe('packages', () => {
-  test('every package has a row in the table and every row a package', () => {
+  test('the table lists exactly the existing packages', () => {
     expect(Object.keys(rules).sort()).toEqual([...packageNames].sort());
   });
 
-  test('rows of the table import rows above them only', () => {
+  test('each package imports only packages listed above it', () => {
     const names = Object.keys(rules);
     const upward = names.flatMap((name, i) =>
       rules[name]!.own.filter((own) => !names.slice(0, i).includes(packageOf(own))).map(
@@ -146,7 +146,7 @@ describe('packages', () => {
     expect(problems).toEqual([]);
   });
 
-  test('declared dependencies are in the table, and packages of the workspace have no versions', () => {
+  test('declared dependencies are in the table, and workspace packages have no versions', () => {
     for (const name of packageNames) {
       const manifest = JSON.parse(readFileSync(join(root, 'packages', name, 'package.json'), 'utf8')) as {
         version?: string;
@@ -168,7 +168,7 @@ describe('packages', () => {
     }
   });
 
-  test('the published package has or installs every library that is used at run time', async () => {
+  test('the published package bundles or depends on every runtime library', async () => {
     const script = join(root, 'scripts', 'libraries.mjs');
     const { librariesInside } = (await import(script)) as { librariesInside: readonly string[] };
     const dependenciesOf = (path: string): string[] => {
@@ -182,7 +182,7 @@ describe('packages', () => {
     expect([...dependenciesOf('.'), ...librariesInside].sort()).toEqual([...used].sort());
   });
 
-  test('only the lmdb backend touches lmdb', () => {
+  test('only the lmdb backend imports lmdb', () => {
     const users = sources.filter((source) => importsOf(source).some((found) => found.from === 'lmdb'));
     expect(users.filter((source) => !source.isTest).map((source) => source.path)).toEqual([
       'packages/backend/src/lmdb/lmdb-backend.ts',
@@ -229,10 +229,10 @@ describe('purity', () => {
   const forbidden =
     /\b(?:Date\.now|new Date|Math\.random|performance\.now|setTimeout|setInterval|setImmediate|process\.|queueMicrotask|require\()/;
 
-  // Not a field or a file that happens to have the name.
+  // Excludes fields and files that happen to have this name.
   const globalProcess = /(?<![.#/\w])process\.(?!hrtime)/;
 
-  test('pure packages touch no clock, chance, timer or process', () => {
+  test('pure packages use no clock, randomness, timer or process', () => {
     const problems = sources.filter(isPure).flatMap((source) =>
       withoutComments(source.text)
         .split('\n')
@@ -241,7 +241,7 @@ describe('purity', () => {
     expect(problems).toEqual([]);
   });
 
-  test('only programs, the runtime, the runner of standby groups and tests touch process', () => {
+  test('only programs, the runtime, the standby runner and tests use the process global', () => {
     const mayTouch = /^packages\/(?:kvctl|kvd|runtime|standby\/src\/(?:guard|runner))\//;
     const problems = sources
       .filter((source) => !mayTouch.test(source.path) && !source.isTest)
@@ -253,7 +253,7 @@ describe('purity', () => {
 
 describe('tidiness', () => {
   test('comments end at column 100', () => {
-    // Tables, commands and what is indented keep their lines.
+    // Tables, commands and indented text are exempt.
     const written = sources.filter((source) => !source.path.includes('/gen/'));
     const long = /^\s*(?:\/\*\*|\*|\/\/) (?! |[-*|]|npm |node )(?=.*\S \S)/;
     const problems = written.flatMap((source) =>
@@ -264,7 +264,7 @@ describe('tidiness', () => {
     expect(problems).toEqual([]);
   });
 
-  test('every source file says at its head what it owns', () => {
+  test('every source file starts with a comment that describes its job', () => {
     const silent = sources
       .filter((source) => !source.isTest && !source.path.endsWith('/index.ts'))
       .filter((source) => !/^(?:#!.*\n)?\/(?:\*\*|\/)/.test(source.text))
@@ -272,7 +272,7 @@ describe('tidiness', () => {
     expect(silent).toEqual([]);
   });
 
-  test('nothing unfinished is left behind', () => {
+  test('no source has leftover markers or casts to any', () => {
     const marks = new RegExp(`\\b(?:${['TO' + 'DO', 'FIX' + 'ME', 'X' + 'XX'].join('|')})\\b|@ts-ignore|@ts-nocheck`);
     const problems = sources
       .filter(({ text }) => marks.test(text) || / as any\b/.test(withoutComments(text)))
@@ -280,7 +280,7 @@ describe('tidiness', () => {
     expect(problems).toEqual([]);
   });
 
-  test('index files only re-export, by name unless it is all of a package or of what was generated', () => {
+  test('index files only re-export, by name except for whole packages and generated code', () => {
     const problems = sources
       .filter((source) => source.path.endsWith('src/index.ts'))
       .filter((source) => /export \*(?! from '(?:@quorate|\.\/gen)\/)|^(?!export|import|\s|\/|}|$)/m.test(source.text))

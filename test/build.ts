@@ -7,7 +7,7 @@ const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
 const done = Symbol.for('quorate: built for this run');
 
-/** Called by the runner once per project that names this file as its global setup. */
+/** Vitest calls this once for each project that uses this file as its global setup. */
 export function setup(): void {
   if (done in globalThis) return;
   Object.assign(globalThis, { [done]: true });

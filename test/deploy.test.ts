@@ -1,6 +1,6 @@
 /**
- * The files under deploy/, each judged by a tool of its kind, and their settings by kvd's own table
- * of flags; and those of examples/templates for containers.
+ * Validates the files in deploy/ and the templates' container files with their own tools, and their
+ * settings against kvd's flag table.
  */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -39,7 +39,7 @@ test.each(['Dockerfile', 'compose.yaml', 'tsconfig.json', '.gitignore', 'src/sto
   },
 );
 
-test('an image is built from the files that git keeps, also in a checkout that was built before', () => {
+test('the image builds from tracked files only, even in a built checkout', () => {
   const linesOf = (name: string): string[] => read(`../${name}`).trim().split('\n');
   const everywhere = (pattern: string): string => (pattern.startsWith('/') ? pattern.slice(1) : `**/${pattern}`);
   const ignored = linesOf('.gitignore').map((pattern) => everywhere(pattern.replace(/\/$/, '')));
@@ -48,13 +48,13 @@ test('an image is built from the files that git keeps, also in a checkout that w
 
 test.each(['.', templates[0]])('%s/compose.yaml follows the specification', (place) => {
   const { $schema: _dialect, ...schema } = composeSchema as Record<string, unknown>;
-  // Its parts name themselves in an older way than Ajv knows.
+  // The schema uses an older style of ids than Ajv supports.
   const ajv = new Ajv({ strict: false, validateFormats: false }).removeKeyword('id');
   ajv.validate(schema, parse(read(`${place}/compose.yaml`), { merge: true }));
   expect(ajv.errors ?? []).toEqual([]);
 });
 
-test('the compose file starts all members alike', () => {
+test('the compose file starts all members with the same settings', () => {
   const { services } = parse(read('compose.yaml'), { merge: true });
   const members = ['m1', 'm2', 'm3'].map((name) => services[name]);
   expect(members.map(({ hostname }) => hostname)).toEqual(members[0].environment.KVD_JOIN.split(','));
@@ -63,7 +63,7 @@ test('the compose file starts all members alike', () => {
   }
 });
 
-test('an image that was built on the machine is used, and looked for in no registry', () => {
+test('a locally built image is used without contacting a registry', () => {
   const { services } = parse(read('compose.yaml'), { merge: true });
   const policies = Object.values<{ pull_policy?: string }>(services).map((service) => service.pull_policy);
   expect(new Set(policies)).toEqual(new Set(['never']));
@@ -72,13 +72,13 @@ test('an image that was built on the machine is used, and looked for in no regis
   }
 });
 
-test('the compose file makes a secret that members take, and keeps it', needs('base64'), () => {
+test('the compose file creates a valid peer secret once', needs('base64'), () => {
   const { services } = parse(read('compose.yaml'), { merge: true });
   const place = mkdtempSync(join(tmpdir(), 'kvd-compose-'));
   const script = (services['peer-secret'].command[0] as string).replace('/run/peer-secret', place);
   try {
     const made = [1, 2].map(() => {
-      // There may be no user called node here.
+      // This host may have no user named node.
       const { status } = spawnSync('sh', ['-ec', `chown() { true; }\n${script}`]);
       return { status, secret: readFileSync(join(place, 'secret'), 'utf8') };
     });
@@ -92,7 +92,7 @@ test('the compose file makes a secret that members take, and keeps it', needs('b
 test.each([
   ['statefulset.yaml', ['Service', 'Service', 'PodDisruptionBudget', 'StatefulSet']],
   ['backup-cronjob.yaml', ['PersistentVolumeClaim', 'CronJob']],
-])('Kubernetes would take every object of %s', (file, kinds) => {
+])('every object in %s is valid for Kubernetes', (file, kinds) => {
   const models = { CronJob, PersistentVolumeClaim, PodDisruptionBudget, Service, StatefulSet };
   const objects = parseAllDocuments(read(file)).map((document) => document.toJS());
   expect(objects.map(({ kind }) => kind)).toEqual(kinds);
@@ -109,7 +109,7 @@ describe('systemd', () => {
     },
   );
 
-  test('starts kvctl with flags and variables that it has', () => {
+  test('starts kvctl with valid flags and environment variables', () => {
     const unit = read('kvctl-standby.service');
     const variables = [...unit.matchAll(/\bKVCTL_([A-Z_]+)=/g)].map((match) => match[1]!);
     const [, command = ''] = /^ExecStart=(.*) -- /m.exec(unit) ?? [];
@@ -120,7 +120,7 @@ describe('systemd', () => {
   });
 });
 
-test('every variable is a setting of kvd', () => {
+test('every environment variable is a kvd setting', () => {
   const known = new Set(Object.keys(flagTable).map((field) => environmentName(flagName(field))));
   for (const name of ['Dockerfile', 'compose.yaml', 'statefulset.yaml', 'kvd.service']) {
     const used = [...read(name).matchAll(/^(?![ ]*#).*?\b(KVD_[A-Z_]+)(?=[:=,]|$)/gm)].map((match) => match[1]!);

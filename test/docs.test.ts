@@ -1,7 +1,7 @@
 /**
- * The documents against the code: links lead somewhere, named files and programs exist, tables that
- * repeat the code match it. With REWRITE=1 the tables of flags in docs/reference.md and of paths in
- * docs/gateway.md are regenerated.
+ * Checks the documentation against the code: links resolve, named files and programs exist, and
+ * tables match the source. REWRITE=1 regenerates the flag tables in docs/reference.md and the paths
+ * in docs/gateway.md.
  */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
@@ -18,7 +18,7 @@ import { headingsOf } from './support/markdown.ts';
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
 interface Document {
-  /** Relative to the root. */
+  /** Paths are relative to the repository root. */
   readonly path: string;
   readonly text: string;
 }
@@ -37,7 +37,7 @@ const documents: readonly Document[] = [
   'examples/README.md',
   ...readdirSync(join(root, 'docs'), { recursive: true }).map((name) => `docs/${name}`),
 ]
-  // Generated from comments, and compared with them by tests of their own.
+  // The API reference is generated from comments and has its own test.
   .filter((path) => path.endsWith('.md') && !path.startsWith('docs/api/'))
   .map((path) => ({ path, text: read(path) }));
 
@@ -59,7 +59,7 @@ function documentOf(path: string): Document {
   return documents.find((document) => document.path === path)!;
 }
 
-/** Matches in the documents that `isFine` does not accept, with their places. */
+/** Returns the matches that `isFine` rejects, with their pages. */
 function problems(pattern: RegExp, isFine: (found: string, document: Document) => boolean): string[] {
   return documents.flatMap((document) =>
     [...document.text.matchAll(pattern)]
@@ -69,11 +69,11 @@ function problems(pattern: RegExp, isFine: (found: string, document: Document) =
   );
 }
 
-/** Words in backticks outside of blocks of code. */
+/** Matches inline code spans outside code blocks. */
 const inBackticks = /(?<!`)`([^`\n]+)`(?!`)/g;
 
 describe('links and paths', () => {
-  test('links lead to files and headings of this repository, or to the web', () => {
+  test('links resolve to files and headings in this repository, or to the web', () => {
     const isFine = (target: string, { path }: Document): boolean => {
       if (target.startsWith('https://')) return true;
       const [file = '', heading] = target.split('#');
@@ -92,7 +92,7 @@ describe('links and paths', () => {
 
   test('no path outside of the repository is named', () => {
     const outside = /(?:^|[\s`("'=])((?:~|\/(?:work|tmp|home|root|opt|usr|var|etc|mnt|srv|proc|dev|Users))\/\S*)/gm;
-    // What every Linux calls its watchdog.
+    // The standard path of the Linux watchdog device.
     expect(problems(outside, (found) => found.startsWith('/dev/watchdog'))).toEqual([]);
   });
 });
@@ -119,7 +119,7 @@ describe('names', () => {
     expect(problems(variable, (found) => known.has(found))).toEqual([]);
   });
 
-  test('variables that tests listen to are documented', () => {
+  test('environment variables that tests read are documented', () => {
     const read = sources.flatMap(({ text }) => [...text.matchAll(/\benv\['((?:QUORATE|SIM)_\w+|REWRITE)'\]/g)]);
     const { text } = documentOf('docs/internals/testing.md');
     const missing = read.map((match) => match[1]!).filter((name) => !text.includes(`\`${name}\``));
@@ -127,7 +127,7 @@ describe('names', () => {
     expect(read.length).toBeGreaterThan(0);
   });
 
-  test('codes of errors stand in the row of their status', () => {
+  test('error codes are listed in the row of their status', () => {
     const [, table = ''] = documentOf('docs/client.md').text.split('### Codes');
     const rows = table.split('\n').filter((line) => /^\| \d/.test(line));
     const cells = rows.map((row) =>
@@ -183,7 +183,7 @@ function upper(flag: string): string {
   return flag.toUpperCase().replaceAll('-', '_');
 }
 
-/** Names of the options that parseArgs of the benchmarks is given. */
+/** The option names that the benchmarks pass to parseArgs. */
 function optionsOfBenchmarks(): string[] {
   const programs = sources.filter(({ path }) => path.startsWith('bench/src/')).map(({ text }) => text);
   const option = /[{ ]'?([a-z-]+)'?: \{ type: '(?:string|boolean)'/g;
@@ -194,7 +194,7 @@ describe('tables that repeat the code', () => {
   test.each([
     ['the flags of kvd, by group', 'docs/reference.md', 'flags', flagTables],
     ['the paths of the JSON gateway, by service', 'docs/gateway.md', 'paths', pathTable],
-  ])('%s; REWRITE=1 writes them', (_, path, name, write) => {
+  ])('%s; REWRITE=1 regenerates them', (_, path, name, write) => {
     const [before, after] = documentOf(path).text.split(
       new RegExp(`(?<=<!-- ${name} -->\\n)[\\s\\S]*(?=<!-- /${name} -->)`),
     );
@@ -203,7 +203,7 @@ describe('tables that repeat the code', () => {
     expect(read(path)).toBe(expected);
   });
 
-  test('kinds of requests that earlier versions do not know are in the changes of their version', () => {
+  test('the changelog lists each gated feature under its version', () => {
     const kinds = InternalRaftRequest.fields.map(({ property, message }) =>
       kindOf(InternalRaftRequest.create({ [property]: message!().create() })),
     );
@@ -214,7 +214,7 @@ describe('tables that repeat the code', () => {
     expect(missing).toEqual([]);
   });
 
-  test('the metrics', () => {
+  test('the reference lists all metrics', () => {
     const made = sources
       .filter(({ path }) => /^packages\/[a-z]+\/src\//.test(path) && !/\.test\.ts$|\/testing\//.test(path))
       .flatMap(({ text }) => [...text.matchAll(/'((?:etcd|grpc|os|quorate)_[a-z_]+)'|^ +(etcd_[a-z_]+):/gm)])
@@ -223,13 +223,13 @@ describe('tables that repeat the code', () => {
     expect(sortedSet(documented.map((match) => match[1]!))).toEqual(sortedSet(made));
   });
 
-  test('the crash points', () => {
+  test('the docs list all crash points', () => {
     const section = documentOf('docs/internals/checks.md').text.split('## Crash points')[1]!.split('\n## ')[0]!;
     const documented = [...section.matchAll(/`([a-z]+[A-Z]\w+)`/g)].map((match) => match[1]!);
     expect([...documented].sort()).toEqual([...crashPointNames].sort());
   });
 
-  test('the third-party packages and their versions', () => {
+  test('the docs list all third-party packages with their versions', () => {
     const manifests = sources.filter(({ path }) =>
       /^(?:packages\/[a-z]+|test|bench|scripts\/api)\/package\.json$/.test(path),
     );
@@ -246,7 +246,7 @@ describe('tables that repeat the code', () => {
 
 function flagTables(): string {
   type Group = FlagSpec<unknown>['group'];
-  // In the order of kvd's help.
+  // Ordered as in kvd's help.
   const rows: Record<Group, string[]> = {
     Member: [],
     Clustering: [],

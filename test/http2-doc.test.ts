@@ -10,7 +10,7 @@ import { describe, expect, test } from 'vitest';
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');
 
-/** One line of a table, by columns. */
+/** One table row, split into columns. */
 const rows: readonly string[][] = read('packages/rpc/src/h2/CONFORMANCE.md')
   .split('\n')
   .filter((line) => /^\| (?!---)/.test(line))
@@ -21,7 +21,7 @@ const files = new Map(
 );
 const requirements = rows.filter(([id]) => /^H?[0-9A-C]+(?:\.\d+)*-\d+$/.test(id ?? ''));
 
-/** The names of the tests in a file, and the first words of the rows that fill their %s. */
+/** Returns the test titles in a file, and the first words of the rows that fill their %s. */
 class TestNames {
   readonly #titles: readonly string[];
   readonly #text: string;
@@ -50,7 +50,7 @@ class TestNames {
 
 const namesByFile = new Map([...files].map(([name, path]) => [name, new TestNames(path)]));
 
-/** Tests in the last column: `name of the file: name of the test`. */
+/** Parses the tests in the last column, written as `file name: test title`. */
 function testsOf(cell: string): string[] {
   return [...cell.matchAll(/`([^`]+)`/g)].map((match) => match[1]!);
 }
@@ -86,7 +86,7 @@ describe('packages/rpc/src/h2/CONFORMANCE.md', () => {
     expect(missing).toEqual([]);
   });
 
-  test('would notice a test that is gone', () => {
+  test('detects a missing test', () => {
     const names = namesByFile.get('conformance')!;
     expect(names.has('DATA on stream 0 is a connection error')).toBe(true);
     expect(names.has('DATA on stream 9 is a connection error')).toBe(false);

@@ -1,6 +1,6 @@
 /**
- * Mutants name places in today's sources: whoever changes one of these gives the fault its new
- * place.
+ * Checks that each mutant still applies. After changing code that a mutant quotes, update the
+ * mutant.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,11 +11,11 @@ import { type Mutant, mutated } from './mutants/mutant.ts';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 
-test('each mutant has its one place in the sources, and a test', () => {
+test('each mutant matches exactly one place in the sources, and names a test', () => {
   expect(mutants.map(problemOf).filter((problem) => problem !== undefined)).toEqual([]);
 });
 
-test('ids tell mutants apart', () => {
+test('mutant ids are unique', () => {
   const ids = mutants.map(({ id }) => id);
   expect(ids.filter((id, i) => ids.indexOf(id) !== i)).toEqual([]);
 });

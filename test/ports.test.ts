@@ -1,8 +1,8 @@
-/** Tests that run at once get different ports. */
+/** Checks that concurrent tests get different ports. */
 import { expect, test } from 'vitest';
 import { freePorts, Ports } from './support/ports.ts';
 
-test('test files that run beside each other get different ports, whatever the runner calls them', async () => {
+test('concurrent test files get different ports, regardless of their pool ids', async () => {
   const others = [await Ports.claim(), await Ports.claim(), await Ports.claim()];
   const mine = await freePorts(400);
   const given = new Set(mine);
@@ -13,6 +13,6 @@ test('test files that run beside each other get different ports, whatever the ru
   expect(given.size).toBe(4 * 400);
 });
 
-test('freePorts gives no port twice in one answer', async () => {
+test('freePorts returns no duplicates', async () => {
   await expect(freePorts(600)).rejects.toThrow(/^no 600 free ports from \d+$/);
 });

@@ -1,8 +1,8 @@
 /**
- * Data that released versions stored opens whole, and stays readable for them.
- * `support/stored-by-0.1.0.json` has the files of a member of kvd 0.1.0, compressed: puts, a
- * delete, a compaction at revision 3, a large value, a lease, a transaction, a member that was
- * added and removed, and an alarm.
+ * Checks that data stored by released versions opens completely and stays readable by them.
+ * `support/stored-by-0.1.0.json` holds the compressed files of a 0.1.0 member with puts, a delete,
+ * a compaction at revision 3, a large value, a lease, a transaction, a membership change and an
+ * alarm.
  */
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { mkdtemp } from 'node:fs/promises';
@@ -30,7 +30,7 @@ beforeEach(async () => {
 });
 afterEach(() => rmSync(directory, { recursive: true }));
 
-test('the data of kvd 0.1.0 open whole, and only an alarm without a reason is removed', async () => {
+test('data from 0.1.0 opens completely, and only a stale alarm is disarmed', async () => {
   const before = await rowsOf(join(directory, 'db'));
   const db = await open({ dataDir: directory, tuning: { walSegmentBytes: segmentBytes } });
   try {
@@ -52,7 +52,7 @@ test('the data of kvd 0.1.0 open whole, and only an alarm without a reason is re
   expect([log.toString('latin1', 0, 8), log.readUInt32LE(8), log.length]).toEqual(['QRMWAL\r\n', 1, segmentBytes]);
 });
 
-test('the data of a later version are left as they are, with the advice to start that one, marked as damaged or not', async () => {
+test('data from a later version is left unchanged, with advice to run that version, even if marked corrupt', async () => {
   const options = { directory, clock: nodeClock, logger: silentLogger, meter: silentMeter, crash: noCrashPoints };
   const store = await lmdbBackendFactory(options).open('db');
   store.put({ name: 'format', id: 0 }, 'format', Buffer.from('quorate 2'));
@@ -86,7 +86,7 @@ async function expectWhole(db: Quorate): Promise<void> {
   await expect(textOf('alpha', 2)).rejects.toThrow('required revision has been compacted');
   const lease = await db.rpc.lease.leaseTimeToLive({ id: 77n, keys: true });
   expect([lease.grantedTTL, lease.keys.map(String)]).toEqual([1_000_000_000, ['leased']]);
-  // It stood for a lack of space; there is room, so the member takes it back.
+  // The NOSPACE alarm no longer applies, so the member disarms it.
   await expect.poll(async () => (await db.rpc.maintenance.alarm({ action: 0 })).alarms).toEqual([]);
   const { members } = await db.cluster.memberList();
   expect(members.map(({ id, name }) => [id, name])).toEqual([[0x8e9e05c52164694dn, 'default']]);
@@ -94,7 +94,7 @@ async function expectWhole(db: Quorate): Promise<void> {
   expect([hash, compactRevision]).toEqual([2271151347, 3]);
 }
 
-/** All rows of a store, by bucket and key. */
+/** Returns all rows of a store, by bucket and key. */
 async function rowsOf(path: string): Promise<Map<string, string>> {
   const bytes = readFileSync(path);
   const rows = new Map<string, string>();

@@ -1,7 +1,4 @@
-/**
- * The line every test run ends with must be true: this runs the runner on files that fail in every
- * way a file can.
- */
+/** Verifies the summary line of a test run, using test files that fail in every possible way. */
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -52,7 +49,7 @@ function run(...filters: string[]): { readonly status: number | null; readonly l
   return { status, lines: stdout.trimEnd().split('\n') };
 }
 
-test('counts tests, broken hooks, broken files and stray errors; names what was skipped or failed, and why', () => {
+test('counts tests, failed hooks, broken files and unhandled errors, and lists skips and failures with reasons', () => {
   const { status, lines } = run();
   expect(status).toBe(1);
   expect(lines.at(-1)).toBe('4 passed, 5 failed, 6 skipped');
@@ -74,7 +71,7 @@ test('counts tests, broken hooks, broken files and stray errors; names what was 
   ]);
 }, 60_000);
 
-test('says nothing of skipped tests when there are none', () => {
+test('omits the list of skipped tests when there are none', () => {
   const { status, lines } = run('passes');
   expect(status).toBe(0);
   expect(lines.at(-1)).toBe('2 passed, 0 failed, 0 skipped');
@@ -82,7 +79,7 @@ test('says nothing of skipped tests when there are none', () => {
   expect(lines).not.toContain('failed:');
 }, 60_000);
 
-test('a run without any test is no success', () => {
+test('a run without any tests fails', () => {
   const { status, lines } = run('no-such-file');
   expect(status).toBe(1);
   expect(lines.at(-1)).toBe('0 passed, 1 failed, 0 skipped');

@@ -1,6 +1,5 @@
 /**
- * Our judge of histories and one that is not ours agree: on what clients see of a sound store, and
- * of one with a fault.
+ * Checks that our history checker and Porcupine agree, for both a correct store and a faulty one.
  */
 import { needs } from '@quorate/base/testing';
 import { type Call, checkRun, historyLines } from '@quorate/checker';
@@ -16,7 +15,7 @@ const swap = (store: SeenStore, value: string): Call => {
   return { kind: 'swap', key, expectModRevision: held.modRevision, expected: held.value, value };
 };
 
-/** Calls about one key, and what happens to the store between them. */
+/** Calls on one key, and the faults injected between them. */
 const faults: Readonly<Record<string, (store: SeenStore) => void>> = {
   'an acknowledged write is lost': (store) => {
     const before = store.state;
@@ -68,15 +67,15 @@ function historyOf(store: SeenStore): string {
   return [...historyLines(store.run.calls)].join('');
 }
 
-describe('both judges', needs(porcupineProgram), () => {
-  test.each(seeds)('accept a sound store (seed %i)', async (seed) => {
+describe('both checkers', needs(porcupineProgram), () => {
+  test.each(seeds)('accept a correct store (seed %i)', async (seed) => {
     const store = new SeenStore(seed);
     store.live(1_000);
     expect(checkRun(store.run)).toEqual([]);
     expect(await askPorcupine(historyOf(store))).toBe('ok');
   });
 
-  test.each(Object.entries(faults))('see that %s', async (_name, fault) => {
+  test.each(Object.entries(faults))('detect that %s', async (_name, fault) => {
     for (const seed of seeds) {
       const store = new SeenStore(seed);
       store.live(200);

@@ -1,8 +1,7 @@
 /**
- * Damaged copies of a real log on a real disk: flipped bits, zeroed sectors, cut tails, missing,
- * swapped and doubled segments. The test knows which bytes it damaged and what they belonged to,
- * and decides from that alone what the verdict must be. `QUORATE_WAL_DAMAGE` sets how many copies
- * (default 400).
+ * Corrupts copies of a real WAL on disk: flipped bits, zeroed sectors, truncated tails, and
+ * missing, swapped or duplicated segments. The expected outcome is derived only from which bytes
+ * were changed. `QUORATE_WAL_DAMAGE` sets the number of copies (default: 400).
  */
 import {
   cpSync,
@@ -26,18 +25,18 @@ const copies = Number(process.env['QUORATE_WAL_DAMAGE'] ?? 150);
 const segmentSizeBytes = 32 * 1024;
 const groupCount = 220;
 
-/** Where a group of the log lies. */
+/** The location of one WAL group. */
 interface Group {
   readonly file: string;
   readonly from: number;
   readonly to: number;
-  /** Last entry that is durable with it. */
+  /** The last entry that this group makes durable. */
   readonly lastIndex: number;
 }
 
 /**
- * `intact`: opens with everything. `torn`: opens without the last, empty group. `refused`: not
- * opened, nothing changed.
+ * `intact` opens with all data, `torn` opens without the last empty group, and `refused` fails to
+ * open and changes nothing.
  */
 type Verdict = 'intact' | 'torn' | 'refused';
 
@@ -52,7 +51,7 @@ function optionsFor(directory: string): WalOptions {
   return {
     disk: new NodeDisk(directory),
     directory: 'wal',
-    // No timers: the only empty group is the one written below.
+    // Disables timers, so that the only empty group is the one written below.
     clock: { ...nodeClock, after: () => ({ cancel: () => {} }) },
     random,
     logger: silentLogger,
@@ -68,7 +67,7 @@ function segmentsIn(directory: string): string[] {
     .sort();
 }
 
-/** Position behind the last byte that is not zero, rounded to the alignment of records. */
+/** Returns the offset after the last nonzero byte, rounded up to the record alignment. */
 function usedBytes(path: string): number {
   const bytes = readFileSync(path);
   let end = bytes.length;
@@ -76,7 +75,7 @@ function usedBytes(path: string): number {
   return Math.ceil(end / 8) * 8;
 }
 
-/** Notes the group just written: everything behind what is known of its file. */
+/** Records the group that was just written: everything after the known end of its file. */
 function noteGroup(): void {
   const file = segmentsIn(original).at(-1)!;
   const before = groups.filter((group) => group.file === file).at(-1)?.to ?? 0;
@@ -97,8 +96,8 @@ beforeAll(async () => {
     written.push(...batch);
     noteGroup();
   }
-  // The group without data that a silent log writes, and one that is closed, ends on a page of its
-  // own: without it damage in the last group could pass for a torn tail.
+  // An idle or closed WAL writes an empty group that ends on its own page. Without it, corruption
+  // in the last group would look like a torn tail.
   await wal.close();
   noteGroup();
   files.push(...segmentsIn(original));
@@ -107,7 +106,7 @@ beforeAll(async () => {
 
 afterAll(() => rmSync(root, { recursive: true, force: true }));
 
-/** The required outcome of damage to [from, to) of a file. */
+/** Returns the required outcome of corrupting [from, to) of a file. */
 function verdictFor(file: string, from: number, to: number): Verdict {
   const own = groups.filter((group) => group.file === file);
   const isLast = file === files.at(-1);
@@ -116,7 +115,7 @@ function verdictFor(file: string, from: number, to: number): Verdict {
     if (hit.length === 0) return 'torn';
     return hit[0] === own.at(-1) ? 'torn' : 'refused';
   }
-  // Nothing in a closed segment may differ: behind its last group lies the seal.
+  // Any change to a closed segment is corruption, because a seal follows its last group.
   return 'refused';
 }
 
@@ -177,12 +176,12 @@ function contentsOf(directory: string): Map<string, string> {
   return new Map(names.map((name) => [name, readFileSync(join(directory, 'wal', name)).toString('latin1')]));
 }
 
-test(`${copies} damaged copies each get the right verdict and lose nothing that was acknowledged`, async () => {
+test(`${copies} corrupt copies each have the expected outcome and lose no acknowledged entry`, async () => {
   const seen: Record<Verdict, number> = { intact: 0, torn: 0, refused: 0 };
   for (let i = 0; i < copies; i++) {
     const directory = join(root, `copy-${i}`);
     cpSync(original, directory, { recursive: true });
-    // Bits and sectors are where verdicts differ: most copies are of these.
+    // Most copies get flipped bits or zeroed sectors, since those have the most varied outcomes.
     const { what, verdict } = damage(directory, random.below(4) === 0 ? 2 + random.below(4) : random.below(2));
     const before = contentsOf(directory);
     const options = optionsFor(directory);

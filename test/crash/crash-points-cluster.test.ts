@@ -1,7 +1,7 @@
 /**
- * Three real members, one of them killed with SIGKILL where only a cluster passes: a leader as it
- * sends, a leader that reads its state out for a member that lags, and the member that takes such a
- * state in, at every step of it. Afterwards all three hold the same, and everything acknowledged.
+ * Kills one of three real members with SIGKILL at the crash points that only a cluster reaches: a
+ * leader that sends entries or creates a snapshot, and a follower at each step of installing one.
+ * Afterward, all three must have identical data, including every acknowledged write.
  */
 import { type CrashPointName, SeededRandom } from '@quorate/base';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -28,9 +28,9 @@ const flags = [
   ],
   ...['--backend-batch-limit', '40', '--compaction-batch-limit', '5', '--compaction-sleep-interval', '1ms'],
 ];
-/** Written while a member is away: more than the log keeps for it. */
+/** Writes made while a member is down. They exceed what the log retains for it. */
 const missedCalls = 100;
-/** Far more than any point needs. */
+/** Far more than any crash point needs. */
 const callsMax = 2_000;
 
 let cluster: KvdCluster;
@@ -51,25 +51,29 @@ afterAll(async () => {
   await cluster?.close();
 });
 
-test.each(crashPointsAt('receiver'))('a member that dies at %s of a received state gets it again', async (name) => {
-  const { others } = await roles();
-  const [leader, away] = others as [KvdProcess, KvdProcess];
-  // A leader keeps the log for a member that has just taken a state from it, another leader does not.
-  await moveLeader(leader);
-  await away.kill('SIGKILL');
-  await write(leader, missedCalls);
-  away.start({ env: { KVD_CRASH_AT: name } });
-  await expectKilled(name, away);
-  away.start();
-  await away.healthy();
-  await expectEqual();
-});
+test.each(crashPointsAt('receiver'))(
+  'a member that crashes at %s while installing a snapshot receives it again',
+  async (name) => {
+    const { others } = await roles();
+    const [leader, away] = others as [KvdProcess, KvdProcess];
+    // A leader retains the log for a member that just received its snapshot, but a new leader does
+    // not.
+    await moveLeader(leader);
+    await away.kill('SIGKILL');
+    await write(leader, missedCalls);
+    away.start({ env: { KVD_CRASH_AT: name } });
+    await expectKilled(name, away);
+    away.start();
+    await away.healthy();
+    await expectEqual();
+  },
+);
 
-test('no crash point of a leader is forgotten', () => {
+test('every leader crash point is covered', () => {
   expect(crashPointsAt('leader').sort()).toEqual(['raftBeforeSendLeader', 'snapshotBeforeCreate']);
 });
 
-test('a leader that dies at snapshotBeforeCreate leaves the member that lags to the next leader', async () => {
+test('after a leader crashes at snapshotBeforeCreate, the next leader catches up the lagging member', async () => {
   const armed = await lead('snapshotBeforeCreate');
   const away = cluster.members.find((member) => member !== armed)!;
   await away.kill('SIGKILL');
@@ -81,7 +85,7 @@ test('a leader that dies at snapshotBeforeCreate leaves the member that lags to 
   await expectEqual();
 });
 
-describe('a leader that dies under load at', () => {
+describe('a leader that crashes under load at', () => {
   const points: CrashPointName[] = [
     'raftBeforeSendLeader',
     'walBeforeAppend',
@@ -91,7 +95,7 @@ describe('a leader that dies under load at', () => {
     'applyBeforeRespond',
     'backendAfterCommitBeforeFlush',
   ];
-  test.each(points.map(specOf))('%s leaves all it acknowledged to the others', async (spec) => {
+  test.each(points.map(specOf))('%s loses no acknowledged write', async (spec) => {
     const armed = await lead(spec);
     await write(armed, callsMax);
     await expectKilled(spec, armed);
@@ -100,7 +104,7 @@ describe('a leader that dies under load at', () => {
   });
 });
 
-describe('a follower that dies under load at', () => {
+describe('a follower that crashes under load at', () => {
   const points: CrashPointName[] = [
     'walAfterAppendBeforeSync',
     'walAfterSyncBeforeAck',
@@ -121,7 +125,7 @@ describe('a follower that dies under load at', () => {
   });
 });
 
-/** Far enough in that what a start passes by itself is behind. */
+/** High enough to skip the hits that startup causes. */
 function specOf(name: CrashPointName): string {
   const passes = name.startsWith('backend') ? 5 : 60;
   return `${name}:${passes + random.below(passes)}`;
@@ -132,7 +136,7 @@ async function roles(): Promise<{ leader: KvdProcess; others: KvdProcess[] }> {
   return { leader, others: cluster.members.filter((member) => member !== leader) };
 }
 
-/** A member with `spec` armed that leads. */
+/** Starts a member with `spec` armed, and makes it the leader. */
 async function lead(spec: string): Promise<KvdProcess> {
   const { others } = await roles();
   const armed = others[0]!;
@@ -157,10 +161,7 @@ async function moveLeader(to: KvdProcess): Promise<void> {
   });
 }
 
-/**
- * Writes at `member` from several callers, until each has made its calls, or failed, or is told to
- * end.
- */
+/** Writes through `member` from several callers until each has finished, failed or been stopped. */
 async function write(member: KvdProcess, calls: number, until = (): boolean => false): Promise<void> {
   const client = clients.get(member)!;
   await client.ready();
@@ -173,18 +174,18 @@ async function expectKilled(spec: string, member: KvdProcess): Promise<void> {
   expect(end, `${spec}\n${member.log().slice(-3_000)}`).toBe('SIGKILL');
 }
 
-/** All three serve, hold the same, and what they hold is what was acknowledged. */
+/** Checks that all three members serve identical data that matches the acknowledged writes. */
 async function expectEqual(): Promise<void> {
   await cluster.healthy();
   const all = [...clients.values()];
   await Promise.all(all.map((client) => client.ready()));
-  // A leader may be about to change again: what matters is that a write goes through before long.
+  // The leader may change again, so only require that a write succeeds soon.
   const { header } = await waitFor('a write', 30_000, () => all[0]!.put('after', 'the crash').catch(() => undefined));
   const revision = header!.revision;
   expect(revision).toBeGreaterThan(ledger.lastRevision);
   const hashes = new Set<number>();
   for (const [member, client] of clients) {
-    // Linearizable: the answering member has applied everything before.
+    // A linearizable read guarantees that the member has applied all earlier writes.
     await client.range({ key: Buffer.from('after') });
     const kvs = await client.everything(revision);
     const foreign = kvs.filter((kv) => kv.key.toString() !== 'after');

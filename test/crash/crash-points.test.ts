@@ -1,8 +1,7 @@
 /**
- * A real member of a cluster of one, killed with SIGKILL at every crash point it passes, and
- * started again: everything acknowledged is there, each revision once, and it goes on serving.
- * `QUORATE_CRASH_ROUNDS` repeats the whole round with the n-th passing drawn anew, from
- * `QUORATE_CRASH_SEED`.
+ * Kills a real single member with SIGKILL at every crash point and restarts it. Every acknowledged
+ * write must survive, with unique revisions. `QUORATE_CRASH_ROUNDS` repeats the round with new hit
+ * counts, drawn from `QUORATE_CRASH_SEED`.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -17,10 +16,7 @@ import { RawClient } from '../support/raw-client.ts';
 const rounds = Number(process.env['QUORATE_CRASH_ROUNDS'] ?? 1);
 const seed = Number(process.env['QUORATE_CRASH_SEED'] ?? 1);
 
-/**
- * Everything often: segments of a few dozen groups, a log of a few dozen entries, small batches, a
- * quick election.
- */
+/** Tiny segments, log and batches and a short election timeout make every crash point frequent. */
 const flags = [
   ...[
     '--wal-segment-bytes',
@@ -38,8 +34,8 @@ const flags = [
 const callsMax = 1_000;
 const sectorBytes = 512;
 /**
- * More than stands behind a value in its group (the rest of its entry, the group's end), less than
- * with another group.
+ * More than the bytes that follow a value in its own WAL group, but less than another group would
+ * add.
  */
 const groupEndBytesMax = 100;
 
@@ -62,7 +58,7 @@ async function memberAlone(valueBytes = 1_000): Promise<Alone> {
   return { member, client, ledger: new Ledger(valueBytes) };
 }
 
-/** Starts the member with `spec` armed and writes until it is dead. */
+/** Starts the member with `spec` armed, and writes until it crashes. */
 async function dieAt(spec: string, { member, client, ledger }: Alone, name: string): Promise<void> {
   member.start({ env: { KVD_CRASH_AT: spec } });
   const isServing = await member.healthy().then(
@@ -100,13 +96,13 @@ describe.each(Array.from({ length: rounds }, (_, i) => i + 1))('round %i: a memb
   const random = new SeededRandom(seed * 1_000 + round);
   const specs = crashPointsAt('alone').map((name) => `${name}:${1 + random.below(passesOf(name))}`);
 
-  test.each(specs)('%s has lost nothing', async (spec) => {
+  test.each(specs)('%s loses nothing', async (spec) => {
     const alone = await memberAlone();
     await dieAt(spec, alone, 'load');
     await expectWhole(alone);
   });
 
-  test.each(crashPointsAt('recovery').filter((name) => !isTorn(name)))('%s, twice, has lost nothing', async (name) => {
+  test.each(crashPointsAt('recovery').filter((name) => !isTorn(name)))('%s twice loses nothing', async (name) => {
     const alone = await memberAlone();
     await dieAt(`raftBeforeApply:${20 + random.below(60)}`, alone, 'load');
     await dieAt(name, alone, 'none');
@@ -114,7 +110,7 @@ describe.each(Array.from({ length: rounds }, (_, i) => i + 1))('round %i: a memb
     await expectWhole(alone);
   });
 
-  test.each(crashPointsAt('recovery').filter(isTorn))('%s, twice, has lost nothing', async (name) => {
+  test.each(crashPointsAt('recovery').filter(isTorn))('%s twice loses nothing', async (name) => {
     const alone = await memberAlone(10 * sectorBytes);
     await dieWithTornLog(alone, random);
     await dieAt(name, alone, 'none');
@@ -135,9 +131,9 @@ function isTorn(name: CrashPointName): boolean {
 }
 
 /**
- * Kills the member between a sync and its acknowledgement, then takes some sectors of the last
- * group away, as a loss of power before the end of the sync would. One caller writes, so the last
- * group holds its last write or none at all.
+ * Kills the member between a sync and its acknowledgment, then zeroes some sectors of the last
+ * group, as a power failure during the sync would. With a single caller, that group holds at most
+ * its last write.
  */
 async function dieWithTornLog({ member, client, ledger }: Alone, random: SeededRandom): Promise<void> {
   for (let attempt = 0; attempt < 10; attempt++) {
@@ -159,7 +155,7 @@ async function dieWithTornLog({ member, client, ledger }: Alone, random: SeededR
   throw new Error('the member never died with a write in its last group');
 }
 
-/** Zeroes some of the sectors that hold `value`, if it is in the last group; true when it was. */
+/** Zeroes some sectors that hold `value` if it is in the last group. Returns whether it was. */
 function tearLastGroup(member: KvdProcess, value: string, random: SeededRandom): boolean {
   const segment = logFiles(member).findLast((file) => file.endsWith('.wal'))!;
   const bytes = readFileSync(segment);

@@ -1,7 +1,7 @@
 /**
- * A real member on a real file system whose disk fails: it loses what was not flushed when the power
- * fails, at random moments under six writers; it is full; it hangs. `QUORATE_POWER_FAILURES` sets how
- * often the power fails, `QUORATE_POWER_SEED` when.
+ * Runs a real member on a file system whose disk loses unflushed data at random power failures,
+ * fills up, or hangs. `QUORATE_POWER_FAILURES` sets the number of power failures, and
+ * `QUORATE_POWER_SEED` their timing.
  */
 import { afterEach, describe, expect, test } from 'vitest';
 import { DiskLife } from '../support/disk-life.ts';
@@ -15,7 +15,7 @@ describe(`no acknowledged write is lost (seed ${seed})`, needsMounts(), () => {
   let life: DiskLife | undefined;
   afterEach(() => life?.close());
 
-  test(`when the power fails ${failures} times`, async () => {
+  test(`across ${failures} power failures`, async () => {
     life = await DiskLife.begin({ seed });
     for (let n = 0; n < failures; n++) await life.failPower();
     await life.judge();
@@ -23,7 +23,7 @@ describe(`no acknowledged write is lost (seed ${seed})`, needsMounts(), () => {
     expect(life.problems).toEqual([]);
   });
 
-  test('when the disk hangs for seconds, is full, and has room again', async () => {
+  test('when the disk hangs for seconds, fills up, and recovers', async () => {
     life = await DiskLife.begin({ seed });
     await life.stall(2_000);
     await life.fill();

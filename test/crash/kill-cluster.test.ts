@@ -1,6 +1,6 @@
 /**
- * Three real members under load, killed with SIGKILL again and again: the leader, anyone, all at
- * once. Every acknowledged write must be there afterwards, at its revision, on every member.
+ * Repeatedly kills the leader, a random member, or all three real members with SIGKILL under load.
+ * Afterward, every member must have every acknowledged write at its revision.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, expect, test } from 'vitest';
@@ -11,7 +11,7 @@ import { tally } from '../support/tally.ts';
 
 const kills = Number(process.env['QUORATE_KILLS'] ?? 30);
 const callers = 8;
-/** Between two calls of a caller. */
+/** Pause between two calls of one caller. */
 const pauseMs = 10;
 const electionMs = 1_000;
 
@@ -21,9 +21,9 @@ interface Acked {
 }
 
 interface Load {
-  /** Key to what was acknowledged. */
+  /** Acknowledged writes by key. */
   readonly acked: Map<string, Acked>;
-  /** When each acknowledgement arrived, ascending. */
+  /** Arrival times of the acknowledgments, in ascending order. */
   readonly ackTimes: number[];
   stop(): Promise<void>;
 }
@@ -46,9 +46,9 @@ function startLoad(cluster: KvdCluster): Load {
         acked.set(key, { value, revision: header!.revision });
         ackTimes.push(performance.now());
       } catch {
-        // Unknown outcome: it may or may not be there.
+        // The outcome is unknown, so the write may or may not exist.
       }
-      // Members that elect and start need the processor as well.
+      // Leaves CPU time for elections and startups.
       await pause(pauseMs);
     }
   };
@@ -73,8 +73,8 @@ async function nextAckAfter(load: Load, timeMs: number): Promise<number> {
 }
 
 /**
- * Kills whom the round says and gives the milliseconds until the next acknowledged write for a
- * killed leader.
+ * Kills the members of this round. If that was the leader, returns the milliseconds until the next
+ * acknowledged write.
  */
 async function killRound(cluster: KvdCluster, load: Load, round: number): Promise<number | undefined> {
   const kind = ['leader', 'random', 'all'][round % 3]!;
@@ -125,7 +125,7 @@ test(`${kills} kills under load lose no acknowledged write and use no revision t
   expect(median).toBeLessThanOrEqual(2 * electionMs);
 });
 
-/** All members' keys and hashes at one revision they have all reached. */
+/** Reads every member's keys and hash at a revision that all have reached. */
 async function convergedStates(cluster: KvdCluster) {
   const clients = cluster.members.map((member) => new RawClient(member.endpoint));
   try {

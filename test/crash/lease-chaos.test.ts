@@ -1,8 +1,7 @@
 /**
- * Three hundred leases on two clusters of three real members, with checkpoints and without, kept
- * alive through members that do not lead while those that lead are killed: none ends early, none is
- * late, keys go with their lease in one revision. `QUORATE_LEASE_CHAOS_MS` sets how long leaders
- * die (default 20,000).
+ * Keeps 300 leases alive through followers while leaders are killed, on one three-member cluster
+ * with checkpoints and one without. No lease may expire early or late, and its keys must be deleted
+ * in one revision. `QUORATE_LEASE_CHAOS_MS` sets the duration (default: 20,000).
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { type ObservedEvent, WatchLog } from '@quorate/checker';
@@ -16,15 +15,15 @@ import { freshRandom, leaderOf, storm } from '../support/storm.ts';
 import { tally } from '../support/tally.ts';
 
 const durationMs = Number(process.env['QUORATE_LEASE_CHAOS_MS'] ?? 20_000);
-/** More leaders than this die, however long it takes. */
+/** The run continues until more than this many leaders were killed. */
 const deathsMin = durationMs / 10_000;
 const electionMs = 1_000;
 const holderCount = 5;
 const leasesPerHolder = 30;
 const ttls = [4, 5, 6, 8, 10];
 /**
- * Leases without renewals that outlive the test: the first has checkpoints, the others are beyond
- * timers of 31 bits.
+ * Unrenewed leases that outlive the test. The first has checkpoints, and the others exceed 31-bit
+ * timers.
  */
 const longTtls = [600, Math.ceil(2 ** 31 / 1_000), Math.ceil(2 ** 32 / 1_000), 9_000_000_000];
 const { leaseGrant, leaseTimeToLive } = services.lease.methods;
@@ -42,7 +41,7 @@ async function granted(client: RawClient, ttl: number, keys: readonly string[]):
   return new HeldLease(id, ttl, keys, grantedMs);
 }
 
-/** Notes when keys vanish, as the first of three streams saw it, and at which revision. */
+/** Records the time and revision at which the first of three watches sees each deletion. */
 function watched(cluster: KvdCluster, leases: readonly HeldLease[]): { streams: ChaosStream[]; log: WatchLog } {
   const byKey = new Map(leases.flatMap((lease) => lease.keys.map((key) => [key, lease] as const)));
   class Watch extends WatchLog {
@@ -102,7 +101,7 @@ async function live(checkpoints: boolean) {
   }
   const { streams, log } = watched(cluster, leases);
   const startMs = performance.now();
-  // A third is given up while leaders die.
+  // One third of the leases stop being renewed while leaders are killed.
   for (const lease of leases) if (random.below(3) === 0) lease.keepUntilMs = startMs + random.below(durationMs);
   let killed = 0;
   const deaths = await storm({
@@ -127,7 +126,7 @@ async function live(checkpoints: boolean) {
   await waitFor('all leases gone', limitMs, async () =>
     leases.every((lease) => lease.goneMs < Number.POSITIVE_INFINITY) ? true : undefined,
   ).catch(() => {
-    // Which are not is told below.
+    // Failures are reported below.
   });
   await pause(200);
   await Promise.all([...holders, ...streams].map((one) => one.end()));
@@ -144,13 +143,15 @@ async function timeToLive(client: RawClient, lease: HeldLease) {
   return { ttl, grantedTTL, keys: keys.map(String), elapsedMs: performance.now() - lease.grantedMs };
 }
 
-/** Milliseconds a lease went after its time, counted by whoever led last from when that began. */
+/**
+ * Milliseconds by which a lease expired late, measured from the start of the last leader's term.
+ */
 function lateness(lease: HeldLease, counting: readonly number[]): number {
   const lastMs = Math.max(0, ...counting.filter((sinceMs) => sinceMs < lease.goneMs));
   return lease.goneMs - Math.max(lease.sentMs, lastMs) - lease.ttlMs;
 }
 
-test('leases live as long as they are kept alive, and end soon after, whichever leaders die', async () => {
+test('renewed leases survive leader crashes, and others expire promptly', async () => {
   const lives = await Promise.all(
     [true, false].map(async (checkpoints) => ({ checkpoints, ...(await live(checkpoints)) })),
   );
@@ -164,11 +165,11 @@ test('leases live as long as they are kept alive, and end soon after, whichever 
       name,
     ).toEqual([]);
     expect(log.problems, name).toEqual([]);
-    // A new leader extends every lease by an election time-out.
+    // A new leader extends every lease by one election timeout.
     expect(worstMs, name).toBeLessThanOrEqual(electionMs + 2_000);
     const endings = leases.map((lease) => deletions(log, lease));
     expect(endings, name).toEqual(leases.map(({ keys }) => [`${[...keys].sort()} of ${keys.length}`]));
-    // Enough holders could renew them in time, also on a busy machine: the run says something.
+    // The run is meaningful only if enough holders renewed in time, even on a busy host.
     expect(survivors.length - lost.length, name).toBeGreaterThan(leases.length / 3);
     expect(deaths.length, name).toBeGreaterThan(deathsMin);
 
@@ -178,8 +179,8 @@ test('leases live as long as they are kept alive, and end soon after, whichever 
       expect(ttl, name).toBeGreaterThanOrEqual(Math.floor(grantedTTL - elapsedMs / 1_000) - 1);
       expect(ttl, name).toBeLessThanOrEqual(grantedTTL);
     }
-    // Checkpoints are taken ten seconds after the grant; without them, each leader starts the whole
-    // time again.
+    // Checkpoints start ten seconds after the grant. Without them, each leader restarts the full
+    // TTL.
     const sinceDeathMs = performance.now() - deaths.at(-1)!.atMs;
     const { ttl } = alive[0]!;
     if (checkpoints) expect(ttl, name).toBeLessThanOrEqual(longTtls[0]! - 10 + 2);

@@ -1,8 +1,7 @@
 /**
- * Members that come and go under load, killed with SIGKILL at random moments of it: three members
- * replaced one by one, and a cluster that grows from one member to five and shrinks back.
- * support/member-life.ts has the conditions that must hold in the end. `test/soak` lives the same
- * lives twenty times.
+ * Changes the membership under load, with SIGKILL at random times: replaces three members one by
+ * one, and grows a cluster from one member to five and back. test/soak repeats these scenarios
+ * twenty times.
  */
 import { afterEach, test } from 'vitest';
 import { MemberLife } from '../support/member-life.ts';
@@ -21,14 +20,14 @@ async function begin(size: number, flags: readonly string[]): Promise<MemberLife
   return open.life;
 }
 
-test(`all three members are replaced one by one under load, the strict check in force (seed ${seed})`, async () => {
+test(`replaces all three members under load, with the strict reconfiguration check (seed ${seed})`, async () => {
   const life = await begin(3, []);
   await life.replaceAll();
   await life.judge();
   tally(life.counts);
 });
 
-test(`a cluster goes from one member to three, to five, to three, to one (seed ${seed})`, async () => {
+test(`grows a cluster from one member to five and shrinks it back (seed ${seed})`, async () => {
   const life = await begin(1, ['--strict-reconfig-check=false']);
   await life.pass([3, 5, 3, 1]);
   await life.judge();

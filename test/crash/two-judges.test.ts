@@ -1,7 +1,7 @@
 /**
- * Three real members that are killed, paused, cut off and without power, one or all at once, while
- * `kvctl check consistency` calls them: it finds nothing wrong, and neither does a judge that is
- * not ours. `QUORATE_JUDGED_MS` sets for how long.
+ * Runs `kvctl check consistency` against three real members that are killed, paused, partitioned
+ * and powered off. Neither our checker nor Porcupine may find a violation. `QUORATE_JUDGED_MS` sets
+ * the duration.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -22,7 +22,7 @@ const faults: readonly Fault[] = ['kill', 'pause', 'cut', ...(hasPower ? (['hang
 let cluster: FaultyCluster | undefined;
 afterAll(() => cluster?.close());
 
-/** The check takes a moment to begin, on a busy machine many. */
+/** The check can take a while to start on a busy host. */
 async function underLoad(endpoint: string): Promise<void> {
   const client = new RawClient(endpoint);
   const isWritten = async (): Promise<true | undefined> =>
@@ -30,7 +30,7 @@ async function underLoad(endpoint: string): Promise<void> {
   await waitFor('writes of the check', 60_000, isWritten).finally(() => client.close());
 }
 
-test('two judges accept what clients see of members under faults', needs(porcupineProgram), async () => {
+test('both checkers accept the client history of a cluster under faults', needs(porcupineProgram), async () => {
   cluster = await FaultyCluster.start(freshRandom(), hasPower);
   const history = join(cluster.directory, 'history');
   const args = ['--endpoints', cluster.endpoints.join(), '--duration', `${durationMs}ms`, '--history', history];

@@ -1,7 +1,7 @@
 /**
- * Three real members, killed while users change: a role that was given or taken counts at once on
- * every member, also on one that was away and needs a snapshot, and in the end all members know the
- * same. `QUORATE_USERS_CHAOS_MS` sets how long members die (default 10,000).
+ * Kills members of a real cluster while users change. A granted or revoked role must apply
+ * immediately on every member, including one that needs a snapshot. `QUORATE_USERS_CHAOS_MS` sets
+ * the duration (default: 10,000).
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { Client, KvError } from '@quorate/client';
@@ -13,7 +13,7 @@ import { enableUsers } from '../support/users.ts';
 
 const durationMs = Number(process.env['QUORATE_USERS_CHAOS_MS'] ?? 10_000);
 const users = ['a', 'b', 'c', 'd'];
-/** Each may read the key of its name. */
+/** Each role may read the key with its own name. */
 const roles = ['p', 'q', 'r'];
 const limits = { timeoutMs: 3_000 };
 const random = freshRandom();
@@ -31,7 +31,7 @@ function clientOf(endpoints: readonly string[], username: string): Client {
   return client;
 }
 
-/** A user whose roles one caller changes, which therefore knows them. */
+/** A user whose roles only one caller changes, so that caller knows what they should be. */
 class ChangingUser {
   readonly roles = new Set<string>();
   readonly mistakes: string[] = [];
@@ -39,7 +39,7 @@ class ChangingUser {
   checks = 0;
   readonly #name: string;
   readonly #root: Client;
-  /** Each asks one member. */
+  /** One client per member. */
   readonly #own: readonly Client[];
 
   constructor(name: string, root: Client, endpoints: readonly string[]) {
@@ -48,7 +48,7 @@ class ChangingUser {
     this.#own = endpoints.map((endpoint) => clientOf([endpoint], name));
   }
 
-  /** Gives a role or takes it, and asks a member about it. */
+  /** Grants or revokes a role, then checks the permission on one member. */
   async change(): Promise<void> {
     const role = roles[random.below(roles.length)]!;
     const { auth } = this.#root;
@@ -67,7 +67,7 @@ class ChangingUser {
     if (may !== this.roles.has(role)) this.mistakes.push(`change ${this.changes}: member ${member} says ${may}`);
   }
 
-  /** Undefined when the member does not answer. */
+  /** Returns undefined if the member does not respond. */
   async mayRead(member: number, key: string): Promise<boolean | undefined> {
     try {
       await this.#own[member]!.kv.get(key, {}, limits);
@@ -77,7 +77,9 @@ class ChangingUser {
     }
   }
 
-  /** Again and again while members die; `done` is what is said when it was done before. */
+  /**
+   * Retries while members crash. `done` is the error which means that an earlier attempt succeeded.
+   */
   async #until(change: () => Promise<unknown>, done?: string): Promise<void> {
     await waitFor(`a change of ${this.#name}`, 60_000, async () => {
       try {
@@ -90,10 +92,10 @@ class ChangingUser {
   }
 }
 
-test('roles that change while members die are the same on all of them, at once', async () => {
+test('role changes apply immediately on all members despite crashes', async () => {
   cluster = await KvdCluster.start(3, [
     ...['--bcrypt-cost', '4', '--election-timeout', '1000', '--heartbeat-interval', '100'],
-    // A member that was away for a second needs a snapshot.
+    // A member that is down for a second needs a snapshot.
     ...['--snapshot-count', '50', '--snapshot-catchup-entries', '10', '--kept-log-bytes', '0'],
   ]);
   const { endpoints, members } = cluster;

@@ -1,8 +1,7 @@
 /**
- * Fifty watchers of three real members that are killed with SIGKILL again and again, while the
- * history behind the watchers is compacted every 200 ms: every watcher is given every revision of
- * what it watches once, in order, whole, on whichever members it was. `QUORATE_WATCH_CHAOS_MS` sets
- * how long (default 60,000).
+ * Runs 50 watchers against three real members that are repeatedly killed, with a compaction every
+ * 200 ms. Each watcher must receive every revision once, in order and complete, across failovers.
+ * `QUORATE_WATCH_CHAOS_MS` sets the duration (default: 60,000).
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Random } from '@quorate/base';
@@ -16,30 +15,27 @@ import { type Death, freshRandom, storm } from '../support/storm.ts';
 import { tally } from '../support/tally.ts';
 
 const durationMs = Number(process.env['QUORATE_WATCH_CHAOS_MS'] ?? 40_000);
-/** More members than this die, however long it takes. */
+/** The run continues until more than this many members were killed. */
 const deathsMin = durationMs / 10_000;
 const writerCount = 6;
 const watcherCount = 50;
 const keysPerWriter = 12;
 const compactionMs = 200;
-/**
- * A write of so many keys of so many bytes is more than one response may hold with the values of
- * before.
- */
+/** With previous values, a write of this size does not fit into one watch response. */
 const bigKeys = 90;
 const bigBytes = 8_000;
 
 const open: { cluster: KvdCluster | undefined } = { cluster: undefined };
 afterAll(() => open.cluster?.close());
 
-/** One key to be written; a deletion has no tag. */
+/** One key to write. A delete has no tag. */
 interface Wanted {
   readonly key: string;
   readonly tag: string | undefined;
   readonly value: string;
 }
 
-/** A caller with keys of its own, one call at a time, each to another member. */
+/** A sequential writer with its own keys, which sends each call to a different member. */
 class Writer {
   readonly #name: string;
   readonly #history: WriteHistory;
@@ -67,7 +63,7 @@ class Writer {
     }
   }
 
-  /** Some keys, each once; mostly one. */
+  /** Picks distinct keys, usually just one. */
   #draw(): Wanted[] {
     this.#calls++;
     const dice = this.#random.below(100);
@@ -81,7 +77,7 @@ class Writer {
     });
   }
 
-  /** Writes the changes, and returns those made with their revision. */
+  /** Writes the changes, and returns the applied ones with their revision. */
   async #write(
     client: RawClient,
     wanted: readonly Wanted[],
@@ -97,7 +93,9 @@ class Writer {
   }
 }
 
-/** Compacts now to what is newest, now to what many still need. */
+/**
+ * Alternates between compacting to the newest revision and to one that many watchers still need.
+ */
 async function compact(
   history: WriteHistory,
   random: Random,
@@ -130,10 +128,7 @@ function drawShape(random: Random): WatchShape {
   return { ...options, key: 'w', end: 'x' };
 }
 
-/**
- * One to five watches on a stream, so that there are fifty in all; they begin in the past, now or
- * in the future.
- */
+/** Opens 50 watches, one to five per stream, starting at past, current or future revisions. */
 function beginWatching(endpoints: readonly string[], random: Random, started: number): [WatchLog[], ChaosStream[]] {
   const logs: WatchLog[] = [];
   const streams: ChaosStream[] = [];
@@ -150,7 +145,7 @@ function beginWatching(endpoints: readonly string[], random: Random, started: nu
   return [logs, streams];
 }
 
-test('watchers miss nothing, see nothing twice, out of order or in halves, whoever dies', async () => {
+test('watchers see no missing, duplicate, reordered or partial revisions despite crashes', async () => {
   const random = freshRandom();
   const limit = ['--max-request-bytes', String(bigKeys * (bigBytes + 500))];
   const cluster = await KvdCluster.start(3, ['--watch-progress-notify-interval', '300ms', ...limit]);
@@ -187,7 +182,7 @@ test('watchers miss nothing, see nothing twice, out of order or in halves, whoev
   await waitFor('all watchers at the end', 30_000, async () =>
     logs.every((log) => log.next > lastRevision) ? true : undefined,
   ).catch(() => {
-    // The judge says who got how far.
+    // The checker reports how far each watcher got.
   });
   await Promise.all(streams.map((stream) => stream.end()));
   const kvs = await clients[0]!.everything(lastRevision);
@@ -199,7 +194,7 @@ test('watchers miss nothing, see nothing twice, out of order or in halves, whoev
   expect(unknownCount).toBeLessThan(lastRevision / 100);
 });
 
-/** The revision all members have come to. */
+/** Returns the revision that all members have reached. */
 function settled(clients: readonly RawClient[]): Promise<number> {
   return waitFor('all members at one revision', 30_000, async () => {
     const statuses = await Promise.all(clients.map((client) => client.status().catch(() => undefined)));

@@ -1,6 +1,6 @@
 /**
- * docs/api is what `npm run api` writes from the comments in the sources. The command fails for an
- * exported class, function or method without one.
+ * Checks that docs/api matches what `npm run api` generates. That command fails for an undocumented
+ * export.
  */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';

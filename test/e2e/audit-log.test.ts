@@ -1,4 +1,4 @@
-/** Who deleted this key? The audit log of a member answers, whatever way the key went. */
+/** Checks that the audit log identifies who deleted a key, for every way of deleting it. */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -25,7 +25,7 @@ async function kvctl(line: string, user = 'root:pw'): Promise<string> {
   return stdout;
 }
 
-/** What `grep` finds, once it is written. */
+/** Returns the matching lines once they are written. */
 async function linesAbout(key: string, count: number): Promise<Record<string, unknown>[]> {
   return waitFor(`${count} lines about ${key}`, 10_000, async () => {
     const lines = readFileSync(file, 'utf8')
@@ -35,7 +35,7 @@ async function linesAbout(key: string, count: number): Promise<Record<string, un
   });
 }
 
-test('one grep tells who deleted a key', async () => {
+test('a single grep finds who deleted a key', async () => {
   for (const name of ['root', 'alice']) await kvctl(`user add ${name}:pw`);
   await kvctl('role add root');
   await kvctl('user grant-role root root');

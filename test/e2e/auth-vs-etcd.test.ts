@@ -1,6 +1,6 @@
 /**
- * A walk through users and roles with etcdctl, on one member of ours and one of etcd, both with
- * signed tokens: the same output and exit codes, line by line.
+ * Runs etcdctl's user and role commands against kvd and etcd, both with JWT tokens, and compares
+ * output and exit codes.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,7 +16,7 @@ const directory = mkdtempSync(join(tmpdir(), 'kvd-jwt-'));
 const secret = join(directory, 'secret');
 const flags = ['--bcrypt-cost', '4', '--auth-token', `jwt,sign-method=HS256,priv-key=${secret}`];
 
-/** Lines in their order; each finds what the ones before it left. */
+/** The commands run in order, and each depends on the earlier ones. */
 const walk: readonly string[] = [
   'auth status',
   'auth enable',
@@ -76,7 +76,7 @@ const walk: readonly string[] = [
   'get /app/a',
 ];
 
-/** Answers of newer servers where etcd 3.5 differs, as its etcdctl prints them. */
+/** Responses of newer servers where etcd 3.5 differs, as its etcdctl prints them. */
 const sinceThen: Readonly<Record<string, string>> = {
   'auth status': '0 Authentication Status: true\nAuthRevision: 11\n',
   '--user alice:pw defrag': '1 Failed to defragment etcd member[<endpoint>] (etcdserver: permission denied)\n',
@@ -117,7 +117,7 @@ describe('etcdctl', needsEtcd, () => {
     rmSync(directory, { recursive: true });
   });
 
-  test('says the same of users and roles, whoever serves them', async () => {
+  test('prints the same for user and role commands on both servers', async () => {
     const told: string[] = [];
     const expected: string[] = [];
     for (const line of walk) {

@@ -1,6 +1,6 @@
 /**
- * Backups taken under load and made into new clusters: nothing is lost, nothing is added, and
- * nothing damaged is taken.
+ * Restores snapshots taken under load into new clusters. Nothing may be lost or added, and corrupt
+ * files are rejected.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -32,7 +32,7 @@ const directory = mkdtempSync(join(tmpdir(), 'kvd-restore-'));
 const open: (() => unknown)[] = [() => rmSync(directory, { recursive: true })];
 const history = new History();
 let lease = '';
-/** A backup, with its revision and the hash the saved cluster has there. */
+/** A snapshot, with its revision and the source cluster's hash at that revision. */
 interface Saved {
   readonly file: string;
   readonly revision: number;
@@ -80,7 +80,7 @@ afterAll(async () => {
   for (const close of open.splice(0).reverse()) await close();
 });
 
-/** A cluster restored from `file`, and a client of each member. */
+/** Restores a cluster from `file`, and connects a client to each member. */
 async function restored(
   file: string,
   size: number,
@@ -95,7 +95,7 @@ async function restored(
 }
 
 describe('a backup taken under load', () => {
-  test('restored to one member is the state of the log at its revision, leases too, and takes writes', async () => {
+  test('restores to one writable member with the keys and leases of its revision', async () => {
     const { cluster, clients } = await restored(byKvctl.file, 1);
     await expectState(clients, { history, ...byKvctl });
     const { revision } = (await clients[0]!.range({ key: Buffer.from('leased') })).header!;
@@ -106,7 +106,7 @@ describe('a backup taken under load', () => {
     expect((await clients[0]!.put('after', 'x')).header!.revision).toBe(revision + 1);
   });
 
-  test('saved by etcdctl and restored to three members is equal on all of them', needsEtcd, async () => {
+  test('restores to three identical members when saved by etcdctl', needsEtcd, async () => {
     const saved = byEtcdctl!;
     const { cluster, clients } = await restored(saved.file, 3);
     await expectState(clients, { history, ...saved });
@@ -114,10 +114,10 @@ describe('a backup taken under load', () => {
     expect(list.match(/started, m\d/g)).toHaveLength(3);
     const { header } = await clients[0]!.put('after', 'x');
     expect(header!.revision).toBe(saved.revision + 1);
-    // One of them is killed and comes back: its directory is an ordinary one.
+    // A restored directory must also survive a crash and restart.
     const [, second] = cluster.members;
     await second!.kill('SIGKILL');
-    // If it led, a put may have been on its way to it, and nobody knows what became of that.
+    // If it was the leader, a put in flight may have an unknown outcome.
     await waitFor('a put without it', 60_000, () => clients[2]!.put('after', 'y').catch(() => undefined));
     second!.start();
     await second!.healthy();
@@ -125,7 +125,7 @@ describe('a backup taken under load', () => {
     expect(await clients[1]!.range({ key: Buffer.from('after') }, 60_000)).toMatchObject(expected);
   });
 
-  test('restored with a raised revision tells old watchers to read everything again', async () => {
+  test('makes old watchers reload when restored with a bumped revision', async () => {
     const { cluster, clients } = await restored(byKvctl.file, 1, ['--bump-revision', '1000000', '--mark-compacted']);
     const [client] = clients as [RawClient];
     const all = await client.everything();
@@ -136,7 +136,7 @@ describe('a backup taken under load', () => {
     expect(stdout + stderr).toContain('required revision has been compacted');
   });
 
-  test('is refused when its copy is damaged, with nothing left behind', async () => {
+  test('is rejected when corrupt, and leaves nothing behind', async () => {
     const whole = readFileSync(byKvctl.file);
     const flipped = Buffer.from(whole);
     flipped[whole.length >> 1]! ^= 1;
@@ -168,7 +168,7 @@ describe('a backup taken under load', () => {
 });
 
 describe('a restore', () => {
-  test('never writes over anything: a directory that is not empty, a log, another restore', async () => {
+  test('never overwrites a non-empty directory, a WAL or another restore', async () => {
     const own = join(directory, 'own');
     const restore = (args: readonly string[]): ReturnType<typeof runKvctlHere> =>
       runKvctlHere({ args: ['snapshot', 'restore', byKvctl.file, ...args] }, '127.0.0.1:1');
@@ -189,7 +189,7 @@ describe('a restore', () => {
     expect(readdirSync(directory).filter((name) => name.startsWith('other'))).toEqual([]);
   });
 
-  test('ends with etcdutl’s words and codes for flags that do not fit', async () => {
+  test('rejects invalid flags with the messages and exit codes of etcdutl', async () => {
     const run = (line: string): ReturnType<typeof runKvctlHere> =>
       runKvctlHere({ args: `snapshot ${line}`.split(' ') }, '127.0.0.1:1');
     const complaint = { code: 128, stderr: 'Error: --mark-compacted required if --revision-bump > 0\n' };
@@ -216,7 +216,7 @@ describe('a restore', () => {
 });
 
 describe('a save', () => {
-  test('writes over nothing, and wants one endpoint', async () => {
+  test('never overwrites a file, and requires a single endpoint', async () => {
     const copy = join(directory, 'copy.db');
     copyFileSync(byKvctl.file, copy);
     const cluster = await KvdCluster.start(1);
@@ -237,7 +237,7 @@ describe('a save', () => {
     expect(readdirSync(directory).filter((name) => name.endsWith('.part'))).toEqual([]);
   });
 
-  test('goes into a pipe with - or /dev/stdout as its name', async () => {
+  test('writes to a pipe when the file is - or /dev/stdout', async () => {
     const cluster = await KvdCluster.start(1);
     open.push(() => cluster.close());
     for (const name of ['-', '/dev/stdout']) {
@@ -249,7 +249,7 @@ describe('a save', () => {
     }
   });
 
-  test('that is interrupted leaves nothing behind', async () => {
+  test('leaves nothing behind when interrupted', async () => {
     const endpoint = await stallingMember();
     const path = join(directory, 'stalled.db');
     const child = spawn(process.execPath, [kvctlProgram, '--endpoints', endpoint, 'snapshot', 'save', path]);
@@ -262,7 +262,7 @@ describe('a save', () => {
   });
 });
 
-/** Answers Status, and begins a snapshot that never ends. */
+/** Responds to Status, and starts a snapshot that never finishes. */
 async function stallingMember(): Promise<string> {
   const asIs = (bytes: Buffer): Buffer => bytes;
   const methodOf = ({ path }: { path: string }, responseStream: boolean) => ({

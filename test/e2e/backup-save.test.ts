@@ -1,6 +1,5 @@
 /**
- * `snapshot save` of plain etcdctl against a member under load: the file is whole by its own
- * checksum, every time.
+ * Runs etcdctl's `snapshot save` against a member under load, and verifies each file's checksum.
  */
 import { spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -24,7 +23,7 @@ afterEach(async () => {
 });
 
 describe('etcdctl snapshot save', needsEtcd, () => {
-  test.each(etcdsToCompare())('etcdctl $version saves whole backups while writes go on', async ({ etcdctl }) => {
+  test.each(etcdsToCompare())('etcdctl $version saves complete snapshots under writes', async ({ etcdctl }) => {
     const directory = await mkdtemp(join(tmpdir(), 'kvd-backup-'));
     open.push(() => rm(directory, { recursive: true }));
     const cluster = await KvdCluster.start(1);
@@ -47,7 +46,7 @@ describe('etcdctl snapshot save', needsEtcd, () => {
       const file = await readFile(path);
       expect(file.length % 512).toBe(32);
       expect(file.subarray(-32)).toEqual(createHash('sha256').update(file.subarray(0, -32)).digest());
-      // Writes acknowledged before the command began are in it.
+      // The snapshot must contain all writes acknowledged before the command started.
       for (const key of [`seed${seeded - 1}`, ...(before > 0 ? [`load${before - 1}.`] : [])]) {
         expect(file.includes(key)).toBe(true);
       }
@@ -58,19 +57,19 @@ describe('etcdctl snapshot save', needsEtcd, () => {
   });
 });
 
-test('kvctl does not report success when it ends in the middle of a command', async () => {
+test('kvctl does not report success when it exits in the middle of a command', async () => {
   const neverOpens = `import fs from 'node:fs'; import { syncBuiltinESMExports } from 'node:module';
     fs.promises.realpath = () => new Promise(() => {}); syncBuiltinESMExports();`;
   const env = { NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(neverOpens)}` };
   expect(await runKvctl(['snapshot', 'status', 'backup.db'], { env })).toMatchObject({ code: 1, stdout: '' });
 });
 
-test('a backup into a pipe whose reader leaves is an error that is told', async () => {
+test('reports an error when the reader of a piped snapshot exits', async () => {
   const cluster = await KvdCluster.start(1);
   open.push(() => cluster.close());
   const client = new RawClient(cluster.endpoints[0]!);
   open.push(() => client.close());
-  // More than a pipe holds.
+  // More than a pipe buffer holds.
   await client.put('large', Buffer.alloc(1_000_000));
   const words = [kvctlProgram, '--endpoints', cluster.endpoints[0]!, 'snapshot', 'save', '-'];
   const kvctl = spawn(process.execPath, words, { stdio: ['ignore', 'pipe', 'pipe'] });

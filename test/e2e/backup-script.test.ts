@@ -1,4 +1,4 @@
-/** deploy/backup.sh, which a timer of systemd and a CronJob start every night. */
+/** Tests deploy/backup.sh, which a systemd timer or a CronJob runs every night. */
 import { mkdirSync, readdirSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -32,7 +32,7 @@ function backUp(endpoints: readonly string[]): Promise<CommandResult> {
   });
 }
 
-test('a nightly backup comes from the first member that answers, and replaces those of a month ago', async () => {
+test('saves from the first member that responds, and deletes month-old backups', async () => {
   const [member] = cluster.endpoints as [string];
   expect(await runKvctl(['--endpoints', member, 'put', 'a', 'b'])).toMatchObject({ code: 0 });
   const [nobody] = await freePorts(1);
@@ -44,7 +44,7 @@ test('a nightly backup comes from the first member that answers, and replaces th
   expect(JSON.parse(status.stdout)).toMatchObject({ totalKey: 1 });
 });
 
-test('a nightly backup that fails removes no older one', async () => {
+test('deletes no older backup when it fails', async () => {
   await cluster.members[0]!.kill('SIGTERM');
   expect(await backUp(cluster.endpoints)).toMatchObject({ code: 1 });
   expect(readdirSync(backups).sort()).toEqual(['else.db', 'kvd-old.db', 'kvd-young.db']);

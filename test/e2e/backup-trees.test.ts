@@ -1,4 +1,4 @@
-/** A sample of what test/soak/backup-trees.test.ts does with 500 backups. */
+/** Runs a sample of the 500 cases in test/soak/backup-trees.test.ts. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { etcdsToCompare, needsEtcd } from '../support/etcd-process.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
 
 const etcds = etcdsToCompare();
-/** A branch with a single child, at the end of a tree, would end etcd with each of these. */
+/** With these seeds, a trailing branch page with a single child would crash etcd. */
 const seeds = [22, 27, 33];
 
 describe('an etcd restored from a backup with deep trees', needsEtcd, () => {
@@ -27,7 +27,7 @@ describe('an etcd restored from a backup with deep trees', needsEtcd, () => {
     for (const close of open.splice(0).reverse()) await close();
   });
 
-  test.each(seeds)('loses its rows, is compacted, defragmented and started again (%i)', async (seed) => {
+  test.each(seeds)('survives deletes, compaction, defragmentation and a restart (%i)', async (seed) => {
     const installation = etcds[seed % etcds.length]!;
     await tryBackup(client, join(directory, `${seed}.db`), installation, new SeededRandom(seed));
   });

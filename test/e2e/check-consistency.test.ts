@@ -1,6 +1,6 @@
 /**
- * `kvctl check consistency` passes on sound clusters, also while members die, and finds what is
- * wrong with others. Each run is ended by a signal, once it has seen enough.
+ * Checks that `kvctl check consistency` passes on correct clusters despite crashes, and detects
+ * broken ones. A signal stops each run once it has recorded enough.
  */
 import { cpSync, rmSync } from 'node:fs';
 import { afterEach, describe, expect, test } from 'vitest';
@@ -22,7 +22,7 @@ async function kvd(size: number): Promise<KvdCluster> {
   return cluster;
 }
 
-/** Runs the check for as long as `meanwhile` takes. */
+/** Runs the check until `meanwhile` finishes. */
 async function checkDuring(endpoints: readonly string[], meanwhile: () => Promise<unknown>): Promise<CommandResult> {
   const stop = new AbortController();
   const args = ['check', 'consistency', '--endpoints', endpoints.join(), '--duration', '10m'];
@@ -35,11 +35,11 @@ async function checkDuring(endpoints: readonly string[], meanwhile: () => Promis
   return checking;
 }
 
-/** Resolves when so many writes have reached the cluster. */
+/** Resolves when this many writes have reached the cluster. */
 async function written(endpoint: string, count: number): Promise<void> {
   const client = new RawClient(endpoint);
   try {
-    /** Undefined while the member does not answer. */
+    /** Undefined while the member does not respond. */
     const revision = (): Promise<number | undefined> =>
       client.status().then(
         ({ header }) => header!.revision,
@@ -55,7 +55,7 @@ async function written(endpoint: string, count: number): Promise<void> {
 }
 
 describe('it passes', () => {
-  test('while the leader of kvd is killed, twice', async () => {
+  test('while the kvd leader is killed twice', async () => {
     const cluster = await kvd(3);
     const endpoint = cluster.endpoints[0]!;
     const result = await checkDuring(cluster.endpoints, async () => {
@@ -84,7 +84,7 @@ describe('it passes', () => {
 });
 
 describe('it finds', () => {
-  test('three lone servers that pose as one cluster', async () => {
+  test('three single-member clusters that pose as one', async () => {
     const lone = (await Promise.all([kvd(1), kvd(1), kvd(1)])).flatMap(({ endpoints }) => endpoints);
     const result = await checkDuring(lone, () => Promise.all(lone.map((endpoint) => written(endpoint, 10))));
     expect(result).toMatchObject({ code: 1, stdout: expect.stringContaining('FAIL: the endpoints belong to two') });
@@ -110,7 +110,7 @@ describe('it finds', () => {
     expect(result).toMatchObject({ code: 1, stdout: expect.stringMatching(/FAIL: member \w+ went back in time/) });
   });
 
-  test('a proxy that answers reads from a cache', async () => {
+  test('a proxy that serves reads from a cache', async () => {
     const cluster = await kvd(1);
     const endpoint = cluster.endpoints[0]!;
     const proxy = await CachingProxy.to(endpoint);

@@ -18,7 +18,7 @@ interface Example {
   readonly code: string;
 }
 
-/** The blocks of code of a page, named by their headings. */
+/** Returns the code blocks of a page, named after their headings. */
 function examplesOf(page: string): [Example, ...Example[]] {
   const sections = readFileSync(join(root, 'docs', page), 'utf8').split(/^## /m);
   return sections.flatMap((section) =>
@@ -36,7 +36,7 @@ const [queueSetup, ...queue] = examplesOf('queue.md');
 const parts = [...recipes, ...queue];
 const [opening, ...embedded] = examplesOf('embedding.md');
 
-/** The expected output: comments behind statements that print, and comments alone on their line. */
+/** Returns the expected output: comments after print statements, and comments on their own line. */
 function promised(code: string): string[] {
   return [...code.matchAll(/(?:console\.log\(.*\),?;?|resolve\)\);|^) *\/\/ (.+)$/gm)].map((match) => match[1]!);
 }
@@ -60,7 +60,7 @@ describe('with a cluster', () => {
     expect(exitCode).toBe(0);
   }
 
-  test('docs/client.md begins with how to connect, and has an example of every part', () => {
+  test('docs/client.md starts with connecting, and each example shows its output', () => {
     expect(connecting.code).toContain('new Client({');
     expect(others.length).toBeGreaterThanOrEqual(11);
     for (const { code, name } of others) expect(promised(code), name).not.toEqual([]);
@@ -85,22 +85,22 @@ describe('docs/embedding.md', () => {
   const directory = mkdtempSync(join(tmpdir(), 'quorate-embedding-'));
   afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-  test('begins with how to open a member, and has an example of every part', () => {
+  test('starts with opening a member, and each example shows its output', () => {
     expect(opening.code).toContain('await open({');
     expect(embedded.length).toBeGreaterThanOrEqual(6);
     for (const { code, name } of embedded) expect(promised(code), name).not.toEqual([]);
   });
 
-  test('has examples that print what it shows', async () => {
+  test('has examples that print the documented output', async () => {
     const code = embedded.map((example) => `{\n${example.code}}\n`).join('');
     const ports = await freePorts(6);
     const placed = `${opening.code}\n${code}\nawait db.close();\n`
       .replaceAll(/dataDir: (['`])/g, `dataDir: $1${directory}/`)
       .replaceAll(/PORT_[ABC]/g, () => String(ports.pop()));
     const { stdout, stderr, code: exitCode } = await runModule(placed);
-    // One of them fills its store.
+    // One example fills its store.
     const warnings = stderr.split('\n').filter((line) => line !== '' && !line.startsWith('(Use `node'));
-    // On a busy machine, also that it is still full, or has room again.
+    // On a busy host, the member may also report that it is still full or has recovered.
     const full = /^\(node:\d+\) QuorateWarning: (?:the store (?:fills up|is full)|alarm raised|.* \(NOSPACE\))/;
     for (const line of warnings) expect(line).toMatch(full);
     expect(stdout.trimEnd().split('\n')).toEqual(promised(code));
@@ -121,7 +121,8 @@ test('the examples compile as strict TypeScript', () => {
     for (const [file, [first, ...more]] of Object.entries(pages)) {
       writeFileSync(join(directory, file), `${first!.code}${more.map(({ code }) => `{\n${code}}\n`).join('')}`);
     }
-    // These import what they show: in the package `quorate`, and here in one of its own.
+    // The recipes are subpaths of `quorate` when published, but a separate package in the
+    // workspace.
     const partFiles = parts.map(({ code }, i) => {
       const text = `${choosing.code}${code.replaceAll(/'quorate\/(?!client')/g, "'@quorate/recipes/")}`;
       writeFileSync(join(directory, `part-${i}.ts`), text);

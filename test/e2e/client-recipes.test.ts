@@ -1,4 +1,7 @@
-/** Locks, elections, transactional memory and mirrors of the client, while the leader of three members is killed. */
+/**
+ * Tests locks, elections, transactional memory and mirrors while the leader of three members is
+ * killed.
+ */
 import { atomically, Client, Election, Mirror, Mutex, RpcError, Session } from '@quorate/client';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
 import { neutralEnvironment, runBytes } from '../support/byte-command.ts';
@@ -29,7 +32,7 @@ async function numberAt(client: Client, key: string): Promise<number> {
   return Number((await client.kv.get(key)).kvs[0]?.value.toString() ?? 0);
 }
 
-describe('three members, the leader killed meanwhile', () => {
+describe('with three members and a killed leader', () => {
   let cluster: KvdCluster;
   beforeAll(async () => {
     cluster = await KvdCluster.start(3);
@@ -38,7 +41,7 @@ describe('three members, the leader killed meanwhile', () => {
     await cluster?.close();
   });
 
-  /** Kills the leader amid `work`, when it is under way, and starts it again behind it. */
+  /** Kills the leader during `work`, and restarts it afterward. */
   async function whileLeaderDies(work: () => Promise<unknown>, isUnderWay: () => boolean): Promise<void> {
     const leader = await leaderOf(cluster);
     const working = work();
@@ -75,7 +78,7 @@ describe('three members, the leader killed meanwhile', () => {
     expect((await takers[0]!.kv.get('lock/', { prefix: true })).count).toBe(0);
   });
 
-  test('transactional memory counts every increment once, but for those that said they do not know', async () => {
+  test('transactional memory counts every increment once, except those with an unknown outcome', async () => {
     let known = 0;
     let unknown = 0;
     const add = async (client: Client): Promise<void> => {
@@ -100,7 +103,7 @@ describe('three members, the leader killed meanwhile', () => {
     expect(known).toBeGreaterThan(100);
   });
 
-  test('an election goes on when the leader says nothing more, and is seen by others', async () => {
+  test('an election fails over when its leader stops renewing, and observers see it', async () => {
     const [first, second, third] = [1, 2, 3].map(() => connect(cluster.endpoints)) as [Client, Client, Client];
     const sessions = await Promise.all(
       [first, second, third].map((client) => Session.open(client, { ttl: client === first ? 3 : 20 })),
@@ -114,7 +117,7 @@ describe('three members, the leader killed meanwhile', () => {
     await a.campaign('a');
     await waitFor('the first leader', 30_000, async () => (seen.includes('a') ? true : undefined));
     const campaign = b.campaign('b', { timeoutMs: 30_000 });
-    // As if the process had died: the lease is neither renewed nor revoked.
+    // Simulates a crash: the lease is neither renewed nor revoked.
     first.close();
     await whileLeaderDies(
       () => campaign,
@@ -128,7 +131,7 @@ describe('three members, the leader killed meanwhile', () => {
     expect(await observing).toMatchObject({ message: 'seen' });
   });
 
-  test('a mirror is the keys, whatever was written while it was made', async () => {
+  test('a mirror matches the keys despite concurrent writes', async () => {
     const client = connect(cluster.endpoints);
     const source = client.namespace('source/');
     const target = client.namespace('target/');
@@ -161,7 +164,7 @@ describe('three members, the leader killed meanwhile', () => {
   });
 });
 
-describe('beside an etcd', needsEtcd, () => {
+describe('compared with etcd', needsEtcd, () => {
   let cluster: KvdCluster;
   let etcd: EtcdProcess;
   beforeAll(async () => {

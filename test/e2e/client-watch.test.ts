@@ -1,7 +1,6 @@
 /**
- * The client's watches and leases against real members: three of ours, each of which is stopped or
- * killed and started again while a client writes and others watch; and an etcd, which must give the
- * same.
+ * Tests the client's watches and leases against three real members that are stopped, killed and
+ * restarted under writes, and compares the events with etcd's.
  */
 import { createServer } from 'node:net';
 import { dirname, join } from 'node:path';
@@ -27,9 +26,9 @@ afterAll(() => {
 });
 
 /**
- * Reads until the watch ends; events as `key@revision`, with a minus for deletions, those of one
- * update together. A watch that asks for a leader ends where there is none for a while: with
- * `again` it is opened behind the last revision it gave.
+ * Reads until the watch ends. Events are formatted as `key@revision`, with a minus for deletes,
+ * grouped by update. A watch that requires a leader ends during an election; `again` reopens it
+ * after its last revision.
  */
 class Log {
   readonly batches: string[][] = [];
@@ -69,7 +68,7 @@ describe('three members, one of them killed under load', () => {
     await cluster?.close();
   });
 
-  test('watches give every revision once, in order and whole, and leases stay alive', async () => {
+  test('watches deliver every revision once, in order and complete, and leases stay alive', async () => {
     const writer = connect(cluster.endpoints);
     const watching = Array.from({ length: 4 }, () => connect(cluster.endpoints));
     const { header } = await writer.kv.put('w/start', '');
@@ -97,7 +96,7 @@ describe('three members, one of them killed under load', () => {
           names.filter((name) => name !== 'other').map((name) => `${name}@${header!.revision}`),
         );
       } catch {
-        // Its outcome is unknown; the watches agree on it all the same.
+        // The outcome is unknown, but all watches must agree on it.
       }
     };
     for (const [round, member] of cluster.members.entries()) {
@@ -120,7 +119,8 @@ describe('three members, one of them killed under load', () => {
       expect(log.error).toBeUndefined();
       expect(log.events).toEqual(logs[0]!.events);
       const revisions = log.batches.flatMap((batch) => [...new Set(batch.map((event) => Number(event.split('@')[1])))]);
-      // One revision in two batches would stand twice; one out of order would not be sorted.
+      // A revision split across two batches would appear twice, and a reordered one would break the
+      // sort order.
       expect(revisions).toEqual([...new Set(revisions)].sort((a, b) => a - b));
     }
     const given = new Set(logs[0]!.events);
@@ -130,10 +130,10 @@ describe('three members, one of them killed under load', () => {
     expect(alive.isAlive).toBe(true);
     expect((await writer.lease.timeToLive(id)).ttl).toBeGreaterThan(0);
     alive.stop();
-    // Ten seconds on a quiet machine.
+    // Takes ten seconds on an idle host.
   }, 300_000);
 
-  test('a lease that is revoked elsewhere is lost', async () => {
+  test('a lease that another client revokes is reported as lost', async () => {
     const client = connect(cluster.endpoints);
     const { id } = await client.lease.grant(3);
     const alive = client.lease.keepAlive(id);
@@ -148,7 +148,7 @@ describe('kvd and etcd', needsEtcd, () => {
   let cluster: KvdCluster;
   let etcd: EtcdProcess;
   beforeAll(async () => {
-    // Small enough for the first events of a story to come in several fragments.
+    // Small enough to fragment the first events of each scenario.
     const flags = ['--max-request-bytes', '150000'];
     [cluster, etcd] = await Promise.all([
       KvdCluster.start(1, flags),
@@ -160,7 +160,7 @@ describe('kvd and etcd', needsEtcd, () => {
     etcd?.stop();
   });
 
-  test('give the same to watches of every kind', async () => {
+  test('deliver the same events to every kind of watch', async () => {
     const told = await Promise.all([...cluster.endpoints, etcd.endpoint].map((endpoint) => story(connect([endpoint]))));
     expect(told[0]).toEqual(told[1]);
   });
@@ -184,7 +184,7 @@ describe('kvd and etcd', needsEtcd, () => {
     const { header } = await client.kv.put('k3', 'last');
     const { revision } = header!;
     const [deleted, end] = [revision - 2, `k3@${revision}`];
-    // The last event of each, for they catch up side by side, in pieces. An empty range and a
+    // Wait for the last event of each watch, since they catch up concurrently. An empty range and a
     // negative revision end in an error.
     const lasts = [end, `-k1@${deleted}`, end, `-k2@${deleted}`, end, undefined, undefined, `k0@${revision - 1}`];
     await waitFor('the last event of each', 30_000, async () =>
@@ -205,9 +205,9 @@ describe('kvd and etcd', needsEtcd, () => {
 });
 
 describe('a program that closes its client', () => {
-  test('ends, whatever was under way', async () => {
+  test('exits despite calls in flight', async () => {
     const cluster = await KvdCluster.start(1);
-    // Takes connections and says nothing on them.
+    // Accepts connections but never responds.
     const silent = createServer((socket) => socket.on('error', () => {}).resume());
     try {
       const silentPort = await new Promise<number>((resolve) => {

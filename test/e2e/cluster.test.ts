@@ -1,6 +1,6 @@
 /**
- * Three real members as a user starts them: every member answers for the cluster, restarts keep
- * everything, leaving is clean.
+ * Tests three real members: each serves the whole cluster, restarts keep all data, and shutdown is
+ * graceful.
  */
 import { afterEach, describe, expect, test } from 'vitest';
 import { runKvctlHere } from '../support/kvctl.ts';
@@ -19,10 +19,10 @@ async function started(size: number, flags: readonly string[] = []): Promise<Kvd
   return cluster;
 }
 
-/** The log reaches back 10 entries, but for members that are away. */
+/** The log retains 10 entries, plus those that a lagging member needs. */
 const shortLog = ['--snapshot-count', '100', '--snapshot-catchup-entries', '10'];
 
-/** 1,500 keys that begin with `prefix`. */
+/** Writes 1,500 keys under `prefix`. */
 async function putMany(client: RawClient, prefix: string): Promise<void> {
   for (let i = 0; i < 1_500; i += 50) {
     await Promise.all(Array.from({ length: 50 }, (_, j) => client.put(`${prefix}${i + j}`, `v${i + j}`)));
@@ -39,7 +39,7 @@ async function expectNoSnapshots(cluster: KvdCluster): Promise<void> {
 }
 
 describe('a cluster of three', () => {
-  test('a key put at one member is read at each of them', async () => {
+  test('a key written through one member is readable on all', async () => {
     const cluster = await started(3);
     const put = await runKvctlHere({ args: ['put', 'hello', 'world'] }, cluster.endpoints[0]!);
     expect(put).toMatchObject({ code: 0, stdout: 'OK\n' });
@@ -49,7 +49,7 @@ describe('a cluster of three', () => {
     }
   });
 
-  test('all members name the same cluster, each its own id, with the urls they published', async () => {
+  test('members report the same cluster id, their own ids and their advertised URLs', async () => {
     const cluster = await started(3);
     const { stdout } = await runKvctlHere({ args: ['member', 'list'] }, cluster.endpoints[1]!);
     const lines = stdout.trim().split('\n');
@@ -62,7 +62,7 @@ describe('a cluster of three', () => {
     }
   });
 
-  test('writes go on with one member down, stop with two, and everything is there when they are back', async () => {
+  test('writes continue with one member down, stop with two, and survive the outage', async () => {
     const cluster = await started(3);
     const [a, b, c] = cluster.members as [KvdProcess, KvdProcess, KvdProcess];
     const client = new RawClient(a.endpoint);
@@ -85,7 +85,7 @@ describe('a cluster of three', () => {
     client.close();
   });
 
-  test('a leader that is asked to stop hands over: writes go on well within an election time-out', async () => {
+  test('a stopping leader transfers leadership well within an election timeout', async () => {
     const cluster = await started(3, ['--election-timeout', '5000', '--heartbeat-interval', '500']);
     const leader = await leaderOf(cluster);
     const other = cluster.members.find((member) => member !== leader)!;
@@ -99,7 +99,7 @@ describe('a cluster of three', () => {
     client.close();
   });
 
-  test('a member that was away longer than the log reaches is brought up by a snapshot', async () => {
+  test('a member that lags behind the retained log catches up through a snapshot', async () => {
     const cluster = await started(3, [...shortLog, '--kept-log-bytes', '0']);
     const leader = await leaderOf(cluster);
     const away = cluster.members.find((member) => member !== leader)!;
@@ -113,7 +113,7 @@ describe('a cluster of three', () => {
     const kvs = await reader.everything(revision);
     expect(kvs).toHaveLength(1_500);
     expect((await reader.hashKv(revision)).hash).toBe((await client.hashKv(revision)).hash);
-    // Counted at the sender, the leader of that time, and at the receiver.
+    // Counted on both the sending leader and the receiver.
     const metrics = await metricsOf(cluster);
     expect(metrics.join()).toMatch(/etcd_network_snapshot_send_success\{To="[0-9a-f]+"\} [1-9]/);
     expect(metrics[cluster.members.indexOf(away)]).toMatch(
@@ -128,7 +128,7 @@ describe('a cluster of three', () => {
     client.close();
   });
 
-  test('members that restart one after the other under writes are sent what they missed, and no snapshot', async () => {
+  test('a rolling restart under writes needs no snapshot', async () => {
     const cluster = await started(3, shortLog);
     for (const away of cluster.members) {
       await away.kill('SIGTERM');
@@ -146,7 +146,7 @@ describe('a cluster of three', () => {
     }
   });
 
-  test('a member that comes back to another leader than it left is sent what it missed, and no snapshot', async () => {
+  test('a member that returns under a new leader needs no snapshot', async () => {
     const cluster = await started(3, shortLog);
     const left = await leaderOf(cluster);
     const [away, next] = cluster.members.filter((member) => member !== left) as [KvdProcess, KvdProcess];
@@ -165,7 +165,7 @@ describe('a cluster of three', () => {
   });
 });
 
-describe('a member alone', () => {
+describe('a single member', () => {
   test('keeps its data through clean and unclean restarts', async () => {
     const cluster = await started(1);
     const member = cluster.members[0]!;
@@ -196,7 +196,7 @@ describe('a member alone', () => {
     expect(metrics).toMatch(/^etcd_disk_wal_fsync_duration_seconds_count \d+$/m);
   });
 
-  test('a second daemon on the same directory harms nothing, waits for the first to end, and has all that it wrote', async () => {
+  test('a second kvd on the same directory waits for the first to exit, and has all its writes', async () => {
     const cluster = await started(1);
     const member = cluster.members[0]!;
     const ports = await KvdCluster.create(1);

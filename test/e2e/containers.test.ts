@@ -1,6 +1,6 @@
 /**
- * kvd as people run it in containers: process 1 of a process namespace, with a network of its own,
- * on a volume that others may see. Namespaces need root.
+ * Runs kvd as in a container: as PID 1, in its own network namespace, on a shared volume.
+ * Namespaces need root.
  */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -24,7 +24,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(volume, { recursive: true, force: true }));
 
-/** Runs `line` of bash in a container; `exec` makes its program process 1. */
+/** Runs a bash command line in a container. With `exec`, its program becomes PID 1. */
 function inContainer(line: string, args: readonly string[]): ChildProcess {
   const shell = ['bash', '--norc', '-c', `ip link set lo up; ${line}`, process.execPath, ...args];
   return spawn('unshare', [...namespaces, ...shell], { cwd: root });
@@ -76,7 +76,7 @@ class Container {
     this.#child.stdin!.write(`${command}\n`);
   }
 
-  /** Resolves when it has said so many more lines. */
+  /** Resolves when it has printed this many more lines. */
   async says(count: number): Promise<void> {
     const until = this.lines.length + count;
     await waitFor('lines of a container', 60_000, async () => (this.lines.length >= until ? true : undefined));
@@ -90,7 +90,7 @@ class Container {
 }
 
 test(
-  'twenty rolling updates and a crash on one volume lose nothing that was acknowledged',
+  'twenty rolling updates and a crash on one volume lose no acknowledged write',
   needs('unshare, ip and bash as root', canRun),
   async () => {
     const [a, b] = [new Container('a'), new Container('b')];
@@ -121,8 +121,8 @@ test(
 );
 
 /**
- * The exit code and the last line of a kvd that is process 1. `told` gets its output so far, and
- * its number here.
+ * Returns the exit code and last log line of a kvd running as PID 1. `told` receives its output so
+ * far and its PID outside the namespace.
  */
 async function lastWords(
   setUp: string,
@@ -143,7 +143,7 @@ async function lastWords(
 }
 
 test(
-  'process 1 of a container ends with the documented exit codes, and says why last',
+  'as PID 1, kvd exits with the documented codes and logs the reason last',
   needs('unshare, ip and bash as root', canRun),
   async () => {
     const segment = join(volume, 'damaged', 'wal', `${'1'.padStart(16, '0')}-${'1'.padStart(16, '0')}.wal`);
@@ -151,7 +151,7 @@ test(
     writeFileSync(segment, 'no segment'.repeat(1_000));
     const owned = await acquireDataDir(join(volume, 'owned'), nodeClock);
     const on = (options: string): string => `mount -t tmpfs -o ${options} tmpfs ${volume};`;
-    // Once: when its last lines come, the process may be gone.
+    // Only once, because the process may have exited by the time its last lines arrive.
     let isStopped = false;
     const outcomes = await Promise.all([
       lastWords('', ['--data-dir', owned.path], (text, pid) => {

@@ -1,7 +1,6 @@
 /**
- * Members that hold different histories although each is sound in itself, in real processes: found
- * before serving, by the leader's periodic check and by hashes of compactions; the alarm that
- * follows does what etcd's does.
+ * Tests real members whose histories diverge without local corruption. The initial, periodic and
+ * compaction hash checks must detect this, and the CORRUPT alarm must behave like etcd's.
  */
 import { AlarmRequest, AlarmRequestAlarmAction, AlarmType, services } from '@quorate/proto';
 import { afterEach, expect, test } from 'vitest';
@@ -9,7 +8,7 @@ import { KvdCluster, type KvdProcess, waitFor } from '../support/kvd-process.ts'
 import { forgeValue } from '../support/page-damage.ts';
 import { RawClient } from '../support/raw-client.ts';
 
-/** Of processes that have all the time they need. */
+/** Generous timeouts for a busy host. */
 const limitMs = 60_000;
 const needle = 'a value that all members agree on';
 
@@ -27,7 +26,7 @@ function clientOf(member: KvdProcess): RawClient {
   return client;
 }
 
-/** A cluster of three whose third member is down and holds another value than the others. */
+/** Starts three members, then stops the third and changes one of its values. */
 async function forged(...flags: string[]): Promise<readonly KvdProcess[]> {
   cluster = await KvdCluster.start(3, flags);
   const [one, , three] = cluster.members as [KvdProcess, KvdProcess, KvdProcess];
@@ -45,7 +44,7 @@ async function alarms(member: KvdProcess) {
   return (await clientOf(member).call(services.maintenance.methods.alarm, request)).alarms;
 }
 
-/** Waits for the CORRUPT alarm, and returns whose it is. */
+/** Waits for the CORRUPT alarm, and returns the member that it names. */
 function corruptMember(member: KvdProcess): Promise<bigint> {
   return waitFor('the alarm', limitMs, async () => {
     const raised = (await alarms(member)).find(({ alarm }) => alarm === AlarmType.CORRUPT);
@@ -54,7 +53,7 @@ function corruptMember(member: KvdProcess): Promise<bigint> {
 }
 
 test(
-  'a member with other data is refused before it serves, gets the alarm when it serves, and all is well once it is rebuilt',
+  'a diverged member fails the initial check, raises the alarm when serving, and recovers after a rebuild',
   async () => {
     const [one, two, three] = (await forged('--corrupt-check-time', '300ms')) as [KvdProcess, KvdProcess, KvdProcess];
     three.start({ flags: ['--feature-gates=InitialCorruptCheck=true'] });
@@ -68,7 +67,7 @@ test(
     );
     const { memberId } = (await clientOf(three).status()).header!;
     expect(await corruptMember(one)).toBe(memberId);
-    // As in etcd: no writes, but reads.
+    // As in etcd, the alarm blocks writes but not reads.
     await expect(clientOf(two).put('agreed', 'no more')).rejects.toThrow('etcdserver: corrupt cluster');
     await expect(clientOf(two).delete('agreed')).rejects.toThrow('etcdserver: corrupt cluster');
     expect((await clientOf(two).range({ key: Buffer.from('agreed') })).kvs[0]!.value.toString()).toBe(needle);
@@ -100,7 +99,7 @@ test(
 );
 
 test(
-  'a member with other data is found by the hash of a compaction',
+  'the compaction hash check detects a diverged member',
   async () => {
     const check = ['--experimental-compact-hash-check-enabled', '--experimental-compact-hash-check-time', '300ms'];
     const [one, two, three] = (await forged(...check)) as [KvdProcess, KvdProcess, KvdProcess];

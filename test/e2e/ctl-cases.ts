@@ -1,22 +1,21 @@
 /**
- * Command lines of etcdctl, in an order in which each finds what the ones before it left, with what
- * may differ between runs. One table, two uses: kvctl must print what etcdctl prints, and a cluster
- * of ours must make etcdctl print what etcd does.
+ * An ordered table of etcdctl command lines, with the parts of their output that vary between runs.
+ * kvctl must print what etcdctl prints, and etcdctl must print the same against kvd as against
+ * etcd.
  *
- * Arguments and input are byte strings, one character per byte, because keys and values need not be
- * text.
+ * Arguments and input are byte strings, one character per byte, because keys and values may be
+ * binary.
  */
 
-/** How much of the output counts. */
+/** Which parts of the output are compared. */
 type Compared =
   /** Standard output, standard error and exit code. */
   | 'all'
-  /** The same without the help text: its first line on standard error, and the exit code. */
-  | 'refusal'
   /**
-   * Standard output as the columns of an endpoint's status that all versions have; the rest in
-   * full.
+   * Standard output, the first line of standard error (without the help text), and the exit code.
    */
+  | 'refusal'
+  /** Like `all`, but only with the endpoint status columns that all versions have. */
   | 'status';
 
 export interface CtlCase {
@@ -24,30 +23,33 @@ export interface CtlCase {
   readonly args: readonly string[];
   readonly stdin?: string;
   /**
-   * Variables without their program's prefix: `WRITE_OUT` for ETCDCTL_WRITE_OUT and
+   * Environment variables without their prefix: `WRITE_OUT` stands for ETCDCTL_WRITE_OUT and
    * KVCTL_WRITE_OUT.
    */
   readonly env?: Readonly<Record<string, string>>;
-  /** `dead`: a closed port · `both`: a dead endpoint, then the member's. Default: the member's. */
+  /**
+   * `dead` is a closed port, and `both` is a closed port followed by the member. Default: the
+   * member.
+   */
   readonly endpoints?: 'dead' | 'both';
   /** Default: all. */
   readonly compared?: Compared;
   /**
-   * Versions of etcdctl that kvctl does not follow here. It follows 3.6; older ones crash on some
-   * lines or lack the flag.
+   * etcdctl versions that kvctl does not match here. It follows 3.6; older versions crash or lack
+   * the flag.
    */
   readonly kvctlDiffers?: Difference;
 }
 
-/** How kvctl's answer differs from that of some versions of etcdctl. */
+/** How kvctl's output differs from that of some etcdctl versions. */
 interface Difference {
   readonly from: readonly string[];
   readonly because: string;
-  /** The result of kvctl where it differs on purpose. */
+  /** kvctl's result where it differs intentionally. */
   readonly kvctl: { readonly code: number; readonly stdout?: RegExp; readonly stderr?: RegExp };
 }
 
-/** A command line in words separated by spaces, for words without spaces. */
+/** Splits a command line at spaces. */
 function line(text: string, more: Omit<CtlCase, 'args'> = {}): CtlCase {
   return { args: text === '' ? [] : text.split(' '), ...more };
 }
@@ -69,7 +71,7 @@ function inFormats(text: string, more: Omit<CtlCase, 'args'> = {}): CtlCase[] {
 type Instead = Difference['kvctl'];
 const newerThan34 = (kvctl: Instead): Difference => ({ from: ['3.4'], because: '3.4 has no such flag', kvctl });
 const onlyIn36 = (kvctl: Instead): Difference => ({ from: ['3.4', '3.5'], because: 'it came with 3.6', kvctl });
-/** etcdctl does not know the flag; kvctl finds that the member does not know the method. */
+/** etcdctl lacks the flag, and kvctl reports that the member lacks the method. */
 const streamed: Partial<CtlCase> = {
   kvctlDiffers: {
     from: ['3.4', '3.5', '3.6'],
@@ -251,7 +253,7 @@ const delCases: readonly CtlCase[] = [
   line('del d/ --prefix --prev-kv -w json'),
   line('del d/ --prefix -w protobuf'),
   { args: ['del', ''] },
-  // Finds nothing: etcdctl refuses the flag, and from here on both stores must stay the same.
+  // Matches no key, because etcdctl rejects the flag and both stores must stay identical.
   line('del e/1 e/2 --range', { kvctlDiffers: newerThan34({ code: 0, stdout: /^0\n$/ }) }),
 ];
 
@@ -432,10 +434,7 @@ export const alarmCases: readonly CtlCase[] = [
   line('al l'),
 ];
 
-/**
- * For a member whose quota is 200 kB: one large value is enough to raise the alarm, whatever the
- * file's size is just then.
- */
+/** With a 200 kB quota, one large value raises the alarm regardless of the current file size. */
 export const quotaCases: readonly CtlCase[] = [
   line('put small value'),
   line('put large', { stdin: 'x'.repeat(200_000) }),
@@ -475,8 +474,8 @@ export const quotaCases: readonly CtlCase[] = [
 ];
 
 /**
- * `$0`, `$1`, … stand for the leases that lines before were granted. Not part of {@link ctlCases}:
- * only who knows the ids can run them.
+ * `$0`, `$1` and so on stand for leases granted by earlier lines. These are not part of
+ * {@link ctlCases}, because the runner must track the ids.
  */
 export const leaseCases: readonly CtlCase[] = [
   ...inFormats('lease list'),
@@ -539,7 +538,7 @@ const namesItself: Difference = {
 };
 
 /**
- * Those that end before they write, given the keys of {@link putCases}; without them they would
+ * Commands that exit before writing when the keys of {@link putCases} exist. Otherwise they would
  * write for a minute.
  */
 export const checkCases: readonly CtlCase[] = [
@@ -623,7 +622,7 @@ const refusalCases: readonly CtlCase[] = [
   }),
 ];
 
-/** Everything but the quota story, which needs a member of its own. */
+/** All cases except the quota scenario, which needs its own member. */
 export const ctlCases: readonly CtlCase[] = [
   ...putCases,
   ...getCases,
@@ -643,25 +642,19 @@ export interface CtlResult {
   readonly stderr: string;
 }
 
-/**
- * Takes out what differs from run to run: times, and the log lines the Go client writes to standard
- * error.
- */
+/** Removes what varies between runs: times, and the Go client's log lines on standard error. */
 export function masked(result: CtlResult): CtlResult {
   return { code: result.code, stdout: maskTimes(result.stdout), stderr: maskTimes(withoutLogLines(result.stderr)) };
 }
 
-/**
- * Takes out of a status what depends on when it was asked for: sizes and raft indices, in the json
- * and fields formats.
- */
+/** Removes sizes and raft indices from a status in the json and fields formats. */
 export function maskedStatus(stdout: string): string {
   return stdout
     .replace(/("(?:dbSize|dbSizeInUse|raftIndex|raftAppliedIndex)":)\d+/g, '$1<number>')
     .replace(/("(?:DBSize|DBSizeInUse|RaftIndex|RaftAppliedIndex)" : )\d+/g, '$1<number>');
 }
 
-/** The same in a cell of the simple and table formats. */
+/** Removes sizes and raft indices from a cell in the simple and table formats. */
 export function maskedStatusCell(cell: string, column: string): string {
   return /size|in use|raft index|raft applied index/i.test(column) ? '<number>' : cell;
 }
@@ -677,10 +670,7 @@ function withoutLogLines(stderr: string): string {
   return stderr.replace(/^(?:\{"level":.*|Warning: endpoint .*)\n/gm, '');
 }
 
-/**
- * Durations also set the width of a table's column, so rules and padding around them are levelled
- * too.
- */
+/** Durations affect column widths, so the surrounding borders and padding are normalized too. */
 function maskTimes(text: string): string {
   const time = /\b\d+(?:\.\d+)?(?:ns|\xc2\xb5s|ms|s)\b/g;
   if (!/(?:took|TOOK|Took)/.test(text)) return text;

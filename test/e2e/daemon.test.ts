@@ -1,4 +1,4 @@
-/** kvd as a process: what it refuses and how, whom it lets in, how it ends. */
+/** Tests the kvd process: startup errors, configuration and shutdown. */
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -24,7 +24,7 @@ afterEach(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-/** A single member, not started. */
+/** Prepares a single member without starting it. */
 async function single(...flags: string[]): Promise<KvdProcess> {
   const cluster = await KvdCluster.create(1, flags);
   clusters.push(cluster);
@@ -38,7 +38,7 @@ async function running(...flags: string[]): Promise<KvdProcess> {
   return member;
 }
 
-/** Runs kvd until it ends by itself. */
+/** Runs kvd until it exits. */
 function run(args: readonly string[], env: Readonly<Record<string, string>> = {}): Promise<CommandResult> {
   return runCommand(process.execPath, [kvdProgram, ...args], { env, limitMs: 20_000 });
 }
@@ -69,8 +69,8 @@ function isRefused(endpoint: string): Promise<boolean> {
   });
 }
 
-describe('a start of kvd that fails', () => {
-  test('ends with 2 and the usage when flags are written wrongly', async () => {
+describe('a failed startup', () => {
+  test('exits with 2 and prints the usage for malformed flags', async () => {
     const { code, stderr } = await run(['--heartbeat-interval', 'abc']);
     expect(code).toBe(2);
     expect(stderr).toContain('invalid value "abc" for flag -heartbeat-interval: parse error');
@@ -84,7 +84,7 @@ describe('a start of kvd that fails', () => {
       'couldn\'t find local name \\"default\\" in the initial cluster',
     ],
     [['--initial-cluster-state', 'existing'], 'could not retrieve cluster information from the given URLs'],
-  ])('%s end with 1, etcd’s words in the log, and nothing written', async (flags, words) => {
+  ])('%s exit with 1, log the error of etcd, and write nothing', async (flags, words) => {
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
     const dataDir = join(directory, 'data');
     const { code, stderr } = await run(['--data-dir', dataDir, ...urls(clientPort, peerPort), ...flags]);
@@ -93,7 +93,7 @@ describe('a start of kvd that fails', () => {
     expect(existsSync(dataDir) ? readdirSync(dataDir) : []).toEqual([]);
   });
 
-  test('a variable beside its flag, and a crash point nobody knows, end with 1', async () => {
+  test('an environment variable that conflicts with its flag, or an unknown crash point, exits with 1', async () => {
     const both = await run(['--name', 'a'], { KVD_NAME: 'b' });
     expect(both).toMatchObject({ code: 1 });
     expect(both.stderr).toContain('conflicting environment variable "KVD_NAME"');
@@ -102,7 +102,7 @@ describe('a start of kvd that fails', () => {
     expect(crash.stderr).toContain('no such point');
   });
 
-  test('a port in use is named, and the directory is left as it was', async () => {
+  test('names a client port that is in use, and leaves the directory unchanged', async () => {
     const first = await running();
     const [peerPort = 0] = await freePorts(1);
     const dataDir = join(directory, 'data');
@@ -112,7 +112,7 @@ describe('a start of kvd that fails', () => {
     expect(readdirSync(dataDir)).toEqual([]);
   });
 
-  test('a peer port in use is named, too', async () => {
+  test('names a peer port that is in use', async () => {
     const first = await running();
     const [clientPort = 0] = await freePorts(1);
     const peerUrl = `http://127.0.0.1:${first.options.peerPort}`;
@@ -122,7 +122,7 @@ describe('a start of kvd that fails', () => {
     expect(stderr).toContain(`cannot listen on peer URL ${peerUrl}`);
   });
 
-  test('a damaged log ends with 3, names the file, and is left as it is', async () => {
+  test('exits with 3 for a corrupt WAL, names the file, and leaves it unchanged', async () => {
     const member = await running();
     const client = new RawClient(member.endpoint);
     for (let i = 0; i < 20; i++) await client.put(`key${i}`, 'x'.repeat(1_000));
@@ -143,7 +143,7 @@ describe('a start of kvd that fails', () => {
 });
 
 describe('a running kvd', () => {
-  test('serves its metrics and health on a port of their own, with call times when asked to', async () => {
+  test('serves metrics and health on a separate port, with optional latency histograms', async () => {
     const [metricsPort = 0] = await freePorts(1);
     const member = await running('--listen-metrics-urls', `http://127.0.0.1:${metricsPort}`, '--metrics', 'extensive');
     const client = new RawClient(member.endpoint);
@@ -160,7 +160,7 @@ describe('a running kvd', () => {
     expect(metrics).toMatch(/^etcd_server_id\{server_id="[0-9a-f]+"\} 1$/m);
   });
 
-  test('keeps its log of entries where --wal-dir says, also after a restart', async () => {
+  test('keeps its WAL in --wal-dir across a restart', async () => {
     const walDir = join(directory, 'wal-elsewhere');
     const member = await running('--wal-dir', walDir);
     const client = new RawClient(member.endpoint);
@@ -174,7 +174,7 @@ describe('a running kvd', () => {
     client.close();
   });
 
-  test('is configured by a file alone when it has one', async () => {
+  test('uses only the config file when it has one', async () => {
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
     const client = `http://127.0.0.1:${clientPort}`;
     const peer = `http://127.0.0.1:${peerPort}`;
@@ -220,8 +220,8 @@ describe('a running kvd', () => {
   });
 });
 
-describe('the end of a running kvd', () => {
-  test('comes with 0 on SIGTERM and on SIGINT, and another start finds everything', async () => {
+describe('shutdown', () => {
+  test('exits with 0 on SIGTERM and SIGINT, and keeps all data', async () => {
     const member = await running();
     const client = new RawClient(member.endpoint);
     for (const signal of ['SIGTERM', 'SIGINT'] as const) {
@@ -235,7 +235,7 @@ describe('the end of a running kvd', () => {
     client.close();
   });
 
-  test('comes also while a member waits for a quorum that is not there', async () => {
+  test('works while the member is waiting for a quorum', async () => {
     const cluster = await KvdCluster.create(3);
     clusters.push(cluster);
     const alone = cluster.members[0]!;
@@ -245,7 +245,7 @@ describe('the end of a running kvd', () => {
     expect(await alone.kill('SIGTERM')).toBe(0);
   });
 
-  test('waits a little for open streams, and another signal ends it on the spot', async () => {
+  test('waits briefly for open streams, and exits immediately on a second signal', async () => {
     const member = await running();
     const client = new Client(member.endpoint, credentials.createInsecure());
     const path = services.health.methods.watch.path;
@@ -261,7 +261,7 @@ describe('the end of a running kvd', () => {
   });
 });
 
-test('a data directory that is a file is refused', async () => {
+test('rejects a data directory that is a file', async () => {
   const file = join(directory, 'file');
   writeFileSync(file, '');
   const [clientPort = 0, peerPort = 0] = await freePorts(2);

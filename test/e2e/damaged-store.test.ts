@@ -1,7 +1,6 @@
 /**
- * A member whose store holds other bytes than were written, in real processes: it never gives a
- * wrong answer, says what happened, does not come back with that store, and is rebuilt from the
- * others, who do not notice, with the documented command.
+ * Corrupts the store of a real member. It must never return wrong data, must report the corruption
+ * and refuse to restart, and must be rebuildable from its peers with the documented command.
  */
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,10 +10,10 @@ import { type DamagedPart, damageStore } from '../support/page-damage.ts';
 import { RawClient } from '../support/raw-client.ts';
 import { leaderOf } from '../support/storm.ts';
 
-/** Of processes that have all the time they need. */
+/** Generous timeouts for a busy host. */
 const limitMs = 60_000;
 const needle = 'the needle in the store';
-/** The log is cut often: no member could make its store again from its own log. */
+/** The log is compacted often, so that no member can rebuild its store from its own WAL. */
 const shortLog = ['--snapshot-count', '100', '--snapshot-catchup-entries', '20', '--kept-log-bytes', '0'];
 
 let cluster: KvdCluster | undefined;
@@ -31,7 +30,7 @@ function clientOf(member: KvdProcess): RawClient {
   return client;
 }
 
-/** 400 keys with values that say whose they are, on so many pages that some lead to others. */
+/** 400 keys with self-identifying values, enough for a tree with branch pages. */
 async function fill(client: RawClient): Promise<void> {
   await client.put('needle', needle);
   for (let batch = 0; batch < 20; batch++) {
@@ -41,14 +40,14 @@ async function fill(client: RawClient): Promise<void> {
   for (let i = 0; i < 120; i++) await client.put('counter', String(i));
 }
 
-/** A cluster of three with data. */
+/** Starts three members and fills them with data. */
 async function filled(...flags: string[]): Promise<readonly [KvdProcess, KvdProcess, KvdProcess]> {
   cluster = await KvdCluster.start(3, [...shortLog, ...flags]);
   await fill(clientOf(cluster.members[0]!));
   return cluster.members as readonly KvdProcess[] as readonly [KvdProcess, KvdProcess, KvdProcess];
 }
 
-/** The hashes of all members are the same, at the same revision. */
+/** Checks that all members have the same hash at the same revision. */
 async function expectLevel(members: readonly KvdProcess[]): Promise<void> {
   const { header } = await clientOf(members[0]!).put('level', 'with each other');
   const revision = header!.revision;
@@ -61,7 +60,10 @@ async function expectLevel(members: readonly KvdProcess[]): Promise<void> {
   expect(new Set(hashes.map(({ hash }) => hash)).size).toBe(1);
 }
 
-/** Every answer is what was written; no answer is fine, too. Returns how many came. */
+/**
+ * Checks that every response has the written value; errors are allowed. Returns the number of
+ * responses.
+ */
 async function readEverything(client: RawClient): Promise<number> {
   let answers = 0;
   for (let i = 0; i < 400; i++) {
@@ -81,9 +83,9 @@ async function roles(members: readonly KvdProcess[]): Promise<{ leader: KvdProce
 
 const noteOf = (member: KvdProcess): string => join(member.options.directory, 'store-damaged');
 
-describe('a member whose store was damaged while it was down', () => {
+describe('a member whose store was corrupted while it was down', () => {
   test.each<DamagedPart>(['value', 'leafKey', 'branch', 'meta'])(
-    'does not start, and is rebuilt from the others with one command: a byte of its %s',
+    'refuses to start, and is rebuilt from its peers with one command: a byte of its %s',
     async (part) => {
       const [one, two, damaged] = await filled();
       await damaged.kill('SIGTERM');
@@ -92,7 +94,7 @@ describe('a member whose store was damaged while it was down', () => {
       expect(await damaged.exited()).toBe(3);
       expect(damaged.log()).toContain('--rebuild-store=damaged');
       expect(existsSync(noteOf(damaged))).toBe(true);
-      // Nor does it the next time, at once.
+      // The next startup must fail immediately.
       damaged.start();
       expect(await damaged.exited()).toBe(3);
       expect(damaged.log()).toContain('the store is marked as corrupt');
@@ -104,7 +106,7 @@ describe('a member whose store was damaged while it was down', () => {
       expect(existsSync(join(damaged.options.directory, 'db.damaged'))).toBe(true);
       await expectLevel([one, two, damaged]);
       expect(await readEverything(clientOf(damaged))).toBe(400);
-      // The flag may stay: a sound store is left alone.
+      // The flag can stay set, because it leaves an intact store alone.
       await damaged.kill('SIGTERM');
       damaged.start({ flags: ['--rebuild-store=damaged'] });
       await damaged.healthy(limitMs);
@@ -114,9 +116,9 @@ describe('a member whose store was damaged while it was down', () => {
   );
 });
 
-describe('a member whose store is damaged while it runs', () => {
+describe('a member whose store is corrupted while it runs', () => {
   test(
-    'finds it by itself where nobody reads, ends, and the others go on',
+    'detects it by scrubbing and exits, while the others continue',
     async () => {
       const [one, two, damaged] = await filled('--scrub-interval', '200ms');
       damageStore(damaged.options.directory, 'value', needle);
@@ -131,7 +133,7 @@ describe('a member whose store is damaged while it runs', () => {
   );
 
   test(
-    'never gives a wrong answer to a read that meets it, also when it leads',
+    'never returns corrupt data to a read, even as the leader',
     async () => {
       const members = await filled('--scrub-interval', '0');
       const { leader, others } = await roles(members);
@@ -153,7 +155,7 @@ describe('a member whose store is damaged while it runs', () => {
   );
 
   test(
-    'does not pass it on to a member that it brings up to date',
+    'does not replicate it in a snapshot',
     async () => {
       const members = await filled('--scrub-interval', '0');
       const { leader, others } = await roles(members);
@@ -165,7 +167,7 @@ describe('a member whose store is damaged while it runs', () => {
       late.start();
       expect(await leader.exited()).toBe(3);
       expect(leader.log()).toContain('row does not match its checksum');
-      // It has the state from the one that leads then.
+      // It receives its snapshot from the next leader.
       await late.healthy(limitMs);
       expect(existsSync(noteOf(late))).toBe(false);
       leader.start({ flags: ['--rebuild-store=damaged'] });

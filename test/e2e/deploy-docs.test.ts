@@ -1,6 +1,4 @@
-/**
- * docs/deploy.md, followed to the letter for three machines, which are three addresses of this one.
- */
+/** Follows docs/deploy.md literally, with three loopback addresses in place of three hosts. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -30,7 +28,7 @@ afterAll(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-/** The commands of the page, with addresses and ports of this machine. */
+/** Maps the page's addresses and ports to local ones. */
 function here(text: string): string {
   const places = text.replaceAll('10.0.0.', '127.0.1.');
   return ports.reduce((rest, port, i) => rest.replaceAll(`:${2379 + i}`, `:${port}`), places);
@@ -47,11 +45,11 @@ function run(commands: string): { readonly status: number | null; readonly stdou
 
 const hasOpenssl = spawnSync('openssl', ['version']).status === 0;
 
-test('the commands of docs/deploy.md make a cluster with TLS', needs('openssl', hasOpenssl), async () => {
-  // All connections on this machine come from one address.
+test('the commands of docs/deploy.md create a cluster with TLS', needs('openssl', hasOpenssl), async () => {
+  // All loopback connections come from 127.0.0.1.
   expect(run(certificates!.replaceAll(/IP:\S+/g, '$&,IP:127.0.0.1'))).toMatchObject({ status: 0 });
   for (const n of [1, 2, 3]) {
-    // All machines share the directory here, so each has a file and a data directory of its own.
+    // The members share one directory here, so each needs its own config file and data directory.
     const own = here(member!)
       .replace(/^n=1$/m, `n=${n}`)
       .replaceAll('kvd.yml', `kvd${n}.yml`)

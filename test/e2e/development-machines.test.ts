@@ -1,6 +1,6 @@
 /**
- * macOS and Windows, where people write programs, as far as Linux can play them: processes that are
- * told to run there take all branches for them, with Linux' files, sockets and lmdb.
+ * Exercises the macOS and Windows code paths on Linux, by faking the platform while using Linux's
+ * files, sockets and lmdb.
  */
 import { execFile } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
@@ -18,7 +18,7 @@ afterAll(() => rmSync(folder, { recursive: true }));
 
 const quorate = fileURLToPath(new URL('../../packages/quorate/dist/index.js', import.meta.url));
 
-/** Opens a member twice, and once more behind itself; says what it was told. */
+/** Opens a member, tries a concurrent second open, reopens it, and prints the results. */
 const embedding = `
   import { open } from ${JSON.stringify(quorate)};
   const [dataDir] = process.argv.slice(1);
@@ -38,13 +38,13 @@ describe.each(['darwin', 'win32'] as const)('on %s', (system) => {
   mkdirSync(home);
   const preload = join(home, 'system.mjs');
   writeFileSync(preload, `Object.defineProperty(process, 'platform', { value: '${system}' });\n`);
-  // The second variable has lmdb load its library for Linux.
+  // The second environment variable makes lmdb load its Linux binary.
   const env = { NODE_OPTIONS: `--import=${preload}`, npm_config_platform: 'linux' };
   const node = (...args: string[]): ReturnType<typeof run> =>
     run(process.execPath, args, { cwd: home, env: { ...process.env, ...env } });
 
-  test('an embedded member has its directory alone, keeps its data, and says what it cannot do', async () => {
-    // Too long for the address of a socket in it.
+  test('an embedded member locks its directory, keeps its data, and reports unsupported features', async () => {
+    // Too long for the address of a Unix socket inside it.
     const dataDir = join(home, 'long'.repeat(20));
     const { stdout } = await node('--input-type=module', '-e', embedding, dataDir);
     expect(JSON.parse(String(stdout))).toEqual({
@@ -55,7 +55,7 @@ describe.each(['darwin', 'win32'] as const)('on %s', (system) => {
     expect(readdirSync(dataDir)).not.toContain('lock.tmp');
   });
 
-  test('kvd serves kvctl, and what needs Linux says so', async () => {
+  test('kvd serves kvctl, and Linux-only features report that', async () => {
     const [clientPort, peerPort] = (await freePorts(2)) as [number, number];
     const place = { name: system, directory: join(home, 'kvd'), clientPort, peerPort };
     const kvd = new KvdProcess({ ...place, initialCluster: `${system}=http://127.0.0.1:${peerPort}`, flags: [] });

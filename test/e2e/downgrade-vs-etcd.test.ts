@@ -1,6 +1,6 @@
 /**
- * `kvctl downgrade` against three members of ours, and against etcd: each begins at its own
- * version, so what is printed is compared with versions named by their distance from it.
+ * Compares `kvctl downgrade` on three kvd members and on etcd. They start at different versions, so
+ * versions in the output are compared relative to the current one.
  */
 import { needs } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -26,9 +26,7 @@ async function get(path: string, member = 0): Promise<string> {
   return response.text();
 }
 
-/**
- * Until every member says that the cluster is of this version, in all places where it says that.
- */
+/** Waits until every member reports this cluster version everywhere. */
 async function isVersion(version: string): Promise<void> {
   for (const i of cluster.members.keys()) {
     await waitFor(`version ${version}`, 30_000, async () =>
@@ -40,7 +38,7 @@ async function isVersion(version: string): Promise<void> {
 }
 
 describe('a downgrade', () => {
-  test('takes the version of the cluster down, is told by every member, outlives them, and is cancelled', async () => {
+  test('lowers the cluster version on every member, survives restarts, and can be canceled', async () => {
     const [endpoint = ''] = cluster.endpoints;
     await isVersion('3.7.0');
     expect(await kvctl(endpoint, 'downgrade validate 3.6')).toEqual({
@@ -70,14 +68,14 @@ describe('a downgrade', () => {
     }
     expect((await kvctl(endpoint, 'downgrade cancel')).stdout).toBe('Downgrade cancel success, cluster version 3.6\n');
     await isVersion('3.7.0');
-    // As etcd since 3.6; 3.5 answers that there is none.
+    // Matches etcd 3.6 and later; 3.5 reports that no downgrade is in progress.
     expect((await kvctl(endpoint, 'downgrade cancel')).stdout).toBe('Downgrade cancel success, cluster version 3.7\n');
   });
 });
 
 /**
- * `V-1` is one minor version below the cluster's. etcd 3.5 carries a downgrade out, but never
- * answers who asked for it.
+ * `V-1` is one minor version below the cluster's. etcd 3.5 performs a downgrade but never responds
+ * to the request.
  */
 const lines = [
   'downgrade validate',
@@ -95,21 +93,21 @@ const lines = [
   'downgrade enable V-2',
 ];
 
-describe('the same lines against etcd', needs('etcd 3.5', newest !== undefined), () => {
+describe('the same commands against etcd', needs('etcd 3.5', newest !== undefined), () => {
   let etcd: EtcdProcess;
   beforeAll(async () => {
     etcd = await EtcdProcess.start({ installation: newest! });
   });
   afterAll(() => etcd.stop());
 
-  // The order matters: each line finds what the ones before it left.
+  // The commands run in order, and each depends on the earlier ones.
   test.each(lines.map((line, i) => ({ line, i })))('$i $line', async ({ line }) => {
     const theirs = printed(etcd.endpoint, line, Number(newest!.minor.split('.')[1]));
     expect(await printed(cluster.endpoints[0]!, line, 7)).toEqual(await theirs);
   });
 });
 
-/** With names for versions, and without the ids of the cluster. */
+/** Replaces versions with relative names, and removes cluster ids. */
 async function printed(endpoint: string, line: string, minor: number): Promise<CommandResult> {
   const words = line.replace(/V-(\d)/g, (_, below: string) => `3.${minor - Number(below)}`);
   const { code, stdout, stderr } = await kvctl(endpoint, words);
@@ -118,7 +116,7 @@ async function printed(endpoint: string, line: string, minor: number): Promise<C
       .replaceAll(endpoint, '<endpoint>')
       .replace(/"(cluster_id|member_id|revision|raft_term)":\d+/g, '"$1":0')
       .replace(/"(ClusterID|MemberID|Revision|RaftTerm)" : \d+/g, '"$1" : 0')
-      // 3.6 answers without a patch level.
+      // 3.6 omits the patch version.
       .replace(/3\.(\d+)(?:\.0)?\b/g, (_, found: string) => `V-${minor - Number(found)}`)
       .replace(/"ts":"[^"]*"|\d{4}-\d\d-\d\dT\S+/g, '<time>');
   return { code, stdout: level(stdout), stderr: level(stderr) };

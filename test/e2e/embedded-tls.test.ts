@@ -1,7 +1,4 @@
-/**
- * Embedded members that serve others with certificates, as kvd does: three of them, and one beside
- * two kvds.
- */
+/** Tests embedded members with TLS, both among themselves and in a cluster with kvd. */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { request } from 'node:https';
 import { tmpdir } from 'node:os';
@@ -25,7 +22,7 @@ afterAll(() => {
 
 const names = ['m1', 'm2', 'm3'];
 
-/** A member that shows a certificate wherever it is asked for one. */
+/** Options for a member with client and peer certificates. */
 async function openSecure(name: string, members: Readonly<Record<string, string>>): Promise<Quorate> {
   const { cert, key } = authority.issue(name);
   const options: OpenOptions = {
@@ -49,7 +46,7 @@ async function openSecure(name: string, members: Readonly<Record<string, string>
   return db;
 }
 
-/** Asks for `path` with a certificate, or without. */
+/** Requests `path` with or without a client certificate. */
 function get(port: number, path: string, own?: { readonly cert: string; readonly key: string }): Promise<string> {
   const identity = own && { cert: readFileSync(own.cert), key: readFileSync(own.key) };
   return new Promise((resolve) => {
@@ -61,7 +58,7 @@ function get(port: number, path: string, own?: { readonly cert: string; readonly
   });
 }
 
-test('three embedded members replicate under mutual TLS, and serve clients with certificates alone', async () => {
+test('three embedded members replicate over mTLS, and serve only clients with certificates', async () => {
   const ports = await freePorts(3);
   const members = Object.fromEntries(names.map((name, i) => [name, `https://127.0.0.1:${ports[i]}`]));
   const dbs = await Promise.all(names.map((name) => openSecure(name, members)));
@@ -76,11 +73,11 @@ test('three embedded members replicate under mutual TLS, and serve clients with 
   client.close();
   expect(await get(port!, '/health', own)).toBe('{"health":"true","reason":""}');
   expect(await get(port!, '/health')).toBe('refused');
-  // A certificate of the same authority is not enough between members.
+  // For peers, a certificate from the same CA is not sufficient.
   expect(await get(ports[0]!, '/', own)).toBe('refused');
 });
 
-test('an embedded member and two kvds are one cluster under mutual TLS', async () => {
+test('an embedded member and two kvd members form a cluster over mTLS', async () => {
   const cluster = await KvdCluster.create(3);
   const urls = cluster.members.map(({ options }) => `https://127.0.0.1:${options.peerPort}`);
   const initial = names.map((name, i) => `${name}=${urls[i]}`).join(',');
@@ -99,7 +96,7 @@ test('an embedded member and two kvds are one cluster under mutual TLS', async (
     for (const { endpoint } of kvds) {
       expect(await runKvctlHere({ args: ['get', 'from'] }, endpoint)).toMatchObject({ stdout: 'from\nembedded\n' });
     }
-    // The embedded member is one of the two that are needed.
+    // The quorum now depends on the embedded member.
     await kvds[0]!.kill('SIGTERM');
     expect(await runKvctlHere({ args: ['put', 'from', 'kvd'] }, kvds[1]!.endpoint)).toMatchObject({ code: 0 });
     expect(await db.text.get('from')).toBe('kvd');

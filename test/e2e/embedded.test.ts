@@ -1,6 +1,5 @@
 /**
- * Processes that embed a member: killed in the middle of writes again and again, and with a disk
- * that refuses to take more.
+ * Tests processes with an embedded member that are killed during writes, or whose disk fills up.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -16,7 +15,7 @@ const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 const directory = mkdtempSync(join(tmpdir(), 'quorate-embedded-'));
 afterAll(() => rmSync(directory, { recursive: true, force: true }));
 
-/** Writes with 16 callers and says what was acknowledged: key and revision. */
+/** Writes with 16 callers, and prints the key and revision of each acknowledged write. */
 const writing = (life: number) => `
   import { open } from 'quorate';
   const db = await open({ dataDir: ${JSON.stringify(join(directory, 'killed'))} });
@@ -38,7 +37,7 @@ const reading = `
   await db.close();
 `;
 
-/** Runs until it ends by itself, or is killed after so many lines. */
+/** Runs until the process exits, or kills it after this many lines. */
 async function linesOf(program: string, killAfter = Number.POSITIVE_INFINITY): Promise<string[]> {
   const child = spawn(process.execPath, ['--input-type=module', '-e', program], {
     cwd: root,
@@ -50,11 +49,11 @@ async function linesOf(program: string, killAfter = Number.POSITIVE_INFINITY): P
     if (text.split('\n').length > killAfter) child.kill('SIGKILL');
   });
   await once(child, 'close');
-  // The last line may have been cut off.
+  // The last line may be truncated.
   return text.split('\n').slice(0, -1);
 }
 
-test('an embedded member that is killed under load has every acknowledged write, at its revision', async () => {
+test('an embedded member that is killed under load keeps every acknowledged write at its revision', async () => {
   const acked: string[] = [];
   for (const [life, count] of [50, 700, 2_000, 5].entries()) acked.push(...(await linesOf(writing(life), count)));
   expect(acked.length).toBeGreaterThan(2_000);
@@ -63,7 +62,7 @@ test('an embedded member that is killed under load has every acknowledged write,
   expect(new Set([...there].map((line) => line.split(' ')[1])).size).toBe(there.size);
 });
 
-/** Fills its store up to the limit for file sizes, and prints the results of its calls. */
+/** Fills its store up to the file size limit, and prints the results of its calls. */
 const filling = (onFatal: string) => `
   import { open } from 'quorate';
   const dataDir = ${JSON.stringify(join(directory, 'full'))} + process.pid;
@@ -81,7 +80,7 @@ const filling = (onFatal: string) => `
   process.exit(0);
 `;
 
-test('a disk that fails ends the member: all calls are rejected, and its directory stays locked for the process', async () => {
+test('a disk failure stops the member, rejects all calls, and keeps the directory locked', async () => {
   const program = filling("onFatal: (error) => console.log('fatal', error.name)");
   const { stdout } = await limited(program);
   const lines = stdout.trim().split('\n');
@@ -93,7 +92,7 @@ test('a disk that fails ends the member: all calls are rejected, and its directo
   ]);
 });
 
-test('a disk that fails ends a process without onFatal', async () => {
+test('a disk failure crashes a process that has no onFatal', async () => {
   const { code, stderr } = await limited(filling(''));
   expect(code).not.toBe(0);
   expect(stderr).toMatch(/StorageError/);
@@ -120,11 +119,11 @@ const embedding = `
   process.exit(0);
 `;
 
-test('a process that embeds a member and calls no other loads no grpc-js', async () => {
+test('a process with only an embedded member does not load grpc-js', async () => {
   expect(await linesOf(embedding)).toEqual(['0 modules', 'true']);
 });
 
-test('a member that was closed finds its keys, their history and their leases again by the index beside the store', async () => {
+test('a reopened member loads its keys, history and leases from the saved index', async () => {
   const dataDir = join(directory, 'closed');
   const db = await open({ dataDir });
   const lease = await db.lease.grant(600);

@@ -1,6 +1,6 @@
 /**
- * Data that move between etcd and kvd as files: a killed etcd is imported, kvd's backup of it is
- * restored by etcd's tools, and every key is the same at every revision that is kept.
+ * Moves data between etcd and kvd as files: imports a killed etcd, restores kvd's snapshot with
+ * etcd's tools, and compares every key at every retained revision.
  */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -27,7 +27,7 @@ function clientOf(endpoint: string): RawClient {
   return client;
 }
 
-/** etcd's own command line; snapshots are read by etcdutl, where there is one. */
+/** Runs etcd's CLI. Snapshot commands use etcdutl if it exists. */
 async function etcdctl({ etcdctl: program }: EtcdInstallation, line: string, endpoint = ''): Promise<string> {
   const utility = join(dirname(program), 'etcdutl');
   const isOffline = endpoint === '' && existsSync(utility);
@@ -37,7 +37,7 @@ async function etcdctl({ etcdctl: program }: EtcdInstallation, line: string, end
   return stdout;
 }
 
-/** Every key at every revision that is kept. */
+/** Reads every key at every retained revision. */
 async function historyOf(client: RawClient): Promise<string> {
   const { header, compactRevision } = await client.hashKv();
   const states: string[] = [];
@@ -61,7 +61,7 @@ async function write(client: RawClient, round: number): Promise<void> {
   ]);
 }
 
-/** A lease without its remaining time; etcd lists its keys in any order. */
+/** Reads a lease without its remaining TTL. etcd lists its keys in random order. */
 async function leaseOf(endpoint: string, lease: string): Promise<string[]> {
   const text = await kvctl(['lease', 'timetolive', lease, '--keys'], endpoint);
   return text
@@ -70,8 +70,8 @@ async function leaseOf(endpoint: string, lease: string): Promise<string[]> {
     .sort();
 }
 
-describe('the data of an etcd that was killed', needsEtcd, () => {
-  test.each(etcdsToCompare())('$version become those of a kvd, and go back as a backup', async (installation) => {
+describe('the data of a killed etcd', needsEtcd, () => {
+  test.each(etcdsToCompare())('$version imports into kvd, and restores back from a snapshot', async (installation) => {
     const etcd = await EtcdProcess.start({ installation });
     open.push(() => etcd.stop());
     const old = clientOf(etcd.endpoint);
@@ -98,7 +98,7 @@ describe('the data of an etcd that was killed', needsEtcd, () => {
     expect((await runKvctlHere({ args }, '127.0.0.1:1')).stderr).toMatch(
       /^Error: etcd is running on .*: stop it first\n$/,
     );
-    // Its last writes are in its log alone.
+    // Its last writes exist only in its WAL.
     await etcd.kill();
     await kvctl(args);
     cluster.members[0]!.start();
@@ -112,7 +112,7 @@ describe('the data of an etcd that was killed', needsEtcd, () => {
     for (const file of [saved, back]) {
       const theirs = JSON.parse(await etcdctl(installation, `snapshot status ${file} -w json`)) as object;
       const ours = JSON.parse(await kvctl(['snapshot', 'status', file, '-w', 'json'])) as object;
-      // Before 3.6 the rows of all buckets are counted as keys.
+      // Before 3.6, the rows of all buckets count as keys.
       expect(ours).toMatchObject({ ...theirs, totalKey: expect.any(Number) });
       const { revision } = theirs as { revision: number };
       const said = await kvctl(['snapshot', 'restore', file, '--data-dir', `${file}.kvd`]);
@@ -125,9 +125,9 @@ describe('the data of an etcd that was killed', needsEtcd, () => {
     expect(await etcdctl(installation, 'user get u --detail', restored.endpoint)).toMatch(/Role r\nKV Read:\n\tk\n/);
   });
 
-  // A restore by etcd 3.4 leaves the members of the old cluster in the store, where etcd passes over them.
+  // etcd 3.4's restore leaves the old cluster's members in the store, where etcd ignores them.
   test.each(etcdsToCompare())(
-    '$version bring the members that it has, and a password that it was just told',
+    '$version imports with its current members and a just-changed password',
     async (installation) => {
       const cluster = await EtcdProcess.startCluster(2, installation);
       open.push(() => cluster.map((member) => member.stop()));
@@ -153,20 +153,20 @@ describe('the data of an etcd that was killed', needsEtcd, () => {
         'auth enable',
         '--user app:secret user get app',
       ]) {
-        // Hashes wait for everything else on a busy machine.
+        // Password hashing has a low priority, so it is slow on a busy host.
         await kvctl(['--command-timeout', '60s', ...line.split(' ')], member.endpoint);
       }
     },
   );
 
   // Their logs end with different entries.
-  test('members that were stopped one after the other are imported at once, from the newest', async () => {
+  test('members that were stopped one by one are imported together from the newest directory', async () => {
     const [installation] = etcdsToCompare();
     const etcds = await EtcdProcess.startCluster(3, installation!);
     open.push(() => etcds.map((member) => member.stop()));
     const [behind, second, third] = etcds as [EtcdProcess, EtcdProcess, EtcdProcess];
     await behind.kill();
-    // Waits for a leader, if that was the one.
+    // Waits for a new leader if the stopped member was the leader.
     await waitFor('a write of the others', 30_000, () =>
       etcdctl(installation!, 'put last write', second.endpoint).then(
         () => true,

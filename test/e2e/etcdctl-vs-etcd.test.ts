@@ -1,4 +1,6 @@
-/** etcd's own command line says the same to kvd as to etcd, exceptions listed. */
+/**
+ * Checks that etcdctl prints the same against kvd as against etcd, apart from listed exceptions.
+ */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { ByteResult } from '../support/byte-command.ts';
 import { type EtcdInstallation, needsEtcd, newestEtcds } from '../support/etcd-process.ts';
@@ -10,15 +12,15 @@ import { afterQuotaCases, refusedEverywhere, serverCases } from './server-cases.
 const installations = newestEtcds();
 const server = installations.at(-1)!;
 
-/** Where etcdctl does not get from us what it gets from etcd, and why. */
+/** The cases in which kvd's response differs from etcd's, with the reason. */
 const knownDifferences: readonly {
   readonly client: RegExp;
   readonly when: (words: string, urls: boolean) => boolean;
   readonly ours: { readonly code: number; readonly stdout: RegExp; readonly stderr: RegExp };
 }[] = [
   {
-    // etcdctl 3.4 asks one endpoint for its status or hash with the whole URL as the request's
-    // authority, which is not one. Node's own HTTP/2 resets such a request before it is seen.
+    // For status and hash requests, etcdctl 3.4 sends the whole URL as `:authority`, which is
+    // invalid. Node's HTTP/2 resets such a request before any handler sees it.
     client: /^3\.4/,
     when: (words, urls) =>
       /^(?:-w \w+ )?endp\w* (?:stat|hash)/.test(words) && (urls || /--cluster(?!=false)/.test(words)),
@@ -28,26 +30,26 @@ const knownDifferences: readonly {
 
 for (const client of installations) {
   describe(`etcdctl ${client.version}, etcd ${server.version}`, needsEtcd, () => {
-    // Commands that etcdctl refuses by itself do not test a server.
+    // Commands that etcdctl rejects locally do not test the server.
     const asking = ctlCases.filter((line) => line.endpoints === undefined && line.compared !== 'refusal');
     compare(client, [...serverCases, ...asking], []);
   });
-  describe(`etcdctl ${client.version}, etcd ${server.version}, when the space runs out`, needsEtcd, () => {
+  describe(`etcdctl ${client.version}, etcd ${server.version}, with a full store`, needsEtcd, () => {
     compare(client, [...quotaCases, ...afterQuotaCases], ['--quota-backend-bytes', '200000']);
   });
 }
 
-describe('where members of etcd come to differ', needsEtcd, () => {
+describe('transactions that make etcd members diverge', needsEtcd, () => {
   let twin: Twin;
   beforeAll(async () => {
     twin = await kvdTwin(server.etcdctl);
   });
   afterAll(() => twin?.close());
 
-  // etcd's members, but for the one that serves the client, drop the reads of a transaction before
-  // they check it (etcd issue 18667): they write, the serving one refuses.
+  // In etcd, all members except the serving one drop a transaction's reads before validating it
+  // (etcd issue 18667), so they apply a write that the serving member rejects.
   test.each(refusedEverywhere.map((line) => ({ line, name: nameOf(line) })))(
-    '$name changes nothing on any of ours',
+    '$name changes nothing on any kvd member',
     async ({ line }) => {
       const hashes: CtlCase = { args: ['endpoint', 'hashkv'] };
       await run(server, { args: ['put', 'guarded', '1'] }, twin, 0);
@@ -72,7 +74,7 @@ function compare(client: EtcdInstallation, cases: readonly CtlCase[], flags: rea
     for (const twin of twins) await twin.close();
   });
 
-  // The order matters: each line finds what the ones before it left.
+  // The commands run in order, and each depends on the earlier ones.
   test.each(cases.map((line, i) => ({ line, i, name: nameOf(line) })))('$i $name', async ({ line, i }) => {
     const [ours, theirs] = await Promise.all(twins.map((twin) => run(client, line, twin, i)));
     const known = knownDifferences.find((one) => one.client.test(client.version) && one.when(wordsOf(line), asUrls(i)));
@@ -99,7 +101,7 @@ async function run(client: EtcdInstallation, line: CtlCase, twin: Twin, i: numbe
   return leveled(result, twin, args);
 }
 
-/** A line as one would type it, with its variables. */
+/** Formats a command line with its environment variables. */
 function wordsOf({ args, env }: CtlCase): string {
   const cluster = env?.['CLUSTER'] === 'true' ? ['--cluster'] : [];
   return [...args, ...cluster].join(' ');

@@ -1,7 +1,6 @@
 /**
- * What users do that once went wrong, as small scripts (test/faults). Each starts real members in
- * namespaces of its own, so several can run at once, and ends with `right`, `wrong: …` or
- * `skipped: …`.
+ * Runs the regression scripts in test/faults. Each starts real members in its own namespaces, so
+ * several can run concurrently, and ends by printing `right`, `wrong: …` or `skipped: …`.
  */
 import { execFile } from 'node:child_process';
 import { readdirSync } from 'node:fs';
@@ -11,9 +10,9 @@ import { needs } from '@quorate/base/testing';
 import { describe, test } from 'vitest';
 
 const directory = fileURLToPath(new URL('../faults/', import.meta.url));
-/** The scripts give up by themselves a little earlier. */
+/** The scripts time out on their own slightly earlier. */
 const deadlineMs = 120_000;
-/** These take half a minute, the others seconds. */
+/** These scripts take half a minute; the others take seconds. */
 const longest = ['delete-250000-keys.sh', 'paused-leader.sh'];
 
 /** The last line that a script prints, which is its verdict. */
@@ -25,8 +24,8 @@ function verdictOf(script: string): Promise<string> {
   });
 }
 
-// They mostly wait: for elections, time-outs and members that end. One that misses a deadline on a
-// busy machine has a second try.
+// The scripts mostly wait for elections, timeouts and exits. One that misses a deadline on a busy
+// host is retried once.
 describe.concurrent('what users do', { timeout: 2 * deadlineMs, retry: 1, ...needs('bash') }, () => {
   const all = readdirSync(directory).filter((name) => name.endsWith('.sh'));
   const scripts = all.toSorted((a, b) => Number(longest.includes(b)) - Number(longest.includes(a)));

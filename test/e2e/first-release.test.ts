@@ -1,6 +1,6 @@
 /**
- * Programs written against the first release of the two libraries. They are compiled with this file
- * and run here, so they must not be changed to suit a later version: what they use stays as it was.
+ * Programs written against the first release of both libraries. They verify backward compatibility,
+ * so do not change them to suit a later version.
  */
 import { type CallOptions, Client, type ClientOptions, CompactedError, RpcError, type Watcher } from '@quorate/client';
 import type { Attempt, Channel, OpenChannel } from '@quorate/client/internal';
@@ -38,7 +38,7 @@ afterAll(async () => {
 
 const textOf = (kvs: readonly KeyValue[]): string[] => kvs.map(({ key, value }) => `${key}=${value}`);
 
-test('programs for the first release read and write, with headers that may be missing', async () => {
+test('0.1.0 programs read and write, with optional response headers', async () => {
   const patient: CallOptions = { timeoutMs: 20_000, retry: 'always' };
   const put: PutResponse = await client.kv.put('first/a', '1', { prevKv: true }, patient);
   const revision = put.header?.revision ?? 0;
@@ -70,7 +70,7 @@ async function eventsOf(watcher: Watcher, count: number): Promise<string[]> {
   return seen;
 }
 
-test('programs for the first release use watches, locks, elections and transactional memory', async () => {
+test('0.1.0 programs use watches, locks, elections and transactional memory', async () => {
   for (const space of [client, db]) {
     const watcher = space.watch('seen/', { prefix: true });
     await watcher.created;
@@ -90,7 +90,7 @@ test('programs for the first release use watches, locks, elections and transacti
   }
 });
 
-test('programs for the first release tell errors by class, code and status', async () => {
+test('0.1.0 programs distinguish errors by class, code and status', async () => {
   const refused: unknown = await db.kv.put('', 'v').catch((error: unknown) => error);
   expect(refused instanceof KvError && refused.code).toBe('emptyKey');
   const closed = new Client({ endpoints: ['127.0.0.1:1'] });
@@ -99,7 +99,7 @@ test('programs for the first release tell errors by class, code and status', asy
   expect(error instanceof RpcError && [error.status, error.sent]).toEqual([Status.CANCELLED, false]);
 });
 
-test('programs for the first release bring a transport that connects with each call', async () => {
+test('0.1.0 programs supply a transport that connects on each call', async () => {
   const asked: string[] = [];
   const transport: OpenChannel = (endpoint): Channel => ({
     isConnected: false,

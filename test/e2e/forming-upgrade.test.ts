@@ -1,6 +1,6 @@
 /**
- * A member that lost its data, in a cluster with one member of an earlier version: it takes its
- * place while a leader of this version helps, and waits while an earlier one leads.
+ * Tests rejoining after data loss in a mixed-version cluster. It succeeds under a current leader,
+ * and waits under an older one.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -30,7 +30,7 @@ async function lead(member: Quorate): Promise<void> {
 }
 
 test(
-  'a lost member is replaced beside one of an earlier version',
+  'a member that lost its data rejoins a cluster with an older member',
   needs('the history of this repository', earlierOpen !== undefined),
   async () => {
     const ports = await freePorts(3);

@@ -1,6 +1,6 @@
 /**
- * Members that are all started with the same command, and find each other by a name: they form one
- * cluster, and whoever loses its data directory is replaced without a command, under writes.
+ * Tests automatic bootstrap: members started with the same command form one cluster, and one that
+ * loses its data directory rejoins automatically under writes.
  */
 import { mkdtempSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -18,7 +18,7 @@ const flags = ['--discovery-srv', 'cluster.test', '--bootstrap-expect', '3', '--
 const directory = mkdtempSync(join(tmpdir(), 'kvd-forming-'));
 const members: KvdProcess[] = [];
 let nameServer: NameServer;
-/** Where monitors ask the first member. */
+/** The first member's metrics port. */
 let monitored: string;
 
 function start(member: KvdProcess): void {
@@ -45,13 +45,13 @@ afterAll(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-test('members wait for each other, and form one cluster', async () => {
+test('members wait for each other and bootstrap one cluster', async () => {
   start(members[0]!);
   start(members[1]!);
   await waitFor('the wait for the third', lossLimitMs, async () =>
     members[0]!.log().includes('2 of 3 members found: m1, m2') ? true : undefined,
   );
-  // Monitors see that it lives and waits, so that nobody restarts it.
+  // The liveness probe must succeed while it waits, so that nothing restarts it.
   const codes = ['livez', 'readyz', 'health'].map(async (path) => (await fetch(`${monitored}/${path}`)).status);
   expect(await Promise.all(codes)).toEqual([200, 503, 503]);
   start(members[2]!);
@@ -59,7 +59,7 @@ test('members wait for each other, and form one cluster', async () => {
 });
 
 test(
-  `a lost data directory is replaced without a command, ${rounds} times in a row`,
+  `a member rejoins automatically after losing its data, ${rounds} times in a row`,
   async () => {
     const formerDirectory = join(directory, 'former');
     let formerName: string | undefined;
@@ -72,7 +72,7 @@ test(
       rmSync(victim.options.directory, { recursive: true, force: true });
       start(victim);
     });
-    // The disk that was lost first comes back, and is refused.
+    // The first lost disk reappears, and must be rejected.
     const [clientPort, peerPort] = await freePorts(2);
     const ports = { clientPort: clientPort!, peerPort: peerPort! };
     const place = { name: formerName!, directory: formerDirectory, ...ports };

@@ -1,7 +1,6 @@
 /**
- * Members that freeze without being dead, as under a debugger, in a paused container or on a
- * swapping machine: their connections stay open. A leader asks only some of its followers to
- * confirm a read, so each of them is frozen once.
+ * Tests members that freeze with their connections open, as under a debugger or on a swapping host.
+ * A leader confirms a read with only some of its followers, so each follower is frozen in turn.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { calm, KvdCluster, type KvdProcess, waitFor } from '../support/kvd-process.ts';
@@ -31,7 +30,7 @@ async function read(client: RawClient, key: string): Promise<string | undefined>
   return kvs[0]?.value.toString();
 }
 
-/** Puts and reads `count` times, one after the other. */
+/** Performs `count` sequential puts and reads. */
 async function putAndRead(client: RawClient, tag: string, count: number): Promise<void> {
   for (let i = 0; i < count; i++) {
     await client.put('k', `${tag} ${i}`);
@@ -39,7 +38,7 @@ async function putAndRead(client: RawClient, tag: string, count: number): Promis
   }
 }
 
-test('reads and writes go on while either follower stands still', async () => {
+test('reads and writes continue while either follower is frozen', async () => {
   const leader = await leaderOf(cluster);
   const client = clientOf(leader);
   for (const follower of cluster.members.filter((member) => member !== leader)) {
@@ -53,7 +52,7 @@ test('reads and writes go on while either follower stands still', async () => {
   expect(await leaderOf(cluster)).toBe(leader);
 });
 
-test('a leader that stood still while another was elected answers no read with what it last knew', async () => {
+test('a frozen leader that was replaced serves no stale read when it resumes', async () => {
   const former = await leaderOf(cluster);
   const others = cluster.members.filter((member) => member !== former);
   const sleeping = clientOf(former);
@@ -66,7 +65,7 @@ test('a leader that stood still while another was elected answers no read with w
       () => undefined,
     ),
   );
-  // These lie in its socket when it wakes up, before it can have heard of its successor.
+  // These requests are in its socket when it resumes, before it can learn about its successor.
   const answers = Array.from({ length: 20 }, () => read(sleeping, 'k').catch(() => 'refused'));
   former.signal('SIGCONT');
   expect(new Set(await Promise.all(answers))).not.toContain('old');

@@ -1,6 +1,6 @@
 /**
- * docs/gateway.md: its examples, run one after the other on a new member, print what the page
- * shows.
+ * Runs the examples of docs/gateway.md in order on a new member, and compares their output with the
+ * page.
  */
 import { spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -16,7 +16,10 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.close());
 
-/** The output of a command, until it ends or has printed so many lines: a watch does not end. */
+/**
+ * Returns a command's output when it exits or has printed this many lines, since a watch never
+ * exits.
+ */
 async function run(command: string, lines: number): Promise<string> {
   const child = spawn('/bin/sh', ['-c', `exec ${command}`], { stdio: ['ignore', 'pipe', 'inherit'] });
   let text = '';

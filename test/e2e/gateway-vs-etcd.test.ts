@@ -1,7 +1,6 @@
 /**
- * The JSON gateway beside a real etcd: the same requests in the same order get the same statuses
- * and bodies. Ids, terms, sizes and what etcd writes between tokens are levelled; the rest is
- * equal, to the order of fields.
+ * Sends the same requests to the JSON gateways of kvd and etcd. Apart from ids, terms, sizes and
+ * whitespace, statuses and bodies must be identical, including field order.
  */
 import { needs } from '@quorate/base/testing';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -9,12 +8,12 @@ import { EtcdProcess, installedEtcds } from '../support/etcd-process.ts';
 import { ask, type HttpAnswer, type Question } from '../support/http-ask.ts';
 import { calm, KvdCluster } from '../support/kvd-process.ts';
 
-/** Gateways before that of etcd 3.5 had other statuses. */
+/** Gateways before etcd 3.5 return different statuses. */
 const installation = installedEtcds().find(({ minor }) => Number(minor.slice(2)) >= 5);
 
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
 const [a, b, c, z] = [base64('a'), base64('b'), base64('c'), base64('z')];
-/** Beyond what a double holds exactly. */
+/** Too large for a double to hold exactly. */
 const id = '7587848390123456789';
 
 const range = '/v3/kv/range';
@@ -76,7 +75,7 @@ const watches: Question[] = [
   },
 ];
 
-/** As Patroni, etcd3gw and lua-resty-etcd write them, headers and all. */
+/** Requests as Patroni, etcd3gw and lua-resty-etcd send them, including headers. */
 const ofPrograms: Question[] = [
   { path: '/v3/cluster/member/list', body: '{}', headers: { 'content-type': 'application/json' } },
   {
@@ -148,9 +147,9 @@ const elsewhere: Question[] = [
   { path: '/v3/watch', body: `{"create_request":{"key":"${a}"}}`, headers: { 'grpc-timeout': '300m' } },
 ];
 
-/** The token that was given last, in the headers of the questions below. */
+/** The most recently issued token, which the following requests send. */
 const token = '<token>';
-/** Last, since nothing can be asked without a token afterwards. */
+/** Runs last, because every later request would need a token. */
 const users: Question[] = [
   { path: '/v3/auth/role/add', body: '{"name":"root"}' },
   { path: '/v3/auth/role/add', body: '{"name":"reader"}' },
@@ -177,7 +176,7 @@ const changing = new Set([
 ]);
 const ofLaterVersions = new Set(['version', 'storageVersion', 'downgradeInfo', 'dbSizeQuota']);
 
-/** A line of an answer as both should write it. */
+/** Normalizes one line of a response. */
 function leveledLine(line: string): string {
   if (!line.startsWith('{')) return line;
   return JSON.stringify(JSON.parse(line), function (this: object, name: string, value: unknown) {
@@ -189,8 +188,8 @@ function leveledLine(line: string): string {
 }
 
 /**
- * Without what older gateways wrote in addition. By chance of their build, etcds write one of two
- * spaces behind "proto:".
+ * Removes extra fields of older gateways. Depending on its build, etcd writes one of two space
+ * characters after "proto:".
  */
 function errorOf({ code, message }: Record<string, unknown>): string {
   return `${code}: ${String(message).replace('\u00a0', ' ')}`;
@@ -204,7 +203,7 @@ function leveled(question: Question, { status, text }: HttpAnswer): string {
   return [JSON.stringify(question), status, ...text.split('\n').map(leveledLine)].join('\n');
 }
 
-describe('beside etcd', needs('etcd 3.5', installation !== undefined), () => {
+describe('compared with etcd', needs('etcd 3.5', installation !== undefined), () => {
   let kvd: KvdCluster;
   let etcd: EtcdProcess;
   beforeAll(async () => {
@@ -224,7 +223,7 @@ describe('beside etcd', needs('etcd 3.5', installation !== undefined), () => {
     ['bodies that are malformed', malformed],
     ['other paths and methods', elsewhere],
     ['users and their tokens', users],
-  ])('%s are answered alike', async (_name, questions) => {
+  ])('%s get the same responses', async (_name, questions) => {
     const answers = async (endpoint: string): Promise<string[]> => {
       const all: string[] = [];
       let given = '';

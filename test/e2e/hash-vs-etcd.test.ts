@@ -1,4 +1,4 @@
-/** Hashes of the store equal those of a real etcd after the same operations. */
+/** Checks that the store's hashes equal etcd's after the same operations. */
 import {
   CompactionRequest,
   DeleteRangeRequest,
@@ -60,7 +60,7 @@ const operation: fc.Arbitrary<Operation> = fc.oneof(
   },
 );
 
-describe('beside an etcd', needsEtcd, () => {
+describe('compared with etcd', needsEtcd, () => {
   const sides: RawClient[] = [];
   let cluster: KvdCluster;
   let etcd: EtcdProcess;
@@ -75,10 +75,10 @@ describe('beside an etcd', needsEtcd, () => {
     etcd?.stop();
   });
 
-  /** For these etcd goes on to answer what it had computed before the compaction. */
+  /** For these revisions, etcd keeps returning the hash that it computed before the compaction. */
   const compactions = new Set<number>();
 
-  /** The hash of a revision from both; their outcomes must be equal. */
+  /** Requests the hash of a revision from both servers, and compares the outcomes. */
   async function same(revision: number): Promise<unknown> {
     if (compactions.has(revision)) return undefined;
     const [ours, theirs] = await Promise.all(
@@ -121,7 +121,7 @@ describe('beside an etcd', needsEtcd, () => {
   });
 });
 
-test('Hash is the same on all members, and another one after a change', async () => {
+test('Hash is equal on all members, and changes after a write', async () => {
   const cluster = await KvdCluster.start(3);
   const members = cluster.endpoints.map((endpoint) => new RawClient(endpoint));
   const settled = (): Promise<number> =>

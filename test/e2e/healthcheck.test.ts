@@ -1,4 +1,4 @@
-/** The health check of the image, on members as people run them in containers. */
+/** Tests the container image's health check against typical member configurations. */
 import { afterAll, expect, test } from 'vitest';
 import { TestAuthority } from '../support/certificates.ts';
 import { type CommandResult, runCommand } from '../support/kvctl.ts';
@@ -9,11 +9,11 @@ const program = new URL('../../deploy/healthcheck.mjs', import.meta.url).pathnam
 const authority = new TestAuthority();
 afterAll(() => authority.close());
 
-/** Runs it with the variables of a member that serves clients at `url`. */
+/** Runs the check with the environment of a member that serves clients at `url`. */
 const check = (url: string): Promise<CommandResult> =>
   runCommand(process.execPath, [program], { env: { KVD_LISTEN_CLIENT_URLS: url } });
 
-test('a member is healthy with users, with TLS and with certificates for clients, until it is stopped', async () => {
+test('reports healthy with authentication, TLS and client certificates until the member stops', async () => {
   const { cert, key } = authority.issue('m1');
   const cluster = await KvdCluster.start(1, ['--bcrypt-cost', '4']);
   try {

@@ -1,4 +1,4 @@
-/** History that fills the stores of a cluster of embedded members, and of one in an upgrade. */
+/** Tests history that fills the stores of an embedded cluster, including a mixed-version one. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { releasedOpen } from '../support/released.ts';
 const earlierOpen = await releasedOpen('6679145');
 const quotaBytes = 2_000_000;
 const value = 'x'.repeat(10_000);
-/** Warnings of full stores are expected. */
+/** Warnings about full stores are expected. */
 const silent = (): void => {};
 const logger = { debug: silent, info: silent, warn: silent, error: silent };
 
@@ -35,7 +35,10 @@ async function start(opens: readonly (typeof open)[]): Promise<void> {
   members = await Promise.all(opening);
 }
 
-/** Updates a few keys through `db` until so much is written; returns how many were refused. */
+/**
+ * Updates a few keys through `db` until this many bytes are written. Returns the number of rejected
+ * writes.
+ */
 async function update(db: Quorate, bytes: number): Promise<number> {
   let refused = 0;
   for (let written = 0; written < bytes; written += 10 * value.length) {
@@ -45,15 +48,13 @@ async function update(db: Quorate, bytes: number): Promise<number> {
   return refused;
 }
 
-test('every member of a cluster takes many times its quota in updates', async () => {
+test('every member accepts updates that total many times its quota', async () => {
   await start([open, open, open]);
   for (const db of members) expect(await update(db, 3 * quotaBytes)).toBe(0);
   for (const db of members) expect((await db.maintenance.status()).errors).toEqual([]);
 });
 
-test('a member of an earlier version that fills up is compacted by the others, and its alarm ends', async ({
-  skip,
-}) => {
+test('newer members compact for an older member that fills up, and disarm its alarm', async ({ skip }) => {
   skip(earlierOpen === undefined, 'needs git, and the history of the repository');
   await start([earlierOpen!, open, open]);
   const [earlier, ...others] = members as [Quorate, ...Quorate[]];

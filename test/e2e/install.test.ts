@@ -1,6 +1,6 @@
 /**
- * The first steps of a user: the commands of README's first section, as they stand there, in a copy
- * of this checkout that nobody has set up; then what else people do with the installed package.
+ * Follows the README's "Get started" section literally in a fresh copy of this checkout, then tests
+ * other uses of the installed package.
  */
 import { execFile, type SpawnSyncReturns, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -31,11 +31,11 @@ import { copyTemplate, linkPackages, recentNode, runReplicas, templates, testTem
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const run = promisify(execFile);
 const folder = mkdtempSync(join(tmpdir(), 'quorate-install-'));
-/** What npm may put into `node_modules` for `npm install quorate`. */
+/** Limits on what `npm install quorate` may add to `node_modules`. */
 const installedMax = { packages: 25, bytes: 30_000_000 };
 
 const { downloadCertificates, ...ownEnv } = process.env;
-/** For npm: this machine's certificates, and no questions to the registry that nobody reads. */
+/** Passes this host's CA certificates to npm, and disables needless registry requests. */
 const env = {
   ...ownEnv,
   ...(downloadCertificates === undefined ? {} : { NODE_EXTRA_CA_CERTS: downloadCertificates }),
@@ -44,7 +44,7 @@ const env = {
   npm_config_prefer_offline: 'true',
 };
 
-/** Names types of both libraries, and reads answers without a check that strict mode asks for. */
+/** Uses types from both libraries, and reads responses without null checks in strict mode. */
 const typedProgram = `
 import { open, type Quorate } from 'quorate';
 import { Client, type GetOptions } from 'quorate/client';
@@ -75,14 +75,14 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }));
 const readme = readFileSync(join(root, 'README.md'), 'utf8');
 const getStarted = /^## Get started\n([\s\S]*?)^## /m.exec(readme)![1]!;
 
-/** Begins a command for which all ports are free. */
+/** Runs a command in a new network namespace, where all ports are free. */
 const ownNetwork = ['unshare', '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', 'sh'] as const;
 const needsNetwork = needs(
   'unshare and ip, as root',
   spawnSync(ownNetwork[0], [...ownNetwork.slice(1), 'sh']).status === 0,
 );
 
-/** What the section tells to type into a terminal, and to save as a program. */
+/** The shell commands and the program in that section. */
 const [install, serve, talk] = blocks('sh') as [string, string, string];
 const [example] = blocks('js') as [string];
 
@@ -92,13 +92,13 @@ function blocks(language: string): string[] {
     .map((match) => match[2]!);
 }
 
-/** Types lines into a shell, which stops at the first that fails; what they print. */
+/** Runs lines in a shell that stops at the first failure. Returns their output. */
 async function type(lines: string, cwd: string, more: NodeJS.ProcessEnv = {}): Promise<string> {
   const { stdout } = await run('sh', ['-ec', lines], { cwd, env: { ...env, ...more }, maxBuffer: 2 ** 26 });
   return stdout;
 }
 
-/** A copy of the sources, as somebody downloads them. */
+/** Copies the sources as a download would have them. */
 function copyOfSources(): string {
   const copy = join(folder, 'quorate');
   const made = /^(?:\.git|node_modules|dist|data|.*\.tsbuildinfo)$/;
@@ -106,7 +106,7 @@ function copyOfSources(): string {
   return copy;
 }
 
-/** As npm counts them: those of other platforms are not there. */
+/** Counts as npm does, without the packages for other platforms. */
 function packagesIn(app: string): string[] {
   const lock = readFileSync(join(app, 'node_modules', '.package-lock.json'), 'utf8');
   const { packages } = JSON.parse(lock) as { packages: Record<string, unknown> };
@@ -122,7 +122,7 @@ function node(app: string, ...args: string[]): SpawnSyncReturns<string> {
   return spawnSync(process.execPath, args, { cwd: app, encoding: 'utf8' });
 }
 
-/** Runs `body` beside the installed kvd, which is started as README says. */
+/** Runs `body` while the installed kvd runs, started as in the README. */
 async function besideKvd(app: string, body: (stage: ExampleStage) => Promise<void>): Promise<void> {
   const [client, peer] = await freePorts(2);
   const endpoint = `127.0.0.1:${client}`;
@@ -131,7 +131,7 @@ async function besideKvd(app: string, body: (stage: ExampleStage) => Promise<voi
     KVD_ADVERTISE_CLIENT_URLS: `http://${endpoint}`,
     KVD_LISTEN_PEER_URLS: `http://127.0.0.1:${peer}`,
   };
-  // A group of its own, since npx ends without the program that it started.
+  // Uses a process group, because npx exits without stopping its child.
   const daemon = spawn('sh', ['-c', serve], {
     cwd: app,
     env: { ...env, ...elsewhere },
@@ -141,7 +141,7 @@ async function besideKvd(app: string, body: (stage: ExampleStage) => Promise<voi
   try {
     const health = (): Promise<Response | undefined> => fetch(`http://${endpoint}/health`).catch(() => undefined);
     await waitFor('the installed kvd', 60_000, async () => (await health())?.ok || undefined);
-    // The program behind `npx kvctl`: npm takes longer than the command.
+    // The program behind `npx kvctl`. Calling it directly avoids npm's startup time.
     const program = join(app, 'node_modules', '.bin', 'kvctl');
     const kvctl = (...args: string[]): Promise<string> =>
       run(program, [`--endpoints=${endpoint}`, ...args], { cwd: app }).then(({ stdout }) => stdout);
@@ -153,7 +153,7 @@ async function besideKvd(app: string, body: (stage: ExampleStage) => Promise<voi
   }
 }
 
-/** The rest of the section, once the package is installed in `app`. */
+/** Follows the rest of the section, once the package is installed in `app`. */
 async function followReadme(app: string): Promise<void> {
   const [, file, command] = /save this as `(.+?)`, and run `(.+?)`/.exec(getStarted)!;
   writeFileSync(join(app, file!), example);
@@ -164,7 +164,7 @@ async function followReadme(app: string): Promise<void> {
   });
 }
 
-describe('in a folder made as README says', needs('mkdir'), () => {
+describe('in a project created as the README describes', needs('mkdir'), () => {
   const app = join(folder, 'my-app');
   let checkout: string;
 
@@ -173,13 +173,13 @@ describe('in a folder made as README says', needs('mkdir'), () => {
     await type(install, checkout);
   }, 600_000);
 
-  // First: programs keep their compiled form beside them.
+  // Runs first, because the programs write their compile cache into the package.
   test('at most 25 packages and 30 MB are installed', () => {
     expect(packagesIn(app).length).toBeLessThanOrEqual(installedMax.packages);
     expect(sizeOf(join(app, 'node_modules'))).toBeLessThanOrEqual(installedMax.bytes);
   });
 
-  test('the library and the programs do what README says', () => followReadme(app));
+  test('the library and the programs behave as the README describes', () => followReadme(app));
 
   test('a member opens with the file handles of Yarn’s Plug’n’Play, which lack some methods', () => {
     const handles = `
@@ -193,7 +193,7 @@ describe('in a folder made as README says', needs('mkdir'), () => {
     expect(result).toMatchObject({ stderr: '', stdout: 'world\n' });
   });
 
-  test('the libraries inside the package are found: a config file, signed tokens, metrics, grpc-js', async () => {
+  test('the bundled libraries work: config files, JWT tokens, metrics and grpc-js', async () => {
     const [client, peer] = await freePorts(2);
     const [clientUrl, peerUrl] = [`http://127.0.0.1:${client}`, `http://127.0.0.1:${peer}`];
     const config = [
@@ -229,7 +229,7 @@ describe('in a folder made as README says', needs('mkdir'), () => {
     }
   });
 
-  test('the package has no scripts, and its pages link to what is there', () => {
+  test('the package has no install scripts, and its documentation links resolve', () => {
     const installed = join(app, 'node_modules', 'quorate');
     const fields = Object.keys(JSON.parse(readFileSync(join(installed, 'package.json'), 'utf8')) as object);
     const ofCheckout = ['allowScripts', 'devDependencies', 'scripts', 'workspaces'];
@@ -265,14 +265,14 @@ describe('in a folder made as README says', needs('mkdir'), () => {
     expect(said).toMatch(/all members have stopped, the data stays in \.\/data\n$/);
   });
 
-  test('a program of CommonJS runs, also where require takes no ES modules', () => {
+  test('a CommonJS program runs, even where require cannot load ES modules', () => {
     const functions = ["('quorate').open", "('quorate/client').Client", "('quorate/rate-limiter').RateLimiter"];
     const program = `console.log(${functions.map((name) => `typeof require${name}`).join()})`;
     for (const flag of ['--experimental-require-module', '--no-experimental-require-module'])
       expect(node(app, '--no-warnings', flag, '-e', program)).toMatchObject({ stdout: 'function function function\n' });
   });
 
-  test('a bundle runs, with lmdb outside of it', async () => {
+  test('a bundle runs with lmdb as an external', async () => {
     writeFileSync(join(app, 'source.mjs'), example);
     const output = { file: join(app, 'bundle.mjs'), codeSplitting: false };
     await build({ input: join(app, 'source.mjs'), platform: 'node', external: ['lmdb'], output, logLevel: 'silent' });
@@ -307,7 +307,7 @@ describe('in a folder made as README says', needs('mkdir'), () => {
     expect(node(deployed, output.file)).toMatchObject({ status: 0, stderr: '', stdout: '200 ada\n' });
   });
 
-  test('every program of examples/ does what it says', async () => {
+  test('every program in examples/ works as described', async () => {
     cpSync(join(root, 'examples'), app, { recursive: true });
     const programs = readdirSync(join(root, 'examples')).filter((name) => name.endsWith('.mjs'));
     expect(Object.keys(exampleStories).toSorted()).toEqual(programs.toSorted());
@@ -316,16 +316,16 @@ describe('in a folder made as README says', needs('mkdir'), () => {
     });
   });
 
-  describe('a template that somebody copies', needs('Node.js 24', recentNode !== undefined), () => {
+  describe('a copied template', needs('Node.js 24', recentNode !== undefined), () => {
     test.each(templates)('%s passes its own tests', (name) => testTemplate(copyTemplate(app, name), env));
 
-    test('its compose file makes three replicas, of which one can lose its volume', needsNetwork, async () => {
+    test('its compose file runs three replicas, one of which can lose its volume', needsNetwork, async () => {
       const setting = { value: 'dark', editedBy: 'ada' };
       expect(await runReplicas(copyTemplate(app, 'fastify'))).toEqual({ edited: 204, setting, exitCodes: [0, 0, 0] });
     });
   });
 
-  test('the neighbours’ own tests pass', async () => {
+  test('the Keyv, unstorage and session tests pass on the installed package', async () => {
     linkPackages(app, ['express-session', 'keyv', 'unstorage']);
     const vitest = [
       join(root, 'node_modules', 'vitest', 'vitest.mjs'),
@@ -333,7 +333,7 @@ describe('in a folder made as README says', needs('mkdir'), () => {
       '--config',
       'vitest.installed.config.ts',
     ];
-    // Not those of the runner that runs this.
+    // Drops the environment variables of the current test runner.
     const own = Object.entries(env).filter(([name]) => !name.startsWith('VITEST'));
     await run(process.execPath, vitest, { cwd: root, env: { ...Object.fromEntries(own), QUORATE_INSTALLED: app } });
   });
@@ -350,10 +350,10 @@ describe('in a folder made as README says', needs('mkdir'), () => {
   });
 });
 
-/** Of git, some parts are shell scripts. */
+/** Some git subcommands are shell scripts. */
 const canClone = existsSync(join(root, '.git')) && ['git', 'sed'].every((name) => findProgram(name) !== undefined);
 
-// npm clones, installs what the build needs, and builds.
+// npm clones the repository, installs the build dependencies, and builds.
 test('the package can be installed from git', { timeout: 600_000, ...needs('git', canClone) }, async () => {
   const app = join(folder, 'from-git');
   mkdirSync(app);

@@ -1,4 +1,7 @@
-/** kvctl says what etcdctl says about users, roles and refused rights, to both servers. */
+/**
+ * Checks that kvctl prints the same as etcdctl for users, roles and permission errors, against both
+ * servers.
+ */
 import { Client } from '@quorate/client';
 import { Etcd3 } from 'etcd3';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -11,7 +14,7 @@ import { type CtlResult, masked } from './ctl-cases.ts';
 const installation = installedEtcds().at(-1);
 const flags = ['--bcrypt-cost', '4'];
 
-/** Lines in their order; `''` is an empty word, and what follows `<` is typed. */
+/** The commands, in order. `''` is an empty argument, and the text after `<` is standard input. */
 const walk: readonly string[] = [
   'auth status',
   '-w json auth status',
@@ -105,7 +108,7 @@ const walk: readonly string[] = [
 
 type Run = (args: readonly string[], stdin: string) => Promise<CtlResult>;
 
-/** Each line with its outcome; without what differs from member to member. */
+/** Returns each command with its outcome, without member-specific details. */
 async function outcomes(run: Run, endpoint: string): Promise<string[]> {
   const results: string[] = [];
   for (const line of walk) {
@@ -120,7 +123,7 @@ async function outcomes(run: Run, endpoint: string): Promise<string[]> {
 }
 
 function leveled(text: string, args: readonly string[]): string {
-  // The part behind the header: its ids are any bytes, its revision is 1.
+  // Skips the response header, whose ids are arbitrary and whose revision is 1.
   if (args.includes('protobuf')) return text.slice(text.indexOf('\x18\x01 ') + 4);
   return text
     .replace(/("(?:cluster_id|member_id|raft_term)":)\d+/g, '$1<id>')
@@ -141,7 +144,7 @@ describe('with users and roles', needsEtcd, () => {
     await kvd?.close();
   });
 
-  test('kvctl says what etcdctl says, to both servers', async () => {
+  test('kvctl prints the same as etcdctl against both servers', async () => {
     const [theirs, ours] = etcds.map(({ endpoint }) => endpoint) as [string, string];
     const own = kvd!.members[0]!.endpoint;
     const etcdctl: Run = (args, stdin) =>
@@ -159,7 +162,7 @@ describe('with users and roles', needsEtcd, () => {
     expect(toKvd).toEqual(expected);
   });
 
-  test.each(['etcd', 'kvd'])('clients of %s outlive their tokens', async (server) => {
+  test.each(['etcd', 'kvd'])('clients of %s log in again when their tokens expire', async (server) => {
     const endpoint = server === 'etcd' ? etcds[1]!.endpoint : kvd!.endpoints[0]!;
     const root = new Client({ endpoints: [endpoint], username: 'root', password: 'rootpw' });
     const ann = new Client({ endpoints: [endpoint], username: 'ann', password: 'newpw' });
@@ -171,7 +174,7 @@ describe('with users and roles', needsEtcd, () => {
       const renewals = ann.lease.keepAlive(id)[Symbol.asyncIterator]();
       await others.put('a/1').value('1');
       for (const key of ['a/2', 'a/3']) {
-        // Ends the tokens of the user.
+        // Invalidates the user's tokens.
         await root.auth.userChangePassword('ann', 'newpw');
         await ann.watch('a/').created;
         await ann.kv.put(key, '1', { lease: id });

@@ -1,17 +1,16 @@
 /**
- * Commands of kvctl that run for a while, against etcdctl: both programs go through the same story,
- * each with an etcd of its own that has the same ids, and must have said the same and ended in the
- * same way. Runs with every etcd that is installed.
+ * Compares kvctl's long-running commands with etcdctl's. Both run the same scenario against
+ * separate etcd servers with identical ids, and must produce the same output and exit status.
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import type { SessionResult } from '../support/command-session.ts';
 import { leveledKeys, type Side, sides, told } from '../support/ctl-sides.ts';
 import { EtcdProcess, needsEtcd, newestEtcds } from '../support/etcd-process.ts';
 
-/** The newest alone: most of these wait for something, which takes a minute for each version. */
+/** Uses only the newest etcd, because these tests take a minute per version. */
 const installations = newestEtcds().slice(-1);
 
-/** kvctl names the reason for an end, as 3.7 does, and has an empty list where 3.7 has none. */
+/** kvctl prints the cancel reason as 3.7 does, and prints an empty list where 3.7 omits it. */
 function leveledJson(stdout: string): string {
   return stdout
     .replaceAll('"Events":null', '"Events":[]')
@@ -27,7 +26,7 @@ for (const installation of installations) {
       { format: 'json', all: /\n$/ },
       { format: 'fields', all: /DELETE[\s\S]*\n"Key" : "w\/a"\n[\s\S]*\n"Lease" : 0\n$/ },
       { format: 'protobuf', all: /w\/b[\s\S]*w\/a[\s\S]*w\/a/ },
-    ])('shows what was, and what comes, -w $format', async ({ format, all }) => {
+    ])('prints past and future events, -w $format', async ({ format, all }) => {
       await same(async (side) => {
         const from = (await side.revision()) + 1;
         for (const line of ['put w/a 1', 'put w/a 2', 'put w/b 3', 'del w/a', 'put x other']) await side.ctl(line);
@@ -51,7 +50,7 @@ for (const installation of installations) {
       ['watch w', { WATCH_KEY: 'w' }],
       ['watch w -- echo', { WATCH_KEY: 'w' }],
       ['watch', { WATCH_RANGE_END: 'w' }],
-    ])('%s is refused in an environment with %j', async (line, env) => {
+    ])('%s is rejected with the environment %j', async (line, env) => {
       await same((side) => side.run(line, { env }));
     });
 
@@ -84,7 +83,7 @@ for (const installation of installations) {
       ['is killed', ['sh', '-c', 'kill -9 $$']],
       ['does not exist', ['no-such-program', 'a "word"']],
       ['is no program', ['/etc/passwd']],
-    ])('ends when the command %s', async (_, command) => {
+    ])('exits when the command %s', async (_, command) => {
       await same(async (side) => {
         const rev = (await side.revision()) + 1;
         await side.ctl('put f 1');
@@ -93,7 +92,7 @@ for (const installation of installations) {
       });
     });
 
-    test('takes the key from the environment', async () => {
+    test('reads the key from the environment', async () => {
       await same(async (side) => {
         const rev = (await side.revision()) + 1;
         await side.ctl('put n/a 1');
@@ -105,7 +104,7 @@ for (const installation of installations) {
       });
     });
 
-    test('has several watches, and more as they are typed', async () => {
+    test('runs several watches, and adds more interactively', async () => {
       await same(async (side) => {
         const rev = (await side.revision()) + 1;
         await side.ctl('put i/a 1');
@@ -123,14 +122,14 @@ for (const installation of installations) {
       });
     });
 
-    test('tells how far it has come when asked', async () => {
+    test('prints a progress notification on request', async () => {
       await same(async (side) => {
         const rev = (await side.revision()) + 1;
         await side.ctl('put p/a 1');
         const session = side.start('watch -i');
         session.type(`watch p/a --rev ${rev}\n`);
         await session.says(/p\/a\n1\n$/);
-        // A member that has not caught up yet keeps silent.
+        // A member that has not caught up yet sends no notification.
         const asking = setInterval(() => session.type('progress\n'), 200);
         const [, revision] = await session.says(/progress notify: (\d+)\n/);
         clearInterval(asking);
@@ -148,11 +147,11 @@ for (const installation of installations) {
       'watch --rev 3',
       'watch -- echo',
       'watch "a\\q"',
-    ])('the line %s is refused', async (line) => {
+    ])('rejects the line %s', async (line) => {
       await same((side) => side.run('watch -i', { stdin: `${line}\n` }));
     });
 
-    test('ends with 5 when what it asks for was compacted away', async () => {
+    test('exits with 5 when the requested revision is compacted', async () => {
       for (const format of ['simple', 'json', 'fields', 'protobuf']) {
         await same(async (side) => {
           await side.ctl('put c 1');
@@ -186,19 +185,19 @@ for (const installation of installations) {
     });
 
     test('until it is revoked, in each format', async () => {
-      // Side by side, since each waits for renewals a second and more apart.
+      // Runs the formats concurrently, because renewals are over a second apart.
       await same((side) => Promise.all(['simple', 'json', 'fields'].map((format) => untilRevoked(side, format))));
     });
 
     async function untilRevoked(side: Side, format: string): Promise<unknown> {
-      // It must not end before a program has started, also on a busy machine.
+      // The lease must not expire before the program has started, even on a busy host.
       const id = await granted(side, 15);
       const session = side.start(`lease keep-alive ${id} -w ${format}`);
       const renewal = format === 'fields' ? /("TTL" : 15\n[\s\S]*){2}/ : /(.*\n){2}/;
       await session.says(renewal);
       await side.ctl(`lease revoke ${id}`);
       const { end, stdout, stderr } = leveled(told(await session.ended()), id);
-      // How often it was renewed is a matter of time.
+      // The number of renewals depends on timing.
       return { end, lines: [...new Set(stdout.split('\n'))], stderr };
     }
 
@@ -234,8 +233,8 @@ for (const installation of installations) {
       ['ends well', 'env | grep ^ETCD_LOCK | sort; echo "$0" "$@"'],
       ['says goodbye', 'echo to stderr >&2; exit 7'],
       ['is killed', 'kill -9 $$'],
-    ])('ends as the command does that %s', async (_, script) => {
-      // 3.4 ends with 1 whatever the command ended with.
+    ])('exits with the status of a command that %s', async (_, script) => {
+      // 3.4 exits with 1 regardless of the command's exit code.
       const codes = installation.minor !== '3.4';
       await same(async (side) => {
         const result = leveledKeys(told(await side.start(['lock', 'x', 'sh', '--', '-c', script, 'a', '-b']).ended()));
@@ -244,7 +243,7 @@ for (const installation of installations) {
       });
     });
 
-    test.each(['SIGINT', 'SIGTERM'] as const)('is held until %s, and waited for meanwhile', async (signal) => {
+    test.each(['SIGINT', 'SIGTERM'] as const)('is held until %s, while another caller waits', async (signal) => {
       await same(async (side) => {
         const holder = side.start('lock h');
         await holder.says(/h\/.*\n\n/);
@@ -298,7 +297,7 @@ for (const installation of installations) {
       await same((side) => side.run(line));
     });
 
-    test('one leads, another follows it, who listens hears of both', async () => {
+    test('a second candidate succeeds the leader, and an observer sees both', async () => {
       await same(async (side) => {
         const listener = side.start('elect -l e');
         const first = side.start('elect e one');
@@ -327,7 +326,7 @@ for (const installation of installations) {
       });
     });
 
-    test('listens in json', async () => {
+    test('observes in JSON format', async () => {
       await each(async (side) => {
         const leader = side.start('elect j value');
         await leader.says(/value\n/);
@@ -359,7 +358,7 @@ for (const installation of installations) {
     );
 
     test.each(['', '--prefix m/', '--prefix m/ --dest-prefix d/', '--prefix m/ --no-dest-prefix', '--dest-prefix d/'])(
-      'copies what is there and what comes, %s',
+      'copies existing and new keys, %s',
       async (flags) => {
         await same(async (side) => {
           const { endpoint } = destinations[side.number]!;

@@ -1,7 +1,7 @@
 /**
- * kvctl while members die: one after the other is killed with SIGKILL and started again, so that
- * whichever member a command is connected to dies under it at least once. Watches miss and repeat
- * nothing, locks stay with who holds them and go to who is next.
+ * Runs kvctl while each member in turn is killed and restarted, so that every command loses its
+ * member at least once. Watches must miss and repeat nothing, and locks must stay with their
+ * holder.
  */
 import { Client, compare, op } from '@quorate/client';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
@@ -31,7 +31,7 @@ describe('while members are killed one after the other', () => {
     return session;
   }
 
-  /** Each dies once, without a warning; `during` runs while it is down. */
+  /** Kills each member once, and runs `during` while it is down. */
   async function killEach(during: (n: number) => Promise<void>): Promise<void> {
     for (const [n, member] of cluster.members.entries()) {
       await member.kill('SIGKILL');
@@ -49,7 +49,7 @@ describe('while members are killed one after the other', () => {
     const plain = start('watch', 'w/', '--prefix', '--rev', '1');
     const running = start('watch', 'w/', '--prefix', '--rev', '1', '--', 'sh', '-c', 'echo "ran $ETCD_WATCH_VALUE"');
     const values: string[] = [];
-    /** One event, however often it takes to have it written. */
+    /** Produces exactly one event, however many attempts the write takes. */
     const write = async (value: string): Promise<void> => {
       values.push(value);
       const request = {
@@ -62,7 +62,8 @@ describe('while members are killed one after the other', () => {
     await Promise.all([plain.says(/\nfirst\n/), running.says(/ran "first"\n/)]);
     await killEach(async (n) => {
       for (let i = 0; i < 10; i += 1) await write(`v${n}-${i}`);
-      // On another member by now: it has these events although its own is down.
+      // The watch has failed over, since it received these events while its original member was
+      // down.
       await Promise.all([plain.says(new RegExp(`\nv${n}-9\n`)), running.says(new RegExp(`ran "v${n}-9"\n`))]);
     });
     await write('last');
@@ -71,7 +72,7 @@ describe('while members are killed one after the other', () => {
     expect([...running.stdout.matchAll(/^ran "(.*)"$/gm)].map(([, value]) => value)).toEqual(values);
   });
 
-  test('watch waits for a majority and goes on where it was', async () => {
+  test('watch waits for a quorum and resumes where it stopped', async () => {
     const [survivor, ...others] = cluster.members;
     const revision = (await client.kv.put('m/0', 'before')).header!.revision;
     const words = ['--endpoints', survivor!.endpoint, 'watch', 'm/', '--prefix', '--rev', String(revision)];
@@ -87,7 +88,7 @@ describe('while members are killed one after the other', () => {
     expect(session.stdout).toBe('PUT\nm/0\nbefore\nPUT\nm/1\nafter\n');
   });
 
-  test('lock is held through all of it, and the next one in line gets it', async () => {
+  test('lock stays held throughout, and then passes to the next waiter', async () => {
     const holder = start('lock', 'l', '--ttl', '20');
     const [held] = await holder.says(/^l\/.*\n/);
     const worker = start('lock', 'l', '--ttl', '20', 'sh', '--', '-c', 'echo "got $ETCD_LOCK_KEY"; exit 7');
@@ -102,7 +103,7 @@ describe('while members are killed one after the other', () => {
     expect(await keys('l/')).toEqual([]);
   });
 
-  test('elect goes on leading, and listening', async () => {
+  test('elect keeps its leadership, and keeps observing', async () => {
     const leader = start('elect', 'e', 'one');
     await leader.says(/one\n/);
     const listener = start('elect', '-l', 'e');

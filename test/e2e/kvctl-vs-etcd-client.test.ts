@@ -1,7 +1,4 @@
-/**
- * The client library against a real etcd: what it sends is understood, what comes back is, and a
- * restart is survived.
- */
+/** Tests the client library against a real etcd, including a restart. */
 import { createHash } from 'node:crypto';
 import { Client, compare, op, RpcError } from '@quorate/client';
 import { KvError } from '@quorate/proto';
@@ -40,7 +37,7 @@ describe('against a real etcd', needsEtcd, () => {
     expect(await client.kv.get('kv/', { prefix: true })).toMatchObject({ kvs: [], count: 0 });
   });
 
-  test('a transaction takes the branch its comparisons say, nested ones too', async () => {
+  test('a transaction takes the branch that its comparisons select, also when nested', async () => {
     const create = {
       compare: [compare.createRevision('txn/k', '=', 0)],
       success: [
@@ -58,7 +55,7 @@ describe('against a real etcd', needsEtcd, () => {
     expect(second.responses[1]!.responseDeleteRange!.prevKvs).toHaveLength(1);
   });
 
-  test('refusals come as the errors they are', async () => {
+  test('rejections arrive as the matching errors', async () => {
     const refusal = (promise: Promise<unknown>): Promise<unknown> => promise.catch((error: unknown) => error);
     expect(await refusal(client.kv.put('', 'v'))).toMatchObject({ name: 'KvError', code: 'emptyKey' });
     expect(await refusal(client.kv.put('k', 'v', { lease: 2n ** 64n - 5n }))).toMatchObject({ code: 'leaseNotFound' });
@@ -67,7 +64,7 @@ describe('against a real etcd', needsEtcd, () => {
     expect(await refusal(client.maintenance.moveLeader(1n))).toMatchObject({ code: 'badLeaderTransferee' });
   });
 
-  test('compaction removes old revisions, and says so', async () => {
+  test('compaction removes old revisions, and reads of them fail', async () => {
     const { header } = await client.kv.put('compact/k', '1');
     await client.kv.put('compact/k', '2');
     await client.kv.compact(header!.revision + 1, { physical: true });
@@ -75,7 +72,7 @@ describe('against a real etcd', needsEtcd, () => {
     expect(error).toMatchObject({ code: 'compacted' });
   });
 
-  test('a lease granted by message is attached, and takes its key along', async () => {
+  test('a lease granted through the raw API deletes its key when revoked', async () => {
     const { id } = await client.rpc.lease.leaseGrant({ ttl: 600 });
     await client.kv.put('lease/k', 'v', { lease: id });
     expect((await client.kv.get('lease/k')).kvs[0]!.lease).toBe(id);
@@ -83,7 +80,7 @@ describe('against a real etcd', needsEtcd, () => {
     expect(await client.kv.get('lease/k')).toMatchObject({ count: 0 });
   });
 
-  test('status, hash, members and defragmentation speak of the same member', async () => {
+  test('status, hash, member list and defragmentation refer to the same member', async () => {
     const { header, leader, dbSize } = await client.maintenance.status(etcd.endpoint);
     expect(leader).toBe(header!.memberId);
     expect(dbSize).toBeGreaterThan(0);
@@ -94,7 +91,7 @@ describe('against a real etcd', needsEtcd, () => {
     expect((await client.maintenance.hashKv(etcd.endpoint)).hash).toBe(before.hash);
   });
 
-  test('a snapshot comes whole, its last 32 bytes are its hash', async () => {
+  test('a snapshot arrives complete, with its hash in the last 32 bytes', async () => {
     const pieces: Buffer[] = [];
     let remaining = Number.POSITIVE_INFINITY;
     for await (const { blob, remainingBytes } of client.maintenance.snapshot()) {
@@ -107,11 +104,11 @@ describe('against a real etcd', needsEtcd, () => {
     expect(snapshot.subarray(-32)).toEqual(createHash('sha256').update(snapshot.subarray(0, -32)).digest());
   });
 
-  test('while the member is down calls wait, and are made when it is back', async () => {
+  test('calls wait while the member is down, and complete when it returns', async () => {
     await client.kv.put('restart/k', 'before');
     await etcd.kill();
-    // The first call may meet the connection as it breaks; reads are repeated, so this one uses up
-    // its time.
+    // The first call may see the connection break. Reads are retried, so this one runs into its
+    // timeout.
     await expect(client.kv.get('restart/k', {}, { timeoutMs: 100 })).rejects.toThrow('context deadline exceeded');
     const dead = await client.kv.put('restart/k', 'never', {}, { timeoutMs: 300 }).catch((error: unknown) => error);
     expect(dead).toBeInstanceOf(RpcError);
@@ -121,13 +118,13 @@ describe('against a real etcd', needsEtcd, () => {
     expect((await waiting).prevKv!.value).toEqual(Buffer.from('before'));
   });
 
-  test('1,000 calls at once are answered each with its own', async () => {
+  test('1,000 concurrent calls each get their own response', async () => {
     await Promise.all(Array.from({ length: 1_000 }, (_, i) => client.kv.put(`many/${i}`, String(i))));
     const answers = await Promise.all(Array.from({ length: 1_000 }, (_, i) => client.kv.get(`many/${i}`)));
     expect(answers.map(({ kvs }) => Number(kvs[0]!.value))).toEqual(Array.from({ length: 1_000 }, (_, i) => i));
   });
 
-  test('an aborted call ends at once, others go on', async () => {
+  test('an aborted call fails immediately without affecting others', async () => {
     const abort = new AbortController();
     const aborted = client.kv.get('k', {}, { signal: abort.signal }).catch((error: unknown) => error);
     const other = client.kv.get('k');

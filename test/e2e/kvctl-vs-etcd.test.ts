@@ -1,7 +1,6 @@
 /**
- * kvctl against etcdctl: every command line of the table runs through both, each against an etcd of
- * its own that has seen the same commands, and must print the same bytes and end with the same
- * code. Runs with every etcd that is installed.
+ * Runs every command line of the table through kvctl and etcdctl, each against its own identical
+ * etcd. Output and exit codes must match byte for byte, for every installed etcd version.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -29,7 +28,7 @@ import {
 
 const installations = newestEtcds();
 const newest = installations.at(-1)!;
-/** The same for both twins, so that their ids are the same. */
+/** Both servers use the same value, so that their ids are equal. */
 const peerUrl = 'http://127.0.0.1:2380';
 
 /** A port that is always closed. */
@@ -62,7 +61,10 @@ function comparable(line: CtlCase, result: CtlResult, endpoint: string): unknown
   }
 }
 
-/** Debian builds etcdctl 3.5 with a library that draws other lines than etcd's releases do. */
+/**
+ * Debian builds etcdctl 3.5 with a table library that draws different borders than the official
+ * releases.
+ */
 function asciiBoxes(stdout: string): string {
   return Buffer.from(stdout, 'latin1')
     .toString()
@@ -71,24 +73,21 @@ function asciiBoxes(stdout: string): string {
     .replaceAll('│', '|');
 }
 
-/**
- * Go's library for protobuf changes the spaces of its text from build to build, so that nobody
- * compares it.
- */
+/** Go's protobuf library varies the whitespace of its text format between builds. */
 function oneSpaced(stdout: string): string {
   return stdout.replace(/(memberID:\d+) +(alarm:\w+)( ?)$/gm, '$1 $2');
 }
 
-/** Since 3.6 the fields format leaves out the revision of answers that have none. */
+/** Since 3.6, the fields format omits the revision of responses that have none. */
 function withoutZeroRevision(line: CtlCase, stdout: string): string {
   return line.args.includes('member') ? stdout.replace('"Revision" : 0\n', '') : stdout;
 }
 
-/** 3.7 has it in the header only. */
+/** 3.7 prints it only in the header. */
 const secondTerm = /^"RaftTerm" : .*\n(?="RaftAppliedIndex")/gm;
 const newFields = /^"(?:StorageVersion|DBSizeInUse|DBSizeQuota|DowngradeTargetVersion|DowngradeEnabled)" : .*\n/gm;
 
-/** A status without what came with 3.6 and without what depends on the moment. */
+/** Removes the status fields that were added in 3.6 or depend on timing. */
 function statusColumns({ args }: CtlCase, stdout: string): unknown {
   if (args.includes('fields')) return maskedStatus(stdout.replace(newFields, '').replace(secondTerm, ''));
   if (args.includes('json')) return maskedStatus(stdout);
@@ -120,11 +119,11 @@ function nameOf({ args, stdin, env, endpoints }: CtlCase): string {
   return `${variables}${words.join(' ')}${input}${endpoints === undefined ? '' : ` at ${endpoints}`}`;
 }
 
-/** The leases that one of two twins was asked for, whose ids are chance. */
+/** The leases granted by one of the two servers, whose ids are random. */
 class Leases {
   readonly #ids: bigint[] = [];
 
-  /** `$0` becomes the first one. */
+  /** `$0` stands for the first lease. */
   filledIn(line: CtlCase): CtlCase {
     const args = line.args.map((word) => {
       const id = /^\$\d+$/.test(word) ? this.#ids[Number(word.slice(1))] : undefined;
@@ -134,7 +133,7 @@ class Leases {
   }
 
   /**
-   * The result with ids and what is left of times replaced; notes a lease that this line was
+   * Replaces lease ids and remaining TTLs in a result, and records any lease that the command
    * granted.
    */
   leveled({ args }: CtlCase, result: CtlResult): CtlResult {
@@ -180,7 +179,7 @@ function compareAll(installation: EtcdInstallation, cases: readonly CtlCase[], f
     ours?.stop();
   });
 
-  // The order matters: each line finds what the ones before it left.
+  // The commands run in order, and each depends on the earlier ones.
   test.each(cases.map((line) => [nameOf(line), line] as const))('%s', async (_name, line) => {
     const their = theirs!.endpoint;
     const our = ours!.endpoint;
@@ -210,7 +209,7 @@ for (const installation of installations) {
   describe(`like etcdctl ${installation.version} with leases`, needsEtcd, () => {
     compareAll(installation, leaseCases, []);
   });
-  describe(`like etcdctl ${installation.version} when the space runs out`, needsEtcd, () => {
+  describe(`like etcdctl ${installation.version} with a full store`, needsEtcd, () => {
     compareAll(installation, quotaCases, ['--quota-backend-bytes', '200000']);
   });
 }
@@ -225,8 +224,8 @@ describe('a cluster of three', needsEtcd, () => {
   });
 
   /**
-   * Both programs against the same members: the lines change nothing. Health is printed in the
-   * order of the answers.
+   * Both programs use the same members, because these commands are read-only. Health is printed in
+   * response order.
    */
   test.each([
     ...['simple', 'json', 'table', 'fields', 'protobuf'].map((format) => `member list -w ${format}`),
@@ -237,7 +236,7 @@ describe('a cluster of three', needsEtcd, () => {
     'get nothing -w fields',
   ])('%s', async (words) => {
     const line: CtlCase = { args: words.split(' '), ...(words.includes('status') ? { compared: 'status' } : {}) };
-    // Where the answer names the member that gave it, only one is asked.
+    // If the output names the responding member, only one member is queried.
     const asked = words.startsWith('endpoint') ? members : members.slice(0, 1);
     const target = asked.map(({ endpoint }) => endpoint).join(',');
     const expected = comparable(line, await askEtcdctl(newest, line, target), target);
@@ -247,7 +246,7 @@ describe('a cluster of three', needsEtcd, () => {
     );
   });
 
-  test('commands go on with one follower dead, and say what is left', async () => {
+  test('commands work with one follower down, and report it', async () => {
     const target = members.map(({ endpoint }) => endpoint).join(',');
     const run = (words: string): Promise<CtlResult> => runKvctlHere({ args: words.split(' ') }, target);
     const status = await run('endpoint status');
@@ -276,10 +275,10 @@ function inLines(result: unknown): string[] {
 describe('every flag of etcdctl', needsEtcd, () => {
   const helpOf = async (words: readonly string[]): Promise<string> =>
     (await runEtcdctl(newest.etcdctl, [...words, '--help'])).stdout;
-  /** `-w, --write-out`, without what it stands for. */
+  /** Matches `-w, --write-out` without its description. */
   const flagsIn = (help: string): string[] => help.match(/^ +(?:-\w, )?--[\w-]+/gm)!.map((flag) => flag.trim());
 
-  /** Up to 3.6, the help of etcdctl lists all commands; later, that of each group has its own. */
+  /** Up to 3.6, etcdctl's help lists all commands. Later versions list them per group. */
   const commandsBelow = async (group: readonly string[]): Promise<string[]> => {
     const help = await helpOf(group);
     const whole = [...help.matchAll(/^\t([a-z][\w -]*?)\t/gm)].map(([, name]) => name!.trim());
@@ -290,7 +289,7 @@ describe('every flag of etcdctl', needsEtcd, () => {
     return commands.flatMap((words, i) => (below[i]!.length > 0 ? below[i]! : [words.join(' ')]));
   };
 
-  test('is one of kvctl', async () => {
+  test('exists in kvctl', async () => {
     const commands = await commandsBelow([]);
     expect(commands).toContain('snapshot save');
     const others = /^(?:completion |help$|options$)/;
@@ -321,7 +320,7 @@ describe('the program', needsEtcd, () => {
       env: neutralEnvironment(),
     });
 
-  test('passes arguments of any bytes on', async () => {
+  test('passes binary arguments through unchanged', async () => {
     expect(await kvctl(['put', '\xff\xfekey', 'value\x80'])).toEqual({ code: 0, stdout: 'OK\n', stderr: '' });
     expect(await kvctl(['get', '\xff', '--prefix'])).toEqual({
       code: 0,
@@ -330,7 +329,7 @@ describe('the program', needsEtcd, () => {
     });
   });
 
-  test('reads standard input whole', async () => {
+  test('reads all of standard input', async () => {
     const value = Array.from({ length: 300_000 }, (_, i) => String.fromCharCode(i % 256)).join('');
     expect(await kvctl(['put', 'large'], { stdin: value })).toMatchObject({ code: 0, stdout: 'OK\n' });
     expect(await kvctl(['get', 'large', '--print-value-only'])).toMatchObject({ code: 0, stdout: `${value}\n` });
@@ -345,7 +344,7 @@ describe('the program', needsEtcd, () => {
     expect(await kvctl(['get', 'quick'])).toMatchObject({ stdout: 'quick\nv\n' });
   });
 
-  test('refuses a format that cannot show the answer before it writes', async () => {
+  test('rejects an unsupported output format before writing', async () => {
     expect(await kvctl(['put', 'unwritten', 'v', '-w', 'table'])).toEqual({
       code: 4,
       stdout: '',
@@ -354,20 +353,20 @@ describe('the program', needsEtcd, () => {
     expect(await kvctl(['get', 'unwritten'])).toMatchObject({ stdout: '' });
   });
 
-  test('ends quietly when its reader leaves', needs('head'), async () => {
+  test('exits quietly on a broken pipe', needs('head'), async () => {
     await kvctl(['put', 'long'], { stdin: 'x'.repeat(1_000_000) });
     const line = `${process.execPath} ${kvctlProgram} --endpoints ${etcd!.endpoint} get long | head -c 4`;
     const result = await runBytes(['bash', '--norc', '-c', `${line}; exit $\{PIPESTATUS[0]}`]);
     expect(result).toMatchObject({ stdout: 'long', stderr: '' });
   });
 
-  test('gives a slow reader everything', needs('wc'), async () => {
+  test('writes all output to a slow reader', needs('wc'), async () => {
     await kvctl(['put', 'long'], { stdin: 'x'.repeat(1_000_000) });
     const line = `${process.execPath} ${kvctlProgram} --endpoints ${etcd!.endpoint} get long | (sleep 3; wc -c)`;
     expect(await runBytes(['bash', '--norc', '-c', line])).toMatchObject({ stdout: '1000006\n', stderr: '' });
   });
 
-  test('fails when its output finds no space', async () => {
+  test('fails when the output device is full', async () => {
     const line = `${process.execPath} ${kvctlProgram} --endpoints ${etcd!.endpoint} member list > /dev/full`;
     expect(await runBytes(['bash', '--norc', '-c', line])).toMatchObject({
       code: 1,
@@ -376,7 +375,7 @@ describe('the program', needsEtcd, () => {
   });
 });
 
-test('the tables for clusters hold no line that only one of the two programs knows', () => {
+test('the cluster cases include no command that only one program supports', () => {
   const names = [...clusterCases, ...alarmCases].map(nameOf);
   expect(new Set(names).size).toBe(names.length);
 });

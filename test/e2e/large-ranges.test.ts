@@ -1,6 +1,6 @@
 /**
- * Ranges much longer than a slice: whole, sorted, limited and streamed, at one revision while
- * others write.
+ * Tests ranges that span many slices: complete, sorted, limited and streamed, at one revision under
+ * concurrent writes.
  */
 import { Client, credentials, type ServiceError } from '@grpc/grpc-js';
 import {
@@ -22,7 +22,7 @@ const { range, rangeStream, txn } = services.kv.methods;
 const keyCount = 12_000;
 const all = { key: Buffer.from([0]), rangeEnd: Buffer.from([0]) } as const;
 const keyOf = (i: number): string => `key/${String(i).padStart(6, '0')}`;
-/** In an order that is neither that of the keys nor its reverse. */
+/** Values are ordered neither like their keys nor in reverse. */
 const valueAt = (i: number): Buffer => Buffer.alloc(100, String((i * 7_919) % 10_007).padStart(5, '0'));
 
 let cluster: KvdCluster;
@@ -63,7 +63,7 @@ function streamed(more: Partial<RangeRequest>): Promise<RangeStreamResponse[]> {
   });
 }
 
-test('a large range has all keys in order, at the revision of its beginning, while others write', async () => {
+test('a large range returns all keys in order at its starting revision, despite concurrent writes', async () => {
   const answer = ask({ revision: first });
   for (let i = 0; i < 20; i++) await raw.put('later', String(i));
   const { kvs, count, more } = await answer;
@@ -102,7 +102,7 @@ test('keys are counted at an old revision', async () => {
   expect(await ask({ revision: first - 60, countOnly: true })).toMatchObject({ kvs: [], count: keyCount - 6_000 });
 });
 
-test('a streamed range comes in messages of bounded size, the summary in the last', async () => {
+test('a streamed range arrives in bounded messages, with the summary in the last one', async () => {
   const whole = await ask({ revision: first });
   const messages = (await streamed({ revision: first })).map((message) => message.rangeResponse!);
   expect(messages.length).toBeGreaterThan(5);
@@ -117,7 +117,7 @@ test('a streamed range comes in messages of bounded size, the summary in the las
   });
 });
 
-test('a streamed range keeps to its limit, and an empty one is one message', async () => {
+test('a streamed range honors its limit, and an empty one is a single message', async () => {
   const limited = (await streamed({ limit: 25 })).map((message) => message.rangeResponse!);
   expect(limited.flatMap((message) => message.kvs)).toHaveLength(25);
   expect(limited.at(-1)).toMatchObject({ more: true });
@@ -135,7 +135,7 @@ test.each([
   [{ minModRevision: 1 }, 12, 'RangeStream does not support revision filters'],
   [{ revision: 1_000_000 }, 11, 'etcdserver: mvcc: required revision is a future revision'],
   [{ key: Buffer.alloc(0), rangeEnd: Buffer.alloc(0) }, 3, 'etcdserver: key is not provided'],
-])('a streamed range with %j is refused', async (more, code, details) => {
+])('a streamed range with %j is rejected', async (more, code, details) => {
   const error = await streamed(more).then(
     () => undefined,
     (refusal: ServiceError) => ({ code: refusal.code, details: refusal.details }),

@@ -1,6 +1,6 @@
 /**
- * Leases as a user meets them: etcdctl says of ours what it says of etcd's, keys end with their
- * lease although leaders die, and leases outlive restarts.
+ * Tests leases end to end: etcdctl's output matches etcd's, keys expire despite leader crashes, and
+ * leases survive restarts.
  */
 import { LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest, services } from '@quorate/proto';
 import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest';
@@ -69,8 +69,7 @@ describe('etcdctl against three members of each', needsEtcd, () => {
   });
 
   /**
-   * Runs a line, `$0` in it being the first lease granted; ids and what is left of leases are
-   * leveled.
+   * Runs a command in which `$0` is the first granted lease. Ids and remaining TTLs are normalized.
    */
   async function run(line: string, i: number, twin: Twin, granted: string[]): Promise<unknown> {
     const args = line.split(' ').map((word) => (word === '$0' ? granted[0]! : word === '""' ? '' : word));
@@ -116,7 +115,7 @@ describe('a cluster of three', () => {
     return id;
   }
 
-  test('keys of a lease end with it, in one revision, although the leader is killed', async () => {
+  test('the keys of an expired lease are deleted in one revision, even if the leader is killed', async () => {
     const cluster = await KvdCluster.start(3, logsCounting);
     open.push(cluster);
     const leader = await leaderOf(cluster);
@@ -137,15 +136,14 @@ describe('a cluster of three', () => {
     const now = performance.now();
     expect(gone.header!.revision).toBe(before + 1);
     expect(now - putAt).toBeGreaterThan(ttl * 1_000 - 500);
-    // Counted from the start by the next leader: without a checkpoint the elapsed time is lost with
-    // the old one.
+    // Without a checkpoint, the next leader restarts the full TTL.
     const counting = countingSince(cluster.members);
     expect(counting.length).toBeGreaterThan(1);
     expect(now - counting.at(-1)!).toBeLessThan(ttl * 1_000 + electionMs + 2_000);
     client.close();
   });
 
-  test('leases and what hangs on them outlive the restart of all members', async () => {
+  test('leases and their keys survive a restart of all members', async () => {
     const cluster = await KvdCluster.start(3);
     open.push(cluster);
     const client = new RawClient(cluster.endpoints[0]!);
@@ -164,7 +162,7 @@ describe('a cluster of three', () => {
     client.close();
   });
 
-  test('a renewal through a follower keeps a lease alive, and one of a lease that is gone answers 0', async () => {
+  test('a renewal through a follower keeps a lease alive, and returns TTL 0 for a missing lease', async () => {
     const cluster = await KvdCluster.start(3);
     open.push(cluster);
     const leader = await leaderOf(cluster);

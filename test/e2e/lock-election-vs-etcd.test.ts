@@ -1,6 +1,7 @@
 /**
- * Runs locks and elections on kvd and on a real etcd: the same answers, but for ids, terms and one
- * intended difference: a candidate that lost its lease while it waited is never elected.
+ * Compares the Lock and Election services of kvd and etcd. Responses must match except for ids,
+ * terms and one intended difference: a candidate whose lease expired while it waited is never
+ * elected.
  */
 import { Client, type ClientReadableStream, credentials, type ServiceError } from '@grpc/grpc-js';
 import {
@@ -34,8 +35,7 @@ interface Method<Req, Res> {
 }
 
 /**
- * One server and what it answered, in order of the calls: the answers of two that are under way at
- * once may come in either.
+ * One server and its responses, in call order, since concurrent calls may complete in either order.
  */
 class Side {
   readonly raw: RawClient;
@@ -47,7 +47,7 @@ class Side {
     this.raw = new RawClient(endpoint);
   }
 
-  /** Makes a call and notes its answer, or its refusal. */
+  /** Makes a call, and records its response or error. */
   async tell<Req, Res>(method: Method<Req, Res>, init: Partial<Req>, timeoutMs?: number): Promise<Res | undefined> {
     const request = method.request.create(init);
     const at = this.told.push('under way') - 1;
@@ -57,8 +57,8 @@ class Side {
       return answer as Res;
     } catch (error) {
       const { code, details } = error as ServiceError;
-      // At the deadline the client gives up and the server resets the stream: whichever is first
-      // decides what the client says.
+      // At the deadline, the client cancels and the server resets the stream. Whichever comes first
+      // determines the error.
       const late = timeoutMs !== undefined && (code === 4 || (code === 1 && details === 'Call cancelled'));
       this.told[at] = late ? [method.path, 'late'] : [method.path, code, details];
       return undefined;
@@ -77,7 +77,7 @@ class Side {
     return this.raw.call(range, RangeRequest.create({ key: b(`${name}/`), rangeEnd: b(`${name}0`) }));
   }
 
-  /** Resolves when `count` stand in the line. */
+  /** Resolves when `count` waiters are queued. */
   inLine(name: string, count: number): Promise<unknown> {
     return waitFor(`${count} in line for ${name}`, 30_000, async () =>
       (await this.line(name)).count === count ? true : undefined,
@@ -85,10 +85,7 @@ class Side {
   }
 }
 
-/**
- * An answer without what differs between clusters. Ids that a server chose are in upper ranges; the
- * tests use small ones.
- */
+/** Normalizes a response. Server-generated ids are large, and the tests use small ones. */
 function leveled(answer: unknown): unknown {
   const text = JSON.stringify(answer, (key, value: unknown) => {
     if (key === 'clusterId' || key === 'memberId' || key === 'raftTerm') return undefined;
@@ -103,7 +100,7 @@ function leveled(answer: unknown): unknown {
   return JSON.parse(text);
 }
 
-/** The stream of Observe and everything it sent. */
+/** An Observe stream and the responses received so far. */
 class Observation {
   readonly seen: unknown[] = [];
   readonly #client: Client;
@@ -116,7 +113,8 @@ class Observation {
     this.#stream = this.#client.makeServerStreamRequest(observe.path, encode, LeaderResponse.decode, request);
     this.#stream.on('data', (response: LeaderResponse) => this.seen.push(leveled(response)));
     this.#stream.on('error', () => {
-      // Cancelled at the end; whoever waits for more says so.
+      // The stream is canceled at the end. A caller that still waits for a response reports that
+      // itself.
     });
   }
 
@@ -229,7 +227,7 @@ const stories: Readonly<Record<string, (side: Side) => Promise<void>>> = {
   },
 };
 
-describe('locks and elections answer as those of etcd', needsEtcd, () => {
+describe('locks and elections respond as in etcd', needsEtcd, () => {
   const sides: Side[] = [];
   let cluster: KvdCluster;
   let etcd: EtcdProcess;
@@ -253,7 +251,7 @@ describe('locks and elections answer as those of etcd', needsEtcd, () => {
 });
 
 describe('beyond etcd', () => {
-  test('a campaigner whose lease ended while it waited is not told that it leads', async () => {
+  test('a candidate whose lease expired while it waited is not elected', async () => {
     const cluster = await KvdCluster.start(1);
     const side = new Side(cluster.endpoints[0]!);
     for (const id of [0x71n, 0x72n]) await side.grant(id);
@@ -268,7 +266,7 @@ describe('beyond etcd', () => {
     await cluster.close();
   });
 
-  test('a lock waited for at one member is given when it is given back at another, and ends with a member that stops', async () => {
+  test('a waiter acquires a lock released through another member, and fails when its own member stops', async () => {
     const cluster = await KvdCluster.start(3);
     const [a, z] = [new Side(cluster.endpoints[0]!), new Side(cluster.endpoints[2]!)];
     for (const id of [0x81n, 0x82n]) await a!.grant(id);

@@ -1,6 +1,6 @@
 /**
- * Lists that other threads of a member read: right under writes, while the store is compacted,
- * defragmented, killed and closed.
+ * Tests lists that worker threads read, under writes, compaction, defragmentation, crashes and
+ * shutdown.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { CompactionRequest, DefragmentRequest, RangeRequest, type RangeResponse, services } from '@quorate/proto';
@@ -13,7 +13,7 @@ const { defragment } = services.maintenance.methods;
 const keyCount = 600;
 const limitMs = 60_000;
 const keyOf = (i: number): string => `key/${String(i).padStart(4, '0')}`;
-/** Says of which key it is. */
+/** Returns a value that identifies its key. */
 const textOf = (i: number, sizeBytes: number): string => `${keyOf(i)} `.repeat(Math.ceil(sizeBytes / 9));
 
 let cluster: KvdCluster;
@@ -33,7 +33,7 @@ afterAll(async () => {
 const ask = (more: Partial<RangeRequest> = {}): Promise<RangeResponse> =>
   raw.call(range, RangeRequest.create({ key: Buffer.from('key/'), rangeEnd: Buffer.from('key0'), ...more }), limitMs);
 
-/** Threads of the member that give way to others: those that read lists. */
+/** Finds the member's low-priority threads, which are the list readers. */
 function listThreads(): number {
   const tasks = `/proc/${member.pid}/task`;
   const niceness = (id: string): string | undefined =>
@@ -42,7 +42,7 @@ function listThreads(): number {
   return readdirSync(tasks).filter((id) => niceness(id) !== own).length;
 }
 
-/** Lists until a thread does it. */
+/** Lists until a worker thread handles the request. */
 const withThread = (): Promise<true> =>
   waitFor('a thread that reads lists', limitMs, async () => {
     await ask();
@@ -68,14 +68,14 @@ async function writeMeanwhile(until: Promise<unknown>): Promise<void> {
   for (let i = 0; !isOver; i = (i + 7) % keyCount) await raw.put(keyOf(i), textOf(i, i % 2 === 0 ? 40 : 5_000));
 }
 
-test('no thread is there before a long list, and the first one starts it', async () => {
+test('the first long list starts the worker thread', async () => {
   expect(listThreads()).toBe(0);
   await ask({ limit: 10 });
   expect(listThreads()).toBe(0);
   await withThread();
 });
 
-test('a long list under writes is what short ones of its revision are together', async () => {
+test('a long list under writes equals the short lists at its revision', async () => {
   await withThread();
   for (let round = 0; round < 5; round++) {
     const answer = ask();
@@ -90,7 +90,7 @@ test('a long list under writes is what short ones of its revision are together',
   }
 });
 
-test('lists stay right while the store is compacted and defragmented', async () => {
+test('lists stay correct during compaction and defragmentation', async () => {
   await withThread();
   const lists = (async () => {
     for (let i = 0; i < 12; i++) mustBeRight(await ask({ serializable: i % 2 === 0 }));
@@ -105,7 +105,7 @@ test('lists stay right while the store is compacted and defragmented', async () 
   await Promise.all([lists, upkeep, writeMeanwhile(Promise.allSettled([lists, upkeep]))]);
 });
 
-test.each(['SIGKILL', 'SIGTERM'] as const)('after %s amid lists, they are right or an error', async (signal) => {
+test.each(['SIGKILL', 'SIGTERM'] as const)('lists interrupted by %s are either correct or fail', async (signal) => {
   await withThread();
   const lists = Array.from({ length: 16 }, () => ask());
   const outcomes = Promise.allSettled(lists);

@@ -1,6 +1,4 @@
-/**
- * Members that are added, promoted, moved and removed, as real processes; and who is not let in.
- */
+/** Adds, promotes, moves and removes real members, and checks which members are rejected. */
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { ServiceError } from '@grpc/grpc-js';
@@ -12,7 +10,7 @@ import { freePorts } from '../support/ports.ts';
 import { keepsTerm, logsElections } from '../support/steady-term.ts';
 
 const { memberAdd, memberPromote, memberRemove } = services.cluster.methods;
-/** Within two seconds of its own time, on a machine with other things to do. */
+/** Two seconds of work, with a margin for a busy host. */
 const soonMs = 10_000;
 const calm = ['--strict-reconfig-check=false'];
 
@@ -27,7 +25,7 @@ async function started(size: number, flags: readonly string[] = calm): Promise<C
   return cluster;
 }
 
-/** The error of a refused call. */
+/** Returns the error of a rejected call. */
 async function refusal(call: Promise<unknown>): Promise<Pick<ServiceError, 'code' | 'details'>> {
   try {
     await call;
@@ -38,7 +36,7 @@ async function refusal(call: Promise<unknown>): Promise<Pick<ServiceError, 'code
   throw new Error('was not refused');
 }
 
-/** How a process ends that is started now, and how long that takes. */
+/** Starts a process, and returns its exit status and run time. */
 async function endOf(
   member: KvdProcess,
   flags: readonly string[] = [],
@@ -55,7 +53,7 @@ function filesIn(directory: string): string[] {
 }
 
 describe('a learner', () => {
-  test('gets everything, serves what etcd’s learners serve, is promoted when it is level, and then votes', async () => {
+  test('replicates, serves what etcd learners serve, is promoted once caught up, and then votes', async () => {
     const cluster = await started(1);
     await cluster.with(cluster.member('m1'), async (client) => {
       for (let i = 0; i < 50; i++) await client.put(`k${i}`, `v${i}`);
@@ -118,7 +116,7 @@ describe('a learner', () => {
 });
 
 describe('a removed member', () => {
-  test('stops with a clear word, the leader too, and is refused for ever; the others go on in the same term', async () => {
+  test('exits with a clear message, even as the leader, and is rejected permanently without a new term', async () => {
     const cluster = await started(3, [...calm, ...logsElections]);
     const leader = await cluster.leader();
     const { name } = leader.options;
@@ -137,7 +135,7 @@ describe('a removed member', () => {
     });
   });
 
-  test('is told so when it comes back with its old data, and raises no term', async () => {
+  test('is rejected when it returns with its old data, and does not increase the term', async () => {
     const cluster = await started(3, [...calm, ...logsElections]);
     const away = await cluster.follower();
     await away.kill('SIGKILL');
@@ -183,7 +181,7 @@ describe('a member whose peer URLs change', () => {
 });
 
 describe('a wiped data directory', () => {
-  test('is noticed, whichever way the member is started, with nothing written and advice given', async () => {
+  test('is detected for every way of starting the member, with advice and without writing anything', async () => {
     const cluster = await started(3, [...calm, ...logsElections]);
     const victim = await cluster.follower();
     const { name, directory } = victim.options;
@@ -209,12 +207,12 @@ describe('a wiped data directory', () => {
     });
   });
 
-  test('is noticed by the others when the member could ask nobody before it began anew', async () => {
-    // Nothing of the members reaches their stores: who had which data is in their logs alone, and
-    // known when that is applied again.
+  test('is detected by the peers if the member could not reach them before starting over', async () => {
+    // Membership data never reaches the stores here, so the peers must recover it by replaying
+    // their WALs.
     const cluster = await started(3, [...calm, '--backend-batch-interval', '10m', '--backend-batch-limit', '1000000']);
     const victim = await cluster.follower();
-    // If only two of them knew a change, it could be lost with the wiped one.
+    // A change known to only two members could be lost with the wiped one.
     for (const member of cluster.members.values()) await cluster.knowsAll(member);
     const others = [...cluster.members.values()].filter((member) => member !== victim);
     for (const member of cluster.members.values()) await member.kill('SIGKILL');
@@ -231,7 +229,7 @@ describe('a wiped data directory', () => {
 });
 
 describe('one member left of three', () => {
-  test('goes on alone with --force-new-cluster and everything it has, and can grow again', async () => {
+  test('continues alone with --force-new-cluster, keeps its data, and can grow again', async () => {
     const cluster = await started(3);
     const survivor = await cluster.follower();
     await cluster.with(survivor, (client) => client.put('kept', 'yes'));
@@ -256,8 +254,8 @@ describe('one member left of three', () => {
   });
 });
 
-describe('a start with the wrong flags', () => {
-  test('is refused by the cluster’s word, within seconds, and nothing is written', async () => {
+describe('a startup with the wrong flags', () => {
+  test('is rejected by the cluster within seconds, without writing anything', async () => {
     const cluster = await started(2);
     const stranger = await started(1);
     const urlsOf = (list: Iterable<KvdProcess>): string[] =>
@@ -306,7 +304,7 @@ describe('a start with the wrong flags', () => {
     expect(moved).toMatchObject({ code: 1 });
     misplaced.start();
     await misplaced.healthy();
-    // Another token means another cluster, and other ids.
+    // A different token produces different cluster and member ids.
     const [m1] = [...cluster.members.values()];
     await m1!.kill('SIGKILL');
     rmSync(m1!.options.directory, { recursive: true, force: true });
@@ -317,7 +315,7 @@ describe('a start with the wrong flags', () => {
 });
 
 describe('--strict-reconfig-check', () => {
-  test('keeps a cluster from being changed into one without a quorum', async () => {
+  test('rejects a membership change that would lose the quorum', async () => {
     const cluster = await started(3, []);
     const follower = await cluster.follower();
     const down = [...cluster.members.values()].find((member) => member.running && member !== follower)!;
@@ -339,7 +337,7 @@ describe('--strict-reconfig-check', () => {
       });
       await client.call(memberRemove, MemberRemoveRequest.create({ id: idOfDown }));
       cluster.members.delete(downer.options.name);
-      // Two added and not started: a third would leave two started of five.
+      // Two members are added but not started. A third would leave only two of five running.
       const urls = (await freePorts(2)).map((port) => `http://127.0.0.1:${port}`);
       const add = (url: string): MemberAddRequest => MemberAddRequest.create({ peerURLs: [url] });
       await waitFor('a connection of five seconds', 30_000, async () =>

@@ -1,8 +1,7 @@
 /**
- * Changes of members and moves of leadership, the same command lines against three members of ours
- * and three of etcd: every line must print the same and end with the same code, by etcdctl and by
- * kvctl. Ids, ports and names are levelled; where a new member stands among the others by its id is
- * chance, so lists are sorted.
+ * Runs the same membership and leadership commands against three kvd members and three etcd
+ * members, through etcdctl and kvctl. Output and exit codes must match after ids, ports and names
+ * are normalized. Lists are sorted, because a new member's position depends on its random id.
  */
 import { MemberListRequest, services } from '@quorate/proto';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
@@ -15,7 +14,7 @@ import { RawClient } from '../support/raw-client.ts';
 import { etcdTwin, kvdTwin, leveled, type Twin } from '../support/twins.ts';
 
 const [oldest, newest] = [etcdsToCompare()[0]!, etcdsToCompare().at(-1)!];
-/** Without it etcd refuses changes until all members were connected for five seconds. */
+/** Without this, etcd rejects changes until all members have been connected for five seconds. */
 const flags = ['--strict-reconfig-check=false'];
 
 /** Runs a client program with these arguments. */
@@ -28,12 +27,12 @@ const etcdctl =
 const kvctl: Program = (endpoints, args) => runKvctlHere({ args }, endpoints);
 
 /**
- * One line of the script. `NEW` is the id of the member added last, `OLD` of the one removed last,
- * `M0` leads at first.
+ * One command of the script. `NEW` is the last added member, `OLD` the last removed one, and `M0`
+ * the initial leader.
  */
 interface Line {
   readonly words: string;
-  /** Asked of this member alone; default: all are given. */
+  /** Sends the command to this member only. Default: all endpoints. */
   readonly at?: number;
 }
 
@@ -92,7 +91,7 @@ const script: readonly Line[] = [
 interface Run {
   readonly twin: Twin;
   readonly program: Program;
-  /** `NEW` and `OLD`. */
+  /** The current values of `NEW` and `OLD`. */
   readonly ids: { added: bigint; removed: bigint };
   readonly ports: readonly number[];
   readonly taken: string;
@@ -115,7 +114,7 @@ function compare(ours: Program, theirs: Program): void {
     for (const { twin } of runs) await twin.close();
   });
 
-  // The order matters: each line finds what the ones before it left.
+  // The commands run in order, and each depends on the earlier ones.
   test.each(script.map((line, i) => ({ ...line, i })))('$i $words', async (line) => {
     const [mine, etcds] = await Promise.all(runs.map((run) => printed(run, line)));
     expect(mine, runs[0]!.twin.log().slice(-2_000)).toEqual(etcds);
@@ -161,7 +160,7 @@ async function printed(run: Run, { words, at }: Line): Promise<ByteResult> {
 }
 
 function canonical(text: string, { ids, ports, taken }: Run): string {
-  // Without the settings for kvd, which only kvctl prints.
+  // Removes the kvd settings, which only kvctl prints.
   let out = text.replace(/\n(?:KVD_\w+=.*\n)+/, '');
   const named = [
     [ids.added, '<new>'],
@@ -170,7 +169,7 @@ function canonical(text: string, { ids, ports, taken }: Run): string {
   for (const [id, name] of named) {
     if (id !== 0n) out = out.replace(new RegExp(` *\\b(?:${id}|${id.toString(16)})\\b`, 'g'), ` ${name}`);
   }
-  // etcdctl 3.6 says so, older ones do not.
+  // etcdctl 3.6 prints this line, and older versions do not.
   out = out
     .replaceAll(taken, '<taken>')
     .replace(/ +(?=<cluster>)/g, ' ')

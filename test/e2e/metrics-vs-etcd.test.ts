@@ -1,4 +1,4 @@
-/** Metrics have the names and types of those of etcd. */
+/** Checks that metrics have etcd's names and types. */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { EtcdProcess, installedEtcds, needsEtcd } from '../support/etcd-process.ts';
 import { KvdCluster, waitFor } from '../support/kvd-process.ts';
@@ -19,7 +19,7 @@ const absent = [
   /^etcd_disk_backend_snapshot_/,
   /^etcd_snap_fsync_/,
 ];
-/** etcd calls this one a gauge, and it only grows. */
+/** etcd declares this metric as a gauge although it only increases. */
 const counters = new Set(['etcd_disk_wal_write_bytes_total']);
 
 async function kindsAt(endpoint: string): Promise<Map<string, string>> {
@@ -52,7 +52,7 @@ describe('one member', needsEtcd, () => {
     etcd?.stop();
   });
 
-  test('metrics have the names and types of those of etcd', async () => {
+  test('metrics have the same names and types as in etcd', async () => {
     const [ours, theirs] = await Promise.all(
       [cluster.endpoints[0]!, etcd.endpoint].map(async (endpoint) => {
         await put(endpoint);
@@ -65,7 +65,7 @@ describe('one member', needsEtcd, () => {
   });
 });
 
-/** Metrics of the network between members: name and labels to value. */
+/** Returns the peer network metrics, keyed by name and labels. */
 async function networkAt(endpoint: string): Promise<Map<string, number>> {
   const text = await (await fetch(`http://${endpoint}/metrics`)).text();
   const rows = text.matchAll(/^(etcd_network_(?:peer|active|disconnected|known)_\S+?)(?:\{(.*)\})? (\S+)$/gm);
@@ -77,7 +77,7 @@ function sum(rows: ReadonlyMap<string, number>, name: string): number {
   return [...rows].reduce((all, [series, value]) => (series.startsWith(`${name}{`) ? all + value : all), 0);
 }
 
-/** Names with the names of their labels. */
+/** Returns each metric name with its label names. */
 function shapes(rows: ReadonlyMap<string, number>): string[] {
   const shape = (series: string): string => {
     const labels = [...series.matchAll(/(\w+)="/g)].map(([, label]) => label!).sort();
@@ -100,7 +100,7 @@ describe('three members', { timeout: 120_000, ...needsEtcd }, () => {
 
   const roundTrips = 'etcd_network_peer_round_trip_time_seconds_count';
 
-  test('metrics between members have the names, types and labels of those of etcd', async () => {
+  test('peer metrics have the same names, types and labels as in etcd', async () => {
     const [ours, theirs] = [cluster.endpoints[0]!, etcds[0]!.endpoint];
     await Promise.all([put(ours), put(theirs)]);
     for (const endpoint of [ours, theirs]) {
@@ -122,7 +122,7 @@ describe('three members', { timeout: 120_000, ...needsEtcd }, () => {
     }
   });
 
-  test('tell of a member that is gone: not active, a connection lost, messages dropped', async () => {
+  test('report a stopped peer as inactive and disconnected, with dropped messages', async () => {
     const [first, , last] = cluster.members;
     await last!.kill('SIGKILL');
     const rows = async (): Promise<Map<string, number>> => networkAt(first!.endpoint);

@@ -1,7 +1,6 @@
 /**
- * A unit of etcd's whose program is kvd: settings in variables of etcd, readiness by sd_notify, a
- * monitor that speaks HTTP/2, a client with a user, and more connections than the process may have
- * files.
+ * Runs kvd in place of etcd in an existing deployment: ETCD_ environment variables, sd_notify,
+ * HTTP/2 health checks, authenticated clients, and more connections than the file descriptor limit.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -18,7 +17,7 @@ import { freePorts } from '../support/ports.ts';
 
 const fileLimit = 300;
 const hasPerl = findProgram('perl') !== undefined;
-/** A service manager at an address in the abstract space, which prints its messages. */
+/** A fake service manager on an abstract socket, which prints the messages that it receives. */
 const manager = `
 use Socket;
 my $s;
@@ -81,7 +80,7 @@ afterAll(async () => {
   rmSync(directory, { recursive: true });
 });
 
-/** Status and body over HTTP/2. */
+/** Returns the status and body of an HTTP/2 request. */
 function get(origin: string, path: string): Promise<readonly [status: unknown, body: string]> {
   return new Promise((resolve, reject) => {
     const session = connect(origin, { rejectUnauthorized: false });
@@ -102,11 +101,11 @@ function get(origin: string, path: string): Promise<readonly [status: unknown, b
   });
 }
 
-test('systemd is told when a member with the settings of an etcd is ready', needs('perl'), async () => {
+test('notifies systemd when a member with etcd settings is ready', needs('perl'), async () => {
   await waitFor('READY=1', 20_000, async () => (told.includes('READY=1\n') ? true : undefined));
 });
 
-test('health, metrics and version are served over HTTP/2, with TLS and without, on ports for metrics too', async () => {
+test('serves health, metrics and version over HTTP/2, with and without TLS, also on metrics ports', async () => {
   for (const origin of [plain, secure, monitored]) {
     for (const path of ['/health', '/livez', '/readyz', '/metrics']) {
       const [status, body] = await get(origin, path);
@@ -116,14 +115,14 @@ test('health, metrics and version are served over HTTP/2, with TLS and without, 
   expect((await get(secure, '/version'))[1]).toContain('etcdserver');
 });
 
-test('kvctl reaches a member by Unix sockets, with TLS and without', async () => {
+test('kvctl reaches a member through Unix sockets, with and without TLS', async () => {
   const line = { args: ['endpoint', 'health', '--insecure-skip-tls-verify'] };
   for (const endpoint of [`unix://${directory}/plain`, `unixs://${directory}/secure`]) {
     expect(await runKvctlHere(line, endpoint)).toMatchObject({ code: 0, stderr: '' });
   }
 });
 
-test('writes go on, and a monitor gets in, with more connections than the process may have files', async () => {
+test('writes and health checks succeed with more connections than the file descriptor limit', async () => {
   const client = new Client({ endpoints: [new URL(plain).host] });
   await client.kv.put('a', 'b');
   const sessions = Array.from({ length: fileLimit }, () => connect(plain).on('error', () => {}));

@@ -1,7 +1,6 @@
 /**
- * The parts that implement an interface of another package, used through that package: by its own
- * tests where it publishes them. `install.test.ts` runs this file on the installed package
- * (vitest.installed.config.ts).
+ * Tests the recipes that implement another package's interface through that package, with its own
+ * test suite if it has one. `install.test.ts` runs this file against the installed package.
  */
 import { once } from 'node:events';
 import type { Server } from 'node:http';
@@ -81,7 +80,7 @@ describe('keyv', () => {
     expect(await db.text.get('keyv/pages:home')).toContain('old page');
   });
 
-  test('a value with a time to live has a lease, and one that was not serialized is refused', async () => {
+  test('stores a value with a TTL under a lease, and rejects an unserialized value', async () => {
     const keyv = new Keyv({ store: store(), throwOnErrors: true });
     expect(await keyv.setMany([{ key: 'a', value: 1, ttl: 60_000 }])).toEqual([true]);
     expect((await db.kv.get('keyv/keyv:a')).kvs[0]!.lease).not.toBe(0n);
@@ -90,7 +89,7 @@ describe('keyv', () => {
       .catch((error) => error);
     expect(refused).toMatchObject({
       message: expect.stringContaining('a Keyv must serialize its values'),
-      // The code that was tested is that of the installed package.
+      // Confirms that the installed package was tested.
       stack: expect.stringContaining(process.env['QUORATE_INSTALLED'] ?? ''),
     });
   });
@@ -102,7 +101,7 @@ describe('unstorage', () => {
   afterEach(() => storage.clear());
   afterAll(() => storage.dispose());
 
-  test('has items of every kind, as they were written', async () => {
+  test('round-trips items of every kind', async () => {
     expect([await storage.hasItem('a:b'), await storage.getItem('a:b')]).toEqual([false, null]);
     for (const item of ['text', '', 0, false, true, { json: ['works'] }]) {
       await storage.setItem('a:b', item);
@@ -119,7 +118,7 @@ describe('unstorage', () => {
     expect(await storage.hasItem('a:b')).toBe(false);
   });
 
-  test('lists, reads and clears many items, all or those of a base', async () => {
+  test('lists, reads and clears many items, with and without a base', async () => {
     const items = { 'a:1': 'x', 'a:b:2': 'y', 'c:3': 'z' };
     await restoreSnapshot(storage, items);
     expect(await snapshot(storage, '')).toEqual(items);
@@ -136,7 +135,7 @@ describe('unstorage', () => {
     expect(await storage.getKeys()).toEqual([]);
   });
 
-  test('an item with a time to live has a lease; what is beside the base is left alone', async () => {
+  test('stores an item with a TTL under a lease, and leaves keys outside the base alone', async () => {
     await db.text.put('files-of-others', 'x');
     await storage.setItem('a', 'x', { ttl: 60 });
     await storage.setItems([{ key: 'b', value: 'x' }]);
@@ -146,7 +145,7 @@ describe('unstorage', () => {
     expect(await db.text.get('files-of-others')).toBe('x');
   });
 
-  test('watch tells of the changes of every process, until it is ended', async () => {
+  test('watch reports changes from every process until it is stopped', async () => {
     const other = createStorage({ driver: make() });
     const seen: string[] = [];
     const unwatch = await storage.watch((event, key) => seen.push(`${event} ${key}`));
@@ -160,7 +159,9 @@ describe('unstorage', () => {
   });
 });
 
-/** Answers with the number of visits; `/read` changes nothing, and `/leave` ends the session. */
+/**
+ * Responds with the number of visits. `/read` changes nothing, and `/leave` destroys the session.
+ */
 async function serveExpress(space: ValueSpace): Promise<Server> {
   const app = express();
   const options = { secret, resave: false, saveUninitialized: false, cookie: { maxAge: 600_000 } };
@@ -194,7 +195,7 @@ async function serveFastify(space: ValueSpace): Promise<Server> {
   return app.server;
 }
 
-/** Somebody with a browser. */
+/** A client that keeps cookies, like a browser. */
 class Visitor {
   #cookie = '';
 
@@ -220,7 +221,7 @@ describe.each([
     for (const copy of copies ?? []) copy.close();
   });
 
-  test('a session goes on in another copy of the program, until it is ended', async () => {
+  test('a session works on another replica until it is destroyed', async () => {
     const [first, second] = copies as [Server, Server];
     const [ann, ben] = [new Visitor(), new Visitor()];
     expect(await ann.get(first, '/visit')).toBe('1');
@@ -232,7 +233,7 @@ describe.each([
     expect(await ben.get(second, '/read')).toBe('1');
   });
 
-  test('a session that ends with its lease is gone', async () => {
+  test('a session disappears when its lease expires', async () => {
     const ann = new Visitor();
     await ann.get(copies[0]!, '/visit');
     const { lease } = (await db.kv.get('session/', { prefix: true })).kvs[0]!;
@@ -241,7 +242,7 @@ describe.each([
   });
 });
 
-test('all sessions of Express can be read, counted and deleted', async () => {
+test('all Express sessions can be read, counted and deleted', async () => {
   const store = new ExpressStore(db);
   const cookie = new session.Cookie();
   await promisify((done: Callback) => store.set('ann', { cookie, visits: 1 }, done))();
@@ -251,7 +252,7 @@ test('all sessions of Express can be read, counted and deleted', async () => {
   expect(await promisify((done: Callback) => store.length(done))()).toBe(0);
 });
 
-test('sessions and cached values are there while the leader is killed', async () => {
+test('sessions and cached values stay available while the leader is killed', async () => {
   const cluster = await KvdCluster.start(3);
   const client = new Client({ endpoints: cluster.endpoints, timeoutMs: 30_000 });
   const server = await serveExpress(client);

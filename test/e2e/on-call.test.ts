@@ -1,4 +1,4 @@
-/** What the log and /health?verbose say of troubles that somebody has to find out at night. */
+/** Tests how the log and /health?verbose report problems to an operator on call. */
 import { cpSync, renameSync, rmSync } from 'node:fs';
 import { afterEach, expect, test } from 'vitest';
 import { runKvctl } from '../support/kvctl.ts';
@@ -11,7 +11,7 @@ afterEach(async () => {
 
 type Facts = Readonly<Record<string, unknown>>;
 
-/** The lines of a log; each must be JSON. */
+/** Parses a log, in which every line must be JSON. */
 function linesOf(member: KvdProcess): Facts[] {
   return member
     .log()
@@ -20,14 +20,14 @@ function linesOf(member: KvdProcess): Facts[] {
     .map((line) => JSON.parse(line) as Facts);
 }
 
-/** Errors only: a busy machine is worth a warning. */
+/** Checks only errors, because a busy host can cause warnings. */
 async function errorsOf(member: KvdProcess): Promise<readonly Facts[]> {
   const answer = await fetch(`http://${member.endpoint}/health?verbose`);
   const { problems } = (await answer.json()) as { readonly problems: readonly Facts[] };
   return problems.filter(({ level }) => level === 'error');
 }
 
-test('a member with the data of another says whose they are; a member alone says whom it misses', async () => {
+test('a member names the owner of a foreign data directory, and the peers that it cannot reach', async () => {
   const cluster = await KvdCluster.start(3);
   open.push(cluster);
   const [alone, mistaken, other] = cluster.members as [KvdProcess, KvdProcess, KvdProcess];
@@ -59,7 +59,7 @@ test('a member with the data of another says whose they are; a member alone says
   expect((await errorsOf(alone))[0]).toMatchObject({ problem: message });
 });
 
-test('a member whose files were deleted says so, and its data can still be saved', async () => {
+test('a member reports that its files were deleted, and can still save a snapshot', async () => {
   const cluster = await KvdCluster.start(1);
   open.push(cluster);
   const [member] = cluster.members as [KvdProcess];

@@ -1,8 +1,8 @@
 /**
- * Other people's clients, unchanged, against kvd: the npm package etcd3, Debian's python3-etcd3,
- * aetcd, etcd3gw and tooz over the JSON gateway, gRPC for Java, and jetcd. Each runs the same calls
- * on a real etcd and on kvd, on one member and on three, and as a user with a password; all answers
- * must be equal. Java runs only where it adds something: every run starts a virtual machine.
+ * Runs unmodified third-party clients against etcd and kvd, and requires identical responses: etcd3
+ * (npm), python3-etcd3, aetcd, etcd3gw, tooz, grpc-java and jetcd. Each runs on one member, on
+ * three, and with authentication. Java runs only where it adds coverage, because each run starts a
+ * JVM.
  */
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -31,7 +31,7 @@ async function pythonStory(
 ): Promise<unknown[]> {
   const story = [join(support, file), endpoints.at(-1)!, ...(user === undefined ? [] : [user])];
   const { code, stdout, stderr } = await runCommand(python!, story, { limitMs: 60_000 });
-  // The library's threads complain when it is closed; the exit code tells.
+  // The library's threads print errors on close, so only the exit code counts.
   expect(code, stderr).toBe(0);
   return stdout
     .trim()
@@ -53,14 +53,16 @@ async function javaStory(source: JavaSource, endpoints: readonly string[], user?
 interface Setting {
   readonly name: string;
   readonly size: number;
-  /** On whose behalf the client calls, its password being the same; without, authentication is off. */
+  /**
+   * The user to log in as, whose password equals its name. Without one, authentication is disabled.
+   */
   readonly user?: string;
 }
 
 const one: Setting = { name: 'one member', size: 1 };
 const three: Setting = { name: 'three members', size: 3 };
 const withUser: Setting = { name: 'one member with users', size: 1, user: 'caller' };
-/** For what only root may do: backups, for example. */
+/** For operations that need the root role, such as snapshots. */
 const asRoot: Setting = { name: 'one member as root', size: 1, user: 'root' };
 const clients = [
   { name: 'npm etcd3', story: npmEtcd3Story, runs: true, steps: 20, clusters: [one, three, withUser] },
@@ -113,11 +115,11 @@ describe.each(clients)('$name', needsEtcd, ({ name, story, runs, steps, clusters
   });
   afterAll(() => etcd?.stop());
 
-  test.each(clusters)('hears from $name what etcd says', needs(name, runs), async ({ size, user }) => {
+  test.each(clusters)('gets the same responses from $name as from etcd', needs(name, runs), async ({ size, user }) => {
     const cluster = await KvdCluster.start(size);
     try {
       if (user !== undefined) {
-        // There is always root.
+        // The root user always exists.
         await enableUsers(cluster.endpoints[0]!, user === 'root' ? [] : [{ name: user, access: 'READWRITE' }]);
       }
       expect(await story(cluster.endpoints, user)).toEqual(expected);

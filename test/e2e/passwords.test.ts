@@ -1,6 +1,6 @@
 /**
- * A password that was set, used, mistyped and changed is nowhere afterwards: in no file and no
- * backup of a member, no log, no output or error, and on no heap of the programs that had it.
+ * Checks that a password that was set, used, mistyped and changed appears in no file, snapshot,
+ * log, output, error or process heap.
  */
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -10,7 +10,7 @@ import { ask } from '../support/http-ask.ts';
 import { type CommandResult, runCommand, runKvctl } from '../support/kvctl.ts';
 import { KvdCluster, waitFor } from '../support/kvd-process.ts';
 
-/** All begin alike, with what is looked for, as it is and in base64. */
+/** All passwords share a prefix, which the test searches for in plain text and base64. */
 const canary = 'cAnArY';
 const traces = [canary, Buffer.from(canary).toString('base64')];
 const [right, wrong, later] = [`${canary}-right`, `${canary}-wrong`, `${canary}-later`];
@@ -24,7 +24,7 @@ const watched = {
   HEAP_SNAPSHOTS: heaps,
 };
 
-/** Has a password for as long as it runs: its tokens end. */
+/** This client must keep its password to renew its tokens. */
 const program = `
   import { Client } from '@quorate/client';
   const { env } = process;
@@ -42,7 +42,7 @@ afterAll(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-/** Files below `place` that have a trace of a password. */
+/** Returns the files under `place` that contain a password. */
 function tracesIn(place: string): string[] {
   const files = readdirSync(place, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
   return files
@@ -53,7 +53,7 @@ function tracesIn(place: string): string[] {
     });
 }
 
-test('no program keeps or tells a password that it was given', async () => {
+test('no program retains or prints a password', async () => {
   mkdirSync(heaps);
   cluster = await KvdCluster.create(1, ['--bcrypt-cost', '4', '--log-level', 'debug']);
   const member = cluster.members[0]!;
@@ -92,7 +92,8 @@ test('no program keeps or tells a password that it was given', async () => {
   await waitFor('the heaps of the member', limitMs, async () =>
     readdirSync(heaps).includes('written') ? true : undefined,
   );
-  // Three of kvctl, one of the client, two threads of the member, and that these are written.
+  // Confirms that the heap snapshots exist: three of kvctl, one of the client, and two of member
+  // threads.
   expect(readdirSync(heaps).length).toBe(7);
   expect(said.map((text) => text.split(' ')[0]).join(' ')).toBe('0 0 0 0 2 0 0 200 400 400 400 0');
   expect(said.filter((text) => traces.some((trace) => text.includes(trace)))).toEqual([]);

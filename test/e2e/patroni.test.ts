@@ -1,6 +1,6 @@
 /**
- * Debian's Patroni on a kvd with authentication: through the JSON gateway it sets up a PostgreSQL
- * primary and a replica, which takes over when the primary is killed.
+ * Runs Debian's Patroni against an authenticated kvd through the JSON gateway. It sets up a
+ * PostgreSQL primary and a replica, which takes over when the primary is killed.
  */
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -35,7 +35,7 @@ test('a replica takes over from a PostgreSQL primary that is killed', {
   chmodSync(directory, 0o755);
   const ports = await freePorts(4);
   const start = (name: string, ...own: [number, number]): PatroniNode => {
-    // Without `use_proxies`, Patroni 3.0 asks for the members before it logs in.
+    // Without `use_proxies`, Patroni 3.0 lists the members before it logs in.
     const etcd3 = { hosts: [endpoint], use_proxies: true, username: 'patroni', password: 'patroni' };
     const node = new PatroniNode({ name, directory: directory!, programs: programs!, ports: own, etcd3 });
     nodes.push(node);
@@ -48,7 +48,7 @@ test('a replica takes over from a PostgreSQL primary that is killed', {
   await second.is('replica', limitMs);
   await first.kill();
   await second.is('primary', limitMs);
-  // Patroni names it the primary while PostgreSQL may still refuse to write.
+  // Patroni reports the new primary before PostgreSQL accepts writes.
   const write = (): Promise<string> => second.query("insert into told values ('after')");
   await waitFor('the new primary to write', limitMs, () => write().catch(() => undefined));
   expect(await second.query('select what from told')).toBe('before\nafter');

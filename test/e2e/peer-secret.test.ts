@@ -1,6 +1,6 @@
 /**
- * The secret of a cluster, as docs/security.md describes it: brought in and changed member by
- * member while clients write, and from then on nobody without it gets anything from a peer port.
+ * Introduces and rotates the peer secret under writes, as docs/security.md describes, and checks
+ * that the peer port then rejects callers without it.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,7 +16,7 @@ const secrets = {
 };
 const names = ['a', 'b', 'c'] as const;
 type Name = (typeof names)[number];
-/** How a member is started; `without` the secret as a member of an earlier version. */
+/** A member's secret configuration. `without` behaves like an older version. */
 type Stage = 'without' | 'introduced' | 'required';
 
 let directory: string;
@@ -53,8 +53,8 @@ async function restart(name: Name, stage: Stage): Promise<void> {
 }
 
 /**
- * Writes through the members that run while `change` goes on; every write must succeed. One that
- * went through a member that was closed meanwhile is made again through another.
+ * Writes through the running members during `change`, and requires every write to succeed. A write
+ * whose member was closed is retried through another one.
  */
 async function underWrites(change: () => Promise<void>): Promise<number> {
   let count = 0;
@@ -80,7 +80,7 @@ async function underWrites(change: () => Promise<void>): Promise<number> {
   return count;
 }
 
-test('the secret of a cluster is introduced, required and changed without a write that fails', {
+test('the peer secret is introduced, enforced and rotated without a failed write', {
   timeout: 300_000,
 }, async ({ skip }) => {
   skip(second.open === undefined, 'needs the history of the repository');

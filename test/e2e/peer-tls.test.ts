@@ -1,7 +1,4 @@
-/**
- * TLS between members: three of them with certificates of one authority, and with certificates they
- * make themselves.
- */
+/** Tests peer TLS with three members, using certificates from one CA and self-signed ones. */
 import { readFileSync } from 'node:fs';
 import { connect } from 'node:tls';
 import { afterAll, expect, test } from 'vitest';
@@ -26,7 +23,7 @@ async function secureCluster(flagsOf: (name: string) => readonly string[]): Prom
   return cluster;
 }
 
-/** Resolves with what ended a connection that shows no certificate. */
+/** Connects without a certificate, and resolves with the reason that the connection closed. */
 function dialWithout(port: number): Promise<string> {
   return new Promise((resolve) => {
     const socket = connect({ host: '127.0.0.1', port, ca: readFileSync(authority.cert), ALPNProtocols: ['h2'] });
@@ -35,7 +32,7 @@ function dialWithout(port: number): Promise<string> {
   });
 }
 
-test('three members with certificates replicate and let nobody else in', async () => {
+test('three members with certificates replicate and reject other peers', async () => {
   const cluster = await secureCluster((name) => {
     const { cert, key } = authority.issue(name);
     const auth = [

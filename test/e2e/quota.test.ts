@@ -1,6 +1,6 @@
 /**
- * The quota story, on one member and on three: filled to the quota the whole cluster refuses to
- * grow, everything else works, and only disarming lifts it.
+ * Tests the quota with one and three members. A full cluster rejects writes that need space, serves
+ * everything else, and recovers only when the alarm is disarmed.
  */
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { type CommandResult, runKvctlHere } from '../support/kvctl.ts';
@@ -16,7 +16,7 @@ function startAll(cluster: KvdCluster, quota: number, flags: readonly string[] =
   for (const member of cluster.members) member.start({ flags: ['--quota-backend-bytes', String(quota), ...flags] });
 }
 
-/** Writes until the answer is that there is no space; returns how many writes were taken. */
+/** Writes until the store is full, and returns the number of accepted writes. */
 async function fill(client: RawClient): Promise<number> {
   const value = Buffer.alloc(valueBytes, 'x');
   for (let i = 0; i < (2 * quotaBytes) / valueBytes; i++) {
@@ -31,7 +31,7 @@ async function fill(client: RawClient): Promise<number> {
   throw new Error('the quota was never reached');
 }
 
-/** /health answers 503 under the alarm, so readiness is asked of the member itself. */
+/** /health returns 503 during the alarm, so query the member directly for readiness. */
 async function answering({ members }: KvdCluster): Promise<void> {
   const answers = async (member: KvdProcess): Promise<true | undefined> => {
     const answer = await fetch(`http://${member.endpoint}/health?exclude=NOSPACE`).catch(() => undefined);
@@ -54,11 +54,11 @@ async function expectAllRefuse(clients: readonly RawClient[]): Promise<void> {
   for (const client of clients) await expect(client.put('more', 'x')).rejects.toMatchObject(noSpace);
 }
 
-// The order matters: each test finds what the one before it left, which is a full store.
+// The tests run in order, and each starts with the full store that the previous one left.
 describe.each([1, 3])('a cluster of size %i', (size) => {
   let cluster: KvdCluster;
   let clients: RawClient[] = [];
-  /** How many of the keys there are. */
+  /** Counts the keys. */
   let written: number;
   beforeAll(async () => {
     cluster = await KvdCluster.create(size);
@@ -72,7 +72,7 @@ describe.each([1, 3])('a cluster of size %i', (size) => {
     await cluster?.close();
   });
 
-  test('a full store refuses writes at every member, serves reads and deletes, and says why', async () => {
+  test('a full store rejects writes on every member with the reason, and serves reads and deletes', async () => {
     expect(written).toBeGreaterThan((0.8 * quotaBytes) / valueBytes);
     await expectAllRefuse(clients);
     for (const [i, client] of clients.entries()) {
@@ -91,7 +91,7 @@ describe.each([1, 3])('a cluster of size %i', (size) => {
     expect((await kvctlAt(cluster, 'endpoint health')).code).toBe(1);
   });
 
-  test('what was freed by deleting and compacting can be written again under the same quota', async () => {
+  test('space freed by deletes and compaction is reusable under the same quota', async () => {
     await kvctlAt(cluster, 'del fill --prefix');
     const { revision } = (await clients[0]!.range({ key: Buffer.from('a') })).header!;
     await kvctlAt(cluster, `compaction ${revision} --physical`);
@@ -101,7 +101,7 @@ describe.each([1, 3])('a cluster of size %i', (size) => {
     expect(written).toBeGreaterThan(0.8 * before);
   });
 
-  test('the alarm outlives a restart with more quota, deletes and compaction; disarming lifts it', async () => {
+  test('the alarm survives a larger quota, deletes and compaction until it is disarmed', async () => {
     expect(await kvctlAt(cluster, 'del fill --prefix')).toMatchObject({ code: 0, stdout: `${written}\n` });
     await expectAllRefuse(clients);
 
@@ -127,7 +127,7 @@ describe.each([1, 3])('a cluster of size %i', (size) => {
     await cluster.healthy();
   });
 
-  test('with --auto-compaction-on-nospace a store full of history writes again, and goes on to', async () => {
+  test('with --auto-compaction-on-nospace, a store full of history keeps accepting writes', async () => {
     const update = (client: RawClient, n: number): Promise<unknown> =>
       client.put(`counter${n % 5}`, Buffer.alloc(valueBytes, n));
     const restart = async (...flags: string[]): Promise<void> => {

@@ -1,7 +1,7 @@
 /**
- * Members that come back after a crash or a pause, under linearizable reads: their leader sends them
- * what they lack once, although they answer the heartbeats of reads all the time. Bytes count here;
- * test/soak has a long version that holds the cluster to times, elections and memory as well.
+ * Tests members that return from a crash or a pause under linearizable reads. The leader must send
+ * the missing entries once, although the member keeps responding to read heartbeats. This test
+ * checks bytes; the version in test/soak also checks time, elections and memory.
  */
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { KvdCluster } from '../support/kvd-process.ts';
@@ -21,8 +21,11 @@ afterAll(async () => {
   await cluster?.close();
 });
 
-test.each(['restart', 'pause'] as const)('a member is sent what it lacks once after a %s', async (fault) => {
-  const { sentShare } = await awayAndBack(cluster.members.map(kvdMember), load, { fault, writes: 1_000 });
-  // Twice at most; an election on a busy machine divides what the others were sent among them.
-  expect(sentShare).toBeLessThan(3);
-});
+test.each(['restart', 'pause'] as const)(
+  'a member receives its missing entries only once after a %s',
+  async (fault) => {
+    const { sentShare } = await awayAndBack(cluster.members.map(kvdMember), load, { fault, writes: 1_000 });
+    // Allows a factor of two, because an election on a busy host splits the baseline between leaders.
+    expect(sentShare).toBeLessThan(3);
+  },
+);

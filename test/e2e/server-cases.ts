@@ -1,10 +1,10 @@
 /**
- * Command lines of etcdctl that say more about the server than about the client. They run before
- * those of ctl-cases.ts.
+ * etcdctl command lines that test the server more than the client. They run before those in
+ * ctl-cases.ts.
  */
 import type { CtlCase } from './ctl-cases.ts';
 
-/** A command line in words separated by spaces. */
+/** Splits a command line at spaces. */
 function line(text: string, more: Omit<CtlCase, 'args'> = {}): CtlCase {
   return { args: text.split(' '), ...more };
 }
@@ -13,7 +13,7 @@ function txn(stdin: string, ...flags: string[]): CtlCase {
   return { args: ['txn', ...flags], stdin };
 }
 
-/** etcd's limit of 1.5 MiB is on the request with its frame, which takes some tens of bytes. */
+/** etcd's 1.5 MiB limit includes the request's envelope of a few dozen bytes. */
 const limitBytes = 1_572_864;
 
 export const serverCases: readonly CtlCase[] = [
@@ -76,7 +76,7 @@ export const serverCases: readonly CtlCase[] = [
   line('endpoint hashkv -w json'),
 ];
 
-/** After quotaCases: what the members do once the alarm was lifted, and when it comes back. */
+/** Runs after quotaCases: the behavior after the alarm is disarmed, and when it is raised again. */
 export const afterQuotaCases: readonly CtlCase[] = [
   line('put again 1'),
   line('put large', { stdin: 'x'.repeat(200_000) }),
@@ -95,7 +95,7 @@ export const afterQuotaCases: readonly CtlCase[] = [
   line('get again -w json'),
 ];
 
-/** Transactions with a read that cannot be served beside a write. */
+/** Transactions that combine a write with a read that must fail. */
 export const refusedEverywhere: readonly CtlCase[] = [
   txn('\nget s/u --rev 99999\nput s/u 4\n\n\n'),
   txn('\nput s/u 4\nget s/u --rev 99999\n\n\n'),

@@ -1,6 +1,6 @@
 /**
- * Signed tokens (`--auth-token=jwt`) after users changed: what a leaked one is still good for, and
- * that the clients of this project and scripts with one token go on.
+ * Tests JWT tokens after user changes: what a leaked token still allows, and that clients and
+ * single-token scripts keep working.
  */
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -26,7 +26,7 @@ afterAll(async () => {
   rmSync(directory, { recursive: true });
 });
 
-/** The status and the text of an error. */
+/** Returns the status and text of an error. */
 async function call(path: string, request: object, token?: string): Promise<{ status: number; text: string }> {
   const headers: Record<string, string> = token === undefined ? {} : { authorization: token };
   return ask(cluster.endpoints[0]!, { path: `/v3/${path}`, body: JSON.stringify(request), headers });
@@ -37,7 +37,7 @@ const logIn = async (password: string): Promise<string> => {
   return (JSON.parse(text) as { token: string }).token;
 };
 
-test('a token of root ends with the password that it was got for, and until then serves a whole script', async () => {
+test('a root token lasts for a whole script, and expires when the password changes', async () => {
   const client = new Client({ endpoints: cluster.endpoints, username: 'root', password: 'root' });
   const leaked = await logIn('root');
   for (const name of ['one', 'two']) {

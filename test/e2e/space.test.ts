@@ -1,4 +1,4 @@
-/** Space: defragmentation under load and beside etcd's, compaction by itself. */
+/** Tests defragmentation, under load and compared with etcd, and automatic compaction. */
 import { statSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterEach, describe, expect, test } from 'vitest';
@@ -22,10 +22,10 @@ async function started(size: number, flags: readonly string[] = []): Promise<[Kv
   return [cluster, client];
 }
 
-/** Versions of a few keys, about 6 MB, of which compaction leaves one each. */
+/** Writes about 6 MB of versions of a few keys, of which compaction leaves one each. */
 async function fragment(client: RawClient): Promise<void> {
   let last = 0;
-  // In groups: the time-out of a call starts when it is made, not when its turn comes.
+  // Writes in batches, because a call's timeout starts when it is made, not when it is sent.
   for (let i = 0; i < 1_500; i += 50) {
     const puts = Array.from({ length: 50 }, (_, n) => client.put(`old/${n % 20}`, Buffer.alloc(4_000, i + n)));
     const revisions = (await Promise.all(puts)).map(({ header }) => header!.revision);
@@ -39,7 +39,7 @@ async function fragment(client: RawClient): Promise<void> {
 }
 
 describe('defragmentation', () => {
-  test('makes the file smaller while callers write, loses nothing, and the member starts again from it', async () => {
+  test('shrinks the file under writes, loses nothing, and survives a restart', async () => {
     const [cluster, client] = await started(1);
     const member = cluster.members[0]!;
     await fragment(client);
@@ -87,7 +87,7 @@ describe('defragmentation', () => {
 });
 
 describe('defragmentation by etcdctl', needsEtcd, () => {
-  test.each(etcdsToCompare())('etcdctl $version prints the same about kvd and etcd', async (installation) => {
+  test.each(etcdsToCompare())('etcdctl $version prints the same for kvd and etcd', async (installation) => {
     const [cluster] = await started(1);
     const etcd = await EtcdProcess.start({ installation });
     open.push({ close: () => etcd.stop() });
@@ -111,7 +111,7 @@ describe('defragmentation by etcdctl', needsEtcd, () => {
 });
 
 describe('automatic compaction', () => {
-  test('removes what is older than the time it keeps, on every member, whoever leads', async () => {
+  test('removes history older than the retention on every member, across leader changes', async () => {
     const [cluster, client] = await started(3, ['--auto-compaction-retention', '1s']);
     await compactedBeyond(cluster.members, 0, client);
     const { leader } = await client.status();

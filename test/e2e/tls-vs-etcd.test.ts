@@ -1,7 +1,7 @@
 /**
- * One etcd and one kvd with the same certificates and flags, and clients with better and worse
- * ones: what a client is given, an HTTP/2 connection, an HTTP/1.1 answer or nothing, must be the
- * same. Words and alerts differ between Go's TLS and OpenSSL.
+ * Compares etcd and kvd with the same certificates and flags. Each client must get the same
+ * outcome: an HTTP/2 connection, an HTTP/1.1 response, or nothing. Error texts and alerts differ
+ * between Go's TLS and OpenSSL.
  */
 import { readFileSync } from 'node:fs';
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2';
@@ -16,7 +16,7 @@ import { jdkHttpStory } from '../support/java-story.ts';
 import { KvdCluster } from '../support/kvd-process.ts';
 import { freePorts } from '../support/ports.ts';
 
-// Flags for versions came with 3.5.
+// The TLS version flags were added in 3.5.
 const installation = installedEtcds().find(({ minor }) => minor !== '3.4');
 const authority = new TestAuthority();
 const stranger = new TestAuthority();
@@ -32,7 +32,7 @@ interface Endpoints {
   readonly plain: string;
 }
 
-/** Both, each listening with TLS and without. */
+/** Starts both servers, each listening with and without TLS. */
 class Pair {
   readonly etcd: Endpoints;
   readonly kvd: Endpoints;
@@ -81,7 +81,7 @@ interface Case {
   readonly tls: ConnectionOptions | 'none';
   readonly says: keyof typeof words;
   readonly to?: keyof Endpoints;
-  /** etcd's expected behaviour, so that two servers that both fail do not pass for equal. */
+  /** The expected outcome in etcd, so that two broken servers do not pass as equal. */
   readonly gives: string;
 }
 
@@ -90,7 +90,8 @@ function show({ cert, key }: CertificatePaths): ConnectionOptions {
 }
 
 /**
- * The answer to a client with these options and first bytes: HTTP/2, an HTTP status, or nothing.
+ * Returns what a client with these options and first bytes gets: HTTP/2, an HTTP status, or
+ * nothing.
  */
 function given(endpoint: string, options: ConnectionOptions | 'none', says: keyof typeof words): Promise<string> {
   const [host, port] = endpoint.split(':') as [string, string];
@@ -122,8 +123,8 @@ function given(endpoint: string, options: ConnectionOptions | 'none', says: keyo
 }
 
 /**
- * Whether our SETTINGS were acknowledged: a server may send its own before it has seen who it talks
- * to.
+ * Checks for a SETTINGS acknowledgment, because a server may send its own SETTINGS before verifying
+ * the client.
  */
 function isHttp2(answer: Buffer): boolean {
   for (let at = 0; at + 9 <= answer.length; at += 9 + answer.readUIntBE(at, 3)) {
@@ -142,7 +143,7 @@ function compare(pair: () => Pair, cases: readonly Case[]): void {
 const h2: ConnectionOptions = { ALPNProtocols: ['h2'] };
 const expired = authority.issue('late', { notAfter: new Date(Date.now() - 60_000) });
 
-describe('a server that wants certificates of clients', needs('etcd 3.5', installation !== undefined), () => {
+describe('a server that requires client certificates', needs('etcd 3.5', installation !== undefined), () => {
   let pair: Pair;
   const alice = authority.issue('alice');
   beforeAll(async () => {
@@ -235,7 +236,7 @@ describe('a server that wants certificates of clients', needs('etcd 3.5', instal
     expect({ byEtcd, byKvd }).toEqual({ byEtcd: gives, byKvd: gives });
   });
 
-  test("the JDK's own HTTP/2 over TLS puts and ranges on both", needs('javac'), async () => {
+  test('the JDK HTTP/2 client puts and reads over TLS on both servers', needs('javac'), async () => {
     const hear = (endpoint: string) => jdkHttpStory(endpoint, [authority.cert, alice.cert, alice.key]);
     const byEtcd = await hear(pair.etcd.secure);
     expect(byEtcd).toContainEqual(['get', '2']);
@@ -260,7 +261,7 @@ function putWithScheme(url: string, scheme: string, own: ConnectionOptions): Pro
     });
     stream.on('trailers', (trailers) => resolve(`status ${String(trailers['grpc-status'])}`));
     stream.on('error', () => {
-      // Its code tells.
+      // The reset code carries the result.
     });
     stream.on('close', () => resolve(`reset with ${stream.rstCode}`));
     stream.resume();

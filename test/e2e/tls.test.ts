@@ -1,7 +1,4 @@
-/**
- * TLS on the client port: etcdctl, kvctl, python3-etcd3 and probes against kvd as against etcd,
- * with the same certificates and flags.
- */
+/** Tests TLS on the client port with etcdctl, kvctl, python3-etcd3 and health probes. */
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { get } from 'node:https';
@@ -31,7 +28,7 @@ afterAll(() => {
   stranger.close();
 });
 
-/** Answers with the status and the text; rejects when there is no secure connection. */
+/** Resolves with the status and body. Rejects if the TLS handshake fails. */
 function httpsGet(url: string, own: { cert: string; key: string } | 'none' = alice): Promise<string> {
   const files = own === 'none' ? {} : { cert: readFileSync(own.cert), key: readFileSync(own.key) };
   return new Promise((resolve, reject) => {
@@ -45,7 +42,7 @@ function httpsGet(url: string, own: { cert: string; key: string } | 'none' = ali
   });
 }
 
-/** A member whose client port is secure, with these flags; started, and healthy. */
+/** Starts a member with TLS on its client port, and waits until it is healthy. */
 async function secureMember(flags: readonly string[]) {
   const cluster = await KvdCluster.create(1);
   const member = cluster.members[0]!;
@@ -59,7 +56,7 @@ async function secureMember(flags: readonly string[]) {
   return { cluster, member, url };
 }
 
-describe('a member that wants certificates', () => {
+describe('a member that requires client certificates', () => {
   let cluster: KvdCluster;
   let member: KvdProcess;
   let url: string;
@@ -68,25 +65,21 @@ describe('a member that wants certificates', () => {
   });
   afterAll(() => cluster?.close());
 
-  test.each(etcdsToCompare())(
-    'serves etcdctl $version that shows one, and no other',
-    needsEtcd,
-    async ({ etcdctl }) => {
-      const run = (...args: string[]) =>
-        runCommand(etcdctl, [`--endpoints=${url}`, '--command-timeout=2s', ...args], { env: { ETCDCTL_API: '3' } });
-      expect(await run(...aliceFlags, 'put', 'k', 'v')).toMatchObject({ code: 0, stdout: 'OK\n' });
-      expect(await run(...aliceFlags, 'get', 'k')).toMatchObject({ code: 0, stdout: 'k\nv\n' });
-      const other = ['--cert', mallory.cert, '--key', mallory.key];
-      const refused = await Promise.all([
-        run('--cacert', authority.cert, 'get', 'k'),
-        run('--cacert', authority.cert, ...other, 'get', 'k'),
-        run('--cacert', stranger.cert, ...aliceFlags.slice(2), 'get', 'k'),
-      ]);
-      for (const result of refused) expect(result).toMatchObject({ code: 1, stdout: '' });
-    },
-  );
+  test.each(etcdsToCompare())('serves etcdctl $version only with a certificate', needsEtcd, async ({ etcdctl }) => {
+    const run = (...args: string[]) =>
+      runCommand(etcdctl, [`--endpoints=${url}`, '--command-timeout=2s', ...args], { env: { ETCDCTL_API: '3' } });
+    expect(await run(...aliceFlags, 'put', 'k', 'v')).toMatchObject({ code: 0, stdout: 'OK\n' });
+    expect(await run(...aliceFlags, 'get', 'k')).toMatchObject({ code: 0, stdout: 'k\nv\n' });
+    const other = ['--cert', mallory.cert, '--key', mallory.key];
+    const refused = await Promise.all([
+      run('--cacert', authority.cert, 'get', 'k'),
+      run('--cacert', authority.cert, ...other, 'get', 'k'),
+      run('--cacert', stranger.cert, ...aliceFlags.slice(2), 'get', 'k'),
+    ]);
+    for (const result of refused) expect(result).toMatchObject({ code: 1, stdout: '' });
+  });
 
-  test('serves kvctl, told by flags or by the environment', async () => {
+  test('serves kvctl, configured by flags or environment variables', async () => {
     const run = (args: readonly string[], env: Readonly<Record<string, string>> = {}) =>
       runKvctlHere({ args, env }, url);
     expect(await run([...aliceFlags, 'put', 'a', 'b'])).toMatchObject({ code: 0, stdout: 'OK\n' });
@@ -110,7 +103,7 @@ describe('a member that wants certificates', () => {
     expect({ code, stdout }, stderr).toEqual({ code: 0, stdout: 'q\n' });
   });
 
-  test('answers probes over HTTP/1.1 on the same port, with a certificate only', async () => {
+  test('serves HTTP/1.1 probes on the same port, only with a certificate', async () => {
     expect(await httpsGet(`${url}/health`)).toBe('200 {"health":"true","reason":""}');
     expect(await httpsGet(`${url}/metrics`)).toContain('etcd_server_has_leader 1');
     await expect(httpsGet(`${url}/health`, 'none')).rejects.toThrow();
@@ -120,7 +113,7 @@ describe('a member that wants certificates', () => {
   });
 });
 
-test('certificates are renewed without a restart, and revoked ones are refused', async () => {
+test('certificates are renewed without a restart, and revoked ones are rejected', async () => {
   const renewed = authority.issue('renewed');
   const bob = authority.issue('bob');
   const crl = authority.revoke('crl.pem', []);
@@ -139,7 +132,7 @@ test('certificates are renewed without a restart, and revoked ones are refused',
   }
 });
 
-test('--auto-tls makes a certificate in the data directory; metrics may have a port of their own', async () => {
+test('--auto-tls creates a certificate in the data directory, and metrics can use a separate port', async () => {
   const [port] = await freePorts(1);
   const cluster = await KvdCluster.create(1);
   const member = cluster.members[0]!;
@@ -163,13 +156,13 @@ test('--auto-tls makes a certificate in the data directory; metrics may have a p
   }
 });
 
-test('kvctl ends also when a server does not answer its greeting, with both of its transports', async () => {
+test('kvctl exits with both transports when a server ignores its handshake', async () => {
   const silent = createServer().listen(0, '127.0.0.1');
   await once(silent, 'listening');
   const { port } = silent.address() as AddressInfo;
   const args = ['--endpoints', `https://127.0.0.1:${port}`, '--cacert', authority.cert, '--command-timeout', '1s'];
   try {
-    // A variable of grpc-js makes the client use it.
+    // Setting a grpc-js environment variable selects that transport.
     for (const env of [{}, { GRPC_DEFAULT_SSL_ROOTS_FILE_PATH: authority.cert }]) {
       const { code, stderr } = await runKvctl([...args, 'get', 'a'], { env });
       expect(code, stderr).toBe(1);
@@ -197,7 +190,7 @@ const badStarts = [
   },
 ];
 
-test.each(badStarts)('$what ends the start with a word about it, and nothing is written', async ({ flags, says }) => {
+test.each(badStarts)('$what fails startup with an explanation, and nothing is written', async ({ flags, says }) => {
   const cluster = await KvdCluster.create(1);
   const member = cluster.members[0]!;
   const url = `https://${member.endpoint}`;

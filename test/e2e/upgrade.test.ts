@@ -1,7 +1,4 @@
-/**
- * Members of earlier versions of kvd and of this one in one cluster, as docs/upgrades.md promises
- * it.
- */
+/** Tests clusters that mix earlier versions with the current one, as docs/upgrades.md describes. */
 import { copyFileSync, cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -17,7 +14,7 @@ import { freePorts } from '../support/ports.ts';
 const shallow = 'needs git, and the history of the repository back to 0.1.0';
 
 let directory: string;
-/** Closed when a test ends, in order. */
+/** Closed in order after each test. */
 const running: { close(): Promise<void> }[] = [];
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'quorate-upgrade-'));
@@ -27,9 +24,9 @@ afterEach(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-/** Replaced, and back; a start takes many times as long where everybody builds. */
+/** Covers the upgrade and the rollback, with a margin for slow startups on a busy host. */
 test.for([first, second])(
-  'members of $version are replaced in any order: they lose nothing, stay equal, and have no users before the last',
+  'members of $version upgrade in any order without data loss, and users are gated until the last one',
   { timeout: 400_000 },
   async (earlier, { skip }) => {
     skip(earlier.open === undefined, shallow);
@@ -38,8 +35,8 @@ test.for([first, second])(
     await cluster.start();
     await cluster.underWrites(async () => {
       for (const order of earlier.orders) {
-        // The state sent to a member of 0.1.0 may include its own proposal from its start: then it
-        // waits 11 seconds for the answer.
+        // A snapshot for a 0.1.0 member may include its own startup proposal, for whose response it
+        // then waits 11 seconds.
         const absence = order === earlier.orders[0] ? 'long' : 'short';
         for (const at of order) await cluster.replace(Number(at), 'new', 'long');
         for (const at of order) await cluster.replace(Number(at), 'old', absence);
@@ -61,7 +58,9 @@ test.for([first, second])(
   },
 );
 
-test('once there is a user, 0.1.0 is told what to install, and changes nothing', async ({ skip }) => {
+test('once a user exists, 0.1.0 refuses to start, names the required version, and changes nothing', async ({
+  skip,
+}) => {
   skip(first.open === undefined, shallow);
   const [url = '', ...others] = (await freePorts(4)).map((port) => `http://127.0.0.1:${port}`);
   const dataDir = join(directory, 'm0');
@@ -80,7 +79,7 @@ test('once there is a user, 0.1.0 is told what to install, and changes nothing',
   await expect(joining).rejects.toThrow('this cluster needs kvd 0.3.0 or later, upgrade this member');
   await upgraded.close();
 
-  // A member of 0.1.0 that was not opened keeps its port as long as the process lives.
+  // A 0.1.0 member that failed to open holds its port until the process exits.
   const openElsewhere = (listenUrl: string): Promise<Quorate> =>
     first.open!({ ...options, cluster: { ...options.cluster, listenPeerUrls: [listenUrl] } });
   const advice = 'in use by kvd 0.3.0: nothing is damaged, install that version or a later one';
@@ -90,18 +89,20 @@ test('once there is a user, 0.1.0 is told what to install, and changes nothing',
   expect([await again.text.get('kept'), (await again.auth.userList()).users]).toEqual(['from 0.1.0', ['root']]);
   await again.close();
 
-  // After a crash the store may be as it was a moment before, and the agreement in the log alone:
-  // 0.1.0 takes it for a version.
+  // After a crash, the feature agreement may exist only in the WAL, where 0.1.0 reads it as a
+  // version.
   rmSync(store);
   rmSync(`${store}-lock`);
   copyFileSync(storeBefore, store);
   const unaware = await openElsewhere(others[2]!);
   expect((await unaware.kv.put('written', 'by 0.1.0')).header!.revision).toBe(3);
   await unaware.close();
-  await expect(open(options)).rejects.toThrow('kvd 0.1.0 ran on this store and skipped entries that it does not support');
+  await expect(open(options)).rejects.toThrow(
+    'kvd 0.1.0 ran on this store and skipped entries that it does not support',
+  );
 });
 
-test('a learner and a member that is down keep users away, also from the gateway and kvctl', async ({ skip }) => {
+test('an old learner or a stopped member blocks users, also through the gateway and kvctl', async ({ skip }) => {
   skip(second.open === undefined, shallow);
   const cluster = await KvdCluster.start(1);
   running.push(cluster);
@@ -138,7 +139,7 @@ test('a learner and a member that is down keep users away, also from the gateway
   await upgraded.close();
   const needed = 'the cluster needs kvd 0.3.0 or later: upgrade this member';
   await expect(second.open!(learner)).rejects.toThrow('the cluster needs kvd 0.3.0; install a version that knows it');
-  // From data that know nothing of it yet.
+  // Starts from data that predates the change.
   const told = new AbortController();
   const warn: Logger['warn'] = (_message, facts) => {
     if (String(facts?.['reason']).startsWith(needed)) told.abort(new Error(needed));

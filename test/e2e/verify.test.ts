@@ -1,6 +1,6 @@
 /**
- * `kvctl verify` on the directories of real members: silent when all is well, and nothing that is
- * damaged is passed over.
+ * Runs `kvctl verify` on real data directories. It must be silent for intact data and find all
+ * corruption.
  */
 import { copyFileSync, cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -17,7 +17,7 @@ import { RawClient } from '../support/raw-client.ts';
 const flips = 30;
 let cluster: KvdCluster;
 let running: string;
-/** The directory of a member that was stopped, and a copy to damage. */
+/** The directory of a stopped member, and a copy to corrupt. */
 let stopped: string;
 let copy: string;
 
@@ -43,7 +43,7 @@ beforeAll(async () => {
 
 afterAll(() => cluster.close());
 
-/** Sum of all files but the one that says who has the directory. */
+/** Hashes all files except the lock file. */
 function filesOf(directory: string): Record<string, string> {
   const names = readdirSync(directory, { recursive: true, withFileTypes: true }).filter((entry) => entry.isFile());
   const paths = names.map(({ parentPath, name }) => join(parentPath, name)).filter((path) => !path.endsWith('/lock'));
@@ -53,7 +53,7 @@ function filesOf(directory: string): Record<string, string> {
 const verify = (directory: string): ReturnType<typeof verifyDataDir> =>
   verifyDataDir({ dataDir: directory, walDir: undefined, logger: silentLogger });
 
-/** Changes one bit of a file of the copy, looks, and takes it back. */
+/** Flips one bit in a file of the copy, verifies it, and restores the bit. */
 async function withFlip(file: string, at: number): ReturnType<typeof verifyDataDir> {
   const path = join(copy, file);
   const bytes = readFileSync(path);
@@ -67,7 +67,7 @@ async function withFlip(file: string, at: number): ReturnType<typeof verifyDataD
 }
 
 describe('kvctl verify', () => {
-  test('finds nothing wrong with a member that was stopped, and changes nothing', async () => {
+  test('finds nothing wrong with a stopped member, and changes nothing', async () => {
     const before = filesOf(stopped);
     const { code, stdout, stderr } = await runKvctlHere({ args: ['verify', '--data-dir', stopped] }, '127.0.0.1:1');
     expect({ code, stderr }).toEqual({ code: 0, stderr: '' });
@@ -77,12 +77,12 @@ describe('kvctl verify', () => {
     expect(filesOf(stopped)).toEqual(before);
   });
 
-  test('finds a bit that was flipped in any row', async () => {
+  test('finds a flipped bit in any row', async () => {
     const rows: { at: number; size: number }[] = [];
     const problem = (): never => expect.unreachable();
     const file = await new NodeDisk(copy).open('db', { write: false });
     await walkLmdbFile(file, {
-      // A large value lies elsewhere; here is where.
+      // A large value is stored in overflow pages, and this is its pointer.
       onRow: ({ offset, key, value }) => {
         rows.push({ at: offset, size: 9 + key.length + (value.length > 2_000 ? 8 : value.length) });
       },
@@ -98,12 +98,12 @@ describe('kvctl verify', () => {
     }
   });
 
-  test('finds a bit that was flipped in the log, or takes it for a torn tail at its very end', async () => {
+  test('finds a flipped bit in the WAL, or treats it as a torn tail at the very end', async () => {
     const place = { disk: new NodeDisk(copy), directory: 'wal', logger: silentLogger };
     const { segments } = await verifyWal(place);
     const { name, usedBytes } = segments.at(-1)!;
-    // The last group is an idle mark, of which one record begins the last page and one may stand
-    // before.
+    // The last group is an idle marker: one record at the start of the last page, and possibly one
+    // before it.
     const sure = Math.floor((usedBytes - 1) / 4_096) * 4_096 - 4_096;
     const random = new SeededRandom(43);
     for (let i = 0; i < flips; i++) {
@@ -115,7 +115,7 @@ describe('kvctl verify', () => {
     }
   });
 
-  test('prints file, offset and key of what is wrong, and ends with code 1', async () => {
+  test('prints the file, offset and key of the corruption, and exits with code 1', async () => {
     const path = join(copy, 'db');
     const bytes = readFileSync(path);
     const at = bytes.lastIndexOf(Buffer.alloc(120, 399));
@@ -127,7 +127,7 @@ describe('kvctl verify', () => {
     expect(stdout).toMatch(/\nPROBLEM db at offset \d+, key\/0x[0-9a-f]+: checksum mismatch\n/);
   });
 
-  test('does not make a directory that is not there, and wants one', async () => {
+  test('requires a directory, and does not create a missing one', async () => {
     const absent = join(copy, 'absent');
     const said = await runKvctlHere({ args: ['verify', '--data-dir', absent] }, '127.0.0.1:1');
     expect(said).toMatchObject({ code: 1, stdout: '', stderr: expect.stringContaining('there is no such directory') });

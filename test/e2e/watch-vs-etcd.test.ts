@@ -1,7 +1,6 @@
 /**
- * Runs the same watches on kvd and on a real etcd, over raw Watch streams and over etcdctl's watch:
- * both must answer the same, message by message. Ids of cluster and member and the term are left
- * out.
+ * Runs the same watches on kvd and etcd, through raw Watch streams and etcdctl. The responses must
+ * match message by message, apart from cluster ids, member ids and terms.
  */
 import { Client, type ClientDuplexStream, credentials, Metadata } from '@grpc/grpc-js';
 import { needs } from '@quorate/base/testing';
@@ -28,7 +27,7 @@ const installations = installedEtcds();
 const oracle = installations.at(-1);
 const path = services.watch.methods.watch.path;
 
-/** One Watch stream and everything it answered. */
+/** A Watch stream and the responses received so far. */
 class RawWatch {
   readonly responses: WatchResponse[] = [];
   readonly #client: Client;
@@ -42,7 +41,8 @@ class RawWatch {
     this.#stream = this.#client.makeBidiStreamRequest(path, encode, WatchResponse.decode, metadata);
     this.#stream.on('data', (response: WatchResponse) => this.responses.push(response));
     this.#stream.on('error', () => {
-      // Cancelled at the end of the test; whoever waits for more says so.
+      // The stream is canceled at the end. A caller that still waits for a response reports that
+      // itself.
     });
   }
 
@@ -105,7 +105,7 @@ async function txn(raw: RawClient, ...keys: string[]): Promise<void> {
   await raw.call(services.kv.methods.txn, TxnRequest.create({ success }));
 }
 
-describe('watches answer as those of etcd', needsEtcd, () => {
+describe('watches respond as in etcd', needsEtcd, () => {
   const sides: Side[] = [];
   let cluster: KvdCluster;
   let etcd: EtcdProcess;
@@ -132,7 +132,7 @@ describe('watches answer as those of etcd', needsEtcd, () => {
     etcd?.stop();
   });
 
-  /** Runs `story` on both; its responses, leveled, must be equal. Returns ours. */
+  /** Runs `story` on both servers, compares the normalized responses, and returns those of kvd. */
   async function same(story: (watch: RawWatch, raw: RawClient) => Promise<void>): Promise<WatchResponse[]> {
     const told = await Promise.all(
       sides.map(async ({ endpoint, raw }) => {
@@ -149,7 +149,7 @@ describe('watches answer as those of etcd', needsEtcd, () => {
     return told[0]!;
   }
 
-  test('keys, ranges, prefixes and everything, from now on', () =>
+  test('single keys, ranges, prefixes and all keys, from the current revision', () =>
     same(async (watch, raw) => {
       watch.create({ key: b('k1') });
       watch.create({ key: b('k'), rangeEnd: b('l') });
@@ -162,7 +162,7 @@ describe('watches answer as those of etcd', needsEtcd, () => {
       watch.responses.push(...watch.responses.splice(5).sort((x, y) => Number(x.watchId - y.watchId)));
     }));
 
-  test('one revision after another, deletes, previous records and filters', () =>
+  test('consecutive revisions, deletes, previous values and filters', () =>
     same(async (watch, raw) => {
       watch.create({ key: b('k2'), prevKv: true });
       await watch.answered(1);
@@ -176,7 +176,7 @@ describe('watches answer as those of etcd', needsEtcd, () => {
       await watch.answered(8);
     }));
 
-  test('ids that clients choose, free ones and taken ones', () =>
+  test('client-chosen watch ids, both free and in use', () =>
     same(async (watch) => {
       for (const watchId of [0n, 1n, 0n, 1n, 7n, 0n, -9n]) watch.create({ key: b('k'), watchId });
       await watch.answered(7);
@@ -189,7 +189,7 @@ describe('watches answer as those of etcd', needsEtcd, () => {
       await watch.answered(10);
     }));
 
-  test('ranges that are empty', () =>
+  test('empty ranges', () =>
     same(async (watch) => {
       watch.create({ key: b('k'), rangeEnd: b('k') });
       watch.create({ key: b('k'), rangeEnd: b('a') });
@@ -198,13 +198,13 @@ describe('watches answer as those of etcd', needsEtcd, () => {
       await watch.answered(3);
     }));
 
-  test('a start below zero', () =>
+  test('a negative start revision', () =>
     same(async (watch) => {
       watch.create({ key: b('k'), startRevision: -1 });
       await watch.answered(1);
     }));
 
-  test('a start in the future', () =>
+  test('a future start revision', () =>
     same(async (watch, raw) => {
       const { header } = await raw.range({ key: b('k') });
       watch.create({ key: b('f'), startRevision: header!.revision + 2 });
@@ -213,7 +213,7 @@ describe('watches answer as those of etcd', needsEtcd, () => {
       await watch.answered(3);
     }));
 
-  test('a start before, at and after the compact revision', () =>
+  test('a start revision before, at and after the compact revision', () =>
     same(async (watch, raw) => {
       await raw.put('c', '1');
       await remove(raw, 'c');
@@ -228,7 +228,7 @@ describe('watches answer as those of etcd', needsEtcd, () => {
       await watch.answered(6);
     }));
 
-  test('a request for progress, with watches and without', () =>
+  test('a progress request, with and without watches', () =>
     same(async (watch, raw) => {
       watch.send({ progressRequest: WatchProgressRequest.create() });
       watch.create({ key: b('p') });
@@ -240,26 +240,26 @@ describe('watches answer as those of etcd', needsEtcd, () => {
     }));
 
   test(
-    'idle watches that asked for it are told how far they are',
+    'progress notifications for idle watches that request them',
     needs('etcd 3.5', oracle?.minor !== '3.4'),
     async () => {
       const responses = await same(async (watch, raw) => {
         watch.create({ key: b('idle'), progressNotify: true });
         watch.create({ key: b('idle') });
         const { revision } = (await raw.put('busy', '1')).header!;
-        // On a busy machine they may be told before the put, too.
+        // On a busy host, a notification may also arrive before the put.
         const told = (): WatchResponse[] =>
           watch.responses.slice(2).filter(({ header }) => header!.revision >= revision);
         await waitFor('two that know of the put', 30_000, async () => (told().length >= 2 ? true : undefined));
         watch.responses.splice(2, Number.POSITIVE_INFINITY, ...told().slice(0, 2));
-        // The put may come before or after the answers.
+        // The put may commit before or after the responses.
         for (const { header } of watch.responses.slice(0, 2)) header!.revision = 0;
       });
       expect(responses.map(({ watchId }) => watchId)).toEqual([0n, 1n, 0n, 0n]);
     },
   );
 
-  test('large revisions come in fragments to those who asked, and whole to others', async () => {
+  test('large revisions are fragmented only for watches that request it', async () => {
     const keys = ['big/1', 'big/2', 'big/3', 'big/4', 'big/5'];
     const responses = await same(async (watch, raw) => {
       await txn(raw, ...keys);
@@ -280,7 +280,7 @@ describe('watches answer as those of etcd', needsEtcd, () => {
     ]);
   });
 
-  test('a client that closes its side still gets events', () =>
+  test('a client that half-closes its stream still gets events', () =>
     same(async (watch, raw) => {
       watch.create({ key: b('half') });
       await watch.answered(1);
@@ -323,7 +323,7 @@ describe('watches answer as those of etcd', needsEtcd, () => {
     expect(outputs[0]).toEqual(outputs[1]);
   });
 
-  test('a client that does not read for a while misses nothing, and others do not wait for it', async () => {
+  test('a slow reader misses nothing and does not block other watchers', async () => {
     const [{ endpoint, raw }] = sides as [Side, Side];
     const [slow, quick] = [new RawWatch(endpoint), new RawWatch(endpoint)];
     for (const watch of [slow, quick]) {
@@ -335,7 +335,7 @@ describe('watches answer as those of etcd', needsEtcd, () => {
     slow.pause();
     const value = Buffer.alloc(50_000, 'x');
     for (let i = 0; i < 200; i++) await raw.put(`s/${i}`, value);
-    // A watch that was behind for a moment is given several revisions in one response.
+    // A watch that briefly lagged receives several revisions in one response.
     const given = (watch: RawWatch): Promise<unknown> =>
       waitFor('all events', 30_000, async () => (keysOf(watch).length >= 200 ? true : undefined));
     await given(quick);

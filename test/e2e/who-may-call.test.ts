@@ -25,7 +25,7 @@ import { addUsers, type TestUser } from '../support/users.ts';
 const flags = ['--bcrypt-cost', '4'];
 const bytes = (text: string): Buffer => Buffer.from(text);
 
-/** Users beside root, each with a role of its own name for what it may do below a prefix. */
+/** The users other than root. Each has a role of the same name with a permission on one prefix. */
 const users: readonly TestUser[] = [
   { name: 'reader', access: 'READ', prefix: '/a/' },
   { name: 'writer', access: 'WRITE', prefix: '/a/' },
@@ -35,8 +35,8 @@ const users: readonly TestUser[] = [
 const callers = ['nobody', 'wrong token', ...users.map(({ name }) => name), 'root'];
 
 /**
- * The letters of a row are the answers to {@link callers}, one after the other; callers with
- * permission get the row's `allowed`.
+ * Each letter in a row is the expected response for one of the {@link callers}. Authorized callers
+ * get the row's `allowed`.
  */
 const letters: Readonly<Record<string, KvErrorCode>> = {
   e: 'userEmpty',
@@ -54,9 +54,9 @@ interface Row {
   readonly method: string;
   readonly verdicts: string;
   readonly request: object;
-  /** The answer to callers with permission. */
+  /** The response for authorized callers. */
   readonly allowed: KvErrorCode | 'ok';
-  /** The first etcd that has the method; `none` of those that quorate alone has. */
+  /** The first etcd version with this method, or `none` if only quorate has it. */
   readonly since?: string;
 }
 
@@ -73,7 +73,7 @@ const put = RequestOp.create({ requestPut: PutRequest.create({ ...at, value: byt
 const line = { name: bytes('/a/line'), lease: 7n };
 const leader = { ...line, key: bytes('/a/line/7'), rev: 1 };
 
-/** In this order: a lock is left before there is an election for its name. */
+/** Order matters: the lock is released before an election uses its name. */
 const rows: readonly Row[] = [
   row('KV/Range', readers, at),
   row('KV/Range', readers, { ...at, serializable: true }),
@@ -131,7 +131,7 @@ const rows: readonly Row[] = [
   row('Auth/AuthDisable', root),
 ];
 
-/** Those that need a user, by their names in the table. */
+/** The methods that require a user, by their names in the table. */
 const guarded = Object.entries(services).filter(([name]) => !['health', 'reflection', 'peer'].includes(name));
 const methods: ReadonlyMap<string, { readonly service: string; readonly name: string; readonly info: AnyMethod }> =
   new Map(
@@ -144,7 +144,7 @@ function textOf(code: Row['allowed']): string {
   return code === 'ok' ? code : refusalText(kvErrors[code].status, kvErrors[code].message);
 }
 
-/** Runs the rows, each for every caller. Begins and ends with authentication off. */
+/** Runs each row for every caller. Authentication is disabled before and after. */
 async function answers(endpoint: string, call: AnyCall, asked: readonly Row[]): Promise<Told> {
   const ask = (method: string, request: object, token?: string): Promise<string> =>
     call(methods.get(method)!.info, request, token);
@@ -159,7 +159,7 @@ async function answers(endpoint: string, call: AnyCall, asked: readonly Row[]): 
   for (const [i, { method, request }] of asked.entries()) {
     const heard: string[] = [];
     for (const token of tokens) {
-      // The one before may have ended it.
+      // The previous call may have revoked it.
       if (method === 'Lease/LeaseRevoke') await lease(tokens.at(-1));
       heard.push(await ask(method, request, token));
     }
@@ -168,7 +168,7 @@ async function answers(endpoint: string, call: AnyCall, asked: readonly Row[]): 
   return told;
 }
 
-/** For each row, the answer to each caller. */
+/** Returns each caller's response for each row. */
 type Told = Readonly<Record<string, readonly string[]>>;
 
 function expectedOf(asked: readonly Row[]): Told {
@@ -179,7 +179,7 @@ function verdictsOf({ method, verdicts, allowed }: Row): string[] {
   return [...verdicts].map((letter) => {
     const refusal = letters[letter];
     if (refusal === undefined) return textOf(allowed);
-    // As in etcd, they pass on the text of what they are refused, and not its status.
+    // As in etcd, these services forward the text of a permission error but not its status.
     const isRecipe = /^(?:Lock|Election)/.test(method);
     return isRecipe ? refusalText(Status.UNKNOWN, kvErrors[refusal].message) : textOf(refusal);
   });
@@ -195,7 +195,7 @@ async function tokensOf(endpoint: string, names: readonly string[]): Promise<str
   }
 }
 
-test('every method of the API has a row that says who may call it', () => {
+test('every API method has a row with its permissions', () => {
   expect(new Set(rows.map(({ method }) => method))).toEqual(new Set(methods.keys()));
 });
 
@@ -216,18 +216,18 @@ describe('kvd', () => {
   });
   afterAll(() => kvd?.close());
 
-  test('tells callers over gRPC what they may do', async () => {
+  test('enforces permissions over gRPC', async () => {
     expect(await overGrpc(kvd.endpoints[0]!, rows)).toEqual(expectedOf(rows));
   });
 
-  test('tells callers through the JSON gateway what they may do', async () => {
+  test('enforces permissions through the JSON gateway', async () => {
     const endpoint = kvd.endpoints[0]!;
     const asked = rows.filter(({ method }) => methods.get(method)!.info.httpPaths !== undefined);
     expect(await answers(endpoint, callsOverGateway(endpoint), asked)).toEqual(expectedOf(asked));
   });
 });
 
-test('an embedded member tells its clients what they may do, and the program that opened it may do everything', async () => {
+test('an embedded member enforces permissions for its clients, but not for the embedding process', async () => {
   const db = await open({ inMemory: true, listenClientUrls: ['http://127.0.0.1:0'] });
   try {
     const endpoint = `127.0.0.1:${db.clientPorts[0]}`;
@@ -254,17 +254,17 @@ test('an embedded member tells its clients what they may do, and the program tha
 /** Every unary method, by service and name. */
 type Stubs = Readonly<Record<string, Readonly<Record<string, (request: object) => Promise<unknown>>>>>;
 
-/** A method, and what etcd says instead of an answer. */
+/** Methods for which etcd returns a different error. */
 type Rule = readonly [methods: RegExp, (told: string, caller: string) => string];
 
 const ofEtcd: readonly Rule[] = [
-  // Looks at the URLs before the caller.
+  // etcd validates the URLs before the caller.
   [/MemberAdd/, () => textOf('memberBadUrls')],
   // The stream ends without a reason.
   [/Observe/, (told) => (told === 'ok' ? told : 'nothing')],
 ];
 
-/** There, the status was for root, and maintenance had texts of its own. */
+/** In these versions, Status required root and the Maintenance service had its own error texts. */
 const of35: readonly Rule[] = [
   [
     /Status$/,
@@ -286,7 +286,7 @@ describe.each(newestEtcds())('etcd $version', needsEtcd, (installation) => {
   });
   afterAll(() => etcd?.stop());
 
-  test('tells callers what they may do, as kvd does', async () => {
+  test('enforces the same permissions as kvd', async () => {
     const asked = rows.filter(({ since }) => since === undefined || since === installation.minor);
     const expected = Object.entries(expectedOf(asked)).map(([method, told]) => {
       const rule = rules.find(([methods]) => methods.test(method));

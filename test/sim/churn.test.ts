@@ -1,6 +1,6 @@
 /**
- * Clusters on virtual time whose members come and go: on a given path, and as chance has it. A
- * failure names its seed; SIM_SEED repeats it alone.
+ * Simulates clusters with scripted and random membership changes. A failure prints its seed, which
+ * SIM_SEED replays.
  */
 import { type ChurnReport, runChurnSeed } from '@quorate/sim';
 import { expect, test } from 'vitest';
@@ -12,7 +12,7 @@ const only = process.env['SIM_SEED'];
 const { SIM_PATH_SEEDS, SIM_S5_SEEDS = 100 } = process.env;
 const pathCount = Number(SIM_PATH_SEEDS ?? SIM_S5_SEEDS);
 const path = [3, 5, 3, 1, 3];
-test(`${pathCount} clusters go ${path.join(' → ')} through crashes, power failures, pauses and cuts`, async () => {
+test(`${pathCount} clusters go ${path.join(' → ')} through crashes, power failures, pauses and partitions`, async () => {
   const sums = await run(pathCount, path);
   if (only !== undefined) return;
   expect(sums.added).toBe(4 * pathCount);
@@ -22,7 +22,7 @@ test(`${pathCount} clusters go ${path.join(' → ')} through crashes, power fail
 });
 
 const chanceCount = Number(process.env['SIM_CHURN_SEEDS'] ?? 30);
-test(`${chanceCount} clusters change their members as chance has it`, async () => {
+test(`${chanceCount} clusters change their membership at random`, async () => {
   const sums = await run(chanceCount);
   if (only === undefined) for (const sum of Object.values(sums)) expect(sum).toBeGreaterThan(chanceCount / 3);
 });

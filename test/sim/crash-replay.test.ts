@@ -1,8 +1,7 @@
 /**
- * One member, killed at a random crash point of the write path, again and again. After each crash
- * its store must equal the replay of its log up to the store's consistent index, and everything
- * acknowledged must be there after the restart. `QUORATE_CRASH_RUNS` sets the number of runs
- * (default 300), each with several crashes.
+ * Repeatedly crashes one member at random crash points of the write path. After each crash, its
+ * store must equal a replay of its log up to the consistent index, and every acknowledged write
+ * must survive. `QUORATE_CRASH_RUNS` sets the number of runs (default: 300).
  */
 import { crashPointNames, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
 import { Client, digestStore, replayLog, SimCluster } from '@quorate/sim';
@@ -14,7 +13,7 @@ const runs = Number(process.env['QUORATE_CRASH_RUNS'] ?? 300);
 
 const segmentSizeBytes = 4096;
 
-/** Points a member alone can pass; the others belong to followers and received snapshots. */
+/** The crash points that a single member reaches. The others need followers or snapshots. */
 const points = crashPointNames.filter((name) => !name.startsWith('snapshot') && name !== 'raftBeforeSendLeader');
 
 const crashArbitrary = fc.record({
@@ -53,7 +52,7 @@ test(`${runs} runs: after a crash the store equals the replay of the log up to i
           seed,
           size: 1,
           config: {
-            // The whole log stays, so that it can be replayed from its first entry.
+            // Retains the whole log, so that it can be replayed from its first entry.
             snapshotCount: 1_000_000,
             snapshotCatchUpEntries: 1,
             keptLogBytes: 0,

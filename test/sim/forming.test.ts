@@ -1,6 +1,6 @@
 /**
- * Machines on virtual time that form a cluster by themselves and come back after their disks were
- * lost. A failure names its seed; SIM_SEED repeats it alone.
+ * Simulates hosts that bootstrap a cluster automatically and rejoin after disk loss. A failure
+ * prints its seed, which SIM_SEED replays.
  */
 import { runFormingSeed } from '@quorate/sim';
 import { expect, test } from 'vitest';
@@ -10,7 +10,7 @@ const first = Number(process.env['SIM_FIRST'] ?? 1);
 const count = Number(process.env['SIM_FORMING_SEEDS'] ?? 20);
 const only = process.env['SIM_SEED'];
 
-test(`${count} clusters form and heal by themselves while disks are lost`, async () => {
+test(`${count} clusters bootstrap and recover automatically despite lost disks`, async () => {
   const seeds = only === undefined ? Array.from({ length: count }, (_, i) => first + i) : [Number(only)];
   const sums = { crashCount: 0, lostCount: 0, returnedCount: 0, okCount: 0 };
   for (const seed of seeds) {

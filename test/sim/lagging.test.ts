@@ -1,7 +1,6 @@
 /**
- * Clusters on virtual time in which members are away until only a snapshot brings them up, and
- * something goes wrong while it does. Histories, leases, watches and final states are judged as in
- * every seed. SIM_SEED repeats one alone.
+ * Simulates members that lag until they need a snapshot, with faults during the transfer. SIM_SEED
+ * replays one seed.
  */
 import { crashPointNames } from '@quorate/base';
 import { lagging, runSeed, type SeedReport } from '@quorate/sim';
@@ -13,7 +12,7 @@ const first = Number(only ?? process.env['SIM_FIRST'] ?? 1);
 const { SIM_LAGGING_SEEDS, SIM_S4_SEEDS = 100 } = process.env;
 const count = only === undefined ? Number(SIM_LAGGING_SEEDS ?? SIM_S4_SEEDS) : 1;
 
-test(`${count} clusters bring members up by snapshots, whatever happens meanwhile`, async () => {
+test(`${count} clusters catch up lagging members through snapshots, despite faults`, async () => {
   const reports: SeedReport[] = [];
   for (let seed = first; seed < first + count; seed++) reports.push(await runSeed({ seed, scenario: lagging }));
   const hits = (name: string): number =>
@@ -24,7 +23,7 @@ test(`${count} clusters bring members up by snapshots, whatever happens meanwhil
   expect(installed).toBeGreaterThan(count);
   for (const name of crashPointNames.filter((one) => one.startsWith('snapshot')))
     expect(hits(name), name).toBeGreaterThan(0);
-  // One cluster may be out of luck all the time; most serve hundreds of calls.
+  // An unlucky cluster may serve very few calls, but most serve hundreds.
   expect(reports.every((report) => report.okCount > 20)).toBe(true);
   expect(reports.filter((report) => report.okCount > 100).length).toBeGreaterThan(0.9 * count);
 });

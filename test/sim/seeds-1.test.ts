@@ -1,4 +1,4 @@
-/** Share 1 of 2 of the simulated clusters; see support/seeds.ts. */
+/** Runs the first half of the simulator seeds. */
 import { describeSeeds } from '../support/seeds.ts';
 
 describeSeeds(0, 2);

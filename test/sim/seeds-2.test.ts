@@ -1,4 +1,4 @@
-/** Share 2 of 2 of the simulated clusters; see support/seeds.ts. */
+/** Runs the second half of the simulator seeds. */
 import { describeSeeds } from '../support/seeds.ts';
 
 describeSeeds(1, 2);

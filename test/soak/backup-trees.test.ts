@@ -1,7 +1,7 @@
 /**
- * Backups of random stores with deep trees, from each of which an etcd starts, loses most of its
- * rows, is compacted, defragmented and started again. `QUORATE_BACKUP_ROUNDS` sets how many,
- * `QUORATE_BACKUP_SEED` where chance begins.
+ * Restores snapshots of random stores with deep trees into etcd, which then deletes most rows,
+ * compacts, defragments and restarts. `QUORATE_BACKUP_ROUNDS` sets the number, and
+ * `QUORATE_BACKUP_SEED` the first seed.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -15,7 +15,7 @@ import { quickDirectory } from '../support/quick-directory.ts';
 
 const rounds = Number(process.env['QUORATE_BACKUP_ROUNDS'] ?? 500);
 const seed = Number(process.env['QUORATE_BACKUP_SEED'] ?? Date.now() % 1_000_000);
-/** At a time: they mostly wait for each other's processes. */
+/** Concurrent rounds, which mostly wait for processes. */
 const callers = 3;
 const etcds = installedEtcds();
 
@@ -24,7 +24,7 @@ afterEach(async () => {
   for (const close of open.splice(0).reverse()) await close();
 });
 
-test(`etcd lives from ${rounds} random backups (seed ${seed})`, needsEtcd, async () => {
+test(`etcd runs on ${rounds} random snapshots (seed ${seed})`, needsEtcd, async () => {
   process.env['TMPDIR'] = quickDirectory();
   const directory = mkdtempSync(join(quickDirectory(), 'kvd-backup-trees-'));
   open.push(() => rmSync(directory, { recursive: true }));

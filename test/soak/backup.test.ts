@@ -1,8 +1,7 @@
 /**
- * Backups of three members with 40 MB of data while eight writers go on, each restored to one or to
- * three fresh members, which must hold what the log had at the backup's revision; and a copy of
- * each damaged, which must be refused. `QUORATE_BACKUP_ROUNDS` sets how many, `QUORATE_BACKUP_SEED`
- * where chance begins.
+ * Takes snapshots of a three-member cluster with 40 MB of data under eight writers. Each must
+ * restore to the state at its revision, and a corrupt copy must be rejected.
+ * `QUORATE_BACKUP_ROUNDS` sets the number, and `QUORATE_BACKUP_SEED` the first seed.
  */
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -96,7 +95,7 @@ async function judge(file: string, size: number, state: Parameters<typeof expect
   }
 }
 
-/** A flipped bit, a cut, or more bytes at a random place. */
+/** Flips a bit, truncates, or inserts bytes at a random position. */
 async function refuseDamage(file: string, random: SeededRandom): Promise<void> {
   const whole = readFileSync(file);
   const at = random.below(whole.length);

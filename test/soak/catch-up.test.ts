@@ -1,7 +1,7 @@
 /**
- * A follower that was stopped for 100,000 writes of 2 kB comes back by a snapshot, while callers
- * put at a steady rate at the leader: how long it takes until it is level, and what the callers
- * feel of it. `QUORATE_CATCH_UP_WRITES` sets how many writes.
+ * Measures how long a follower that missed 100,000 writes of 2 kB takes to catch up through a
+ * snapshot, and the effect on put latency at the leader. `QUORATE_CATCH_UP_WRITES` sets the number
+ * of writes.
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { HashKVRequest, services } from '@quorate/proto';
@@ -25,7 +25,7 @@ afterEach(async () => {
   await open.cluster?.close();
 });
 
-test(`a follower is level again after ${writes} writes, and the leader serves meanwhile`, async () => {
+test(`a follower catches up after ${writes} writes while the leader keeps serving`, async () => {
   const cluster = await KvdCluster.start(3);
   open.cluster = cluster;
   const leader = await leaderOf(cluster);
@@ -82,8 +82,8 @@ async function statusOf(member: KvdProcess) {
 }
 
 /**
- * Milliseconds since `startMs` when the follower has applied what the leader had applied a moment
- * ago.
+ * Returns the milliseconds since `startMs` at which the follower reached the leader's applied
+ * index.
  */
 async function levelSince(follower: KvdProcess, leader: KvdProcess, startMs: number): Promise<number | undefined> {
   const goalIndex = (await statusOf(leader)).raftAppliedIndex;
@@ -91,7 +91,7 @@ async function levelSince(follower: KvdProcess, leader: KvdProcess, startMs: num
     (status) => status.raftAppliedIndex,
     () => 0,
   );
-  // Both were asked one after the other: as far behind as a few puts.
+  // The two members were queried in sequence, so allow a lag of a few puts.
   return applied >= goalIndex - perSecond / 10 ? performance.now() - startMs : undefined;
 }
 

@@ -1,8 +1,7 @@
 /**
- * The members of deploy/compose.yaml and of deploy/statefulset.yaml, in containers of the image that
- * this checkout makes, and in the Kubernetes that KUBECONFIG names, if there is one: one volume after
- * the other is deleted under writes, every second time the leader's. `QUORATE_LOST_DISKS` sets how
- * many. The first build of the image needs a registry.
+ * Runs deploy/compose.yaml and deploy/statefulset.yaml in containers, and in the Kubernetes cluster
+ * of KUBECONFIG if there is one. Deletes one volume after another under writes, alternately the
+ * leader's. `QUORATE_LOST_DISKS` sets the number. The first image build needs a registry.
  */
 import { randomBytes } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -21,7 +20,7 @@ const project = `quorate-volumes-${process.pid}`;
 
 const read = (name: string): string => readFileSync(new URL(`../../deploy/${name}`, import.meta.url), 'utf8');
 
-describe('deleted volumes heal without a command', needsDocker, () => {
+describe('members recover from deleted volumes automatically', needsDocker, () => {
   beforeAll(() => composeMembers(project, ['build']), 1_800_000);
 
   test(`${rounds} times in a row with compose.yaml, after a kill`, { timeout }, async () => {
@@ -66,7 +65,7 @@ describe('statefulset.yaml in Kubernetes', needsKubernetes, () => {
   });
   afterAll(() => set.remove());
 
-  test(`${rounds} deleted volumes heal without a command`, { timeout }, () =>
+  test(`recovers from ${rounds} deleted volumes automatically`, { timeout }, () =>
     loseDisks(set.members, rounds, (member) => set.replace(member)),
   );
 

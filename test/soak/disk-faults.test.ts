@@ -1,7 +1,7 @@
 /**
- * A real member whose power fails again and again, on two file systems; test/support/disk-life.ts
- * has the conditions. `QUORATE_POWER_FAILURES` sets how often, `QUORATE_POWER_SEED` when. A member
- * that does not sync its log must be found out.
+ * Subjects a real member to repeated power failures on two file systems, and confirms that the test
+ * detects a member that does not sync its WAL. `QUORATE_POWER_FAILURES` sets the number, and
+ * `QUORATE_POWER_SEED` the timing.
  */
 import { afterEach, describe, expect, test } from 'vitest';
 import { DiskLife, type DiskLifeOptions } from '../support/disk-life.ts';
@@ -30,16 +30,16 @@ for (const fileSystem of fileSystems) {
   });
 }
 
-/** Loaded before kvd: its log is written, but never synced. */
+/** Preloaded into kvd, so that its WAL is written but never synced. */
 const withoutSync = `
 import fs from 'node:fs';
 const { open } = fs;
 fs.open = (path, flags, ...rest) => open(path, typeof flags === 'number' ? flags & ~fs.constants.O_DSYNC : flags, ...rest);
 fs.fdatasync = (file, done) => setImmediate(done, null);`;
 
-test(`power failures show that a log is not synced (seed ${seed})`, needsMounts(), async () => {
+test(`power failures expose a WAL that is not synced (seed ${seed})`, needsMounts(), async () => {
   const env = { NODE_OPTIONS: `--import data:text/javascript,${encodeURIComponent(withoutSync)}` };
   const found = await problemsOf({ seed, env }, 20).catch((error: Error) => [error.message]);
-  // Writes are gone, or so much of the log that the member refuses it.
+  // Either writes are missing, or the WAL is so incomplete that the member refuses to start.
   expect(found.join()).toMatch(/acknowledged was|kvctl verify: |cannot verify wal/);
 });

@@ -1,6 +1,6 @@
 /**
- * Kubernetes' own tests of its storage run on etcd, on one kvd member and on three. The table counts
- * what passed; whatever passes on etcd must pass on kvd.
+ * Runs Kubernetes' storage tests against etcd, one kvd member and three. Every test that passes on
+ * etcd must pass on kvd.
  */
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -27,7 +27,7 @@ const exceptions: Readonly<Record<string, string>> = {
     'allows 100 ms for the first write after a start, which takes kvd 16 ms of processor time: too long on a busy machine',
 };
 
-/** How often a test may run: many have time limits that a busy machine exceeds. */
+/** Maximum attempts per test. Many have timeouts that a busy host exceeds. */
 const chances = 3;
 
 const etcd = installedEtcds().at(-1);
@@ -57,7 +57,7 @@ describe("Kubernetes' own storage tests", { ...needsGoAndEtcd, timeout: 7_200_00
     const program = await kubernetes.tests(path);
     const row: Record<string, string> = {};
     table[path] = row;
-    /** Those of the first side: etcd. */
+    /** The results of etcd, which runs first. */
     let expected: readonly string[] | undefined;
     const worse: string[] = [];
     for (const [side, servers] of Object.entries(sides)) {
@@ -76,7 +76,7 @@ describe("Kubernetes' own storage tests", { ...needsGoAndEtcd, timeout: 7_200_00
   });
 });
 
-/** Runs all tests, and those again that failed or were not reached. */
+/** Runs all tests, then reruns those that failed or did not run. */
 async function resultsOf(
   program: TestProgram,
   servers: Servers,
@@ -94,7 +94,7 @@ async function resultsOf(
   return { results: new Map([...results].filter(([name]) => !groups.has(name))), repeated };
 }
 
-/** `A` and `A/b` of `A/b/c`. */
+/** Returns `A` and `A/b` for `A/b/c`. */
 function groupsOf(name: string): string[] {
   return [...name.matchAll(/\//g)].map(({ index }) => name.slice(0, index));
 }

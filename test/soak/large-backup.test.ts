@@ -1,7 +1,6 @@
 /**
- * A backup of a gigabyte of kvd and one of etcd, each saved, checked and restored with the tools of
- * both sides. No program of ours needs memory that grows with the backup. `QUORATE_BACKUP_MB` sets
- * the size.
+ * Saves, verifies and restores 1 GB snapshots of kvd and etcd with the tools of both. Our programs'
+ * memory must not grow with the snapshot. `QUORATE_BACKUP_MB` sets the size.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -18,9 +17,9 @@ import { KvdCluster, kvctlProgram } from '../support/kvd-process.ts';
 const totalMb = Number(process.env['QUORATE_BACKUP_MB'] ?? 1_000);
 const valueBytes = 4_000;
 const keysPerTxn = 100;
-/** Most memory of our programs, whatever the size of the backup. */
+/** Memory limit of our programs, regardless of the snapshot's size. */
 const heapBytesMax = 250e6;
-/** And what a member may need more while it sends one. */
+/** Additional memory that a member may use while it sends a snapshot. */
 const sendingBytesMax = 100e6;
 const quota = ['--quota-backend-bytes', String(8 * 1024 ** 3)];
 const utilityOf = ({ etcd }: EtcdInstallation): string => join(dirname(etcd), 'etcdutl');
@@ -31,14 +30,14 @@ afterEach(async () => {
   for (const close of open.splice(0).reverse()) await close();
 });
 
-/** Anonymous memory of a process; 0 when it has ended. */
+/** Returns the anonymous memory of a process, or 0 if it has exited. */
 function memoryOf(pid: number): number {
   const path = `/proc/${pid}/status`;
   const status = existsSync(path) ? readFileSync(path, 'utf8') : '';
   return Number(/^RssAnon:\s+(\d+) kB$/m.exec(status)?.[1] ?? 0) * 1024;
 }
 
-/** The most of that until the process ends or `stop` is called. */
+/** Tracks the peak anonymous memory until the process exits or `stop` is called. */
 function watchMemory(pid: number): { readonly stop: () => number } {
   let peakBytes = 0;
   const look = (): void => {
@@ -53,7 +52,7 @@ function watchMemory(pid: number): { readonly stop: () => number } {
   };
 }
 
-/** The output of a program; its memory and time go to the log. */
+/** Returns a program's output, and logs its memory and run time. */
 async function run(name: string, program: string, args: readonly string[]): Promise<string> {
   const startMs = performance.now();
   const child = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] });
@@ -91,7 +90,7 @@ async function fill(endpoint: string): Promise<void> {
   }
 }
 
-/** Hash of all keys, and their number. */
+/** Returns the hash and the number of all keys. */
 async function contentOf(endpoint: string): Promise<readonly number[]> {
   const client = new Client({ endpoints: [endpoint], timeoutMs: 120_000 });
   try {

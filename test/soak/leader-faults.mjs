@@ -1,20 +1,20 @@
 /**
- * Measures the effect of a faulty leader on callers, with kvd and with etcd under the same fault:
+ * Measures how a faulty leader affects clients, with kvd or etcd:
  *
  *   node test/soak/leader-faults.mjs kvd|etcd FAULT...
  *
- * | fault | what happens | figures |
+ * | fault | effect | additional figures |
  * |---|---|---|
  * | none | nothing, for 10 s | |
- * | disk-hangs | the leader's file system stands still for 12 s | leases of 5 s that were lost, of 12 kept alive through the followers |
+ * | disk-hangs | the leader's file system freezes for 12 s | how many of 12 five-second leases, renewed through followers, were lost |
  * | stands-still | the leader's process is stopped for 12 s | the same |
- * | slow-disks | all members' file system stands still for 1.2 s every 1.3 s, for 30 s | changes of leader |
+ * | slow-disks | all file systems freeze for 1.2 s every 1.3 s, for 30 s | leader changes |
  * | stopped | SIGTERM to the leader, six times | failed writes by reason |
  * | moved | move-leader, 16 times | failed writes by reason |
  *
- * For all of them: the longest time without a written value, the longest wait of a writer. etcd is
- * looked for in ETCD_BIN (/opt/etcd/bin). It needs root: it starts itself in namespaces of its own,
- * and makes file systems that can be frozen.
+ * Every fault reports the longest write outage and the longest wait of a writer. ETCD_BIN locates
+ * etcd (default: /opt/etcd/bin). The script needs root, to create namespaces and freezable file
+ * systems.
  */
 import { spawn, spawnSync } from 'node:child_process';
 import { closeSync, mkdirSync, mkdtempSync, openSync, rmSync } from 'node:fs';
@@ -34,7 +34,7 @@ function run(command, ...args) {
   if (status !== 0) throw new Error(`${command} ${args.join(' ')}: ${stderr}`);
 }
 
-/** Three members, each on a file system of its own, or all on one. */
+/** Starts three members, on separate file systems or on a shared one. */
 class Cluster {
   #root = mkdtempSync(join(tmpdir(), 'leader-faults-'));
   #processes = new Map();
@@ -102,7 +102,7 @@ class Cluster {
 
 const client = new Client({ endpoints: names.map(endpointOf) });
 
-/** Name of the leader and the term, as most members see them; waits until there is one. */
+/** Waits for a leader, and returns its name and term as most members report them. */
 async function leader() {
   for (;;) {
     const asked = names.map((name) =>
@@ -121,7 +121,7 @@ async function serves(name) {
     await pause(100);
 }
 
-/** Twelve callers who put and put again, each at another of `endpoints` first. */
+/** Starts twelve writers in a loop, spread across `endpoints`. */
 class Writers {
   #clients = [];
   #isOver = false;
@@ -178,7 +178,7 @@ class Writers {
   }
 }
 
-/** Leases kept alive through the followers while `strike` makes trouble for the leader. */
+/** Renews leases through the followers while `strike` disrupts the leader. */
 async function loseLeases(cluster, strike) {
   const { name: old } = await leader();
   const followers = names.filter((name) => name !== old).map(endpointOf);

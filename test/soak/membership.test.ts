@@ -1,8 +1,7 @@
 /**
- * Twenty lives of clusters whose members come and go under load, killed with SIGKILL at random
- * moments: three members replaced one by one, then one member to five and back.
- * support/member-life.ts has the conditions for each. `QUORATE_MEMBER_ROUNDS` sets how many,
- * `QUORATE_MEMBER_SEED` where they start.
+ * Runs twenty rounds of membership changes under load and random SIGKILLs: three members are
+ * replaced one by one, then a cluster grows from one to five and back. `QUORATE_MEMBER_ROUNDS` sets
+ * the number, and `QUORATE_MEMBER_SEED` the first seed.
  */
 import { afterEach, expect, test } from 'vitest';
 import { MemberLife } from '../support/member-life.ts';

@@ -1,6 +1,6 @@
 /**
- * Programs that live on etcd, written in Go: CoreDNS, Traefik's provider, and Vault's storage. What
- * they do on etcd they must do on kvd: their own tests, and how they go on when a member is killed.
+ * Runs CoreDNS, Traefik's provider and Vault's storage backend against etcd and kvd: their own
+ * tests, and their behavior when a member is killed.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { Resolver } from 'node:dns/promises';
@@ -23,7 +23,7 @@ const coredns = new GoModule('programs/coredns');
 const traefik = new GoModule('programs/traefik');
 const vault = new GoModule('programs/vault');
 
-/** What the tests say, and settings of the programs. Stays, for those who want to know more. */
+/** Holds test output and program settings. It is kept for inspection. */
 let directory: string;
 beforeAll(() => {
   directory = mkdtempSync(join(tmpdir(), 'programs-'));
@@ -75,7 +75,7 @@ const clusters: Readonly<Record<string, () => Promise<Cluster>>> = {
   },
 };
 
-/** Repeats a write: etcd gives up on what it was sent while the leader was lost. */
+/** Retries a write, because etcd drops proposals when it loses its leader. */
 function acknowledged(write: () => Promise<unknown>): Promise<true> {
   const once = (): Promise<true | undefined> =>
     write().then(
@@ -85,7 +85,7 @@ function acknowledged(write: () => Promise<unknown>): Promise<true> {
   return waitFor('an acknowledged write', 60_000, once);
 }
 
-/** What Traefik's provider made of the keys. */
+/** The configuration that Traefik's provider derived from the keys. */
 interface Configuration {
   readonly http?: {
     readonly routers: Readonly<Record<string, object>>;
@@ -110,7 +110,7 @@ describe.each(Object.keys(clusters))('on %s', { ...needsGoAndEtcd, timeout: 3_60
     await cluster?.close();
   });
 
-  test('CoreDNS answers what the keys say, also after a member was killed', async () => {
+  test('CoreDNS serves the stored records, also after a member is killed', async () => {
     const [port] = await freePorts(1);
     const corefile = join(directory, 'Corefile');
     const endpoints = cluster.endpoints.map((endpoint) => `http://${endpoint}`).join(' ');

@@ -1,9 +1,7 @@
 /**
- * A follower is killed and started again fifty times, and the leader stands still twenty times,
- * under steady reads and writes and while other programs keep two processors busy. An etcd beside it
- * goes through the same at the same moments. The table says what held: the bytes that members are
- * sent when they come back, the elections, the memory, and how soon they are healthy.
- * `QUORATE_RETURNS` sets the numbers of restarts and pauses, as `50,20`.
+ * Restarts a follower 50 times and pauses the leader 20 times, under steady load on two busy CPUs,
+ * with etcd undergoing the same faults concurrently. Reports catch-up bytes, elections, memory and
+ * time to healthy. `QUORATE_RETURNS` sets the numbers of restarts and pauses, as `50,20`.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { readFileSync } from 'node:fs';
@@ -23,13 +21,13 @@ import {
 
 const [restarts, pauses] = (process.env['QUORATE_RETURNS'] ?? '50,20').split(',').map(Number);
 const busyProcessors = 2;
-/** Writes of others while a member is away: some four seconds of them. */
+/** Writes made while a member is down, about four seconds' worth. */
 const missedWrites = 1_200;
-/** Writes before the first fault: two minutes of them, in which memory reaches its usual size. */
+/** Warm-up writes, about two minutes' worth, after which memory is stable. */
 const firstWrites = 36_000;
 /**
- * Node.js loads and compiles a program at each start, which etcd makes up for by reading all rows
- * only from some 150,000 revisions on. Holds for all fifty restarts, not for the first ones alone.
+ * Node.js loads and compiles the program at every startup, whereas etcd's cost of reading all rows
+ * matches that only from about 150,000 revisions. The bound applies to all 50 restarts together.
  */
 const startFactor = 1.5;
 
@@ -38,12 +36,13 @@ afterEach(async () => {
   for (const close of open.splice(0).reverse()) await close();
 });
 
-test(`${restarts} followers are restarted and ${pauses} leaders stand still`, {
+test(`${restarts} follower restarts and ${pauses} leader pauses`, {
   ...needsEtcd,
   timeout: 7_200_000,
 }, async () => {
   for (let i = 0; i < busyProcessors; i++) keepBusy();
-  // With it, Node.js parses all root certificates before it runs a program: 40 ms that etcd is spared.
+  // This variable makes Node.js parse all root certificates at startup, which costs 40 ms that etcd
+  // does not pay.
   delete process.env['NODE_EXTRA_CA_CERTS'];
   const kvd = await KvdCluster.start(3);
   open.push(() => kvd.close());
@@ -71,7 +70,7 @@ test(`${restarts} followers are restarted and ${pauses} leaders stand still`, {
   expect(lines.filter(({ holds }) => !holds).map(({ name }) => name)).toEqual([]);
 });
 
-/** Restarts and pauses by turns. */
+/** Alternates restarts and pauses. */
 function faults(): Away['fault'][] {
   const all = [
     ...Array.from({ length: restarts! }, (_, i) => ({ at: i / restarts!, fault: 'restart' as const })),
@@ -91,10 +90,10 @@ function underLoad(members: readonly AnyMember[]): { members: readonly AnyMember
   return { members, load };
 }
 
-/** Compares the memory of members during faults with the most that they have at other times. */
+/** Compares each member's memory during faults with its peak at other times. */
 class MemoryWatch {
   isUsual = true;
-  /** The most that any member had during a fault, in relation to what it has at other times. */
+  /** The highest ratio of memory during a fault to the usual peak. */
   growth = 0;
   readonly #usualBytes: number[] = [];
   readonly #timer: ReturnType<typeof setInterval>;
@@ -116,7 +115,7 @@ class MemoryWatch {
   }
 }
 
-/** 0 when the process has just ended. */
+/** 0 if the process has just exited. */
 function anonymousBytes(pid: number): number {
   try {
     return Number(/^RssAnon:\s+(\d+) kB$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1] ?? 0) * 1024;

@@ -1,7 +1,7 @@
 /**
- * A store of a gigabyte on three members, most of it history: compacted and then defragmented, one
- * member after the other, while eight callers write. Checks their latency, the leader, the sizes of
- * the files, and that nothing was lost. `QUORATE_SPACE_MB` sets how large the stores are before.
+ * Compacts and then defragments a 1 GB store, mostly history, on three members under eight writers.
+ * Checks latency, leader stability, file sizes and data integrity. `QUORATE_SPACE_MB` sets the
+ * initial size.
  */
 
 import { statSync } from 'node:fs';
@@ -19,7 +19,7 @@ const valueBytes = 4_000;
 const fillers = 64;
 const writers = 8;
 const usualMs = 15_000;
-/** Every key is filled so many times: what compaction leaves of the file. */
+/** Versions per key, which determines how much of the file compaction frees. */
 const versions = 4;
 
 const goalMs = 200;
@@ -29,7 +29,7 @@ afterEach(async () => {
   await cluster?.close();
 });
 
-test('compaction and defragmentation of a large store are not felt by its writers', async () => {
+test('compaction and defragmentation of a large store do not delay its writers', async () => {
   cluster = await KvdCluster.start(3, ['--quota-backend-bytes', String(8 * 1024 ** 3)]);
   const { members, endpoints } = cluster;
   const clients = endpoints.map((endpoint) => new RawClient(endpoint));
@@ -69,7 +69,7 @@ test('compaction and defragmentation of a large store are not felt by its writer
   expect(status.raftTerm).toBe(before.term);
   for (const [i, bytes] of files.entries()) expect(bytes).toBeLessThan(before.files[i]! / 2);
   expect(ledger.problems(await withoutFill(client))).toEqual([]);
-  // Delays that the machine causes anyway are allowed.
+  // Allows for the delays that the host causes anyway.
   const allowedMs = goalMs + Math.max(usual.maxMs, afterwards.maxMs);
   for (const { maxMs, writes } of [compaction, ...defragmentations]) {
     expect(writes).toBeGreaterThan(0);
@@ -112,7 +112,7 @@ async function fill(client: RawClient): Promise<void> {
   await Promise.all(Array.from({ length: fillers }, run));
 }
 
-/** To the present, and waits until every member has removed the rows. */
+/** Compacts to the current revision, and waits until every member has deleted the rows. */
 async function compact(client: RawClient, clients: readonly RawClient[]): Promise<void> {
   const { revision } = (await client.range({ key: Buffer.from('nothing') })).header!;
   await client.compact(revision);

@@ -1,6 +1,6 @@
 /**
- * Thousands of damaged stores: what e2e/store-damage.test.ts does with a few.
- * `QUORATE_STORE_DAMAGE` sets how many, `QUORATE_STORE_DAMAGE_SEED` where the seeds start.
+ * Runs the corruption test of e2e/store-damage.test.ts on thousands of stores.
+ * `QUORATE_STORE_DAMAGE` sets the number, and `QUORATE_STORE_DAMAGE_SEED` the first seed.
  */
 import { expect, test } from 'vitest';
 import { type DamageSums, openDamaged } from '../support/store-damage.ts';
@@ -10,7 +10,7 @@ const seed = Number(process.env['QUORATE_STORE_DAMAGE_SEED'] ?? Date.now() % 1_0
 
 const sumsOf = ({ same, before, found, later, killed }: DamageSums): number => same + before + found + later + killed;
 
-test(`${copies} damaged stores are read as they were written, or refused as damaged (seed ${seed})`, async () => {
+test(`${copies} corrupt stores either return the written data or are rejected (seed ${seed})`, async () => {
   const sums = await openDamaged('read', { from: seed, to: seed + copies, lanes: 2 });
   console.log(JSON.stringify(sums));
   expect(sums.wrong).toEqual([]);
@@ -20,7 +20,7 @@ test(`${copies} damaged stores are read as they were written, or refused as dama
 
 const liveCopies = Math.ceil(copies / 5);
 
-test(`${liveCopies} stores damaged while they are open end their process, or are read as written (seed ${seed})`, async () => {
+test(`${liveCopies} stores corrupted while open either stop their process or return the written data (seed ${seed})`, async () => {
   const sums = await openDamaged('live', { from: seed, to: seed + liveCopies, lanes: 2 });
   console.log(JSON.stringify(sums));
   expect(sums.wrong).toEqual([]);

@@ -1,7 +1,7 @@
 /**
- * Messages on the wire, byte for byte: the most common requests and answers, and known mistakes of
- * implementations of this protocol. The bytes were worked out by hand from the field numbers of the
- * protocol; they never change.
+ * Golden wire encodings of the most common requests and responses, including cases that other
+ * implementations got wrong. The bytes were derived from the protocol's field numbers, not from our
+ * encoder, and must never change.
  */
 import {
   type Codec,
@@ -50,7 +50,7 @@ interface Golden {
   readonly wire: string;
 }
 
-/** Keeps codec and message of one type. */
+/** Ties a codec to a message of its type. */
 function golden<T>(name: string, codec: Codec<T>, init: Partial<T>, wire: string): Golden {
   return { name, codec: codec as Codec<unknown>, message: codec.create(init), wire };
 }

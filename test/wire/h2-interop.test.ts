@@ -1,7 +1,7 @@
 /**
- * Clients that others wrote against the direct HTTP/2 transport: Go's gRPC inside etcdctl, the C
- * core inside Python's grpcio, nghttp2 inside node:http2, curl, and programs of its own. They talk
- * to a small service in this process; what is not installed is skipped, visibly.
+ * Tests the built-in HTTP/2 transport with third-party clients: grpc-go in etcdctl, the C core in
+ * Python's grpcio, nghttp2 and curl. They call a small service in this process. Clients that are
+ * not installed are reported as skipped.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -33,7 +33,7 @@ import { pythonWith } from '../support/python.ts';
 const snapshotBytes = 20 * 1024 * 1024;
 const header = { clusterId: 1n, memberId: 1n, revision: 1, raftTerm: 1 };
 
-/** Keys and values in the order they were put, and everyone who watches. */
+/** The stored keys and values in insertion order, and the active watchers. */
 class FakeStore {
   readonly values = new Map<string, Buffer>();
   readonly watchers = new Set<ServerStream<WatchResponse>>();
@@ -54,7 +54,7 @@ class FakeStore {
   }
 }
 
-/** A snapshot as etcd sends it: a body in whole blocks, then its checksum. */
+/** A snapshot as etcd sends it: a body of whole blocks, then its checksum. */
 function snapshotBlob(): Buffer {
   const body = Buffer.alloc(snapshotBytes, 'quorate');
   return Buffer.concat([body, createHash('sha256').update(body).digest()]);
@@ -78,7 +78,7 @@ function methods(store: FakeStore) {
           return;
         }
         const kvs = store.kvs(request.key, request.rangeEnd);
-        // A little later, as a real member answers.
+        // Responds asynchronously, like a real member.
         setImmediate(() => reply.ok(RangeResponse.create({ header, kvs, count: kvs.length })));
       },
     }),
@@ -139,11 +139,11 @@ interface Ended {
   readonly stderr: string;
 }
 
-/** Runs a program to its end; not synchronously, since the server lives in this process. */
+/** Runs a program asynchronously, because the server runs in this process. */
 async function run(program: string, args: readonly string[], input: Buffer = Buffer.alloc(0)): Promise<Ended> {
   const child = spawn(program, args, { env: { ...process.env, ETCDCTL_API: '3' }, timeout: 60_000 });
   const out = collect(child);
-  // A program that reads no input may be gone before it is written, even if that is nothing.
+  // A program that ignores its input may exit before the write, even an empty one.
   child.stdin.on('error', () => {});
   child.stdin.end(input);
   const [code] = (await once(child, 'close')) as [number | null];
@@ -176,7 +176,7 @@ describe.each(etcdsToCompare())('Go, as etcdctl $version', needsEtcd, ({ etcdctl
     expect(stdout.trimEnd() === value).toBe(true);
   });
 
-  test('reads an answer of 20 MB', async () => {
+  test('reads a 20 MB response', async () => {
     const value = Buffer.alloc(5_000, 'v');
     for (let i = 0; i < 4_000; i++) store.values.set(`many/${String(i).padStart(5, '0')}`, value);
     const { code, stdout } = await ctl(['get', '--prefix', 'many/']);
@@ -185,13 +185,13 @@ describe.each(etcdsToCompare())('Go, as etcdctl $version', needsEtcd, ({ etcdctl
     expect(stdout.length).toBeGreaterThan(20_000_000);
   });
 
-  test('is told a status in its own words', async () => {
+  test('reports an error status with its own text', async () => {
     const { code, stderr } = await ctl(['get', 'compacted']);
     expect(code).toBe(1);
     expect(stderr).toContain('etcdserver: mvcc: required revision has been compacted');
   });
 
-  test('gives up at its deadline', async () => {
+  test('times out at its deadline', async () => {
     const { code, stderr } = await ctl(['--command-timeout=300ms', 'get', 'never']);
     expect(code).not.toBe(0);
     expect(stderr).toContain('context deadline exceeded');
@@ -227,7 +227,7 @@ describe.each(etcdsToCompare())('Go, as etcdctl $version', needsEtcd, ({ etcdctl
 });
 
 describe('nghttp2, as node:http2', () => {
-  test('a thousand calls at a time on one connection', async () => {
+  test('1,000 concurrent calls on one connection', async () => {
     const session = connect(`http://127.0.0.1:${port.number}`);
     const message = PutRequest.encode(PutRequest.create({ key: Buffer.from('k'), value: Buffer.alloc(500) }));
     const body = Buffer.concat([Buffer.from([0]), Buffer.alloc(4), message]);
@@ -254,9 +254,7 @@ describe('nghttp2, as node:http2', () => {
   });
 });
 
-/**
- * A file with one put, length-prefixed, and the fields of a call, as programs for HTTP take them.
- */
+/** A file with one length-prefixed put, and the call's headers, for HTTP command-line tools. */
 function putByHand(): { body: string; url: string; fields: string[] } {
   const message = PutRequest.encode(PutRequest.create({ key: Buffer.from('by hand'), value: Buffer.from('v') }));
   const body = join(directory, 'put');
@@ -265,7 +263,7 @@ function putByHand(): { body: string; url: string; fields: string[] } {
   return { body, url, fields: ['-H', 'content-type: application/grpc', '-H', 'te: trailers'] };
 }
 
-describe('nghttp2, as its own programs', needs('nghttp'), () => {
+describe('nghttp2 command-line tools', needs('nghttp'), () => {
   test.each([
     ['with priorities', []],
     ['with padding and a header block in pieces', ['--padding=200', '--continuation']],
@@ -282,7 +280,7 @@ describe('nghttp2, as its own programs', needs('nghttp'), () => {
     expect(stdout).not.toMatch(/recv (?:RST_STREAM|GOAWAY)/);
   });
 
-  test('h2load puts two thousand times over four connections', async () => {
+  test('h2load makes 2,000 puts over four connections', async () => {
     const { body, url, fields } = putByHand();
     const { code, stdout } = await run('h2load', ['-n', '2000', '-c', '4', '-m', '50', '-d', body, ...fields, url]);
     expect(code).toBe(0);
@@ -304,7 +302,7 @@ describe('curl', needs('curl'), () => {
     ]);
   });
 
-  test('is answered in HTTP/1.1 where it offers to upgrade', async () => {
+  test('gets an HTTP/1.1 response to an upgrade offer', async () => {
     const url = `http://127.0.0.1:${port.number}/health`;
     const { code, stdout } = await run('curl', ['--silent', '--http2', '--dump-header', '-', url]);
     expect([code, stdout.split('\r\n')[0]]).toEqual([0, 'HTTP/1.1 200 OK']);
@@ -314,7 +312,7 @@ describe('curl', needs('curl'), () => {
 const python = pythonWith('grpc');
 
 describe('the C core, as grpcio of Python', needs('grpcio of Python', python !== undefined), () => {
-  /** Raw bytes in and out: what is tested is the transport. */
+  /** Uses raw bytes, because only the transport is under test. */
   const script = `
 import grpc, sys, threading
 channel = grpc.insecure_channel(sys.argv[1], options=[('grpc.max_receive_message_length', -1)])
@@ -365,8 +363,7 @@ print('errors', len(errors))
         'gzip True',
         'True a',
         'OUT_OF_RANGE: etcdserver: mvcc: required revision has been compacted',
-        // Client and server look at the same deadline; whose words these are depends on who is
-        // first.
+        // Client and server share the deadline, so either may produce the error text.
         expect.stringMatching(/^DEADLINE_EXCEEDED: /),
         'UNIMPLEMENTED: unknown service a.B',
         expect.stringMatching(/^INTERNAL: grpc: error unmarshalling request/),
