@@ -87,7 +87,7 @@ function onExit(member, status) {
     if (running.size > 0) console.error(`start: ${running.size} of ${members.length} members are still running`);
   }
   if (running.size > 0) return;
-  console.log('start: all members have stopped, the data stays in ./data');
+  console.log('start: all members have stopped; their data is kept in ./data');
   process.exit(stopping ? 0 : 1);
 }
 
@@ -110,7 +110,7 @@ function announce() {
 
 ${lines.join('\n')}
 
-Look at it in a browser:
+Open the dashboard:
 
   ${members[0].clientUrl}/dashboard
 
@@ -120,7 +120,7 @@ In another terminal:
   npx kvctl get hello --endpoints 127.0.0.1:22379
   npx kvctl endpoint status --endpoints ${members.map(({ clientPort }) => `127.0.0.1:${clientPort}`).join(',')} -w table
 
-Ctrl-C stops it; the data stays in ./data.`);
+Ctrl-C stops the cluster. Its data is kept in ./data.`);
 }
 
 /**

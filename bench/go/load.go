@@ -79,8 +79,8 @@ func main() {
 			panic(err)
 		}
 		load.run(turn)
-		answer, _ := json.Marshal(load.result())
-		fmt.Println(string(answer))
+		encoded, _ := json.Marshal(load.result())
+		fmt.Println(string(encoded))
 	}
 }
 

@@ -47,19 +47,19 @@ async function measurePuts(server: Server): Promise<LoadResult> {
 
 interface Round {
   readonly usual: LoadResult;
-  readonly beside: LoadResult;
+  readonly loaded: LoadResult;
   readonly listsPerSecond: number;
 }
 
-async function measureBeside(server: Server): Promise<Round> {
+async function measureWithListers(server: Server): Promise<Round> {
   const usual = await measurePuts(server);
   const task = { endpoint: server.endpoints[0]!, count: Number(values.listers), name: 'large' };
   const listers = new Listers(task);
   const startedMs = performance.now();
-  const beside = await measurePuts(server);
+  const loaded = await measurePuts(server);
   const listsPerSecond = (listers.lists * 1_000) / (performance.now() - startedMs);
   listers.end();
-  return { usual, beside, listsPerSecond };
+  return { usual, loaded, listsPerSecond };
 }
 
 function lineOf({ kind }: Server, cost: Busiest, rounds: readonly Round[]): string[] {
@@ -69,8 +69,8 @@ function lineOf({ kind }: Server, cost: Busiest, rounds: readonly Round[]): stri
     kind,
     ...[cost.thread, cost.member].map((seconds) => `${(seconds * 1_000).toFixed(1)} ms`),
     `${of(({ usual }) => usual.perSecond, 0)}, ${of(({ usual }) => usual.p99Ms)} ms`,
-    `${of(({ beside }) => beside.perSecond, 0)}, ${of(({ beside }) => beside.p99Ms)} ms`,
-    `${of(({ usual, beside }) => beside.p99Ms / usual.p99Ms)}×`,
+    `${of(({ loaded }) => loaded.perSecond, 0)}, ${of(({ loaded }) => loaded.p99Ms)} ms`,
+    `${of(({ usual, loaded }) => loaded.p99Ms / usual.p99Ms)}×`,
     of(({ listsPerSecond }) => listsPerSecond * Number(values['listed-mb']), 0),
   ];
 }
@@ -97,7 +97,7 @@ try {
   for (let i = 0; i < Number(values.rounds) && Number(values.listers) > 0; i++) {
     for (const [server, { rounds }] of found) {
       server.resume();
-      rounds.push(await measureBeside(server));
+      rounds.push(await measureWithListers(server));
       server.suspend();
     }
   }

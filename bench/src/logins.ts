@@ -71,7 +71,7 @@ class Logins {
 async function measure(server: Server, token: string, passwordOf: (n: number) => string): Promise<object> {
   const client = new Client({ endpoints: server.endpoints });
   const alone = new LoadProcess({ ...taskFor(server, load), token });
-  const beside = new LoadProcess({ ...taskFor(server, load), token });
+  const withLogins = new LoadProcess({ ...taskFor(server, load), token });
   const turn = { runInMs: 500, measuredMs };
   try {
     const before = await heartbeats(server);
@@ -81,7 +81,7 @@ async function measure(server: Server, token: string, passwordOf: (n: number) =>
     for (let i = 0; i < Number(values.turns); i++) {
       usual = await alone.turn(turn);
       const users = new Logins(client, passwordOf);
-      meanwhile = await beside.turn(turn);
+      meanwhile = await withLogins.turn(turn);
       logins.push(await users.stop());
     }
     const after = await heartbeats(server);
@@ -89,7 +89,7 @@ async function measure(server: Server, token: string, passwordOf: (n: number) =>
     return { usual: figures(usual), meanwhile: figures(meanwhile), ...lost, logins };
   } finally {
     alone.close();
-    beside.close();
+    withLogins.close();
     client.close();
   }
 }

@@ -56,9 +56,9 @@ class Puts {
   }
 
   async end(): Promise<void> {
-    const ended = once(this.#child, 'exit');
+    const exited = once(this.#child, 'exit');
     this.#child.disconnect();
-    await ended;
+    await exited;
   }
 }
 

@@ -16,7 +16,7 @@ export interface Measured {
   readonly settings: Rate;
 }
 
-/** What writers observed while the leader was killed. */
+/** Write outage and failures while the leader was killed. */
 export interface Failover {
   /** Longest interval without an acknowledged write. */
   readonly gapMs: number;

@@ -10,7 +10,7 @@ export interface Writing {
   readonly put: (writer: number, i: number) => { readonly key: string; readonly value: Buffer };
 }
 
-/** What callers observed during an interval. */
+/** Throughput and latency that callers observed during an interval. */
 export interface ObservedLatency {
   readonly perSecond: number;
   readonly p50Ms: number;

@@ -262,7 +262,7 @@ describe('in a project created as the README describes', needs('mkdir'), () => {
       process.kill(-cluster.pid!, 'SIGINT');
       await ended;
     }
-    expect(said).toMatch(/all members have stopped, the data stays in \.\/data\n$/);
+    expect(said).toMatch(/all members have stopped; their data is kept in \.\/data\n$/);
   });
 
   test('a CommonJS program runs, even where require cannot load ES modules', () => {
