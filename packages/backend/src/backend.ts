@@ -1,53 +1,51 @@
 /**
- * The interface of a member's store (`Backend`): ordered buckets of bytes with staged writes that
- * readers see at once and that reach the disk in whole batches. LmdbBackend keeps it on disk,
- * MemoryBackend in memory (and can crash); one conformance suite tests both.
+ * The interface of a member's store: ordered buckets of bytes. Writes are staged, visible to
+ * readers immediately, and committed to disk in atomic batches. There is an lmdb implementation and
+ * an in-memory one that simulates crashes, and one conformance suite tests both.
  *
- * A crash leaves exactly the state after some completed commit: never a part of one, and at least
- * the last one whose `durable` promise resolved. The consistent index lives in the same batches as
- * the data, so any such state is a state the replicated log can continue from.
+ * A crash leaves the state of some complete commit, at least as recent as the last one whose
+ * `durable` promise resolved. The consistent index is committed with the data, so the raft log can
+ * be replayed from any such state.
  */
 import type { Clock, Key } from '@quorate/base';
 import type { Bucket } from './buckets.ts';
 import type { ViewUser } from './view-limit.ts';
 
-/** One stored pair. The value is owned by the caller (never a view of the store's memory). */
+/** A key and its value. The caller owns the value, which never aliases the store's memory. */
 export interface Row {
   readonly key: Key;
   readonly value: Buffer;
 }
 
 /**
- * Half-open range [from, to) of keys in byte order; `to` undefined means to the end of the bucket.
+ * The half-open key range [from, to) in byte order. Without `to`, it extends to the end of the
+ * bucket.
  */
 export interface RowRange {
   readonly from: Key;
   readonly to?: Key | undefined;
   /**
-   * Most rows to return; default unlimited. Callers that scan pass a limit and continue after the
-   * last key.
+   * Maximum number of rows, unlimited by default. To scan, pass a limit and continue after the last
+   * key.
    */
   readonly limit?: number;
-  /** Descending key order. Default false. */
+  /** Returns rows in descending key order. Defaults to false. */
   readonly reverse?: boolean;
 }
 
-/** Puts of one bucket, in columns. */
+/** A batch of puts to one bucket, as parallel arrays. */
 export interface ManyPuts {
-  /** Ascending, none longer than {@link Backend.put} takes. */
+  /** Keys in ascending order, within the length limit of {@link Backend.put}. */
   readonly keys: readonly Key[];
   readonly values: readonly Buffer[];
-  /** Bytes of all keys and values. */
+  /** Total size of all keys and values. */
   readonly bytes: number;
 }
 
-/**
- * Looks at a row, whose value is the store's memory here and changes when the call is over. False:
- * that was enough.
- */
+/** Receives a row whose value is valid only during the call. Returns false to stop the scan. */
 export type RowVisit = (row: Row) => boolean;
 
-/** Bytes [at, end) of a buffer. */
+/** The bytes [at, end) of a buffer. */
 export interface ByteRange {
   readonly bytes: Buffer;
   readonly at: number;
@@ -55,68 +53,62 @@ export interface ByteRange {
 }
 
 /**
- * Sees all rows of the key bucket while a store is opened, where opening reads through the store
- * anyway. Nothing here may throw.
+ * Receives every row of the key bucket during the scan that verifies a store when it is opened. Its
+ * methods must not throw.
  */
 export interface RowVisitor {
   /**
-   * The next row in key order, where it lies. The bytes are not to be changed, and what is kept of
-   * them, or of the two ranges, is to be copied.
+   * Receives the next row in key order. The ranges and their bytes are borrowed: do not modify
+   * them, and copy anything that you keep.
    */
   row(key: ByteRange, value: ByteRange): void;
-  /** All rows were shown. Not called for a store that is not read through. */
+  /** Called after the last row. Not called if the store was opened without a scan. */
   end(): void;
 }
 
-/** What is done with the rows of the key bucket while a store is opened. */
+/** Options for the scan of the key bucket when a store is opened. */
 export interface FirstReading {
-  /** Sees all of them. */
+  /** Receives every row. */
   readonly visitor?: RowVisitor | undefined;
   /**
-   * Those from this key on are brought into memory, since they are read next. Large values lie
-   * anywhere, and for each that lmdb misses, the kernel reads hundreds of kilobytes around it.
+   * Rows from this key on are prefetched, because they will be read next. Large values are
+   * scattered, and each page fault in lmdb makes the kernel read hundreds of kilobytes around it.
    */
   readonly wantedFrom?: Key | undefined;
 }
 
-/** A commit under way. */
+/** A commit in progress. */
 export interface Commit {
-  /** The batch is in the store: a crash of the process keeps it. */
+  /** Resolves when the batch is in the store and would survive a process crash. */
   readonly done: Promise<void>;
   /**
-   * The batch also survives a loss of power. Rejection means the disk said no and must stop the
-   * process.
+   * Resolves when the batch would also survive a power failure. A rejection is an I/O failure and
+   * must terminate the process.
    */
   readonly durable: Promise<void>;
 }
 
-/** A row without its value. */
+/** A row's key and the size of its value. */
 export interface RowSize {
   readonly key: Key;
-  /** Bytes of its value. */
   readonly sizeBytes: number;
 }
 
-/**
- * A fixed view of all committed rows, for snapshots and hashes that read in slices over many turns.
- */
+/** A point-in-time view of the committed rows, for snapshots and hashes that read incrementally. */
 export interface BackendView {
   range(bucket: Bucket, range: RowRange): Row[];
-  /**
-   * As {@link Backend.visit}: the way to read a slice that is bounded by bytes or time, not by rows
-   * alone.
-   */
+  /** Like {@link Backend.visit}. Use it to read a slice that is bounded by bytes or time. */
   visit(bucket: Bucket, range: RowRange, visit: RowVisit): void;
   /**
-   * The rows of the key bucket in key order, without reading large values. Undefined when the store
-   * cannot tell: then their values are to be read.
+   * Iterates over the row sizes of the key bucket in key order, without reading large values.
+   * Returns undefined if sizes are unavailable, in which case the caller must read the values.
    */
   sizes?(): Iterator<RowSize, void> | undefined;
-  /** Releases the view; pages it pinned can be reused. Idempotent. */
+  /** Releases the view so that its pages can be reused. Idempotent. */
   close(): void;
 }
 
-/** Rows of the bucket of keys, from a key on: up to the one that reaches either limit. */
+/** Consecutive rows of the key bucket, from a key up to the row that reaches either limit. */
 export interface RowRun {
   readonly from: Key;
   readonly rowsMax: number;
@@ -124,18 +116,20 @@ export interface RowRun {
 }
 
 /**
- * The file of a store, for threads that read committed rows by themselves (`RowFinder`): as long as
- * it is lent, no page that holds one is used again.
+ * A store's data file, pinned so that other threads can read committed rows with `RowFinder`. Pages
+ * that hold those rows are not reused until it is closed.
  */
 export interface LentFile {
   readonly descriptor: number;
-  /** Another for each file. */
+  /** Identifies the file, because descriptor numbers can be reused. */
   readonly id: number;
-  /** Brings committed rows into memory, so that reading them does not wait. Never rejects. */
+  /**
+   * Loads committed rows into the page cache so that reading them does not block. Never rejects.
+   */
   prefetch(runs: readonly RowRun[]): Promise<void>;
   /**
-   * Gives it back: soon, because pages that are not used again are space that is lost, and the
-   * store waits for it to close. Idempotent.
+   * Unpins the file. Call it promptly, because pinned pages waste space and block the store from
+   * closing. Idempotent.
    */
   close(): void;
 }
@@ -144,98 +138,90 @@ export interface LentFile {
 export interface Defragmentation {
   readonly sizeBytesBefore: number;
   readonly sizeBytes: number;
-  /** Rows copied, those of all buckets. */
+  /** Number of rows copied, across all buckets. */
   readonly rows: number;
 }
 
 export interface Backend {
-  /** Latest value, staged ones included; undefined when absent. */
+  /** Returns the latest value, including staged changes, or undefined if the key does not exist. */
   get(bucket: Bucket, key: Key): Buffer | undefined;
   /**
-   * Rows in key order, staged changes included. Synchronous: keep `limit` small enough for one
-   * turn.
+   * Returns rows in key order, including staged changes. It is synchronous, so keep `limit` small.
    */
   range(bucket: Bucket, range: RowRange): Row[];
   /**
-   * The same rows for those who keep none of them, one after the other, without a copy. `visit`
-   * must not use the backend, and ends the walk when it is enough for one turn.
+   * Like `range`, but passes each row to `visit` without copying it. `visit` must not use the
+   * backend, and should stop before it blocks the event loop for long.
    */
   visit(bucket: Bucket, range: RowRange, visit: RowVisit): void;
   /**
-   * Stages a put. `value` must not change afterwards. Throws FatalError when the key is longer than
-   * 1977 bytes.
+   * Stages a put. `value` must not be modified afterward. Throws FatalError if the key is longer
+   * than 1977 bytes.
    */
   put(bucket: Bucket, key: Key, value: Buffer): void;
-  /**
-   * Stages very many puts at once, whose number hardly matters where they come behind all that are
-   * staged.
-   */
+  /** Stages many puts. This is fastest when their keys sort after all staged keys. */
   putAll(bucket: Bucket, puts: ManyPuts): void;
-  /** Stages a removal; fine when the key is absent. */
+  /** Stages a removal. The key does not have to exist. */
   remove(bucket: Bucket, key: Key): void;
   /**
-   * Runs `change`, all of whose writes reach the store in one commit: one that is asked for
-   * meanwhile starts when it returns. When it throws, some of them may be staged, so nothing is
-   * committed any more: all later calls and commits fail with the error, and the process must end.
+   * Runs `change` so that all of its writes land in one commit. A commit requested during the call
+   * starts after it returns. If it throws, its writes may be partially staged, so all later calls
+   * and commits fail with that error and the process must exit.
    */
   atomically<T>(change: () => T): T;
-  /**
-   * Keys with staged changes that no commit has taken yet; several changes to one key count once.
-   */
+  /** Number of distinct keys with staged changes that no commit has picked up yet. */
   readonly stagedCount: number;
-  /** Bytes of these keys and of their staged values. */
+  /** Total size of the staged keys and values. */
   readonly stagedBytes: number;
   /**
-   * Hands everything staged so far to the store as one atomic batch. One commit runs at a time; a
-   * call during one waits its turn and takes what is staged then. With nothing staged it still
-   * waits for earlier commits. After one commit failed, all later ones are refused with its error:
-   * the process must end.
+   * Commits everything staged as one atomic batch. Commits run one at a time, and a queued commit
+   * includes whatever is staged when it starts. An empty commit still waits for earlier ones. After
+   * a commit fails, all later ones reject with its error and the process must exit.
    */
   commit(): Commit;
-  /** Bytes the store occupies (file size), free pages included. */
+  /** Returns the size of the store file, including free pages. */
   sizeBytes(): number;
   /**
-   * Bytes in pages that hold data: what the quota measures. Staged rows that are not committed yet
-   * are not counted.
+   * Returns the size of the pages that hold data, which the quota applies to. Staged rows are not
+   * counted.
    */
   sizeInUseBytes(): number;
   /**
-   * Gives back the space of free pages: copies the store beside itself, in slices, while it is read
-   * and written, and puts the copy in its place. Views stay as they are. A call during another
-   * shares it. Resolves undefined when the backend was closed meanwhile. Rejects with
-   * DefragmentError when there is no room for the copy or it could not be written; the store is as
-   * before then.
+   * Reclaims free pages by incrementally copying the store while it stays online, and then swapping
+   * in the copy. Open views are unaffected, and concurrent calls share one run. Resolves with
+   * undefined if the backend is closed first. Rejects with DefragmentError, leaving the store
+   * unchanged, if the copy does not fit or cannot be written.
    */
   defragment(clock: Clock): Promise<Defragmentation | undefined>;
-  /** Undefined for a store that is in no file. */
+  /** Pins the data file for other threads. Returns undefined for an in-memory store. */
   lendFile(): LentFile | undefined;
   /**
-   * Commits what is staged, then opens a view of it. Rejects with TooManyViewsError when too many
-   * are open; the member itself may open some more than `client`, which is the default.
+   * Commits staged changes and opens a view of the result. Rejects with TooManyViewsError at the
+   * limit, which is higher for the member itself than for `client`, the default.
    */
   openView(user?: ViewUser): Promise<BackendView>;
   /**
-   * Gives up a defragmentation under way, commits and makes durable what is staged, then closes,
-   * with all views that are still open. Later calls throw.
+   * Cancels any defragmentation, durably commits staged changes, and closes the store and its open
+   * views. Later calls throw.
    */
   close(): Promise<void>;
 }
 
 /**
- * Makes, finds and replaces whole backends by name; names are plain file names such as `db` or
+ * Opens, replaces and removes backends by name. Names are plain file names such as `db` or
  * `db.next`.
  */
 export interface BackendFactory {
   /**
-   * Opens or creates. Rejects with StorageError when it is open already, or not a store.
+   * Opens or creates a backend. Rejects with StorageError if it is already open or is not a valid
+   * store.
    */
   open(name: string, reading?: FirstReading): Promise<Backend>;
   exists(name: string): Promise<boolean>;
   /**
-   * Atomically puts the closed backend `from` in the place of the closed (or absent) backend `to`,
-   * durably.
+   * Atomically and durably renames `from` to `to`, replacing it if it exists. Both must be closed.
    */
   replace(from: string, to: string): Promise<void>;
-  /** Removes a closed backend; fine when absent. */
+  /** Removes a closed backend. Succeeds if it does not exist. */
   remove(name: string): Promise<void>;
 }

@@ -1,17 +1,17 @@
 /**
- * The buckets of a backend: prefix spaces with one byte each, so that one ordered store holds them
- * all and one transaction covers them. Ids are on disk and never change.
+ * The buckets of a backend. Each is a one-byte key prefix in a single ordered store, so one
+ * transaction covers them all. Bucket ids are stored on disk and must never change.
  */
 
 export interface Bucket {
   readonly name: string;
-  /** Prefix byte on disk. */
+  /** The key prefix byte on disk. */
   readonly id: number;
 }
 
 const bucket = (name: string, id: number): Bucket => ({ name, id });
 
-/** Names of the buckets in code. */
+/** The identifiers of the buckets in code. */
 export type BucketName =
   | 'key'
   | 'meta'
@@ -24,16 +24,16 @@ export type BucketName =
   | 'authUsers'
   | 'authRoles';
 
-/** Highest bucket id there may be. */
+/** The highest valid bucket id. */
 export const bucketIdMax = 0x1f;
 
 /**
- * All buckets, named as etcd names them. The key bucket comes last in the store: its rows are
- * appended in ascending order, and only at the very end of a B-tree do appended rows leave full
- * pages behind (11 rows of 317 bytes a page against 9, measured). New buckets take the ids between.
+ * All buckets, with etcd's names. The key bucket sorts last because its rows are appended in order,
+ * and a B-tree fills pages completely only when appending at its very end (11 rows of 317 bytes per
+ * page instead of 9). New buckets use the ids in between.
  */
 export const buckets: Readonly<Record<BucketName, Bucket>> = {
-  /** Consistent index, term, configuration, compaction marks. */
+  /** Holds the consistent index, term, configuration and compaction markers. */
   meta: bucket('meta', 0x01),
   lease: bucket('lease', 0x02),
   alarm: bucket('alarm', 0x03),
@@ -43,9 +43,9 @@ export const buckets: Readonly<Record<BucketName, Bucket>> = {
   auth: bucket('auth', 0x07),
   authUsers: bucket('authUsers', 0x08),
   authRoles: bucket('authRoles', 0x09),
-  /** Revision to checksummed KeyValue record. */
+  /** Maps each revision to a checksummed KeyValue record. */
   key: bucket('key', bucketIdMax),
 };
 
-/** In the order of their ids, which is the order of the store. */
+/** All buckets in id order, which is their order in the store. */
 export const allBuckets: readonly Bucket[] = Object.values(buckets).sort((a, b) => a.id - b.id);

@@ -8,7 +8,7 @@ import type { Engine } from './engine.ts';
 import { MapRowCursor } from './row-cursor.ts';
 import { SortedMap } from './sorted-map.ts';
 
-/** An engine whose commits end when the test says so, and the way it says. */
+/** An engine whose commits the test completes or fails manually. */
 class ScriptedEngine implements Engine {
   readonly rows = new SortedMap<Buffer>();
   readonly writes: { readonly keys: string[]; readonly done: Deferred<void>; readonly durable: Deferred<void> }[] = [];
@@ -75,7 +75,7 @@ function put(key: string): void {
   backend.put(buckets.key, key, Buffer.of(1));
 }
 
-/** How a promise stands now. */
+/** Returns the current state of a promise. */
 async function state(promise: Promise<unknown>): Promise<string> {
   let found = 'pending';
   promise.then(
@@ -90,10 +90,10 @@ async function state(promise: Promise<unknown>): Promise<string> {
   return found;
 }
 
-describe('commits of a buffered backend', () => {
+describe('buffered backend commits', () => {
   beforeEach(() => make());
 
-  test('commits run one at a time; all who ask during one share the next', async () => {
+  test('run one at a time, and calls during a commit share the next one', async () => {
     put('a');
     const first = backend.commit();
     put('b');
@@ -114,7 +114,7 @@ describe('commits of a buffered backend', () => {
     expect(await Promise.all([second.durable, third.durable].map(state))).toEqual(['resolved', 'resolved']);
   });
 
-  test('commits asked for during an atomic change take all of it', async () => {
+  test('include all of an atomic change when requested during it', async () => {
     const commit = backend.atomically(() => {
       backend.put(buckets.key, 'a', Buffer.from('1'));
       const asked = backend.commit();
@@ -127,7 +127,7 @@ describe('commits of a buffered backend', () => {
     await commit.done;
   });
 
-  test('commits of a buffered backend are refused once an atomic change failed, also those that wait and the one of closing', async () => {
+  test('are rejected after an atomic change fails, including queued commits and the one on close', async () => {
     const error = new Error('half');
     backend.put(buckets.key, 'before', Buffer.from('1'));
     const running = backend.commit();
@@ -146,7 +146,7 @@ describe('commits of a buffered backend', () => {
     expect(engine.writes).toHaveLength(1);
   });
 
-  test('commits of a buffered backend with nothing staged are as durable as the last one', async () => {
+  test('with nothing staged become durable with the previous commit', async () => {
     put('a');
     backend.commit();
     engine.writes[0]!.done.resolve();
@@ -158,7 +158,7 @@ describe('commits of a buffered backend', () => {
     expect(engine.writes).toHaveLength(1);
   });
 
-  test('commits of a buffered backend are measured until they are durable, in seconds', async () => {
+  test('record their duration until durable, in seconds', async () => {
     put('a');
     backend.commit();
     await clock.run(2_000);
@@ -169,7 +169,7 @@ describe('commits of a buffered backend', () => {
     expect(observed).toEqual([2.5]);
   });
 
-  test('commits of a buffered backend that fail refuse all later ones, while reads go on', async () => {
+  test('are rejected after a failed commit, while reads continue', async () => {
     put('a');
     const failed = backend.commit();
     put('b');
@@ -188,7 +188,7 @@ describe('commits of a buffered backend', () => {
     expect(closedCount).toBe(0);
   });
 
-  test('commits of a buffered backend that become visible but not durable refuse all later ones', async () => {
+  test('are rejected after a commit becomes visible but not durable', async () => {
     put('a');
     const failed = backend.commit();
     engine.writes[0]!.done.resolve();
@@ -207,7 +207,7 @@ describe('commits of a buffered backend', () => {
     expect(await state(backend.commit().done)).toBe('sync failed');
   });
 
-  test('commits of a buffered backend that die at the first crash point take nothing', async () => {
+  test('leave changes staged on a crash at the first crash point', async () => {
     const passed: CrashPointName[] = [];
     make({
       hit: (name) => {

@@ -1,11 +1,9 @@
 /**
- * The store as members use it: changes can be read at once and are committed in batches, one after
- * another; when is decided in `commit-schedule.ts`. Calls of commit() that come while one runs
- * share the next one.
+ * Implements Backend on top of an Engine. Staged changes are readable immediately and are committed
+ * in batches, one at a time. Calls to commit() during a commit share the next one.
  *
- * After a failed commit or change nothing is written any more: what the store holds then is the
- * state after the last good commit, and every later commit is refused with the first error. The
- * process is expected to end.
+ * After a failed commit or atomic change, nothing more is written. The store keeps the state of the
+ * last successful commit, later commits reject with the first error, and the process must exit.
  */
 import { type Clock, type CrashPoints, Deferred, FatalError, type Histogram, invariant, type Key } from '@quorate/base';
 import type {
@@ -29,8 +27,9 @@ import { mustHaveRoom, type ViewUser } from './view-limit.ts';
 import { type ChangeSet, WriteBuffer } from './write-buffer.ts';
 
 /**
- * Longest key. lmdb takes 1978 bytes with pages of 4 KiB, one of which names the bucket. The keys
- * of users are longer; they are inside the rows of the key bucket, whose keys are revisions.
+ * Maximum key length. With 4 KiB pages lmdb allows 1978 bytes, one of which is the bucket id. User
+ * keys can be longer, because they are stored in the values of the key bucket, which is keyed by
+ * revision.
  */
 export const keyLengthMax = 1977;
 
@@ -39,9 +38,9 @@ export interface BufferedBackendOptions {
   readonly copies: Copies;
   readonly clock: Clock;
   readonly crash: CrashPoints;
-  /** etcd_disk_backend_commit_duration_seconds. */
+  /** The etcd_disk_backend_commit_duration_seconds histogram. */
   readonly commitSeconds: Histogram;
-  /** Called once, when the backend is closed and its name is free again. */
+  /** Called once the backend has closed and its name can be opened again. */
   readonly onClosed: () => void;
 }
 
@@ -61,28 +60,25 @@ class PendingCommit {
 
 export class BufferedBackend implements Backend {
   readonly #options: BufferedBackendOptions;
-  /** Another after every defragmentation. */
+  /** The current engine. Defragmentation replaces it. */
   #engine: Engine;
   readonly #buffer = new WriteBuffer();
   readonly #views = new Set<OwnedView>();
-  /** Files that others read. */
+  /** Data files that are pinned for other threads. */
   readonly #loans = new Set<Loan>();
   readonly #defragmenter: Defragmenter;
-  /** Former engines that views read still. */
+  /** Replaced engines that still have open views. */
   readonly #retired = new Set<RetiredEngine>();
-  /** A commit that the engine is writing. */
+  /** Whether the engine is writing a commit. */
   #running = false;
-  /** Within {@link atomically}: commits wait. */
+  /** Whether {@link atomically} is running, which defers commits. */
   #isChanging = false;
-  /**
-   * Whether commits wait for the end of a defragmentation, and the callbacks for when none is under
-   * way.
-   */
+  /** Whether commits are paused for the final step of a defragmentation. */
   #held = false;
   #onIdle: (() => void) | undefined;
   /** The commit that starts after the running one. */
   #next: PendingCommit | undefined;
-  /** Durability of everything committed so far. */
+  /** Resolves when everything committed so far is durable. */
   #allDurable: Promise<void> = Promise.resolve();
   #failure: unknown;
   #closing: Promise<void> | undefined;
@@ -306,8 +302,8 @@ export class BufferedBackend implements Backend {
       });
       this.#onIdle = undefined;
     }
-    // Where commits become durable later than they are done, the copy must not be durable before
-    // them.
+    // An engine may finish a commit before it is durable, and the copy must not become durable
+    // first.
     await this.#allDurable;
   }
 
@@ -322,7 +318,7 @@ export class BufferedBackend implements Backend {
     this.#closeUnread();
   }
 
-  /** Closes former engines without open views. */
+  /** Closes replaced engines that no longer have readers. */
   #closeUnread(): void {
     const read = new Set([...this.#views, ...this.#loans].map(({ engine }) => engine));
     for (const retired of this.#retired) {
@@ -341,7 +337,7 @@ export class BufferedBackend implements Backend {
   }
 }
 
-/** An engine whose copy took its place. */
+/** An engine that was replaced by its defragmented copy. */
 class RetiredEngine {
   readonly engine: Engine;
   readonly closed = new Deferred<void>();
@@ -360,7 +356,7 @@ class RetiredEngine {
   }
 }
 
-/** A file that its borrower gives back before the engine closes. */
+/** A pinned data file, which must be released before its engine closes. */
 class Loan implements LentFile {
   readonly descriptor: number;
   readonly id: number;
@@ -391,9 +387,8 @@ class Loan implements LentFile {
   }
 }
 
-/** A view that its backend closes at the latest when it closes itself. */
+/** A view that is closed automatically when its backend closes. */
 class OwnedView implements BackendView {
-  /** The engine that it reads. */
   readonly engine: Engine;
   readonly #onClose: (view: OwnedView) => void;
   #view: BackendView | undefined;
@@ -430,7 +425,7 @@ class OwnedView implements BackendView {
   }
 }
 
-/** Ranges that hold no key: the stores need not know about them. */
+/** Returns whether a range cannot contain any key, so that engines need not handle that case. */
 function isEmpty({ from, to, limit }: RowRange): boolean {
   return (to !== undefined && to <= from) || (limit !== undefined && limit <= 0);
 }

@@ -1,22 +1,22 @@
 /**
- * How much is written at once when a whole store is written, as for a snapshot or a
- * defragmentation: little, to leave room for others who write to the same disk.
+ * Batch sizes for writing an entire store, as for a snapshot or defragmentation. Online batches are
+ * small so that they do not starve other writers on the same disk.
  */
 
-/** Bytes of rows that make a durable batch large enough. */
+/** Target size of an online batch. */
 export const bulkBatchBytes: number = 512 * 1024;
 const bulkBatchRows = 2_000;
 
-/** The same for a store that nobody waits for, and nobody serves yet: as long as memory allows. */
+/** Offline batches compete with no other writer, so only memory limits their size. */
 const offlineBatchBytes = 16 * 1024 * 1024;
 const offlineBatchRows = 100_000;
 
-/** Whether so many rows, of so many bytes, are enough for one durable batch of many. */
+/** Returns whether an online batch has reached its row or byte limit. */
 export function isBulkBatchFull(rows: number, bytes: number): boolean {
   return bytes >= bulkBatchBytes || rows >= bulkBatchRows;
 }
 
-/** {@link isBulkBatchFull} for `restore` and `import`. */
+/** Like {@link isBulkBatchFull}, with the larger limits for `restore` and `import`. */
 export function isOfflineBatchFull(rows: number, bytes: number): boolean {
   return bytes >= offlineBatchBytes || rows >= offlineBatchRows;
 }

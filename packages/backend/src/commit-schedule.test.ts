@@ -10,7 +10,7 @@ let clock: ManualClock;
 let backend: Backend;
 let schedule: CommitSchedule;
 let fatal: unknown[];
-/** Flushes that wait for the test. */
+/** Flushes that the test completes manually. */
 let flushes: (() => void)[];
 let holdFlushes: boolean;
 let commitCount: number;
@@ -46,7 +46,7 @@ function touch(mark: number, rowCount = 1): void {
 }
 
 describe('the commit schedule', () => {
-  test('the commit schedule commits an interval after the first change, and knows then what is durable', async () => {
+  test('commits one interval after the first change, and then advances the durable mark', async () => {
     expect(schedule.durableMark).toBe(7);
     touch(8);
     await clock.run(60);
@@ -57,7 +57,7 @@ describe('the commit schedule', () => {
     expect([commitCount, backend.stagedCount, schedule.durableMark]).toEqual([1, 0, 9]);
   });
 
-  test('the commit schedule commits at once when enough is staged', async () => {
+  test('commits immediately when the batch limit is reached', async () => {
     touch(8, 49);
     await clock.run(1);
     expect(commitCount).toBe(0);
@@ -67,7 +67,7 @@ describe('the commit schedule', () => {
     expect(schedule.durableMark).toBe(9);
   });
 
-  test('the commit schedule commits large values soon, but leaves the disk alone for as long as the last commit took', async () => {
+  test('commits large values early, but first waits as long as the last commit took', async () => {
     const mebibyte = 1024 * 1024;
     const stage = (mark: number, sizeBytes: number): void => {
       backend.put(buckets.key, `${mark}`, Buffer.alloc(sizeBytes));
@@ -90,7 +90,7 @@ describe('the commit schedule', () => {
     expect(commitCount).toBe(2);
   });
 
-  test('the commit schedule commits at once when what is staged takes much memory', async () => {
+  test('commits immediately when staged changes use too much memory', async () => {
     const mebibyte = 1024 * 1024;
     holdFlushes = true;
     touch(8, 50);
@@ -105,7 +105,7 @@ describe('the commit schedule', () => {
     expect(commitCount).toBe(2);
   });
 
-  test('the commit schedule does nothing and keeps no timer while nothing changes', async () => {
+  test('sets no timer while idle', async () => {
     schedule.touched(8);
     expect(clock.timerCount).toBe(0);
     touch(9);
@@ -113,7 +113,7 @@ describe('the commit schedule', () => {
     expect([commitCount, clock.timerCount]).toEqual([1, 0]);
   });
 
-  test('the commit schedule never runs two commits at once; what is staged meanwhile follows', async () => {
+  test('never overlaps commits, and follows up with changes staged in the meantime', async () => {
     holdFlushes = true;
     touch(8, 50);
     await clock.run(10);
@@ -129,7 +129,7 @@ describe('the commit schedule', () => {
     expect(schedule.durableMark).toBe(10);
   });
 
-  test('a few changes staged during a commit wait for the interval again', async () => {
+  test('waits a full interval for a few changes staged during a commit', async () => {
     holdFlushes = true;
     touch(8, 50);
     await clock.run(10);
@@ -141,7 +141,7 @@ describe('the commit schedule', () => {
     expect(commitCount).toBe(2);
   });
 
-  test('a mark counts from the commit that began after it, not before', async () => {
+  test('a mark becomes durable only with a commit that started after it', async () => {
     holdFlushes = true;
     touch(8, 50);
     touch(9);
@@ -151,7 +151,7 @@ describe('the commit schedule', () => {
     expect(schedule.durableMark).toBe(8);
   });
 
-  test('a commit on demand takes everything staged so far, also behind one under way', async () => {
+  test('an explicit commit includes everything staged, even while another is running', async () => {
     holdFlushes = true;
     touch(8);
     const first = schedule.commitDurably();
@@ -169,7 +169,7 @@ describe('the commit schedule', () => {
     expect([commitCount, await schedule.commitDurably()]).toEqual([2, 9]);
   });
 
-  test('whoever has time waits for the commits that are due, as many as it takes', async () => {
+  test('untilDurable waits for as many scheduled commits as it needs', async () => {
     const marks: (number | undefined)[] = [];
     const wait = (): void => void schedule.untilDurable().then((mark) => marks.push(mark));
     holdFlushes = true;
@@ -189,14 +189,14 @@ describe('the commit schedule', () => {
     expect([commitCount, marks]).toEqual([2, [9, 9]]);
   });
 
-  test('closing a schedule ends the wait for a commit that does not come any more', async () => {
+  test('closing resolves pending untilDurable calls', async () => {
     touch(8);
     const mark = schedule.untilDurable();
     await schedule.close();
     expect([await mark, commitCount]).toEqual([undefined, 0]);
   });
 
-  test('a commit that fails is fatal, once, and nothing is committed after it', async () => {
+  test('reports a failed commit as fatal once, and stops committing', async () => {
     const commit = new Deferred<void>();
     const failing: Backend = Object.create(backend, {
       commit: { value: () => ({ done: commit.promise, durable: commit.promise }) },
@@ -216,7 +216,7 @@ describe('the commit schedule', () => {
     await schedule.close();
   });
 
-  test('a commit that does not finish by its deadline is fatal', async () => {
+  test('treats a commit that misses its deadline as fatal', async () => {
     holdFlushes = true;
     touch(8, 50);
     await clock.run(9_999);
@@ -226,7 +226,7 @@ describe('the commit schedule', () => {
     expect(fatal).toHaveLength(1);
   });
 
-  test('also while closing', async () => {
+  test('enforces the commit deadline while closing', async () => {
     holdFlushes = true;
     touch(8, 50);
     void schedule.close();
@@ -234,19 +234,19 @@ describe('the commit schedule', () => {
     expect(fatal).toHaveLength(1);
   });
 
-  test('a process that was stopped beyond the deadline is not blamed when the commit had finished meanwhile', async () => {
+  test('does not fail a commit that finished while the process was paused past the deadline', async () => {
     holdFlushes = true;
     touch(8, 50);
     await clock.run(1);
     clock.skip(60_000);
-    // The first timer after the stop runs before the news from the disk.
+    // After the pause, the first timer fires before the I/O completion is delivered.
     await clock.run(0);
     flushes.shift()!();
     await clock.run(50_000);
     expect([fatal, schedule.durableMark]).toEqual([[], 8]);
   });
 
-  test('closing a schedule waits for the commit under way, leaves the rest staged, and ends all timers', async () => {
+  test('closing waits for the running commit, leaves the rest staged, and cancels all timers', async () => {
     touch(8);
     void schedule.commitDurably();
     touch(9);

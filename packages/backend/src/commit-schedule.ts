@@ -1,29 +1,24 @@
 /**
- * When changes are committed to the store: some time after they were staged
- * (`--backend-batch-interval`), or sooner when many (`--backend-batch-limit`) or large ones are.
- * The write-ahead log has the data until then, so no caller waits for it; but the log may only be
- * released up to what the store holds durably, and this knows how far that is.
+ * Schedules commits of staged changes: after `--backend-batch-interval`, or sooner when they reach
+ * `--backend-batch-limit` or a size threshold. The WAL holds the data until then, so clients never
+ * wait for a commit. The schedule tracks the durable index, up to which the WAL can be released.
  *
- * A commit that fails, or does not finish in time, ends the process: the store can no longer be
- * trusted to follow the log.
+ * A commit that fails or misses its deadline is fatal, because the store can no longer be trusted
+ * to follow the log.
  */
 import { type Clock, Deferred, StorageError, type Timer } from '@quorate/base';
 import type { Backend } from './backend.ts';
 
-/**
- * Staged bytes that are committed without waiting, however long the interval is: they are memory.
- */
+/** Staged size that triggers a commit regardless of the interval, to bound memory use. */
 const stagedBytesMax = 32 * 1024 * 1024;
 /**
- * Staged bytes that are worth a commit, unless the disk needs a rest. lmdb copies them into memory
- * that it takes and gives back: as much as fits the processor's cache costs it half of what larger
- * commits do.
+ * Staged size that triggers an early commit if the disk has been idle long enough. lmdb copies the
+ * batch into temporary memory, and a batch that fits in the CPU cache costs half as much per byte.
  */
 const cachedBytesMax = 2 * 1024 * 1024;
 /**
- * Staged bytes to which no more are to be added. Where free pages are scattered, the time that lmdb
- * takes for a commit grows with the square of its size: each would be larger than the last, until
- * one misses its deadline.
+ * Staged size at which writers must wait. With fragmented free pages, lmdb's commit time is
+ * quadratic in the batch size, so each batch would outgrow the last until one missed its deadline.
  */
 const behindBytes = 4 * stagedBytesMax;
 
@@ -31,20 +26,19 @@ export interface CommitScheduleOptions {
   readonly backend: Backend;
   readonly clock: Clock;
   /**
-   * Longest time in milliseconds that a change stays staged. Default 100 (etcd
-   * --backend-batch-interval).
+   * Maximum time that a change stays staged. Defaults to 100, like etcd's --backend-batch-interval.
    */
   readonly intervalMs?: number;
   /**
-   * Staged operations that are committed without waiting. Default 10,000 (etcd
-   * --backend-batch-limit).
+   * Number of staged operations that triggers a commit. Defaults to 10,000, like etcd's
+   * --backend-batch-limit.
    */
   readonly opsMax?: number;
-  /** Milliseconds after which an unfinished commit is fatal. Default 60,000. */
+  /** Time after which an unfinished commit is fatal. Defaults to 60,000. */
   readonly deadlineMs?: number;
-  /** The mark of what the backend held when it was opened. Default 0. */
+  /** The durable mark at the time the backend was opened. Defaults to 0. */
   readonly durableMark?: number;
-  /** Called once, with a StorageError or what the backend failed with. The process must end. */
+  /** Called once with a StorageError or the backend's error. Must terminate the process. */
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -53,17 +47,17 @@ export class CommitSchedule {
   readonly #intervalMs: number;
   readonly #opsMax: number;
   readonly #deadlineMs: number;
-  /** The mark of everything staged so far. */
+  /** The mark that covers everything staged so far. */
   #mark: number;
   #durableMark: number;
-  /** When as much time has passed since the last commit as that took. */
+  /** When the disk will have been idle for as long as the last commit took. */
   #restedMs = 0;
   #timer: Timer | undefined;
   #deadline: Timer | undefined;
-  /** The commit under way, and the one that follows it. */
+  /** The commit in progress. `#next` is the one queued behind it. */
   #running: Promise<void> | undefined;
   #next: Promise<void> | undefined;
-  /** For callers that can wait until the store is durable up to a mark. */
+  /** The highest mark that {@link untilDurable} callers are waiting for. */
   #awaited: { readonly mark: number; readonly durable: Deferred<number | undefined> } | undefined;
   #stopped = false;
   #failed = false;
@@ -77,22 +71,19 @@ export class CommitSchedule {
     this.#mark = this.#durableMark;
   }
 
-  /**
-   * Highest mark known to be durable: everything staged up to it survives a loss of power. Never
-   * moves back.
-   */
+  /** The highest mark up to which all changes survive a power failure. Never decreases. */
   get durableMark(): number {
     return this.#durableMark;
   }
 
-  /** Whether the store does not keep up: writers are to wait until a commit has finished. */
+  /** Whether the store is falling behind, so that writers must wait for a commit to finish. */
   get isBehind(): boolean {
     return this.#options.backend.stagedBytes >= behindBytes;
   }
 
   /**
-   * Changes up to `mark` are staged: the consistent index, after each batch of entries. Cheap.
-   * Marks never move back.
+   * Records that changes up to `mark`, the consistent index, are staged. It is cheap enough to call
+   * after each batch of entries. Marks never decrease.
    */
   touched(mark: number): void {
     this.#mark = Math.max(this.#mark, mark);
@@ -110,8 +101,8 @@ export class CommitSchedule {
   }
 
   /**
-   * Resolves like {@link commitDurably}, but leaves it to the commits that are due anyway: each one
-   * holds up the disk for all. With undefined when this is closed before.
+   * Like {@link commitDurably}, but waits for scheduled commits instead of forcing an extra one.
+   * Resolves with undefined if the schedule is closed first.
    */
   untilDurable(): Promise<number | undefined> {
     if (this.#timer === undefined && this.#running === undefined) return this.commitDurably();
@@ -120,7 +111,8 @@ export class CommitSchedule {
   }
 
   /**
-   * Stops committing; resolves when the commit under way is finished. What is staged stays staged.
+   * Stops scheduling commits, and resolves when the running one finishes. Staged changes stay
+   * staged.
    */
   async close(): Promise<void> {
     this.#stop();
@@ -130,7 +122,7 @@ export class CommitSchedule {
     this.#deadline?.cancel();
   }
 
-  /** Commits take half of the disk's time at most; the log needs it, too. */
+  /** Limits early commits to half of the disk's time, because the WAL shares the disk. */
   #hasRested(): boolean {
     return this.#options.clock.nowMs() >= this.#restedMs;
   }
@@ -144,13 +136,13 @@ export class CommitSchedule {
   }
 
   #commitInBackground(): void {
-    // While one runs nothing is gained by queueing another: its end looks at what was staged
-    // meanwhile.
+    // There is no need to queue another commit: the running one rechecks staged changes when it
+    // ends.
     if (this.#running !== undefined || this.#stopped) return;
     this.#commit().catch(() => {});
   }
 
-  /** One at a time; calls during one share the next. */
+  /** Starts a commit, or joins the next one if a commit is running. */
   #commit(): Promise<void> {
     if (this.#running === undefined) {
       this.#running = this.#run();
@@ -167,7 +159,7 @@ export class CommitSchedule {
   async #run(): Promise<void> {
     this.#timer?.cancel();
     this.#timer = undefined;
-    // The backend may be busy with another commit; ours includes at least the rows staged now.
+    // Even if the backend is busy with another commit, ours includes at least the rows staged now.
     const mark = this.#mark;
     const { clock } = this.#options;
     const startedMs = clock.nowMs();
@@ -192,8 +184,8 @@ export class CommitSchedule {
   }
 
   /**
-   * Two half deadlines, one after the other: after a process was stopped (SIGSTOP, a debugger, a
-   * suspended machine) the first timer comes before the news of a commit that finished meanwhile,
+   * Enforces the deadline as two consecutive halves. After the process was paused (SIGSTOP, a
+   * debugger, a suspended host), the first timer fires before a finished commit is reported, but
    * the second does not.
    */
   #watch(halves: number): void {

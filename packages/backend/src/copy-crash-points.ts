@@ -1,6 +1,5 @@
 /**
- * Crash points of a store that is a copy first and the live store later: its commits count from
- * then on.
+ * Crash points for a defragmentation copy. They are disabled until the copy becomes the live store.
  */
 import type { CrashPointName, CrashPoints } from '@quorate/base';
 
@@ -16,7 +15,7 @@ export class CopyCrashPoints implements CrashPoints {
     if (this.#isLive) this.#crash.hit(name);
   }
 
-  /** The copy took the place of the live store. */
+  /** Enables the crash points once the copy has replaced the live store. */
   goLive(): void {
     this.#isLive = true;
   }

@@ -1,6 +1,6 @@
 /**
- * The store on disk in a real process that is killed, or whose disk is full. Runs the built
- * program.
+ * Tests the lmdb store in a real process that is killed or runs out of disk space. Requires a
+ * build.
  */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { mkdtemp, readdir, rm } from 'node:fs/promises';
@@ -38,12 +38,12 @@ interface Outcome {
   readonly output: string;
 }
 
-/** No child outlives its test, whatever goes wrong. */
+/** Kill any child that is still running, even if the test failed. */
 const spawnOptions = { timeout: 20_000, killSignal: 'SIGKILL' } as const;
 
 /**
- * Lets a child commit batches and calls `until` for each finished one, until that returns after how
- * many milliseconds to kill it.
+ * Runs a child that commits batches. Calls `until` after each one, and kills the child after the
+ * delay that it returns.
  */
 async function runChild(
   run: ChildProcess,
@@ -64,7 +64,7 @@ async function runChild(
   return { begun: last('begin'), done: last('done'), output };
 }
 
-/** Opens what a dead process left; returns the batch it is the state after. */
+/** Opens the store of a killed process and returns its last committed batch. */
 async function examine(directory: string): Promise<{ batch: number; fault: string | undefined }> {
   const backend = await quietFactory(directory).open('db');
   try {
@@ -75,8 +75,8 @@ async function examine(directory: string): Promise<{ batch: number; fault: strin
   }
 }
 
-describe('the store on disk, after its process was killed', () => {
-  test(`a store whose process was killed in a commit, ${kills} times over, has all batches that were done, and whole ones`, async () => {
+describe('the lmdb store after its process is killed', () => {
+  test(`keeps every completed batch and no partial one across ${kills} kills during commits`, async () => {
     const random = new SeededRandom(Date.now());
     const directory = join(root, 'killed');
     let survived = 0;
@@ -98,7 +98,7 @@ describe('the store on disk, after its process was killed', () => {
   });
 
   test.each(['defragBeforeCopy', 'defragAfterCopy', 'defragBeforeRename', 'defragAfterRename'] as const)(
-    'at %s, in the middle of commits, lost none that was done and has no copy left',
+    'loses no completed commit and leaves no copy after a kill at %s',
     async (point) => {
       const directory = join(root, point);
       const env = { ...process.env, BACKEND_CRASH_AT: `${point}:3`, BACKEND_DEFRAGMENTS: '1' };
@@ -122,7 +122,7 @@ describe('the store on disk, after its process was killed', () => {
     ['backendBeforeCommit', 3, [2]],
     ['backendAfterCommitBeforeFlush', 3, [2, 3]],
     ['backendAfterFlush', 3, [3]],
-  ] as const)('at %s is the state before or after', async (point, count, expected) => {
+  ] as const)('has the state before or after the commit after a kill at %s', async (point, count, expected) => {
     const directory = join(root, point);
     const run = spawn(process.execPath, [child, directory], {
       ...spawnOptions,
@@ -137,9 +137,9 @@ describe('the store on disk, after its process was killed', () => {
   });
 });
 
-test('a disk that is full fails the commit and all later ones, the process ends by itself, the state before stays', async () => {
+test('a full disk fails the commit and all later ones, the process exits, and the previous state is kept', async () => {
   const directory = join(root, 'full');
-  // The limit on the size of a file stands for the full disk.
+  // A file size limit simulates the full disk.
   const run = spawn('sh', ['-c', 'ulimit -f 1600; exec "$0" "$@"', process.execPath, child, directory], {
     ...spawnOptions,
     stdio: ['ignore', 'pipe', 'pipe'],

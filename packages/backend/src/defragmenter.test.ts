@@ -1,4 +1,4 @@
-/** Defragmentation of both kinds of stores, while they are written to, read and closed. */
+/** Tests defragmentation of both store types during concurrent writes, reads and closing. */
 import { existsSync, readdirSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -31,7 +31,7 @@ function onDisk(directory: string, crash: CrashPoints = noCrashPoints): BackendF
   return lmdbBackendFactory({ directory, clock, logger: silentLogger, meter: silentMeter, crash });
 }
 
-/** Fails at `place`, every time. */
+/** Crash points that always throw at `place`. */
 function failingAt(place: string): CrashPoints {
   return {
     hit: (name) => {
@@ -40,7 +40,7 @@ function failingAt(place: string): CrashPoints {
   };
 }
 
-/** Many rows, of which every tenth is left. */
+/** Writes many rows and deletes 90% of them. */
 async function fragment(backend: Backend): Promise<void> {
   const key = (i: number): string => String(i).padStart(6, '0');
   for (let i = 0; i < 5_000; i++) backend.put(buckets.key, key(i), Buffer.alloc(500, i));
@@ -53,7 +53,7 @@ describe.each([
   ['on disk', async (crash?: CrashPoints) => onDisk(await newDirectory(), crash)],
   ['in memory', async (crash?: CrashPoints) => new MemoryBackendFactory(crash === undefined ? {} : { crash })],
 ] as const)('a store %s', { timeout: 60_000 }, (_kind, makeFactory) => {
-  test('a store that was defragmented is smaller, with the same rows, and opens again', async () => {
+  test('is smaller after defragmentation, keeps its rows and can be reopened', async () => {
     const factory = await makeFactory();
     const backend = await factory.open('db');
     await fragment(backend);
@@ -70,7 +70,7 @@ describe.each([
     await again.close();
   });
 
-  test('a store that was defragmented keeps out the old members that it kept out before', async () => {
+  test('keeps its minimum version marker after defragmentation', async () => {
     const backend = await (await makeFactory()).open('db');
     refuseOldMembers(backend, '9.9.9');
     await backend.commit().durable;
@@ -83,7 +83,7 @@ describe.each([
     await backend.close();
   });
 
-  test('a defragmentation loses nothing of what is committed meanwhile, round after round', async () => {
+  test('loses no concurrent commit across repeated defragmentations', async () => {
     const random = new SeededRandom(7);
     const factory = await makeFactory();
     let backend = await factory.open('db');
@@ -109,7 +109,7 @@ describe.each([
     await backend.close();
   });
 
-  test('the store before a defragmentation is read on by the views it had, and closes with them', async () => {
+  test('keeps the old file readable for open views, and closes it with the last one', async () => {
     const backend = await (await makeFactory()).open('db');
     await fragment(backend);
     const rows = backend.range(buckets.key, { from: '' });
@@ -125,7 +125,7 @@ describe.each([
     await backend.close();
   });
 
-  test('a store that is closed gives up its defragmentation, and has no other file the next time', async () => {
+  test('cancels defragmentation on close and leaves no extra file', async () => {
     const factory = await makeFactory();
     const backend = await factory.open('db');
     await fragment(backend);
@@ -139,7 +139,7 @@ describe.each([
     await again.close();
   });
 
-  test('a store shares one defragmentation among all who ask meanwhile', async () => {
+  test('shares one defragmentation among concurrent callers', async () => {
     const backend = await (await makeFactory()).open('db');
     await fragment(backend);
     const [one, other] = await Promise.all([
@@ -150,7 +150,7 @@ describe.each([
     await backend.close();
   });
 
-  test('a store goes on as before when its copy fails', async () => {
+  test('keeps working when the copy fails', async () => {
     const factory = await makeFactory(failingAt('defragAfterCopy'));
     const backend = await factory.open('db');
     stageBatch(backend, 1);
@@ -163,7 +163,7 @@ describe.each([
   });
 
   test.each(['defragBeforeRename', 'defragAfterRename'])(
-    'commits nothing more when the swap fails at %s',
+    'rejects further commits when the swap fails at %s',
     async (place) => {
       const backend = await (await makeFactory(failingAt(place))).open('db');
       stageBatch(backend, 1);
@@ -175,7 +175,7 @@ describe.each([
   );
 });
 
-test('a copy is given up before it takes the last room on the disk, and the store goes on', async () => {
+test('abandons the copy before it fills the disk, and the store keeps working', async () => {
   const mebibyte = 1024 * 1024;
   const free = [100 * mebibyte, 60 * mebibyte, 31 * mebibyte];
   const freeBytes = (): Promise<number> => Promise.resolve(free.shift()!);
@@ -192,7 +192,7 @@ test('a copy is given up before it takes the last room on the disk, and the stor
   await backend.close();
 });
 
-test('files that a crash left are removed when the store is opened', async () => {
+test('opening a store removes files left by a crash', async () => {
   const directory = await newDirectory();
   const factory = onDisk(directory);
   await (await factory.open('db.defrag')).close();

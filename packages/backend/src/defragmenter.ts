@@ -1,16 +1,17 @@
 /**
- * Defragments a store while it is in use: copies it beside itself (`store-copy.ts`) and puts the
- * copy in its place. Commits wait for the last step only, and no caller waits for commits: the
- * write-ahead log has the data, and staged rows can be read.
+ * Defragments a store online by copying it and swapping in the copy. Commits pause only for the
+ * final steps, and clients never wait for them, because the WAL has the data and staged rows are
+ * readable.
  *
- *   1. a new store beside the live one                                 crash: junk, removed at the next start
- *   2. rows, and what is committed meanwhile, durably, batch by batch  crash: the same
- *   3. commits wait; the rest is copied; both hold as many rows        crash: the same
- *   4. the copy takes the name of the live one, durably                crash: old or new, which are equal
- *   5. reads and commits go to the copy; the old one closes when the last view of it does
+ * 1. Create an empty store next to the live one.
+ * 2. Copy the rows, and any concurrent commits, in durable batches.
+ * 3. Pause commits, copy the remainder, and compare the row counts.
+ * 4. Durably rename the copy over the live store.
+ * 5. Switch reads and commits to the copy. The old store closes with its last view.
  *
- * An error before step 4 costs the copy and nothing else (a full disk, say). From there on it is an
- * error of the live store.
+ * Before step 4, an error such as a full disk only discards the copy, and a crash leaves a file
+ * that the next startup removes. From step 4 on, an error is fatal, and a crash leaves either the
+ * old or the new store, which are equal.
  */
 import { type Clock, CorruptionError, type CrashPoints, StorageError } from '@quorate/base';
 import type { Defragmentation } from './backend.ts';
@@ -18,7 +19,7 @@ import type { Engine } from './engine.ts';
 import { StoreCopy } from './store-copy.ts';
 import type { ChangeSet } from './write-buffer.ts';
 
-/** The copy could not be made; the store is as before. */
+/** The copy could not be completed. The store is unchanged. */
 export class DefragmentError extends Error {
   constructor(cause: StorageError) {
     super(cause.message, { cause });
@@ -26,35 +27,32 @@ export class DefragmentError extends Error {
   }
 }
 
-/** Copies of a store beside it, as a kind of store makes them. */
+/** Creates and installs defragmentation copies for one type of store. */
 export interface Copies {
-  /** A new, empty one that needs room for `bytes`. Throws StorageError when there is no room. */
+  /** Creates an empty copy. Throws StorageError if there is not enough free space for `bytes`. */
   create(bytes: number): Promise<Engine>;
-  /**
-   * Called before each part of the copy. Throws StorageError when the disk has little room left for
-   * anything else.
-   */
+  /** Called before each batch. Throws StorageError if the disk is almost full. */
   mustHaveRoom?(): Promise<void>;
   /**
-   * Durably gives `copy` the name of the store, which stays open. Resolves with what to call once
-   * the store that lost its name is closed, to give its space back.
+   * Durably renames `copy` over the store, which stays open. Resolves with a function that frees
+   * the old file's space, to be called once the old store is closed.
    */
   install(copy: Engine): Promise<() => Promise<void>>;
-  /** Closes and removes a copy that is not needed. */
+  /** Closes and removes an abandoned copy. */
   discard(copy: Engine): Promise<void>;
 }
 
-/** The backend whose store is copied. */
+/** The backend that is being defragmented. */
 export interface DefragmentHost {
   readonly copies: Copies;
   readonly crash: CrashPoints;
   engine(): Engine;
-  /** Lets no commit begin; resolves when none is under way. */
+  /** Pauses new commits, and resolves when none is running. */
   holdCommits(): Promise<void>;
   releaseCommits(): void;
-  /** From here on `copy` is the store; `afterClose` is called when the one before it is closed. */
+  /** Makes `copy` the live store. `afterClose` is called once the previous one has closed. */
   swap(copy: Engine, afterClose: () => Promise<void>): void;
-  /** The store cannot be trusted any more. */
+  /** Marks the store as failed. */
   fail(error: unknown): void;
 }
 
@@ -68,7 +66,7 @@ export class Defragmenter {
     this.#host = host;
   }
 
-  /** Calls while one runs share it. Resolves undefined when cancelled. */
+  /** Defragments the store. Concurrent calls share one run. Resolves with undefined if canceled. */
   run(clock: Clock): Promise<Defragmentation | undefined> {
     this.#running ??= this.#run(clock).finally(() => {
       this.#running = undefined;
@@ -76,14 +74,14 @@ export class Defragmenter {
     return this.#running;
   }
 
-  /** The store committed `changes`. */
+  /** Records changes that the live store has committed. */
   committed(changes: ChangeSet): void {
     this.#copying?.committed(changes);
   }
 
   /**
-   * Gives the copy up, unless it is being put in place; resolves when nothing is under way. For
-   * good.
+   * Permanently cancels defragmentation, unless the copy is already being installed. Resolves when
+   * no run is in progress.
    */
   async cancel(): Promise<void> {
     this.#cancelled = true;
@@ -110,7 +108,7 @@ export class Defragmenter {
     return isWhole ? { sizeBytesBefore, sizeBytes: copy.sizeBytes(), rows: copy.rowCount() } : undefined;
   }
 
-  /** Resolves true when `copy` holds what `source` does and commits wait. */
+  /** Copies the store. Resolves with true once `copy` equals `source` and commits are paused. */
   async #copyTo(copy: Engine, source: Engine, clock: Clock): Promise<boolean> {
     const { crash, holdCommits, copies } = this.#host;
     const copying = new StoreCopy({ source, copy, clock, mustHaveRoom: copies.mustHaveRoom?.bind(copies) });
@@ -139,7 +137,7 @@ export class Defragmenter {
   }
 }
 
-/** Only the copy failed, unless rows of the store could not be read. */
+/** Wraps a storage error in DefragmentError, unless it is corruption, which is fatal. */
 function costCopyOnly(error: unknown): never {
   if (error instanceof CorruptionError || !(error instanceof StorageError)) throw error;
   throw new DefragmentError(error);

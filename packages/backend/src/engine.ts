@@ -1,7 +1,6 @@
 /**
- * The interface of a store under BufferedBackend: it holds committed rows and writes one batch at a
- * time. Staging, overlay and the order of commits are the same for all stores and live in
- * BufferedBackend.
+ * The storage engine interface under BufferedBackend. An engine holds committed rows and writes one
+ * batch at a time. BufferedBackend handles staging, read overlays and commit ordering.
  */
 import type { Key } from '@quorate/base';
 import type { BackendView, Commit, LentFile, RowRange } from './backend.ts';
@@ -11,33 +10,29 @@ import type { ChangeSet } from './write-buffer.ts';
 
 /** A store of committed rows. */
 export interface Engine {
-  /** Committed value, owned by the caller. */
+  /** Returns the committed value, which the caller owns. */
   get(bucket: Bucket, key: Key): Buffer | undefined;
   /**
-   * Walks the committed rows of a range; `limit` is not looked at. The walk ends or is closed in
-   * the same turn. With `lends`, a row's value may be memory that the next row is read into.
+   * Opens a cursor over the committed rows of a range, ignoring `limit`. It must be exhausted or
+   * closed synchronously. With `lends`, a value is valid only until the next row is read.
    */
   cursor(bucket: Bucket, range: RowRange, lends?: boolean): RowCursor;
   /**
-   * Writes `changes` as one atomic batch. Not called again before `done` settled. When `done`
-   * resolves, get and cursor show the batch. Hits the crash points after the commit and after the
-   * flush.
+   * Writes `changes` as one atomic batch, which is readable once `done` resolves. Must not be
+   * called again before `done` settles. Hits the crash points after the commit and after the flush.
    */
   write(changes: ChangeSet): Commit;
   sizeBytes(): number;
   sizeInUseBytes(): number;
-  /** Committed rows of all buckets. */
+  /** Returns the number of committed rows in all buckets. */
   rowCount(): number;
-  /**
-   * A view of what is committed. Views that are open when the engine closes must not be used any
-   * more.
-   */
+  /** Opens a view of the committed rows. It must not be used after the engine closes. */
   openView(): BackendView;
   /**
-   * See {@link Backend.lendFile}; a store in memory has none. Given back once, before the engine
-   * closes.
+   * See {@link Backend.lendFile}. In-memory engines omit it. The result must be closed exactly
+   * once, before the engine closes.
    */
   lendFile?(): LentFile;
-  /** All writes have settled. */
+  /** Closes the engine. All writes must have settled. */
   close(): Promise<void>;
 }

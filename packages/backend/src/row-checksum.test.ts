@@ -8,8 +8,8 @@ const bucketId = fc.constantFrom(0, ...allBuckets.map(({ id }) => id));
 const key = fc.string({ unit: fc.nat(255).map((code) => String.fromCharCode(code)), maxLength: 40 });
 const value = fc.uint8Array({ maxLength: 300 }).map((bytes) => Buffer.from(bytes));
 
-describe('the checksum of a row', () => {
-  test('the checksum of a row goes on and off without a trace', () => {
+describe('the row checksum', () => {
+  test('round-trips any value', () => {
     fc.assert(
       fc.property(bucketId, key, value, (id, name, content) => {
         expect(openValue(id, name, sealValue(id, name, content))).toEqual(content);
@@ -17,7 +17,7 @@ describe('the checksum of a row', () => {
     );
   });
 
-  test('the checksum of a row fits no other bits, no other key and no other bucket', () => {
+  test('detects a changed value, key or bucket', () => {
     const others = bucketId.filter((id) => id !== buckets.key.id);
     fc.assert(
       fc.property(others, key, value, fc.nat(), (id, name, content, n) => {
@@ -34,7 +34,7 @@ describe('the checksum of a row', () => {
     );
   });
 
-  test('the checksum of a row of a version of a key is its own', () => {
+  test('is not added to rows of the key bucket, which have their own', () => {
     const stored = Buffer.from('anything');
     expect(sealValue(buckets.key.id, 'k', stored)).toBe(stored);
     expect(openValue(buckets.key.id, 'k', stored)).toBe(stored);

@@ -1,8 +1,7 @@
 /**
- * Checksums of stored rows other than keys, such as leases and members; those of keys:
- * `mvcc/src/row-checksum.ts`. The rows of the key bucket have their own, which goes with them
- * wherever they go; those of all other buckets (leases, members, alarms, marks, the format) get one
- * here, on their way to lmdb, and lose it on their way back:
+ * Checksums for rows outside the key bucket, such as leases, members, alarms and metadata. They are
+ * added on write and stripped on read. Rows of the key bucket carry their own checksum, which the
+ * mvcc package manages.
  *
  * | bytes | content |
  * |---|---|
@@ -15,7 +14,7 @@ import { buckets } from './buckets.ts';
 
 const checksumBytes = 4;
 
-/** The stored form of `value`: a copy, or `value` itself. */
+/** Returns the stored form of `value`: a checksummed copy, or `value` itself in the key bucket. */
 export function sealValue(bucketId: number, key: Key, value: Buffer): Buffer {
   if (bucketId === buckets.key.id) return value;
   const stored = Buffer.allocUnsafe(checksumBytes + value.length);
@@ -24,10 +23,7 @@ export function sealValue(bucketId: number, key: Key, value: Buffer): Buffer {
   return stored;
 }
 
-/**
- * The value in what was stored, as a view of it. Throws CorruptionError when it is not as it was
- * written.
- */
+/** Returns a view of the value in a stored row. Throws CorruptionError on a checksum mismatch. */
 export function openValue(bucketId: number, key: Key, stored: Buffer): Buffer {
   const value = valueIn(bucketId, key, stored);
   if (value !== undefined) return value;
@@ -35,7 +31,7 @@ export function openValue(bucketId: number, key: Key, stored: Buffer): Buffer {
   throw new CorruptionError('backend', 'row does not match its checksum', facts);
 }
 
-/** The same, for those who go on: undefined when it is not as it was written. */
+/** Like {@link openValue}, but returns undefined on a checksum mismatch. */
 export function valueIn(bucketId: number, key: Key, stored: Buffer): Buffer | undefined {
   if (bucketId === buckets.key.id) return stored;
   if (stored.length < checksumBytes) return undefined;

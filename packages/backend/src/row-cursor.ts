@@ -1,27 +1,22 @@
-/** Cursors over rows in key order: committed ones, staged ones, and both as one. */
+/** Cursors over committed rows, staged rows, and both merged, in key order. */
 import type { Key } from '@quorate/base';
 import type { Row, RowRange, RowVisit } from './backend.ts';
 import { lowerBound, type SortedMap } from './sorted-map.ts';
 
-/**
- * Rows of one range in its direction. The caller must walk to the end or close it, in the same
- * turn.
- */
+/** Iterates over the rows of a range. The caller must exhaust or close it synchronously. */
 export interface RowCursor {
-  /** The next row; undefined at the end. */
+  /** Returns the next row, or undefined at the end. */
   next(): Row | undefined;
-  /** Releases what the walk holds. Idempotent; not needed after the end was reached. */
+  /** Releases the cursor's resources. Idempotent, and not needed once it is exhausted. */
   close(): void;
 }
 
-/** The change of a key in a batch: its new value, or null for a removal. */
+/** A change to a key: its new value, or null for a removal. */
 export type Change = Buffer | null;
 
-/**
- * A walk over the entries of a sorted map within a range, standing at an entry or beyond the last.
- */
+/** A cursor over the entries of a sorted map within a range. */
 export class MapCursor<V> {
-  /** Key the cursor stands at; undefined beyond the last. */
+  /** The current key, or undefined past the end. */
   key: Key | undefined;
   readonly #map: SortedMap<V>;
   readonly #keys: readonly Key[];
@@ -40,7 +35,7 @@ export class MapCursor<V> {
     this.key = this.#keyHere();
   }
 
-  /** Value at the entry the cursor stands at. */
+  /** Returns the current value. */
   value(): V {
     return this.#map.get(this.key!)!;
   }
@@ -55,7 +50,7 @@ export class MapCursor<V> {
   }
 }
 
-/** Rows of a map of values, each with a value of its own. */
+/** A row cursor over a sorted map that returns copies of the values. */
 export class MapRowCursor implements RowCursor {
   readonly #cursor: MapCursor<Buffer>;
 
@@ -74,7 +69,7 @@ export class MapRowCursor implements RowCursor {
   close(): void {}
 }
 
-/** Shows `visit` up to `limit` rows and closes the cursor. */
+/** Passes up to `limit` rows to `visit` and closes the cursor. */
 export function visitRows(cursor: RowCursor, limit: number, visit: RowVisit): void {
   try {
     for (let count = 0; count < limit; count++) {
@@ -86,7 +81,7 @@ export function visitRows(cursor: RowCursor, limit: number, visit: RowVisit): vo
   }
 }
 
-/** Takes up to `limit` rows and closes the cursor. */
+/** Collects up to `limit` rows and closes the cursor. */
 export function takeRows(cursor: RowCursor, limit: number): Row[] {
   const rows: Row[] = [];
   visitRows(cursor, limit, (row) => rows.push(row) > 0);
@@ -94,15 +89,15 @@ export function takeRows(cursor: RowCursor, limit: number): Row[] {
 }
 
 /**
- * Committed rows with changes on top, newest changes first in `overlays`. All of them cover the
- * same range in the same direction. The next committed row is asked for when it is needed: what the
- * one before lends is good until then.
+ * Merges committed rows with `overlays` of changes, newest first. All cursors cover the same range
+ * in the same direction. The base cursor advances lazily, so a borrowed value stays valid until the
+ * next call.
  */
 export class MergedCursor implements RowCursor {
   readonly #base: RowCursor;
   readonly #overlays: readonly MapCursor<Change>[];
   readonly #reverse: boolean;
-  /** The next committed row, if it was asked for; undefined at the end. */
+  /** The next committed row once it has been fetched, or undefined at the end. */
   #row: Row | undefined;
   #isAsked = false;
 

@@ -9,7 +9,7 @@ function byByte(a: string, b: string): number {
 }
 
 describe('a sorted map', () => {
-  test('a sorted map is a map whose keys come in byte order, whatever was stored, deleted and walked in between', () => {
+  test('behaves like a Map with byte-ordered keys under any mix of sets, deletes and scans', () => {
     const step = fc.oneof(
       { weight: 6, arbitrary: fc.record({ do: fc.constant('set' as const), key: someKey, value: fc.nat(9) }) },
       { weight: 4, arbitrary: fc.record({ do: fc.constant('delete' as const), key: someKey }) },
@@ -44,7 +44,7 @@ describe('a sorted map', () => {
     );
   });
 
-  test('a clone lives on its own', () => {
+  test('a clone is independent of the original', () => {
     const map = new SortedMap<number>();
     for (const key of ['b', 'a', 'c']) map.set(key, 1);
     map.delete('c');
@@ -55,7 +55,7 @@ describe('a sorted map', () => {
     expect([clone.keys(), clone.get('a')]).toEqual([['a', 'b', 'd'], 1]);
   });
 
-  test('the lower bound is the first key that is not before', () => {
+  test('lowerBound returns the first key at or after the target', () => {
     fc.assert(
       fc.property(fc.uniqueArray(someKey), someKey, (found, key) => {
         const keys = found.sort(byByte);

@@ -1,19 +1,19 @@
 /**
- * A map that can also be walked in key order. Keys stored in ascending order, as revision keys are,
- * are appended to a list and found in it by bisection: a hash table of them would be made anew
- * several times until a commit takes them, which costs a put more than all the rest that is done
- * here. Others wait in a Map that is sorted and merged at the next ordered walk.
+ * A map that can be iterated in key order. Keys inserted in ascending order, such as revision keys,
+ * are appended to an array and found by binary search. A hash table would be rehashed several times
+ * before each commit, which costs more than everything else here. Out-of-order keys go into a Map
+ * that is merged in at the next ordered scan.
  */
 import type { Key } from '@quorate/base';
 
-/** Values are never undefined. */
+/** A sorted map whose values must not be undefined. */
 export class SortedMap<V> {
-  /** Ascending. */
+  /** Keys in ascending order. */
   #keys: Key[] = [];
-  /** Value of each key in #keys; undefined when that was deleted. */
+  /** The value of each key in #keys, or undefined if it was deleted. */
   #values: (V | undefined)[] = [];
   #deletedCount = 0;
-  /** Keys that are not in #keys, all of them before its last, in order of arrival. */
+  /** Keys that were inserted out of order and are not in #keys yet. */
   readonly #tail = new Map<Key, V>();
 
   get size(): number {
@@ -33,7 +33,7 @@ export class SortedMap<V> {
     this.exchange(key, value);
   }
 
-  /** Stores `value` and returns what was there before. */
+  /** Stores `value` and returns the previous value. */
   exchange(key: Key, value: V): V | undefined {
     const keys = this.#keys;
     if (keys.length === 0 || key > keys[keys.length - 1]!) {
@@ -54,8 +54,8 @@ export class SortedMap<V> {
   }
 
   /**
-   * Stores ascending `keys` with their values when all of them are behind the last one here; false
-   * when not.
+   * Appends ascending `keys` and their values. Returns false, without changing anything, unless
+   * they all sort after the last key.
    */
   append(keys: readonly Key[], values: readonly V[]): boolean {
     if (keys.length === 0) return true;
@@ -65,7 +65,7 @@ export class SortedMap<V> {
     return true;
   }
 
-  /** True when there was something to delete. */
+  /** Deletes a key and returns whether it existed. */
   delete(key: Key): boolean {
     const at = this.#find(key);
     if (at < 0) return this.#tail.delete(key);
@@ -75,13 +75,13 @@ export class SortedMap<V> {
     return true;
   }
 
-  /** All keys, ascending. Valid until the next change. */
+  /** Returns all keys in ascending order. The array is valid until the next change. */
   keys(): readonly Key[] {
     if (this.#tail.size > 0 || this.#deletedCount > 0) this.#tidy();
     return this.#keys;
   }
 
-  /** Pairs in no particular order, as they are when the walk gets there. */
+  /** Iterates over the live entries in no particular order. */
   *entries(): Generator<[Key, V], void, undefined> {
     const keys = this.#keys;
     const values = this.#values;
@@ -92,7 +92,7 @@ export class SortedMap<V> {
     yield* this.#tail;
   }
 
-  /** {@link entries} without a pair made for each, for commits: they come to every row. */
+  /** Like {@link entries}, but without allocating a pair per row, for the commit path. */
   forEach(visit: (key: Key, value: V) => void): void {
     const keys = this.#keys;
     const values = this.#values;
@@ -109,19 +109,17 @@ export class SortedMap<V> {
     return copy;
   }
 
-  /** Where `key` is in #keys; negative when it is not there. */
+  /** Returns the index of `key` in #keys, or -1. */
   #find(key: Key): number {
     const keys = this.#keys;
-    // Most reads are of rows that the store has already: their revisions are below all that wait
-    // here.
+    // Most reads are for committed rows, whose revisions sort before all staged ones.
     if (keys.length === 0 || key < keys[0]!) return -1;
     const at = lowerBound(keys, key);
     return keys[at] === key ? at : -1;
   }
 
   #tidy(): void {
-    // Without a comparator strings are ordered by code units, which for latin1 strings is byte
-    // order.
+    // The default sort compares code units, which is byte order for latin1 strings.
     const tail = [...this.#tail.keys()].sort();
     const keys: Key[] = [];
     const values: (V | undefined)[] = [];
@@ -143,7 +141,10 @@ export class SortedMap<V> {
   }
 }
 
-/** Position of the first of ascending `keys` that is not before `key`; their count when all are. */
+/**
+ * Returns the index of the first key at or after `key`, or the length if there is none. It runs on
+ * the read path of every request, so it avoids the callback of `binarySearch`.
+ */
 export function lowerBound(keys: readonly Key[], key: Key): number {
   let low = 0;
   let high = keys.length;

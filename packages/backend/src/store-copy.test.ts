@@ -10,7 +10,7 @@ const unneeded = (): never => {
 };
 const nothing = { get: unneeded, openView: unneeded, close: unneeded, rowCount: unneeded, sizeBytes: unneeded };
 
-/** A store that grows while it is read: its rows never end. */
+/** A store that grows while it is read, so a scan never finishes. */
 function endless(sizeInUseBytes: () => number): Engine {
   let next = 0;
   const row = (): Row => ({ key: String(next++).padStart(9, '0'), value: Buffer.alloc(200_000) });
@@ -22,7 +22,7 @@ function sink(): Engine {
   return { ...nothing, sizeInUseBytes: () => 0, cursor: unneeded, write: () => written };
 }
 
-test('a store that grows faster than it can be copied is given up, while nobody waits', async () => {
+test('gives up without pausing commits when the store grows faster than it can be copied', async () => {
   let sizeBytes = 1_000_000;
   const source = endless(() => (sizeBytes += 100_000_000));
   const copy = new StoreCopy({ source, copy: sink(), clock: new HurriedClock() });
@@ -31,7 +31,7 @@ test('a store that grows faster than it can be copied is given up, while nobody 
   expect(String(outcome)).toContain('faster than it can be copied');
 });
 
-test('a copy that is hardly faster than the commits leaves only the rest for when they wait', async () => {
+test('leaves only the remainder for the commit pause when copying barely outpaces commits', async () => {
   const copy = new StoreCopy({ source: endless(() => 1_000_000), copy: sink(), clock: new HurriedClock() });
   expect(await copy.follow()).toBe(true);
 });

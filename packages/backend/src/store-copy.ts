@@ -1,9 +1,8 @@
 /**
- * Copies a store while it is written to, for defragmentation: rows in key order, in slices, and
- * behind them whatever was committed meanwhile to keys that were copied already. Keys ahead of the
- * walk need no note: it meets them as they are then. So no view is held, which would pin pages of
- * the store for as long as the copy takes, and no more is remembered than what one batch to the
- * copy lets gather.
+ * Copies a store during concurrent writes, for defragmentation. It scans the rows in key order, in
+ * slices, and replays commits to keys that it has already passed. Keys ahead of the scan need no
+ * tracking, because it reads their latest values. It therefore holds no view, which would pin pages
+ * for the entire copy, and buffers only the changes that arrive during one batch.
  */
 import { type Clock, type Key, nextTurn, StorageError, sleep } from '@quorate/base';
 import { allBuckets, type Bucket, bucketIdMax } from './buckets.ts';
@@ -13,48 +12,48 @@ import { formatBucket } from './format.ts';
 import type { Change } from './row-cursor.ts';
 import { ChangeSet } from './write-buffer.ts';
 
-/** Milliseconds of reading before other work gets its turn. */
+/** Maximum time to read before yielding to the event loop. */
 const sliceMs = 2;
-/** Rows between two looks at the clock. */
+/** Number of rows between clock checks. */
 const lookRows = 32;
 /**
- * Of the first walk: after a batch the disk belongs to others for so many times as long as the
- * batch took, and for so many milliseconds at least.
+ * During the first pass, each batch is followed by a pause of this multiple of its duration, and at
+ * least `pauseMsMin`, to leave disk bandwidth for other writers.
  */
 const pauseFactor = 3;
 const pauseMsMin = 5;
 /**
- * So little may be left for the end, when commits wait: as much as two commits of the size at which
- * they are not put off.
+ * Maximum number of changes left for the final step, when commits pause. It equals two commits at
+ * the default batch limit.
  */
 const remainderCount = 20_000;
 /**
- * How many times the bytes there were may be copied in pursuit of the writers. Then commits wait
- * for what is missing, if it is no more than so many bytes: what is staged meanwhile stays in
- * memory.
+ * Limit on the bytes copied while catching up with writers, as a multiple of the initial size.
+ * Beyond it, commits pause for the remainder if it is at most `remainderBytesMax`, because changes
+ * staged during the pause stay in memory.
  */
 const chaseFactor = 4;
 const remainderBytesMax = 64 * 1024 * 1024;
 
-/** Everything that a store holds, in its order. */
+/** All buckets in storage order, including the format row. */
 const copied: readonly Bucket[] = [formatBucket, ...allBuckets];
 
 export interface StoreCopyOptions {
   readonly source: Engine;
   readonly copy: Engine;
   readonly clock: Clock;
-  /** Called before each batch while the source may commit; what it throws ends the copy. */
+  /** Called before each batch while commits are running. If it throws, the copy is abandoned. */
   readonly mustHaveRoom?: (() => Promise<void>) | undefined;
 }
 
 export class StoreCopy {
   readonly #options: StoreCopyOptions;
-  /** Everything before this key of this bucket was copied. */
+  /** The scan position. Everything before `#from` in this bucket has been copied. */
   #bucketId = 0;
   #from: Key = '';
-  /** Committed to copied keys, and not yet taken to the copy. */
+  /** Changes to keys behind the scan position that have not been copied yet. */
   #missed = new ChangeSet();
-  /** Missed rows on their way to the copy. */
+  /** Missed changes that are currently being copied. */
   #catchingUp: Iterator<[bucketId: number, key: Key, change: Change]> = [][Symbol.iterator]();
   #copiedBytes = 0;
   #cancelled = false;
@@ -63,7 +62,7 @@ export class StoreCopy {
     this.#options = options;
   }
 
-  /** The source committed `changes`, and shows them. */
+  /** Records changes that the source has committed and made visible. */
   committed(changes: ChangeSet): void {
     for (const [bucketId, changed] of changes.perBucket()) {
       if (bucketId > this.#bucketId) break;
@@ -74,8 +73,8 @@ export class StoreCopy {
   }
 
   /**
-   * Copies until little is missing, while the source may commit. Resolves false when cancelled;
-   * rejects with StorageError when the source grows faster than it can be copied.
+   * Copies concurrently with commits until only a small remainder is left. Resolves with false if
+   * canceled, and rejects with StorageError if the source grows faster than it can be copied.
    */
   async follow(): Promise<boolean> {
     const { copy, clock, source, mustHaveRoom } = this.#options;
@@ -98,7 +97,7 @@ export class StoreCopy {
     return false;
   }
 
-  /** Copies what is missing still, while the source commits nothing. */
+  /** Copies the remainder. Commits to the source must be paused. */
   async finish(): Promise<void> {
     for (;;) {
       const batch = await this.#nextBatch();
@@ -107,7 +106,7 @@ export class StoreCopy {
     }
   }
 
-  /** Ends {@link follow} after the batch under way. */
+  /** Stops {@link follow} after the current batch. */
   cancel(): void {
     this.#cancelled = true;
   }
@@ -116,7 +115,7 @@ export class StoreCopy {
     return this.#bucketId > bucketIdMax;
   }
 
-  /** Missed rows first, then those behind the copied ones. */
+  /** Builds the next batch from missed changes first, and then from the scan. */
   async #nextBatch(): Promise<ChangeSet> {
     const batch = new ChangeSet();
     this.#catchUp(batch);
@@ -140,7 +139,7 @@ export class StoreCopy {
     }
   }
 
-  /** Walks on from where the last slice ended. */
+  /** Continues the scan for one time slice. */
   #readRows(batch: ChangeSet): void {
     const { source, clock } = this.#options;
     const bucket = copied.find(({ id }) => id >= this.#bucketId);
@@ -161,7 +160,7 @@ export class StoreCopy {
           return;
         }
         batch.set(bucket, row.key, row.value);
-        // The very next key there can be.
+        // Resume at the smallest possible next key.
         this.#from = `${row.key}\0`;
         if (n % lookRows === 0 && clock.nowMs() >= untilMs) return;
       }

@@ -1,20 +1,23 @@
 /**
- * How many views (fixed states, for snapshots and backups) of one store may be open, and the
- * refusal of more. Each takes a slot in lmdb's table of readers, and a full table would end the
- * member; each also keeps the pages it shows from being used again.
+ * Limits the number of open views of a store, which snapshots and backups use. Each view takes a
+ * slot in lmdb's reader table, whose exhaustion would be fatal, and keeps its pages from being
+ * reused.
  */
 
 /**
- * For whom a view is opened. Clients are refused first, so that the member can always open its own.
+ * Who a view is opened for. Clients have a lower limit, so that the member can always open its own.
  */
 export type ViewUser = 'client' | 'member';
 
-/** Views that may be open when another one is asked for by a client. */
+/** A client's request is rejected when this many views are open. */
 export const clientViewsMax = 256;
-/** The same for the member: states for followers, and its own checks. */
+/**
+ * The higher limit for the member's own views, which serve snapshots for followers and integrity
+ * checks.
+ */
 export const memberViewsMax: number = clientViewsMax + 64;
 
-/** Too many views are open. Nothing failed: when some are closed, there is room again. */
+/** Too many views are open. The caller can retry after some have closed. */
 export class TooManyViewsError extends Error {
   constructor(open: number) {
     super(`too many backups, snapshots and hashes read the store at once: ${open}`);
@@ -22,7 +25,7 @@ export class TooManyViewsError extends Error {
   }
 }
 
-/** Throws TooManyViewsError when `open` views leave no room for another one. */
+/** Throws TooManyViewsError if `open` views have reached the limit for `user`. */
 export function mustHaveRoom(open: number, user: ViewUser): void {
   if (open >= (user === 'client' ? clientViewsMax : memberViewsMax)) throw new TooManyViewsError(open);
 }

@@ -20,7 +20,7 @@ const someRange: fc.Arbitrary<RowRange> = fc.record(
   { requiredKeys: ['from'] },
 );
 
-/** A buffer in front of a store that shows a batch some time after it was taken. */
+/** A write buffer over a store that applies each batch some time after taking it. */
 class Harness {
   readonly buffer = new WriteBuffer();
   readonly store = new SortedMap<Buffer>();
@@ -76,7 +76,7 @@ function expectedRows(model: ReadonlyMap<Key, Buffer>, { from, to, limit, revers
 }
 
 describe('the write buffer', () => {
-  test('the write buffer over any store reads like a plain map, whatever is staged, being committed or committed', () => {
+  test('reads like a plain map across staged, committing and committed changes', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), fc.array(someRange, { maxLength: 6 }), (steps, ranges) => {
         const harness = new Harness();
@@ -93,7 +93,7 @@ describe('the write buffer', () => {
     );
   });
 
-  test('the write buffer reads no more of the store than it returns, and closes the walk', () => {
+  test('reads only the rows that it returns, and closes the cursor', () => {
     const buffer = new WriteBuffer();
     for (const [staged, key] of [
       [false, 'x'],
@@ -114,7 +114,7 @@ describe('the write buffer', () => {
     }
   });
 
-  test('the write buffer refuses a second commit before the first settled', () => {
+  test('rejects a second commit before the first has settled', () => {
     const buffer = new WriteBuffer();
     buffer.take();
     expect(() => buffer.take()).toThrow('two commits at once');

@@ -1,7 +1,7 @@
 /**
- * Changes that are staged or being committed, and not in the store yet. Readers look here first, so
- * that a change is seen from the moment it was staged and never goes missing in between. Of several
- * changes to one key within a layer the last one counts, and it counts once.
+ * Holds changes that are staged or being committed. Readers check here first, so a change is
+ * continuously visible from the moment it is staged. Within a layer, only the last change to each
+ * key is kept.
  */
 import { invariant, type Key } from '@quorate/base';
 import type { ManyPuts, RowRange } from './backend.ts';
@@ -9,21 +9,21 @@ import { type Bucket, bucketIdMax } from './buckets.ts';
 import { type Change, MapCursor, MergedCursor, type RowCursor } from './row-cursor.ts';
 import { SortedMap } from './sorted-map.ts';
 
-/** One layer of changes: what one commit writes. */
+/** The changes that one commit writes. */
 export class ChangeSet {
-  /** By bucket id. */
+  /** Changes, indexed by bucket id. */
   readonly #buckets: (SortedMap<Change> | undefined)[] = new Array(bucketIdMax + 1).fill(undefined);
-  /** Keys changed. */
+  /** Number of changed keys. */
   count = 0;
-  /** Bytes of keys and values. */
+  /** Total size of the changed keys and their values. */
   bytes = 0;
 
-  /** Changes of one bucket; undefined when there are none. */
+  /** Returns the changes to one bucket, or undefined if there are none. */
   of(bucket: Bucket): SortedMap<Change> | undefined {
     return this.#buckets[bucket.id];
   }
 
-  /** Bucket ids that have changes, with them, ascending. */
+  /** Yields each changed bucket with its changes, in id order. */
   *perBucket(): Generator<[bucketId: number, changes: SortedMap<Change>]> {
     for (let id = 0; id < this.#buckets.length; id++) {
       const changes = this.#buckets[id];
@@ -31,7 +31,7 @@ export class ChangeSet {
     }
   }
 
-  /** Every change, bucket by bucket. */
+  /** Yields every change, grouped by bucket. */
   *all(): Generator<[bucketId: number, key: Key, change: Change]> {
     for (const [bucketId, changes] of this.perBucket()) {
       for (const [key, change] of changes.entries()) yield [bucketId, key, change];
@@ -75,12 +75,12 @@ export class WriteBuffer {
   #staged = new ChangeSet();
   #committing: ChangeSet | undefined;
 
-  /** Keys with changes that no commit took yet. */
+  /** Number of keys with staged changes that no commit has picked up yet. */
   get count(): number {
     return this.#staged.count;
   }
 
-  /** Bytes of keys and values that no commit took yet. */
+  /** Total size of the staged keys and values. */
   get bytes(): number {
     return this.#staged.bytes;
   }
@@ -97,7 +97,7 @@ export class WriteBuffer {
     this.#staged.set(bucket, key, null);
   }
 
-  /** The newest change to `key`; undefined when the store knows better. */
+  /** Returns the latest buffered change to `key`, or undefined if the store must be consulted. */
   get(bucket: Bucket, key: Key): Change | undefined {
     const staged = this.#staged.of(bucket)?.get(key);
     if (staged !== undefined || this.#committing === undefined) return staged;
@@ -105,8 +105,8 @@ export class WriteBuffer {
   }
 
   /**
-   * Rows of `range`: those of the store, which `committed` opens a walk over, with the changes on
-   * top.
+   * Returns a cursor over `range` that overlays the buffered changes on the cursor from
+   * `committed`.
    */
   cursor(bucket: Bucket, range: RowRange, committed: () => RowCursor): RowCursor {
     const overlays: MapCursor<Change>[] = [];
@@ -127,7 +127,7 @@ export class WriteBuffer {
     return taken;
   }
 
-  /** The store shows what the commit took. */
+  /** Drops the committing layer once the store shows its changes. */
   settle(): void {
     this.#committing = undefined;
   }

@@ -8,7 +8,7 @@ function sources(signals: readonly AbortSignal[] = [], timeoutMs?: number) {
   return { clock: new ManualClock(), signals, timeoutMs, timeoutError: () => 'late' };
 }
 
-test('the first source aborts the signal, with its reason', async () => {
+test('aborts with the reason of the first source that fires', async () => {
   const [one, other] = [new AbortController(), new AbortController()];
   const all = sources([one.signal, other.signal], 100);
   const stopped = withSignal(all, (signal) => unlessAborted(never, signal));
@@ -22,7 +22,7 @@ test('the first source aborts the signal, with its reason', async () => {
   await expect(late).rejects.toBe('late');
 });
 
-test('nothing begins after a signal was aborted', async () => {
+test('does not run the body if a signal is already aborted', async () => {
   let hasBegun = false;
   const run = withSignal(sources([AbortSignal.abort('before')]), async () => {
     hasBegun = true;

@@ -1,18 +1,18 @@
-/** Joins abort signals and a time-out to one signal. */
+/** Combines abort signals and a timeout into one signal. */
 import type { Clock } from './clock.ts';
 
 export interface AbortSources {
   readonly clock: Clock;
   readonly signals: readonly AbortSignal[];
-  /** Milliseconds; undefined and `Infinity`: no time-out. */
+  /** Timeout in milliseconds. Undefined and `Infinity` disable it. */
   readonly timeoutMs: number | undefined;
-  /** Makes the signal's reason when the time is up. */
+  /** Creates the abort reason when the timeout expires. */
   readonly timeoutError: () => unknown;
 }
 
 /**
- * Runs `body` with a signal that is aborted by the first of the sources. Rejects with what `body`
- * rejects with, and with the reason of a signal that is aborted already.
+ * Runs `body` with a signal that aborts as soon as any source does. If a signal is already aborted,
+ * rejects with its reason without running `body`.
  */
 export async function withSignal<T>(
   { clock, signals, timeoutMs, timeoutError }: AbortSources,
@@ -35,7 +35,7 @@ export async function withSignal<T>(
   }
 }
 
-/** Settles as `promise` does, or rejects with the signal's reason if that comes first. */
+/** Settles like `promise`, or rejects with the signal's reason if it aborts first. */
 export function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {
     const abort = (): void => reject(signal.reason);

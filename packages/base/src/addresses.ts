@@ -1,8 +1,8 @@
-/** The address of a connection's other end as text: IPv4 without `::ffff:`. */
+/** Formats the remote address of a connection. */
 
 /**
- * The address of a socket's other end; `undefined` as text when the socket has forgotten it. A
- * socket for IPv4 and IPv6 has `::ffff:127.0.0.1` for `127.0.0.1`.
+ * Strips the `::ffff:` prefix that dual-stack sockets add to IPv4 addresses. Returns the string
+ * `undefined` for a socket that no longer has an address.
  */
 export function plainAddress(address: string | undefined): string {
   return `${address}`.replace(/^::ffff:(?=\d+\.)/, '');

@@ -1,21 +1,20 @@
 /**
- * `invariant` and `unreachable`, which end the process when a rule of the code is broken. A broken
- * invariant is a programmer error: the state can no longer be trusted, so it throws FatalError,
- * which nobody catches but the program, and the process stops.
+ * Assertions for programmer errors. After a violated invariant the state cannot be trusted, so they
+ * throw FatalError, which terminates the process.
  */
 import { type Facts, FatalError } from './errors.ts';
 
 /**
- * Stops the process's trust in itself when `condition` is false. `message` is a constant lower-case
- * phrase; what varies goes into `facts`.
+ * Throws FatalError if `condition` is false. `message` is a constant lower-case phrase, and
+ * variable data goes in `facts`.
  */
 export function invariant(condition: boolean, message: string, facts?: Facts): asserts condition {
   if (!condition) throw new FatalError(message, facts);
 }
 
 /**
- * Ends a switch over a union: the compiler proves it is never reached, the throw catches data that
- * lied about its type.
+ * Marks the end of an exhaustive switch. The compiler proves that it is unreachable, and it throws
+ * if a value does not match its type at run time.
  */
 export function unreachable(value: never): never {
   throw new FatalError('unreachable case', { value: String(value) });

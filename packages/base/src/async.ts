@@ -1,16 +1,16 @@
-/** Helpers for promises: `Deferred`, `Notifier`, `microtask`. */
+/** Promise utilities. */
 
 const settled = Promise.resolve();
 
 /**
- * Calls `fn` as soon as what runs now is done. As queueMicrotask, which test runners replace to let
- * time stand still; connections in such a test go on.
+ * Schedules `fn` as a microtask. Unlike queueMicrotask, this is not affected by a test runner's
+ * fake timers, so connections keep working in such tests.
  */
 export function microtask(fn: () => void): void {
   void settled.then(fn);
 }
 
-/** A promise with its resolvers outside. */
+/** A promise that exposes its resolve and reject functions. */
 export class Deferred<T> {
   readonly promise: Promise<T>;
   resolve!: (value: T) => void;
@@ -20,13 +20,13 @@ export class Deferred<T> {
       this.resolve = resolve;
       this.reject = reject;
     });
-    // Callers that wait see the rejection; a waiter that left must not turn it into an unhandled
-    // one.
+    // Avoids an unhandled rejection when no caller is waiting. Callers that wait still see the
+    // error.
     this.promise.catch(() => {});
   }
 }
 
-/** Many waiters, one event, again and again: wait() resolves at the next notify(). */
+/** A reusable event with any number of waiters: wait() resolves at the next notify(). */
 export class Notifier {
   #next = new Deferred<void>();
 

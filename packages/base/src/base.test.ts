@@ -12,7 +12,7 @@ import {
 } from './index.ts';
 
 describe('invariant', () => {
-  test('says what is broken with its facts', () => {
+  test('throws an error with the message and its facts', () => {
     expect(() => invariant(false, 'commit moved back', { index: 3, member: 5n })).toThrow(
       new FatalError('commit moved back', { index: 3, member: 5n }),
     );
@@ -21,7 +21,7 @@ describe('invariant', () => {
 });
 
 describe('ids', () => {
-  test('print as etcd prints them and read back', () => {
+  test("are formatted like etcd's and round-trip", () => {
     expect(formatId(0x8e9e05c52164694dn)).toBe('8e9e05c52164694d');
     expect(formatId(-1n)).toBe('ffffffffffffffff');
     expect(parseId('00ff')).toBe(255n);
@@ -32,7 +32,7 @@ describe('ids', () => {
 });
 
 describe('keys', () => {
-  test('order and content are those of the bytes', () => {
+  test('preserve byte order and content', () => {
     const bytes = [
       Buffer.from([0]),
       Buffer.from([0x7f]),
@@ -45,7 +45,7 @@ describe('keys', () => {
     expect(keys.map(keyToBytes)).toEqual(bytes);
   });
 
-  test('a prefix ends before the next key that does not have it', () => {
+  test('prefixEnd returns the first key after all keys with the prefix', () => {
     expect(prefixEnd('a')).toBe('b');
     expect(prefixEnd('a\xff')).toBe('b');
     expect(prefixEnd('\xff\xff')).toBe('\0');
@@ -54,7 +54,7 @@ describe('keys', () => {
 });
 
 describe('random', () => {
-  test('the same seed gives the same numbers, within the bound and over all of it', () => {
+  test('is deterministic for a seed and covers the range below the bound', () => {
     const [a, b] = [new SeededRandom(42), new SeededRandom(42)];
     const seen = new Set<number>();
     for (let i = 0; i < 1_000; i++) {
@@ -66,7 +66,7 @@ describe('random', () => {
     expect(new SeededRandom(43).below(1_000_000)).not.toBe(new SeededRandom(42).below(1_000_000));
   });
 
-  test('ids are 64 bits and never nothing', () => {
+  test('generates nonzero 64-bit ids', () => {
     const random = new SeededRandom(1);
     const ids = new Set(Array.from({ length: 1_000 }, () => randomId(random)));
     expect(ids.size).toBe(1_000);

@@ -1,37 +1,33 @@
 /**
- * The interface of clocks and timers, which are passed in everywhere; the real one is in
- * `node/clock.ts`. Production passes the machine's clock, the simulator a virtual one; nothing else
- * reads time.
+ * The clock and timer interfaces. All code reads time through an injected clock: the system clock
+ * in production, and a virtual one in the simulator.
  */
 
-/** A pending call; cancel is idempotent and safe after it fired. */
+/** A scheduled callback. */
 export interface Timer {
-  /** Nothing will be called. */
+  /** Cancels the callback. Idempotent, and safe to call after the timer has fired. */
   cancel(): void;
 }
 
-/** The source of time and of later turns. */
+/** Provides the current time and schedules callbacks. */
 export interface Clock {
-  /** Monotonic milliseconds since an arbitrary start; fractions allowed; never goes back. */
+  /** Returns monotonic, possibly fractional milliseconds since an arbitrary origin. */
   nowMs(): number;
   /**
-   * Milliseconds since the Unix epoch; may jump. Only for people and for ids that must differ
-   * between runs.
+   * Returns milliseconds since the Unix epoch, which may jump. Use it only for display and for ids
+   * that must differ between runs.
    */
   wallMs(): number;
   /**
-   * Calls `fn` once after at least `delayMs`. Delays beyond 2^31-1 ms are honoured (a bare
-   * setTimeout would fire at once).
+   * Calls `fn` once after at least `delayMs`. Supports delays above 2^31-1 ms, for which setTimeout
+   * would fire immediately.
    */
   after(delayMs: number, fn: () => void): Timer;
-  /**
-   * Calls `fn` on the next turn of the event loop, after I/O that is already waiting was handled.
-   * Cannot be cancelled.
-   */
+  /** Calls `fn` on the next event loop iteration, after pending I/O. Cannot be canceled. */
   soon(fn: () => void): void;
 }
 
-/** Resolves on the next turn of the event loop: lets others run between two slices of long work. */
+/** Yields to the event loop, so that other work can run between slices of a long operation. */
 export function nextTurn(clock: Pick<Clock, 'soon'>): Promise<void> {
   return new Promise((resolve) => {
     clock.soon(resolve);

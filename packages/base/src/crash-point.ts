@@ -1,8 +1,7 @@
 /**
- * Crash points: named places in the code where tests kill the process. Production passes
- * `noCrashPoints`; a test process arms one by environment and kills itself with SIGKILL there; the
- * simulator throws the member away there. Every name is listed here so that a suite can visit each
- * of them.
+ * Crash points are named locations where tests kill the process. Production uses `noCrashPoints`. A
+ * test process arms one through an environment variable and sends itself SIGKILL there, and the
+ * simulator discards the member. All names are listed here so that a test suite can cover each one.
  */
 export const crashPointNames = [
   // write-ahead log
@@ -55,7 +54,7 @@ export const crashPointNames = [
   'snapshotBeforeSwap',
   'snapshotAfterSwap',
   'snapshotBeforeRelease',
-  // first start
+  // bootstrap
   'bootstrapBeforeWal',
   'bootstrapAfterWal',
   'bootstrapAfterBackend',
@@ -63,11 +62,11 @@ export const crashPointNames = [
 
 export type CrashPointName = (typeof crashPointNames)[number];
 
-/** Where the code says "here". */
+/** Receives a call whenever execution reaches a crash point. */
 export interface CrashPoints {
   /**
-   * Returns when not armed. When armed it does not return: the process is gone, or SimulatedCrash
-   * unwinds.
+   * Does nothing unless the crash point is armed. An armed one kills the process or throws
+   * SimulatedCrash.
    */
   hit(name: CrashPointName): void;
 }
@@ -75,8 +74,8 @@ export interface CrashPoints {
 export const noCrashPoints: CrashPoints = { hit: () => {} };
 
 /**
- * Thrown by the simulator's crash points. Production code never catches it by type; whatever it
- * reaches is dead anyway.
+ * Thrown by the simulator's crash points. Production code never handles it specially, because the
+ * simulator has already discarded the member.
  */
 export class SimulatedCrash extends Error {
   constructor(name: string) {

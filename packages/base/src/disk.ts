@@ -1,29 +1,28 @@
 /**
- * The interface for files of the log and of snapshots; `runtime/src/node-disk.ts` implements it.
- * Production implements it on node:fs, the simulator with a disk that forgets what was not synced.
- * Every rejected promise means the disk said no; callers let it stop the process (no retry, ever).
+ * The file system interface for the WAL and snapshots. Production implements it with node:fs, and
+ * the simulator with a disk that loses unsynced data. A rejected promise is an I/O failure, which
+ * callers treat as fatal and never retry.
  */
 
 /**
- * An open file. One handle from creation to close: errors of earlier writes are reported to the
- * handle that made them.
+ * An open file. Keep one handle from creation to close, because write-back errors are reported to
+ * the handle that made the write.
  */
 export interface DiskFile {
   readonly path: string;
   /**
-   * Reads up to `length` bytes at `position`; shorter only at the end of the file. Into `target`,
-   * which must have room for them, if it is given, else into memory of their own.
+   * Reads `length` bytes at `position`, or fewer at the end of the file. Reads into `target` if
+   * given, which must be large enough, and otherwise into a new buffer.
    */
   read(position: number, length: number, target?: Buffer): Promise<Buffer>;
   /**
-   * Writes all of `bytes` at `position` (short writes are continued). Not durable until a sync
-   * returned.
+   * Writes all of `bytes` at `position`, continuing after short writes. The data is not durable
+   * until a sync completes.
    */
   write(position: number, bytes: Uint8Array): Promise<void>;
   /**
-   * Writes `chunks` one after another from `position` on, then makes data (and the size, if it
-   * changed) durable. The one call of the commit path, so that an implementation can do both in as
-   * few trips as it likes.
+   * Writes `chunks` consecutively at `position`, then makes the data and the file size durable.
+   * This is a single call so that implementations can minimize round trips on the commit path.
    */
   writeAndSync(position: number, chunks: readonly Uint8Array[]): Promise<void>;
   /** Makes earlier writes durable (fdatasync). */
@@ -31,47 +30,52 @@ export interface DiskFile {
   truncate(sizeBytes: number): Promise<void>;
   size(): Promise<number>;
   /**
-   * The SHA-256 of the first `length` bytes, computed beside the thread that asks. Not there:
-   * whoever wants it reads the file.
+   * Computes the SHA-256 of the first `length` bytes on another thread. If this method is absent,
+   * the caller hashes the file itself.
    */
   sha256?(length: number): Promise<Buffer>;
   close(): Promise<void>;
 }
 
-/** Paths are plain strings with `/`; relative names are relative to the implementation's root. */
+/**
+ * A file system. Paths use `/`, and relative paths are resolved against the implementation's root.
+ */
 export interface Disk {
-  /** Opens an existing file; `write` false refuses writes. Rejects when absent. */
+  /** Opens an existing file, read-only unless `write` is true. Rejects if it does not exist. */
   open(path: string, options: { readonly write: boolean }): Promise<DiskFile>;
   /**
-   * Creates a file that must not exist yet, mode 0600. Durable only after syncing it and its
-   * directory.
+   * Creates a file with mode 0600, and rejects if it exists. It is durable only after both the file
+   * and its directory are synced.
    */
   create(path: string): Promise<DiskFile>;
   exists(path: string): Promise<boolean>;
-  /** Names (not paths) in a directory, sorted; empty for a directory that does not exist. */
+  /** Returns the sorted entry names of a directory, or an empty list if it does not exist. */
   list(directory: string): Promise<string[]>;
-  /** Creates a directory and its parents, mode 0700; fine when it exists. */
+  /** Creates a directory and its parents with mode 0700. Succeeds if it already exists. */
   makeDirectory(path: string): Promise<void>;
-  /** Atomic replace; durable only after syncing the directory. */
+  /** Atomically replaces `to`. The rename is durable only after the directory is synced. */
   rename(from: string, to: string): Promise<void>;
-  /** Removes a file; fine when absent. */
+  /** Removes a file. Succeeds if it does not exist. */
   remove(path: string): Promise<void>;
   /** Makes creations, renames and removals in a directory durable. */
   syncDirectory(path: string): Promise<void>;
-  /** Bytes that can still be written. */
+  /** Returns the free space in bytes. */
   freeBytes(): Promise<number>;
 }
 
-/** `a/b` from `a` and `b`. */
+/** Joins a directory and a name with a slash. */
 export function joinPath(directory: string, name: string): string {
   return directory.endsWith('/') ? directory + name : `${directory}/${name}`;
 }
 
-/** Answers of file systems that sync nothing, or no directories: shares and those of user space. */
+/** Error codes of network and FUSE file systems that cannot sync files or directories. */
 const unsupportedCodes = ['EINVAL', 'ENOSYS', 'ENOTSUP', 'EOPNOTSUPP'];
 
-/** Whether a sync failed because the file system has none, not because the disk did. */
+/**
+ * Returns whether a sync failed because the file system does not support it, as opposed to an I/O
+ * error.
+ */
 export function isWithoutSync(error: unknown): boolean {
-  // Not by `instanceof`: under Jest, errors of Node's own modules are of another realm.
+  // Avoids `instanceof`, because under Jest, errors from Node.js core come from another realm.
   return unsupportedCodes.includes((error as { readonly code?: string } | undefined)?.code ?? '');
 }

@@ -1,7 +1,6 @@
 /**
- * How many letters must be added, dropped or changed to make one word of the other. It finds
- * what a mistyped flag (`kvd/src/flags/parse.ts`) or command (`kvctl/src/command-line.ts`) may
- * have meant.
+ * Returns the Levenshtein distance between two strings. Used to suggest a correction for a mistyped
+ * flag or command.
  */
 export function editDistance(from: string, to: string): number {
   let row = Array.from({ length: to.length + 1 }, (_, j) => j);

@@ -1,14 +1,16 @@
 /**
- * The errors that end the process: damage, a failing disk, broken invariants; errors that clients
- * get are in `proto/src/errors.ts`. Expected answers (compacted, no space, …) are KvError in
- * package proto; everything here means that going on would risk acknowledged data, so only a
- * program's main catches it, logs it and exits.
+ * Fatal errors: corruption, disk failures and violated invariants. Continuing after one of them
+ * would risk acknowledged data, so only a program's entry point catches it, logs it and exits.
+ * Errors that are returned to clients are KvErrors, in the proto package.
  */
 
-/** Variable facts beside a constant message. Values are printed by loggers, so they stay plain. */
+/**
+ * Structured fields that accompany a constant message. Values are primitives so that loggers can
+ * print them.
+ */
 export type Facts = Readonly<Record<string, string | number | bigint | boolean | undefined>>;
 
-/** The process must not continue: its state broke one of its own rules. */
+/** An error after which the process must not continue, such as a violated invariant. */
 export class FatalError extends Error {
   /** @deprecated Use {@link context}. */
   readonly facts: Facts;
@@ -24,19 +26,19 @@ export class FatalError extends Error {
   }
 }
 
-/** Part of storage an error is about. */
+/** The storage component that an error refers to. */
 export type StorageSubject = 'wal' | 'backend' | 'snapshot' | 'data-dir';
 /** The failed operation. */
 export type StorageVerb = 'open' | 'read' | 'write' | 'sync' | 'rename' | 'remove' | 'list' | 'lock' | 'verify';
 
 /**
- * A directory or file cannot be used: "cannot sync wal: EIO …". Nothing is tried again, since a
- * second sync after a failed one proves nothing.
+ * A file or directory operation failed, as in "cannot sync wal: EIO". It is never retried, because
+ * a successful sync after a failed one does not prove that the data is durable.
  */
 export class StorageError extends FatalError {
   readonly subject: StorageSubject;
   readonly verb: StorageVerb;
-  /** The system's name of the error, such as `ENOSPC`, if it has one. */
+  /** The system error code, such as `ENOSPC`, if there is one. */
   readonly code?: string;
   constructor(subject: StorageSubject, verb: StorageVerb, reason: string, facts: Facts = {}, cause?: unknown) {
     super(`cannot ${verb} ${subject}: ${reason}`, facts, cause === undefined ? undefined : { cause });
@@ -49,8 +51,7 @@ export class StorageError extends FatalError {
 }
 
 /**
- * The files of a member are damaged, in a way that no crash explains. Nothing on disk was
- * changed.
+ * A member's files are corrupt in a way that a crash cannot explain. Nothing on disk was modified.
  */
 export class CorruptionError extends StorageError {
   constructor(subject: StorageSubject, reason: string, facts: Facts) {
@@ -60,9 +61,9 @@ export class CorruptionError extends StorageError {
 }
 
 /**
- * Something that only a later version can read: an entry of the log, a stored format. Nothing is
- * damaged, and nothing was changed, so that a version that knows it goes on from here. `what` names
- * it: "a log entry with the unknown field put.9".
+ * A log entry or storage format requires a later version. The data is intact and unmodified, so
+ * that version can continue from it. `what` describes the item, as in "a log entry with the unknown
+ * field put.9".
  */
 export class UnsupportedError extends FatalError {
   constructor(what: string, facts: Facts = {}) {

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Fifo } from './fifo.ts';
 
-test('items leave in the order they came, also after the front was let go of', () => {
+test('returns items in insertion order, including after consumed blocks are released', () => {
   fc.assert(
     fc.property(
       fc.array(fc.record({ push: fc.nat(3000), isAtOnce: fc.boolean(), shift: fc.nat(3000) }), { maxLength: 12 }),

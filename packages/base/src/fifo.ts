@@ -1,16 +1,16 @@
 /**
- * A queue in blocks: waiting items are never moved, so a queue of a million items causes no pause
- * when it grows.
+ * A FIFO queue stored in fixed-size blocks. Items are never moved, so growing to millions of items
+ * causes no pause.
  */
 
 const blockLength = 1024;
 
-/** A queue of anything but undefined. */
+/** A queue of values other than undefined. */
 export class Fifo<T> {
-  /** The full blocks, and the one that items are added to. */
+  /** The full blocks, oldest first. New items go into `#last`. */
   readonly #blocks: (T | undefined)[][] = [];
   #last: (T | undefined)[] = [];
-  /** Where the next item to leave is in the first block. */
+  /** Index of the oldest item in the first block. */
   #head = 0;
 
   get length(): number {
@@ -25,7 +25,9 @@ export class Fifo<T> {
     this.#last.push(item);
   }
 
-  /** Adds many: in a program that has just begun, in a fifth of the time of as many pushes. */
+  /**
+   * Appends many items. Before the JIT warms up, this is five times faster than individual pushes.
+   */
   pushAll(items: { readonly length: number; subarray(start: number, end: number): ArrayLike<T> }): void {
     for (let start = 0; start < items.length; ) {
       if (this.#last.length === blockLength) {
@@ -38,12 +40,12 @@ export class Fifo<T> {
     }
   }
 
-  /** The item that leaves next; undefined when empty. */
+  /** Returns the oldest item, or undefined if the queue is empty. */
   peek(): T | undefined {
     return (this.#blocks[0] ?? this.#last)[this.#head];
   }
 
-  /** The item that leaves after `count` others; undefined when there are not so many. */
+  /** Returns the item at offset `count` from the front, or undefined if the queue is shorter. */
   at(count: number): T | undefined {
     const place = this.#head + count;
     const number = Math.floor(place / blockLength);
@@ -51,12 +53,12 @@ export class Fifo<T> {
     return block?.[place % blockLength];
   }
 
-  /** All items in order; they stay where they are, and none may be added or taken meanwhile. */
+  /** Iterates from oldest to newest. The queue must not be modified during iteration. */
   *[Symbol.iterator](): IterableIterator<T> {
     for (let i = 0; i < this.length; i++) yield this.at(i)!;
   }
 
-  /** Takes the oldest item out; undefined when empty. */
+  /** Removes and returns the oldest item, or undefined if the queue is empty. */
   shift(): T | undefined {
     const block = this.#blocks[0] ?? this.#last;
     const item = block[this.#head];

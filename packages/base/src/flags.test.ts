@@ -14,7 +14,7 @@ const flags: readonly Flag[] = [
 const long = (name: string): Flag | undefined => flags.find((flag) => flag.long === name);
 const short = (letter: string): Flag | undefined => flags.find((flag) => flag.short === letter);
 
-/** The parsed line in short form: `write-out=json`, `argument`, `--`, `?` for help, `! message`. */
+/** Summarizes the parsed parts: `write-out=json`, `argument`, `--`, `?` for help, `! message`. */
 function read(line: string, isPflag: boolean): string[] {
   const parts = commandLineParts(line.split(' '), isPflag ? { long, short } : { long });
   return [...parts].map((part) => {
@@ -25,7 +25,7 @@ function read(line: string, isPflag: boolean): string[] {
   });
 }
 
-describe('with the syntax of pflag', () => {
+describe('pflag syntax', () => {
   test.each([
     ['--write-out=json k', ['write-out=json', 'k']],
     ['k --write-out json v', ['k', 'write-out=json', 'v']],
@@ -50,7 +50,7 @@ describe('with the syntax of pflag', () => {
   ])('%s', (line, expected) => expect(read(line, true)).toEqual(expected));
 });
 
-describe("with the syntax of Go's flag package", () => {
+describe('Go flag package syntax', () => {
   test.each([
     ['-write-out=json --write-out json', ['write-out=json', 'write-out=json']],
     ['-all -all=false', ['all=true', 'all=false']],
@@ -61,12 +61,12 @@ describe("with the syntax of Go's flag package", () => {
   ])('%s', (line, expected) => expect(read(line, false)).toEqual(expected));
 });
 
-test('an argument is found again by its index among the words', () => {
+test('reports the index of each positional argument', () => {
   const words = ['-a', 'get', '--write-out', 'json', 'k', '--', 'v'];
   const found = [...commandLineParts(words, { long, short })].filter((part) => part.kind === 'argument');
   expect(found.map(({ index }) => words[index])).toEqual(['get', 'k', 'v']);
 });
 
-test('a flag is named after its field', () => {
+test('derives a flag name from a field name', () => {
   expect(flagName('initialAdvertisePeerUrls')).toBe('initial-advertise-peer-urls');
 });

@@ -1,7 +1,6 @@
 /**
- * Splits command lines into flags and arguments as the programs of etcd do, and refuses unknown
- * flags; the known ones: `kvd/src/flags/flag-table.ts`, `kvctl/src/globals.ts`. Flags and arguments
- * may stand in any order; `--` ends the flags.
+ * Splits a command line into flags and positional arguments as etcd and etcdctl do, and rejects
+ * unknown flags. Flags and arguments can be mixed, and `--` ends the flags.
  *
  *   --flag=value  --flag value  --switch  --switch=false     both dialects
  *   -w value  -w=value  -wvalue  -ab for -a -b               pflag (etcdctl)
@@ -10,43 +9,43 @@
 
 /** The properties of a flag that the parser needs. */
 export interface FlagSyntax {
-  /** May stand alone, meaning true; its value only follows an equals sign. */
+  /** A boolean flag is true when given alone, and takes a value only after an equals sign. */
   readonly isBoolean?: boolean;
 }
 
-/** Finds flags by their names, which come without dashes. */
+/** Looks up flags by name, without the leading dashes. */
 export interface FlagDialect<Flag extends FlagSyntax> {
   readonly long: (name: string) => Flag | undefined;
-  /** What a name was meant to be that no flag has; undefined when that is not clear. */
+  /** Suggests a known flag for an unknown name, or returns undefined if none is close. */
   readonly similar?: (name: string) => string | undefined;
-  /** By letter, as pflag has them; without it one dash is as good as two. */
+  /** Looks up a pflag shorthand. If this is absent, one dash is equivalent to two. */
   readonly short?: (letter: string) => Flag | undefined;
 }
 
-/** A part of the command line. */
+/** One parsed element of a command line. */
 export type CommandLinePart<Flag> =
-  /** `name` is the one that was used. */
+  /** A flag with its value. `name` is the spelling that was used. */
   | { readonly kind: 'flag'; readonly flag: Flag; readonly name: string; readonly value: string }
-  /** `index` is its place among the words. */
+  /** A positional argument. `index` is its position in the argument vector. */
   | { readonly kind: 'argument'; readonly text: string; readonly index: number }
-  /** `--`: only arguments follow. */
+  /** The `--` separator. Only positional arguments follow it. */
   | { readonly kind: 'separator' }
-  /** `--help` or `-h`, unless there are flags of these names. */
+  /** `--help` or `-h`, unless a flag with that name is defined. */
   | { readonly kind: 'help' }
-  /** A word that is wrong, in the words of Go's libraries; reading goes on behind it. */
+  /** A syntax error, with the message that Go's libraries use. Parsing continues after it. */
   | { readonly kind: 'mistake'; readonly message: string };
 
-/** The type of each flag's value, from a table whose flags can parse. */
+/** Maps each flag in a table to the return type of its parser. */
 export type FlagValues<Table extends Readonly<Record<string, { readonly parse: (text: string) => unknown }>>> = {
   readonly [Name in keyof Table]: ReturnType<Table[Name]['parse']>;
 };
 
-/** `data-dir` for the field `dataDir`. */
+/** Converts a field name such as `dataDir` to a flag name such as `data-dir`. */
 export function flagName(field: string): string {
   return field.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 }
 
-/** Parses one part after the other, as far as the caller reads. */
+/** Lazily parses a command line into its parts. */
 export function* commandLineParts<Flag extends FlagSyntax>(
   words: readonly string[],
   dialect: FlagDialect<Flag>,
@@ -85,7 +84,9 @@ function readLong<Flag extends FlagSyntax>(
   return { kind: 'flag', flag, name, value };
 }
 
-/** Switches first; the first flag that takes a value takes the rest. */
+/**
+ * Parses combined shorthands. The first non-boolean flag takes the remaining letters as its value.
+ */
 function* readLetters<Flag extends FlagSyntax>(
   letters: string,
   short: (letter: string) => Flag | undefined,

@@ -16,7 +16,7 @@ test.each([
   ['10ns', 0.00001],
   ['-1s', -1_000],
   ['+1s', 1_000],
-])('%s is %d ms', (text, ms) => {
+])('parses %s as %d ms', (text, ms) => {
   expect(parseGoDuration(text)).toBeCloseTo(ms, 9);
 });
 
@@ -31,6 +31,6 @@ test.each([
   ['1h-5m', 'time: unknown unit "h-" in duration "1h-5m"'],
   ['-', 'time: invalid duration "-"'],
   ['.s', 'time: invalid duration ".s"'],
-])('%j is refused', (text, message) => {
+])('rejects %j', (text, message) => {
   expect(() => parseGoDuration(text)).toThrow(message);
 });

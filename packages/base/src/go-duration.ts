@@ -1,9 +1,9 @@
-/** Durations as Go writes them, which etcd's flags take: `1h15m30.5s`, `2.5ms`. */
+/** Parses Go duration strings such as `1h15m30.5s` and `2.5ms`, which etcd's flags use. */
 
 const nanosByUnit: ReadonlyMap<string, number> = new Map([
   ['ns', 1],
   ['us', 1e3],
-  // Unicode has two letters that look like this.
+  // Both the micro sign and the Greek letter mu are accepted.
   ['\u00b5s', 1e3],
   ['\u03bcs', 1e3],
   ['ms', 1e6],
@@ -12,7 +12,7 @@ const nanosByUnit: ReadonlyMap<string, number> = new Map([
   ['h', 3600e9],
 ]);
 
-/** A text is not a duration. The message is that of Go's time.ParseDuration. */
+/** An invalid duration string. The message matches Go's time.ParseDuration. */
 export class DurationError extends Error {
   constructor(problem: string, quotedText: string) {
     super(`time: ${problem} duration ${quotedText}`);
@@ -20,7 +20,7 @@ export class DurationError extends Error {
   }
 }
 
-/** Returns milliseconds. Throws DurationError, whose message has parts of `text` in quotes. */
+/** Parses a duration into milliseconds. Throws DurationError, using `quote` to quote the input. */
 export function parseGoDuration(text: string, quote: (part: string) => string = JSON.stringify): number {
   const sign = /^[+-]/.exec(text)?.[0] ?? '';
   let rest = text.slice(sign.length);

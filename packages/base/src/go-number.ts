@@ -1,4 +1,4 @@
-/** Whole numbers as Go's strconv reads them, which etcd's flags and arguments follow. */
+/** Parses integers like Go's strconv, which etcd's flags and arguments use. */
 
 const patterns: Readonly<Record<number, RegExp>> = {
   2: /^[01]+$/,
@@ -10,8 +10,8 @@ const prefixes: Readonly<Record<number, string>> = { 2: '0b', 8: '0o', 10: '', 1
 const radixes: Readonly<Record<string, number>> = { x: 16, o: 8, b: 2 };
 
 /**
- * A number without a sign; undefined for text that is none. Base 0 means by prefix (0x, 0o, 0b, a
- * leading 0), with underscores allowed.
+ * Parses an unsigned integer, or returns undefined if `text` is invalid. With base 0, the prefix
+ * (0x, 0o, 0b or a leading 0) selects the base and underscores are allowed.
  */
 export function parseGoDigits(text: string, base: 0 | 10 | 16 = 0): bigint | undefined {
   const { digits, radix } = base === 0 ? byPrefix(text) : { digits: text, radix: base };
@@ -22,7 +22,6 @@ function byPrefix(text: string): { digits: string; radix: number } {
   const prefixed = /^0([xXoObB])_?(.*)$/s.exec(text);
   const radix = prefixed === null ? (/^0[0-9_]/.test(text) ? 8 : 10) : radixes[prefixed[1]!.toLowerCase()]!;
   const digits = prefixed?.[2] ?? text;
-  // Underscores may stand between digits only; one in another place is left in, where no digit
-  // pattern accepts it.
+  // Underscores are valid only between digits. Misplaced ones are kept so that validation fails.
   return { digits: /^_|__|_$/.test(digits) ? digits : digits.replaceAll('_', ''), radix };
 }

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { IdTable } from './id-table.ts';
 
-test('it holds what a Map would hold', () => {
+test('behaves like a Map', () => {
   const id = fc.nat({ max: 60 }).map((n) => 2 * n + 1);
   const step = fc.oneof(
     fc.record({ op: fc.constant('add' as const), id }),
@@ -29,7 +29,7 @@ test('it holds what a Map would hold', () => {
   );
 });
 
-test('a burst that is over leaves a small table, which still holds what stayed', () => {
+test('shrinks after a burst and keeps the remaining entries', () => {
   const table = new IdTable<{ id: number }>();
   for (let id = 1; id <= 10_000; id++) table.add({ id });
   for (let id = 1; id <= 10_000; id++) if (id % 1_000 !== 0) table.delete(id);
@@ -47,7 +47,7 @@ test('a burst that is over leaves a small table, which still holds what stayed',
   expect((table as unknown as { slots: unknown[] }).slots).toHaveLength(1_024);
 });
 
-test('entries that stay do not make one long run for those that pass by', () => {
+test('long-lived entries do not create long probe sequences for short-lived ones', () => {
   const table = new IdTable<{ id: number }>();
   for (let id = 1; id < 20_000; id += 2) table.add({ id });
   let longest = 0;

@@ -1,23 +1,22 @@
 /**
- * A table of short-lived entries by number: streams, proposals. A Map costs three times as much,
- * and more than that in garbage: removal leaves a hole in it, for every so many insertions it makes
- * a table anew, in V8's old generation once the Map has lived a while, and each table it gave up
- * keeps what was in it, callers and promises, until the next full collection.
+ * A hash table for short-lived entries with numeric ids, such as streams and proposals. A Map is
+ * three times slower and creates far more garbage: deletions leave holes that force periodic
+ * rehashing, a long-lived Map allocates each new table in V8's old generation, and discarded tables
+ * keep their entries alive until the next full collection.
  *
- * Open addressing with linear probing, at most half full; removal moves later entries of the run
- * back (Knuth 6.4, algorithm R), so there are no tombstones. Numbers are scattered by
- * multiplication: taken as they are, ten thousand watches opened one after the other would make one
- * run of ten thousand slots for everyone who comes later. So a table is not left larger than its
- * entries need: after a burst each of them would be somewhere else in memory, outside the
- * processor's caches (a fortieth of a put).
+ * The table uses open addressing with linear probing and is at most half full. Deletion shifts
+ * later entries back (Knuth 6.4, algorithm R), so there are no tombstones. Multiplicative hashing
+ * keeps consecutive long-lived ids, such as 10,000 watches, from forming one long probe sequence.
+ * Because it scatters entries, the table shrinks after a burst; otherwise cache misses would cost
+ * 2.5% of a put.
  */
 
-/** Slots that are kept, however few entries there are: 8 KiB. */
+/** The table never shrinks below this many slots (8 KiB). */
 const keptSlots = 1_024;
-/** Slots for each entry beyond which a larger table is halved. */
+/** A table with more than this many slots per entry is halved. */
 const sparse = 32;
 
-/** An entry of the table; its number is a safe integer. */
+/** A table entry. Its id must be a safe integer. */
 export interface Numbered {
   readonly id: number;
 }
@@ -27,7 +26,7 @@ export class IdTable<T extends Numbered> {
   count = 0;
   private slots: (T | undefined)[] = new Array<T | undefined>(16).fill(undefined);
   private mask = 15;
-  /** Bits of the hash that are not used. */
+  /** Number of low hash bits that are discarded. */
   private shift = 28;
 
   get(id: number): T | undefined {
@@ -38,7 +37,7 @@ export class IdTable<T extends Numbered> {
     }
   }
 
-  /** Adds an entry whose number is not in the table. */
+  /** Adds an entry. Its id must not be in the table yet. */
   add(entry: T): void {
     const { length } = this.slots;
     if (this.count * 2 >= length) this.resize(length * 2);
@@ -59,7 +58,7 @@ export class IdTable<T extends Numbered> {
       const entry = slots[at];
       if (entry === undefined) break;
       const home = this.home(entry.id);
-      // Moves back unless its home lies cyclically behind the hole.
+      // Shift the entry back unless its home slot is cyclically after the hole.
       if (((at - home) & mask) < ((at - hole) & mask)) continue;
       slots[hole] = entry;
       hole = at;
@@ -67,15 +66,12 @@ export class IdTable<T extends Numbered> {
     slots[hole] = undefined;
   }
 
-  /** A list of its own, so that entries may be removed while going through it. */
+  /** Returns a copy of the entries, so the caller can delete while iterating. */
   all(): T[] {
     return this.slots.filter((entry) => entry !== undefined);
   }
 
-  /**
-   * The slot a number belongs into: the high bits of its product with 2^32 divided by the golden
-   * ratio (Knuth 6.4).
-   */
+  /** Returns the home slot of an id, using Fibonacci hashing (Knuth 6.4). */
   private home(id: number): number {
     return Math.imul(id, 0x9e37_79b1) >>> this.shift;
   }
@@ -88,7 +84,7 @@ export class IdTable<T extends Numbered> {
 
   private resize(length: number): void {
     const entries = this.all();
-    // The replaced array would keep its entries in memory until the next full collection.
+    // The old array would otherwise keep its entries alive until the next full collection.
     this.slots.fill(undefined);
     this.slots = new Array<T | undefined>(length).fill(undefined);
     this.mask = length - 1;

@@ -1,29 +1,28 @@
 /**
- * The ids of members, clusters, leases and watches: their types, and how they are printed. Clients
- * and peers may send any 64 bits, so ids are bigint everywhere: compared with ===, used as Map
- * keys, printed in hex without padding as etcd prints them.
+ * Types and formatting for member, cluster, lease and watch ids. Clients and peers may send any
+ * 64-bit value, so ids are always bigints. They are printed in unpadded hex, as in etcd.
  */
 
-/** Identity of a member; 0n means none. */
+/** A member id. 0n means no member. */
 export type MemberId = bigint;
-/** Identity of a cluster. */
+/** A cluster id. */
 export type ClusterId = bigint;
-/** Identity of a lease, as unsigned 64 bits; 0n means no lease. */
+/** An unsigned 64-bit lease id. 0n means no lease. */
 export type LeaseId = bigint;
-/** Identity of a watcher on one stream (signed 64 bits on the wire). */
+/** A watcher id, unique within its stream. It is a signed 64-bit integer on the wire. */
 export type WatchId = bigint;
 
-/** No member: an unknown leader, a vote not cast. */
+/** The id that stands for an unknown leader or for no vote. */
 export const noMember: MemberId = 0n;
-/** No lease attached. */
+/** The lease id of a key without a lease. */
 export const noLease: LeaseId = 0n;
 
-/** Hex without padding, two's complement for negative values: the way etcd prints ids. */
+/** Formats an id as etcd does: unpadded hex, with two's complement for negative values. */
 export function formatId(id: bigint): string {
   return BigInt.asUintN(64, id).toString(16);
 }
 
-/** Reads what {@link formatId} prints; undefined when the text is not 1 to 16 hex digits. */
+/** Parses the output of {@link formatId}. Returns undefined unless `text` is 1 to 16 hex digits. */
 export function parseId(text: string): bigint | undefined {
   return /^[0-9a-fA-F]{1,16}$/.test(text) ? BigInt(`0x${text}`) : undefined;
 }

@@ -2,14 +2,14 @@ import fc from 'fast-check';
 import { describe, expect, test, vi } from 'vitest';
 import { KeyMap } from './key-map.ts';
 
-/** Keys about as long as one and as two of the pieces that long ones are looked up by, too. */
+/** Includes key lengths around one and two chunk boundaries. */
 const key = fc
   .tuple(fc.constantFrom(0, 3, 16_382, 16_383, 32_766, 40_000), fc.constantFrom('', 'a', 'b', 'ab'))
   .map(([length, end]) => 'x'.repeat(length) + end);
 const step = fc.oneof(fc.record({ set: key, value: fc.nat(99) }), fc.record({ remove: key }));
 
 describe('KeyMap', () => {
-  test('is a map, whatever the length of its keys', () => {
+  test('behaves like a Map for keys of any length', () => {
     fc.assert(
       fc.property(fc.array(step, { maxLength: 60 }), fc.array(key, { maxLength: 9 }), (steps, asked) => {
         const map = new KeyMap<number>();
@@ -30,7 +30,7 @@ describe('KeyMap', () => {
     );
   });
 
-  test('asks V8 only for strings that it hashes as a whole', () => {
+  test('only uses Map keys that are short enough for V8 to hash in full', () => {
     const set = vi.spyOn(Map.prototype, 'set');
     const map = new KeyMap<number>();
     for (let i = 0; i < 10; i++) map.set(`${i}${'x'.repeat(40_000)}`, i);

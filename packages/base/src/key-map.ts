@@ -1,17 +1,16 @@
 /**
- * A map by key that is fast for keys of any length. Of a string of more than 16,383 characters V8
- * hashes the length alone, so that a Map compares it with every other key that is as long. Here
- * such keys are looked up piece by piece.
+ * A map that stays fast for keys of any length. V8 hashes strings longer than 16,383 characters by
+ * length only, so all such keys of one length collide in a Map. This map looks them up in chunks.
  */
 import { type Key, keyFromBytes, keyToBytes } from './keys.ts';
 
-/** Characters of the longest string that V8 hashes as a whole. */
+/** Maximum length of a string that V8 hashes in full. */
 const pieceLength = 16_383;
 
-/** Values by key. */
+/** A map from keys to values. */
 export class KeyMap<V> {
   readonly #short = new Map<Key, V>();
-  /** Of keys longer than a piece: by their first piece, then by the rest. */
+  /** Long keys, indexed by their first chunk and then by the remainder. */
   #long: Map<Key, KeyMap<V>> | undefined;
   #size = 0;
 
@@ -31,14 +30,14 @@ export class KeyMap<V> {
     this.#size += map.size - sizeBefore;
   }
 
-  /** Returns whether the key was there. */
+  /** Deletes a key and returns whether it existed. */
   delete(key: Key): boolean {
     const wasThere = key.length <= pieceLength ? this.#short.delete(key) : this.#deleteLong(key);
     if (wasThere) this.#size--;
     return wasThere;
   }
 
-  /** Keys and their values, in no order. */
+  /** Iterates over the entries in no particular order. */
   *[Symbol.iterator](): IterableIterator<[Key, V]> {
     yield* this.#short;
     for (const [piece, map] of this.#long ?? []) for (const [rest, value] of map) yield [piece + rest, value];
@@ -49,7 +48,7 @@ export class KeyMap<V> {
     let map = this.#long.get(piece);
     if (map === undefined) {
       map = new KeyMap();
-      // Copied: a slice would keep the whole key it was cut from, for as long as any begins so.
+      // Copy the chunk, because a sliced string would keep the entire original key alive.
       this.#long.set(keyFromBytes(keyToBytes(piece)), map);
     }
     return map;

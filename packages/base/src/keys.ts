@@ -1,25 +1,25 @@
 /**
- * Keys inside the process, and the end of the range that a prefix means (`prefixEnd`). They are
- * strings that hold one byte per character (latin1): their order under < is byte order, they hash
- * and compare fast, and they pin no network buffer. Buffers appear only at the edges.
+ * The in-process representation of keys: latin1 strings with one byte per character. They sort in
+ * byte order under `<`, hash and compare quickly, and do not retain network buffers. Keys are
+ * converted to and from buffers only at API boundaries.
  */
 
-/** A key or range end as latin1 string; never shown to people as it is. */
+/** A key or range end as a latin1 string. Decode it before displaying it. */
 export type Key = string;
 
-/** Bytes to key; copies, so the buffer may be reused. */
+/** Converts bytes to a key. The bytes are copied, so the buffer can be reused. */
 export function keyFromBytes(bytes: Uint8Array): Key {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('latin1');
 }
 
-/** Key to freshly allocated bytes. */
+/** Converts a key to a newly allocated buffer. */
 export function keyToBytes(key: Key): Buffer {
   return Buffer.from(key, 'latin1');
 }
 
 /**
- * The range end that makes `prefix` a prefix query: last byte below 0xff plus one, "\0" (no end)
- * when there is none.
+ * Returns the range end for a prefix query, by incrementing the last byte below 0xff. If there is
+ * no such byte, returns "\0", which means unbounded.
  */
 export function prefixEnd(prefix: Key): Key {
   for (let i = prefix.length - 1; i >= 0; i--) {

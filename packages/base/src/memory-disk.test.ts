@@ -11,7 +11,7 @@ async function afterCrash(seed: number, prepare: (disk: MemoryDisk) => Promise<v
 
 const seeds = Array.from({ length: 40 }, (_, i) => i);
 
-test('what was synced, file and directory, survives every crash', async () => {
+test('a file survives any crash once it and its directory are synced', async () => {
   for (const seed of seeds) {
     const contents = await afterCrash(seed, async (disk) => {
       const file = await disk.create('d/a');
@@ -24,7 +24,7 @@ test('what was synced, file and directory, survives every crash', async () => {
   }
 });
 
-test('an unsynced sector keeps its old or its new content, both happen', async () => {
+test('a crash leaves an unsynced sector with either its old or its new content', async () => {
   const seen = new Set<string>();
   for (const seed of seeds) {
     const contents = await afterCrash(seed, async (disk) => {
@@ -41,7 +41,7 @@ test('an unsynced sector keeps its old or its new content, both happen', async (
   expect([...seen].sort()).toEqual(['nn', 'no', 'on', 'oo']);
 });
 
-test('an unsynced creation, renaming or removal may be undone', async () => {
+test('a crash may undo an unsynced create, rename or remove', async () => {
   const created = new Set<boolean>();
   const removed = new Set<boolean>();
   for (const seed of seeds) {
@@ -58,14 +58,14 @@ test('an unsynced creation, renaming or removal may be undone', async () => {
   expect(removed.size).toBe(2);
 });
 
-test('the same random sequence crashes the same way', async () => {
+test('crashes are deterministic for a given random sequence', async () => {
   const prepare = async (disk: MemoryDisk): Promise<void> => {
     for (let i = 0; i < 8; i++) await (await disk.create(`f${i}`)).write(0, Buffer.alloc(2000, i + 1));
   };
   expect(await afterCrash(7, prepare)).toEqual(await afterCrash(7, prepare));
 });
 
-test('what a truncation cut off does not come back when the file grows again', async () => {
+test('truncated data does not reappear when the file grows again', async () => {
   for (const seed of seeds) {
     const contents = await afterCrash(seed, async (disk) => {
       const file = await disk.create('a');
@@ -81,7 +81,7 @@ test('what a truncation cut off does not come back when the file grows again', a
   }
 });
 
-test('a file grown piece by piece holds the pieces and zeros between them', async () => {
+test('gaps between writes read as zeros', async () => {
   const disk = new MemoryDisk();
   const file = await disk.create('a');
   const expected = Buffer.alloc(5_010);
@@ -94,7 +94,7 @@ test('a file grown piece by piece holds the pieces and zeros between them', asyn
   expect(await file.size()).toBe(5_010);
 });
 
-test("the root is synced as '' and as '.'", async () => {
+test("both '' and '.' sync the root directory", async () => {
   for (const root of ['', '.']) {
     for (const seed of seeds) {
       const contents = await afterCrash(seed, async (disk) => {

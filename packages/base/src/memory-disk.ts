@@ -1,18 +1,17 @@
 /**
- * A disk in memory that forgets like a real one: what was not synced may be lost in a power
- * failure, sector by sector, and so may the creation, renaming or removal of files whose directory
- * was not synced. For simulation and tests; everything happens at once, latency is the caller's
- * business.
+ * An in-memory disk for the simulator and tests that models power failures. Unsynced writes may be
+ * lost sector by sector, and creations, renames and removals may be lost unless their directory was
+ * synced. Operations complete immediately; the caller adds any latency.
  */
 import { invariant } from './assert.ts';
 import type { Disk, DiskFile } from './disk.ts';
 import { StorageError } from './errors.ts';
 import type { Random } from './random.ts';
 
-/** Smallest unit a disk writes whole. */
+/** The unit of atomic writes. */
 const sectorBytes = 512;
 
-/** Bytes that grow without being copied each time. */
+/** A growable byte buffer with amortized reallocation. */
 class Content {
   #room: Buffer;
   #sizeBytes: number;
@@ -26,7 +25,7 @@ class Content {
     return this.#sizeBytes;
   }
 
-  /** A view, good until the next change. */
+  /** Returns a view that is valid until the next modification. */
   view(start: number = 0, end: number = this.#sizeBytes): Buffer {
     return this.#room.subarray(start, Math.min(end, this.#sizeBytes));
   }
@@ -35,7 +34,7 @@ class Content {
     return Buffer.from(this.view());
   }
 
-  /** New bytes are zero. */
+  /** Changes the size. Added bytes are zero. */
   resize(sizeBytes: number): void {
     if (sizeBytes > this.#room.length) {
       const room = Buffer.alloc(Math.max(sizeBytes, 2 * this.#room.length));
@@ -51,18 +50,18 @@ class Content {
   }
 }
 
-/** A file's bytes apart from its names: what reads see and what the platter has. */
+/** A file's contents, both as reads see them and as they are stored durably. */
 interface Inode {
   readonly cached: Content;
   readonly durable: Content;
-  /** Sectors written since the last sync, by index. */
+  /** Indexes of the sectors written since the last sync. */
   readonly dirty: Set<number>;
 }
 
 export class MemoryDisk implements Disk {
-  /** Names as running processes see them. */
+  /** Directory entries as running processes see them. */
   #names = new Map<string, Inode>();
-  /** Names as they are after a power failure. */
+  /** Directory entries that are guaranteed to survive a power failure. */
   readonly #durableNames = new Map<string, Inode>();
   readonly #directories = new Set<string>();
 
@@ -120,8 +119,8 @@ export class MemoryDisk implements Disk {
   }
 
   /**
-   * A power failure: every sector written and not synced keeps its old or its new content by
-   * chance, every unsynced change of a name happened or did not. Open files of before are void.
+   * Simulates a power failure. Each unsynced sector and each unsynced directory change is randomly
+   * kept or lost. Existing file handles become invalid.
    */
   crash(random: Random): void {
     const paths = new Set([...this.#names.keys(), ...this.#durableNames.keys()]);
@@ -137,7 +136,7 @@ export class MemoryDisk implements Disk {
     this.#names = survivors;
   }
 
-  /** Copies of all files as processes see them, by path: for comparing before and after. */
+  /** Returns a copy of every file's current contents by path, for comparisons in tests. */
   contents(): Map<string, Buffer> {
     return new Map([...this.#names].map(([path, inode]) => [path, inode.cached.copy()]));
   }
@@ -212,20 +211,20 @@ class MemoryFile implements DiskFile {
 
   #resize(sizeBytes: number): void {
     const { cached } = this.#inode;
-    // The zeros of a file that grew are content: what was there before it was cut must not come
-    // back.
+    // Mark the added zeros as dirty, so that previously truncated data cannot reappear.
     this.#soil(cached.sizeBytes, sizeBytes);
     cached.resize(sizeBytes);
   }
 
-  /** The sectors of [start, end) are not on the platter yet. */
+  /** Marks the sectors of [start, end) as not yet durable. */
   #soil(start: number, end: number): void {
     for (let s = Math.floor(start / sectorBytes); s * sectorBytes < end; s++) this.#inode.dirty.add(s);
   }
 }
 
 /**
- * The inode after a power failure: its size is the old or the new one, its unsynced sectors are.
+ * Returns the inode after a power failure. Its size and each unsynced sector are randomly old or
+ * new.
  */
 function tornCopy({ cached, durable, dirty }: Inode, random: Random): Inode {
   const keepSize = cached.sizeBytes === durable.sizeBytes || random.below(2) === 0;

@@ -23,7 +23,7 @@ function setup() {
 const low: Problem = { level: 'warn', message: 'low', facts: { free: 9 } };
 const full: Problem = { level: 'error', message: 'full', facts: { free: 1 } };
 
-test('a problem is logged when it begins, gets worse, lasts and ends, however often it is reported', () => {
+test('logs a problem when it starts, escalates, persists and is resolved, however often it is reported', () => {
   const { clock, problems, report } = setup();
   expect(report()).toEqual([]);
   expect(report(low)).toEqual(['warn low {"free":9}']);
@@ -44,14 +44,14 @@ test('a problem is logged when it begins, gets worse, lasts and ends, however of
   expect(report()).toEqual([]);
 });
 
-test('a problem that turns into another is logged again', () => {
+test('logs a problem again when its message changes', () => {
   const { clock, report } = setup();
   report(full);
   clock.advance(minuteMs);
   expect(report(low)).toEqual(['warn low {"free":9}']);
 });
 
-test('a problem that comes and goes is called solved once a minute, and the newest line never denies it', () => {
+test('logs the resolution of a flapping problem at most once a minute, and always logs its return', () => {
   const { clock, report } = setup();
   const lines: string[] = [];
   for (let second = 0; second < 120; second++) {

@@ -1,25 +1,23 @@
 /**
- * Logs problems that last, such as a disk that fills up: when they begin, at intervals, and when
- * they end; the problems of members are found in `server/src/problems`. Those who watch over
- * something report what they find as often as they look. The log has a line when a problem begins
- * or gets worse, at intervals while it lasts, and at its end, so that the last lines of a log name
- * the cause.
+ * Logs persistent problems, such as a disk that is filling up. Monitors report their findings on
+ * every check. A problem is logged when it starts or escalates, periodically while it persists, and
+ * when it is resolved, so recent log lines always show the cause.
  */
 import type { Clock } from './clock.ts';
 import type { Facts } from './errors.ts';
 import type { Logger } from './telemetry.ts';
 
 export interface Problem {
-  /** `error`: clients' requests fail, or soon will. */
+  /** The severity. `error` means that client requests are failing or soon will. */
   readonly level: 'warn' | 'error';
-  /** Constant: what is wrong, in the words of somebody who runs the program. */
+  /** A constant message that describes the problem to an operator. */
   readonly message: string;
   readonly facts?: Facts;
-  /** What the log says at its end. Default: `solved: ` and the message. */
+  /** The message logged on resolution. Defaults to `message` prefixed with `solved: `. */
   readonly solution?: string;
-  /** Milliseconds between two lines about it. Default: an hour, or ten minutes for an error. */
+  /** Interval between repeated log lines. Defaults to one hour, or ten minutes for an error. */
   readonly repeatMs?: number;
-  /** Whoever reports it logs it, too. Default: false. */
+  /** Set if the reporter logs the problem itself. Defaults to false. */
   readonly isLogged?: boolean;
 }
 
@@ -29,21 +27,21 @@ export interface ProblemsOptions {
 }
 
 const repeatMs = { warn: 3_600_000, error: 600_000 } as const;
-/** One that comes and goes, or changes to and fro, is logged once in so many milliseconds. */
+/** A flapping problem is logged at most once per this interval. */
 const flickerMs = 60_000;
 
-/** What is known of a problem of one name. */
+/** The tracked state of one named problem. */
 interface Entry {
-  /** As it was reported last. */
+  /** The most recent report. */
   readonly problem: Problem;
   readonly sinceMs: number;
-  /** Undefined while it is there. */
+  /** When the problem was resolved, or undefined while it is active. */
   endedMs: number | undefined;
-  /** The last line that said that it is there. */
+  /** Time and level of the last log line that reported it as active. */
   readonly said: { readonly atMs: number; readonly level: Problem['level'] };
-  /** When a line last called it solved. */
+  /** When its resolution was last logged. */
   solvedMs: number;
-  /** So says the newest line. */
+  /** Whether the latest log line reports it as resolved. */
   isCalledSolved: boolean;
 }
 
@@ -55,13 +53,13 @@ export class Problems {
     this.#options = options;
   }
 
-  /** Those of now, errors first. */
+  /** The active problems, with errors first. */
   get current(): readonly Problem[] {
     const all = [...this.#entries.values()].flatMap(({ problem, endedMs }) => (endedMs === undefined ? problem : []));
     return [...all.filter(({ level }) => level === 'error'), ...all.filter(({ level }) => level === 'warn')];
   }
 
-  /** Sets what is wrong with the thing called `name`; undefined: nothing. */
+  /** Sets the current problem for `name`. Undefined marks it as resolved. */
   report(name: string, problem: Problem | undefined): void {
     const nowMs = this.#options.clock.nowMs();
     const entry = this.#entries.get(name);
@@ -94,7 +92,7 @@ export class Problems {
 }
 
 function isDue({ problem: before, said, isCalledSolved }: Entry, problem: Problem, nowMs: number): boolean {
-  // The newest line must not deny it.
+  // The latest log line must never understate an active problem.
   if (isCalledSolved || (problem.level === 'error' && said.level === 'warn')) return true;
   const isSame = before.message === problem.message;
   const pauseMs = isSame ? (problem.repeatMs ?? repeatMs[problem.level]) : flickerMs;

@@ -1,15 +1,15 @@
 /**
- * The interface for random numbers, and a generator with a seed. Production seeds it from the
- * system, the simulator from the seed of the run.
+ * The random number interface and a seeded generator. Production uses system randomness, and the
+ * simulator uses the seed of the run.
  */
 
-/** Integers below a bound, and nothing else; everything needed is built from that. */
+/** A source of uniformly distributed integers. */
 export interface Random {
-  /** A whole number in [0, bound); 1 <= bound <= 2^32. */
+  /** Returns an integer in [0, bound), where 1 <= bound <= 2^32. */
   below(bound: number): number;
 }
 
-/** 64 random bits, never 0. */
+/** Returns a random nonzero 64-bit id. */
 export function randomId(random: Random): bigint {
   for (;;) {
     const high = BigInt(random.below(0x1_0000_0000));
@@ -19,10 +19,7 @@ export function randomId(random: Random): bigint {
   }
 }
 
-/**
- * Small fast generator with 128 bits of state (xoshiro128**); the same seed gives the same sequence
- * on every machine.
- */
+/** A xoshiro128** generator. A given seed produces the same sequence on every platform. */
 export class SeededRandom implements Random {
   #a: number;
   #b: number;
@@ -47,7 +44,7 @@ export class SeededRandom implements Random {
   }
 
   below(bound: number): number {
-    // Rejection keeps it unbiased; more than one round is rare for small bounds.
+    // Rejection sampling avoids modulo bias. Retries are rare for small bounds.
     const limit = Math.floor(0x1_0000_0000 / bound) * bound;
     for (;;) {
       const value = this.#next();

@@ -1,12 +1,9 @@
-/**
- * Work that can be interrupted: between two steps the event loop may turn, and the caller may give
- * up.
- */
+/** Interruptible work. Between two steps, the caller can yield to the event loop or cancel. */
 
-/** Yields between steps, and returns what came of the work. */
+/** A generator that yields between steps and returns the result. */
 export type Steps<T> = Generator<undefined, T, undefined>;
 
-/** Takes all steps at once. */
+/** Runs all remaining steps synchronously and returns the result. */
 export function finishSteps<T>(steps: Steps<T>): T {
   for (;;) {
     const { done, value } = steps.next();

@@ -1,21 +1,20 @@
 /**
- * The interfaces of loggers and metrics; the log's lines are written in `kvd/src/log.ts`, metrics
- * in `runtime/src/prometheus.ts`. A log message is a constant lower-case phrase, facts go into
- * fields; metric handles are made once and used on the hot path.
+ * The logger and metrics interfaces. Log messages are constant lower-case phrases with variable
+ * data in fields. Metric handles are created once and reused on the hot path.
  */
 import type { Facts } from './errors.ts';
 
-/** Receives lines of a log, each with its facts as an object. */
+/** A structured logger. Each method takes a message and an object of fields. */
 export interface Logger {
-  /** Takes a line that only helps to find a fault. */
+  /** Logs details that are only useful for troubleshooting. */
   debug(message: string, fields?: Facts): void;
-  /** Takes a line about something normal. */
+  /** Logs a normal event. */
   info(message: string, fields?: Facts): void;
-  /** Takes a line about something that needs a look. */
+  /** Logs a condition that may need an operator's attention. */
   warn(message: string, fields?: Facts): void;
-  /** Takes a line about something that failed. */
+  /** Logs a failure. */
   error(message: string, fields?: Facts): void;
-  /** A logger that adds `fields` to every line. */
+  /** Returns a child logger that adds `fields` to every line. */
   with(fields: Facts): Logger;
 }
 
@@ -26,31 +25,31 @@ export interface Gauge {
   set(value: number): void;
 }
 export interface Histogram {
-  /** `value` in the metric's unit: seconds for *_seconds. */
+  /** Records `value` in the metric's unit, such as seconds for `*_seconds`. */
   observe(value: number): void;
 }
 
-/** Names, label values and helps of a metric. Labels are fixed when the handle is made. */
+/** The name, help text and labels of a metric. Labels are fixed when the handle is created. */
 export interface MetricSpec {
-  /** Full name, as etcd names it where etcd has it. */
+  /** The full metric name, which matches etcd's if etcd has the metric. */
   readonly name: string;
   readonly help: string;
   readonly labels?: Readonly<Record<string, string>>;
 }
 
-/** Makes metrics. */
+/** Creates metric handles. */
 export interface Meter {
-  /** A number that only rises. */
+  /** Returns a counter, whose value only increases. */
   counter(spec: MetricSpec): Counter;
-  /** A number that rises and falls. */
+  /** Returns a gauge, whose value can increase and decrease. */
   gauge(spec: MetricSpec): Gauge;
-  /** Counts of values by size; `buckets` are the upper bounds, ascending. */
+  /** Returns a histogram. `buckets` are the upper bounds in ascending order. */
   histogram(spec: MetricSpec, buckets: readonly number[]): Histogram;
-  /** A gauge whose value is read when the metrics are collected. */
+  /** Registers a gauge whose value is read at collection time. */
   observedGauge(spec: MetricSpec, read: () => number): void;
 }
 
-/** `start * factor^i` for i in [0, count): etcd's bucket layouts. */
+/** Returns the bucket bounds `start * factor^i` for i in [0, count), as etcd's histograms use. */
 export function exponentialBuckets(start: number, factor: number, count: number): number[] {
   return Array.from({ length: count }, (_, i) => start * factor ** i);
 }

@@ -1,5 +1,2 @@
-/**
- * The version of this repository's programs and packages: that of package.json at its root. No
- * other file repeats it.
- */
+/** The version of all programs and packages. It must match the root package.json. */
 export const ownVersion = '0.10.0';

@@ -1,6 +1,6 @@
 /**
- * Gives files that root makes in a directory of another user to that user, whose member could not
- * open them otherwise.
+ * Changes the owner of files that root creates in another user's directory, so that a member
+ * running as that user can open them.
  */
 import type { Stats } from 'node:fs';
 import { lchown, readdir } from 'node:fs/promises';
@@ -9,7 +9,7 @@ import { hasCode } from './file-errors.ts';
 
 type User = Pick<Stats, 'uid' | 'gid'>;
 
-/** Does nothing unless this process is root's, and passes over files that are not there. */
+/** Changes the owner of `paths`, skipping missing files. Does nothing unless running as root. */
 export async function giveTo({ uid, gid }: User, paths: readonly string[]): Promise<void> {
   if (process.geteuid?.() !== 0 || (uid === 0 && gid === 0)) return;
   for (const path of paths) {
@@ -21,7 +21,7 @@ export async function giveTo({ uid, gid }: User, paths: readonly string[]): Prom
   }
 }
 
-/** The directory with everything in it. */
+/** Recursively changes the owner of a directory. */
 export async function giveTreeTo(user: User, directory: string): Promise<void> {
   const names = await readdir(directory, { recursive: true });
   await giveTo(user, [directory, ...names.map((name) => join(directory, name))]);

@@ -9,13 +9,13 @@ function armed(spec: string | undefined): { hit(name: (typeof crashPointNames)[n
 }
 
 describe('crash points', () => {
-  test.each([undefined, ''])('unarmed (%s) let everything pass', (spec) => {
+  test.each([undefined, ''])('do nothing when unarmed (%s)', (spec) => {
     const points = armed(spec);
     for (const name of crashPointNames) points.hit(name);
     expect(points.deaths()).toBe(0);
   });
 
-  test.each(crashPointNames)('%s can be armed and bites at once, only there', (name) => {
+  test.each(crashPointNames)('%s kills the process on its first hit, and other points do not', (name) => {
     const points = armed(name);
     for (const other of crashPointNames) if (other !== name) points.hit(other);
     expect(points.deaths()).toBe(0);
@@ -23,7 +23,7 @@ describe('crash points', () => {
     expect(points.deaths()).toBe(1);
   });
 
-  test('a crash point with a number ends the process at that pass and never again', () => {
+  test('name:n kills the process on the nth hit only', () => {
     const points = armed('walBeforeAppend:3');
     const deathsAfter = [1, 2, 3, 4].map(() => {
       points.hit('walBeforeAppend');
@@ -33,7 +33,7 @@ describe('crash points', () => {
   });
 
   test.each(['nonsense', 'walBeforeAppend:0', 'walBeforeAppend:x', 'walBeforeAppend:1:2', 'walBeforeAppend:'])(
-    '%s is refused',
+    'rejects %s',
     (spec) => {
       expect(() => armCrashPoints(spec)).toThrow(CrashPointError);
     },

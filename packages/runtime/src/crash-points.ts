@@ -1,12 +1,11 @@
 /**
- * Kills the process at the crash point that `KVD_CRASH_AT` names, for tests. Armed by `name` or
- * `name:nth` (how often it is passed before it bites, from 1), the process kills itself there with
- * SIGKILL, so that nothing gets a chance to tidy up.
+ * Kills the process at the crash point named by `KVD_CRASH_AT`, for tests. The value is `name` or
+ * `name:nth`, where nth counts hits from 1. The process sends itself SIGKILL, so no cleanup runs.
  */
 import { type CrashPointName, type CrashPoints, crashPointNames, noCrashPoints } from '@quorate/base';
 import { killSelf } from './fatal-exit.ts';
 
-/** `KVD_CRASH_AT` is not valid. A typing error must not pass for a test that crashed. */
+/** `KVD_CRASH_AT` is invalid. Failing early keeps a typo from silently disabling a crash test. */
 export class CrashPointError extends Error {
   constructor(spec: string, reason: string) {
     super(`cannot arm crash point "${spec}": ${reason}`);
@@ -15,8 +14,8 @@ export class CrashPointError extends Error {
 }
 
 /**
- * Crash points as `spec` says; undefined or empty arms none. Throws CrashPointError. `kill` is an
- * argument for tests.
+ * Arms the crash point in `spec`, or none if it is undefined or empty. Throws CrashPointError.
+ * Tests can override `kill`.
  */
 export function armCrashPoints(spec: string | undefined, kill: () => void = killSelf): CrashPoints {
   if (spec === undefined || spec === '') return noCrashPoints;

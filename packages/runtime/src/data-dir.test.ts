@@ -26,26 +26,26 @@ async function acquire(path: string): Promise<DataDir> {
   return dir;
 }
 
-test('a new data directory is made, parents too, for its owner only', async () => {
+test('creates a data directory and its parents with owner-only permissions', async () => {
   const dir = await acquire(join(base, 'a/b'));
   expect((await stat(dir.path)).mode & 0o777).toBe(0o700);
   expect(dir.isOpenToOthers).toBe(false);
   expect((await stat(join(dir.path, lockFileName))).mode & 0o777).toBe(0o600);
 });
 
-test('a directory open to others is taken, and said to be', async () => {
+test('accepts a directory that other users can access, and reports it', async () => {
   const path = join(base, 'open');
   await mkdir(path);
   await chmod(path, 0o755);
   expect((await acquire(path)).isOpenToOthers).toBe(true);
 });
 
-test('a file system that syncs no directories is named as what is wrong', async () => {
+test('explains when the file system cannot sync directories', async () => {
   const reason = 'its file system cannot sync directories (invalid argument); use a local disk';
   await expect(acquireDataDir('/proc/self', nodeClock)).rejects.toThrow(`cannot open data-dir: ${reason}`);
 });
 
-test('a second owner of a data directory is refused soon, by another path too, and told that it is this process', async () => {
+test('quickly rejects a second lock from the same process, even through another path', async () => {
   await acquire(join(base, 'm'));
   await symlink(join(base, 'm'), join(base, 'link'));
   const refusal = acquire(join(base, 'link'));
@@ -53,7 +53,7 @@ test('a second owner of a data directory is refused soon, by another path too, a
   await expect(refusal).rejects.toThrow('in use by this process');
 });
 
-test('who waits for a data directory is told of its owner once, gets it when it is free, and can give up', async () => {
+test('waiting reports the owner once, acquires the lock when it is released, and can be aborted', async () => {
   const path = join(base, 'm');
   // Behaves like another process.
   const first = await acquireDataDir(path, nodeClock);
@@ -69,33 +69,33 @@ test('who waits for a data directory is told of its owner once, gets it when it 
   expect(told).toEqual(['process 1 on web-1', 'process 1 on web-1']);
 });
 
-test('a released data directory can be taken again, and its lock file is gone', async () => {
+test('releasing removes the lock file and lets the directory be locked again', async () => {
   const first = await acquireDataDir(join(base, 'm'), nodeClock);
   await first.release();
   await expect(stat(join(base, 'm', lockFileName))).rejects.toThrow('ENOENT');
   expect((await acquire(join(base, 'm'))).path).toBe(first.path);
 });
 
-test('a directory released while a second owner waits goes to it', async () => {
+test('a waiter acquires the directory when its owner releases it', async () => {
   const first = await acquireDataDir(join(base, 'm'), nodeClock);
   const second = acquire(join(base, 'm'));
   await first.release();
   expect((await second).path).toBe(first.path);
 });
 
-test('the lock file of a dead process of version 0.1.0 does not count, nor one whose number was used again', async () => {
+test('ignores a 0.1.0 lock file whose process has exited or whose pid was reused', async () => {
   const path = join(base, 'm');
   await mkdir(path);
   const dead = spawnSync(process.execPath, ['-e', '']).pid;
   const bootId = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
   await writeFile(join(path, lockFileName), JSON.stringify({ pid: dead, bootId, startTicks: '1' }));
   await (await acquireDataDir(path, nodeClock)).release();
-  // Process 1 lives, but it did not start at tick 99999999999.
+  // Process 1 is running, but it did not start at tick 99999999999.
   await writeFile(join(path, lockFileName), JSON.stringify({ pid: 1, bootId, startTicks: '99999999999' }));
   await acquire(path);
 });
 
-test('the lock file of a living process of version 0.1.0 counts, which has no socket', async () => {
+test('honors the lock file of a running 0.1.0 process, which has no socket', async () => {
   const path = join(base, 'm');
   await mkdir(path);
   const other = spawn(process.execPath, ['-e', 'setInterval(() => {}, 1000)'], { stdio: 'ignore' });
@@ -110,10 +110,10 @@ test('the lock file of a living process of version 0.1.0 counts, which has no so
   }
 });
 
-/** As etcd 3.5 begins it. */
+/** The first bytes of an etcd 3.5 WAL segment. */
 const etcdSegment = Buffer.from('04000000000000840804100000000000', 'hex');
 
-test('a lock file that makes no sense does not count', async () => {
+test('ignores a malformed lock file', async () => {
   const path = join(base, 'm');
   await mkdir(path);
   for (const text of ['', '{', 'null', '7', '{"pid":"1"}']) {
@@ -122,7 +122,7 @@ test('a lock file that makes no sense does not count', async () => {
   }
 });
 
-test('a directory of etcd is refused and left as it is, unless a store of ours is in it', async () => {
+test('rejects an etcd data directory without modifying it, unless it contains a quorate store', async () => {
   const path = join(base, 'm');
   const log = join(path, 'member', 'wal');
   await mkdir(log, { recursive: true });
@@ -133,20 +133,20 @@ test('a directory of etcd is refused and left as it is, unless a store of ours i
   await acquire(path);
 });
 
-test('a place for the log below member/ is no data of etcd', async () => {
+test('does not mistake a WAL directory under member/ for etcd data', async () => {
   const path = join(base, 'm');
   await mkdir(join(path, 'member', 'wal'), { recursive: true });
   await acquire(path);
 });
 
-test('the inner directory of etcd is refused with the command that names the outer one', async () => {
+test("rejects etcd's member directory and suggests importing its parent", async () => {
   const path = join(base, 'm1.etcd', 'member');
   await mkdir(join(path, 'snap'), { recursive: true });
   await writeFile(join(path, 'snap', 'db'), '');
   await expect(acquire(path)).rejects.toThrow(`kvctl import --data-dir ${join(base, 'm1.etcd')} --to`);
 });
 
-test('a log of etcd is refused, one of kvd is not', async () => {
+test('rejects an etcd WAL and accepts a kvd WAL', async () => {
   const segment = join(base, '0000000000000000-0000000000000000.wal');
   await writeFile(segment, etcdSegment);
   await expect(acquire(base)).rejects.toThrow('give kvd another --wal-dir');
@@ -155,7 +155,7 @@ test('a log of etcd is refused, one of kvd is not', async () => {
   await acquire(base);
 });
 
-test.each(['linux', 'darwin'] as const)('without socket files, a name locks the directory on %s', async (system) => {
+test.each(['linux', 'darwin'] as const)('falls back to a named lock without socket files on %s', async (system) => {
   const first = await claimName(base, nodeClock, system);
   expect(first).toBeDefined();
   expect(await claimName(base, nodeClock, system)).toBeUndefined();
@@ -163,7 +163,7 @@ test.each(['linux', 'darwin'] as const)('without socket files, a name locks the 
   await (await claimName(base, nodeClock, system))?.release();
 });
 
-test('a path that is a file is refused', async () => {
+test('rejects a path that is a regular file', async () => {
   await writeFile(join(base, 'file'), '');
   await expect(acquire(join(base, 'file'))).rejects.toThrow('cannot open data-dir');
 });

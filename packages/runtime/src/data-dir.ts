@@ -1,13 +1,13 @@
 /**
- * Locks a data directory, so that one process uses it at a time. Otherwise lmdb would let two of
- * them write the same store:
+ * Locks a data directory for one process at a time. Otherwise lmdb would let two members write to
+ * the same store.
  *
- *   lock.tmp/   sockets of the owner and of those who want to be (owner-sockets.ts). They are valid in all containers of one machine.
- *   lock        who owns it, for people (owner-record.ts)
+ *   lock.tmp/   sockets of the owner and of contenders; works across containers on one host
+ *   lock        a human-readable record of the owner
  *
- * Version 0.1.0 writes `lock.tmp` as a file on its way to `lock`, so the directory of that name
- * keeps it out, in other containers too; after a crash until the directory is removed. Its own
- * ownership is found by its process, or by its open store.
+ * Version 0.1.0 writes `lock.tmp` as a temporary file before renaming it to `lock`, so a directory
+ * with that name locks it out, even across containers. After a crash, this lasts until the
+ * directory is removed. A 0.1.0 owner is detected by its process or by its open store.
  */
 import { realpath, rm, stat } from 'node:fs/promises';
 import { platform } from 'node:os';
@@ -35,45 +35,45 @@ import { sharedFileSystem } from './shared-file-systems.ts';
 
 const socketsName = 'lock.tmp';
 
-/** Files that ownership creates in a directory. */
+/** Names of the files that locking creates in a directory. */
 export const ownershipNames: ReadonlySet<string> = new Set([lockFileName, socketsName]);
 
-/**
- * How long one who does not wait for the owner's end still gives it to go, and how often it looks.
- */
+/** How long to wait for the current owner to exit when the caller does not wait indefinitely. */
 const patienceMs = 1_000;
 const retryMs = 100;
 /** Open files never resolve their path again, so only polling detects a replacement promptly. */
 const replacementPollMs = 500;
 
-/** An owned data directory. */
+/** A locked data directory. */
 export interface DataDir {
-  /** Its real path: absolute, without symbolic links. */
+  /** The absolute path, with symbolic links resolved. */
   readonly path: string;
-  /** The directory that was locked, whatever `path` names later. Open until `release`. */
+  /**
+   * The directory that was locked, even if `path` later refers to another. Open until `release`.
+   */
   readonly pinned: PinnedDirectory;
-  /** Others than the owner may read or write it (mode bits), which an operator should know. */
+  /** Whether the mode bits give other users access, which warrants a warning. */
   readonly isOpenToOthers: boolean;
-  /** Processes that ownership cannot keep out, because of the file system; undefined: none. */
+  /** Describes the processes that the lock cannot exclude on this file system, if any. */
   readonly unseen: string | undefined;
   /** Polls the path until `release`, and calls the single `listener` once if it is replaced. */
   onReplaced(listener: (error: DirectoryReplacedError) => void): void;
-  /** Gives the directory back. Further calls do nothing: another process may own it by then. */
+  /** Releases the lock. Later calls do nothing, because another process may hold it by then. */
   release(): Promise<void>;
 }
 
-/** Options for waiting until the owner of a directory has ended, however long that takes. */
+/** Options for waiting indefinitely until the current owner releases a directory. */
 export interface OwnerWait {
-  /** Called once, with who owns the directory. */
+  /** Called once with a description of the current owner. */
   readonly onWait: (owner: string, path: string) => void;
-  /** Gives up: the signal's reason is thrown. */
+  /** Aborts the wait, which then rejects with the signal's reason. */
   readonly signal: AbortSignal;
 }
 
 /**
- * Takes the directory for this process, creating it with mode 0700 if need be. Throws StorageError
- * when it cannot be made or synced, holds the data of etcd, or has an owner that does not let go
- * within a second. With `wait` only this process itself counts as such an owner.
+ * Locks a data directory, creating it with mode 0700 if necessary. Throws StorageError if it cannot
+ * be created or synced, contains etcd data, or stays locked for a second. With `wait`, that timeout
+ * applies only if this process is the owner.
  */
 export async function acquireDataDir(path: string, clock: Clock, wait?: OwnerWait): Promise<DataDir> {
   return own(await makeUsable(path), clock, wait);
@@ -99,10 +99,7 @@ async function own(real: string, clock: Clock, wait?: OwnerWait): Promise<DataDi
   }
 }
 
-/**
- * As {@link acquireDataDir}, of a directory that is there: nothing is made. Throws StorageError
- * when it is not.
- */
+/** Like {@link acquireDataDir}, but throws StorageError instead of creating a missing directory. */
 export async function acquireExistingDataDir(path: string, clock: Clock): Promise<DataDir> {
   await mustExist(path);
   return own(await realpath(path), clock);
@@ -117,13 +114,13 @@ async function mustExist(path: string): Promise<void> {
   throw new StorageError('data-dir', 'open', 'not a directory', { path });
 }
 
-/** Returns the real path. */
+/** Creates and syncs the directory, and returns its real path. */
 async function makeUsable(path: string): Promise<string> {
   try {
     await makeDirectory(path);
     const real = await realpath(path);
     if (!(await stat(real)).isDirectory()) throw new Error('not a directory');
-    // Otherwise the first file would fail to get its name, and look like one on a failing disk.
+    // Detect missing directory sync support now. Later it would look like a disk failure.
     await syncDirectory(real);
     return real;
   } catch (error) {
@@ -131,7 +128,7 @@ async function makeUsable(path: string): Promise<string> {
   }
 }
 
-/** Undefined when another process owns it. */
+/** Tries to lock the directory. Returns undefined if another process holds the lock. */
 async function take(real: string, clock: Clock): Promise<DataDir | undefined> {
   let pinned: PinnedDirectory | undefined;
   let owned: DataDir | undefined;
@@ -176,7 +173,7 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock): Promis
           await claimed.release();
         });
       } catch (error) {
-        // The lock files are out of reach, and those at the path belong to another directory.
+        // The lock files are unreachable, and any at this path belong to another directory.
         if (!(error instanceof DirectoryReplacedError)) throw error;
         await claimed.abandon();
       } finally {
@@ -187,7 +184,7 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock): Promis
     return {
       path: pinned.path,
       pinned,
-      // Windows has no such bits, and Node.js makes some up.
+      // Windows has no mode bits, and the ones that Node.js reports are synthetic.
       isOpenToOthers: platform() !== 'win32' && (stats.mode & 0o077) !== 0,
       unseen: isForAll ? await unseenOn(root) : 'members in other containers',
       onReplaced,
@@ -213,7 +210,7 @@ function isReplaced(pinned: PinnedDirectory): boolean {
 
 interface Claimant {
   readonly claim: Claim | undefined;
-  /** Whether it keeps all processes of this machine out. */
+  /** Whether the lock excludes every process on this host. */
   readonly isForAll: boolean;
 }
 
@@ -224,16 +221,16 @@ async function claimIn(real: string, clock: Clock): Promise<Claimant> {
   } catch (error) {
     if (error instanceof NoSocketsError) return { claim: await claimName(real, clock), isForAll: isNameForAll() };
     if (!hasCode(error, 'ENOTDIR') && !hasCode(error, 'EEXIST')) throw error;
-    // Version 0.1.0 died while it wrote the file, or is at it: then it fails for want of the file,
-    // or `lock` is there next time.
+    // Version 0.1.0 crashed while writing this file, or is writing it now. In the latter case it
+    // either fails because the file is gone, or `lock` exists on the next attempt.
     await rm(sockets, { force: true });
     return { claim: undefined, isForAll: true };
   }
 }
 
 /**
- * Whether the directory has an owner that has no socket in it: a member of version 0.1.0, or anyone
- * where there are no sockets.
+ * Returns whether the directory has an owner without a socket: a 0.1.0 member, or any member on a
+ * file system without socket files.
  */
 async function hasUnseenOwner(real: string, isForAll: boolean): Promise<boolean> {
   const owner = await readOwner(join(real, lockFileName));

@@ -25,7 +25,7 @@ function openStore() {
   return lmdbBackendFactory({ directory: dataDir, clock, logger, meter: silentMeter, crash: noCrashPoints }).open('db');
 }
 
-test('a defragmented store of a stopped member gets small and keeps its rows and its user', async () => {
+test('offline defragmentation shrinks the store and preserves its rows and file owner', async () => {
   const store = await openStore();
   for (let i = 0; i < 1_000; i++) store.put(buckets.key, String(i).padStart(4, '0'), Buffer.alloc(3_000, i));
   await store.commit().done;
@@ -44,7 +44,7 @@ test('a defragmented store of a stopped member gets small and keeps its rows and
   await again.close();
 });
 
-test('defragmenting without a directory, without a store, or while a member runs is refused, and nothing is made', async () => {
+test('rejects a missing directory, a missing store and a running member, without creating files', async () => {
   await expect(defragmentDataDir({ dataDir, logger })).rejects.toThrow('there is no such directory');
   await mkdir(dataDir);
   await expect(defragmentDataDir({ dataDir, logger })).rejects.toThrow('there is no store in the directory');

@@ -1,6 +1,4 @@
-/**
- * `kvctl defrag --data-dir`: the store of a member that does not run, made as small as it can be.
- */
+/** Implements `kvctl defrag --data-dir`, which defragments the store of a stopped member. */
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Defragmentation, lmdbBackendFactory } from '@quorate/backend';
@@ -14,10 +12,10 @@ export interface DefragmentDataDirOptions {
   readonly logger: Logger;
 }
 
-/** As a member names its store. */
+/** File name of a member's store. */
 const storeName = 'db';
 
-/** No member needs the disk meanwhile: no pauses. */
+/** Skips the throttling pauses, because no member is competing for the disk. */
 const eagerClock: Clock = {
   nowMs: () => nodeClock.nowMs(),
   wallMs: () => nodeClock.wallMs(),
@@ -26,10 +24,9 @@ const eagerClock: Clock = {
 };
 
 /**
- * Holds the directory meanwhile, so that no daemon starts on it. The store keeps its owner, also
- * when root calls. Rejects with StorageError when there is no such directory or no store in it, or
- * another process uses it, and with DefragmentError when there is no room for the copy; the store
- * is as before then.
+ * Defragments the store while holding the directory lock, and preserves the file owner even when
+ * run as root. Rejects with StorageError if the directory or store is missing or in use, and with
+ * DefragmentError if there is not enough space for the copy. The store is unchanged in both cases.
  */
 export async function defragmentDataDir({ dataDir, logger }: DefragmentDataDirOptions): Promise<Defragmentation> {
   const owned = await acquireExistingDataDir(dataDir, nodeClock);

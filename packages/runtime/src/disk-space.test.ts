@@ -9,24 +9,24 @@ const gibibyte = 1024 ** 3;
 const sizes = { segmentBytes: 16 * mebibyte, storeBytes: gibibyte, storeInUseBytes: gibibyte };
 
 test.each<[string, number, number, string | undefined]>([
-  ['half of a disk', 50 * gibibyte, 100 * gibibyte, undefined],
-  ['nearly a tenth', 9 * gibibyte, 100 * gibibyte, 'warn the disk fills up: when it is full, this member stops'],
-  ['little of a huge disk', 30 * gibibyte, 10_000 * gibibyte, undefined],
-  ['less than the log may need next', 31 * mebibyte, gibibyte, 'error the disk is almost full: free space'],
-  ['less than the store', gibibyte, 3 * gibibyte, 'warn the disk has no room for a second store'],
-])('the problem of a disk with %s free', (_what, freeBytes, sizeBytes, expected) => {
+  ['half of the disk', 50 * gibibyte, 100 * gibibyte, undefined],
+  ['just under 10%', 9 * gibibyte, 100 * gibibyte, 'warn the disk fills up: when it is full, this member stops'],
+  ['a small share of a huge disk', 30 * gibibyte, 10_000 * gibibyte, undefined],
+  ['less than the WAL reserve', 31 * mebibyte, gibibyte, 'error the disk is almost full: free space'],
+  ['less than the store size', gibibyte, 3 * gibibyte, 'warn the disk has no room for a second store'],
+])('classifies a disk with %s free', (_what, freeBytes, sizeBytes, expected) => {
   const problem = spaceProblem('/data', { freeBytes, sizeBytes }, sizes);
   expect(problem && `${problem.level} ${problem.message}`).toEqual(expected && expect.stringContaining(expected));
   expect(problem?.facts).toEqual(problem && expect.objectContaining({ path: '/data', freeBytes, run: undefined }));
 });
 
-test('a store that is mostly empty can give its space back', () => {
+test('suggests defragmentation when the store is mostly free pages', () => {
   const room = { freeBytes: gibibyte, sizeBytes: 20 * gibibyte };
   const bloated = { ...sizes, storeBytes: 10 * gibibyte, storeInUseBytes: 100 * mebibyte };
   expect(spaceProblem('/data', room, bloated)?.facts).toMatchObject({ free: '5 %', run: 'kvctl defrag' });
 });
 
-test('the disk of a directory is looked at again and again', async () => {
+test("polls the free space of a directory's disk", async () => {
   const clock = new ManualClock();
   const read: string[] = [];
   const meter = { ...silentMeter, gauge: ({ name }: { name: string }) => ({ set: () => void read.push(name) }) };

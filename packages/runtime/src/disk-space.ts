@@ -1,35 +1,33 @@
 /**
- * Watches the free space of the disks under a member, and warns long before one is full; how a full
- * one ends the process: `fatal-exit.ts`. As all members hold the same data, their disks fill up at
- * nearly the same time.
+ * Monitors the free space of a member's disks and warns well before one is full. All members hold
+ * the same data, so their disks fill up at almost the same time.
  */
 import { stat, statfs } from 'node:fs/promises';
 import { mayHavePrinted } from '@quorate/backend';
 import type { Clock, Meter, Problem, Problems, Timer } from '@quorate/base';
 
-/** Milliseconds between two looks. */
 const lookEveryMs = 1_000;
-/** Less than this part of a disk is little; on a large disk, less than so many bytes. */
+/** Free space is low when it is below both this fraction of the disk and `lowBytesMax`. */
 const lowShare = 0.1;
 const lowBytesMax = 16 * 1024 ** 3;
 
-/** One that lasts by the nature of the disk is repeated once in so many milliseconds. */
+/** Interval for repeating a warning that is inherent in the size of the disk. */
 const seldomMs = 24 * 3_600_000;
 
-/** A disk, in bytes. */
+/** The free space and total size of a disk. */
 export interface DiskRoom {
   readonly freeBytes: number;
   readonly sizeBytes: number;
 }
 
-/** As for the quota of the store. */
+/** How close a disk is to full, on the same scale as quota pressure. */
 export type DiskPressure = 'none' | 'high' | 'critical';
 
-/** Sizes that decide how much room a member needs. */
+/** Sizes that determine how much free space a member needs. */
 export interface MemberSizes {
-  /** `--wal-segment-bytes` */
+  /** The value of `--wal-segment-bytes`. */
   readonly segmentBytes: number;
-  /** Of the store: the file, and its part in use. */
+  /** Size of the store file, including free pages. */
   readonly storeBytes: number;
   readonly storeInUseBytes: number;
 }
@@ -38,7 +36,7 @@ export interface DiskSpaceOptions {
   readonly clock: Clock;
   readonly meter: Meter;
   readonly problems: Problems;
-  /** The data directory, and that of the log if it is elsewhere. */
+  /** The data directory, and the WAL directory if it is separate. */
   readonly directories: readonly string[];
   readonly sizes: () => MemberSizes;
 }
@@ -48,14 +46,14 @@ export class DiskSpace {
   #timer: Timer | undefined;
   #isStopped = false;
   #freeBytes: number | undefined;
-  /** How near the fullest disk is to its end. */
+  /** Pressure on the fullest disk. */
   #pressure: DiskPressure = 'none';
 
   constructor(options: DiskSpaceOptions) {
     this.#options = options;
   }
 
-  /** Of the disk with least room, at the last look; undefined before the first. */
+  /** The lowest free space of any disk at the last check, or undefined before the first check. */
   get freeBytes(): number | undefined {
     return this.#freeBytes;
   }
@@ -64,15 +62,12 @@ export class DiskSpace {
     return this.#pressure;
   }
 
-  /**
-   * Whether lmdb may just have printed that the disk is full, and left its line on standard error
-   * without an end.
-   */
+  /** Whether lmdb may have just printed a disk-full error to stderr without a trailing newline. */
   get mayHavePrinted(): boolean {
     return this.#pressure === 'critical' && mayHavePrinted();
   }
 
-  /** Resolves after the first look. */
+  /** Starts polling, and resolves after the first check. */
   async start(): Promise<void> {
     const { clock, directories } = this.#options;
     const disks = await distinctDisks(directories);
@@ -104,14 +99,14 @@ export class DiskSpace {
   }
 }
 
-/** What is wrong with the free space of a disk; undefined: nothing. */
+/** Returns the problem with a disk's free space, or undefined if there is enough. */
 export function spaceProblem(path: string, room: DiskRoom, sizes: MemberSizes): Problem | undefined {
   const { freeBytes, sizeBytes } = room;
   const { segmentBytes, storeBytes, storeInUseBytes } = sizes;
   const free = `${Math.floor((100 * freeBytes) / sizeBytes)} %`;
   const reserveBytes = 2 * segmentBytes;
   const copyBytes = storeInUseBytes + reserveBytes;
-  // A defragmentation needs room for a copy of what is in use, and frees the rest.
+  // Defragmentation needs space for a copy of the live data, and frees the rest.
   const canShrink = freeBytes > copyBytes && storeBytes - storeInUseBytes > freeBytes;
   const run = canShrink ? 'kvctl defrag' : undefined;
   const facts = { path, free, freeBytes, sizeBytes, run };
@@ -127,7 +122,9 @@ export function spaceProblem(path: string, room: DiskRoom, sizes: MemberSizes): 
   return { level: 'warn', message, facts: { ...facts, neededBytes: copyBytes }, repeatMs: seldomMs };
 }
 
-/** Undefined when the file system does not say; whoever writes to it reports what is wrong. */
+/**
+ * Returns undefined if the file system reports no size. Writers report any I/O errors themselves.
+ */
 async function roomOf(path: string): Promise<DiskRoom | undefined> {
   try {
     const { bavail, blocks, bsize } = await statfs(path);
@@ -137,7 +134,7 @@ async function roomOf(path: string): Promise<DiskRoom | undefined> {
   }
 }
 
-/** The first of the directories on each disk. */
+/** Returns the first directory on each distinct device. */
 async function distinctDisks(directories: readonly string[]): Promise<readonly string[]> {
   const byDisk = new Map<number, string>();
   for (const path of [...directories].reverse()) byDisk.set((await stat(path)).dev, path);

@@ -1,6 +1,6 @@
 /**
- * Makes directories whose names survive a loss of power, and refuses file systems that cannot sync
- * them. Symbolic links are followed.
+ * Creates directories durably, and rejects file systems that cannot sync them. Symbolic links are
+ * followed.
  */
 import { mkdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
@@ -8,10 +8,9 @@ import { isWithoutSync } from '@quorate/base';
 import { syncPath } from '@quorate/base/node';
 import { hasCode, reasonOf } from './file-errors.ts';
 
-/** Makes a directory for its owner only, and its parents. Rejects as {@link syncDirectory} does. */
+/** Creates a directory and its parents with mode 0700. Rejects like {@link syncDirectory}. */
 export async function makeDirectory(path: string): Promise<void> {
-  // Not mkdir's `recursive`: on a read-only file system that says that there is no such file or
-  // directory.
+  // mkdir's `recursive` option would report ENOENT instead of EROFS on a read-only file system.
   try {
     await mkdir(path, { mode: 0o700 });
   } catch (error) {
@@ -23,20 +22,20 @@ export async function makeDirectory(path: string): Promise<void> {
   await syncName(path);
 }
 
-/** Makes the name of a file or directory durable. */
+/** Makes the directory entry of a file or directory durable. */
 export async function syncName(path: string): Promise<void> {
   try {
     await syncDirectory(dirname(path));
   } catch (error) {
-    // A user who may create directories in a place need not be allowed to list it. Then the name
-    // waits for the next sync of the file system.
+    // The parent may be writable but not readable. The entry then becomes durable with the next
+    // file system sync.
     if (!hasCode(error, 'EACCES')) throw error;
   }
 }
 
 /**
- * Makes the names in a directory durable. Rejects as node:fs does, and with the way out where the
- * file system is the cause, not the disk: folders that a virtual machine shares are like that.
+ * Makes a directory's entries durable. Rejects with the node:fs error, or with advice if the file
+ * system does not support it, as with folders shared with a virtual machine.
  */
 export async function syncDirectory(path: string): Promise<void> {
   try {

@@ -1,16 +1,18 @@
 /**
- * Refuses to start a member on the files of etcd. It would start empty beside them, or take the log
- * for a damaged one.
+ * Refuses to start a member on etcd's files. It would otherwise start with an empty store, or
+ * report etcd's WAL as corrupt.
  */
 import { open, readdir, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { StorageError } from '@quorate/base';
 
-/** Begins the first record of a segment of etcd, behind its length: a checksum. */
+/**
+ * Start of the CRC record that follows the length field at the beginning of an etcd WAL segment.
+ */
 const firstRecord = Buffer.from([0x08, 0x04, 0x10]);
 const lengthBytes = 8;
 
-/** Throws StorageError when the directory holds data of etcd and none of kvd. */
+/** Throws StorageError if the directory contains etcd data and no kvd store. */
 export async function refuseEtcd(directory: string): Promise<void> {
   if (await exists(join(directory, 'db'))) return;
   const home = await etcdHomeOf(directory);
@@ -30,7 +32,7 @@ function refusal(path: string, reason: string): StorageError {
   return new StorageError('data-dir', 'open', reason, { path });
 }
 
-/** The data directory of etcd, which may have been given with or without its part `member`. */
+/** Returns etcd's data directory, given either that directory or its `member` subdirectory. */
 async function etcdHomeOf(directory: string): Promise<string | undefined> {
   const member = join(directory, 'member');
   if ((await exists(join(member, 'snap', 'db'))) || (await holdsEtcdLog(join(member, 'wal')))) return directory;

@@ -32,13 +32,13 @@ function lastMoments(error: unknown): { end: string; facts: Facts | undefined } 
   return { end, facts };
 }
 
-test('a failed sync kills the process after the log line', () => {
+test('logs a failed sync and then kills the process', () => {
   const { end, facts } = lastMoments(new StorageError('wal', 'sync', 'EIO', { file: '1.wal' }, new Error('disk')));
   expect(end).toBe('killed');
   expect(facts).toMatchObject({ error: 'cannot sync wal: EIO (file=1.wal)', file: '1.wal', cause: 'disk' });
 });
 
-test('a full disk is named with what to do, and nothing else', () => {
+test('logs a full disk with advice and without a stack trace', () => {
   const reason = 'no space left on device';
   const cause = Object.assign(new Error(reason), { code: 'ENOSPC' });
   const { end, facts } = lastMoments(new StorageError('backend', 'write', reason, { path: '/data/db' }, cause));
@@ -50,7 +50,7 @@ test('a full disk is named with what to do, and nothing else', () => {
   });
 });
 
-test('a broken invariant and an error of any other kind kill the process', () => {
+test('kills the process on a violated invariant or any other error', () => {
   expect(lastMoments(new FatalError('commit moved back', { index: 3 }))).toMatchObject({
     end: 'killed',
     facts: { index: 3 },
@@ -58,18 +58,18 @@ test('a broken invariant and an error of any other kind kill the process', () =>
   expect(lastMoments('a string')).toEqual({ end: 'killed', facts: { error: 'a string' } });
 });
 
-test('corruption exits with 3', () => {
+test('exits with code 3 on corruption', () => {
   expect(lastMoments(new CorruptionError('wal', 'crc mismatch', { file: '1.wal', offset: 8 })).end).toBe('exit 3');
 });
 
-test('a process that finds data of a later version exits with 1 and says what to install', () => {
+test('exits with code 1 and upgrade advice on data from a later version', () => {
   const { end, facts } = lastMoments(new UnsupportedError('a log entry with the unknown field 1100', { index: 7 }));
   expect(end).toBe('exit 1');
   const text = 'written by a later version: a log entry with the unknown field 1100; install a version that knows it';
   expect(facts).toMatchObject({ error: `${text} (index=7)`, index: 7 });
 });
 
-test('a killed process runs no exit handlers and goes no further', () => {
+test('killSelf runs no exit handlers and does not return', () => {
   const program = `
     process.on('exit', () => console.log('exit handler ran'));
     console.log('before');

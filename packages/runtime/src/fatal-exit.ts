@@ -1,12 +1,11 @@
 /**
- * Ends the process after a failed write, a full disk, damage or a broken invariant, with the exit
- * code for each. Not by process.exit: that runs exit handlers, lmdb's among them, which sync the
- * store once more. A second sync after a failed one may succeed although the data is lost, and
- * would then stamp the store as whole.
+ * Terminates the process after a fatal error. After an I/O error it avoids process.exit, because
+ * exit handlers, including lmdb's, sync the store again. A sync after a failed sync can succeed
+ * even though data was lost, which would mark the store as intact.
  *
- *   corruption found     nothing on disk was changed, nothing is to be synced: exit code 3, so that scripts can tell
- *   from a later version the files are whole, and trying again does not help: exit code 1, as for a setting that cannot be
- *   anything else        log, then SIGKILL to self (status 137): a full disk, one that fails, a broken rule
+ *   corruption            exit code 3, so that scripts can detect it; nothing on disk was modified
+ *   later data format     exit code 1, like a configuration error; the files are intact
+ *   anything else         SIGKILL (status 137): a full or failing disk, or a violated invariant
  */
 import { closeSync, fsyncSync, openSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -14,15 +13,15 @@ import { CorruptionError, type Facts, FatalError, type Logger, UnsupportedError 
 import type { PinnedDirectory } from '@quorate/base/node';
 import { hasCode } from './file-errors.ts';
 
-/** Exit code of a process that found its files damaged. */
+/** Exit code for corrupt data files. */
 export const corruptionExitCode = 3;
-/** Exit code of a process that met what only a later version can read. */
+/** Exit code for data that requires a later version. */
 const unsupportedExitCode = 1;
 
-/** Status of a process that was ended by SIGKILL, as shells and containers report it. */
+/** Exit status that shells and container runtimes report for SIGKILL. */
 const killedExitCode = 137;
 
-/** How a process ends; an argument for tests. */
+/** The ways to terminate the process. Tests can override them. */
 export interface ProcessEnd {
   kill(): void;
   exit(code: number): void;
@@ -36,14 +35,14 @@ const realEnd: ProcessEnd = {
 };
 
 /**
- * Logs why, then ends the process at once, also when the line cannot be written. The logger must
+ * Logs the error and terminates the process immediately, even if logging fails. The logger must
  * write synchronously.
  */
 export function die(error: unknown, logger: Logger, end: ProcessEnd = realEnd): void {
   try {
     logger.error('fatal error, stopping at once', factsOf(error));
   } catch {
-    // The end matters more than its reason.
+    // The process must terminate even if the reason cannot be logged.
   }
   if (error instanceof CorruptionError) end.exit(corruptionExitCode);
   else if (error instanceof UnsupportedError) end.exit(unsupportedExitCode);
@@ -51,8 +50,8 @@ export function die(error: unknown, logger: Logger, end: ProcessEnd = realEnd): 
 }
 
 /**
- * Writes `text` to the new file `name`, durably; an older note stays as it is. A disk that refuses
- * it only leaves the matter unsaid, to be found again: the process is ending anyway.
+ * Durably creates the marker file `name` with `text`, unless it already exists. Errors are ignored:
+ * the process is about to exit, and the corruption will be detected again.
  */
 export function writeDamageMarker(dataDir: PinnedDirectory, name: string, text: string): void {
   try {
@@ -63,22 +62,21 @@ export function writeDamageMarker(dataDir: PinnedDirectory, name: string, text: 
       closeSync(directory);
     });
   } catch {
-    // There is one, or there cannot be one: see above.
+    // The marker already exists or cannot be written.
   }
 }
 
-/** Ends this process as a crash would: no handler runs, nothing is flushed. Does not return. */
+/** Terminates this process like a crash, without running handlers or flushing. Does not return. */
 export function killSelf(): void {
   process.kill(process.pid, 'SIGKILL');
-  // Only process 1 of a container gets here: Linux ignores a SIGKILL that it sends itself
+  // Only PID 1 of a container gets here, because Linux ignores a SIGKILL that it sends to itself
   // (pid_namespaces(7)).
   exitAsKilled();
 }
 
 /**
- * Exits without running handlers. That waits for the threads of libuv's pool, and one that asks a
- * silent name server may take half a minute: then only an abort ends the process soon, with status
- * 139.
+ * Exits without running handlers. Exiting waits for libuv's thread pool, where a DNS lookup can
+ * block for 30 seconds, so in that case the process aborts instead, with status 139.
  */
 function exitAsKilled(): void {
   if (process.getActiveResourcesInfo().includes('GetAddrInfoReqWrap')) process.abort();
@@ -88,7 +86,7 @@ function exitAsKilled(): void {
 function factsOf(error: unknown): Facts {
   if (!(error instanceof Error)) return { error: String(error) };
   const facts = { ...(error instanceof FatalError ? error.facts : {}), error: error.message };
-  // Where it happened in the program is of no help to who has to make room.
+  // A stack trace does not help an operator who has to free disk space.
   if (hasCode(error.cause, 'ENOSPC')) return { ...facts, advice: fullDiskAdvice };
   const cause = error.cause instanceof Error ? error.cause.message : undefined;
   return { ...facts, cause: error.message.includes(cause ?? '') ? undefined : cause, stack: error.stack };

@@ -2,7 +2,7 @@ import { runInNewContext } from 'node:vm';
 import { expect, test } from 'vitest';
 import { hasCode } from './file-errors.ts';
 
-test('an error of the file system is known by its code, whichever realm it is from', () => {
+test('recognizes a file system error by its code, even from another realm', () => {
   const foreign: unknown = runInNewContext("Object.assign(new Error('there is one'), { code: 'EEXIST' })");
   expect(hasCode(foreign, 'EEXIST')).toBe(true);
   expect(hasCode(foreign, 'ENOENT')).toBe(false);

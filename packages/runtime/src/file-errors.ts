@@ -1,12 +1,15 @@
-/** Words errors of the file system, such as "no space left on device". */
+/** Helpers for inspecting and describing file system errors. */
 import { getSystemErrorMap } from 'node:util';
 
-/** Not by `instanceof`: under Jest, errors of Node's own modules are of another realm. */
+/**
+ * Returns whether `error` has this code. Avoids `instanceof`, because under Jest, errors from
+ * Node.js core come from another realm.
+ */
 export function hasCode(error: unknown, code: string): boolean {
   return (error as NodeJS.ErrnoException | undefined)?.code === code;
 }
 
-/** `no space left on device`, where Node says `ENOSPC: no space left on device, write`. */
+/** Returns the plain description of a system error, such as `no space left on device`. */
 export function reasonOf(error: unknown): string {
   const { errno, message } = (error ?? {}) as NodeJS.ErrnoException;
   return getSystemErrorMap().get(errno ?? 0)?.[1] ?? message ?? String(error);

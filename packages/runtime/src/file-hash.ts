@@ -1,7 +1,7 @@
-/** Hashes a large file in a thread of its own, while others do something with what is in it. */
+/** Hashes a large file on a worker thread, so that the caller can process it concurrently. */
 import { Worker } from 'node:worker_threads';
 
-/** Runs as text, so that it needs no file beside the one that this is built into. */
+/** The worker's source is inline, so that it also works in a bundle. */
 const program = `
 const { createHash } = require('node:crypto');
 const { readSync } = require('node:fs');
@@ -16,7 +16,7 @@ for (let at = 0; at < length; ) {
 }
 parentPort.postMessage(hash.digest());`;
 
-/** The SHA-256 of the first `length` bytes of an open file, which is to stay open until then. */
+/** Returns the SHA-256 of the first `length` bytes of a file, which must stay open until then. */
 export function sha256InThread(descriptor: number, length: number): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const worker = new Worker(program, { eval: true, execArgv: [], workerData: { descriptor, length } });

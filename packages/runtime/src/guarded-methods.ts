@@ -1,6 +1,5 @@
 /**
- * Puts the checks and counters of package rpc around the services of a member, for calls from a
- * network and from this process alike.
+ * Wraps a member's services with request guards and metrics, for both network and in-process calls.
  */
 
 import type { Clock } from '@quorate/base';
@@ -9,11 +8,11 @@ import type { Member } from '@quorate/server';
 
 export interface GuardedMethods {
   readonly methods: readonly ServiceMethod[];
-  /** Ends the watch over clients that want to be refused without a leader. */
+  /** Stops the leader monitor, which cancels require-leader streams when there is no leader. */
   readonly stop: () => void;
 }
 
-/** `methods` of `member`, counted and guarded; `guards` are those of the caller's own. */
+/** Instruments `methods` with metrics and the standard guards. `guards` adds the caller's own. */
 export function guardedMethods(
   member: Member,
   methods: readonly ServiceMethod[],

@@ -4,7 +4,7 @@ import { HeapRoom, heapFlags } from './heap-room.ts';
 
 const megabyte = 1024 * 1024;
 
-test('a small heap may grow, a large one is left to V8', () => {
+test('raises the growth limit of a small heap and restores the default for a large one', () => {
   let usedBytes = 20 * megabyte;
   const set: string[] = [];
   const flags = { small: ['grow'], large: ['as usual'] };
@@ -23,7 +23,7 @@ test('a small heap may grow, a large one is left to V8', () => {
   expect(set).toEqual(['grow', 'as usual', 'grow']);
 });
 
-test('this Node.js knows every flag of V8 that kvd sets', () => {
+test('this Node.js version recognizes every V8 flag that kvd sets', () => {
   const known = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' });
   const { small, large } = heapFlags(process.versions.v8);
   for (const flag of [...small, ...large]) {

@@ -1,18 +1,16 @@
 /**
- * Sets how much garbage V8 lets gather before it marks the whole heap; what warns of too little
- * memory: `memory-room.ts`. Left to itself it does so many times a second under load: for entries
- * of the log and rows that wait for their commit, which live long enough to reach the old
- * generation and die soon after, and for every 64 MB of values, whose bytes lie outside of the
- * heap. That is a fifth of a follower's CPU time, and half of what a read of 16 KB takes. A small
- * heap may grow instead, by a hundred megabytes or so; a large one, of millions of keys, is left to
- * V8, since memory is what counts there.
+ * Tunes how much garbage V8 accumulates before a full collection. By default, it runs many per
+ * second under load. Log entries and staged rows live just long enough to reach the old generation,
+ * and every 64 MB of off-heap value buffers triggers one too. That costs 20% of a follower's CPU
+ * time and 50% of a 16 KB read. A small heap is therefore allowed to grow by about 100 MB. A large
+ * heap, with millions of keys, keeps V8's defaults because memory matters more there.
  */
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 
-/** The process's heap, and V8's flags; an argument for tests. */
+/** Access to heap statistics and V8 flags. Tests can override it. */
 export interface Heap {
   usedBytes(): number;
-  /** V8 reads them whenever it has collected. */
+  /** Sets V8 flags, which take effect after the next collection. */
   setFlags(flags: readonly string[]): void;
 }
 
@@ -22,18 +20,18 @@ const nodeHeap: Heap = {
 };
 
 const smallHeapBytes = 256 * 1024 * 1024;
-/** A heap of half a million keys is filled in ten seconds. */
+/** The heap can grow by 500,000 keys in ten seconds, so check often. */
 const checkMs = 1_000;
 
-/** What V8 is told about a small heap and about a large one. */
+/** The V8 flags for a small heap and for a large one. */
 export interface HeapFlags {
   readonly small: readonly string[];
   readonly large: readonly string[];
 }
 
 /**
- * The flags of this version of V8. Since 13, in Node.js 24, it can count what lies outside of the
- * heap as part of it; then the heap needs less room to be collected as rarely.
+ * Returns the flags for a V8 version. V8 13 (Node.js 24) can count external memory toward the heap
+ * limit, so less headroom achieves the same collection rate.
  */
 export function heapFlags(v8Version: string): HeapFlags {
   if (Number.parseInt(v8Version, 10) < 13) {
@@ -55,7 +53,7 @@ export class HeapRoom {
     this.#flags = flags;
   }
 
-  /** Sets what fits the heap as it is now. */
+  /** Applies the flags for the current heap size. */
   check(): void {
     const flags = this.#heap.usedBytes() < smallHeapBytes ? this.#flags.small : this.#flags.large;
     if (flags === this.#set) return;
@@ -65,8 +63,8 @@ export class HeapRoom {
 }
 
 /**
- * From now on, for as long as the process lives; it does not keep it alive. For programs: the flags
- * are the whole process's.
+ * Tunes garbage collection for the rest of the process's life, without keeping it alive. The
+ * settings are process-wide, so libraries must not call this.
  */
 export function leaveHeapRoom(): void {
   const room = new HeapRoom(nodeHeap, heapFlags(process.versions.v8));

@@ -7,7 +7,7 @@ const clock = { ms: 1_700_000_000_000, wallMs: () => clock.ms };
 const common = { ttlMs: 60_000, clock, publicKey: undefined };
 const claims = { username: 'u', revision: 7 };
 
-/** A private key in the form that OpenSSL's older commands write. */
+/** A private key in the traditional format that older OpenSSL commands write. */
 function keyOf(method: string): Buffer {
   if (method.startsWith('HS')) return Buffer.from('secret');
   const curve = { ES256: 'P-256', ES384: 'P-384', ES512: 'P-521' }[method];
@@ -24,7 +24,7 @@ const rsaPair = generateKeyPairSync('rsa', { modulusLength: 2048 });
 const rsa = Buffer.from(rsaPair.privateKey.export({ type: 'pkcs1', format: 'pem' }));
 const rsaPublic = Buffer.from(rsaPair.publicKey.export({ type: 'spki', format: 'pem' }));
 
-test.each(signMethods)('a token signed with %s says whom it stands for, until it ends', async (method) => {
+test.each(signMethods)('a token signed with %s identifies its user until it expires', async (method) => {
   const signer = await jwtSigner({ ...common, method, privateKey: keyOf(method) });
   const token = await signer.sign(claims);
   expect(await signer.verify(token)).toEqual({ ...claims, endsAtMs: clock.ms + 60_000 });
@@ -34,7 +34,7 @@ test.each(signMethods)('a token signed with %s says whom it stands for, until it
   clock.ms -= 60_000;
 });
 
-test('without the private key tokens are checked and not made', async () => {
+test('verifies but cannot sign tokens without a private key', async () => {
   const signer = await jwtSigner({ ...common, method: 'RS256', privateKey: rsa });
   const checker = await jwtSigner({ ...common, method: 'RS256', privateKey: undefined, publicKey: rsaPublic });
   expect(await checker.verify(await signer.sign(claims))).toMatchObject(claims);
@@ -45,18 +45,18 @@ test('without the private key tokens are checked and not made', async () => {
 });
 
 test.each<[string, Partial<JwtOptions>, string]>([
-  ['no method', { method: 'none' }, 'unknown signing method "none"'],
-  ['no secret', { method: 'HS256', privateKey: undefined }, 'HS256 needs a private key'],
-  ['no key', { privateKey: undefined }, 'RS256 needs a private or a public key'],
-  ['keys of two pairs', { method: 'EdDSA', publicKey: rsaPublic }, 'public and private keys do not match'],
-])('%s is refused', async (_, wrong, message) => {
+  ['an unknown method', { method: 'none' }, 'unknown signing method "none"'],
+  ['a missing secret', { method: 'HS256', privateKey: undefined }, 'HS256 needs a private key'],
+  ['a missing key', { privateKey: undefined }, 'RS256 needs a private or a public key'],
+  ['mismatched keys', { method: 'EdDSA', publicKey: rsaPublic }, 'public and private keys do not match'],
+])('rejects %s', async (_, wrong, message) => {
   const method = wrong.method ?? 'RS256';
   await expect(
     jwtSigner({ ...common, method, privateKey: keyOf(method === 'none' ? 'HS256' : method), ...wrong }),
   ).rejects.toThrow(message);
 });
 
-describe('a key that cannot sign is refused before anybody depends on it', () => {
+describe('rejects an unusable key at startup', () => {
   const ofRsa = generateKeyPairSync('rsa', { modulusLength: 1024 });
   const ofCurve = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
@@ -67,7 +67,7 @@ describe('a key that cannot sign is refused before anybody depends on it', () =>
     ['ES256', rsaPair, 'ES256 needs an EC key on the curve P-256, not this one (rsa 2048)'],
     ['EdDSA', ofCurve, 'EdDSA needs an Ed25519 key, not this one (ec prime256v1)'],
   ])(
-    'a key that cannot sign by %s is refused before anybody depends on it, also when there is only the public one',
+    'rejects a key that is unsuitable for %s at startup, even if only the public key is given',
     async (method, pair, message) => {
       const privateKey = Buffer.from(pair.privateKey.export({ type: 'pkcs8', format: 'pem' }));
       const publicKey = Buffer.from(pair.publicKey.export({ type: 'spki', format: 'pem' }));

@@ -1,7 +1,4 @@
-/**
- * Signs and verifies JSON Web Tokens, with the claims that etcd's have: `username`, `revision` and
- * `exp`.
- */
+/** Signs and verifies JSON Web Tokens with etcd's claims: `username`, `revision` and `exp`. */
 import { createPrivateKey, createPublicKey, type KeyObject } from 'node:crypto';
 import type { Clock } from '@quorate/base';
 import { KvError } from '@quorate/proto';
@@ -10,16 +7,16 @@ import type { TokenSigner } from '@quorate/server';
 export interface JwtOptions {
   /** One of {@link signMethods}. */
   readonly method: string;
-  /** PEM, as OpenSSL writes it; of HS256 and its like, the secret itself. */
+  /** The private key in PEM format, or the shared secret for HMAC methods. */
   readonly privateKey: Buffer | undefined;
-  /** PEM. Without a private key, tokens are checked and not made. */
+  /** The public key in PEM format. Without a private key, tokens can be verified but not issued. */
   readonly publicKey: Buffer | undefined;
-  /** How long a token is good for. */
+  /** Lifetime of a token. */
   readonly ttlMs: number;
   readonly clock: Pick<Clock, 'wallMs'>;
 }
 
-/** The signing methods of etcd, by their names there. */
+/** The signing methods that etcd supports. */
 export const signMethods: readonly string[] = [
   ...['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512'],
   ...['ES256', 'ES384', 'ES512', 'HS256', 'HS384', 'HS512', 'EdDSA'],
@@ -30,13 +27,13 @@ interface Keys {
   readonly verify: KeyObject | Uint8Array;
 }
 
-/** Rejects with TypeError for keys that do not fit. */
+/** Creates a token signer. Rejects with TypeError if the keys do not suit the method. */
 export async function jwtSigner(options: JwtOptions): Promise<TokenSigner> {
   const { method, ttlMs, clock } = options;
   const { sign, verify } = keysOf(options);
-  // Loaded where it is wanted alone: most members have simple tokens.
+  // Loaded lazily, because most members use simple tokens.
   const { jwtVerify, SignJWT } = await import('jose');
-  // The library looks at a key when it is used. By then, nobody could log in to put it right.
+  // jose validates a key only on first use, when a bad key would already lock out every user.
   await jwtVerify(unsignedToken(method), verify, { algorithms: [method] }).catch((error: { code?: unknown }) => {
     if (error.code !== 'ERR_JWS_SIGNATURE_VERIFICATION_FAILED') throw unsuitable(method, verify);
   });
@@ -66,20 +63,20 @@ function keysOf({ method, privateKey, publicKey }: JwtOptions): Keys {
   const given = publicKey === undefined ? undefined : createPublicKey(publicKey);
   const verify = sign === undefined ? given : createPublicKey(sign);
   if (verify === undefined) throw new TypeError(`${method} needs a private or a public key`);
-  // Node.js reports a comparison of keys of two kinds as an error of whatever reads a key next.
+  // Comparing keys of different types makes Node.js report an error on the next key operation.
   const isPair = given === undefined || (given.asymmetricKeyType === verify.asymmetricKeyType && given.equals(verify));
   if (!isPair) throw new TypeError('public and private keys do not match');
   return { sign, verify };
 }
 
-/** A token of that method with a signature that is none. */
+/** Returns a token for `method` with an invalid signature. */
 function unsignedToken(method: string): string {
   return [JSON.stringify({ alg: method }), '{}', 'none']
     .map((part) => Buffer.from(part).toString('base64url'))
     .join('.');
 }
 
-/** What methods need that do not need RSA. */
+/** Key requirements of the non-RSA methods. */
 const otherKeys: Readonly<Record<string, string>> = {
   ES256: 'an EC key on the curve P-256',
   ES384: 'an EC key on the curve P-384',

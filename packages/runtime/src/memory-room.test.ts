@@ -5,7 +5,7 @@ import { heapLimitIn, type MemoryUse, watchMemory } from './memory-room.ts';
 
 const mebibyte = 1024 ** 2;
 
-test('memory that stays in use is reported near its limit, with what may use it', () => {
+test('reports sustained memory use near the limit, with the likely consumers', () => {
   const clock = new ManualClock();
   const problems = new Problems({ clock, logger: silentLogger });
   const heap = { usedBytes: 95 * mebibyte, limitBytes: 100 * mebibyte };
@@ -14,7 +14,7 @@ test('memory that stays in use is reported near its limit, with what may use it'
   const sources = { heap: () => ({ ...heap }), container: () => container };
   const stop = watchMemory({ clock, meter: silentMeter, problems, content, sources });
   clock.advance(2_000);
-  // Garbage, collected by now.
+  // The spike was garbage and has been collected.
   heap.usedBytes = 20 * mebibyte;
   clock.advance(1_000);
   heap.usedBytes = 95 * mebibyte;
@@ -32,7 +32,7 @@ test('memory that stays in use is reported near its limit, with what may use it'
   expect(clock.timerCount).toBe(0);
 });
 
-test('the memory of this process is known', () => {
+test('reads the memory usage of the real process', () => {
   const clock = new ManualClock();
   const problems = new Problems({ clock, logger: silentLogger });
   let limitBytes = 0;
@@ -41,7 +41,7 @@ test('the memory of this process is known', () => {
   expect(limitBytes).toBeGreaterThan(10 * mebibyte);
 });
 
-test('the limit of the heap is what the last option says', () => {
+test('uses the last --max-old-space-size option as the heap limit', () => {
   const options = '--max-old-space-size=100 --enable-source-maps --max_old_space_size 200';
   expect(heapLimitIn(options)).toBe(200 * mebibyte);
   expect(heapLimitIn('--max-semi-space-size=32')).toBe(Number.POSITIVE_INFINITY);

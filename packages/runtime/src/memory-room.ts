@@ -1,18 +1,17 @@
 /**
- * Warns when the process comes near the limit of its heap or its container. V8 ends a process whose
- * heap is full, and the kernel one that exceeds the limit of its container; neither says what used
- * the memory.
+ * Warns when the process nears its heap limit or its container's memory limit. V8 aborts on a full
+ * heap and the kernel OOM-kills the container, and neither reports what used the memory.
  */
 import { readFileSync } from 'node:fs';
 import { getHeapStatistics } from 'node:v8';
 import type { Clock, Facts, Meter, Problem, Problems, Timer } from '@quorate/base';
 
 const lookEveryMs = 1_000;
-/** What is in use after garbage was collected is the least of so many looks. */
+/** The minimum of this many samples approximates the heap usage after garbage collection. */
 const looks = 5;
 const nearlyFull = 0.8;
 
-/** Memory in use, and how much there may be, in bytes. */
+/** Memory usage and its limit. */
 export interface MemoryUse {
   readonly usedBytes: number;
   readonly limitBytes: number;
@@ -20,7 +19,7 @@ export interface MemoryUse {
 
 interface MemorySources {
   heap(): MemoryUse;
-  /** The process in its container; undefined without a limit. */
+  /** Returns the process's usage against its container limit, or undefined if there is no limit. */
   container(): MemoryUse | undefined;
 }
 
@@ -28,13 +27,13 @@ export interface MemoryWatchOptions {
   readonly clock: Clock;
   readonly meter: Meter;
   readonly problems: Problems;
-  /** What the memory may be used for. */
+  /** Returns counts of the likely memory consumers, for the log. */
   readonly content: () => Facts;
-  /** An argument for tests. */
+  /** Overrides the memory statistics in tests. */
   readonly sources?: MemorySources;
 }
 
-/** Returns what stops it. */
+/** Starts monitoring memory, and returns a function that stops it. */
 export function watchMemory(options: MemoryWatchOptions): () => void {
   const { clock, meter, problems, content, sources = processMemory } = options;
   const { limitBytes } = sources.heap();
@@ -69,12 +68,12 @@ function memoryProblem(
 }
 
 /**
- * As set by the operator. V8 adds the room of young objects to its limit, up to 192 MiB, but fails
- * when old ones exceed the setting.
+ * The configured heap limit. V8 reports a limit that includes up to 192 MiB of young generation,
+ * but aborts when the old generation exceeds this setting.
  */
 const givenLimitBytes = heapLimitIn(`${process.env['NODE_OPTIONS'] ?? ''} ${process.execArgv.join(' ')}`);
 
-/** In bytes; infinite without the option. The last one counts. */
+/** Returns the last --max-old-space-size in `options` in bytes, or infinity if there is none. */
 export function heapLimitIn(options: string): number {
   const mebibytes = [...options.matchAll(/--max[-_]old[-_]space[-_]size[= ](\d+)/g)].at(-1)?.[1];
   return mebibytes === undefined ? Number.POSITIVE_INFINITY : Number(mebibytes) * 1024 ** 2;
@@ -87,9 +86,9 @@ const processMemory: MemorySources = {
   },
   container: () => {
     const limitBytes = process.constrainedMemory();
-    // Without a limit it is 0, or more than any machine has.
+    // Without a limit, the value is 0 or impossibly large.
     if (limitBytes === 0 || limitBytes > Number.MAX_SAFE_INTEGER) return undefined;
-    // Pages of files are given back when memory is short.
+    // File-backed pages are excluded, because the kernel reclaims them under pressure.
     const usedBytes = anonymousBytes();
     return usedBytes === undefined ? undefined : { usedBytes, limitBytes };
   },
@@ -100,7 +99,7 @@ function anonymousBytes(): number | undefined {
     const kibibytes = /^RssAnon:\s*(\d+) kB$/m.exec(readFileSync('/proc/self/status', 'latin1'))?.[1];
     return kibibytes === undefined ? undefined : Number(kibibytes) * 1024;
   } catch {
-    // Not Linux.
+    // /proc is available only on Linux.
     return undefined;
   }
 }

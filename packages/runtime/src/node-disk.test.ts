@@ -33,7 +33,7 @@ async function open(path: string, write: boolean): Promise<DiskFile> {
   return file;
 }
 
-/** Does everything in pieces of sizes from `pieces`, over and over. */
+/** Simulates short reads and writes, cycling through the sizes in `pieces`. */
 function hesitant(pieces: readonly number[]): FileCalls {
   let turn = 0;
   const next = (limit: number): number => Math.min(limit, pieces[turn++ % pieces.length]!);
@@ -51,7 +51,7 @@ function hesitant(pieces: readonly number[]): FileCalls {
   };
 }
 
-test('bytes written to a file are read by the same handle and by the next', async () => {
+test('written bytes can be read through the same handle and after reopening', async () => {
   const file = await create('f');
   await file.write(0, Buffer.from('hello'));
   await file.writeAndSync(5, [Buffer.from(', '), Buffer.from('world')]);
@@ -60,7 +60,7 @@ test('bytes written to a file are read by the same handle and by the next', asyn
   expect(await file.size()).toBe(12);
 });
 
-test('on macOS and Windows, a sync follows a write that is to be durable', async () => {
+test('writeAndSync issues an explicit sync on macOS and Windows', async () => {
   for (const [system, syncs] of [
     ['linux', 0],
     ['darwin', 2],
@@ -78,7 +78,7 @@ test('on macOS and Windows, a sync follows a write that is to be durable', async
   }
 });
 
-test('files and directories are for their owner only', async () => {
+test('creates files and directories with owner-only permissions', async () => {
   await disk.makeDirectory('a/b');
   await create('a/b/f');
   expect((await stat(join(root, 'a/b/f'))).mode & 0o777).toBe(0o600);
@@ -86,19 +86,19 @@ test('files and directories are for their owner only', async () => {
   expect((await stat(join(root, 'a/b'))).mode & 0o777).toBe(0o700);
 });
 
-test('a directory that exists is fine', async () => {
+test('makeDirectory succeeds if the directory exists', async () => {
   await disk.makeDirectory('a');
   await disk.makeDirectory('a');
   expect(await disk.exists('a')).toBe(true);
 });
 
-test('create refuses an existing file, open an absent one', async () => {
+test('create rejects an existing file, and open rejects a missing one', async () => {
   await create('f');
   await expect(disk.create('f')).rejects.toMatchObject({ code: 'EEXIST' });
   await expect(disk.open('g', { write: true })).rejects.toMatchObject({ code: 'ENOENT' });
 });
 
-test('symbolic links are not followed, neither to files nor to nowhere', async () => {
+test('does not follow symbolic links, including dangling ones', async () => {
   await writeFile(join(root, 'target'), 'secret');
   await symlink('target', join(root, 'link'));
   await symlink('nowhere', join(root, 'dangling'));
@@ -108,14 +108,14 @@ test('symbolic links are not followed, neither to files nor to nowhere', async (
   expect(await disk.exists('dangling')).toBe(true);
 });
 
-test('the names in a directory are listed in order; an absent one is empty', async () => {
+test('lists entries in sorted order, and treats a missing directory as empty', async () => {
   for (const name of ['b', 'a', 'c']) await create(name);
   await disk.makeDirectory('aa');
   expect(await disk.list('.')).toEqual(['a', 'aa', 'b', 'c']);
   expect(await disk.list('nowhere')).toEqual([]);
 });
 
-test('rename replaces, remove removes and does not mind absence', async () => {
+test('rename replaces the target, and remove ignores a missing file', async () => {
   await (await create('old')).writeAndSync(0, [Buffer.from('old')]);
   await (await create('new')).writeAndSync(0, [Buffer.from('new')]);
   await disk.rename('new', 'old');
@@ -127,14 +127,14 @@ test('rename replaces, remove removes and does not mind absence', async () => {
   expect(await disk.exists('old')).toBe(false);
 });
 
-test('the handle of a renamed file goes on writing to it', async () => {
+test('a handle keeps writing to its file after a rename', async () => {
   const file = await create('spare');
   await disk.rename('spare', 'segment');
   await file.writeAndSync(0, [Buffer.from('x')]);
   expect((await readFile(join(root, 'segment'))).toString()).toBe('x');
 });
 
-test('truncate cuts and grows with zeros', async () => {
+test('truncate shrinks a file or extends it with zeros', async () => {
   const file = await create('f');
   await file.write(0, Buffer.from('hello'));
   await file.truncate(2);
@@ -143,14 +143,14 @@ test('truncate cuts and grows with zeros', async () => {
   expect(await file.read(0, 10)).toEqual(Buffer.from('he\0!'));
 });
 
-test('reading past the end gives what is there, and allocates no more', async () => {
+test('a read past the end returns the available bytes and allocates no more', async () => {
   const file = await create('f');
   await file.write(0, Buffer.from('hello'));
   expect((await file.read(3, Number.MAX_SAFE_INTEGER)).toString()).toBe('lo');
   expect(await file.read(50, 10)).toHaveLength(0);
 });
 
-test('a file is read into the memory that is given', async () => {
+test('reads into the supplied buffer', async () => {
   const file = await create('f');
   await file.write(0, Buffer.from('hello'));
   const memory = Buffer.from('........');
@@ -159,7 +159,7 @@ test('a file is read into the memory that is given', async () => {
   expect(memory.toString()).toBe('el.lo...');
 });
 
-test('a file open for reading refuses to be written', async () => {
+test('rejects writes to a read-only file', async () => {
   await create('f');
   const file = await open('f', false);
   for (const change of [
@@ -172,7 +172,7 @@ test('a file open for reading refuses to be written', async () => {
   }
 });
 
-test('short writes and short reads are continued', async () => {
+test('continues after short writes and short reads', async () => {
   let run = 0;
   await fc.assert(
     fc.asyncProperty(
@@ -193,38 +193,32 @@ test('short writes and short reads are continued', async () => {
   );
 });
 
-test('a write that takes nothing is an error, not a loop', async () => {
+test('fails instead of looping when a write makes no progress', async () => {
   const idle = { ...nodeFileCalls, write: () => Promise.resolve(0), writeNow: () => 0 };
   const file = await create('f', new NodeDisk(root, idle));
   await expect(file.writeAndSync(0, [Buffer.from('x')])).rejects.toThrow('took nothing');
 });
 
-test.each([1, 100_000])(
-  'an error of a write of %d bytes is passed on and the write is not tried again',
-  async (size) => {
-    let calls = 0;
-    const fail = (): never => {
-      calls++;
-      throw Object.assign(new Error('EIO: i/o error, write'), { code: 'EIO' });
-    };
-    const failing = { ...nodeFileCalls, write: async () => fail(), writeNow: fail };
-    const file = await create('f', new NodeDisk(root, failing));
-    await expect(file.writeAndSync(0, [Buffer.alloc(size)])).rejects.toMatchObject({ code: 'EIO' });
-    expect(calls).toBe(1);
-  },
-);
+test.each([1, 100_000])('propagates the error of a %d-byte write without retrying', async (size) => {
+  let calls = 0;
+  const fail = (): never => {
+    calls++;
+    throw Object.assign(new Error('EIO: i/o error, write'), { code: 'EIO' });
+  };
+  const failing = { ...nodeFileCalls, write: async () => fail(), writeNow: fail };
+  const file = await create('f', new NodeDisk(root, failing));
+  await expect(file.writeAndSync(0, [Buffer.alloc(size)])).rejects.toMatchObject({ code: 'EIO' });
+  expect(calls).toBe(1);
+});
 
-/**
- * A disk whose writes on this thread take as long as the test says, and that records the thread of
- * each.
- */
+/** A disk with configurable write latency that records which thread ran each write. */
 class SlowedDisk {
   nowMs = 0;
   tookMs = 0.1;
   readonly disk: NodeDisk;
   readonly #made: string[] = [];
 
-  /** Whether {@link tookMs} holds for the pool, too. */
+  /** Whether {@link tookMs} also applies to writes in the thread pool. */
   poolStalls = false;
 
   constructor() {
@@ -244,7 +238,7 @@ class SlowedDisk {
     this.disk = new NodeDisk(root, calls, () => this.nowMs);
   }
 
-  /** Writes so many bytes to a file, and says where. */
+  /** Writes the given number of bytes and returns which thread ran the write. */
   async writer(): Promise<(size: number) => Promise<string[]>> {
     const file = await create('f', this.disk);
     return async (size) => {
@@ -254,7 +248,7 @@ class SlowedDisk {
   }
 }
 
-test('small synchronous writes are made at once while the disk is quick, and rest on the pool after a stall or several slow ones', async () => {
+test('runs small synced writes on the main thread, and moves to the pool after a stall or several slow writes', async () => {
   const slowed = new SlowedDisk();
   const write = await slowed.writer();
   expect(await write(300)).toEqual(['now']);
@@ -275,7 +269,7 @@ test('small synchronous writes are made at once while the disk is quick, and res
   expect(slow).toEqual([...Array(3).fill('now'), ...Array(7).fill('pool')]);
 });
 
-test('after a stall that holds up heartbeats, all writes stay with the thread pool for a hundred times as long', async () => {
+test('after a stall that delays heartbeats, uses the thread pool for 100 times its duration', async () => {
   const slowed = new SlowedDisk();
   const write = await slowed.writer();
   slowed.tookMs = 1_200;
@@ -292,7 +286,7 @@ test('after a stall that holds up heartbeats, all writes stay with the thread po
   expect(await write(300)).toEqual(['now']);
 });
 
-test('an error that is not absence is passed on', async () => {
+test('propagates errors other than ENOENT', async () => {
   await writeFile(join(root, 'file'), '');
   await expect(disk.list('file')).rejects.toMatchObject({ code: 'ENOTDIR' });
   await expect(disk.makeDirectory('file/a')).rejects.toMatchObject({ code: 'ENOTDIR' });
@@ -300,7 +294,7 @@ test('an error that is not absence is passed on', async () => {
   await expect(disk.syncDirectory('absent')).rejects.toMatchObject({ code: 'ENOENT' });
 });
 
-test.runIf(process.platform === 'linux')('writeAndSync writes synchronously, write does not', async () => {
+test.runIf(process.platform === 'linux')('writeAndSync uses O_DSYNC, and write does not', async () => {
   const flags: number[] = [];
   const watch = (fd: number): void => {
     const line = /^flags:\s*(\d+)/m.exec(readFileSync(`/proc/self/fdinfo/${fd}`, 'utf8'));
@@ -324,7 +318,7 @@ test.runIf(process.platform === 'linux')('writeAndSync writes synchronously, wri
   expect(flags).toEqual([0, constants.O_DSYNC, constants.O_DSYNC]);
 });
 
-test('the hash of a file is that of the bytes asked for, and of what there is', async () => {
+test('hashes the requested prefix, or the entire file if it is shorter', async () => {
   const bytes = Buffer.alloc(3_000_000, 'some text');
   const file = await create('f');
   await file.write(0, bytes);

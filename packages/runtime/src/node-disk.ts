@@ -1,22 +1,20 @@
 /**
- * Reads, writes and syncs files of this machine, for the log and for snapshots. A file open for
- * writing has two descriptors, both kept from creation to close:
+ * Implements Disk on node:fs, for the WAL and snapshots. A writable file keeps two descriptors open
+ * from creation to close:
  *
  *   plain     read, write, truncate, sync (fdatasync)
- *   O_DSYNC   writeAndSync: one call is write and sync, one trip through libuv's thread pool instead of two
+ *   O_DSYNC   writeAndSync, which then needs one trip through libuv's thread pool instead of two
  *
- * The kernel reports an error of a synchronous write to the call that made it, and a write-back
- * error to every descriptor open at the time, so neither hides an error from the other. Under load
- * each trip to the pool waits for a turn of the event loop (turns of 0.3 ms, groups of 304 bytes:
- * 0.38 ms p50 with one trip, 0.71 ms with two).
+ * The kernel reports a failed synchronous write to its caller, and a write-back error to every
+ * descriptor that is open at the time, so neither descriptor hides errors from the other. Under
+ * load, each trip to the pool waits for an event loop iteration: with 0.3 ms iterations and
+ * 304-byte batches, p50 is 0.38 ms for one trip and 0.71 ms for two.
  *
- * A small writeAndSync on a fast disk is made right here instead, on the main thread: a member that
- * writes so little has nothing else to do meanwhile, and two wake-ups of threads cost more than the
- * disk does (one caller, one member: 0.13 ms a put with the pool, 0.08 ms without).
- * {@link SyncWritePolicy} says when.
+ * On a fast disk, a small writeAndSync runs on the main thread instead, as {@link SyncWritePolicy}
+ * decides. A member that writes so little is otherwise idle, and two thread wakeups cost more than
+ * the write: a single caller's put takes 0.08 ms instead of 0.13 ms.
  *
- * Windows has no O_DSYNC, and that of macOS leaves bytes in the cache of the disk: there a sync
- * follows each write.
+ * Windows has no O_DSYNC, and on macOS it does not flush the drive cache, so both sync explicitly.
  */
 import {
   close,
@@ -46,27 +44,28 @@ import { sha256InThread } from './file-hash.ts';
 import { SyncWritePolicy } from './sync-write-policy.ts';
 
 /**
- * Reads of more ask for the size of the file first: a damaged length must not become an allocation.
+ * Larger reads check the file size first, so that a corrupt length cannot cause a huge allocation.
  */
 const askedBytesMax = 4 * 1024 * 1024;
 const fileMode = 0o600;
 const directoryMode = 0o700;
 
 /**
- * The calls that may do less than asked. An argument for tests, which cannot make the kernel do
- * that.
+ * The system calls that may transfer fewer bytes than requested. Tests override them to force that.
  */
 export interface FileCalls {
-  /** Bytes read into `target`; 0 at the end of the file. */
+  /**
+   * Reads into `target`. Resolves with the number of bytes read, which is 0 at the end of the file.
+   */
   read(fd: number, target: Buffer, position: number): Promise<number>;
-  /** Bytes of `chunks`, taken one after another, that were written at `position`. */
+  /** Writes `chunks` consecutively at `position`. Resolves with the number of bytes written. */
   write(fd: number, chunks: readonly Uint8Array[], position: number): Promise<number>;
-  /** The same on this thread. */
+  /** Like `write`, but blocks the calling thread. */
   writeNow(fd: number, chunks: readonly Uint8Array[], position: number): number;
   sync(fd: number): Promise<void>;
 }
 
-/** The kernel's calls on libuv's thread pool. */
+/** The real system calls. All but `writeNow` run on libuv's thread pool. */
 export const nodeFileCalls: FileCalls = {
   read: readByPool,
   write: (fd, chunks, position) =>
@@ -128,7 +127,7 @@ export class NodeDisk implements Disk {
     return (entries ?? []).map((entry) => entry.name).sort();
   }
 
-  /** Also makes the new directories durable in their parents. */
+  /** Creates a directory and its parents, and makes the new entries durable. */
   makeDirectory(path: string): Promise<void> {
     return this.#at(path, async (made) => {
       const options = { recursive: true, mode: directoryMode };
@@ -179,11 +178,11 @@ export class NodeDisk implements Disk {
   }
 }
 
-/** Descriptors of an open file; `commitFd` is absent when it is open for reading only. */
+/** The descriptors of an open file. A read-only file has no `commitFd`. */
 interface Descriptors {
   readonly fd: number;
   readonly commitFd: number | undefined;
-  /** What was written through `commitFd` is on the disk. */
+  /** Whether writes through `commitFd` are durable without a separate sync. */
   readonly writesSync: boolean;
 }
 
@@ -194,7 +193,7 @@ class NodeFile implements DiskFile {
   readonly #writesSync: boolean;
   readonly #calls: FileCalls;
   readonly #syncWrites: SyncWritePolicy;
-  /** Something was written or cut through the plain descriptor since the last sync. */
+  /** Whether the plain descriptor has written or truncated since the last sync. */
   #isUnsynced = false;
 
   constructor(path: string, descriptors: Descriptors, calls: FileCalls, syncWrites: SyncWritePolicy) {
@@ -267,8 +266,8 @@ class NodeFile implements DiskFile {
   }
 
   /**
-   * Goes on where the kernel stopped. A write that takes nothing without an error would be repeated
-   * for ever: it is one.
+   * Continues after short writes. A write of zero bytes is an error, because retrying it would
+   * never finish.
    */
   async #writeAll(fd: number, chunks: readonly Uint8Array[], position: number): Promise<void> {
     let rest = chunks;
@@ -295,7 +294,7 @@ function sizeOf(chunks: readonly Uint8Array[]): number {
   return size;
 }
 
-/** The bytes behind the first `count`; no copies. */
+/** Returns `chunks` without their first `count` bytes. Does not copy. */
 function skipBytes(chunks: readonly Uint8Array[], count: number): Uint8Array[] {
   let skip = count;
   const rest: Uint8Array[] = [];
@@ -315,8 +314,9 @@ function closeDescriptor(fd: number): Promise<void> {
 }
 
 /**
- * A callback call as a promise. Not util.promisify: its results come wrapped for some functions and
- * bare for others. Without an error, Node.js passes null, and Deno may pass undefined.
+ * Converts a callback-style call to a promise. util.promisify is avoided because it wraps the
+ * results of some functions in objects. On success, Node.js passes null and Deno may pass
+ * undefined.
  */
 function call<T>(run: (done: (error: Error | null, value?: T) => void) => void): Promise<T> {
   return new Promise((done, fail) => {
@@ -324,7 +324,7 @@ function call<T>(run: (done: (error: Error | null, value?: T) => void) => void):
   });
 }
 
-/** Undefined instead of the error that says there is no such file or directory. */
+/** Resolves with undefined instead of rejecting with ENOENT. */
 async function unlessAbsent<T>(promise: Promise<T>): Promise<T | undefined> {
   try {
     return await promise;

@@ -2,7 +2,7 @@ import { randomId } from '@quorate/base';
 import { expect, test } from 'vitest';
 import { nodeRandom } from './node-random.ts';
 
-test('a random number stays within its bound, from 1 to 2^32, and reaches both ends of a small one', () => {
+test('stays below bounds from 1 to 2^32, and reaches both ends of a small range', () => {
   const seen = new Set<number>();
   for (let i = 0; i < 500; i++) seen.add(nodeRandom.below(3));
   expect([...seen].sort()).toEqual([0, 1, 2]);
@@ -12,7 +12,7 @@ test('a random number stays within its bound, from 1 to 2^32, and reaches both e
   expect(large.some((value) => value >= 2 ** 31)).toBe(true);
 });
 
-test('random ids differ', () => {
+test('generates distinct ids', () => {
   const ids = new Set(Array.from({ length: 1_000 }, () => randomId(nodeRandom)));
   expect(ids.size).toBe(1_000);
 });

@@ -1,6 +1,6 @@
 /**
- * Random numbers from the operating system: ids cannot be predicted, and no two members jitter
- * alike.
+ * Random numbers from the operating system, so that ids are unpredictable and members have
+ * independent jitter.
  */
 import { randomInt } from 'node:crypto';
 import type { Random } from '@quorate/base';

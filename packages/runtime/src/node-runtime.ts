@@ -1,4 +1,4 @@
-/** Makes a member's `Runtime` on Node.js: clock, disk, stores, connections to peers, metrics. */
+/** Creates a member's `Runtime` on Node.js: clock, disk, stores, peer transport and metrics. */
 import { lmdbBackendFactory } from '@quorate/backend';
 import type { CrashPoints, Logger, Meter, Problems } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
@@ -14,16 +14,16 @@ import { RelocatedDisk } from './relocated-disk.ts';
 
 export interface NodeRuntimeOptions {
   readonly dataDir: DataDir;
-  /** `--wal-dir`; undefined: `wal` inside the data directory. */
+  /** The `--wal-dir` directory. If undefined, the WAL is in `wal` under the data directory. */
   readonly walDir: DataDir | undefined;
   readonly peers: PeerTransport;
   readonly logger: Logger;
   readonly meter: Meter;
   readonly problems?: Problems | undefined;
   readonly crash: CrashPoints;
-  /** See Runtime. */
+  /** Called when the cluster no longer recognizes this member. */
   readonly onExpelled: (error: StartError) => void;
-  /** Must end the process. Also called when one of the directories is replaced. */
+  /** Must terminate the process. Also called when one of the directories is replaced. */
   readonly onFatal: (error: unknown) => void;
 }
 
@@ -34,7 +34,8 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
   return {
     clock: nodeClock,
     random: nodeRandom,
-    // Also at its usual place: `--wal-dir` may have named that, and a crash left who owned it.
+    // Hide lock files at the default location too: an earlier run may have used it as `--wal-dir`
+    // and crashed.
     disk: new RelocatedDisk(new NodeDisk(dataDir.pinned), walDirectory, walDir && new NodeDisk(walDir.pinned)),
     backends: lmdbBackendFactory({ directory: dataDir.pinned, clock: nodeClock, logger, meter, crash }),
     peers,

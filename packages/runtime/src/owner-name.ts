@@ -1,7 +1,7 @@
 /**
- * Locks a directory by a name outside of it, where it cannot have socket files: on Windows, on
- * macOS where its path is too long for an address, and on some file systems that a virtual machine
- * shares with its host.
+ * Locks a directory through a name outside of it, for directories that cannot hold socket files: on
+ * Windows, on macOS when the path is too long for a socket address, and on some file systems shared
+ * with a virtual machine.
  */
 import { stat } from 'node:fs/promises';
 import { createServer } from 'node:net';
@@ -9,13 +9,13 @@ import { platform } from 'node:os';
 import type { Clock } from '@quorate/base';
 import { type Claim, claim } from './owner-sockets.ts';
 
-/** Undefined when another process has it. */
+/** Acquires the named lock of a directory. Returns undefined if another process holds it. */
 export async function claimName(
   directory: string,
   clock: Clock,
   system: NodeJS.Platform = platform(),
 ): Promise<Claim | undefined> {
-  // As bigints: inodes of Windows are too large for numbers.
+  // Windows inode numbers exceed the safe integer range.
   const { dev, ino } = await stat(directory, { bigint: true });
   const name = `quorate-${dev}-${ino}`;
   if (system === 'win32') return listen(`\\\\.\\pipe\\${name}`);
@@ -23,14 +23,14 @@ export async function claimName(
 }
 
 /**
- * Whether all processes of this machine find the name. Names in Linux' abstract space are valid
- * within one network namespace only.
+ * Returns whether every process on this host sees the name. Abstract socket names on Linux are
+ * scoped to a network namespace.
  */
 export function isNameForAll(system: NodeJS.Platform = platform()): boolean {
   return system !== 'linux';
 }
 
-/** At an address that no file stands for, so that nothing of it is left after a crash. */
+/** Listens on an address that has no file, so a crash leaves nothing behind. */
 function listen(path: string): Promise<Claim | undefined> {
   return new Promise((resolve, reject) => {
     const server = createServer((connection) => connection.destroy());

@@ -1,7 +1,7 @@
 /**
- * The file `lock` of a data directory, which names its owner for people, and for versions up to
- * 0.1.0, which look there for a process that runs. Since then sockets say whether a process owns
- * the directory ({@link claim}), and the file has a host name.
+ * The `lock` file, which records the owner of a data directory for operators and for version 0.1.0,
+ * which checks whether that process is running. Later versions lock with sockets ({@link claim})
+ * and add a host name to the record.
  */
 import { readFile, readlink, rm, writeFile } from 'node:fs/promises';
 import { hostname, platform } from 'node:os';
@@ -12,26 +12,24 @@ export const lockFileName = 'lock';
 export interface OwnerRecord {
   readonly pid: number;
   readonly bootId: string;
-  /** Clock ticks between boot and the start of the process: `/proc/<pid>/stat`, field 22. */
+  /** Process start time in clock ticks since boot, from field 22 of `/proc/<pid>/stat`. */
   readonly startTicks: string;
-  /** In a container its id, mostly. Missing in a record of 0.1.0. */
+  /** The host name, which is usually the container id in a container. Version 0.1.0 omits it. */
   readonly host?: string;
-  /** Where `pid` is valid, as `/proc/self/ns/pid` says. */
+  /** The namespace in which `pid` is valid, from `/proc/self/ns/pid`. */
   readonly pidNamespace?: string;
 }
 
-/** Says that this process owns the directory of `file`. */
+/** Records this process as the owner in `file`. */
 export async function writeOwner(file: string): Promise<void> {
   const self = (await describeProcess(process.pid)) ?? { pid: process.pid };
   const owner = { ...self, host: hostname(), pidNamespace: await pidNamespace() };
-  // A new file: the one there may be another user's.
+  // Recreate the file, because the existing one may belong to another user.
   await rm(file, { force: true });
   await writeFile(file, `${JSON.stringify(owner)}\n`, { mode: 0o600 });
 }
 
-/**
- * Undefined when there is none, or one that makes no sense: it says nothing about an owner then.
- */
+/** Reads the owner record. Returns undefined if it is missing or malformed. */
 export async function readOwner(file: string): Promise<OwnerRecord | undefined> {
   try {
     const owner: unknown = JSON.parse(await readFile(file, 'utf8'));
@@ -41,31 +39,31 @@ export async function readOwner(file: string): Promise<OwnerRecord | undefined> 
   }
 }
 
-/** Whether the process still runs, as far as this one can see. */
+/** Returns whether the owner is running and visible to this process. */
 export async function isRunning(owner: OwnerRecord): Promise<boolean> {
   const living = await describeProcess(owner.pid);
   return living?.bootId === owner.bootId && living.startTicks === owner.startTicks;
 }
 
-/** Whether the machine has not been started since. */
+/** Returns whether the record was written since the last boot. */
 export async function isOfThisBoot(owner: OwnerRecord): Promise<boolean> {
   return (await describeProcess(process.pid))?.bootId === owner.bootId;
 }
 
 /**
- * Whether this process is in no container as far as processes go; the number is that of the first
- * namespace (linux/proc_ns.h).
+ * Returns whether this process is in the initial PID namespace, whose inode number is fixed
+ * (linux/proc_ns.h).
  */
 export async function seesAllProcesses(): Promise<boolean> {
   return (await pidNamespace()) === 'pid:[4026531836]';
 }
 
-/** Whether it is this process. */
+/** Returns whether the record describes this process. */
 export async function isSelf(owner: OwnerRecord): Promise<boolean> {
   return owner.pid === process.pid && owner.pidNamespace === (await pidNamespace()) && (await isRunning(owner));
 }
 
-/** `process 12`, and the host when it is another one. */
+/** Describes the owner as in `process 12`, adding the host name if it differs from ours. */
 export function nameOf(owner: OwnerRecord | undefined): string {
   if (owner === undefined) return 'another process';
   const { pid, host = hostname() } = owner;
@@ -82,20 +80,20 @@ function isOwner(value: unknown): value is OwnerRecord {
 }
 
 /**
- * Undefined when there is no such process, or no /proc to ask. Where there never is one, the number
- * has to do.
+ * Identifies a process, or returns undefined if it does not exist or /proc is not mounted. Outside
+ * Linux, only the pid is available.
  */
 async function describeProcess(pid: number): Promise<OwnerRecord | undefined> {
   if (platform() !== 'linux') return { pid, bootId: '', startTicks: '' };
   try {
     const bootId = (await readFile('/proc/sys/kernel/random/boot_id', 'utf8')).trim();
     const line = await readFile(`/proc/${pid}/stat`, 'utf8');
-    // The second field is the program's name in parentheses, which may hold spaces; the third
-    // follows the last parenthesis.
+    // Field 2 is the command name in parentheses and may contain spaces, so field 3 starts after
+    // the last parenthesis.
     const startTicks = line.slice(line.lastIndexOf(')') + 2).split(' ')[19];
     return startTicks === undefined ? undefined : { pid, bootId, startTicks };
   } catch {
-    // Not there.
+    // The process does not exist.
     return undefined;
   }
 }

@@ -14,7 +14,7 @@ beforeEach(async () => {
 });
 afterEach(() => rm(base, { recursive: true }));
 
-test('of many who want a directory at once each has it alone, and all get it', async () => {
+test('concurrent contenders each acquire the lock, one at a time', async () => {
   const place = join(base, 'sockets');
   let owners = 0;
   const own = async (): Promise<void> => {
@@ -33,7 +33,7 @@ test('of many who want a directory at once each has it alone, and all get it', a
   expect(await readdir(base)).toEqual([]);
 });
 
-test('a path too long for a socket address does not matter', async () => {
+test('works with a path that is too long for a socket address', async () => {
   const place = join(base, 'long'.repeat(25), 'sockets');
   await mkdir(place, { recursive: true });
   const first = await claim(place, nodeClock);
@@ -42,7 +42,7 @@ test('a path too long for a socket address does not matter', async () => {
   await (await claim(place, nodeClock))?.release();
 });
 
-test('an owner that is stopped counts, also when no more connections fit; a dead one does not', async () => {
+test('a stopped owner keeps the lock, even with a full backlog, and a dead one loses it', async () => {
   const program = `
     require('node:net').createServer().listen({ path: process.argv[1], backlog: 1 }, () => {
       console.log('listens');

@@ -1,15 +1,14 @@
 /**
- * Locks a directory by socket files, which works between containers, too. Neither abstract sockets
- * nor process ids reach from one container into another; a socket file does, and the kernel knows
- * whether a living process listens on it.
+ * Locks a directory with socket files. Unlike abstract sockets and pids, a socket file is visible
+ * across containers, and the kernel knows whether a process is listening on it.
  *
- *   claim     listen on a socket file of a name that was never used before, then look at all others in the directory
- *   others    none lives: the directory is ours; somebody does: the smallest name stays and looks again, everybody else withdraws
- *   the dead  refuse connections; their files can be removed at any time, because their names never come back
+ * 1. A contender listens on a socket file with a unique name, then probes all other sockets.
+ * 2. If none is live, it holds the lock. Otherwise the smallest name retries and the rest withdraw.
+ * 3. A socket that refuses connections is dead. Names are never reused, so it is safe to remove.
  *
- * Two claimants cannot miss each other: each is visible before it looks. An owner no longer looks,
- * so it never withdraws. A file gets its name only when its socket listens, so who refuses a
- * connection under that name is dead, and not about to begin.
+ * Two contenders cannot miss each other, because each is visible before it probes. The owner no
+ * longer probes, so it never withdraws. A file gets its final name only after its socket is
+ * listening, so a refused connection never means that the process is still starting.
  */
 import { randomBytes } from 'node:crypto';
 import { close as closeFd, constants, open as openFd } from 'node:fs';
@@ -21,34 +20,34 @@ import { promisify } from 'node:util';
 import { type Clock, sleep } from '@quorate/base';
 import { hasCode } from './file-errors.ts';
 
-/** Longest address of a socket (unix(7)); longer paths are cut off without an error. */
+/** Maximum length of a socket address (unix(7)). Longer paths are silently truncated. */
 const addressBytesMax = { linux: 107, others: 103 };
 const nameBytes = 16;
-/** Of a socket that does not listen yet. */
+/** Suffix of a socket file that is not listening yet. */
 const unnamedSuffix = '.new';
 /**
- * How often the smallest name looks whether the others have withdrawn. One that does not is the
- * owner.
+ * How many times the smallest name checks whether the others have withdrawn. A socket that remains
+ * belongs to the owner.
  */
 const looksMax = 50;
 const lookAgainMs = 20;
-/** Errors of file systems without socket files. */
+/** Error codes of file systems that do not support socket files. */
 const unsupportedCodes = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EINVAL'];
 
 export interface Claim {
-  /** Lets others have the directory. */
+  /** Releases the lock and removes its files. */
   release(): Promise<void>;
   /** Releases the claim without deleting any file. */
   abandon(): Promise<void>;
 }
 
-/** There are no socket files at this path. */
+/** Socket files are not supported at this path. */
 export class NoSocketsError extends Error {}
 
 /**
- * Claims what `place` stands for, a directory for these sockets alone, made if need be and removed
- * with the last of them. Undefined when another process has it. Rejects with NoSocketsError, or
- * with the error of node:fs.
+ * Acquires the lock represented by `place`, a directory that holds only these sockets. It is
+ * created on demand and removed with the last socket. Returns undefined if another process holds
+ * the lock. Rejects with NoSocketsError or a node:fs error.
  */
 export async function claim(place: string, clock: Clock): Promise<Claim | undefined> {
   if ((await living(place)).length > 0) return undefined;
@@ -65,8 +64,8 @@ export async function claim(place: string, clock: Clock): Promise<Claim | undefi
 }
 
 /**
- * A socket that others see. Undefined when the directory was removed meanwhile, which its last
- * owner does.
+ * Creates this contender's socket. Returns undefined if the previous owner removed the directory
+ * concurrently.
  */
 async function listen(place: string): Promise<(Claim & { readonly name: string }) | undefined> {
   const name = randomBytes(nameBytes / 2).toString('hex');
@@ -78,7 +77,7 @@ async function listen(place: string): Promise<(Claim & { readonly name: string }
     await rm(join(place, name), { force: true });
     await abandon();
     await removeUnnamed(place);
-    // Another process's socket may be in it.
+    // The directory may still contain another process's socket.
     await rmdir(place).catch(() => {});
   };
   try {
@@ -95,8 +94,8 @@ async function listen(place: string): Promise<(Claim & { readonly name: string }
 }
 
 /**
- * Whether something failed because the directory was gone at that moment, which libuv calls EACCES
- * when it listens.
+ * Returns whether an operation failed because the directory had been removed. libuv reports that as
+ * EACCES for listen.
  */
 async function wasRemoved(place: string, { code }: NodeJS.ErrnoException): Promise<boolean> {
   if (code !== 'EACCES') return code === 'ENOENT';
@@ -110,26 +109,26 @@ function listenAt(server: Server, path: string): Promise<void> {
   return new Promise((resolve, reject) => {
     server.unref();
     server.on('error', reject);
-    // Exclusive: a worker of node:cluster would share its primary's socket. Writable: members run
-    // as different users over time.
+    // `exclusive` keeps a node:cluster worker from sharing the primary's socket. `writableAll` lets
+    // a member that runs as another user probe it.
     server.listen({ path, exclusive: true, writableAll: true }, resolve);
   });
 }
 
-/** Names of the sockets, but for `mine`, with a living listener. Removes the others. */
+/** Returns the names of the live sockets other than `mine`, and removes the dead ones. */
 async function living(place: string, mine?: string): Promise<string[]> {
   const names = (await unlessAbsent(readdir(place))).filter((name) => name !== mine && !name.endsWith(unnamedSuffix));
   if (names.length === 0) return [];
   const alive = await withAddresses(place, (address) => Promise.all(names.map((name) => isAlive(address(name)))));
   const dead = names.filter((_name, i) => !alive[i]);
-  // One that cannot be removed stays dead.
+  // A dead socket that cannot be removed is harmless.
   await Promise.all(dead.map((name) => rm(join(place, name), { force: true }).catch(() => {})));
   return names.filter((_name, i) => alive[i]);
 }
 
 /**
- * Removes sockets that a crash left under their first name. A process that is about to rename its
- * socket at this moment finds the file gone, and tries again.
+ * Removes sockets that a crash left under their temporary name. A process that is about to rename
+ * its socket finds it gone and retries.
  */
 async function removeUnnamed(place: string): Promise<void> {
   for (const name of await unlessAbsent(readdir(place))) {
@@ -138,8 +137,8 @@ async function removeUnnamed(place: string): Promise<void> {
 }
 
 /**
- * A process that is stopped or overwhelmed answers too late or not at all, but only a dead one's
- * socket refuses.
+ * Probes a socket. A stopped or overloaded process may not accept the connection, but only a dead
+ * one's socket refuses it.
  */
 function isAlive(address: string): Promise<boolean> {
   return new Promise((resolve) => {
@@ -153,15 +152,15 @@ function isAlive(address: string): Promise<boolean> {
 }
 
 /**
- * Gives `use` the socket addresses of files in `place`: through a descriptor of the directory where
- * its path is too long.
+ * Calls `use` with a function that maps file names in `place` to socket addresses. If the path is
+ * too long, the addresses go through a descriptor of the directory.
  */
 async function withAddresses<T>(place: string, use: (address: (name: string) => string) => Promise<T>): Promise<T> {
   const longest = Buffer.byteLength(place) + 1 + nameBytes + unnamedSuffix.length;
   const isLinux = platform() === 'linux';
   const isShort = longest <= (isLinux ? addressBytesMax.linux : addressBytesMax.others);
   if (platform() !== 'win32' && isShort) return use((name) => join(place, name));
-  // Only Linux has other ways to a directory than its path.
+  // Only Linux can address a directory through a descriptor.
   if (!isLinux) throw new NoSocketsError('no sockets');
   const fd = await promisify(openFd)(place, constants.O_RDONLY | constants.O_DIRECTORY);
   try {

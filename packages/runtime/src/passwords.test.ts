@@ -6,22 +6,22 @@ describe.each<[string, (() => string) | undefined]>([
   ['when bcryptjs cannot be resolved', () => expect.fail('not found')],
   ['when the thread cannot load bcryptjs', () => '/missing/bcryptjs'],
 ])('%s', (_where, findLibrary) => {
-  test('a password matches its own hash, also one that etcd made, and no other', async () => {
+  test('a password matches only its own hash, including one created by etcd', async () => {
     const passwords = new ThreadedPasswords(findLibrary);
     const hash = await passwords.hash('secret', 4);
     expect(hash).toMatch(/^\$2b\$04\$.{53}$/);
-    // The second time it is remembered.
+    // The second comparison hits the cache.
     expect(await Promise.all([1, 2].map(() => passwords.matches('secret', hash)))).toEqual([true, true]);
     expect(await passwords.matches('secret', hash)).toBe(true);
     expect(await passwords.matches('other', hash)).toBe(false);
     expect(await passwords.matches('', '')).toBe(false);
-    // Of Go's golang.org/x/crypto/bcrypt, for "allmine".
+    // The hash of "allmine" from Go's golang.org/x/crypto/bcrypt.
     expect(await passwords.matches('allmine', '$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga')).toBe(
       true,
     );
   });
 
-  test('whatever is stored as a hash, logins with others go on, and any version of bcrypt counts', async () => {
+  test('accepts every bcrypt minor version, and a malformed hash does not affect other logins', async () => {
     const passwords = new ThreadedPasswords(findLibrary);
     const hash = await passwords.hash('secret', 4);
     const stored = ['$2x', '$2', '$2a'].map((version) => hash.replace('$2b', version));

@@ -1,11 +1,11 @@
 /**
- * Hashes and checks passwords with bcrypt, in a thread of its own. A hash takes a tenth of a second
- * of processor time, and neither the thread that serves nor the pool that writes the log may wait
- * for that. One at a time, at a low priority: a burst of logins delays only logins.
- * In a bundle, where the thread cannot load bcrypt, the main thread hashes instead.
+ * Hashes and verifies passwords with bcrypt on a worker thread. A hash takes about 100 ms of CPU
+ * time, which must not block the main thread or the thread pool that writes the WAL. Requests run
+ * one at a time at low priority, so a burst of logins delays only logins. In a bundle, where the
+ * worker cannot load bcrypt, the main thread hashes instead.
  *
- * Clients log in again all at once when a member was restarted, so a password that was right is
- * remembered by a keyed digest, until the member ends or the password is another one.
+ * All clients log in again after a member restarts, so verified passwords are cached as keyed
+ * digests until the process exits or the password changes.
  */
 import { createHmac, randomBytes } from 'node:crypto';
 import { createRequire } from 'node:module';
@@ -14,7 +14,7 @@ import { Worker } from 'node:worker_threads';
 import { KvError } from '@quorate/proto';
 import type { PasswordHasher } from '@quorate/server';
 
-/** Runs as text, so that it needs no file beside the one that this is built into. */
+/** The worker's source is inline, so that it also works in a bundle. */
 const program = `
 const { parentPort, workerData } = require('node:worker_threads');
 const os = require('node:os');
@@ -33,9 +33,9 @@ function matches(password, hash) {
 }`;
 /** Only Linux has per-thread priorities; elsewhere the call would slow down the whole process. */
 const niceness = platform() === 'linux' ? 10 : undefined;
-/** Questions that may wait; later ones are refused. */
+/** Maximum number of queued requests. Further requests are rejected. */
 const waitingMax = 1_000;
-/** Right passwords that are remembered; the oldest go first. */
+/** Maximum number of cached passwords. The oldest is evicted first. */
 const rememberedMax = 10_000;
 
 type Question = { readonly password: string } & ({ readonly hash: string } | { readonly cost: number });
@@ -49,18 +49,18 @@ interface Waiting {
 const findBcrypt = (): string => createRequire(import.meta.url).resolve('bcryptjs');
 
 export class ThreadedPasswords implements PasswordHasher {
-  /** In the order of the questions, which is that of the answers. */
+  /** Pending requests. The worker responds in this order. */
   #waiting: Waiting[] = [];
   #worker: Worker | undefined;
   #isOnMainThread = false;
   readonly #findLibrary: () => string;
   readonly #digestKey = randomBytes(32);
-  /** By hash, the digest of the password that it is of. */
+  /** Maps each hash to the keyed digest of its verified password. */
   readonly #remembered = new Map<string, string>();
-  /** Comparisons under way, by hash and digest. */
+  /** Comparisons in flight, by hash and digest. */
   readonly #comparing = new Map<string, Promise<boolean>>();
 
-  /** `findLibrary` returns the path of bcryptjs for the thread; an argument for tests. */
+  /** `findLibrary` returns the path of bcryptjs for the worker. Tests can override it. */
   constructor(findLibrary: () => string = findBcrypt) {
     this.#findLibrary = findLibrary;
   }
@@ -81,7 +81,7 @@ export class ThreadedPasswords implements PasswordHasher {
   }
 
   async #compare(password: string, hash: string, digest: string): Promise<boolean> {
-    // Go, and so etcd, takes every version of bcrypt's second one for the same.
+    // Go, and therefore etcd, treats all minor versions of bcrypt 2 as equivalent.
     const sameVersion = hash.replace(/^\$2[^$]?\$/, '$2b$');
     const isRight = (await this.#ask({ password, hash: sameVersion })) as boolean;
     if (!isRight) return false;
@@ -109,7 +109,7 @@ export class ThreadedPasswords implements PasswordHasher {
     }
   }
 
-  /** Started for the first request; does not keep the process alive. */
+  /** Starts the worker on the first request. It does not keep the process alive. */
   #startWorker(): Worker {
     const workerData = { library: this.#findLibrary(), niceness };
     const worker = new Worker(program, { eval: true, execArgv: [], workerData });
@@ -141,7 +141,7 @@ export class ThreadedPasswords implements PasswordHasher {
   }
 }
 
-/** The equivalent of {@link program}, with an import that bundlers follow. */
+/** The main-thread equivalent of {@link program}, with an import that bundlers can follow. */
 async function compute(question: Question): Promise<string | boolean> {
   const bcrypt = await import('bcryptjs');
   if ('cost' in question) return bcrypt.hash(question.password, question.cost);

@@ -1,4 +1,4 @@
-/** The file `revisions`: which revision was the newest one when, from one process to the next. */
+/** Persists the mapping from times to revisions across restarts, in the `revisions` file. */
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Logger } from '@quorate/base';
@@ -13,7 +13,7 @@ export function pastRevisionsFile(dataDir: PinnedDirectory, logger: Pick<Logger,
       try {
         return dataDir.useSync((root) => readFileSync(join(root, fileName), 'utf8'));
       } catch {
-        // A new member has none, and nothing else depends on it.
+        // A new member has no such file, and the data is optional.
         return undefined;
       }
     },

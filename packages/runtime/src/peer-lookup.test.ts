@@ -14,19 +14,19 @@ test.each([
   ['six:1', ['https://[fd00::1]:1', 'https://[fd00::2]:1']],
   ['[fd00::3]', ['https://[fd00::3]:2380']],
   ['10.0.0.9:2', ['https://10.0.0.9:2']],
-  // One address: the name stays, which certificates have. So does one that is unknown.
+  // A name with one address is kept, because certificates contain it. So is an unresolvable name.
   ['m1:2380', ['https://m1:2380']],
-])('%s leads to %j', async (address, urls) => {
+])('resolves %s to %j', async (address, urls) => {
   expect(await peerFinder([address], 'https', lookup)()).toEqual(urls);
 });
 
-test.each(['', 'a b', 'ftp://a', 'a:b', 'a:70000', 'http://a/b', 'fd00::3'])('%j is refused', (address) => {
+test.each(['', 'a b', 'ftp://a', 'a:b', 'a:70000', 'http://a/b', 'fd00::3'])('rejects %j', (address) => {
   expect(() => peerFinder([address], 'http', lookup)).toThrow(
     'is no address: write host, host:port or http://host:port',
   );
 });
 
-test('a member that listens on all addresses is reached by the name of its machine', () => {
+test('advertises the host name for a wildcard listen address', () => {
   const urls = ['http://0.0.0.0:2380', 'https://[::]:1', 'http://10.0.0.1:2380'];
   expect(reachableUrls(urls, 'm1')).toEqual(['http://m1:2380', 'https://m1:1', 'http://10.0.0.1:2380']);
 });

@@ -1,12 +1,11 @@
 /**
- * Looks up the other members by DNS or by address, for `--join`: `host`, `host:port` or a URL, anew
- * each time. A name that has several addresses stands for several members, as that of a headless
- * service in Kubernetes does.
+ * Resolves `--join` addresses (`host`, `host:port` or a URL) to peer URLs, without caching. A name
+ * with several addresses, such as a Kubernetes headless service, represents several members.
  */
 import { hostname } from 'node:os';
 import { HostNames } from '@quorate/rpc';
 
-/** The addresses of a host name; rejects when there are none. */
+/** Resolves a host name to its addresses, and rejects if it has none. */
 export type HostLookup = (host: string) => Promise<readonly string[]>;
 
 interface Place {
@@ -20,13 +19,13 @@ const anyAddress = /^(?:0\.0\.0\.0|::|)$/;
 
 const systemLookup: HostLookup = async (host) => {
   const found = await new HostNames().addresses(host);
-  // The same members answer at their addresses of the other family.
+  // Addresses of the other IP family belong to the same members.
   return found.filter(({ family }) => family === found[0]!.family).map(({ address }) => address);
 };
 
 /**
- * Returns what looks up the peer URLs that `addresses` lead to now. `scheme` is that of addresses
- * without one. Throws TypeError for what is no address.
+ * Returns a function that resolves `addresses` to the current peer URLs. `scheme` is the default
+ * scheme. Throws TypeError for an invalid address.
  */
 export function peerFinder(
   addresses: readonly string[],
@@ -38,8 +37,8 @@ export function peerFinder(
 }
 
 /**
- * URLs at which others reach a member that listens at `urls`: where it listens at every address, by
- * the name of this machine.
+ * Returns the URLs to advertise for the listen URLs `urls`, replacing wildcard addresses with the
+ * host name.
  */
 export function reachableUrls(urls: readonly string[], machine: string = hostname()): string[] {
   return urls.map((url) => {
@@ -58,7 +57,7 @@ function placeOf(address: string, usualScheme: string): Place {
   return { scheme, host, port: port === undefined ? usualPort : Number(port) };
 }
 
-/** A name that cannot be looked up stays: there may be a member behind it. */
+/** Keeps a name that does not resolve, because it may still belong to a member. */
 async function urlsOf(place: Place, lookup: HostLookup): Promise<string[]> {
   const found = await lookup(place.host).catch(() => []);
   const hosts = found.length > 1 ? [...new Set(found)] : [place.host];

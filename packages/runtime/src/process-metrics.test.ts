@@ -4,7 +4,7 @@ import { expect, test } from 'vitest';
 import { observeFileDescriptors, watchEventLoop } from './process-metrics.ts';
 import { PromMeter } from './prometheus.ts';
 
-test('used and allowed file descriptors are plausible', async () => {
+test('reports plausible file descriptor usage and limit', async () => {
   const meter = new PromMeter({ processMetrics: false });
   observeFileDescriptors(meter);
   const text = await meter.text();
@@ -14,7 +14,7 @@ test('used and allowed file descriptors are plausible', async () => {
   expect(limit).toBeGreaterThan(used);
 });
 
-test('a blocked event loop is seen, for as long as it was blocked, among many short turns', async () => {
+test('records the duration of an event loop stall among many short iterations', async () => {
   const meter = new PromMeter({ processMetrics: false });
   let isBlocked = false;
   const delayMs = await new Promise<number>((resolve) => {
@@ -24,7 +24,7 @@ test('a blocked event loop is seen, for as long as it was blocked, among many sh
         resolve(delay);
         return;
       }
-      // After half a second of looks, so that there are short turns too.
+      // Block after 500 ms of sampling, so that there are short iterations too.
       isBlocked = true;
       const blockedUntilMs = performance.now() + 300;
       while (performance.now() < blockedUntilMs);
@@ -42,13 +42,13 @@ test('a blocked event loop is seen, for as long as it was blocked, among many sh
   const sum = Number(/^quorate_event_loop_delay_seconds_sum (\S+)$/m.exec(text)?.[1]);
   expect(count).toBeGreaterThan(1);
   expect(within('+Inf')).toBe(count);
-  // The longest lies above this bound, and not all of them do.
+  // The longest delay is above this bucket bound, but not all are.
   expect(within('0.256')).toBeLessThan(count);
   expect(within('0.256')).toBeGreaterThan(0);
   expect(sum).toBeGreaterThanOrEqual((delayMs / 1000) * 0.99);
 });
 
-test('the delay of the event loop is not observed any more after the end', async () => {
+test('stops recording event loop delay once stopped', async () => {
   const delays: number[] = [];
   const stop = watchEventLoop(nodeClock, silentMeter, (delay) => delays.push(delay));
   stop();

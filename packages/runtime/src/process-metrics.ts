@@ -1,6 +1,6 @@
 /**
- * Metrics of the process beyond prom-client's defaults: open files under etcd's names, and the
- * delay of the event loop.
+ * Process metrics beyond prom-client's defaults: file descriptors, under etcd's names, and event
+ * loop delay.
  */
 import { readdirSync } from 'node:fs';
 import { type IntervalHistogram, monitorEventLoopDelay } from 'node:perf_hooks';
@@ -8,14 +8,13 @@ import { type Clock, exponentialBuckets, type Histogram, type Meter, type Timer 
 import { fileDescriptorLimit } from '@quorate/rpc';
 
 /**
- * How often the event loop is looked at, natively: 0.5 % of a core when there is nothing to do,
- * where every millisecond would cost 1.6 %. A turn that is longer counts with its length, up to so
- * much less.
+ * Resolution of the native event loop monitor. It costs 0.5% of a core when idle, compared with
+ * 1.6% at 1 ms. Delays can be underreported by up to this much.
  */
 const loopCheckMs = 5;
-/** How often what was found is taken over. */
+/** Interval for copying the monitor's samples into the histogram. */
 const loopReadMs = 500;
-/** Delays up to this are not told apart. */
+/** Delays up to this value share one bucket. */
 const shortestDelayMs = 1;
 
 /** Registers `os_fd_used` and `os_fd_limit`. */
@@ -25,8 +24,8 @@ export function observeFileDescriptors(meter: Meter): void {
 }
 
 /**
- * Observes how much later than asked timers fire, into `quorate_event_loop_delay_seconds`.
- * `onDelay` gets the longest delay of every half second, in milliseconds. Returns what stops it.
+ * Records event loop delay in `quorate_event_loop_delay_seconds`. Calls `onDelay` every 500 ms with
+ * the longest delay in milliseconds. Returns a function that stops monitoring.
  */
 export function watchEventLoop(clock: Clock, meter: Meter, onDelay: (delayMs: number) => void = () => {}): () => void {
   const delays = meter.histogram(
@@ -58,15 +57,15 @@ export function watchEventLoop(clock: Clock, meter: Meter, onDelay: (delayMs: nu
 }
 
 /**
- * Moves what was found of intervals between two looks, in nanoseconds, into `delays`. Returns the
- * longest delay, in milliseconds.
+ * Moves the monitor's samples, in nanoseconds, into `delays`. Returns the longest delay in
+ * milliseconds.
  */
 function takeDelays(intervals: IntervalHistogram, delays: Histogram): number {
   const delayOf = (nanoseconds: number): number => Math.max(0, nanoseconds / 1e6 - loopCheckMs);
   const { count } = intervals;
   if (count === 0) return 0;
   const longestMs = delayOf(intervals.max);
-  // One by one only when they differ: finding one takes 4 µs.
+  // A percentile lookup takes 4 µs, so use the mean when all delays are short.
   const isQuiet = longestMs <= shortestDelayMs;
   const usualMs = delayOf(intervals.mean);
   for (let i = 0; i < count; i++) {
@@ -80,7 +79,7 @@ function usedFileDescriptors(): number {
   try {
     return readdirSync('/proc/self/fd').length;
   } catch {
-    // Not Linux.
+    // /proc is available only on Linux.
     return 0;
   }
 }

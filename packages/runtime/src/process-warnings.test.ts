@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { warningLogger } from './process-warnings.ts';
 
-test('warnings and errors are warnings of the process, with their facts; the rest is not heard', async () => {
+test('emits warnings and errors as process warnings with their fields, and drops lower levels', async () => {
   const warned: string[] = [];
   const listener = ({ name, message }: Error): void => void (name === 'QuorateWarning' && warned.push(message));
   process.on('warning', listener);

@@ -1,6 +1,6 @@
 /**
- * Makes log lines warnings of the process, which Node.js prints unless it is told otherwise: for
- * what must be seen also in a program without a log (`quorate/src/logger.ts` says what that is).
+ * A logger that emits process warnings, which Node.js prints by default. It is for messages that
+ * must be visible even if the application has not configured a logger.
  */
 import { emitWarning } from 'node:process';
 import { type Facts, type Logger, silentLogger } from '@quorate/base';

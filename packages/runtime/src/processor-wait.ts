@@ -1,13 +1,15 @@
 /**
- * How long the event loop's thread waited for a processor, which other programs had meanwhile:
- * tells a machine that is too busy from work of this process.
+ * Measures how long the main thread waited for a CPU. This distinguishes an overloaded host from
+ * slow work in this process.
  */
 import { readFileSync } from 'node:fs';
 
 export class ProcessorWait {
   #waitedMs = readWaitedMs();
 
-  /** Milliseconds since the last call; undefined where the system does not say. */
+  /**
+   * Returns the wait time in milliseconds since the last call, or undefined if it is unavailable.
+   */
   take(): number | undefined {
     const before = this.#waitedMs;
     this.#waitedMs = readWaitedMs();
@@ -15,7 +17,7 @@ export class ProcessorWait {
   }
 }
 
-/** The second number is the time on the run queue, in nanoseconds (Linux, sched-stats.rst). */
+/** Reads the run queue time, which is the second field, in nanoseconds (Linux sched-stats.rst). */
 function readWaitedMs(): number | undefined {
   try {
     const waited = Number(readFileSync('/proc/self/schedstat', 'latin1').split(' ')[1]);

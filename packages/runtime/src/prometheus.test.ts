@@ -11,7 +11,7 @@ async function linesOf(from: PromMeter): Promise<string[]> {
   return (await from.text()).split('\n').filter((line) => line !== '');
 }
 
-test('counters and gauges appear with help, type, labels and value, from 0 on', async () => {
+test('exposes counters and gauges with help, type and labels, starting at 0', async () => {
   const on = meter();
   const put = on.counter({ name: 'ops_total', help: 'Operations.', labels: { op: 'put', code: 'OK' } });
   on.counter({ name: 'ops_total', help: 'Operations.', labels: { op: 'get', code: 'OK' } });
@@ -29,20 +29,20 @@ test('counters and gauges appear with help, type, labels and value, from 0 on', 
   ]);
 });
 
-test('the same name and labels give the same handle, whatever their order', async () => {
+test('returns the same handle for the same name and labels in any order', async () => {
   const on = meter();
   on.counter({ name: 'n', help: 'h', labels: { a: '1', b: '2' } }).add();
   on.counter({ name: 'n', help: 'h', labels: { b: '2', a: '1' } }).add();
   expect(await linesOf(on)).toContain('n{a="1",b="2"} 2');
 });
 
-test('label values are escaped', async () => {
+test('escapes label values', async () => {
   const on = meter();
   on.counter({ name: 'n', help: 'h', labels: { a: 'x"\\\n' } }).add();
   expect(await linesOf(on)).toContain('n{a="x\\"\\\\\\n"} 1');
 });
 
-test('an observed gauge is read when somebody looks, the newest reader wins', async () => {
+test('reads an observed gauge at scrape time, using the latest callback', async () => {
   const on = meter();
   let size = 1;
   on.observedGauge({ name: 'size', help: 'h' }, () => -1);
@@ -52,7 +52,7 @@ test('an observed gauge is read when somebody looks, the newest reader wins', as
   expect(await linesOf(on)).toContain('size 7');
 });
 
-test('a histogram counts each observation in its bucket and all above it', async () => {
+test('a histogram counts each observation in its bucket and all higher ones', async () => {
   const on = meter();
   const seconds = on.histogram({ name: 's', help: 'h', labels: { op: 'put' } }, [0.1, 1]);
   for (const value of [0.05, 0.1, 0.5, 5]) seconds.observe(value);
@@ -67,7 +67,7 @@ test('a histogram counts each observation in its bucket and all above it', async
   ]);
 });
 
-test('the buckets of a histogram cumulate for any observations', async () => {
+test('histogram buckets are cumulative for any observations', async () => {
   const value = fc.float({ min: 0, max: 100, noNaN: true });
   await fc.assert(
     fc.asyncProperty(fc.array(value), async (values) => {
@@ -85,28 +85,28 @@ test('the buckets of a histogram cumulate for any observations', async () => {
   );
 });
 
-test('one name with another type or other labels is a mistake in the program', () => {
+test('throws when a name is reused with a different type or label set', () => {
   const on = meter();
   on.counter({ name: 'n', help: 'h', labels: { a: '1' } });
   expect(() => on.gauge({ name: 'n', help: 'h', labels: { a: '1' } })).toThrow(FatalError);
   expect(() => on.counter({ name: 'n', help: 'h', labels: { b: '1' } })).toThrow(FatalError);
 });
 
-test('two meters do not share anything', async () => {
+test('meters are independent of each other', async () => {
   meter().counter({ name: 'n', help: 'h' }).add();
   const other = meter();
   other.counter({ name: 'n', help: 'h' });
   expect(await linesOf(other)).toContain('n 0');
 });
 
-test('process metrics are there when asked for', async () => {
+test('includes process metrics when enabled', async () => {
   const text = await new PromMeter({ processMetrics: true }).text();
   for (const name of ['process_resident_memory_bytes', 'process_open_fds', 'process_cpu_seconds_total']) {
     expect(text).toMatch(new RegExp(`^${name} \\d`, 'm'));
   }
 });
 
-test('the processor time of a process counts from its beginning', async () => {
+test('counts CPU time from process start', async () => {
   const { user, system } = process.cpuUsage();
   const text = await new PromMeter({ processMetrics: true }).text();
   const seconds = Number(/^process_cpu_seconds_total (\S+)$/m.exec(text)![1]);

@@ -1,8 +1,8 @@
 /**
- * Counts metrics, and writes them as Prometheus reads them. Handles count in plain fields, because
- * prom-client's own look their labels up on every increment (0.38 µs for four labels, against a
- * budget of 20 µs per put); prom-client adds the metrics every Node.js process has, and writes the
- * exposition text. It is loaded at the first request for the text, so that a member starts sooner.
+ * Implements Meter for Prometheus. Handles count in plain fields, because prom-client looks up
+ * labels on every increment (0.38 µs for four labels, against a budget of 20 µs per put).
+ * prom-client adds the standard process metrics and formats the output. It is loaded on the first
+ * scrape to speed up startup.
  */
 import { type Counter, type Gauge, type Histogram, invariant, type Meter, type MetricSpec } from '@quorate/base';
 import type { Metric, Counter as PromCounter, Registry } from 'prom-client';
@@ -10,7 +10,7 @@ import type { Metric, Counter as PromCounter, Registry } from 'prom-client';
 type MetricType = 'counter' | 'gauge' | 'histogram';
 type Labels = Readonly<Record<string, string>>;
 
-/** One line of the exposition, as prom-client takes it. */
+/** One sample, in the form that prom-client expects. */
 interface Sample {
   readonly metricName: string;
   readonly labels: Record<string, string | number>;
@@ -21,7 +21,7 @@ interface Series {
   samples(name: string, labels: Labels): Sample[];
 }
 
-/** Metrics for Prometheus: pass it to `open` as `meter`, and serve its {@link text}. */
+/** Collects Prometheus metrics. Pass it to `open` as `meter`, and serve its {@link text}. */
 export class PromMeter implements Meter {
   /** Content type of {@link text}. */
   readonly contentType: string = 'text/plain; version=0.0.4; charset=utf-8';
@@ -34,11 +34,11 @@ export class PromMeter implements Meter {
     this.#hasProcessMetrics = options.processMetrics;
   }
 
-  /** All metrics, in Prometheus' text format. */
+  /** Returns all metrics in the Prometheus text format. */
   async text(): Promise<string> {
     this.#registry ??= this.#makeRegistry();
     const registry = await this.#registry;
-    // prom-client formats whatever answers get(); its types only know its own classes.
+    // prom-client formats any object with get(), but its types accept only its own classes.
     for (const family of this.#families.values()) registry.registerMetric(family as unknown as Metric);
     return registry.metrics();
   }
@@ -65,7 +65,10 @@ export class PromMeter implements Meter {
     return this.#family('histogram', spec).series(spec, () => new HistogramSeries(buckets));
   }
 
-  /** Asked again for the same labels, the newer `read` replaces the older one. */
+  /**
+   * Registers a gauge that is read at scrape time. A later call with the same labels replaces
+   * `read`.
+   */
   observedGauge(spec: MetricSpec, read: () => number): void {
     this.#family('gauge', spec).series(spec, () => new GaugeSeries()).read = read;
   }
@@ -81,7 +84,7 @@ export class PromMeter implements Meter {
   }
 }
 
-/** prom-client counts from when it is asked to; the process has worked before. */
+/** Adds the CPU time used before prom-client was loaded, which it does not count. */
 function countEarlierCpuTime(registry: Registry): void {
   const { user, system } = process.cpuUsage();
   const seconds = { user_: user / 1e6, system_: system / 1e6, '': (user + system) / 1e6 };
@@ -90,7 +93,7 @@ function countEarlierCpuTime(registry: Registry): void {
   }
 }
 
-/** All series of one name. */
+/** All series with the same metric name. */
 class Family {
   readonly name: string;
   readonly help: string;
@@ -111,8 +114,8 @@ class Family {
   }
 
   /**
-   * The series with the labels of `spec`: the same handle for the same labels. The family's type
-   * decides its class.
+   * Returns the series with the labels of `spec`, creating it on first use. Its class follows from
+   * the family's type.
    */
   series<S extends Series>(spec: MetricSpec, make: () => S): S {
     const labels = spec.labels ?? {};
@@ -124,7 +127,7 @@ class Family {
     return series;
   }
 
-  /** A member makes a thousand series while it starts: no sorting, no JSON. */
+  /** Builds a lookup key without sorting or JSON, because startup creates about 1,000 series. */
   #keyOf(labels: Labels): string {
     const names = this.#labelNames;
     let isSame = Object.keys(labels).length === names.length;
@@ -138,7 +141,7 @@ class Family {
     return key;
   }
 
-  /** Called by prom-client at exposition. */
+  /** Called by prom-client on each scrape. */
   get(): { name: string; help: string; type: MetricType; values: Sample[] } {
     const values = [...this.#series.values()].flatMap(({ labels, series }) => series.samples(this.name, labels));
     return { name: this.name, help: this.help, type: this.type, values };
@@ -172,7 +175,7 @@ class GaugeSeries implements Gauge, Series {
 
 class HistogramSeries implements Histogram, Series {
   readonly #bounds: readonly number[];
-  /** Observations per bucket, not cumulated; the last one is beyond every bound. */
+  /** Non-cumulative count per bucket. The last one is the +Inf bucket. */
   readonly #counts: number[];
   #sum = 0;
 

@@ -17,7 +17,7 @@ beforeEach(async () => {
 });
 afterEach(() => rm(base, { recursive: true }));
 
-test('the files of a relocated directory lie elsewhere, all others where they were', async () => {
+test("stores only the relocated directory's files on the other disk", async () => {
   await disk.makeDirectory('wal');
   for (const path of ['wal/one', 'snap', 'walrus']) await (await disk.create(path)).close();
   await disk.syncDirectory('wal');
@@ -33,7 +33,7 @@ test('the files of a relocated directory lie elsewhere, all others where they we
   ]);
 });
 
-test('the files of a relocated directory are opened, renamed and removed by their old names', async () => {
+test('opens, renames and removes relocated files by their logical paths', async () => {
   await disk.makeDirectory('wal');
   const file = await disk.create('wal/0.tmp');
   await file.writeAndSync(0, [Buffer.from('log')]);

@@ -1,12 +1,12 @@
 /**
- * A disk on which one directory lies elsewhere: `--wal-dir` puts the log on a device of its own.
+ * A disk with one directory stored elsewhere, which lets `--wal-dir` put the WAL on its own device.
  */
 import { type Disk, type DiskFile, invariant } from '@quorate/base';
 import { ownershipNames } from './data-dir.ts';
 
 /**
- * `disk` with the contents of `directory` stored in the root of `elsewhere`. The lock files of that
- * root are not listed: they are not part of the log.
+ * Wraps `disk` so that the contents of `directory` are stored in the root of `elsewhere`. Lock
+ * files there are hidden from listings, because they are not part of the WAL.
  */
 export class RelocatedDisk implements Disk {
   readonly #disk: Disk;
@@ -50,7 +50,7 @@ export class RelocatedDisk implements Disk {
   syncDirectory(path: string): Promise<void> {
     return this.#route(path, (disk, at) => disk.syncDirectory(at));
   }
-  /** Beside the store: the log elsewhere is short. */
+  /** Returns the free space on the store's disk. The relocated WAL is comparatively small. */
   freeBytes(): Promise<number> {
     return this.#disk.freeBytes();
   }

@@ -1,11 +1,11 @@
 /**
- * Recognises NFS and other file systems that several machines share, where socket files say nothing
- * about another machine's processes. Sandboxes with a kernel of their own (virtual machines,
- * gVisor, Kata) count as machines, too, and are not noticed.
+ * Detects NFS and other shared file systems, where socket files cannot lock out processes on other
+ * hosts. Sandboxes with their own kernel (virtual machines, gVisor, Kata) behave like other hosts,
+ * but are not detected.
  */
 import { statfs } from 'node:fs/promises';
 
-/** By the type from statfs(2). */
+/** File system names by statfs(2) type. */
 const sharedTypes: ReadonlyMap<number, string> = new Map([
   [0x6969, 'nfs'],
   [0x517b, 'smb'],
@@ -21,7 +21,7 @@ const sharedTypes: ReadonlyMap<number, string> = new Map([
   [0x65735546, 'fuse'],
 ]);
 
-/** The name of the file system at `path` if other machines may have it mounted as well. */
+/** Returns the name of the file system at `path` if other hosts may have it mounted too. */
 export async function sharedFileSystem(path: string): Promise<string | undefined> {
   const { type } = await statfs(path);
   return sharedTypes.get(type);

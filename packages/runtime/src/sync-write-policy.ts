@@ -1,37 +1,33 @@
 /**
- * Decides whether a small log write runs on the main thread, which is faster on a fast disk, or in
+ * Decides whether a small WAL write runs on the main thread, which is faster on a fast disk, or in
  * libuv's thread pool.
  */
 
 /**
- * Largest write made on the main thread: a dozen small entries. More of them come from callers who
- * are better served meanwhile.
+ * Largest write on the main thread, about a dozen small entries. A larger batch implies concurrent
+ * callers, which the main thread should keep serving.
  */
 const syncBytesMax = 4_096;
-/**
- * Writes on the main thread that take longer than this on average send those after them to the pool
- * for {@link restMs}.
- */
+/** If main-thread writes average longer than this, writes use the pool for {@link restMs}. */
 const slowMs = 1;
 /**
- * So does a single one that takes longer than this. Less may be the wait for a processor after the
- * disk was done.
+ * A single write longer than this has the same effect. Shorter delays may just be CPU scheduling.
  */
 const stallMs = 10;
 const restMs = 1_000;
 /**
- * After a stall that holds up heartbeats, here or in the pool, the rest is so many times as long:
- * shared storage that stood still for a second does it again and again, and from the main thread
- * each time would cost the leadership.
+ * After a stall long enough to delay heartbeats, on any thread, writes use the pool for
+ * `restPerStall` times its duration. Shared storage tends to stall repeatedly, and each stall on
+ * the main thread could trigger an election.
  */
 const longStallMs = 100;
 const restPerStall = 100;
-/** Larger writes on the pool may take as long on a disk that never stalls. */
+/** Larger writes in the pool can be slow even on a healthy disk, so they do not count as stalls. */
 const stallBytesMax = 64 * 1024;
-/** The average moves this share of the way to each new write. */
+/** Weight of each new sample in the moving average. */
 const averageShare = 1 / 16;
 
-/** One for all files of a disk. */
+/** The policy for one disk, shared by all of its files. */
 export class SyncWritePolicy {
   readonly #nowMs: () => number;
   #averageMs = 0;
@@ -45,7 +41,7 @@ export class SyncWritePolicy {
     return sizeBytes <= syncBytesMax && this.#nowMs() >= this.#restUntilMs;
   }
 
-  /** Makes a write that is allowed. */
+  /** Runs and times a main-thread write that {@link allows} has approved. */
   run(write: () => number): number {
     const startedMs = this.#nowMs();
     const written = write();
@@ -65,7 +61,7 @@ export class SyncWritePolicy {
     return this.#nowMs();
   }
 
-  /** A write in the pool is over. */
+  /** Records the completion of a write in the pool. */
   wrote(sizeBytes: number, startedMs: number): void {
     if (sizeBytes > stallBytesMax) return;
     const endedMs = this.#nowMs();

@@ -1,4 +1,4 @@
-/** The lists of free pages that lmdb writes stay sound where it is known to damage them. */
+/** Checks that lmdb's free lists stay valid under a workload that is known to corrupt them. */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -14,14 +14,14 @@ import { checkDataFile } from './lmdb-header.ts';
 type Change = readonly [key: Key, sizeBytes: number | null];
 type Changes = readonly Change[];
 
-/** Takes pages and frees them in one commit. */
+/** Allocates and frees pages within one commit. */
 const brief: Changes = [
   ['brief', 8_192],
   ['brief', 16_384],
   ['brief', null],
 ];
 
-/** In their order, also several of one key, which a ChangeSet would make one. */
+/** Ordered changes that may repeat a key, which a ChangeSet would coalesce. */
 function asTheyAre(changes: Changes): ChangeSet {
   const forEach = (visit: (key: Key, value: Buffer | null) => void): void => {
     for (const [key, sizeBytes] of changes) visit(key, sizeBytes === null ? null : Buffer.alloc(sizeBytes));
@@ -29,7 +29,7 @@ function asTheyAre(changes: Changes): ChangeSet {
   return Object.assign(new ChangeSet(), { perBucket: () => [[buckets.key.id, { forEach }]] });
 }
 
-test.each([1, 6, 8])('commits free pages that they have taken themselves, seed %i', async (seed) => {
+test.each([1, 6, 8])('the free list stays valid when a commit frees pages that it allocated, seed %i', async (seed) => {
   const directory = await mkdtemp(join(tmpdir(), 'quorate-free-pages-'));
   onTestFinished(() => rm(directory, { recursive: true }));
   await (await quietFactory(directory).open('db')).close();
@@ -41,7 +41,8 @@ test.each([1, 6, 8])('commits free pages that they have taken themselves, seed %
   const write = async (changes: Changes): Promise<void> => {
     await engine.write(asTheyAre([...changes, ...(random.below(3) === 0 ? brief : [])])).durable;
     if (random.below(2) === 0) return;
-    // An open view keeps lmdb from taking in further lists, after which it writes all of its own.
+    // An open view stops lmdb from loading more free lists, which would make it rewrite its entire
+    // list.
     view?.close();
     if (random.below(15) === 0) {
       await engine.close();

@@ -1,4 +1,4 @@
-/** Reads the rows of a leaf page of lmdb, one after the other. */
+/** Reads the rows of an lmdb leaf page one at a time. */
 import type { ByteRange } from '../backend.ts';
 import { headerBytes, nodeBytes } from './lmdb-page.ts';
 
@@ -6,14 +6,14 @@ type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 
 const noBytes = Buffer.alloc(0);
 
-/** A key and its value; the object is used again for the next one. */
+/** A key and its value. The object is reused for each row. */
 export class LeafNode {
-  /** In the file. */
+  /** File offset of the node. */
   offset = 0;
   readonly key: Mutable<ByteRange> = { bytes: noBytes, at: 0, end: 0 };
   readonly value: Mutable<ByteRange> = { bytes: noBytes, at: 0, end: 0 };
 
-  /** Goes to the node at `node` of a leaf that lies at `base`. */
+  /** Moves to the node at offset `node` of a leaf page whose file offset is `base`. */
   moveTo(page: Buffer, node: number, base: number): void {
     const { key, value } = this;
     this.offset = base + node;
@@ -28,7 +28,8 @@ export class LeafNode {
   }
 
   /**
-   * Takes the value from its overflow pages, which begin `pages`. False when these end before it.
+   * Points the value at its overflow pages, which `pages` starts with. Returns false if they are
+   * truncated.
    */
   takeLarge(pages: Buffer): boolean {
     const { value } = this;

@@ -50,9 +50,9 @@ async function makeFixture(options: Partial<LmdbFactoryOptions> = {}): Promise<F
   return { factory: makeFactory({ ...options, directory: own }), dispose: () => rm(own, { recursive: true }) };
 }
 
-testBackend('the store on disk', { makeFactory: makeFixture, sequenceCount: 60, sequenceLengthMax: 300 });
+testBackend('the lmdb store', { makeFactory: makeFixture, sequenceCount: 60, sequenceLengthMax: 300 });
 
-describe('the store on disk that outgrows its map again and again', () => {
+describe('the lmdb store when it repeatedly outgrows its memory map', () => {
   testRandomSequences({
     makeFactory: () => makeFixture({ mapSizeBytes: 64 * 1024 }),
     sequenceCount: 30,
@@ -61,7 +61,7 @@ describe('the store on disk that outgrows its map again and again', () => {
 });
 
 describe('files', () => {
-  test('files are for their owner only, whatever the umask, after replacing and reopening too', async () => {
+  test('have owner-only permissions under any umask, including after replacing and reopening', async () => {
     const umask = process.umask(0);
     try {
       const inner = join(directory, 'a', 'b');
@@ -82,7 +82,7 @@ describe('files', () => {
     }
   });
 
-  test('files left by a creation that was cut off are removed, whatever is in them', async () => {
+  test('left by an interrupted creation are removed regardless of their content', async () => {
     for (const name of ['db.creating', 'db.creating-lock']) writeFileSync(join(directory, name), 'junk');
     const factory = makeFactory();
     const backend = await factory.open('db');
@@ -99,7 +99,7 @@ describe('files', () => {
     expect(readdirSync(directory)).toEqual([]);
   });
 
-  test('files of others are refused and stay as they are', async () => {
+  test('of other programs are rejected and left unmodified', async () => {
     const factory = makeFactory();
     const path = join(directory, 'db');
     for (const content of ['', 'short', 'not lmdb'.repeat(5_000)]) {
@@ -118,7 +118,7 @@ describe('files', () => {
     await expect(factory.open('db')).rejects.toThrow('cannot open backend: EISDIR');
   });
 
-  test('files keep the word for members that are too old, defragmented and opened again', async () => {
+  test('keep the minimum version marker after defragmenting and reopening', async () => {
     const factory = makeFactory();
     const backend = await factory.open('db');
     refuseOldMembers(backend, '0.2.0');
@@ -134,7 +134,7 @@ describe('files', () => {
     await again.close();
   });
 
-  test('files whose lock file cannot be opened are refused in words; one that can is all on the disk', async () => {
+  test('report an unopenable lock file clearly, and fully allocate a usable one', async () => {
     const path = join(directory, 'db-lock');
     await (await makeFactory().open('db')).close();
     const { size, blocks } = statSync(path);
@@ -144,7 +144,7 @@ describe('files', () => {
     await expect(makeFactory().open('db')).rejects.toThrow(/^cannot open backend: EISDIR.*db-lock/);
   });
 
-  test('files of a later version are left as they are, whatever else this one would take for damage', async () => {
+  test('from a later version are left unmodified and not reported as corrupt', async () => {
     const path = join(directory, 'db');
     const backend = await makeFactory().open('db');
     for (let i = 0; i < 2_000; i++) backend.put(buckets.key, keyOf(i), Buffer.alloc(30));
@@ -153,7 +153,7 @@ describe('files', () => {
     writeFileSync(join(directory, 'db.defrag'), 'of the later version');
     const whole = readFileSync(path);
     const strange = Buffer.from(whole);
-    // Of the older of the two meta pages: it does not match the newer one.
+    // Changes the older meta page so that it no longer matches the newer one.
     const older = whole.readBigUInt64LE(152) < whole.readBigUInt64LE(4_248) ? 0 : 4_096;
     strange.writeBigUInt64LE(0n, older + 152);
     for (const content of [whole, strange]) {
@@ -168,7 +168,7 @@ describe('files', () => {
     }
   });
 
-  test('files written to with lmdb’s default options are not damaged by that', async () => {
+  test("stay valid after being written with lmdb's default options", async () => {
     await fill(makeFactory());
     for (const options of [{}, { overlappingSync: false }]) {
       const other = openLmdb({ path: join(directory, 'db'), noSubdir: true, ...options });
@@ -180,7 +180,7 @@ describe('files', () => {
     }
   });
 
-  test('files of which only the first meta page is whole are refused', async () => {
+  test('with only the first meta page intact are rejected', async () => {
     const factory = makeFactory();
     await (await factory.open('db')).close();
     truncateSync(join(directory, 'db'), 4_096 + 100);
@@ -188,7 +188,7 @@ describe('files', () => {
     expect(statSync(join(directory, 'db')).size).toBe(4_096 + 100);
   });
 
-  test('files that were cut off or overwritten are refused before lmdb sees them, and stay as they are', async () => {
+  test('that are truncated or overwritten are rejected before lmdb opens them, and left unmodified', async () => {
     const path = join(directory, 'db');
     await fill(makeFactory());
     const whole = readFileSync(path);
@@ -203,7 +203,7 @@ describe('files', () => {
     await healthy.close();
   });
 
-  test('files that are damaged after they were opened once give errors where pages are missing', async () => {
+  test('that are corrupted after verification return errors for the missing pages', async () => {
     const factory = makeFactory();
     const path = join(directory, 'db');
     await fill(factory);
@@ -212,7 +212,7 @@ describe('files', () => {
       writeFileSync(path, content);
       const backend = await factory.open('db');
       expect(backend.get(buckets.key, keyOf(0)), what).toEqual(Buffer.alloc(300, 0));
-      // Key by key: lmdb's cursors end the process when they step onto such a page.
+      // Read key by key, because an lmdb cursor aborts the process when it reaches such a page.
       const readAll = (): void => {
         for (let i = 0; i < 2_000; i++) backend.get(buckets.key, keyOf(i));
       };
@@ -224,7 +224,7 @@ describe('files', () => {
     await expect(factory.open('db')).rejects.toThrow(CorruptionError);
   });
 
-  test('files that take the place of another are looked at unless they were before', async () => {
+  test('are verified after a replacement unless they were verified before', async () => {
     await fill(makeFactory(), 'next');
     const path = join(directory, 'next');
     writeFileSync(path, damagedCopies(readFileSync(path))['zeroed in the middle']!);
@@ -234,7 +234,7 @@ describe('files', () => {
     await expect(factory.open('db')).rejects.toThrow(CorruptionError);
   });
 
-  test('files show whoever opens them their keys’ rows, once in a process, and have no end when a page is damaged', async () => {
+  test('are scanned for the visitor once per process, without calling end() if a page is corrupt', async () => {
     const backend = await makeFactory().open('db');
     for (let i = 0; i < 400; i++) {
       backend.put(buckets.key, `key ${i}`, Buffer.alloc(i % 40 === 0 ? 1_000 * i : i, i));
@@ -260,7 +260,7 @@ describe('files', () => {
     expect(seen.ends).toBe(0);
   });
 
-  test('files have names, not paths', async () => {
+  test('must be given by name, not by path', async () => {
     const factory = makeFactory();
     for (const name of ['', '.', '..', '../db', 'a/b', 'a\0', '-x']) {
       await expect(factory.open(name), name).rejects.toThrow('not a name of a store');
@@ -272,7 +272,7 @@ describe('files', () => {
 
 const keyOf = (i: number): string => String(i).padStart(5, '0');
 
-/** Two thousand rows of 300 bytes. */
+/** 2,000 rows of 300 bytes. */
 async function fill(factory: BackendFactory, name = 'db'): Promise<void> {
   const store = await factory.open(name);
   for (let i = 0; i < 2_000; i++) store.put(buckets.key, keyOf(i), Buffer.alloc(300, i));
@@ -291,7 +291,7 @@ function damagedCopies(whole: Buffer): Record<string, Buffer> {
   };
 }
 
-test('the metrics follow the store and its commits', async () => {
+test("metrics reflect the store's size and commits", async () => {
   const gauges = new Map<string, () => number>();
   const commitSeconds: number[] = [];
   const clock = new ManualClock();
@@ -330,7 +330,7 @@ test('the metrics follow the store and its commits', async () => {
   expect(gauge('etcd_mvcc_db_total_size_in_bytes')).toBe(last);
 });
 
-test('the crash points stand before the commit, while lmdb writes, and after the flush', async () => {
+test('crash points are hit before the commit, during the write, and after the flush', async () => {
   const passed: CrashPointName[] = [];
   const factory = makeFactory({ crash: { hit: (name) => void passed.push(name) } });
   const backend = await factory.open('db');

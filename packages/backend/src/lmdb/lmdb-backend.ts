@@ -1,19 +1,18 @@
 /**
- * The store on disk, in lmdb: opening, reading, committing, and its size, in all and in use. The
- * only file that knows lmdb.
+ * The lmdb storage engine. This is the only file that imports lmdb.
  *
- * How lmdb is used, and why:
- *   - Plain synchronous commits (`overlappingSync` off): data pages are synced, then the meta page is written through. A crash at
- *     any moment leaves the state after the last commit or the one before it. Overlapping mode was measured to be no faster in
- *     batches, never resolves `flushed` after a failed sync, and syncs again while the process exits.
- *   - Writes go through lmdb's own thread: the event loop only describes the batch. The whole batch is one transaction.
- *   - Reads copy out of lmdb's shared buffer at once: lmdb reuses it at the next read, and its `byteLength` lies.
- *   - Rows that have no checksum of their own get one (row-checksum.ts).
- *   - Keys are latin1 strings behind one byte that names the bucket, so one transaction covers all buckets.
+ * - Commits are plain and synchronous (`overlappingSync` off): data pages are synced before the
+ *   meta page is written, so a crash leaves the last commit or the one before it. Overlapping mode
+ *   is no faster for batches, never resolves `flushed` after a failed sync, and syncs again on
+ *   exit.
+ * - Each batch is one transaction on lmdb's writer thread. The event loop only enqueues it.
+ * - Reads copy out of lmdb's shared buffer immediately, because the next read reuses it and its
+ *   `byteLength` is unreliable.
+ * - Rows without their own checksum get one.
+ * - Keys are latin1 strings prefixed with the bucket id, so one transaction covers all buckets.
  *
- * After a rejected commit the process must end. `process.exit` is safe as far as this file is
- * concerned (in plain mode nothing is synced on the way out), but it waits for a write that hangs;
- * SIGKILL or abort does not.
+ * After a failed commit the process must exit. `process.exit` syncs nothing in this mode, but
+ * unlike SIGKILL or abort, it waits for a hung write.
  */
 import { close, openSync } from 'node:fs';
 import { promisify } from 'node:util';
@@ -37,24 +36,21 @@ import { prefetchRows } from './row-prefetch.ts';
 import { findTree, type RowTree, rowSizes } from './row-sizes.ts';
 
 export interface LmdbOptions {
-  /** The data file; its lock file is beside it, with `-lock` appended. */
+  /** Path of the data file. The lock file has the same path with `-lock` appended. */
   readonly path: string;
-  /** Names the file in errors of later commits. Default: `path`. */
+  /** The path to show in commit errors. Defaults to `path`. */
   readonly displayPath?: string;
-  /**
-   * Address space reserved for the file. It grows beyond when it must, at the price of mapping it
-   * again.
-   */
+  /** Address space reserved for the file. The file can outgrow it, at the cost of a remap. */
   readonly mapSizeBytes: number;
   readonly crash: CrashPoints;
 }
 
 let filesOpened = 0;
 
-/** In use besides the trees: the two meta pages. */
+/** The two meta pages count as in use, in addition to the trees. */
 const metaPages = 2;
 
-/** lmdb options that its type declarations miss. */
+/** lmdb options that are missing from its type declarations. */
 interface UntypedOptions {
   readonly permissionsMode: number;
   readonly batchStartThreshold: number;
@@ -62,12 +58,12 @@ interface UntypedOptions {
 }
 
 /**
- * A value as lmdb hands it out: mostly the one buffer it reads into again and again, its `length`
- * overwritten with the size of the value; else a buffer for this value alone.
+ * A value returned by lmdb. It is usually the shared read buffer, with `length` overwritten by the
+ * size of the value, and otherwise a dedicated buffer.
  */
 interface SharedValue extends Buffer {
   readonly isGlobal?: boolean;
-  /** Size of the whole buffer, when it is the shared one. */
+  /** Capacity of the shared buffer. */
   readonly maxLength?: number;
 }
 
@@ -78,18 +74,18 @@ interface TreeStats {
 }
 
 interface LmdbStats extends TreeStats {
-  /** Rows. */
+  /** Number of rows. */
   readonly entryCount: number;
   readonly pageSize: number;
   readonly lastPageNumber: number;
-  /** The tree of free pages. */
+  /** Statistics of the free page tree. */
   readonly free: TreeStats;
 }
 
 type Database = Omit<RootDatabase<Buffer, Key | Buffer>, 'getStats'> & { getStats(): LmdbStats };
 type ReadTransaction = ReturnType<Database['useReadTransaction']>;
 
-/** After so many, ten seconds of writes at most, a member is no longer busy with its start. */
+/** Number of commits after which startup is considered over, at most ten seconds of writes. */
 const startCommits = 100;
 
 export class LmdbEngine implements Engine {
@@ -106,12 +102,12 @@ export class LmdbEngine implements Engine {
   #viewCount = 0;
   #commits = 0;
 
-  /** Opens or creates. Throws StorageError. */
+  /** Opens or creates the store. Throws StorageError. */
   constructor(options: LmdbOptions) {
     this.#path = options.displayPath ?? options.path;
     this.#crash = options.crash;
     this.#database = openDatabase(options, this.#codec, this.#values);
-    // Now, while it has this name: a defragmentation gives it another.
+    // Open the descriptor now, because defragmentation renames the file later.
     this.#file = { descriptor: openFile(options), id: ++filesOpened };
     this.#removed = new RemovedValues(this.#file.descriptor);
     this.#measure();
@@ -156,13 +152,13 @@ export class LmdbEngine implements Engine {
         });
       }
     };
-    // lmdb has setImmediate start the batch.
+    // lmdb starts the batch with setImmediate, which fake timers would intercept.
     const committed = countWrite(withNodeImmediates(() => database.batch(describe)));
-    // From here until the promise settles lmdb's thread is at work: what a crash leaves is the
-    // state before or after.
+    // lmdb's thread writes until the promise settles. A crash leaves either the old or the new
+    // state.
     this.#crash.hit('backendAfterCommitBeforeFlush');
     return committed.then(() => {
-      // The read transaction of this turn is older than the commit.
+      // The current read transaction predates the commit.
       database.resetReadTxn();
       this.#measure();
       this.#crash.hit('backendAfterFlush');
@@ -181,7 +177,7 @@ export class LmdbEngine implements Engine {
     return this.#database.getStats().entryCount;
   }
 
-  /** Views that are open. */
+  /** Number of open views. */
   get viewCount(): number {
     return this.#viewCount;
   }
@@ -194,7 +190,7 @@ export class LmdbEngine implements Engine {
   }
 
   lendFile(): LentFile {
-    // It keeps the pages of later commits, too.
+    // A read transaction also pins the pages of later commits.
     const transaction = this.#database.useReadTransaction();
     const { descriptor, id } = this.#file;
     return { descriptor, id, prefetch: (runs) => prefetchRows(descriptor, runs), close: () => transaction.done() };
@@ -202,7 +198,8 @@ export class LmdbEngine implements Engine {
 
   async close(): Promise<void> {
     await this.#database.close();
-    // Not on this thread: the last one to close a file without a name gives its space back.
+    // Close in the thread pool, because the last close of an unlinked file frees its space, which
+    // is slow.
     await promisify(close)(this.#file.descriptor);
   }
 
@@ -229,21 +226,21 @@ function openDatabase(options: LmdbOptions, codec: KeyCodec, values: ValueReader
     noSync: false,
     noMetaSync: false,
     useWritemap: false,
-    // Off: otherwise whatever was in the heap would be written to the disk with half-filled pages.
+    // Zero unused page space, so that heap contents never leak to disk.
     noMemInit: false,
     compression: false,
     cache: false,
     encoding: 'binary',
     encoder: { encode: (value: Buffer) => value, decode: (shared: Buffer) => values.read(shared) },
     keyEncoder: codec,
-    // On, a failed commit would also reject a promise that nobody can reach.
+    // With this on, a failed commit would also reject an internal promise that cannot be handled.
     eventTurnBatching: false,
-    // A batch starts when all of it is described: once it runs, lmdb blocks the event loop beyond
-    // 300,000 waiting operations.
+    // Start a batch only once it is fully enqueued. While a batch runs, lmdb blocks the event loop
+    // beyond 300,000 pending operations.
     batchStartThreshold: Number.MAX_SAFE_INTEGER,
-    // Of a list of free pages that it keeps from one commit to the next, lmdb writes only what it
-    // believes to have changed. It misses pages that one commit takes and frees, as its own records
-    // may when they grow, and then damages the list in the file.
+    // When lmdb retains a free list between commits, it writes only the parts that it considers
+    // changed. It misses pages that one commit both allocates and frees, as its own growing records
+    // can, and then corrupts the list on disk.
     maxFreeSpaceToRetain: 0,
   } as const satisfies Parameters<typeof open>[0] & UntypedOptions;
   try {
@@ -263,7 +260,9 @@ function openFile({ path, mapSizeBytes }: LmdbOptions): number {
   }
 }
 
-/** lmdb alone: the library around it reads as soon as a store is open. */
+/**
+ * Creates a native lmdb environment without the JavaScript wrapper, which starts reading on open.
+ */
 export const bareStore = (): InstanceType<typeof nativeAddon.Env> => new nativeAddon.Env();
 
 function pagesOf(tree: TreeStats): number {
@@ -271,13 +270,13 @@ function pagesOf(tree: TreeStats): number {
 }
 
 /**
- * Keys on their way into and out of lmdb. A key as string belongs to the bucket set last; bounds of
- * ranges come as bytes, bucket included, because the end of one bucket is the begin of the next.
+ * Encodes and decodes lmdb keys. String keys belong to the most recently set bucket. Range bounds
+ * are buffers that include the bucket id, because a bucket's upper bound is the start of the next.
  */
 class KeyCodec {
   bucketId = 0;
 
-  // lmdb calls these two as methods of something else.
+  // These are arrow functions because lmdb calls them with a different `this`.
   readonly writeKey = (key: Key | Buffer, target: Buffer, start: number): number => {
     if (typeof key !== 'string') {
       target.set(key, start);
@@ -293,12 +292,12 @@ class KeyCodec {
   readonly readKey = (source: Buffer, start: number, end: number): Key => source.toString('latin1', start + 1, end);
 }
 
-/** Copies values out of the buffer they share, or lends that. */
+/** Copies values out of lmdb's shared buffer, or returns views of it. */
 class ValueReader {
-  /** Values are views of the shared buffer, which the next one is read into. */
+  /** If true, values are views of the shared buffer and are valid only until the next read. */
   lends = false;
   #shared: SharedValue | undefined;
-  /** The same memory, with an honest length. */
+  /** A view of the shared buffer with its true length. */
   #whole: Buffer = Buffer.alloc(0);
 
   read(value: SharedValue): Buffer {
@@ -315,14 +314,11 @@ class ValueReader {
   }
 }
 
-/**
- * Keys up to this length are written character by character, which is faster than a call into the
- * runtime.
- */
+/** Keys up to this length are copied in a loop, which is faster than a native call. */
 const copyLoopMax = 40;
 
 /**
- * A bound of a range as lmdb takes it. `beyond`: it stands for a longer key, just behind `bytes`.
+ * A range bound for lmdb. `beyond` means that the key was truncated and sorts just after `bytes`.
  */
 interface Bound {
   readonly bytes: Buffer;
@@ -381,7 +377,7 @@ class LmdbCursor implements RowCursor {
   }
 }
 
-/** A cursor whose values are good until the next row is asked for. */
+/** A cursor whose values are valid only until the next row is read. */
 class LendingCursor implements RowCursor {
   readonly #cursor: LmdbCursor;
   readonly #values: ValueReader;
@@ -405,7 +401,7 @@ class LendingCursor implements RowCursor {
   }
 }
 
-/** The rows that a read transaction which was just begun sees. */
+/** Returns the tree that a newly started read transaction sees. */
 function treeOf(database: Database, read: ReadAt): RowTree | undefined {
   const { pageSize, entryCount, overflowPages, treeBranchPageCount, treeLeafPageCount } = database.getStats();
   return findTree(read, pageSize, {
@@ -421,7 +417,7 @@ class LmdbView implements BackendView {
   readonly #values: ValueReader;
   readonly #transaction: ReadTransaction;
   readonly #read: ReadAt;
-  /** Found at once: later commits overwrite where it begins. */
+  /** Located when the view opens, because later commits overwrite the meta page with its root. */
   readonly #tree: RowTree | undefined;
   readonly #closed: () => void;
 

@@ -1,7 +1,6 @@
 /**
- * Copies of an lmdb store beside it, for defragmentation, and the one that takes its place. The
- * name of a store in use can be given to another file: lmdb goes on with the files it has open,
- * under no name, and their space is freed when the last process closes them.
+ * Creates and installs the defragmentation copies of an lmdb store. The copy can be renamed over an
+ * open store: lmdb keeps using the unlinked files, and their space is freed on the last close.
  */
 import { open } from 'node:fs/promises';
 import { platform } from 'node:os';
@@ -12,27 +11,24 @@ import type { Engine } from '../engine.ts';
 import type { LmdbEngine } from './lmdb-backend.ts';
 import { attempt, freeBytesBeside, removeStore, renameStore, type StoreDirectory } from './store-files.ts';
 
-/**
- * Space that must stay free besides the copy: other files grow meanwhile, above all the write-ahead
- * log.
- */
+/** Free space required in addition to the copy, because the WAL and other files keep growing. */
 const reserveBytes = 64 * 1024 * 1024;
 /**
- * With less left than this while it is made, the copy is given up: the store and the log need the
- * rest, or the member ends.
+ * The copy is abandoned if free space drops below this, because the member exits if the store or
+ * the WAL runs out of space.
  */
 const reserveBytesMin = 32 * 1024 * 1024;
 
 export interface LmdbCopiesOptions {
   readonly directory: StoreDirectory;
-  /** The live store. */
+  /** Path of the live store. */
   readonly path: string;
   readonly copyPath: string;
   readonly crash: CrashPoints;
-  /** Makes an empty store. */
+  /** Creates an empty store. */
   readonly openEngine: (path: string, crash: CrashPoints) => Promise<LmdbEngine>;
   readonly onInstalled: (copy: LmdbEngine) => void;
-  /** Room on the disk of a path; default what the disk says. */
+  /** Returns the free space on the disk that holds `path`. Defaults to statfs. */
   readonly freeBytes?: ((path: string) => Promise<number>) | undefined;
 }
 
@@ -82,8 +78,8 @@ export class LmdbCopies implements Copies {
     const made = this.#copy;
     invariant(made !== undefined && made.engine === copy, 'not the copy that was made');
     this.#copy = undefined;
-    // The last one to have the old file open gives its space back, which takes a while: the event
-    // loop must not be it.
+    // The last close of the old file frees its space, which is slow. Hold a handle so that this
+    // happens in the thread pool.
     const old = await attempt('open', path, () => open(path, 'r'));
     await renameStore(copyPath, path);
     made.points.goLive();

@@ -1,18 +1,18 @@
-/** Translates errors of lmdb, such as a full disk, into messages for the operator. */
+/** Translates lmdb errors, such as a full disk, into messages for operators. */
 import { CorruptionError, StorageError } from '@quorate/base';
 import { withoutPrinted } from './printed-errors.ts';
 import { freeBytesBeside } from './store-files.ts';
 
-/** Numbers of Linux, which lmdb's errors carry. */
+/** The Linux errno values that lmdb's errors carry. */
 const errno = { io: 5, noMemory: 12, noSpace: 28 } as const;
-/** With less free space than this, a write that was cut short met the end of the disk. */
+/** With less free space than this, a short write is attributed to a full disk. */
 const fullBelowBytes = 1024 * 1024;
 
 export function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** Distinguishes damage from all other read errors of lmdb. */
+/** Converts an lmdb read error to CorruptionError or StorageError. */
 export function readError(error: unknown): StorageError {
   const message = messageOf(error);
   if (isDamage(error)) return new CorruptionError('backend', message, {});
@@ -27,8 +27,8 @@ export function openError(error: unknown, path: string, mapSizeBytes: number): S
 }
 
 /**
- * The reason of a failed commit, which lmdb hides in a second promise. `freeBytes` returns the free
- * space on the disk of `path`.
+ * Converts a failed commit to a StorageError. lmdb reports the cause in a second promise.
+ * `freeBytes` returns the free space on the disk that holds `path`.
  */
 export async function writeError(
   error: unknown,
@@ -48,14 +48,14 @@ export async function writeError(
 }
 
 /**
- * Hands a batch to lmdb's thread; a status above {@link knownStatusMax} is the number of an error.
+ * Submits a batch to lmdb's writer thread. A status above {@link knownStatusMax} is an error code.
  */
 type StartWriting = (address: number, onStatus: (status: number) => unknown) => unknown;
 const knownStatusMax = 2;
 
 /**
- * The library around lmdb also prints that a commit failed, as plain text between the lines of the
- * log. The caller of the commit gets it, which is enough.
+ * Stops lmdb-js from printing commit failures as plain text between log lines. The caller of the
+ * commit still receives the error.
  */
 export function silenceFailures(database: object): void {
   const { env } = database as { readonly env: { startWriting: StartWriting } };
@@ -75,8 +75,8 @@ export function silenceFailures(database: object): void {
 }
 
 /**
- * lmdb calls a write that was cut short an input/output error, which is what a full disk does to it
- * mostly.
+ * Returns whether a write failed because the disk is full. lmdb reports a short write, the usual
+ * symptom, as EIO.
  */
 async function isDiskFull(error: unknown, freeBytes: () => Promise<number>): Promise<boolean> {
   const code = codeOf(error);
@@ -89,8 +89,8 @@ function codeOf(error: unknown): unknown {
 }
 
 /**
- * Pages that contradict each other. A transaction that met such pages is bad from then on, and
- * sometimes that is all that lmdb says.
+ * Returns whether an error indicates inconsistent pages. They invalidate the transaction, and
+ * sometimes lmdb reports only that.
  */
 function isDamage(error: unknown): boolean {
   return /^MDB_(CORRUPTED|PAGE_NOTFOUND|CURSOR_FULL|PAGE_FULL|INVALID|VERSION_MISMATCH|BAD_VALSIZE|BAD_TXN|PANIC)/.test(

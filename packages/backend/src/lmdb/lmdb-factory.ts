@@ -1,14 +1,14 @@
 /**
- * Opens, creates, replaces and removes the stores of lmdb in one directory. A store is one file, so
- * that another can take its place in one rename; the lock file beside it can be replaced whenever
- * no process has the store open.
+ * Opens, creates, replaces and removes the lmdb stores in one directory. Each store is a single
+ * file, so one rename can replace it. Its lock file can be recreated whenever no process has the
+ * store open.
  *
  * | file | content |
  * |---|---|
  * | `NAME` | the store |
- * | `NAME-lock` | lmdb's table of readers and its mutexes |
- * | `NAME.creating`, `NAME.creating-lock` | a store that is not whole yet; junk after a crash, removed at the next open |
- * | `NAME.defrag`, `NAME.defrag-lock` | a copy of the store, to take its place (defragmenter.ts); junk after a crash, too |
+ * | `NAME-lock` | lmdb's reader table and mutexes |
+ * | `NAME.creating`, `NAME.creating-lock` | a store being created; removed on the next open after a crash |
+ * | `NAME.defrag`, `NAME.defrag-lock` | a defragmentation copy; removed on the next open after a crash |
  */
 import { basename, join, resolve } from 'node:path';
 import {
@@ -43,7 +43,7 @@ import {
 
 export interface LmdbFactoryOptions {
   /**
-   * Where the stores are. A path is created with mode 0700 when absent. With a pinned directory,
+   * The directory of the stores. A missing path is created with mode 0700. With a pinned directory,
    * file operations reject with DirectoryReplacedError once it is replaced.
    */
   readonly directory: string | PinnedDirectory;
@@ -52,13 +52,13 @@ export interface LmdbFactoryOptions {
   readonly meter: Meter;
   readonly crash: CrashPoints;
   /**
-   * Address space reserved for each store, in bytes. Default 16 GiB; a bigger store is mapped
-   * again, at a price.
+   * Address space reserved for each store. Defaults to 16 GiB. A larger store is remapped, which
+   * has a cost.
    */
   readonly mapSizeBytes?: number;
-  /** The store whose sizes the metrics tell. Default `db`. */
+  /** The store whose sizes the metrics report. Defaults to `db`. */
   readonly meteredName?: string;
-  /** Room on the disk of a path, in bytes. Default: what the disk says. */
+  /** Returns the free space on the disk that holds `path`. Defaults to statfs. */
   readonly freeBytes?: (path: string) => Promise<number>;
 }
 
@@ -68,7 +68,8 @@ const copySuffix = '.defrag';
 const junkSuffixes = [creatingSuffix, copySuffix];
 
 /**
- * A factory of stores in `directory`. One factory per directory: it knows which stores are open.
+ * Creates a factory for the stores in `directory`. Use only one per directory, because it tracks
+ * which stores are open.
  */
 export function lmdbBackendFactory(options: LmdbFactoryOptions): BackendFactory {
   return new LmdbBackendFactory(options);
@@ -78,11 +79,11 @@ class LmdbBackendFactory implements BackendFactory {
   readonly #options: LmdbFactoryOptions;
   readonly #directory: StoreDirectory;
   readonly #commitSeconds: Histogram;
-  /** Names of stores that are open, or being opened. */
+  /** Names of the stores that are open or opening. */
   readonly #open = new Set<string>();
-  /** Names of stores whose pages were checked, or written, by this factory. */
+  /** Names of the stores whose pages this factory has verified or written. */
   readonly #checked = new Set<string>();
-  /** The metered store as it was opened last; its sizes stay readable when it is closed. */
+  /** The most recently opened metered store. Its sizes remain readable after it closes. */
   #metered: LmdbEngine | undefined;
 
   constructor(options: LmdbFactoryOptions) {
@@ -158,9 +159,9 @@ class LmdbBackendFactory implements BackendFactory {
   async #openAt(name: string, path: string, reading: FirstReading): Promise<Backend> {
     const { clock, logger, crash } = this.#options;
     const isThere = await fileExists(path);
-    // First of all: of a store that is refused nothing is changed, not even beside it.
+    // Verify first, so that nothing in the directory is modified if the store is rejected.
     if (isThere) await this.#check(name, path, reading);
-    // Checking a large store takes long enough for a volume to be mounted.
+    // Verifying a large store takes long enough for a volume to be mounted in the meantime.
     this.#directory.check();
     await this.#removeJunk(path);
     if (isThere) await attempt('open', path, () => prepareDataFile(path));
@@ -173,8 +174,7 @@ class LmdbBackendFactory implements BackendFactory {
       await engine.close();
       throw error;
     }
-    // Commits of a former process may still be in the page cache; after this they survive a loss of
-    // power.
+    // A previous process's commits may still be only in the page cache.
     await syncPath(path);
     const isMetered = name === (this.#options.meteredName ?? 'db');
     if (isMetered) this.#metered = engine;
@@ -203,7 +203,7 @@ class LmdbBackendFactory implements BackendFactory {
     });
   }
 
-  /** Once it is in lmdb's hands, damage can end the process without a word. */
+  /** Verifies the pages before lmdb opens the file, because corruption can crash lmdb silently. */
   async #check(name: string, path: string, reading: FirstReading): Promise<void> {
     const { clock, logger } = this.#options;
     if (this.#checked.has(name)) return;
@@ -216,8 +216,8 @@ class LmdbBackendFactory implements BackendFactory {
   }
 
   /**
-   * Under another name until it is whole: an lmdb file cut off in its first pages could not be
-   * opened any more.
+   * Creates the store under a temporary name, because lmdb cannot open a file that was truncated
+   * within its first pages.
    */
   async #create(path: string): Promise<void> {
     const creating = path + creatingSuffix;
@@ -226,7 +226,7 @@ class LmdbBackendFactory implements BackendFactory {
     await renameStore(creating, path);
   }
 
-  /** An empty store whose format row says `named`. */
+  /** Creates an empty store with `named` as its format row. */
   async #newEngine(path: string, crash: CrashPoints, named?: Buffer): Promise<LmdbEngine> {
     const engine = await this.#engine(path, crash);
     const first = new ChangeSet();

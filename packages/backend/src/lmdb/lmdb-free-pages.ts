@@ -1,18 +1,19 @@
 /**
- * Checks the lists of free pages in the data file of lmdb. These pages are written to next, so a
- * list that names a page in use is damage that would spread. A list is a row of the tree of free
- * pages, of numbers of 8 bytes: how many follow, and then as many. A positive one names a page; a
- * negative one says that so many pages begin with the one that follows; zero is a place left empty.
- * The rest of the row is room for more.
+ * Verifies the free lists in an lmdb data file. lmdb overwrites free pages next, so a list that
+ * includes a live page would spread the corruption.
+ *
+ * Each list is a row in the free page tree, made of 8-byte integers: a count, followed by that many
+ * entries. A positive entry is a page number. A negative entry is the length of a run that starts
+ * at the page in the next entry. Zero is an empty slot, and the rest of the row is spare capacity.
  */
 
-/** Which pages are in use, or free, already. */
+/** Tracks which pages have been seen, either in use or in a free list. */
 export class PageUse {
   readonly #taken: Uint8Array;
-  /** The last one in use. */
+  /** The highest page number in use. */
   highest = 0;
 
-  /** Pages are numbered [0, end). */
+  /** Tracks the pages [0, end). */
   constructor(end: number) {
     this.#taken = new Uint8Array(end);
   }
@@ -21,21 +22,21 @@ export class PageUse {
     return this.#taken.length;
   }
 
-  /** Whether it was still to be taken. */
+  /** Marks a page as seen. Returns false if it was seen before. */
   take(page: number): boolean {
     const isFirst = this.#taken[page] === 0;
     this.#taken[page] = 1;
     return isFirst;
   }
 
-  /** The same, for a page that is in use. */
+  /** Like {@link take}, for a page that is in use. */
   use(page: number): boolean {
     this.highest = Math.max(this.highest, page);
     return this.take(page);
   }
 }
 
-/** Notes the pages that `list` names as used up. Returns why they cannot be free, or undefined. */
+/** Marks the pages in a free list as seen. Returns the reason if the list is invalid. */
 export function takeFreePages(list: Buffer, pages: PageUse): string | undefined {
   const count = list.length < 8 ? 0n : list.readBigInt64LE(0);
   if (count < 0n || count > BigInt(Math.floor(list.length / 8) - 1))

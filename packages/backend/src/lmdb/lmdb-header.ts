@@ -1,10 +1,9 @@
 /**
- * Checks the data file of a store before lmdb opens it, since lmdb trusts what it reads. A file
- * that is not its own, or not of its version, ends the process (lmdb-js frees its bookkeeping
- * twice), one that was cut off is a bus error, and a damaged page is met as an abort, as a circle
- * without end, as rows that are missing without a word, or as a page given away twice. So every
- * page of the trees is looked at first (lmdb-walk.ts); from then on a reader meets damage that
- * comes while the store is open, and no other.
+ * Verifies a data file before lmdb opens it, because lmdb trusts what it reads. A foreign file or
+ * another format version crashes lmdb-js with a double free, and a truncated file causes SIGBUS. A
+ * corrupt page can cause an abort, an infinite loop, silently missing rows, or a page that is
+ * allocated twice. Every tree page is therefore checked first, so readers can only encounter
+ * corruption that occurs while the store is open.
  */
 import { type FileHandle, open } from 'node:fs/promises';
 import { CorruptionError } from '@quorate/base';
@@ -13,12 +12,12 @@ import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './lmdb-meta.ts';
 import { walkLmdbFile } from './lmdb-walk.ts';
 import { readableFile } from './page-reader.ts';
 
-/** Most problems reported for one file. */
+/** Maximum number of problems reported for one file. */
 const problemsMax = 3;
 
 /**
- * Looks at the pages of an existing data file, and changes nothing. Throws CorruptionError when
- * they are not as lmdb left them. Values are looked at by the visitor of `reading` alone.
+ * Verifies the pages of a data file without modifying it, and throws CorruptionError if any is
+ * invalid. Values are checked only by the visitor in `reading`.
  */
 export async function checkDataFile(path: string, reading: FirstReading = {}): Promise<void> {
   const file = await open(path, 'r');
@@ -41,9 +40,9 @@ export async function checkDataFile(path: string, reading: FirstReading = {}): P
 }
 
 /**
- * Makes an existing data file safe to be mapped. Throws CorruptionError when it is not of lmdb,
- * with nothing changed. A file that ends before the last page it uses is filled up with zeros:
- * pages that were never written are never read.
+ * Makes a data file safe to map. Throws CorruptionError, without modifying it, if it is not an lmdb
+ * file. A file that ends before its last page is extended with zeros, which is safe because
+ * unwritten pages are never read.
  */
 export async function prepareDataFile(path: string): Promise<void> {
   const file = await open(path, 'r+');

@@ -1,21 +1,21 @@
 /**
- * The two meta pages of a data file, read without lmdb. A commit writes the older of the two; the
- * one of the later transaction counts.
+ * Parses the two meta pages of a data file without lmdb. Each commit overwrites the older one, and
+ * the one with the higher transaction id is current.
  *
- * | at | bytes | content |
+ * | offset | bytes | content |
  * |---|---|---|
- * | 0 | 8 | number of the page, 0 or 1 |
+ * | 0 | 8 | page number, 0 or 1 |
  * | 18 | 2 | page flags, 8 for a meta page |
  * | 24 | 4 | 0xbeefc0de |
- * | 28 | 4 | version of the format, 2 |
- * | 48 | 48 | the tree of free pages; its first 4 bytes are the size of a page |
- * | 96 | 48 | the tree of rows |
+ * | 28 | 4 | format version, 2 |
+ * | 48 | 48 | the free page tree; its first 4 bytes are the page size |
+ * | 96 | 48 | the main tree |
  * | 144 | 8 | last page used |
- * | 152 | 8 | transaction |
+ * | 152 | 8 | transaction id |
  *
- * One of the two is of the transaction before the other's, and what never changes is the same in
- * both. A tree: its flags at 4 and its depth at 6 (2 bytes each), then from 8 on branch, leaf and
- * overflow pages, entries, root (8 bytes each).
+ * The two pages have consecutive transaction ids and agree on all constant fields. A tree record
+ * has its flags at offset 4 and its depth at 6 (2 bytes each). From offset 8, it has the branch,
+ * leaf and overflow page counts, the entry count and the root page (8 bytes each).
  */
 import type { ReadableFile } from './page-reader.ts';
 import type { ReadAt } from './read-at.ts';
@@ -27,16 +27,16 @@ export interface TreeMeta {
   readonly leaves: number;
   readonly overflows: number;
   readonly entries: number;
-  /** Undefined for an empty tree. */
+  /** The root page, or undefined for an empty tree. */
   readonly root: number | undefined;
 }
 
-/** The contents of the newer meta page. */
+/** The contents of a meta page. */
 export interface LmdbMeta {
-  /** Of the meta page in the file. */
+  /** File offset of the meta page. */
   readonly offset: number;
   readonly pageSize: number;
-  /** Of the trees; they stay as they were when the file was made. */
+  /** The flags of both trees, which are fixed when the file is created. */
   readonly flags: readonly [free: number, main: number];
   readonly free: TreeMeta;
   readonly main: TreeMeta;
@@ -45,26 +45,26 @@ export interface LmdbMeta {
 }
 
 /**
- * Among the flags of the free tree: the commit was synced in another way, as programs do that use
- * lmdb with its defaults.
+ * A flag of the free tree that marks a commit made with overlapping sync, which is lmdb-js's
+ * default.
  */
 const overlappingSync = 0x1000;
-/** Bytes of a meta page that say something. */
+/** Number of meaningful bytes in a meta page. */
 export const metaBytes = 160;
 const noPage = 0xffff_ffff_ffff_ffffn;
-/** Far more pages than a disk has; what is above is no number of pages. */
+/** An upper bound for plausible page numbers, far beyond any real disk. */
 const pagesMax = 2 ** 40;
 
 /**
- * Reads both, and reports a damaged one. Undefined when neither can be used, or the newer one
- * cannot be determined.
+ * Returns the current meta page, and reports a corrupt one to `sink`. Returns undefined if neither
+ * is usable or the newer one cannot be determined.
  */
 export async function readLmdbMeta(
   file: ReadableFile,
   sink: { onProblem(offset: number, reason: string): void },
 ): Promise<LmdbMeta | undefined> {
   const first = parseMeta(await file.read(0, metaBytes), 0);
-  // The size of a page is in both; every store here has the one that lmdb takes on this machine.
+  // Both pages record the page size. If the first is corrupt, assume the usual size.
   const pageSize = first?.pageSize ?? 4096;
   const second = parseMeta(await file.read(pageSize, metaBytes), pageSize);
   if (first === undefined) sink.onProblem(0, 'not a data file of lmdb: the first meta page is damaged');
@@ -84,26 +84,26 @@ export async function readLmdbMeta(
   return newest;
 }
 
-/** The meta page at `offset`; undefined when there is none. */
+/** Reads the meta page at `offset`, or returns undefined if it is invalid. */
 export function metaAt(read: ReadAt, offset: number): LmdbMeta | undefined {
   const bytes = Buffer.allocUnsafe(metaBytes);
   read(bytes, 0, metaBytes, offset);
   return parseMeta(bytes, offset);
 }
 
-/** The meta page of the last commit; undefined unless both are there. */
+/** Returns the meta page of the last commit, or undefined unless both are valid. */
 export function newestMetaOf(read: ReadAt): LmdbMeta | undefined {
   const first = metaAt(read, 0);
   const second = first && metaAt(read, first.pageSize);
   return first && second && newerOf(first, second);
 }
 
-/** The one that counts. */
+/** Returns the meta page of the later transaction. */
 export function newerOf(first: LmdbMeta, second: LmdbMeta): LmdbMeta {
   return second.transaction > first.transaction ? second : first;
 }
 
-/** Why no two commits can have left both. */
+/** Returns the reason why the two meta pages cannot come from consecutive commits, if any. */
 function contradictionOf(first: LmdbMeta, second: LmdbMeta): string | undefined {
   const apart = second.transaction - first.transaction;
   if (apart !== 1n && apart !== -1n) {
@@ -116,12 +116,12 @@ function contradictionOf(first: LmdbMeta, second: LmdbMeta): string | undefined 
 }
 
 /**
- * Free pages at the end need not be in the file; more than this is damage, and must not become
- * memory.
+ * Trailing free pages may be missing from the file. A larger gap is corruption and must not cause a
+ * huge allocation.
  */
 const gapBytesMax = 2 ** 34;
 
-/** Parses the meta page at `offset` of a data file; undefined when there is none. */
+/** Parses the meta page at `offset` of a data file, or returns undefined if it is invalid. */
 export function parseMeta(bytes: Buffer, offset: number): LmdbMeta | undefined {
   const isMeta =
     bytes.length === metaBytes &&

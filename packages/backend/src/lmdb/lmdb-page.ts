@@ -1,94 +1,95 @@
 /**
- * One page of a tree in the data file of lmdb: where its nodes are, and whether it can be a page
- * that lmdb wrote. The layout is that of the lmdb this package uses (data version 2 with 24-byte
- * page headers), numbers as this machine writes them, little endian:
+ * Parses and validates one B-tree page of an lmdb data file. The layout is that of the pinned lmdb
+ * version: data version 2, 24-byte page headers, little-endian integers.
  *
  * | page | bytes | content |
  * |---|---|---|
- * | all | 0–7 | its own number |
- * | | 8–15 | the transaction that wrote it |
+ * | all | 0–7 | page number |
+ * | | 8–15 | id of the transaction that wrote it |
  * | | 18–19 | kind: 1 branch, 2 leaf, 4 overflow, 8 meta |
- * | branch, leaf | 20–21, 22–23 | where free space begins and ends, counted from byte 24 |
- * | | 24– | places of the nodes, 2 bytes each, in the order of their keys, counted from byte 24 |
- * | overflow | 20–23 | how many pages it has; the value begins at byte 24 of the first |
+ * | branch, leaf | 20–21, 22–23 | start and end of the free space, relative to byte 24 |
+ * | | 24– | node offsets in key order, 2 bytes each, relative to byte 24 |
+ * | overflow | 20–23 | page count; the value starts at byte 24 of the first page |
  *
  * | node | bytes | content |
  * |---|---|---|
- * | | 0–3 | leaf: size of the value; branch: low part of the child's page number |
- * | | 4–5 | leaf: flags, 1 for a value in overflow pages; branch: high part of the number |
- * | | 6–7 | size of the key |
- * | | 8– | key, then the value, or the number (8 bytes) and count (at 16, 8 bytes) of overflow pages |
+ * | | 0–3 | leaf: value size; branch: low bits of the child's page number |
+ * | | 4–5 | leaf: flags, 1 for a value in overflow pages; branch: high bits of the page number |
+ * | | 6–7 | key size |
+ * | | 8– | key, then the value, or the first overflow page (8 bytes) and the page count (8 bytes at 16) |
  *
- * Nodes lie side by side behind the free space, each beginning at an even place: together they fill
- * what is not free. The first key of a branch is empty, whatever its bytes are: everything below
- * the second one is there.
+ * Nodes are packed after the free space at even offsets, and fill the rest of the page. The first
+ * key of a branch is treated as empty, so its child holds everything below the second key.
  */
 import { binarySearch, CorruptionError, type Key } from '@quorate/base';
 import type { ByteRange } from '../backend.ts';
 import { buckets } from '../buckets.ts';
 
-/** Bytes before the places of the nodes. */
+/** Size of the page header, which precedes the node offsets. */
 export const headerBytes = 24;
-/** Bytes before the key of a node. */
+/** Size of the node header, which precedes the key. */
 export const nodeBytes = 8;
-/** Size of the reference in a leaf's node to a value in overflow pages. */
+/** Size of a leaf node's reference to a value in overflow pages. */
 export const largeValueBytes = 24;
 
 export const PageKind = { branch: 1, leaf: 2, overflow: 4 } as const;
 
-/** Flags of a leaf's node; there are no others in a store of this program. */
+/** The leaf node flags that occur in quorate's stores. */
 const NodeFlags = { none: 0, largeValue: 1 } as const;
 
-/** Keys of a subtree: [from, to). */
+/** The key range [from, to) of a subtree. */
 export interface Span {
   readonly from: ByteRange | undefined;
   readonly to: ByteRange | undefined;
 }
 
-/** Below 0, 0 or above 0, as the first key is before, at or behind the second. */
+/**
+ * Returns a negative number, zero or a positive number if the first key sorts before, equal to or
+ * after the second.
+ */
 export type CompareKeys = (one: ByteRange, other: ByteRange) => number;
 
-/** Why a page cannot be what lmdb wrote, and where in it that shows. */
+/** The reason why a page is invalid, and the offset within the page. */
 export interface Fault {
   readonly at: number;
   readonly reason: string;
 }
 
 /**
- * Two bytes that lie within the page. A start reads some hundred thousand before V8 has compiled
- * anything, and Buffer's own methods make several calls for each.
+ * Reads a 16-bit integer without a bounds check. Startup reads several hundred thousand before the
+ * JIT warms up, and Buffer's methods make several calls for each.
  */
 export function wordAt(page: Buffer, at: number): number {
   return page[at]! | (page[at + 1]! << 8);
 }
 
-/** The same of six bytes: the number of a page or of a transaction. */
+/** Reads a 48-bit integer: a page number or transaction id. */
 export function numberAt(page: Buffer, at: number): number {
   return wordAt(page, at) + wordAt(page, at + 2) * 0x1_0000 + wordAt(page, at + 4) * 0x1_0000_0000;
 }
 
-/** Which {@link PageKind} a page says it is. */
+/** Returns the {@link PageKind} in a page's header. */
 export function kindOf(page: Buffer): number {
   return wordAt(page, 18);
 }
 
-/** Nodes of a page without fault. */
+/** Returns the number of nodes in a valid page. */
 export function nodeCount(page: Buffer): number {
   return wordAt(page, 20) / 2;
 }
 
-/** Where in the page its node `i` begins. */
+/** Returns the offset of node `i` within the page. */
 export function nodePlace(page: Buffer, i: number): number {
   return headerBytes + wordAt(page, headerBytes + 2 * i);
 }
 
-/** The key of the node that begins at `node`. */
+/** Returns the key of the node at offset `node`. */
 export function keyAt(page: Buffer, node: number): ByteRange {
   const at = node + nodeBytes;
   return { bytes: page, at, end: at + wordAt(page, node + 6) };
 }
 
-/** A key of the bucket of keys, as a node has it. */
+/** Encodes a key of the key bucket as it is stored in a node. */
 export function storedRowKey(key: Key): Buffer {
   const bytes = Buffer.allocUnsafe(1 + key.length);
   bytes[0] = buckets.key.id;
@@ -96,19 +97,19 @@ export function storedRowKey(key: Key): Buffer {
   return bytes;
 }
 
-/** The page that a branch's node leads to. */
+/** Returns the child page number of a branch node. */
 export function childAt(page: Buffer, node: number): number {
   return numberAt(page, node);
 }
 
-/** Whether the value of a leaf's node lies in overflow pages. */
+/** Returns whether a leaf node's value is stored in overflow pages. */
 export function isLarge(page: Buffer, node: number): boolean {
   return wordAt(page, node + 4) === NodeFlags.largeValue;
 }
 
 /**
- * Looks at bounds, places, sizes and the order of keys; the first thing that is wrong, or
- * undefined.
+ * Validates a page's bounds, node offsets, node sizes and key order. Returns the first fault, if
+ * any.
  */
 export function findFault(page: Buffer, isLeaf: boolean, span: Span, compare: CompareKeys): Fault | undefined {
   const room = page.length - headerBytes;
@@ -129,7 +130,7 @@ export function findFault(page: Buffer, isLeaf: boolean, span: Span, compare: Co
     if (i === 0 && !isLeaf) continue;
     const key = keyAt(page, node);
     const order = before === undefined ? 1 : compare(key, before);
-    // The first key of a page may be the one that leads to it.
+    // The first key of a page may equal the separator key in its parent.
     if (order < 0 || (order === 0 && i > (isLeaf ? 0 : 1))) return outOfOrder(node, key);
     before = key;
   }
@@ -140,9 +141,9 @@ export function findFault(page: Buffer, isLeaf: boolean, span: Span, compare: Co
 }
 
 /**
- * Whether a leaf of rows has no fault by itself, as nearly all pages have none; for the others
- * there is {@link findFault}. All leaves are looked at before a member serves, so this does
- * it in one loop, without a call or an object.
+ * Returns whether a leaf of the main tree is valid in isolation. If not, {@link findFault} gives
+ * the reason. Startup checks every leaf, so this fast path is a single loop without calls or
+ * allocations.
  */
 export function isSoundLeaf(page: Buffer): boolean {
   const lower = page[20]! + page[21]! * 256;
@@ -161,7 +162,7 @@ export function isSoundLeaf(page: Buffer): boolean {
     const flags = page[node + 4]!;
     let size = nodeBytes + keyBytes;
     if (flags === NodeFlags.largeValue) size += largeValueBytes;
-    // Other flags, and values that cannot lie in a page.
+    // Reject unknown flags, and inline values that are too large for a page.
     else if ((page[node + 2]! | page[node + 3]! | flags) !== 0) return false;
     else size += page[node]! + page[node + 1]! * 256;
     if (node + size > length) return false;
@@ -176,7 +177,7 @@ export function isSoundLeaf(page: Buffer): boolean {
   return used === length - headerBytes - upper;
 }
 
-/** Bytes of a node, if it ends within its page; 0 for what is no node. */
+/** Returns the size of a node, or 0 if its header is invalid or outside the page. */
 function nodeSize(page: Buffer, node: number, isLeaf: boolean): number {
   if (node + nodeBytes > page.length) return 0;
   const keyBytes = wordAt(page, node + 6);
@@ -191,8 +192,8 @@ function outOfOrder(at: number, { bytes, at: from, end }: ByteRange): Fault {
 }
 
 /**
- * The last node of a page whose key is not above `key`; -1 when all are. The first one of a branch
- * counts as below all keys.
+ * Returns the offset of the last node whose key is at most `key`, or -1 if there is none. The first
+ * node of a branch sorts before all keys.
  */
 export function lastUpTo(page: Buffer, key: Buffer): number {
   const first = kindOf(page) === PageKind.branch ? 1 : 0;
@@ -200,7 +201,7 @@ export function lastUpTo(page: Buffer, key: Buffer): number {
   return above === 0 ? -1 : nodePlace(page, above - 1);
 }
 
-/** Below 0, 0 or above 0, as the key of the node is before, at or behind `key`. */
+/** Compares a node's key with `key`. Returns a negative number, zero or a positive number. */
 export function compareKey(page: Buffer, node: number, key: Buffer): number {
   const length = wordAt(page, node + 6);
   const at = node + nodeBytes;
@@ -212,7 +213,7 @@ export function compareKey(page: Buffer, node: number, key: Buffer): number {
   return length - key.length;
 }
 
-/** Throws CorruptionError unless `page` can be the branch or the leaf of that number. */
+/** Throws CorruptionError unless `page` is a valid branch or leaf with that page number. */
 export function mustBeSound(page: Buffer, number: number, isLeaf: boolean): void {
   const isRight =
     page.length > headerBytes &&
@@ -223,7 +224,7 @@ export function mustBeSound(page: Buffer, number: number, isLeaf: boolean): void
   throw new CorruptionError('backend', 'a page of the store is damaged', { page: number });
 }
 
-/** The order of rows: by bytes, a key before those that it begins. */
+/** Compares keys of the main tree in lexicographic byte order. */
 export function compareBytes(one: ByteRange, other: ByteRange): number {
   const length = Math.min(one.end - one.at, other.end - other.at);
   for (let i = 0; i < length; i++) {
@@ -233,7 +234,7 @@ export function compareBytes(one: ByteRange, other: ByteRange): number {
   return one.end - one.at - (other.end - other.at);
 }
 
-/** The order of the tree of free pages, whose keys are numbers of 8 bytes. */
+/** Compares keys of the free page tree, which are 8-byte integers. */
 export function compareNumbers(one: ByteRange, other: ByteRange): number {
   if (one.end - one.at !== 8 || other.end - other.at !== 8) return Number.NaN;
   const [a, b] = [one.bytes.readBigUInt64LE(one.at), other.bytes.readBigUInt64LE(other.at)];

@@ -19,7 +19,7 @@ interface Found {
 
 let directory: string;
 let whole: Buffer;
-/** Written values, by bucket and key. */
+/** The written values, by bucket and key. */
 const written = new Map<string, string>();
 
 async function fileOf(bytes: Buffer): Promise<DiskFile> {
@@ -39,7 +39,7 @@ async function walk(bytes: Buffer): Promise<Found> {
 
 const nameOf = ({ bucketId, key }: { bucketId: number; key: string }): string => `${bucketId}:${key}`;
 
-/** Rows in several buckets, values of up to five pages, commits that leave free pages behind. */
+/** Writes rows to several buckets, with values of up to five pages and commits that free pages. */
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'quorate-walk-'));
   const store = await quietFactory(directory).open('db');
@@ -66,7 +66,7 @@ afterAll(async () => {
   await rm(directory, { recursive: true });
 });
 
-/** Where the lists of free pages are in a file whose tree of them is one leaf. */
+/** Locates the free lists in a file whose free page tree is a single leaf. */
 function freeLists(bytes: Buffer): { readonly at: number; readonly count: number }[] {
   const newest = bytes.readBigUInt64LE(152) > bytes.readBigUInt64LE(4_096 + 152) ? 0 : 4_096;
   const page = Number(bytes.readBigUInt64LE(newest + 48 + 40)) * 4_096;
@@ -76,11 +76,11 @@ function freeLists(bytes: Buffer): { readonly at: number; readonly count: number
   });
 }
 
-/** A machine that is busy with other things takes its time. */
+/** Allow extra time on a busy host. */
 const patience = { timeout: 60_000 };
 
-describe('a walk over a store without lmdb', patience, () => {
-  test('a walk over a store without lmdb finds every row that was written, in the order of buckets and keys, and nothing wrong', async () => {
+describe('walking a data file without lmdb', patience, () => {
+  test('finds every row in bucket and key order, and reports no problems', async () => {
     const { rows, problems } = await walk(whole);
     expect(problems).toEqual([]);
     expect(new Map(rows.map((row) => [nameOf(row), row.value.toString('hex')]))).toEqual(written);
@@ -89,7 +89,7 @@ describe('a walk over a store without lmdb', patience, () => {
     expect(rows.every(({ offset, key }) => whole.indexOf(key, offset + 9, 'latin1') === offset + 9)).toBe(true);
   });
 
-  test('a walk over a store without lmdb reads no page twice, wherever pages that were used again lie', async () => {
+  test('reads no page twice, even when pages have been reused', async () => {
     const file = await fileOf(whole);
     let reads = new Map<number, number>();
     const counted: ReadableFile = {
@@ -108,7 +108,7 @@ describe('a walk over a store without lmdb', patience, () => {
     expect([...reads].filter(([page, count]) => page > 1 && count > 1 + (forFormat.get(page) ?? 0))).toEqual([]);
   });
 
-  test('a walk over a store without lmdb that nobody asks for values reads no page of the large ones of keys', async () => {
+  test('skips the overflow pages of the key bucket when values are not requested', async () => {
     const { rows } = await walk(whole);
     const large = rows.filter(({ value }) => value.length > 4_096);
     const unread = large.filter(({ bucketId }) => bucketId === buckets.key.id);
@@ -120,7 +120,7 @@ describe('a walk over a store without lmdb', patience, () => {
     const counted: ReadableFile = {
       size: () => file.size(),
       read: (position, length) => {
-        // Pages that lie between others are read with them.
+        // Small gaps between requested pages are read too.
         if (length === 4_096) read.add(position / 4_096);
         return file.read(position, length);
       },
@@ -130,7 +130,7 @@ describe('a walk over a store without lmdb', patience, () => {
     expect(read.size).toBeGreaterThan(0);
   });
 
-  test('a walk over a store without lmdb of a file cut off says where the first lost page is named, or that the file is cut', async () => {
+  test('reports truncation, or the reference to the first missing page', async () => {
     for (const share of [0.1, 0.5, 0.9]) {
       const { problems } = await walk(whole.subarray(0, Math.floor(whole.length * share)));
       expect(problems.length).toBeGreaterThan(0);
@@ -139,7 +139,7 @@ describe('a walk over a store without lmdb', patience, () => {
     expect((await walk(Buffer.alloc(100_000, 7))).problems).toHaveLength(2);
   });
 
-  test('a walk over a store without lmdb of a file with any byte behind the meta pages changed ends, and finds each row, or something wrong', async () => {
+  test('terminates after any byte past the meta pages is changed, and finds every row or reports a problem', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.integer({ min: 8_192, max: whole.length - 1 }),
@@ -149,8 +149,8 @@ describe('a walk over a store without lmdb', patience, () => {
           damaged[at]! ^= change;
           const { rows, problems } = await walk(damaged);
           if (problems.length > 0) return;
-          // A byte of a value, or of a key that stays in order: those who wrote the row know it by
-          // its checksum.
+          // The changed byte is in a value, or in a key that stays in order. The row's checksum
+          // detects that.
           expect(rows).toHaveLength(written.size);
           const wrong = rows.filter((row) => written.get(nameOf(row)) !== row.value.toString('hex'));
           expect(wrong.length).toBeLessThanOrEqual(1);
@@ -160,7 +160,7 @@ describe('a walk over a store without lmdb', patience, () => {
     );
   });
 
-  test('a walk over a store without lmdb of a meta page with any bit turned says so, or finds what was there, or the state before it', async () => {
+  test('reports any bit flip in a meta page, or finds the current or previous state', async () => {
     const entries = [0, 4_096].map((base) => Number(whole.readBigUInt64LE(base + 96 + 32)));
     expect(entries).toContain(written.size);
     for (const base of [0, 4_096]) {
@@ -173,7 +173,7 @@ describe('a walk over a store without lmdb', patience, () => {
     }
   });
 
-  test('a walk over a store without lmdb of a list of free pages with any bit of its numbers turned says so', async () => {
+  test('reports any bit flip in the entries of a free list', async () => {
     const lists = freeLists(whole);
     expect(lists.length).toBeGreaterThan(0);
     for (const { at, count } of lists) {
@@ -182,7 +182,7 @@ describe('a walk over a store without lmdb', patience, () => {
         if (number <= 0n) continue;
         for (let bit = i % 7; bit < 64; bit += 7) {
           const turned = BigInt.asIntN(64, number ^ (1n << BigInt(bit)));
-          // A place left empty: the page is not used again, and nothing else happens.
+          // The entry became an empty slot, which only leaks the page.
           if (turned === 0n) continue;
           const damaged = Buffer.from(whole);
           damaged.writeBigInt64LE(turned, at + 8 * i);
@@ -192,7 +192,7 @@ describe('a walk over a store without lmdb', patience, () => {
     }
   });
 
-  test('a walk over a store without lmdb of a page overwritten with another, with zeros or with noise names the page', async () => {
+  test('identifies a page that was overwritten with another page, zeros or noise', async () => {
     const pages = whole.length / 4096;
     const { rows } = await walk(whole);
     const inUse = new Set(rows.map(({ offset }) => Math.floor(offset / 4096)));
@@ -212,7 +212,7 @@ describe('a walk over a store without lmdb', patience, () => {
     }
   });
 
-  test('a walk over a store without lmdb of a large value in pages that are in use elsewhere says so', async () => {
+  test('reports a large value whose pages are in use elsewhere', async () => {
     const { rows } = await walk(whole);
     const large = rows.filter(({ value }) => value.length > 4_096);
     const [one, other] = large as [WalkedRow, WalkedRow];

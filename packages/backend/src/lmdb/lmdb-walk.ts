@@ -1,11 +1,11 @@
 /**
- * Reads the data file of a store page by page, without lmdb, and says where it is damaged. When
- * lmdb itself meets damage, it may end the process or go round in circles. Nothing is written, no
- * lock file is touched. The walk checks the meta pages (lmdb-meta.ts), each page by itself
- * (lmdb-page.ts), whether the keys below a branch are those it says, whether each page is in use
- * once, or free (lmdb-free-pages.ts), and whether there is as much of everything as the meta page
- * says. Values, if requested, are checked against the checksum of rows without one of their own
- * (row-checksum.ts); package mvcc checks those of the key bucket.
+ * Reads a data file page by page without lmdb, which may crash or loop on corruption, and reports
+ * where it is corrupt. It writes nothing and does not touch the lock file.
+ *
+ * The walk verifies the meta pages, the structure of each page, that keys are within the range of
+ * their parent branch, that no page is referenced twice or both used and free, and that the totals
+ * match the meta page. If values are requested, it also verifies row checksums, except in the key
+ * bucket, which the mvcc package verifies.
  */
 import { type Key, keyFromBytes } from '@quorate/base';
 import type { ByteRange, FirstReading } from '../backend.ts';
@@ -39,37 +39,37 @@ import {
 import { type Place, PlaceMemory, type ReadableFile, readPlaces } from './page-reader.ts';
 import { mustBeOfKnownFormat } from './stored-format.ts';
 
-/** A row as it stands in the file. */
+/** A row read from the data file. */
 export interface WalkedRow {
-  /** Which bucket; one that is not known to this program stays a number. */
+  /** The bucket id, which may be unknown to this version. */
   readonly bucketId: number;
   readonly key: Key;
   readonly value: Buffer;
-  /** Where its node begins in the file. */
+  /** File offset of the row's node. */
   readonly offset: number;
 }
 
-/** Receives the results of the walk, rows in key order. */
+/** Receives the results of a walk. Rows arrive in key order. */
 export interface WalkSink extends FirstReading {
   /**
-   * Called for each row, unless there is a visitor. Without either, values are not read, nor the
-   * pages of large ones in the key bucket that are not wanted: those are looked at before lmdb
-   * frees them (removed-values.ts).
+   * Called for each row, unless there is a visitor. If both are absent, values are not read, and
+   * neither are the key bucket's overflow pages below `wantedFrom`. Those are verified later,
+   * before lmdb frees them.
    */
   onRow?(row: WalkedRow): void;
-  /** Called for damage. Pages below a damaged one are skipped. */
+  /** Called for each corruption found. The subtree below a corrupt page is skipped. */
   onProblem(offset: number, reason: string): void;
 }
 
-/** No tree is deeper: a page holds two keys at least. */
+/** An upper bound on tree depth, because every branch has at least two children. */
 const depthMax = 32;
-/** Large values are read together up to about so many bytes. */
+/** Approximate limit on the bytes of large values that are read in one batch. */
 const largeBytesAtOnce = 4 * 1024 * 1024;
 const nowhere: Place = { position: 0, length: 0 };
 
 /**
- * Walks every row of the store in `file`. Rejects only when the disk does, and with
- * UnsupportedError when a later version wrote it.
+ * Walks every row of the store in `file`. Rejects only on an I/O error, or with UnsupportedError if
+ * a later version wrote it.
  */
 export async function walkLmdbFile(file: ReadableFile, sink: WalkSink): Promise<void> {
   await mustBeOfKnownFormat(file);
@@ -92,8 +92,7 @@ export async function walkLmdbFile(file: ReadableFile, sink: WalkSink): Promise<
       if (reason !== undefined) sink.onProblem(offset, reason);
     },
   });
-  // lmdb never writes pages that are free, so a file may end before them, but not before one that
-  // is used.
+  // lmdb never writes free pages, so the file may end before them, but not before a page in use.
   if (size < needed && use.highest * meta.pageSize >= size) {
     sink.onProblem(size, `the file is cut off: its last page in use is ${use.highest}`);
   }
@@ -102,11 +101,11 @@ export async function walkLmdbFile(file: ReadableFile, sink: WalkSink): Promise<
 interface TreeKind {
   readonly name: string;
   readonly compare: CompareKeys;
-  /** Undefined when values are not needed. */
+  /** Receives each leaf node. Undefined if values are not needed. */
   readonly onNode: ((node: LeafNode) => void) | undefined;
 }
 
-/** The callback for the nodes of rows. */
+/** Returns the callback that passes rows of the main tree to `sink`. */
 function tellerOf(sink: WalkSink): TreeKind['onNode'] {
   const { visitor } = sink;
   if (visitor === undefined) return sink.onRow === undefined ? undefined : (node) => tellRow(node, sink);
@@ -117,7 +116,7 @@ function tellerOf(sink: WalkSink): TreeKind['onNode'] {
   };
 }
 
-/** A row whose value is not what was stored is a problem, and no row. */
+/** Passes a row to `sink`, or reports a problem if its checksum does not match. */
 function tellRow({ offset, key: place, value: stored }: LeafNode, sink: WalkSink): void {
   const bytes = bytesOf(place);
   const bucketId = bytes[0]!;
@@ -130,14 +129,14 @@ function tellRow({ offset, key: place, value: stored }: LeafNode, sink: WalkSink
   sink.onRow?.({ bucketId, key, value, offset });
 }
 
-/** Where a page was named, and what it must be. */
+/** A page to verify, with the expectations that its parent sets. */
 interface Visit {
   readonly page: number;
-  /** What lies there; empty for a page that there is not. */
+  /** The page contents, or an empty buffer if the page number is out of range. */
   readonly bytes: Buffer;
-  /** In the file. */
+  /** File offset of the reference to this page. */
   readonly from: number;
-  /** 1 for a leaf. */
+  /** Height in the tree, where leaves are at level 1. */
   readonly level: number;
   readonly span: Span;
 }
@@ -151,9 +150,9 @@ class Walk {
   readonly #sink: WalkSink;
   readonly #node = new LeafNode();
   readonly #lastTransaction: number;
-  /** With the id of its bucket. */
+  /** The first key to prefetch, including its bucket id. */
   readonly #wantedFrom: Buffer | undefined;
-  /** For the leaves of a branch, and for those of the next one. */
+  /** Double buffer for the leaves of the current branch and of the next one. */
   readonly #leafMemory = [new PlaceMemory(), new PlaceMemory()] as const;
   #leafReads = 0;
   readonly #largeMemory = new PlaceMemory();
@@ -170,7 +169,7 @@ class Walk {
     if (wantedFrom !== undefined) this.#wantedFrom = storedRowKey(wantedFrom);
   }
 
-  /** Walks one tree and holds what it found against what its meta page says. */
+  /** Walks one tree and compares its totals with the meta page. */
   async tree(tree: TreeMeta, kind: TreeKind): Promise<void> {
     this.#counts = { branches: 0, leaves: 0, overflows: 0, entries: 0 };
     this.#problems = 0;
@@ -179,7 +178,7 @@ class Walk {
       const [bytes] = await this.#read([tree.root], tree.depth);
       await this.#visit({ page: tree.root, bytes: bytes!, from, level: tree.depth, span: anyKey }, kind);
     }
-    // With a page passed over the counts cannot be right.
+    // The totals cannot match if a page was skipped.
     if (this.#problems > 0) return;
     for (const field of ['branches', 'leaves', 'overflows', 'entries'] as const) {
       const [found, expected] = [this.#counts[field], tree[field]];
@@ -189,7 +188,7 @@ class Walk {
     }
   }
 
-  /** `below` are the pages that a branch names, if they are being read already. */
+  /** Verifies a subtree. `below` holds a branch's children if they are already being read. */
   async #visit(visit: Visit, kind: TreeKind, below?: Promise<Buffer[]>): Promise<void> {
     const { bytes, level } = visit;
     if (!this.#isSound(visit, kind)) return;
@@ -202,14 +201,14 @@ class Walk {
       const itsPages = ahead;
       ahead = this.#ahead(pages[i + 1], level - 1, kind);
       await this.#visit(this.#below(visit, pages, i), kind, itsPages);
-      // Their memory is used again, also when they were passed over.
+      // Wait for the read even if the subtree was skipped, because its buffer is reused.
       await itsPages?.catch(() => {});
     }
   }
 
   /**
-   * The leaves below a branch, from number `first` on. Most have no large values: to wait for each
-   * would take longer than to look at it.
+   * Verifies the leaves of a branch from index `first`. It stays synchronous for leaves without
+   * large values, because an await would cost more than the check.
    */
   #leaves(branch: Visit, pages: readonly Buffer[], first: number, kind: TreeKind): Promise<void> | undefined {
     for (let i = first; i < pages.length; i++) {
@@ -221,7 +220,7 @@ class Walk {
     return undefined;
   }
 
-  /** The page that node `i` of a branch names; `pages` are those of all of them. */
+  /** Returns the visit for child `i` of a branch. `pages` holds all of its children. */
   #below({ page, bytes, level, span }: Visit, pages: readonly Buffer[], i: number): Visit {
     const node = nodePlace(bytes, i);
     return {
@@ -236,7 +235,7 @@ class Walk {
     };
   }
 
-  /** Whether the page is what its tree needs there; reports what is not. */
+  /** Returns whether a page is valid at its position in the tree, and reports it if not. */
   #isSound({ page, bytes, from, level, span }: Visit, { compare }: TreeKind): boolean {
     if (level < 1 || level > depthMax) return this.#refuse(from, 'a tree is not as deep as its meta page says');
     const isLeaf = level === 1;
@@ -246,7 +245,7 @@ class Walk {
     return fault === undefined || this.#refuse(page * this.#meta.pageSize + fault.at, fault.reason);
   }
 
-  /** Undefined when all is done at once. */
+  /** Processes a leaf. Returns a promise only if it has to read overflow pages. */
   #leaf({ page, bytes }: Visit, kind: TreeKind): Promise<void> | undefined {
     const count = nodeCount(bytes);
     this.#counts.leaves++;
@@ -267,13 +266,13 @@ class Walk {
     return undefined;
   }
 
-  /** Whether the pages of a large value are read although nobody is shown it. */
+  /** Returns whether a large value's pages must be read even though no callback receives it. */
   #isWanted(leaf: Buffer, node: number): boolean {
     if (leaf[node + nodeBytes] !== buckets.key.id) return true;
     return this.#wantedFrom !== undefined && compareKey(leaf, node, this.#wantedFrom) >= 0;
   }
 
-  /** The nodes from `first` on. */
+  /** Processes the nodes of a leaf from index `first`, reading overflow pages as needed. */
   async #restOfLeaf(bytes: Buffer, first: number, base: number, { onNode }: TreeKind): Promise<void> {
     const count = nodeCount(bytes);
     const node = this.#node;
@@ -302,7 +301,8 @@ class Walk {
   }
 
   /**
-   * Reads pages; those that there are not are empty. Leaves are good until the next but one read.
+   * Reads pages, returning empty buffers for invalid page numbers. Leaf buffers are overwritten by
+   * the second following read of leaves.
    */
   #read(pages: readonly number[], level: number): Promise<Buffer[]> {
     const { pageSize } = this.#meta;
@@ -313,12 +313,12 @@ class Walk {
     );
   }
 
-  /** Begins to read what a branch names, while others are looked at. */
+  /** Starts reading the children of a branch while the previous branch is being verified. */
   #ahead(bytes: Buffer | undefined, level: number, { compare }: TreeKind): Promise<Buffer[]> | undefined {
     if (level < 2 || bytes?.length !== this.#meta.pageSize || kindOf(bytes) !== PageKind.branch) return undefined;
     if (findFault(bytes, false, anyKey, compare) !== undefined) return undefined;
     const pages = this.#read(childrenOf(bytes), level - 1);
-    // Whoever awaits them gets the error; after an earlier one nobody does.
+    // The caller sees the error when it awaits the pages, but it never does after an earlier error.
     pages.catch(() => {});
     return pages;
   }
@@ -327,7 +327,7 @@ class Walk {
     return page >= 2 && page <= this.#meta.lastPage;
   }
 
-  /** Whether the page can be one of this kind and is used once. */
+  /** Marks a page as used. Returns whether it has the expected kind and was not already used. */
   #take(page: number, bytes: Buffer, from: number, kind: number): boolean {
     if (!this.#isThere(page)) return this.#refuse(from, `names page ${page}, which there is not`);
     const base = page * this.#meta.pageSize;
@@ -343,8 +343,8 @@ class Walk {
   }
 
   /**
-   * Reads the large values of a leaf from its node `from` on, about as many bytes as fit into
-   * memory easily: with the header of their first page, or that page alone.
+   * Reads a bounded batch of a leaf's large values, starting at node `from`. Returns each value
+   * with its page header, or only its first page if `withValues` is false.
    */
   #readLarge(bytes: Buffer, from: number, withValues: boolean): Promise<Buffer[]> {
     const { pageSize } = this.#meta;
@@ -361,7 +361,7 @@ class Walk {
     return readPlaces(this.#file, places, this.#largeMemory);
   }
 
-  /** The overflow pages that a node names, and whether its value can lie there. */
+  /** Returns the overflow pages that a node refers to, and whether they can hold its value. */
   #largePlace(bytes: Buffer, node: number): { first: number; count: number; isPossible: boolean } {
     const { pageSize, lastPage } = this.#meta;
     const { end } = keyAt(bytes, node);
@@ -371,7 +371,9 @@ class Walk {
     return { first, count, isPossible: count >= needed && first + count - 1 <= lastPage };
   }
 
-  /** Whether the value of a node lies in its overflow pages; `value` is what was read there. */
+  /**
+   * Verifies a node's overflow pages and marks them as used. `value` is what was read from them.
+   */
   #takeLarge(bytes: Buffer, node: number, base: number, value: Buffer): boolean {
     const offset = base + node;
     const { first, count, isPossible } = this.#largePlace(bytes, node);
@@ -383,14 +385,14 @@ class Walk {
     return this.#usePages(first + 1, first + count, offset, count);
   }
 
-  /** The same for a value whose pages are not read. */
+  /** Marks a node's overflow pages as used without reading them. */
   #takeUnread(bytes: Buffer, node: number, base: number): boolean {
     const { first, count, isPossible } = this.#largePlace(bytes, node);
     if (!isPossible || !this.#isThere(first)) return this.#refuseLarge(bytes, node, base);
     return this.#usePages(first, first + count, base + node, count);
   }
 
-  /** Notes the pages [from, to) as those of a large value that has `count`. */
+  /** Marks the pages [from, to) as used by a large value of `count` pages. */
   #usePages(from: number, to: number, offset: number, count: number): boolean {
     for (let page = from; page < to; page++) {
       if (!this.#use.use(page)) return this.#refuse(offset, `names page ${page}, which is in use elsewhere`);
@@ -415,14 +417,14 @@ class Walk {
   }
 }
 
-/** Whether the keys of a leaf, which are in order, are those that belong there. */
+/** Returns whether the sorted keys of a leaf are within its parent's key range. */
 function isWithin(leaf: Buffer, { from, to }: Span): boolean {
   const first = keyAt(leaf, nodePlace(leaf, 0));
   const last = keyAt(leaf, nodePlace(leaf, nodeCount(leaf) - 1));
   return (from === undefined || compareBytes(first, from) >= 0) && (to === undefined || compareBytes(last, to) < 0);
 }
 
-/** The pages that a branch without fault names. */
+/** Returns the child page numbers of a valid branch. */
 function childrenOf(branch: Buffer): number[] {
   return Array.from({ length: nodeCount(branch) }, (_, i) => childAt(branch, nodePlace(branch, i)));
 }

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { loadError } from './load-lmdb.ts';
 
-test('a system whose glibc is too old for lmdb is told which one is needed', () => {
+test("reports the required glibc version when the system's is too old", () => {
   const linker = new Error(
     "/lib/x86_64-linux-gnu/libc.so.6: version `GLIBC_2.34' not found (required by /app/node_modules/@lmdb/lmdb-linux-x64/node.napi.glibc.node)",
   );
@@ -15,11 +15,11 @@ test('a system whose glibc is too old for lmdb is told which one is needed', () 
 test.each([
   'The "path" argument must be of type string. Received undefined',
   'Dynamic require of "fs" is not supported',
-])('a program that was bundled with lmdb is told to leave it out: %s', (reason) => {
+])('advises marking lmdb as external when it was bundled: %s', (reason) => {
   expect(loadError(new Error(reason)).message).toContain(`${reason}; mark lmdb as external in your bundler`);
 });
 
-test('any other reason why lmdb does not load is given in one line', () => {
+test('reports any other load failure on one line', () => {
   const missing = new Error(
     "Cannot find package 'lmdb' imported from /app/bundle.js\nRequire stack:\n- /app/bundle.js",
   );

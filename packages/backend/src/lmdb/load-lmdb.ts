@@ -1,17 +1,15 @@
 /**
- * Loads lmdb at its first use: most packages need the contract of a store only, and a store in
- * memory works where the native library does not.
+ * Loads lmdb on first use. Most packages need only the Backend interface, and the in-memory store
+ * works on platforms where the native library does not.
  */
 import { StorageError } from '@quorate/base';
 import { messageOf } from './lmdb-error.ts';
 
-/**
- * What fails in lmdb when a bundler has put it into the program: it looks for files beside its own.
- */
+/** Matches the errors of a bundled lmdb, which looks for files relative to its own location. */
 const bundled = /^(?:Dynamic require of |The "path" argument |No native build was found)/;
 const bundlerAdvice = 'mark lmdb as external in your bundler';
 
-/** Rejects with a StorageError that says what the system lacks. */
+/** Loads the lmdb engine. Rejects with a StorageError that explains what the system is missing. */
 export async function loadLmdb(): Promise<typeof import('./lmdb-backend.ts')> {
   try {
     return await import('./lmdb-backend.ts');
@@ -20,9 +18,9 @@ export async function loadLmdb(): Promise<typeof import('./lmdb-backend.ts')> {
   }
 }
 
-/** An error of the dynamic linker, or of Node.js when there is no library for this platform. */
+/** Converts a dynamic linker or module loading error to a StorageError with advice. */
 export function loadError(error: unknown): StorageError {
-  // The rest of such a message is a list of files that were looked for.
+  // The remaining lines list the paths that were searched.
   const message = messageOf(error).split('\n', 1)[0]!;
   const glibc = /GLIBC_([\d.]+)' not found/.exec(message)?.[1];
   const reason =

@@ -1,26 +1,25 @@
 /**
- * Prepares lmdb's lock file so that a full disk or missing permissions are an error and not the end
- * of the process. The file is mapped into memory: a page of it that the disk has no room for would
- * kill the process silently when a reader takes a slot there. So all of it is written, and missing
- * permissions are reported.
+ * Preallocates lmdb's lock file, so that a full disk or missing permissions cause an error instead
+ * of a crash. The file is memory-mapped, and touching an unallocated page on a full disk would
+ * silently kill the process.
  */
 import { constants, open } from 'node:fs/promises';
 import { memberViewsMax } from '../view-limit.ts';
 import { attempt, lockSuffix } from './store-files.ts';
 
-/** Bytes of a reader in the lock file. */
+/** Size of one reader slot in the lock file. */
 export const slotBytes = 64;
 /**
- * Slots for readers: one for each view, and plenty for reads of the moment. lmdb's own 126 would be
- * too few.
+ * Number of reader slots: one per view, plus spares for short reads. lmdb's default of 126 is too
+ * low.
  */
 export const readersMax: number = memberViewsMax + 128;
-/** The slots, behind what lmdb keeps for itself. */
+/** Size of the lock file: lmdb's header followed by the reader slots. */
 const lockBytes = 4096 + readersMax * slotBytes;
-/** The unit of a file's `blocks`. */
+/** The unit of `Stats.blocks`. */
 const blockBytes = 512;
 
-/** For a store that no process has open. Rejects with StorageError. */
+/** Preallocates the lock file of a store that no process has open. Rejects with StorageError. */
 export async function prepareLockFile(storePath: string): Promise<void> {
   const path = storePath + lockSuffix;
   await attempt('open', path, async () => {

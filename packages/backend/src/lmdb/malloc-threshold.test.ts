@@ -5,7 +5,7 @@ import { keepFreedMemory } from './malloc-threshold.ts';
 
 const { header } = process.report.getReport() as { header: { glibcVersionRuntime?: string } };
 
-test.skipIf(header.glibcVersionRuntime === undefined)('freed memory is used again without new pages', async () => {
+test.skipIf(header.glibcVersionRuntime === undefined)('freed memory is reused without new page faults', async () => {
   setFlagsFromString('--expose-gc');
   const collect = runInNewContext('gc') as () => void;
   const blockBytes = 16 * 1024 * 1024;
@@ -15,7 +15,7 @@ test.skipIf(header.glibcVersionRuntime === undefined)('freed memory is used agai
     Buffer.allocUnsafeSlow(blockBytes).fill(1);
     const faults = process.resourceUsage().minorPageFault - minorPageFault;
     collect();
-    // V8 frees the memory of buffers in a task after the collection.
+    // V8 frees buffer memory in a task that runs after the collection.
     await new Promise((resolve) => setImmediate(resolve));
     collect();
     return faults;

@@ -1,24 +1,23 @@
 /**
- * Makes glibc keep freed memory, which saves CPU time where values are large. Large values pass
- * through several buffers on their way into lmdb, which are freed soon after. By default glibc
- * returns that memory to the system, which then clears and maps each page anew: a quarter of the
- * CPU time of a put of 60 KiB.
+ * Makes glibc retain freed memory. Large values pass through several short-lived buffers on their
+ * way into lmdb. By default, glibc returns that memory to the kernel, which must zero and map each
+ * page again, costing 25% of the CPU time of a 60 KiB put.
  *
- * JavaScript cannot call mallopt, but glibc adapts its thresholds: when a block of up to 32 MiB
- * that has a mapping of its own is freed, blocks of that size come from the heap from then on, and
- * the heap shrinks only by more than twice as much (mallopt(3), M_MMAP_THRESHOLD). The block is
- * never written to, so it takes no memory. Other C libraries ignore it.
+ * JavaScript cannot call mallopt, but glibc adjusts its thresholds dynamically. After an mmapped
+ * block of up to 32 MiB is freed, blocks up to that size come from the heap, and the heap is
+ * trimmed only beyond twice that size (mallopt(3), M_MMAP_THRESHOLD). The block is never written,
+ * so it uses no physical memory. Other C libraries are unaffected.
  */
 
 const thresholdBytesMax = 32 * 1024 * 1024;
-/** More than malloc adds to a block and rounds up to. */
+/** An upper bound on malloc's header and rounding overhead. */
 const overheadBytes = 64 * 1024;
 
 let isDone = false;
 
 /**
- * Takes effect with the next garbage collection, which it brings about; once in a process. So it is
- * not for a start, which has to wait for that.
+ * Raises the threshold, once per process. It triggers a garbage collection and takes effect after
+ * it, so do not call it during startup.
  */
 export function keepFreedMemory(): void {
   if (isDone) return;

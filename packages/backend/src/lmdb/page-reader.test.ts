@@ -11,7 +11,7 @@ async function fileOf(content: Buffer): Promise<DiskFile> {
   return file;
 }
 
-test('places are those of the file, in whatever order they are asked for, and shorter at its end', async () => {
+test('returns the requested extents in request order, truncated at the end of the file', async () => {
   const file = await fileOf(bytes);
   const place = fc.record({ position: fc.nat(bytes.length + 10), length: fc.nat(300_000) });
   await fc.assert(
@@ -26,7 +26,7 @@ test('places are those of the file, in whatever order they are asked for, and sh
   );
 });
 
-test('neighbours are read together, and nothing but what was asked for', async () => {
+test('coalesces adjacent extents and reads nothing else', async () => {
   const file = await fileOf(bytes);
   const reads: [number, number][] = [];
   const counted = {

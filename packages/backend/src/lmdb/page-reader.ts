@@ -1,6 +1,6 @@
 /**
- * Reads many places of a file at once, in the order in which they lie there. The pages of a tree
- * that was changed for long lie anywhere, so little else is read along.
+ * Reads many extents of a file concurrently, in file order. The pages of a long-lived tree are
+ * scattered, so only nearby extents are coalesced.
  */
 import { fstat } from 'node:fs';
 import { promisify } from 'node:util';
@@ -24,39 +24,39 @@ export interface Place {
   readonly length: number;
 }
 
-/** Most bytes of one read that several places share. */
+/** Maximum size of a coalesced read. */
 const readBytesMax = 1024 * 1024;
 
 /**
- * What lies between two places is read with them if it is at most this share of what comes before:
- * that is cheaper than another read.
+ * Two extents are coalesced if the gap between them is at most this fraction of the read so far,
+ * which is cheaper than a separate read.
  */
 const gapShare = 1 / 16;
 
 /**
- * Memory that is used again and again: fresh memory for a whole store costs more than to read it.
+ * A reusable read buffer. Allocating fresh memory for an entire store costs more than reading it.
  */
 export class PlaceMemory {
   #bytes = Buffer.alloc(0);
 
-  /** What was taken before is overwritten. */
+  /** Returns a buffer of at least `length` bytes, which may overwrite the previous one. */
   take(length: number): Buffer {
     if (this.#bytes.length < length) this.#bytes = Buffer.allocUnsafe(length);
     return this.#bytes;
   }
 }
 
-/** Places that one read covers. */
+/** A single read that covers one or more extents. */
 interface Run {
   readonly position: number;
   length: number;
-  /** Which of the places asked for. */
+  /** Indexes of the requested extents that it covers. */
   readonly indexes: number[];
 }
 
 /**
- * What lies at `places`, in their order; fewer bytes only at the end of the file. Not to be
- * changed: places may share memory. With `memory` they are good until that is used again.
+ * Reads each extent, returning fewer bytes only at the end of the file. The results may share
+ * memory and must not be modified. If `memory` is given, they are valid until it is reused.
  */
 export async function readPlaces(
   file: ReadableFile,
@@ -76,7 +76,7 @@ export async function readPlaces(
   return found;
 }
 
-/** Puts what `run` covers where it belongs in `found`. */
+/** Slices the result of a coalesced read into `found`. */
 function take({ position, indexes }: Run, bytes: Buffer, places: readonly Place[], found: Buffer[]): void {
   for (const index of indexes) {
     const at = places[index]!.position - position;

@@ -1,25 +1,23 @@
 /**
- * Keeps what lmdb prints to standard error off the lines of the log. It prints there why a write
- * failed, from a thread of its own and without an end of line. The caller of the commit gets the
- * reason anyway; what a log writes there next must not stand on the same line.
+ * Keeps lmdb's stderr output from corrupting log lines. lmdb's writer thread prints write errors
+ * without a trailing newline, so the next log line would be appended to them.
  */
 import { writeSync } from 'node:fs';
 
 const standardError = 2;
 /**
- * What lmdb adds to the message of an error that it has printed; some of its numbers were never
- * set.
+ * The suffix that lmdb adds to an error that it has printed. Some of its numbers are uninitialized.
  */
 const printedDetail = /: Attempting to write .*/s;
 
 let writesUnderWay = 0;
 
-/** Whether a store is written to at this moment, so that lmdb may have printed an error. */
+/** Returns whether a write is in progress, so that lmdb may have just printed an error. */
 export function mayHavePrinted(): boolean {
   return writesUnderWay > 0;
 }
 
-/** Counts `write` as under way until it settles. */
+/** Counts `write` as in progress until it settles. */
 export async function countWrite<T>(write: Promise<T>): Promise<T> {
   writesUnderWay++;
   try {
@@ -29,7 +27,9 @@ export async function countWrite<T>(write: Promise<T>): Promise<T> {
   }
 }
 
-/** The message of a failed write without its detail. Ends the line if lmdb has printed it. */
+/**
+ * Strips lmdb's suffix from a write error, and terminates the line on stderr if lmdb printed one.
+ */
 export function withoutPrinted(message: string): string {
   const reason = message.replace(printedDetail, '');
   if (reason !== message) endLine();
@@ -40,6 +40,6 @@ function endLine(): void {
   try {
     writeSync(standardError, '\n');
   } catch {
-    // A closed or full output shows no line.
+    // stderr is closed or full, so there is no line to terminate.
   }
 }

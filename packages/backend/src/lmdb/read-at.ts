@@ -1,9 +1,9 @@
-/** Reads of an open file that are over when they return, for whoever goes from page to page. */
+/** Synchronous positional reads, for code that follows page references. */
 import { readSync } from 'node:fs';
 
 /**
- * Reads `length` bytes of the file from `position` on into `target` from `at` on, at once. Throws
- * when the file has fewer.
+ * Synchronously reads `length` bytes at file offset `position` into `target` at `at`. Throws if the
+ * file is too short.
  */
 export type ReadAt = (target: Buffer, at: number, length: number, position: number) => void;
 

@@ -12,7 +12,7 @@ const pageSize = 4_096;
 const count = 3_000;
 const valueBytes = 6_000;
 const keyOf = (i: number): string => `row${String(i).padStart(6, '0')}`;
-/** A third of the rows is small. */
+/** One third of the rows are small. */
 const valueAt = (i: number): Buffer => Buffer.alloc(i % 3 === 0 ? 100 : valueBytes, keyOf(i));
 
 let directory: string;
@@ -24,12 +24,12 @@ beforeEach(async () => {
 });
 afterEach(() => rm(directory, { recursive: true }));
 
-/** As a start does it: in a process that has not seen the file. */
+/** Opens the store with a new factory, as a restarted process would. */
 function openStore(): Promise<Backend> {
   return quietFactory(directory).open('db');
 }
 
-/** Changes how many pages the large value of row `i` says that it has. */
+/** Corrupts the page count in the overflow header of row `i`. */
 async function damageValue(i: number): Promise<void> {
   const file = await open(join(directory, 'db'), 'r+');
   const { buffer: bytes } = await file.read(Buffer.alloc((await file.stat()).size), 0, undefined, 0);
@@ -42,7 +42,7 @@ async function damageValue(i: number): Promise<void> {
   await file.close();
 }
 
-test('rows that were there at a start can be removed, small and large ones', async () => {
+test('removes small and large rows that existed at startup', async () => {
   const store = await openStore();
   for (let i = 0; i < count; i++) if (i % 7 !== 0) store.remove(buckets.key, keyOf(i));
   store.remove(buckets.key, 'row000000.5');
@@ -53,7 +53,7 @@ test('rows that were there at a start can be removed, small and large ones', asy
   await store.close();
 });
 
-test('a large value whose pages are damaged is found when its row is removed, and nothing is changed', async () => {
+test('detects corrupt overflow pages when their row is removed, and changes nothing', async () => {
   await damageValue(1_000);
   const store = await openStore();
   store.remove(buckets.key, keyOf(999));
@@ -68,7 +68,7 @@ test('a large value whose pages are damaged is found when its row is removed, an
   await again.close();
 });
 
-test('the same is found of a value that was written since the start', async () => {
+test('detects corrupt overflow pages of a value written after startup', async () => {
   const store = await openStore();
   store.put(buckets.key, keyOf(count + 1), valueAt(count + 1));
   await store.commit().durable;
@@ -78,7 +78,7 @@ test('the same is found of a value that was written since the start', async () =
   await store.close().catch(() => {});
 });
 
-test('a start reads the large values that are wanted, and no others', async () => {
+test('startup reads only the large values from wantedFrom on', async () => {
   await damageValue(1_000);
   await (await quietFactory(directory).open('db', { wantedFrom: keyOf(1_001) })).close();
   await expect(quietFactory(directory).open('db', { wantedFrom: keyOf(1_000) })).rejects.toThrow(

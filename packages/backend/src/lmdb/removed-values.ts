@@ -1,11 +1,11 @@
 /**
- * Looks at the pages of large values before their rows are removed. lmdb frees as many pages as the
- * first of them says there are: where that is damaged, it would use pages again that hold other
- * rows. A start does not look at them, as it would have to read a page of every value
- * (lmdb-walk.ts). Everything else that lmdb believes lies in the trees.
+ * Verifies the overflow pages of large values before their rows are removed. lmdb frees as many
+ * pages as the first page's header says, so a corrupt header would make it reuse pages that hold
+ * other rows. Startup skips this check because it would read a page of every value. Everything else
+ * that lmdb relies on is in the trees.
  *
- * It also brings these pages into memory. lmdb would wait for one after the other, and with each
- * the kernel would read hundreds of kilobytes around it.
+ * This also prefetches the pages. lmdb would fault them in one by one, and each fault makes the
+ * kernel read hundreds of kilobytes around it.
  */
 import { CorruptionError, type Key } from '@quorate/base';
 import { buckets } from '../buckets.ts';
@@ -27,21 +27,21 @@ import {
 import { type Place, type ReadableFile, readableFile, readPlaces } from './page-reader.ts';
 import { type ReadAt, readerOf } from './read-at.ts';
 
-/** Rows that are looked for at once: each may need a page of its own. */
+/** Number of rows to look up per batch. Each may need a separate page. */
 const rowsAtOnce = 1_000;
 /**
- * Writes of the log wait behind them in the thread pool; and the commit waits a turn of the event
- * loop for each such group, which is long under load.
+ * Maximum concurrent reads. WAL writes queue behind them in the thread pool, but each group also
+ * delays the commit by an event loop iteration, which is long under load.
  */
 const readsAtOnce = 100;
 
-/** A page of a tree, and rows that can only be below it. */
+/** A tree page and the keys that belong in its subtree. */
 interface Below {
   readonly page: number;
   readonly keys: Buffer[];
 }
 
-/** The pages of a large value, as its row names them. */
+/** The overflow pages of a large value, as recorded in its leaf node. */
 interface Pages {
   readonly first: number;
   readonly count: number;
@@ -56,7 +56,7 @@ export class RemovedValues {
     this.#readNow = readerOf(descriptor);
   }
 
-  /** Keys of rows that `changes` remove. */
+  /** Returns the keys that `changes` removes from the key bucket. */
   in(changes: ChangeSet): Key[] {
     const keys: Key[] = [];
     changes.of(buckets.key)?.forEach((key, value) => {
@@ -66,11 +66,11 @@ export class RemovedValues {
   }
 
   /**
-   * Rejects with CorruptionError when lmdb must not remove the rows of `keys`. Nothing is committed
-   * meanwhile.
+   * Rejects with CorruptionError if it is unsafe for lmdb to remove these rows. No commit may run
+   * during the check.
    */
   async check(keys: readonly Key[]): Promise<void> {
-    // By code units, which for latin1 is the order of bytes.
+    // The default sort compares code units, which is byte order for latin1.
     const sorted = [...keys].sort();
     for (let at = 0; at < sorted.length; at += rowsAtOnce) {
       await this.#check(sorted.slice(at, at + rowsAtOnce).map(storedRowKey));
@@ -117,7 +117,7 @@ export class RemovedValues {
   }
 }
 
-/** Divides ascending `keys` among the pages that a branch names. */
+/** Partitions ascending `keys` among the children of a branch. */
 function childrenWith(branch: Buffer, keys: readonly Buffer[]): Below[] {
   const children: Below[] = [];
   for (const key of keys) {
@@ -129,7 +129,7 @@ function childrenWith(branch: Buffer, keys: readonly Buffer[]): Below[] {
   return children;
 }
 
-/** Where the large values of those `keys` lie that a leaf has. */
+/** Returns the overflow pages of those `keys` that have large values in this leaf. */
 function largeIn(leaf: Buffer, keys: readonly Buffer[]): Pages[] {
   const pages: Pages[] = [];
   for (const key of keys) {

@@ -1,4 +1,4 @@
-/** Rows found in the file of an open store are those that lmdb has committed. */
+/** Checks that reading the file of an open store directly returns exactly the committed rows. */
 import { readSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -51,14 +51,14 @@ function rowIn(rows: RowFinder, key: Key): Buffer | undefined {
   return row.subarray(1, -1);
 }
 
-test('finds what is committed, small or large, and nothing else', async () => {
+test('finds small and large committed rows, and nothing else', async () => {
   const rows = finder();
   const change = fc.record({ key: fc.integer({ min: 0, max: keyMax }), size: fc.integer({ min: 0, max: 9_000 }) });
   const present = new Map<Key, Buffer>();
   for (const changes of fc.sample(fc.array(change, { minLength: 50, maxLength: 300 }), 10)) {
     for (const { key, size } of changes) {
       const value = Buffer.alloc(size, key);
-      // A third are removed again.
+      // Remove one third of the rows.
       if (size % 3 === 0) backend.remove(buckets.key, keyOf(key));
       else backend.put(buckets.key, keyOf(key), value);
       if (size % 3 === 0) present.delete(keyOf(key));
@@ -73,7 +73,7 @@ test('finds what is committed, small or large, and nothing else', async () => {
   }
 });
 
-test('what is staged is not there yet', async () => {
+test('does not find staged rows', async () => {
   backend.put(buckets.key, keyOf(1), Buffer.from('one'));
   const rows = finder();
   expect(rowIn(rows, keyOf(1))).toBeUndefined();
@@ -82,7 +82,7 @@ test('what is staged is not there yet', async () => {
   expect(rowIn(rows, keyOf(1))).toEqual(Buffer.from('one'));
 });
 
-test('a file that is lent keeps its rows through a defragmentation, and a closing store waits for it', async () => {
+test('a pinned file stays readable through defragmentation, and closing the store waits for it', async () => {
   for (let i = 0; i < 500; i++) backend.put(buckets.key, keyOf(i), Buffer.alloc(3_000, i));
   await backend.commit().done;
   const rows = finder();

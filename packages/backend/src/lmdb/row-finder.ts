@@ -1,30 +1,29 @@
 /**
- * Finds committed rows in the data file of a store by its key, without lmdb: for threads that read
- * beside the one that has the store open. lmdb itself must not be opened a second time in a
- * process: the other one would not know the readers of the first where the lock file is gone
- * (`store-files.ts`), and would use their pages again.
+ * Looks up committed rows directly in a data file, for worker threads. lmdb must not be opened
+ * twice in one process: if the lock file has been removed, the second instance would not see the
+ * first one's readers and would reuse their pages.
  *
- * Nothing here is checked but what is needed to find a row: who reads must verify its checksum.
- * Pages stay as they are while the store lends its file ({@link LentFile}).
+ * Pages are not validated here, so the caller must verify each row's checksum. They are stable
+ * while the file is pinned ({@link LentFile}).
  */
 import { type LmdbMeta, newestMetaOf } from './lmdb-meta.ts';
 import { childAt, compareKey, headerBytes, isLarge, kindOf, lastUpTo, nodeBytes, PageKind } from './lmdb-page.ts';
 import type { ReadAt } from './read-at.ts';
 
-/** Pages that are remembered, for as long as nothing is committed. */
+/** Size of the page cache, which is cleared after each commit. */
 const cachedPages = 512;
-/** No tree is deeper: a page holds two keys at least. */
+/** An upper bound on tree depth, because every branch has at least two children. */
 const depthMax = 32;
 
 export class RowFinder {
-  /** Bytes of the row that was found last. */
+  /** Value size of the most recently found row. */
   sizeBytes = 0;
   readonly #read: ReadAt;
   #meta: LmdbMeta | undefined;
-  /** Numbers of the pages in the places of the cache, and these. */
+  /** The page number held in each slot of the direct-mapped cache. */
   readonly #numbers = new Float64Array(cachedPages);
   #pages: Buffer[] = [];
-  /** Where the row lies: in this page, or in the file. */
+  /** The page that holds the found value, or undefined if `#at` is a file offset. */
   #page: Buffer | undefined;
   #at = 0;
 
@@ -32,7 +31,7 @@ export class RowFinder {
     this.#read = read;
   }
 
-  /** Turns to what is committed now. Throws when the file does not say what that is. */
+  /** Switches to the latest commit. Throws if the meta pages are invalid. */
   refresh(): void {
     const newest = newestMetaOf(this.#read);
     if (newest === undefined) throw new Error('not a meta page');
@@ -41,7 +40,7 @@ export class RowFinder {
     this.#numbers.fill(-1);
   }
 
-  /** Whether there is a row of this key, which begins with the id of its bucket. */
+  /** Looks up `key`, which starts with its bucket id, and returns whether the row exists. */
   find(key: Buffer): boolean {
     let number = this.#meta?.main.root;
     for (let depth = 0; number !== undefined && depth < depthMax; depth++) {
@@ -53,7 +52,7 @@ export class RowFinder {
     return false;
   }
 
-  /** Copies the row that was found last. */
+  /** Copies the value of the most recently found row. */
   copyTo(target: Buffer, at: number): void {
     if (this.#page === undefined) this.#read(target, at, this.sizeBytes, this.#at);
     else this.#page.copy(target, at, this.#at, this.#at + this.sizeBytes);

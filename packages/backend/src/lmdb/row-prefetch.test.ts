@@ -1,4 +1,4 @@
-/** What is brought into memory for some rows is all of them, and little else. */
+/** Checks that prefetching reads all requested rows and little else. */
 import { readSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -15,7 +15,7 @@ import { RowFinder } from './row-finder.ts';
 import { prefetchRows } from './row-prefetch.ts';
 
 const rowCount = 3_000;
-/** Long keys make a tree of three levels and more. */
+/** Long keys produce a tree with at least three levels. */
 const keyOf = (i: number): Key => String(i).padStart(200, '0');
 const sizeOf = (i: number): number => (i % 500 === 7 ? 300_000 : i % 5 === 0 ? 6_000 : 100);
 
@@ -38,13 +38,13 @@ afterAll(async () => {
   await rm(directory, { recursive: true, force: true });
 });
 
-/** Reads the file, and notes which of its blocks of 4 KiB. */
+/** Reads the file and records which 4 KiB blocks were touched. */
 function readInto(blocks: Set<number>, target: Buffer, position: number): void {
   readSync(file.descriptor, target, 0, target.length, position);
   for (let at = position >> 12; at <= (position + target.length - 1) >> 12; at++) blocks.add(at);
 }
 
-/** The blocks that reading the rows of a run needs. */
+/** Returns the blocks that are needed to read a run of rows. */
 function blocksOf(first: number, { rowsMax, sizeBytes }: RowRun): Set<number> {
   const blocks = new Set<number>();
   const rows = new RowFinder((target, at, length, position) =>
@@ -60,7 +60,7 @@ function blocksOf(first: number, { rowsMax, sizeBytes }: RowRun): Set<number> {
   return blocks;
 }
 
-test('the pages of a run of rows are read, from leaf to leaf, and no others', async () => {
+test('reads exactly the pages of a run of rows, across leaves', async () => {
   const limits = fc.record({ rowsMax: fc.integer({ min: 1, max: 300 }), sizeBytes: fc.integer({ min: 1, max: 1e6 }) });
   const property = fc.asyncProperty(fc.nat(rowCount - 1), limits, async (first, { rowsMax, sizeBytes }) => {
     const run = { from: keyOf(first), rowsMax, sizeBytes };
@@ -71,7 +71,7 @@ test('the pages of a run of rows are read, from leaf to leaf, and no others', as
   await fc.assert(property, { numRuns: 50 });
 });
 
-test('pages that are damaged or cannot be read are left to the next reader', async () => {
+test('ignores corrupt and unreadable pages', async () => {
   const runs = [{ from: '', rowsMax: 10, sizeBytes: 1e6 }];
   await expect(prefetchRows(file.descriptor, runs, async (target) => target.fill(255))).resolves.toBeUndefined();
   await expect(prefetchRows(file.descriptor, runs, () => Promise.reject(new Error('EIO')))).resolves.toBeUndefined();

@@ -1,9 +1,10 @@
 /**
- * Brings rows into memory by the thread pool, for background work that reads them next. lmdb would
- * make the event loop wait for the disk, up to a second behind large commits, and with each page
- * the kernel would read hundreds of kilobytes around it.
+ * Loads rows into the page cache through the thread pool, ahead of background work that reads them.
+ * A page fault in lmdb would block the event loop, for up to a second behind large commits, and
+ * make the kernel read hundreds of kilobytes around it.
  *
- * One read at a time: writes of the log wait behind them. Damage is left to whoever reads next.
+ * Only one read is in flight at a time, because WAL writes share the pool. Corruption is left for
+ * the actual reader to report.
  */
 import { readByPool } from '@quorate/base/node';
 import type { RowRun } from '../backend.ts';
@@ -23,13 +24,13 @@ import {
 } from './lmdb-page.ts';
 import { readerOf } from './read-at.ts';
 
-/** Fills `target` from that position of the file. */
+/** Asynchronously fills `target` from the given file offset. */
 export type ReadLater = (target: Buffer, position: number) => Promise<unknown>;
 
-/** What is read goes here, and is never looked at. */
+/** Scratch buffer for reads whose data is not needed. */
 const discarded = Buffer.allocUnsafeSlow(128 * 1024);
 
-/** Of a file whose pages stay as they are meanwhile. Never rejects. */
+/** Prefetches runs of rows from a file that stays pinned during the call. Never rejects. */
 export async function prefetchRows(
   descriptor: number,
   runs: readonly RowRun[],
@@ -41,7 +42,7 @@ export async function prefetchRows(
     const prefetch = new Prefetch(meta, readLater);
     for (const run of runs) await prefetch.run(run);
   } catch {
-    // Who reads the rows meets the same, and says what it is.
+    // The actual reader will hit the same error and report it.
   }
 }
 
@@ -71,7 +72,7 @@ class Prefetch {
     }
   }
 
-  /** The leaf where `key` belongs, and the key with which the next one begins, if there is one. */
+  /** Returns the leaf that `key` belongs in, and the first key of the next leaf, if any. */
   async #leafOf(key: Buffer): Promise<{ readonly leaf: Buffer; readonly next: Buffer | undefined }> {
     let number = this.#meta.main.root!;
     let next: Buffer | undefined;

@@ -1,4 +1,4 @@
-/** Sizes of rows told from the file of an open store are those of the values in a view. */
+/** Checks that row sizes read from the file of an open store match the values in a view. */
 import { mkdtemp, open, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -35,7 +35,7 @@ function sizesByReading(view: BackendView): RowSize[] {
   return view.range(buckets.key, { from: '' }).map(({ key, value }) => ({ key, sizeBytes: value.length }));
 }
 
-test('are those of the view, whatever is committed later', async () => {
+test('row sizes match the view regardless of later commits', async () => {
   const change = fc.record({
     bucket: fc.constantFrom(buckets.key, buckets.key, buckets.key, buckets.lease, buckets.meta),
     key: fc.integer({ min: 0, max: 2_000 }).map((number) => `key/${String(number).padStart(13, '0')}`),
@@ -54,14 +54,14 @@ test('are those of the view, whatever is committed later', async () => {
   for (const view of views) view.close();
 });
 
-test('end with an error at a damaged page, and with the view', async () => {
+test('iterating row sizes throws on a corrupt page or a closed view', async () => {
   for (let i = 0; i < 1_000; i++) backend.put(buckets.key, String(i).padStart(17, '0'), Buffer.alloc(100));
   const view = await backend.openView();
   const sizes = view.sizes!()!;
   expect(sizes.next().value).toEqual({ key: '0'.repeat(17), sizeBytes: 100 });
   const file = await open(join(directory, 'db'), 'r+');
   const { size } = await file.stat();
-  // All but the pages that say where the rows begin.
+  // Corrupt every page except the meta pages.
   await file.write(Buffer.alloc(size - 8_192, 0xff), 0, size - 8_192, 8_192);
   await file.close();
   expect(() => sizesIn(view)).toThrow('a page of the store is damaged');

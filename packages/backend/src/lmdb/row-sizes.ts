@@ -1,7 +1,6 @@
 /**
- * Tells the sizes of rows from the pages of a store's file, without the values that have pages of
- * their own: a hundredth of the file where values are large. lmdb has no call for that. A read
- * transaction keeps the pages as they are meanwhile.
+ * Reads row sizes from the tree pages of a data file, skipping overflow pages. With large values,
+ * that is about 1% of the file. lmdb has no API for this. A read transaction must pin the pages.
  */
 import type { Key } from '@quorate/base';
 import type { RowSize } from '../backend.ts';
@@ -9,20 +8,20 @@ import { metaAt, type TreeMeta } from './lmdb-meta.ts';
 import { childAt, mustBeSound, nodeBytes, nodeCount, nodePlace } from './lmdb-page.ts';
 import type { ReadAt } from './read-at.ts';
 
-/** The rows as one transaction sees them. */
+/** The main tree as one transaction sees it. */
 export interface RowTree {
   readonly pageSize: number;
-  /** Undefined without any row. */
+  /** The root page, or undefined for an empty tree. */
   readonly root: number | undefined;
   readonly depth: number;
 }
 
-/** What lmdb says of the rows that a transaction sees. */
+/** The tree statistics that lmdb reports for a transaction. */
 export type TreeCounts = Pick<TreeMeta, 'branches' | 'leaves' | 'overflows' | 'entries'>;
 
 /**
- * The tree with these counts, of the last commit or the one before it. Undefined when neither has
- * them, or both.
+ * Finds the tree with these counts in the two meta pages. Returns undefined if neither matches or
+ * the match is ambiguous.
  */
 export function findTree(read: ReadAt, pageSize: number, counts: TreeCounts): RowTree | undefined {
   const trees = [0, pageSize]
@@ -37,7 +36,7 @@ function hasCounts(tree: TreeMeta, counts: TreeCounts): boolean {
   return (['branches', 'leaves', 'overflows', 'entries'] as const).every((field) => tree[field] === counts[field]);
 }
 
-/** The rows of a bucket in key order. Throws CorruptionError for a page that is damaged. */
+/** Yields the row sizes of a bucket in key order. Throws CorruptionError on a corrupt page. */
 export function* rowSizes(read: ReadAt, tree: RowTree, bucketId: number): Generator<RowSize, void> {
   if (tree.root !== undefined) yield* sizesBelow({ read, pageSize: tree.pageSize, bucketId }, tree.root, tree.depth);
 }
@@ -48,13 +47,13 @@ interface Walk {
   readonly bucketId: number;
 }
 
-/** `level`: 1 for a leaf. */
+/** Yields the row sizes in a subtree. Leaves are at `level` 1. */
 function* sizesBelow(walk: Walk, number: number, level: number): Generator<RowSize, void> {
   const page = pageAt(walk, number, level);
   const count = nodeCount(page);
   for (let i = 0; i < count; i++) {
     const node = nodePlace(page, i);
-    // The first key of a branch is empty, whatever its bytes are.
+    // The first key of a branch is treated as empty.
     const bucketId = level > 1 && i === 0 ? 0 : page[node + nodeBytes]!;
     if (bucketId > walk.bucketId) return;
     if (level === 1) {
@@ -66,7 +65,7 @@ function* sizesBelow(walk: Walk, number: number, level: number): Generator<RowSi
   }
 }
 
-/** Without the byte that names the bucket. */
+/** Returns a node's key without the bucket id. */
 function keyIn(page: Buffer, node: number): Key {
   const at = node + nodeBytes;
   return page.toString('latin1', at + 1, at + page.readUInt16LE(node + 6));

@@ -1,16 +1,16 @@
-/** Files and directories of stores: what is done to them is durable or fails with StorageError. */
+/** Durable operations on store files and directories. Failures reject with StorageError. */
 import { mkdir, rename, stat, statfs, unlink } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { FatalError, StorageError, type StorageVerb } from '@quorate/base';
 import { type PinnedDirectory, syncPath as syncNow } from '@quorate/base/node';
 
-/** The directory of the stores. Every operation on a file name runs inside `use`. */
+/** The directory of the stores. Every operation on a path must run inside `use`. */
 export type StoreDirectory = Pick<PinnedDirectory, 'path' | 'check' | 'use'>;
 
-/** Of lmdb's lock file, behind the name of the store. */
+/** Suffix of lmdb's lock file. */
 export const lockSuffix = '-lock';
 
-/** Runs `action`; what the disk says to it becomes a StorageError. */
+/** Runs `action` and converts file system errors to StorageError. */
 export async function attempt<T>(verb: StorageVerb, path: string, action: () => Promise<T>): Promise<T> {
   try {
     return await action();
@@ -21,14 +21,14 @@ export async function attempt<T>(verb: StorageVerb, path: string, action: () => 
   }
 }
 
-/** Makes a directory, with its parents, durably. */
+/** Durably creates a directory and its parents. */
 export async function makeDirectory(path: string): Promise<void> {
   const topmost = await attempt('open', path, () => mkdir(path, { recursive: true, mode: 0o700 }));
   if (topmost === undefined) return;
   for (let made = path; made.length >= topmost.length; made = dirname(made)) await syncPath(dirname(made));
 }
 
-/** Rejects with StorageError when that cannot be said. */
+/** Returns whether a file exists. Rejects with StorageError if that cannot be determined. */
 export async function fileExists(path: string): Promise<boolean> {
   return attempt('read', path, async () => {
     try {
@@ -41,21 +41,21 @@ export async function fileExists(path: string): Promise<boolean> {
   });
 }
 
-/** Free bytes on the disk with the file at `path`. */
+/** Returns the free space on the disk that holds the file at `path`. */
 export async function freeBytesBeside(path: string): Promise<number> {
   const { bavail, bsize } = await attempt('read', path, () => statfs(dirname(path)));
   return bavail * bsize;
 }
 
-/** With its lock file; fine when absent. */
+/** Removes a store and its lock file, if they exist. */
 export async function removeStore(path: string): Promise<void> {
   await removeFile(path);
   await removeFile(path + lockSuffix);
 }
 
 /**
- * Gives the store at `from` the name `to`, durably. Lock files do not move: a store must never meet
- * the lock file of another, and a process that has one open keeps it.
+ * Durably renames a store. Both lock files are deleted instead of moved, because a store must never
+ * use another store's lock file. A process that has one open keeps it.
  */
 export async function renameStore(from: string, to: string): Promise<void> {
   await removeFile(from + lockSuffix);
@@ -74,12 +74,12 @@ async function removeFile(path: string): Promise<void> {
   });
 }
 
-/** Makes the content of a file, or the entries of a directory, durable. */
+/** Makes a file's contents or a directory's entries durable. */
 export function syncPath(path: string): Promise<void> {
   return attempt('sync', path, () => syncNow(path));
 }
 
-/** Not by `instanceof`: under Jest, errors of Node's own modules are of another realm. */
+/** Avoids `instanceof`, because under Jest, errors from Node.js core come from another realm. */
 function isAbsent(error: unknown): boolean {
   return (error as NodeJS.ErrnoException | undefined)?.code === 'ENOENT';
 }

@@ -12,7 +12,7 @@ beforeEach(async () => {
 });
 afterEach(() => rm(directory, { recursive: true }));
 
-test('a store is in use as long as another process lives that has it open', async () => {
+test('reports a store as in use while another process has it open', async () => {
   const path = join(directory, 'db');
   expect(await isStoreInUse(path)).toBe(false);
   const program = `

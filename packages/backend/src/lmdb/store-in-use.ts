@@ -1,14 +1,14 @@
 /**
- * Whether another process has a store open, found by the kernel's locks on lmdb's lock file. These
- * are valid in all containers of one machine. The file is extended for more readers only while no
- * other process has it open, which shows the answer.
+ * Detects whether another process has a store open, through the kernel's locks on lmdb's lock file,
+ * which work across containers. lmdb grows that file for more readers only if no other process has
+ * it open, so the probe requests more readers and checks the size.
  */
 import { stat } from 'node:fs/promises';
 import { loadLmdb } from './load-lmdb.ts';
 import { slotBytes } from './lock-file.ts';
 import { attempt, fileExists, lockSuffix } from './store-files.ts';
 
-/** Functions that the library has, but does not declare. */
+/** Declares an export that is missing from lmdb's types. */
 declare module 'lmdb' {
   const nativeAddon: {
     readonly Env: new () => {
@@ -18,13 +18,14 @@ declare module 'lmdb' {
   };
 }
 
-/** MDB_NOSUBDIR: the path is a file's. */
+/** MDB_NOSUBDIR: the path is a file, not a directory. */
 const noSubdirFlag = 0x4000;
 
 /**
- * Undefined when it cannot be determined: a store loses its lock file when a defragmentation
- * replaces it under its process. Not for a store that this process has open. Nothing is read,
- * because lmdb knows readers by process ids, which may be the same in two containers.
+ * Returns whether another process has the store open, or undefined if the lock file is missing, as
+ * it is after an online defragmentation. Do not call this for a store that this process has open.
+ * The probe reads no data, because lmdb identifies readers by pid, which can collide across
+ * containers.
  */
 export async function isStoreInUse(path: string): Promise<boolean | undefined> {
   if (!(await fileExists(path))) return false;

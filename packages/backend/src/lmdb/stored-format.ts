@@ -1,7 +1,7 @@
 /**
- * Reads which format a store on disk has, before anything in it is judged: what a later version
- * writes may look like damage to this one. That works because all versions keep one thing: the
- * format row is the first row of the file, with the checksum that it has now.
+ * Reads a store's format before verifying it, because data from a later version could look like
+ * corruption. All versions guarantee that the format row is the first row in the file and uses the
+ * current checksum.
  */
 import { keyFromBytes } from '@quorate/base';
 import { formatBucket, formatKey, mustBeKnown } from '../format.ts';
@@ -10,15 +10,12 @@ import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './lmdb-meta.ts';
 import { childAt, compareBytes, findFault, isLarge, keyAt, nodePlace } from './lmdb-page.ts';
 import type { ReadableFile } from './page-reader.ts';
 
-/**
- * Throws UnsupportedError when a later version wrote the store in `file`. Whether this one can read
- * it, and all else, is left to others.
- */
+/** Throws UnsupportedError if a later version wrote the store in `file`. Checks nothing else. */
 export async function mustBeOfKnownFormat(file: ReadableFile): Promise<void> {
   mustBeKnown(await readFormatRow(file));
 }
 
-/** Undefined when there is none where it belongs. */
+/** Returns the format row, or undefined if it is missing or corrupt. */
 async function readFormatRow(file: ReadableFile): Promise<string | undefined> {
   const meta = await readNewestMeta(file);
   const leaf = meta === undefined ? undefined : await readFirstLeaf(file, meta);
@@ -38,7 +35,7 @@ async function readNewestMeta(file: ReadableFile): Promise<LmdbMeta | undefined>
   return first === undefined || second === undefined ? (first ?? second) : newerOf(first, second);
 }
 
-/** The page with the first row. Undefined when the way there is damaged. */
+/** Returns the leftmost leaf, or undefined if the path to it is corrupt. */
 async function readFirstLeaf(file: ReadableFile, meta: LmdbMeta): Promise<Buffer | undefined> {
   const { main, pageSize, lastPage } = meta;
   let page = main.root ?? 0;

@@ -8,27 +8,27 @@ import { testBackend } from '../testing/conformance.ts';
 import { MemoryBackendFactory } from './memory-backend.ts';
 import type { CommitStep } from './memory-engine.ts';
 
-testBackend('the store in memory', {
+testBackend('the in-memory store', {
   makeFactory: async () => ({ factory: new MemoryBackendFactory(), dispose: async () => {} }),
   sequenceCount: 300,
   sequenceLengthMax: 300,
 });
 
-/** A factory whose steps run when the test says so. */
+/** A factory whose commit steps the test runs manually. */
 function steppedFactory(): { factory: MemoryBackendFactory; waiting: { step: CommitStep; run: () => void }[] } {
   const waiting: { step: CommitStep; run: () => void }[] = [];
   const factory = new MemoryBackendFactory({ schedule: (step, run) => void waiting.push({ step, run }) });
   return { factory, waiting };
 }
 
-/** One batch: a counter, a row of its own, and the row of the batch before removed. */
+/** Stages one batch: updates a counter, adds a row, and removes the previous batch's row. */
 function stageBatch(backend: Backend, i: number): void {
   backend.put(buckets.meta, 'batch', Buffer.from(String(i)));
   backend.put(buckets.key, String(i).padStart(5, '0'), Buffer.of(i));
   backend.remove(buckets.key, String(i - 1).padStart(5, '0'));
 }
 
-/** The batch the store stands at; throws when it is not exactly the state after one batch. */
+/** Returns the last committed batch. Throws if the store holds a partial batch. */
 function batchOf(backend: Backend): number {
   const batch = Number(backend.get(buckets.meta, 'batch')?.toString() ?? 0);
   const keys = backend.range(buckets.key, { from: '' }).map((row) => row.key);
@@ -36,8 +36,8 @@ function batchOf(backend: Backend): number {
   return batch;
 }
 
-describe('a crash of the process that uses the store in memory', () => {
-  test('a crash of the process that uses the store in memory loses what is staged and keeps what is committed', async () => {
+describe('a crash with the in-memory store', () => {
+  test('loses staged changes and keeps committed ones', async () => {
     const factory = new MemoryBackendFactory();
     const backend = await factory.open('db');
     stageBatch(backend, 1);
@@ -47,7 +47,7 @@ describe('a crash of the process that uses the store in memory', () => {
     expect(batchOf(await factory.open('db'))).toBe(1);
   });
 
-  test('a crash of the process that uses the store in memory with loss of power keeps as many commits that were not durable as it is told, the oldest first', async () => {
+  test('keeps the requested number of unflushed commits, oldest first, on power loss', async () => {
     for (const [keepUnflushed, expected] of [
       [false, 1],
       [0, 1],
@@ -76,7 +76,7 @@ describe('a crash of the process that uses the store in memory', () => {
     }
   });
 
-  test('a crash of the process that uses the store in memory leaves the dead backend without effect: no promise settles, no step changes the store', async () => {
+  test('leaves the old backend inert: no promise settles and no step changes the store', async () => {
     const { factory, waiting } = steppedFactory();
     const backend = await factory.open('db');
     stageBatch(backend, 1);
@@ -93,7 +93,7 @@ describe('a crash of the process that uses the store in memory', () => {
     await expect(factory.open('db')).rejects.toThrow('open already');
   });
 
-  test('a crash of the process that uses the store in memory does not let a dead backend free the name of its successor', async () => {
+  test("does not let the old backend release its successor's name", async () => {
     const factory = new MemoryBackendFactory();
     const dead = await factory.open('db');
     factory.crash({ keepUnflushed: true });
@@ -102,7 +102,7 @@ describe('a crash of the process that uses the store in memory', () => {
     await expect(factory.open('db')).rejects.toThrow('open already');
   });
 
-  test('a crash of the process that uses the store in memory makes durable what the next process found, as a sync at its start does', async () => {
+  test('makes the surviving commits durable on the next open', async () => {
     const { factory, waiting } = steppedFactory();
     const backend = await factory.open('db');
     stageBatch(backend, 1);
@@ -115,7 +115,7 @@ describe('a crash of the process that uses the store in memory', () => {
     expect(batchOf(await factory.open('db'))).toBe(1);
   });
 
-  test('a crash of the process that uses the store in memory at each crash point leaves the state before or after the commit', async () => {
+  test('at each crash point leaves the state before or after the commit', async () => {
     const expected: Partial<Record<CrashPointName, number>> = {
       backendBeforeCommit: 1,
       backendAfterCommitBeforeFlush: 2,
@@ -142,7 +142,7 @@ describe('a crash of the process that uses the store in memory', () => {
     }
   });
 
-  test('a crash of the process that uses the store in memory at any moment leaves the state after one commit: at least the last durable, at most the last done', async () => {
+  test('at any time leaves a complete commit between the last durable and the last done', async () => {
     const event = fc.constantFrom('stage', 'stage', 'commit', 'commit', 'step', 'step', 'step', 'crash');
     await fc.assert(
       fc.asyncProperty(
@@ -188,7 +188,7 @@ describe('a crash of the process that uses the store in memory', () => {
   });
 });
 
-test('a view of the store in memory outlives later commits without copying for each', async () => {
+test('a view of the in-memory store survives later commits without a copy per commit', async () => {
   const factory = new MemoryBackendFactory();
   const backend = await factory.open('db');
   stageBatch(backend, 1);

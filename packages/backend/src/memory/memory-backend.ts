@@ -1,9 +1,9 @@
 /**
- * The store in memory, for simulations: the same contract, and a crash that leaves what lmdb may
- * leave. What a factory stores survives the processes that use it; what a process staged does not,
- * and commits that were not durable yet are kept or lost as the crash says, later ones first.
+ * An in-memory backend for the simulator, with the same contract and crash behavior as lmdb. Stores
+ * outlive the simulated processes that use them. A crash loses staged changes, and may lose commits
+ * that were not yet durable, newest first.
  *
- * Everything happens in an order that only depends on the calls and on `schedule`.
+ * It is deterministic: the order of events depends only on the calls and on `schedule`.
  */
 import { type Clock, type CrashPoints, type Histogram, noCrashPoints, StorageError, silentMeter } from '@quorate/base';
 import type { Backend, BackendFactory, ByteRange, FirstReading, RowVisitor } from '../backend.ts';
@@ -18,14 +18,14 @@ import { MemoryStore } from './memory-store.ts';
 
 export interface MemoryProcessOptions {
   readonly crash?: CrashPoints;
-  /** Calls `run` when the step is through. Default: a microtask later. */
+  /** Calls `run` when a commit step completes. Defaults to the next microtask. */
   readonly schedule?: Schedule;
 }
 
-/** Name of a store's copy, behind its own. */
+/** Name suffix of a defragmentation copy. */
 const copySuffix = '.defrag';
 
-/** All time is virtual and not measured. */
+/** A stopped clock, because commit durations are not measured in memory. */
 const noClock: Clock = {
   nowMs: () => 0,
   wallMs: () => 0,
@@ -35,20 +35,18 @@ const noClock: Clock = {
 
 const noHistogram: Histogram = silentMeter.histogram({ name: '', help: '' }, []);
 
-/** Stores that outlive processes. */
+/** Holds in-memory stores that outlive simulated processes. */
 export class MemoryBackendFactory implements BackendFactory {
   readonly #stores = new Map<string, MemoryStore>();
   readonly #open = new Map<string, MemoryEngine>();
   readonly #defaultProcess: BackendFactory;
 
-  /**
-   * `options` are those of the process that uses the factory itself, without {@link forProcess}.
-   */
+  /** `options` apply when the factory is used directly instead of through {@link forProcess}. */
   constructor(options: MemoryProcessOptions = {}) {
     this.#defaultProcess = this.forProcess(options);
   }
 
-  /** The factory as one process sees it: with its crash points and its time. */
+  /** Returns a factory for one simulated process, with its own crash points and schedule. */
   forProcess(options: MemoryProcessOptions): BackendFactory {
     return {
       open: async (name, reading) => this.#openStore(name, options, reading?.visitor),
@@ -75,10 +73,10 @@ export class MemoryBackendFactory implements BackendFactory {
   }
 
   /**
-   * The process that has stores open is gone, and what it staged with it. Of the commits that were
-   * done but not durable the oldest `keepUnflushed` are kept (true: all, as when only the process
-   * died; false or 0: none, the worst a loss of power does). The backends that were open do nothing
-   * any more: their promises never settle.
+   * Simulates a crash, which discards staged changes. `keepUnflushed` is how many of the oldest
+   * commits that were done but not durable survive: true keeps all, like a process crash, and false
+   * or 0 keeps none, like the worst power failure. Open backends become inert, and their promises
+   * never settle.
    */
   crash({ keepUnflushed }: { readonly keepUnflushed: boolean | number }): void {
     const keep = keepUnflushed === true ? Number.POSITIVE_INFINITY : Number(keepUnflushed);
@@ -108,7 +106,7 @@ export class MemoryBackendFactory implements BackendFactory {
       crash,
       commitSeconds: noHistogram,
       onClosed: () => {
-        // A backend that outlived its process must not free the name for the one that has it now.
+        // A backend of a crashed process must not release a name that its successor now holds.
         if (this.#open.get(name) === copies.live) this.#open.delete(name);
       },
     });
@@ -143,15 +141,15 @@ interface MemoryCopiesOptions {
 }
 
 /**
- * Copies of one store, as the process makes them that has it open. A process that is gone changes
- * nothing any more.
+ * Creates defragmentation copies of an in-memory store. It has no effect once its process has
+ * crashed.
  */
 class MemoryCopies implements Copies {
   readonly #options: MemoryCopiesOptions;
   readonly #copyName: string;
   #store: MemoryStore | undefined;
   #points: CopyCrashPoints | undefined;
-  /** The engine that has the name of the store. */
+  /** The engine that currently holds the store's name. */
   live: MemoryEngine;
 
   constructor(options: MemoryCopiesOptions) {

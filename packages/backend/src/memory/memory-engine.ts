@@ -1,6 +1,6 @@
 /**
- * A store in memory as one process has it open: its commits take time and may be cut off by a
- * crash.
+ * An in-memory storage engine for one simulated process. Its commits take time and can be
+ * interrupted by a crash.
  */
 import { type CrashPoints, Deferred, type Key } from '@quorate/base';
 import type { BackendView, Commit, Row, RowRange, RowVisit } from '../backend.ts';
@@ -11,10 +11,10 @@ import type { SortedMap } from '../sorted-map.ts';
 import type { ChangeSet } from '../write-buffer.ts';
 import type { MemoryStore, Rows } from './memory-store.ts';
 
-/** A step of a commit that takes time: showing the batch to readers, or making it durable. */
+/** An asynchronous step of a commit: making the batch visible, or making it durable. */
 export type CommitStep = 'commit' | 'flush';
 
-/** Calls `run` when the step is through. */
+/** Calls `run` when a commit step completes. */
 export type Schedule = (step: CommitStep, run: () => void) => void;
 
 export class MemoryEngine implements Engine {
@@ -30,7 +30,7 @@ export class MemoryEngine implements Engine {
     store.flushAll();
   }
 
-  /** The process is gone. */
+  /** Marks the process as crashed, so that pending steps never run. */
   die(): void {
     this.#alive = false;
   }
@@ -81,8 +81,8 @@ export class MemoryEngine implements Engine {
   async close(): Promise<void> {}
 
   /**
-   * Runs `action` when its time has come, unless the process died before. A crash point inside may
-   * end the process.
+   * Schedules `action`, which is skipped if the process crashes first. It may hit a crash point
+   * itself.
    */
   #step(step: CommitStep, action: () => void, outcome: Deferred<void>): void {
     this.#schedule(step, () => {

@@ -1,26 +1,26 @@
-/** Committed rows of a store in memory, and what of them a loss of power takes back. */
+/** The committed rows of an in-memory store, with an undo log to simulate power failures. */
 import type { Key } from '@quorate/base';
 import { bucketIdMax } from '../buckets.ts';
 import { SortedMap } from '../sorted-map.ts';
 import type { ChangeSet } from '../write-buffer.ts';
 
-/** Pages of the size lmdb has, for sizes that move like its. */
+/** Sizes are rounded to lmdb's page size so that they behave similarly. */
 const pageSizeBytes = 4096;
-/** Memory of a row besides its bytes. */
+/** Simulated storage overhead per row. */
 const rowOverheadBytes = 10;
 
-/** Rows by id of their bucket. */
+/** Rows, indexed by bucket id. */
 export type Rows = (SortedMap<Buffer> | undefined)[];
 
 /** A commit that is not durable yet. */
 interface Unflushed {
-  /** Counts up. */
+  /** A sequence number that increases with each commit. */
   readonly id: number;
-  /** In the order of the changes. */
+  /** Undo records in the order of the changes. */
   readonly undo: readonly Undo[];
 }
 
-/** The rows that a change replaced, for undoing it. */
+/** The previous value of a changed row. */
 interface Undo {
   readonly bucketId: number;
   readonly key: Key;
@@ -29,26 +29,26 @@ interface Undo {
 
 export class MemoryStore {
   #rows: Rows = new Array(bucketIdMax + 1).fill(undefined);
-  /** Views hold #rows: the next change is made to a copy. */
+  /** Whether a view references `#rows`, so that the next change must copy them first. */
   #shared = false;
   #usedBytes = 0;
   #highestInUseBytes = 0;
-  /** Oldest first. */
+  /** Commits that are not durable yet, oldest first. */
   #unflushed: Unflushed[] = [];
   #lastCommitId = 0;
 
-  /** The rows as they are, for reading now. */
+  /** Returns a bucket's rows, which are valid until the next change. */
   rowsOf(bucketId: number): SortedMap<Buffer> | undefined {
     return this.#rows[bucketId];
   }
 
-  /** The rows as they are, for keeping. */
+  /** Returns a copy-on-write snapshot of all rows. */
   share(): Rows {
     this.#shared = true;
     return this.#rows;
   }
 
-  /** Shows the changes; returns the id of the commit. */
+  /** Applies the changes and returns the commit id. */
   commit(changes: ChangeSet): number {
     const undo: Undo[] = [];
     this.#unshare();
@@ -63,12 +63,12 @@ export class MemoryStore {
     return this.#lastCommitId;
   }
 
-  /** The commit and all before it are durable. */
+  /** Marks a commit and all earlier ones as durable. */
   flushThrough(id: number): void {
     this.#unflushed = this.#unflushed.filter((commit) => commit.id > id);
   }
 
-  /** Everything committed is durable. */
+  /** Marks all commits as durable. */
   flushAll(): void {
     this.#unflushed = [];
   }

@@ -1,24 +1,24 @@
 /**
- * Batches for crash tests: of any state they left one can tell which batch it is the state after,
- * or that it is of none.
+ * Batches for crash tests. Any resulting state identifies the last committed batch, or reveals a
+ * partial one.
  */
 import type { Backend, Row } from '../backend.ts';
 import { buckets } from '../buckets.ts';
 
 const rowsPerBatch = 300;
-/** Rows of older batches are removed. */
+/** Each batch removes the rows that were written this many batches earlier. */
 const batchesKept = 5;
 
 function rowKey(batch: number, row: number): string {
   return `${String(batch).padStart(8, '0')}/${String(row).padStart(4, '0')}`;
 }
 
-/** A value that only this row has; now and then one that needs pages of its own. */
+/** Returns a value unique to this row. Some are large enough to need overflow pages. */
 function rowValue(batch: number, row: number): Buffer {
   return Buffer.alloc(row % 50 === 7 ? 9_000 : 300, `${batch}/${row} `);
 }
 
-/** Stages batch `batch`, the one after the state the backend is in. */
+/** Stages batch number `batch`, which must follow the backend's current batch. */
 export function stageBatch(backend: Backend, batch: number): void {
   for (let row = 0; row < rowsPerBatch; row++) {
     backend.put(buckets.key, rowKey(batch, row), rowValue(batch, row));
@@ -28,14 +28,14 @@ export function stageBatch(backend: Backend, batch: number): void {
   backend.put(buckets.meta, 'batch', Buffer.from(String(batch)));
 }
 
-/** The batch whose row in the meta bucket is there; 0 before the first. */
+/** Returns the last committed batch number, or 0 before the first. */
 export function batchIn(backend: Backend): number {
   return Number(backend.get(buckets.meta, 'batch')?.toString() ?? 0);
 }
 
 /**
- * The difference between the state and the expected one after batch `batch`; undefined when nothing
- * is.
+ * Describes how the state differs from the expected one after `batch`, or returns undefined if it
+ * matches.
  */
 export function faultIn(backend: Backend, batch: number): string | undefined {
   const rows: Row[] = [];

@@ -1,6 +1,6 @@
 /**
- * Tests of the Backend contract: call {@link testBackend} with a way to make a factory. Random
- * sequences are compared with a model that knows nothing of layers, transactions or files.
+ * The conformance suite for the Backend contract. Call {@link testBackend} with a function that
+ * creates a factory. Random operation sequences are compared with a simple map model.
  */
 import type { Key } from '@quorate/base';
 import fc from 'fast-check';
@@ -12,23 +12,23 @@ import { clientViewsMax, memberViewsMax, TooManyViewsError, type ViewUser } from
 import { HurriedClock } from './hurried-clock.ts';
 import { SeenRows } from './seen-rows.ts';
 
-/** A factory under test, on an empty place of its own. */
+/** A factory under test, with its own empty storage. */
 export interface FactoryFixture {
   readonly factory: BackendFactory;
-  /** Removes what it left behind. */
+  /** Removes the factory's storage. */
   dispose(): Promise<void>;
 }
 
 export interface ConformanceOptions {
   readonly makeFactory: () => Promise<FactoryFixture>;
-  /** Random sequences to try, and the most operations of one. */
+  /** Number of random sequences to run. */
   readonly sequenceCount: number;
   readonly sequenceLengthMax: number;
 }
 
-/** Declares the suite. */
+/** Declares the conformance suite. */
 export function testBackend(name: string, options: ConformanceOptions): void {
-  // Generous: a busy disk may take its time for each of some hundred commits.
+  // A busy disk can be slow over several hundred commits.
   describe(name, () => {
     let fixture: FactoryFixture;
     let backend: Backend;
@@ -43,7 +43,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
     });
 
     describe('staged changes', () => {
-      test('are read at once, before and after they are committed', async () => {
+      test('are readable before, during and after their commit', async () => {
         backend.put(buckets.key, 'a', bytes('1'));
         expect(read(backend, 'a')).toBe('1');
         expect(backend.stagedCount).toBe(1);
@@ -54,7 +54,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(read(backend, 'a')).toBe('1');
       });
 
-      test('hide committed rows, and removals hide them altogether', async () => {
+      test('shadow committed rows, and removals hide them', async () => {
         for (const key of ['a', 'b', 'c']) backend.put(buckets.key, key, bytes('old'));
         await backend.commit().done;
         backend.put(buckets.key, 'b', bytes('new'));
@@ -64,7 +64,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(show(backend.range(buckets.key, { from: '', reverse: true }))).toEqual(['b=new', 'a=old']);
       });
 
-      test('put, removed and put again keep the last put (etcd issue 17230)', async () => {
+      test('keep the last value after a put, a remove and another put (etcd issue 17230)', async () => {
         backend.put(buckets.key, 'k', bytes('1'));
         backend.remove(buckets.key, 'k');
         backend.put(buckets.key, 'k', bytes('2'));
@@ -73,7 +73,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(show(backend.range(buckets.key, { from: '' }))).toEqual(['k=2']);
       });
 
-      test('count once a key, with the bytes of key and last value', () => {
+      test('are counted once per key, with the size of the key and its last value', () => {
         backend.put(buckets.key, 'ab', bytes('12345'));
         backend.put(buckets.key, 'ab', bytes('123'));
         backend.put(buckets.lease, 'ab', bytes(''));
@@ -84,7 +84,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(backend.stagedBytes).toBe(2 + 2 + 3);
       });
 
-      test('staged together are as if staged one by one, behind others and among them', () => {
+      test('from putAll are equivalent to individual puts, whether appended or interleaved', () => {
         const stage = (text: string): void => {
           const keys = [...text];
           backend.putAll(buckets.key, { keys, values: keys.map((key) => bytes(`${key}!`)), bytes: 3 * keys.length });
@@ -97,7 +97,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect([backend.stagedCount, backend.stagedBytes]).toEqual([5, 15]);
       });
 
-      test('come from one bucket only', async () => {
+      test('are isolated per bucket', async () => {
         for (const bucket of allBuckets) backend.put(bucket, 'k', bytes(bucket.name));
         const check = (): void => {
           for (const bucket of allBuckets) {
@@ -112,7 +112,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
     });
 
     describe('rows', () => {
-      test('keep every byte of keys and values, empty ones too', async () => {
+      test('preserve every byte of keys and values, including empty ones', async () => {
         const everyByte = Buffer.from(Array.from({ length: 256 }, (_, i) => i));
         const keys = ['', '\0', '\0\0', '\xff', '\xff\xff', everyByte.toString('latin1'), 'k'.repeat(keyLengthMax)];
         for (const key of keys) backend.put(buckets.auth, key, everyByte);
@@ -125,7 +125,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(backend.range(buckets.authUsers, { from: '' })).toEqual([{ key: 'empty', value: Buffer.alloc(0) }]);
       });
 
-      test('of megabytes come back whole, from get, range and view', async () => {
+      test('of several megabytes round-trip through get, range and views', async () => {
         const sizes = [4095, 4096, 70_000, 1_572_864, 18_000_000];
         sizes.forEach((size, i) => {
           backend.put(buckets.key, String(i), Buffer.alloc(size, i + 1));
@@ -142,14 +142,14 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         view.close();
       });
 
-      test('are shown one by one until it is enough, whatever their size', async () => {
+      test('of any size are visited one by one until the visitor stops', async () => {
         const sizes = [0, 3, 4096, 70_000, 1_572_864, 2];
         sizes.forEach((size, i) => {
           backend.put(buckets.key, String(i), Buffer.alloc(size, i + 1));
         });
         await backend.commit().done;
         const expected = sizes.map((size, i) => ({ key: String(i), value: Buffer.alloc(size, i + 1) }));
-        // As text: matchers compare large buffers byte by byte, for many seconds.
+        // Compare as strings, because matchers take many seconds on large buffers.
         expect(show(visited(backend, buckets.key, { from: '' }))).toEqual(show(expected));
         const keys: Key[] = [];
         backend.visit(buckets.key, { from: '1' }, ({ key }) => keys.push(key) < 3);
@@ -159,14 +159,14 @@ export function testBackend(name: string, options: ConformanceOptions): void {
             throw new Error('seen enough');
           }),
         ).toThrow('seen enough');
-        // Values are copies again for everyone else.
+        // Other reads return copies again.
         const kept = backend.get(buckets.key, '1')!;
         const rows = backend.range(buckets.key, { from: '' });
         expect(show(rows)).toEqual(show(expected));
         expect(kept).toEqual(expected[1]!.value);
       });
 
-      test('belong to the reader: later reads and changes to them change nothing', async () => {
+      test('are owned by the reader and independent of later reads and of the store', async () => {
         backend.put(buckets.key, 'a', bytes('first'));
         backend.put(buckets.key, 'b', bytes('second'));
         await backend.commit().done;
@@ -181,14 +181,14 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(read(backend, 'a')).toBe('first');
       });
 
-      test('longer keys than the store takes are refused, and never found', () => {
+      test('with keys over the length limit are rejected and never found', () => {
         const tooLong = 'k'.repeat(keyLengthMax + 1);
         expect(() => backend.put(buckets.key, tooLong, bytes(''))).toThrow('too long');
         expect(() => backend.remove(buckets.key, tooLong)).toThrow('too long');
         expect(backend.get(buckets.key, tooLong)).toBeUndefined();
       });
 
-      test('are bounded by keys longer than any that is stored', async () => {
+      test('can be queried with bounds longer than the key length limit', async () => {
         const longest = 'k'.repeat(keyLengthMax);
         backend.put(buckets.key, longest, bytes('1'));
         backend.put(buckets.key, 'l', bytes('2'));
@@ -201,7 +201,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
     });
 
     describe('commits', () => {
-      test('with nothing staged wait for those before', async () => {
+      test('with nothing staged wait for earlier commits', async () => {
         await Promise.all(Object.values(backend.commit()));
         backend.put(buckets.key, 'a', bytes('1'));
         const order: string[] = [];
@@ -215,7 +215,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(order).toEqual(['first', 'second']);
       });
 
-      test('asked for during one take what is staged when their turn comes', async () => {
+      test('that are queued include whatever is staged when they start', async () => {
         backend.put(buckets.key, 'a', bytes('1'));
         const first = backend.commit();
         const second = backend.commit();
@@ -226,7 +226,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(backend.stagedCount).toBe(0);
       });
 
-      test('take what is staged: later changes wait for the next', async () => {
+      test('exclude changes staged after they start', async () => {
         backend.put(buckets.key, 'a', bytes('1'));
         const { durable } = backend.commit();
         backend.put(buckets.key, 'a', bytes('2'));
@@ -236,7 +236,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect([backend.stagedCount, read(backend, 'a')]).toEqual([2, '2']);
       });
 
-      test('of very many changes are one batch', async () => {
+      test('handle hundreds of thousands of changes in one batch', async () => {
         const count = 320_000;
         for (let i = 0; i < count; i++) backend.put(buckets.key, revisionKey(i), oneByte);
         await backend.commit().durable;
@@ -248,14 +248,14 @@ export function testBackend(name: string, options: ConformanceOptions): void {
     });
 
     describe('views', () => {
-      test('show what was staged when they were asked for', async () => {
+      test('include the changes that were staged when they were opened', async () => {
         backend.put(buckets.key, 'a', bytes('1'));
         const view = await backend.openView();
         expect(show(view.range(buckets.key, { from: '' }))).toEqual(['a=1']);
         view.close();
       });
 
-      test('lend their rows, from where one asks on and until it is enough', async () => {
+      test('visit rows from a start key until the visitor stops', async () => {
         for (const key of ['a', 'b', 'c', 'd']) backend.put(buckets.key, key, Buffer.alloc(3_000, key));
         const view = await backend.openView();
         const seen: string[] = [];
@@ -266,7 +266,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(() => view.visit(buckets.key, { from: '' }, visit)).toThrow('closed');
       });
 
-      test('stay as they are while commits run', async () => {
+      test('are unaffected by later commits', async () => {
         const before = Array.from({ length: 300 }, (_, i) => `${String(i).padStart(3, '0')}=old`);
         for (const row of before) backend.put(buckets.key, row.slice(0, 3), bytes('old'));
         const view = await backend.openView();
@@ -284,7 +284,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(backend.range(buckets.key, { from: '' })).toHaveLength(150);
       });
 
-      test('are released when they close: many more can be opened than the store takes at once', async () => {
+      test('release their reader slot on close', async () => {
         const views: BackendView[] = [];
         for (let i = 0; i < 160; i++) {
           backend.put(buckets.meta, 'i', bytes(String(i)));
@@ -301,11 +301,12 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         for (const view of views) view.close();
       });
 
-      test('beyond the limit are refused, those of the member later than those of clients', async () => {
+      test('are rejected beyond the limit, which is higher for the member than for clients', async () => {
         const views: BackendView[] = [];
         const openAll = async (user?: ViewUser): Promise<void> => {
           for (;;) {
-            // Views of one state share a reader; lmdb has 126 unless it is told otherwise.
+            // Views of the same state share a reader slot, so change it to exceed lmdb's default of
+            // 126.
             if (views.length < 130) backend.put(buckets.meta, 'i', bytes(String(views.length)));
             views.push(await backend.openView(user));
           }
@@ -321,7 +322,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(show(next.range(buckets.meta, { from: '' }))).toEqual(['i=still written']);
       });
 
-      test('closed by hand or with their backend refuse to read', async () => {
+      test('reject reads after they or their backend are closed', async () => {
         const closed = await backend.openView();
         closed.close();
         expect(() => closed.range(buckets.key, { from: '' })).toThrow('closed');
@@ -333,7 +334,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
     });
 
     describe('sizes', () => {
-      test('grow with rows; what is in use shrinks when rows go, the file does not', async () => {
+      test('grow with rows, and deletions shrink the size in use but not the file', async () => {
         const empty = backend.sizeInUseBytes();
         for (let i = 0; i < 2_000; i++) backend.put(buckets.key, revisionKey(i), Buffer.alloc(300, 1));
         expect(backend.sizeInUseBytes()).toBe(empty);
@@ -350,7 +351,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(backend.sizeBytes()).toBeGreaterThanOrEqual(full.size);
       });
 
-      test('use free pages before the file grows', async () => {
+      test('stay flat while free pages are reused', async () => {
         const fill = async (): Promise<void> => {
           for (let i = 0; i < 3_000; i++) backend.put(buckets.key, revisionKey(i), Buffer.alloc(300, 1));
           await backend.commit().done;
@@ -367,8 +368,8 @@ export function testBackend(name: string, options: ConformanceOptions): void {
       });
     });
 
-    describe('closing and opening', () => {
-      test('keeps everything, staged changes included', async () => {
+    describe('closing and reopening', () => {
+      test('preserves all data, including staged changes', async () => {
         backend.put(buckets.key, 'a', bytes('1'));
         await backend.commit().done;
         backend.put(buckets.key, 'b', bytes('2'));
@@ -382,7 +383,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(backend.sizeInUseBytes()).toBeGreaterThanOrEqual(sizes[1]!);
       });
 
-      test('a closed backend refuses everything', async () => {
+      test('a closed backend rejects every call', async () => {
         await backend.close();
         const calls: (() => unknown)[] = [
           () => backend.get(buckets.key, 'a'),
@@ -398,7 +399,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         await expect(backend.openView()).rejects.toThrow('closed');
       });
 
-      test('closing waits for commits under way', async () => {
+      test('closing waits for commits in progress', async () => {
         const finished: string[] = [];
         backend.put(buckets.key, 'a', bytes('1'));
         const first = backend.commit().durable.then(() => finished.push('first'));
@@ -410,7 +411,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
       });
     });
 
-    test('whoever sees the keys’ rows while a store is opened is shown all in order, as they are committed, or none and no end', async () => {
+    test('the open visitor receives either all committed key rows in order, or no calls at all', async () => {
       for (let i = 0; i < 500; i++) {
         backend.put(buckets.key, `key ${(i * 7) % 500}`, Buffer.alloc((i * 37) % 9_000, i));
         backend.put(buckets.lease, `lease ${i}`, bytes('other'));
@@ -427,7 +428,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
     });
 
     describe('the factory', () => {
-      test('opens a store once at a time', async () => {
+      test('rejects operations on a store that is open', async () => {
         await expect(fixture.factory.open('db')).rejects.toThrow('open already');
         await expect(fixture.factory.remove('db')).rejects.toThrow('open already');
         await expect(fixture.factory.replace('db', 'other')).rejects.toThrow('open already');
@@ -437,7 +438,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         expect(backend.range(buckets.key, { from: '' })).toEqual([]);
       });
 
-      test('tells what exists, and removes it', async () => {
+      test('reports whether a store exists, and removes it', async () => {
         const { factory } = fixture;
         expect([await factory.exists('db'), await factory.exists('db.next')]).toEqual([true, false]);
         backend.put(buckets.key, 'a', oneByte);
@@ -450,7 +451,7 @@ export function testBackend(name: string, options: ConformanceOptions): void {
         await fresh.close();
       });
 
-      test('puts one store in the place of another, or of none', async () => {
+      test('renames a store, replacing the target if it exists', async () => {
         const { factory } = fixture;
         backend.put(buckets.key, 'old', oneByte);
         await backend.close();
@@ -472,7 +473,8 @@ export function testBackend(name: string, options: ConformanceOptions): void {
 }
 
 /**
- * Declares the random part alone. `QUORATE_CONFORMANCE_SCALE` multiplies the number of sequences.
+ * Declares only the randomized test. `QUORATE_CONFORMANCE_SCALE` multiplies the number of
+ * sequences.
  */
 export function testRandomSequences({ makeFactory, sequenceCount, sequenceLengthMax }: ConformanceOptions): void {
   const scale = Number(process.env['QUORATE_CONFORMANCE_SCALE'] ?? 1);
@@ -489,7 +491,7 @@ export function testRandomSequences({ makeFactory, sequenceCount, sequenceLength
     }
   };
   const timeoutMs = 60_000 * scale;
-  test('random sequences do what a plain map does', { timeout: timeoutMs }, async () => {
+  test('random operation sequences match a map model', { timeout: timeoutMs }, async () => {
     await fc.assert(fc.asyncProperty(sequences, followModel), { numRuns: sequenceCount * scale });
   });
 }
@@ -537,7 +539,7 @@ const operation: fc.Arbitrary<Operation> = fc.oneof(
 
 type Model = Map<Bucket, Map<Key, Buffer>>;
 
-/** One random sequence: the backend and the model side by side. */
+/** Runs one random sequence against both the backend and the model. */
 class ModelRun {
   readonly #factory: BackendFactory;
   readonly #model: Model = new Map(allBuckets.map((bucket) => [bucket, new Map()]));
@@ -587,7 +589,7 @@ class ModelRun {
         this.#views.shift()?.view.close();
         break;
       case 'defragment':
-        // Goes on during the steps that follow; reopening gives it up.
+        // Runs concurrently with the following steps. Reopening cancels it.
         this.#defragmentations.push(backend.defragment(new HurriedClock()));
         break;
       default:
@@ -645,10 +647,7 @@ function copyOf(model: Model): Model {
   return new Map([...model].map(([bucket, rows]) => [bucket, new Map(rows)]));
 }
 
-/**
- * Deep equality of the test runner, asked only when the quick comparison found a difference: it is
- * slow on bytes.
- */
+/** Compares rows, using the test runner's slow deep equality only to report a difference. */
 function expectRows(found: readonly Row[], expected: readonly Row[]): void {
   const same = (row: Row, i: number): boolean => row.key === expected[i]!.key && row.value.equals(expected[i]!.value);
   if (found.length !== expected.length || !found.every(same)) expect(found).toEqual(expected);
@@ -678,7 +677,7 @@ function byByte(a: Key, b: Key): number {
   return Buffer.compare(Buffer.from(a, 'latin1'), Buffer.from(b, 'latin1'));
 }
 
-/** A key shaped like those of revisions: ascending with `i`. */
+/** Returns a key in revision format that increases with `i`. */
 function revisionKey(i: number): Key {
   return `${'\0'.repeat(4)}${String.fromCharCode((i >>> 24) & 255, (i >>> 16) & 255, (i >>> 8) & 255, i & 255)}_${'\0'.repeat(8)}`;
 }

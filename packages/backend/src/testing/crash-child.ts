@@ -1,9 +1,8 @@
 /**
- * A process for tests to kill. Run with a directory: opens the store there and commits batch after
- * batch, telling on standard output which it began (`begin N`) and which are done (`done N`), until
- * it is killed, or until a commit fails (`failed REASON`). `BACKEND_CRASH_AT=POINT:N` makes it kill
- * itself at the Nth passing of a crash point; with `BACKEND_DEFRAGMENTS` set it defragments the
- * store all the while.
+ * A child process for crash tests. It opens the store in the given directory and commits batches
+ * until it is killed or a commit fails, printing `begin N`, `done N` and `failed REASON`. With
+ * `BACKEND_CRASH_AT=POINT:N`, it kills itself on the Nth hit of a crash point. With
+ * `BACKEND_DEFRAGMENTS` set, it defragments continuously.
  */
 import { writeSync } from 'node:fs';
 import { type Clock, type CrashPoints, silentLogger, silentMeter } from '@quorate/base';

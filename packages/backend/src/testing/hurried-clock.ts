@@ -1,6 +1,6 @@
 /**
- * A clock for tests on which every look costs time and nothing has to be waited for: work in slices
- * takes as many as it can.
+ * A test clock that advances on every read and skips all delays, so time-sliced work uses as many
+ * slices as possible.
  */
 import type { Clock, Timer } from '@quorate/base';
 

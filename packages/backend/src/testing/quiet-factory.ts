@@ -1,4 +1,6 @@
-/** Stores on disk for tests that look at the files alone: nothing is logged, measured or timed. */
+/**
+ * Creates lmdb stores without logging, metrics or a real clock, for tests that inspect the files.
+ */
 import { noCrashPoints, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import type { BackendFactory } from '../backend.ts';

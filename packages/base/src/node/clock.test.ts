@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import type { Clock } from '../clock.ts';
 import { backgroundClock, clockOf, machineClock, nodeClock, timeoutMsMax } from './clock.ts';
 
-describe('on virtual time', () => {
+describe('with fake timers', () => {
   let clock: Clock;
   beforeEach(() => {
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] });
@@ -12,10 +12,10 @@ describe('on virtual time', () => {
     vi.useRealTimers();
   });
 
-  test.each([2 ** 31, 2 ** 32, 9e12])('a delay of %d ms does not fire early and fires once', (delayMs) => {
+  test.each([2 ** 31, 2 ** 32, 9e12])('a timer of %d ms fires exactly once and not early', (delayMs) => {
     let fired = 0;
     clock.after(delayMs, () => fired++);
-    // In steps: the fake timers themselves have the limit that is tested here.
+    // Advance in steps, because the fake timers have the same 2^31 ms limit.
     let passedMs = 0;
     while (passedMs + timeoutMsMax < delayMs) {
       vi.advanceTimersByTime(timeoutMsMax);
@@ -28,7 +28,7 @@ describe('on virtual time', () => {
     expect(fired).toBe(1);
   });
 
-  test('a cancelled timer does not fire, not even between two pieces of a long sleep', () => {
+  test('a canceled timer does not fire, even between two segments of a long delay', () => {
     let fired = 0;
     const timer = clock.after(2 ** 32, () => fired++);
     vi.advanceTimersByTime(timeoutMsMax + 1);
@@ -40,7 +40,7 @@ describe('on virtual time', () => {
     timer.cancel();
   });
 
-  test('cancelling after it fired does nothing', () => {
+  test('canceling a timer that has fired does nothing', () => {
     let fired = 0;
     const timer = clock.after(5, () => fired++);
     vi.advanceTimersByTime(6);
@@ -49,7 +49,7 @@ describe('on virtual time', () => {
   });
 });
 
-test('a process that stood still meanwhile sets no timer in the past', () => {
+test('never passes a negative delay to setTimeout after the process was paused', () => {
   let nowMs = 0;
   const delays: number[] = [];
   const after = (_fn: () => void, delayMs: number): NodeJS.Timeout => {
@@ -61,7 +61,7 @@ test('a process that stood still meanwhile sets no timer in the past', () => {
 });
 
 test.each(Object.entries({ nodeClock, backgroundClock, machineClock }))(
-  '%s goes on when a test replaces the timers and dates of the process',
+  '%s keeps running when a test fakes the global timers and Date',
   async (_name, clock) => {
     vi.useFakeTimers();
     try {
@@ -95,7 +95,7 @@ test('never fires before its delay has passed on the monotonic clock', async () 
   expect(early.filter((ms) => ms > 0)).toEqual([]);
 });
 
-test('soon runs on a later turn, after microtasks', async () => {
+test('soon runs on a later event loop iteration, after microtasks', async () => {
   const order: string[] = [];
   await new Promise<void>((resolve) => {
     nodeClock.soon(() => {
@@ -108,6 +108,6 @@ test('soon runs on a later turn, after microtasks', async () => {
   expect(order).toEqual(['now', 'microtask', 'soon']);
 });
 
-test('wall time is milliseconds since 1970', () => {
+test('wall time is in milliseconds since the Unix epoch', () => {
   expect(Math.abs(nodeClock.wallMs() - Date.now())).toBeLessThan(1_000);
 });

@@ -1,43 +1,44 @@
 /**
- * The clock and the timers of Node.js. Node's own timers have two traps this file knows: a delay
- * beyond 2^31-1 ms fires at once, and a timer may fire a fraction of a millisecond before its delay
- * has passed on the monotonic clock.
+ * Clocks backed by Node.js timers. They work around two pitfalls: a delay above 2^31-1 ms fires
+ * immediately, and a timer can fire slightly early relative to the monotonic clock.
  *
- * Test runners put timers and dates of their own in place of the global ones, and let their time
- * stand still: a member or a client in such a test goes on with those of Node.js.
+ * They also ignore a test runner's fake timers, so a member or client keeps running in such a test.
  */
 import { performance } from 'node:perf_hooks';
 import { hrtime } from 'node:process';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { Clock, Timer } from '../clock.ts';
 
-// Taken once: what replaces the global functions may replace those of the modules, too.
+// Captured at load time, because fake timers may replace the module exports as well as the globals.
 const node = { performance, hrtime, setTimeout, clearTimeout, setImmediate, wallMs: Date.now } as const;
 
-/** The longest delay setTimeout takes; longer ones are slept in pieces. */
+/** Maximum delay that setTimeout supports. Longer delays are split into segments. */
 export const timeoutMsMax: number = 2 ** 31 - 1;
 
-/** Time of this machine. Timers keep the process alive until they fired or were cancelled. */
+/** The system clock. Its timers keep the process alive until they fire or are canceled. */
 export const nodeClock: Clock = clockOf({ ...node, nowMs: () => node.performance.now() });
 
-/** The same for background work: its timers let the process end. */
+/** The system clock for background work. Its timers do not keep the process alive. */
 export const backgroundClock: Clock = clockOf({
   nowMs: nodeClock.nowMs,
   setTimeout: (fn, delayMs) => node.setTimeout(fn, delayMs).unref(),
   clearTimeout: node.clearTimeout,
 });
 
-/** Its `nowMs` is the same for every process of the machine; others count from their start. */
+/**
+ * A clock whose `nowMs` is comparable across all processes on the host. The other clocks count from
+ * process start.
+ */
 export const machineClock: Clock = clockOf({ ...node, nowMs: () => Number(node.hrtime.bigint()) / 1e6 });
 
-/** What a clock is made of. */
+/** The primitives that a clock is built on. */
 interface Timers {
   readonly nowMs: () => number;
   readonly setTimeout: (fn: () => void, delayMs: number) => NodeJS.Timeout;
   readonly clearTimeout: (timeout: NodeJS.Timeout) => void;
 }
 
-/** For tests; others use one of the clocks above. */
+/** Creates a clock from timer primitives. Exported for tests. */
 export function clockOf(timers: Timers): Clock {
   const { nowMs } = timers;
   return {
@@ -69,7 +70,7 @@ class NodeTimer implements Timer {
   }
 
   #sleep(): NodeJS.Timeout {
-    // On a busy machine, the time may be over already. Node.js warns of negative delays.
+    // On a busy host the deadline may have passed, and Node.js warns about negative delays.
     const leftMs = Math.max(0, Math.ceil(this.#dueMs - this.#timers.nowMs()));
     return this.#timers.setTimeout(this.#onTimeout, Math.min(leftMs, timeoutMsMax));
   }

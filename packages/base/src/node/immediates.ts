@@ -1,12 +1,12 @@
 /**
- * For libraries that look for setImmediate in the global object when they need it: test runners put
- * one there that waits for the test.
+ * Shields libraries that look up the global setImmediate at call time from a test runner's fake
+ * timers.
  */
 import { clearImmediate, setImmediate } from 'node:timers';
 
 const node = { setImmediate, clearImmediate } as const;
 
-/** Calls `fn`, and what it leaves to setImmediate, with the functions of Node.js in place. */
+/** Runs `fn`, and any immediates that it schedules, with the real Node.js functions installed. */
 export function withNodeImmediates<T>(fn: () => T): T {
   const replaced = { setImmediate: globalThis.setImmediate, clearImmediate: globalThis.clearImmediate };
   if (replaced.setImmediate === node.setImmediate) return fn();

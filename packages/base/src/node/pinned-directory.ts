@@ -13,7 +13,10 @@ import { join, resolve } from 'node:path';
 import { invariant } from '../assert.ts';
 import { FatalError, StorageError } from '../errors.ts';
 
-/** `replaced`: the directory still exists, but its path names another directory or nothing. */
+/**
+ * The state of a pinned directory. `replaced` means that it still exists, but its path refers to
+ * another directory or to nothing.
+ */
 export type DirectoryStatus = 'intact' | 'deleted' | 'replaced';
 
 /** The path of a pinned directory no longer names that directory. */
@@ -129,7 +132,9 @@ export class PinnedDirectory {
     return statSync(join(this.path, subdirectory), { throwIfNoEntry: false })?.isDirectory() === true;
   }
 
-  /** Replaces the descriptor path, which means nothing to an operator, in the texts of an error. */
+  /**
+   * Replaces the /proc descriptor path in an error with the real path, which operators recognize.
+   */
   #withRealPaths(error: unknown): unknown {
     if (this.#root === this.path || typeof error !== 'object' || error === null) return error;
     const root = new RegExp(`${this.#root}(?!\\d)`, 'g');
@@ -151,7 +156,7 @@ export class PinnedDirectory {
   }
 }
 
-/** Undefined without /proc, or when a permission model denies access to it. */
+/** Returns the /proc path of a descriptor, or undefined if /proc is unavailable or inaccessible. */
 function descriptorPath(fd: number): string | undefined {
   if (platform() !== 'linux') return undefined;
   const path = `/proc/self/fd/${fd}`;

@@ -5,7 +5,7 @@
 import { createContext, Script } from 'node:vm';
 import fc, { type Arbitrary } from 'fast-check';
 
-/** Per input. A parser that trusts a length or a count in its input exceeds these by far. */
+/** Limits per input. A parser that trusts a length or count in its input far exceeds them. */
 const cpuMsMax = 2_000;
 const memoryBytesMax = 128 * 1024 * 1024;
 /** Interrupts a synchronous endless loop, which the test runner's timeout cannot do. */
@@ -31,7 +31,7 @@ export async function fuzz<T>(inputs: Arbitrary<T>, runs: number, check: (input:
     const after = usage();
     const cpuMs = after.cpuMs - before.cpuMs;
     if (cpuMs > cpuMsMax) throw new Error(`one input took ${Math.round(cpuMs)} ms of CPU time`);
-    // The first misses what was collected already, the second misses pages that were never touched.
+    // Allocated bytes miss collected garbage, and peak RSS misses untouched pages, so check both.
     const bytes = Math.max(after.allocatedBytes - before.allocatedBytes, after.peakBytes - before.peakBytes);
     if (bytes > memoryBytesMax) throw new Error(`one input took ${bytes} bytes of memory`);
   });

@@ -1,8 +1,8 @@
-/** A clock for tests: time stands until a test moves it. */
+/** A test clock that only advances when the test tells it to. */
 import { setImmediate } from 'node:timers';
 import type { Clock, Timer } from '../clock.ts';
 
-/** Promises that wait for each other may take so many rounds without a timer. */
+/** Maximum number of microtask rounds without a timer before `settle` gives up. */
 const vainRoundsMax = 1_000;
 
 interface Pending {
@@ -36,27 +36,27 @@ export class ManualClock implements Clock {
     this.after(0, fn);
   }
 
-  /** Timers that have not fired and were not cancelled. */
+  /** Number of pending timers. */
   get timerCount(): number {
     return this.#pending.size;
   }
 
   /**
-   * Time passes while nothing runs, as in a process that was stopped. Timers that fall due fire at
-   * the next move.
+   * Advances time without firing timers, as if the process were paused. Overdue timers fire on the
+   * next advance.
    */
   skip(ms: number): void {
     this.#nowMs += ms;
   }
 
-  /** Lets time pass. Timers that fall due fire in order, those that they set, too. */
+  /** Advances time and fires due timers in order, including those that they schedule. */
   advance(ms: number): void {
     const untilMs = this.#nowMs + ms;
     while (this.#fireNext(untilMs));
     this.#nowMs = untilMs;
   }
 
-  /** Like {@link advance}, with promises settling before each timer. */
+  /** Like {@link advance}, but lets promises settle before each timer. */
   async run(ms: number): Promise<void> {
     const untilMs = this.#nowMs + ms;
     do await settled();
@@ -64,17 +64,17 @@ export class ManualClock implements Clock {
     this.#nowMs = untilMs;
   }
 
-  /** Moves on to the next timer and fires it. False when there is none. */
+  /** Advances to the next timer and fires it. Returns false if there is none. */
   step(): boolean {
     return this.#fireNext(Number.POSITIVE_INFINITY);
   }
 
-  /** Steps until no timer is left. */
+  /** Fires timers until none are left. */
   drain(): void {
     while (this.step());
   }
 
-  /** Steps, with promises settling between, until `promise` has. */
+  /** Fires timers, letting promises settle in between, until `promise` settles. */
   async settle<T>(promise: Promise<T>): Promise<T> {
     let isSettled = false;
     let vainRounds = 0;
@@ -91,7 +91,7 @@ export class ManualClock implements Clock {
     return promise;
   }
 
-  /** Forgets all timers: the process is gone. */
+  /** Discards all timers, as if the process had exited. */
   forget(): void {
     this.#pending.clear();
   }
@@ -107,7 +107,7 @@ export class ManualClock implements Clock {
   }
 }
 
-/** Resolves when all promises that can settle have. */
+/** Resolves after all pending microtasks have run. */
 export function settled(): Promise<void> {
   return new Promise((resolve) => {
     setImmediate(resolve);

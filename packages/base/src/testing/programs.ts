@@ -1,6 +1,6 @@
 /**
- * Programs that some tests use beside Node.js. Where one is not installed, its tests are skipped,
- * and the summary of the run names it.
+ * Finds external programs that tests need. If one is missing, its tests are skipped and the run
+ * summary names it.
  */
 import { accessSync, constants } from 'node:fs';
 import { delimiter, join } from 'node:path';
@@ -9,7 +9,7 @@ import type { TaskMeta } from 'vitest';
 
 declare module 'vitest' {
   interface TaskMeta {
-    /** What a skipped test needs, for the reporter of the summary. */
+    /** The missing prerequisite of a skipped test, for the summary reporter. */
     needs?: string;
   }
 }
@@ -20,20 +20,20 @@ export interface Needs {
   readonly meta?: Partial<TaskMeta>;
 }
 
-/** The path of a program; undefined where it is in none of the directories of PATH. */
+/** Returns the path of a program, or undefined if it is not on PATH. */
 export function findProgram(name: string): string | undefined {
   return findPrograms(name)[0];
 }
 
-/** The paths of all programs of this name, in the order of PATH. */
+/** Returns all programs with this name on PATH, in order. */
 export function findPrograms(name: string): string[] {
   const directories = (env['PATH'] ?? '').split(delimiter);
   return directories.map((directory) => join(directory, name)).filter(isExecutable);
 }
 
 /**
- * Options that skip a test or a suite unless `what` is installed: by default, a program of that
- * name.
+ * Returns options that skip a test or suite unless `what` is available. By default, looks for a
+ * program with that name.
  */
 export function needs(what: string, isThere: boolean = findProgram(what) !== undefined): Needs {
   return isThere ? {} : { skip: true, meta: { needs: what } };

@@ -1,6 +1,6 @@
 /**
- * How often a random test tries its property: `count` times, which takes a second or two, and more
- * often by the factor in `QUORATE_CONFORMANCE_SCALE`.
+ * Returns the number of runs for a property test: `count`, which should take a second or two,
+ * multiplied by `QUORATE_CONFORMANCE_SCALE`.
  */
 export function randomRuns(count: number): number {
   return Math.ceil(count * Number(process.env['QUORATE_CONFORMANCE_SCALE'] ?? 1));

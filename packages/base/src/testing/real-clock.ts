@@ -1,4 +1,4 @@
-/** The clock of the machine, for tests that wait for sockets and files. */
+/** The system clock, for tests that wait on real sockets and files. */
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { Clock } from '../clock.ts';
 

@@ -1,8 +1,8 @@
 /**
- * The threads that read long lists for a member. The first starts with the first long list, others
- * when all are busy; they keep no process alive that has nothing else to do, and end with the
- * member. Where their program cannot be found, as in a program that a bundler has put into one
- * file, or where one fails, the member's own thread reads lists.
+ * A pool of worker threads that read large range responses. The first worker starts on the first
+ * such request, and more start when all are busy. Idle workers do not keep the process alive. If
+ * the worker script is missing, as in a single-file bundle, or a worker fails, the main thread does
+ * the reads.
  */
 import { createRequire } from 'node:module';
 import { availableParallelism } from 'node:os';
@@ -13,9 +13,9 @@ import type { RowList, WantedRows } from '@quorate/mvcc';
 import type { ListThreads } from '@quorate/server';
 import type { ListAnswer, ListOrder } from './messages.ts';
 
-/** One core is left to the member's own thread, which can keep about so many busy. */
+/** Leaves one core for the main thread, which can keep about four workers busy. */
 const threadsMax = Math.min(4, Math.max(1, availableParallelism() - 1));
-/** Orders that a thread has at once: the next one lies there when it is done with one. */
+/** Maximum requests in flight per worker. With two, the next one is queued when it finishes. */
 const ordersMax = 2;
 
 const findProgram = (): string => createRequire(import.meta.url).resolve('#list-thread');
@@ -33,7 +33,7 @@ interface Order {
 
 interface Thread {
   readonly worker: Worker;
-  /** In the order of the answers. */
+  /** Requests in flight, in the order of their responses. */
   readonly orders: Order[];
 }
 
@@ -41,7 +41,7 @@ export class NodeListThreads implements ListThreads {
   readonly #logger: Logger;
   readonly #waiting = new Fifo<Job>();
   #threads: Thread[] = [];
-  /** One that is not ready yet; there is only one at a time. */
+  /** The worker that is starting. Only one starts at a time. */
   #starting: Worker | undefined;
   #isOver = false;
 
@@ -84,7 +84,7 @@ export class NodeListThreads implements ListThreads {
   }
 
   #order({ worker, orders }: Thread, { revisions, sizeBytes, keysOnly }: WantedRows, order: Order): void {
-    // Who waits for a list may have nothing else that keeps the process alive.
+    // The caller may have nothing else that keeps the process alive while it waits.
     if (orders.length === 0) worker.ref();
     orders.push(order);
     const { descriptor, id: fileId } = order.file;
@@ -93,7 +93,7 @@ export class NodeListThreads implements ListThreads {
     worker.postMessage(message, [columns.buffer]);
   }
 
-  /** Starts another thread, if there may be one. */
+  /** Starts another worker if the pool is not full. */
   #start(): void {
     if (this.#isOver || this.#starting !== undefined || this.#threads.length >= threadsMax) return;
     try {
@@ -125,7 +125,7 @@ export class NodeListThreads implements ListThreads {
     order.done(answer === undefined ? undefined : { ...answer, bytes: bufferOf(answer.bytes) });
   }
 
-  /** One that failed is not replaced: what ended it would end the next one, too. */
+  /** Shuts the pool down after a worker fails, because a replacement would fail the same way. */
   #fail(error: unknown): void {
     if (this.#isOver) return;
     const reason = error instanceof Error ? error.message : String(error);
@@ -138,7 +138,7 @@ async function endThread({ worker, orders }: Thread): Promise<void> {
   const open = orders.splice(0);
   for (const { done } of open) setImmediate(done, undefined);
   await worker.terminate();
-  // It reads no more.
+  // The files can be released now that the worker has stopped reading.
   for (const { file } of open) file.close();
 }
 

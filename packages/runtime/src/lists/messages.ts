@@ -1,14 +1,17 @@
-/** What the thread of a member and those that read lists for it tell each other. */
+/** Messages between the main thread and the workers that read large ranges. */
 
-/** Rows to read. */
+/** A request to read rows. */
 export interface ListOrder {
   readonly descriptor: number;
-  /** Another for each file. */
+  /** Identifies the file, because descriptor numbers can be reused. */
   readonly fileId: number;
   readonly revisions: Float64Array;
   readonly sizeBytes: number;
   readonly keysOnly: boolean;
 }
 
-/** The answers come in the order of the orders; undefined when the file could not be read. */
+/**
+ * A worker's response, or undefined if it could not read the file. Responses arrive in request
+ * order.
+ */
 export type ListAnswer = { readonly bytes: Uint8Array; readonly missing: readonly number[] } | undefined;

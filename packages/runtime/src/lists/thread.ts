@@ -1,4 +1,4 @@
-/** A thread that reads and encodes rows of long lists (`list-threads.ts` starts it). */
+/** Entry point of the worker threads that read and encode the rows of large ranges. */
 import { constants, getPriority, platform, setPriority } from 'node:os';
 import { parentPort } from 'node:worker_threads';
 import { RowFinder, readerOf } from '@quorate/backend';
@@ -6,7 +6,7 @@ import { type RowList, RowListEncoder } from '@quorate/mvcc';
 import { crc32c } from '@quorate/wal';
 import type { ListAnswer, ListOrder } from './messages.ts';
 
-/** Above that of the process: where processors are short, lists wait and writes do not. */
+/** Added to the process's nice value, so that writes take priority when CPU is scarce. */
 const niceness = 5;
 
 const encoder = new RowListEncoder(crc32c);
@@ -24,18 +24,18 @@ function answer(order: ListOrder): RowList | undefined {
   try {
     return encoder.encode(rowsOf(order), order);
   } catch {
-    // The member's own thread reads these rows, and says what is wrong.
+    // The main thread rereads these rows and reports the error.
     return undefined;
   }
 }
 
-/** On Linux, 0 means the calling thread alone, elsewhere all of the process. */
+/** Lowers this thread's priority. Only on Linux does pid 0 mean the thread, not the process. */
 function giveWay(): void {
   if (platform() !== 'linux') return;
   try {
     setPriority(0, Math.min(getPriority(0) + niceness, constants.priority.PRIORITY_LOW));
   } catch {
-    // It may be forbidden.
+    // Changing the priority may not be permitted.
   }
 }
 

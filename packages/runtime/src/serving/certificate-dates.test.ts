@@ -17,7 +17,7 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(directory, { recursive: true }));
 
-test('a certificate is warned of before it is valid, shortly before its end, and at that moment', () => {
+test('reports a certificate that is not yet valid, is about to expire, or has just expired', () => {
   const clock = new ManualClock();
   const file = join(directory, 'cert.pem');
   const expirations: number[] = [];
@@ -37,7 +37,7 @@ test('a certificate is warned of before it is valid, shortly before its end, and
   const problems = new Problems({ clock, logger });
   const stop = watchCertificateDates([file, file, '', join(directory, 'none.pem')], { clock, meter, problems });
   const startMs = clock.nowMs();
-  /** What is said from a minute before that day until `forMs` after its begin. */
+  /** Returns the log lines from one minute before that day until `forMs` after it starts. */
   const linesAround = (day: number, forMs = 60_000): string[] => {
     clock.skip(startMs + day * dayMs - 60_000 - clock.nowMs());
     clock.advance(0);

@@ -1,17 +1,17 @@
 /**
- * Warns of this member's certificates that have expired or soon will. Others refuse them, and all
- * that this member sees of it are closed connections.
+ * Warns when this member's certificates have expired or soon will. Peers and clients reject them,
+ * and the member itself sees only closed connections.
  */
 import { X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { Clock, Meter, Problem, Problems, Timer } from '@quorate/base';
 
 const hourMs = 3_600_000;
-/** How often the files are read, as they are renewed. */
+/** Interval for rereading the files, which may be renewed at any time. */
 const lookEveryMs = 60_000;
-/** The same while one is to be replaced: whoever did so looks whether that helped. */
+/** A shorter interval while there is a problem, so that an operator sees a fix take effect. */
 const lookAgainMs = 5_000;
-/** How long before its end a certificate is warned of; a tenth of its life if that is shorter. */
+/** Warn this long before expiry, or at 10% of the certificate's lifetime if that is shorter. */
 const noticeMs = 7 * 24 * hourMs;
 
 export interface CertificateDatesOptions {
@@ -20,7 +20,9 @@ export interface CertificateDatesOptions {
   readonly problems: Problems;
 }
 
-/** Checks the PEM files now, regularly, and at the moment they expire. Returns what stops it. */
+/**
+ * Checks the PEM files now, periodically, and when they expire. Returns a function that stops it.
+ */
 export function watchCertificateDates(paths: readonly string[], options: CertificateDatesOptions): () => void {
   const { clock, meter, problems } = options;
   const files = [...new Set(paths)].filter((path) => path !== '');
@@ -49,7 +51,7 @@ const expirationMetric = {
   help: 'When a certificate of this member expires, in seconds since 1970.',
 };
 
-/** Undefined where there is none: whoever serves with the file reports that. */
+/** Returns undefined if the file is unreadable or invalid, which the TLS listener reports. */
 function certificateIn(path: string): X509Certificate | undefined {
   try {
     return new X509Certificate(readFileSync(path));

@@ -1,6 +1,6 @@
 /**
- * Warns when somebody has emptied the data directory of a running member. Linux keeps the files
- * that the member has open, so it goes on as if nothing had happened, and loses them when it ends.
+ * Warns when the data directory of a running member has been emptied. Linux keeps open files
+ * accessible, so the member continues normally but loses its data when it exits.
  */
 import { opendir } from 'node:fs/promises';
 import type { Clock, Meter, Problems, Timer } from '@quorate/base';
@@ -21,7 +21,7 @@ export interface DeletedDataOptions {
   readonly problems: Problems;
 }
 
-/** Looks regularly at directories that are not empty now. Returns what stops it. */
+/** Polls directories that are currently not empty. Returns a function that stops polling. */
 export function watchDeletedData(directories: readonly string[], options: DeletedDataOptions): () => void {
   const { clock, meter, problems } = options;
   let isStopped = false;
@@ -45,7 +45,7 @@ export function watchDeletedData(directories: readonly string[], options: Delete
   };
 }
 
-/** A directory that is gone counts as empty; one that cannot be read does not. */
+/** Treats a missing directory as empty, and an unreadable one as not empty. */
 async function isEmpty(path: string): Promise<boolean> {
   try {
     const directory = await opendir(path);

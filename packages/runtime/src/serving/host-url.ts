@@ -1,21 +1,21 @@
-/** A URL at which a member listens, in parts. */
+/** The parsed form of a listen URL. */
 
 /**
- * A URL of the form `http://host:port` or `https://host:port`, or a Unix socket: `unix:///path`,
- * with TLS `unixs:///path`.
+ * A URL of the form `http://host:port` or `https://host:port`, or a Unix socket as `unix:///path`
+ * or, with TLS, `unixs:///path`.
  */
 export interface HostUrl {
-  /** As given. */
+  /** The original URL. */
   readonly text: string;
   readonly scheme: 'http' | 'https' | 'unix' | 'unixs';
-  /** Without the brackets of an IPv6 address; may be empty. */
+  /** The host, without IPv6 brackets. May be empty. */
   readonly host: string;
   readonly port: number;
-  /** Of a Unix socket, which has neither host nor port. */
+  /** The path of a Unix socket, which has no host or port. */
   readonly path?: string;
 }
 
-/** Whether connections to it use TLS. */
+/** Returns whether the URL's scheme uses TLS. */
 export function isSecure({ scheme }: Pick<HostUrl, 'scheme'>): boolean {
   return scheme === 'https' || scheme === 'unixs';
 }

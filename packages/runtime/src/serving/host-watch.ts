@@ -1,6 +1,6 @@
 /**
- * Warns of what is wrong with the machine or the process: little space on a disk, deleted files,
- * certificates that expire, little memory, a busy processor, a blocked event loop.
+ * Monitors the host and the process for low disk space, deleted data files, expiring certificates,
+ * low memory, CPU starvation and event loop stalls.
  */
 import type { Clock, Facts, Logger, Meter, Problems } from '@quorate/base';
 import type { Member, MemberConfig } from '@quorate/server';
@@ -11,19 +11,16 @@ import { ProcessorWait } from '../processor-wait.ts';
 import { watchCertificateDates } from './certificate-dates.ts';
 import { watchDeletedData } from './deleted-data.ts';
 
-/**
- * How often the time without a processor is read, so that a long delay is told from what was
- * before.
- */
+/** Interval for sampling CPU wait time, so that a stall is not blamed on earlier waiting. */
 const processorLookMs = 5_000;
-/** How long a lack of processors stays a problem after it was last felt. */
+/** How long CPU starvation stays an active problem after it was last observed. */
 const starvedForMs = 60_000;
 const starvedAdvice = 'stop or limit the other programs, or raise the limit of this one';
 
 export interface HostWatchOptions {
-  /** Where the member keeps its data. */
+  /** The directories that hold the member's data. */
   readonly directories: readonly string[];
-  /** Certificates of the member, whose end is to be noticed; empty paths stand for none. */
+  /** Certificate files to check for expiry. Empty paths are ignored. */
   readonly certFiles: readonly string[];
   readonly clock: Clock;
   readonly logger: Logger;
@@ -43,12 +40,14 @@ export class HostWatch {
     this.#options = options;
   }
 
-  /** Undefined before the first look at the disks. */
+  /** The disk space monitor, or undefined before {@link start}. */
   get disk(): DiskSpace | undefined {
     return this.#disk;
   }
 
-  /** Before the member starts, as a full disk may keep it from that. */
+  /**
+   * Starts the host checks. Call this before starting the member, which a full disk may prevent.
+   */
   async start(): Promise<void> {
     const { directories, certFiles, clock, meter, problems } = this.#options;
     this.#stops.push(watchCertificateDates(certFiles, { clock, meter, problems }));
@@ -59,7 +58,7 @@ export class HostWatch {
     await disk.start();
   }
 
-  /** Once there is a member to serve. */
+  /** Starts the checks that need a running member. */
   serving(member: Member): void {
     this.#member = member;
     const { clock, meter, problems } = this.#options;
@@ -71,7 +70,9 @@ export class HostWatch {
     this.#stops.push(watchMemory({ clock, meter, problems, content }));
   }
 
-  /** Logs long delays, and whether this process or others had the processor meanwhile. */
+  /**
+   * Returns a callback that logs long event loop delays, and whether CPU starvation caused them.
+   */
   #onLoopDelay(): (delayMs: number) => void {
     const { clock, logger, problems } = this.#options;
     const processor = new ProcessorWait();

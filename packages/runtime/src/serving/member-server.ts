@@ -1,12 +1,12 @@
 /**
- * Opens and closes the ports of a member, with gRPC, the JSON gateway, health, metrics and version;
- * and how long running calls may take at a stop. Programs go
+ * Opens and closes a member's ports, and serves gRPC, the JSON gateway, health checks and metrics.
+ * The lifecycle is:
  *
  *   listen → start the member → serve → stop
  *
- * so that what is wrong with an address or a certificate is found before anything is written, and
- * monitors see a member that still waits for its cluster. Stopping goes backwards: no new calls,
- * running ones end, the member hands leadership over and closes.
+ * Listening first detects bad addresses and certificates before anything is written, and lets
+ * monitors see a member that is still waiting for its cluster. Shutdown runs in reverse: it rejects
+ * new calls, drains running ones, and then the member transfers leadership and closes.
  */
 import { formatId, type Meter } from '@quorate/base';
 import {
@@ -35,10 +35,7 @@ import { memberHealth, waitingHealth } from './http/health-source.ts';
 import { isGatewayPath, lazyGateway } from './http/lazy-gateway.ts';
 import { type MetricsSource, makeRoutes } from './http/routes.ts';
 
-/**
- * How long running calls may take to end when the member stops. Streams that stay open for ever do
- * not hold it up longer.
- */
+/** How long shutdown waits for running calls, including streams that never finish. */
 const drainLimitMs = 2_000;
 /** Larger requests are served but slow all callers down (etcd: recommended-request-bytes). */
 const recommendedRequestBytes = 10 * 1024 * 1024;
@@ -46,15 +43,15 @@ const recommendedRequestBytes = 10 * 1024 * 1024;
 export interface ServingConfig {
   readonly member: MemberConfig;
   readonly listenClientUrls: readonly HostUrl[];
-  /** HTTP only. If there are any, `listenClientUrls` serve only gRPC. */
+  /** URLs that serve only HTTP. If there are any, `listenClientUrls` serve only gRPC. */
   readonly listenClientHttpUrls?: readonly HostUrl[];
-  /** Health and metrics alone. */
+  /** URLs that serve only health checks and metrics. */
   readonly listenMetricsUrls: readonly HostUrl[];
   /** Whether client ports serve the JSON gateway to any client, not just to the dashboard. */
   readonly hasGateway: boolean;
   /**
-   * Which ports serve the dashboard; undefined: none. Ports that have no gateway otherwise get one
-   * that is same-origin by default.
+   * The kind of port that serves the dashboard, or undefined to disable it. Ports without a gateway
+   * get one that is same-origin by default.
    */
   readonly dashboardAt: 'client' | 'metrics' | undefined;
   readonly httpAccess: HttpAccess;
@@ -64,9 +61,9 @@ export interface ServingConfig {
 }
 
 export interface ServingOptions extends HostWatchOptions {
-  /** For URLs that are secure. */
+  /** TLS settings for https and unixs URLs. */
   readonly tls: TlsSettings;
-  /** Undefined: there is no /metrics. */
+  /** If undefined, /metrics is not served. */
   readonly metrics: MetricsSource | undefined;
 }
 
@@ -77,9 +74,9 @@ export class MemberServer {
   readonly #clientPorts: Port[] = [];
   readonly #httpPorts: Port[] = [];
   readonly #metricsPorts: Port[] = [];
-  /** What monitors are answered: before there is a member, that it waits. */
+  /** Handles requests on metrics ports. Until the member starts, it reports that it is waiting. */
   #forMonitors: HttpListener;
-  /** Ends the guards of calls. */
+  /** Stops the request guards. */
   #stopGuards: (() => void) | undefined;
   #transport: RpcTransport | undefined;
   #isStopping = false;
@@ -92,7 +89,7 @@ export class MemberServer {
     this.#forMonitors = makeRoutes({ ...options, health, gateway: undefined, dashboard: undefined }).metrics;
   }
 
-  /** In the order of the URLs; with the port that was taken for 0. */
+  /** The bound client ports in URL order, with port 0 resolved to the assigned port. */
   get clientPorts(): readonly number[] {
     return this.#clientPorts.map(({ number }) => number);
   }
@@ -101,14 +98,14 @@ export class MemberServer {
     return this.#metricsPorts.map(({ number }) => number);
   }
 
-  /** Whether lmdb may have left a line on standard error without an end. */
+  /** Whether lmdb may have left an unterminated line on stderr. */
   get isStderrTorn(): boolean {
     return this.#host.disk?.mayHavePrinted === true;
   }
 
   /**
-   * Opens the ports, and serves monitors; other clients wait. Rejects with TlsError and
-   * ListenError.
+   * Binds all ports and starts serving the metrics ports. Client connections wait until
+   * {@link serve}. Rejects with TlsError or ListenError.
    */
   async listen(): Promise<void> {
     const { clock, logger, meter, tls } = this.#options;
@@ -126,7 +123,7 @@ export class MemberServer {
     };
     await bind(this.#config.listenClientUrls, this.#clientPorts, clientReserve);
     await bind(this.#config.listenClientHttpUrls ?? [], this.#httpPorts, clientReserve);
-    // A monitor must not take a member for dead that has many clients.
+    // A smaller reserve keeps health checks working when clients exhaust their file descriptors.
     await bind(this.#config.listenMetricsUrls, this.#metricsPorts, innerReserve);
     for (const port of this.#metricsPorts) {
       port.serve({ http: (request, response) => this.#forMonitors(request, response) });
@@ -134,8 +131,8 @@ export class MemberServer {
   }
 
   /**
-   * Tells monitors of the member at once, and serves clients when `published` resolves, unless the
-   * member is stopped before.
+   * Reports the member's health immediately, and starts serving clients once `published` resolves,
+   * unless the server was stopped first.
    */
   async serve(member: Member, published: Promise<void>): Promise<void> {
     const { listenClientUrls, listenMetricsUrls, hasGateway, dashboardAt, httpAccess } = this.#config;
@@ -179,8 +176,7 @@ export class MemberServer {
   }
 
   /**
-   * Gives running calls `limitMs` to end, then stops `member`, if there is one to stop, and closes
-   * the ports.
+   * Drains running calls for up to `limitMs`, then stops `member`, if given, and closes the ports.
    */
   async stop(member: Member | undefined, limitMs: number = drainLimitMs): Promise<void> {
     this.#isStopping = true;
@@ -253,7 +249,7 @@ export class MemberServer {
   }
 }
 
-/** Gauges with the value 1, whose labels carry the information. */
+/** Registers info gauges, which have the value 1 and carry their data in labels. */
 function observeIdentity(meter: Meter, member: Member): void {
   const facts = {
     etcd_server_version: ['Which version is running.', { server_version: etcdVersion }],

@@ -37,13 +37,13 @@ function ask(to: number, headers: IncomingHttpHeaders, method = 'GET'): Promise<
 const served = { status: 200, text: 'served' };
 const refused = { status: 421, origin: undefined, text: expect.stringContaining('the Host header was unrecognized') };
 
-test('by default every web page may read answers of a member, whatever that is called', async () => {
+test('allows every origin and host name by default', async () => {
   const to = await listen({ origins: ['*'], hosts: ['*'] });
   expect(await ask(to, { host: 'any', origin: 'http://a.example' })).toEqual({ ...served, origin: '*' });
   expect(await ask(to, { origin: 'http://a.example' }, 'OPTIONS')).toEqual({ status: 200, origin: '*', text: '' });
 });
 
-test('only web pages of the listed origins may read answers of a member', async () => {
+test('sends CORS headers only to the listed origins', async () => {
   const to = await listen({ origins: ['http://a.example:80', 'https://b.example:8443'], hosts: [] });
   const originFor = async (origin: string): Promise<unknown> => (await ask(to, { origin })).origin;
   expect(await Promise.all(['http://a.example', 'https://b.example:8443', 'http://c.example'].map(originFor))).toEqual([
@@ -57,10 +57,10 @@ test.each([
   ['a listed origin', { origin: 'http://a.example', 'sec-fetch-site': 'cross-site' }, 200],
   ['a listed browser extension', { origin: 'chrome-extension://listed' }, 200],
   ['a client that is not a browser', {}, 200],
-  ['the own origin', { origin: 'http://kv.example:2379', host: 'kv.example:2379' }, 200],
-  ['the own origin behind a TLS proxy', { origin: 'https://kv.example', host: 'kv.example:443' }, 200],
+  ['the same origin', { origin: 'http://kv.example:2379', host: 'kv.example:2379' }, 200],
+  ['the same origin behind a TLS proxy', { origin: 'https://kv.example', host: 'kv.example:443' }, 200],
   [
-    'the own origin behind a proxy that rewrites Host',
+    'the same origin behind a proxy that rewrites Host',
     { origin: 'https://kv.example', 'sec-fetch-site': 'same-origin' },
     200,
   ],
@@ -97,7 +97,7 @@ test('auto accepts any host on a connection that is not loopback', () => {
   expect(listener).toHaveBeenCalledOnce();
 });
 
-test('requests to other names than the listed ones are refused', async () => {
+test('rejects requests for host names that are not listed', async () => {
   const to = await listen({ origins: [], hosts: ['good.example', '::1'] });
   for (const host of ['good.example', 'good.example:2379', '[::1]:2379', '[::1]', '::1']) {
     expect(await ask(to, { host }), host).toMatchObject(served);
@@ -107,7 +107,7 @@ test('requests to other names than the listed ones are refused', async () => {
   }
 });
 
-test('WebSockets are open to pages of listed origins, and to programs', async () => {
+test('accepts WebSockets from listed origins and from non-browser clients', async () => {
   const to = await listen({ origins: ['http://a.example'], hosts: ['good.example'] });
   const shake = async (headers: string): Promise<string> => {
     const socket = connect({ host: '127.0.0.1', port: to }).setEncoding('utf8');

@@ -25,7 +25,7 @@ export interface HttpAccess {
   readonly ownHosts?: readonly string[];
 }
 
-/** Access to a gateway that exists only for the dashboard: same-origin, unless configured. */
+/** Returns the rules for a gateway that exists only for the dashboard: same-origin by default. */
 export function dashboardAccess(access: HttpAccess): HttpAccess {
   const { origins, hosts } = access;
   return { ...access, origins: origins.length > 0 ? origins : ['self'], hosts: hosts.length > 0 ? hosts : ['auto'] };
@@ -62,7 +62,7 @@ export function withWebSocketAccess(listener: WebSocketListener, access: HttpAcc
   };
 }
 
-/** Whether the request names a host that is not this member. */
+/** Returns whether the Host header names a host other than this member. */
 function isMisdirected({ socket, headers }: HttpRequest, { hosts, ownHosts = [] }: HttpAccess): boolean {
   const host = hostOf(headers.host);
   if (isEncrypted(socket) || isOpen(hosts)) return false;
@@ -73,7 +73,9 @@ function isMisdirected({ socket, headers }: HttpRequest, { hosts, ownHosts = [] 
   return isLoopback && !(isIP(name) !== 0 || /(?:^|\.)localhost$/.test(name) || ownHosts.includes(name));
 }
 
-/** Whether the request comes from a web page that has no access. Other clients send no Origin. */
+/**
+ * Returns whether the request comes from a disallowed origin. Non-browser clients send no Origin.
+ */
 function isForbiddenOrigin(request: HttpRequest, access: HttpAccess): boolean {
   return request.headers.origin !== undefined && allowedOrigin(request, access) === undefined && !isSameOrigin(request);
 }
@@ -88,7 +90,9 @@ function isSameOrigin({ headers }: HttpRequest): boolean {
   return ['http', 'https'].some((scheme) => originOf(`${scheme}://${host}`) === origin);
 }
 
-/** The value of `Access-Control-Allow-Origin`; undefined when the origin is not listed. */
+/**
+ * Returns the value for `Access-Control-Allow-Origin`, or undefined if the origin is not listed.
+ */
 function allowedOrigin({ headers }: HttpRequest, { origins }: HttpAccess): string | undefined {
   if (isOpen(origins)) return '*';
   const { origin } = headers;
@@ -107,7 +111,7 @@ function originOf(text: string): string {
   return /^https?:/i.test(text) && URL.canParse(text) ? new URL(text).origin : text;
 }
 
-/** Without port and brackets. */
+/** Strips the port and IPv6 brackets from a Host header. */
 function hostOf(host = ''): string {
   const found = /^(?:\[(.*)\]|([^:]*))(?::\d*)?$/.exec(host);
   return found?.[1] ?? found?.[2] ?? host;
@@ -127,7 +131,7 @@ function rejectOrigin(request: HttpRequest, response: HttpResponse, logger: Logg
 }
 
 function rejectHost(request: HttpRequest, response: HttpResponse, logger: Logger): void {
-  // No name of a host is longer. Anybody can ask, as often as they like.
+  // Truncate to the maximum host name length, because unauthenticated clients can trigger this log.
   const host = hostOf(request.headers.host).slice(0, 255);
   logger.warn('rejecting HTTP request to prevent DNS rebinding attacks', { host });
   request.resume();

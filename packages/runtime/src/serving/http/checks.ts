@@ -1,7 +1,6 @@
 /**
- * /livez and /readyz with their single checks, `/readyz/<check>`: is this process worth keeping, is
- * it ready for clients. With `?verbose` a success lists its checks, as failures always do;
- * `?exclude=<check>` leaves one out.
+ * Serves the /livez and /readyz probes, and individual checks such as `/readyz/<check>`. Failures
+ * always list each check, and `?verbose` lists them on success too. `?exclude=<check>` skips one.
  */
 import type { Gauge, Logger, Meter } from '@quorate/base';
 import { AlarmType } from '@quorate/proto';
@@ -11,10 +10,10 @@ import { errorText, isGet, plainText, problemText } from './respond.ts';
 
 type CheckKind = 'livez' | 'readyz';
 
-/** Passes by returning, fails by throwing (or rejecting) what is wrong. */
+/** A check passes by returning, and fails by throwing or rejecting with the reason. */
 type Check = () => void | Promise<void>;
 
-/** The checks of a member by endpoint and name. */
+/** Returns a member's checks by endpoint and name. */
 export function memberChecks(source: HealthSource): Readonly<Record<CheckKind, Readonly<Record<string, Check>>>> {
   const serializable_read = (): Promise<void> => source.serializableRead();
   return {
@@ -34,11 +33,11 @@ export function memberChecks(source: HealthSource): Readonly<Record<CheckKind, R
 
 interface Outcome {
   readonly name: string;
-  /** Undefined when it passed. */
+  /** The failure reason, or undefined if the check passed. */
   readonly problem: string | undefined;
 }
 
-/** One endpoint and its checks. */
+/** Serves either /livez or /readyz. */
 export class ChecksEndpoint {
   readonly #kind: CheckKind;
   readonly #checks: ReadonlyMap<string, Check>;
@@ -60,7 +59,9 @@ export class ChecksEndpoint {
     }
   }
 
-  /** `path` is what follows the endpoint: '' for all checks, `/<name>` for one. */
+  /**
+   * Handles a request. `path` is the suffix after the endpoint: '' for all checks, or `/<name>`.
+   */
   async serve(method: string | undefined, path: string, query: URLSearchParams, response: HttpResponse): Promise<void> {
     const names = this.#namesOf(path, query);
     if (names === undefined) {

@@ -21,8 +21,8 @@ const types: Readonly<Record<string, string>> = {
 };
 
 /**
- * Nothing but the page's own files runs, nothing goes to another host, no other page can show this
- * one, and the browser refuses to make markup of text.
+ * Security headers that allow only the page's own scripts, block requests to other hosts, forbid
+ * framing, and prevent strings from being parsed as markup.
  */
 const headers: Readonly<Record<string, string>> = {
   'Content-Security-Policy': [
@@ -39,7 +39,7 @@ const headers: Readonly<Record<string, string>> = {
   ].join('; '),
   'X-Content-Type-Options': 'nosniff',
   'Referrer-Policy': 'no-referrer',
-  // Asked for again each time, and answered with 304 while it is the same.
+  // Browsers revalidate on every load, and get 304 while the file is unchanged.
   'Cache-Control': 'no-cache',
   Vary: 'Accept-Encoding',
 };
@@ -51,10 +51,10 @@ interface PageFile {
   readonly packed: Buffer;
 }
 
-/** By path. */
+/** The dashboard's files by URL path. */
 type PageFiles = ReadonlyMap<string, PageFile>;
 
-/** Whether a request is for the dashboard. */
+/** Returns whether a URL belongs to the dashboard. */
 export function isDashboardPath(url = ''): boolean {
   return /^\/dashboard(?:[/?]|$)/.test(url);
 }
@@ -79,7 +79,7 @@ function serve(files: PageFiles, request: HttpRequest, response: HttpResponse): 
   const file = files.get(path);
   if (path === `${root}/`) {
     response.statusCode = 308;
-    // Relative: a proxy may have the member below a path.
+    // The redirect is relative, because a proxy may serve the member under a path prefix.
     response.setHeader('Location', '../dashboard');
     response.end();
   } else if (file === undefined) errorText(response, 404, '404 page not found');

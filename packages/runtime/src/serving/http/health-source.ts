@@ -1,4 +1,4 @@
-/** Asks the member what /health, /livez and /readyz need to know. */
+/** Provides the member state that /health, /livez and /readyz report. */
 import { noMember, type Problem, type Problems } from '@quorate/base';
 import { kvService } from '@quorate/proto';
 import { etcdVersion, type Member, storageVersion } from '@quorate/server';
@@ -6,27 +6,27 @@ import type { DiskSpace } from '../../disk-space.ts';
 import type { HostWatch } from '../host-watch.ts';
 
 export interface HealthSource {
-  /** Alarms of the cluster as AlarmType numbers, one per member and kind. */
+  /** Returns the cluster's active alarms as AlarmType values, one per member and type. */
   alarms(): readonly number[];
   hasLeader(): boolean;
   isLearner(): boolean;
-  /** Reads from this member alone. Rejects with the error a client would get. */
+  /** Performs a local read. Rejects with the error that a client would get. */
   serializableRead(): Promise<void>;
   /**
-   * Reads with the agreement of a quorum, within the time a request may take. Rejects with the
-   * error a client would get.
+   * Performs a quorum read within the request timeout. Rejects with the error that a client would
+   * get.
    */
   linearizableRead(): Promise<void>;
   versions(): ServedVersions;
-  /** How full the store is, ready to be printed. */
+  /** Returns storage usage, formatted for display. */
   space(): Readonly<Record<string, string | number | undefined>>;
-  /** What an operator should know now. */
+  /** Returns the active problems that need an operator's attention. */
   problems(): readonly Problem[];
 }
 
-/** Versions, in etcd's form. */
+/** Version strings in etcd's format. */
 interface ServedVersions {
-  /** Of this server: what clients take for the version of etcd. */
+  /** The etcd version that this server reports to clients. */
   readonly server: string;
   readonly cluster: string;
   readonly storage: string;
@@ -54,8 +54,8 @@ export function memberHealth(member: Member, { problems, host }: MemberSurroundi
 }
 
 /**
- * Of a process whose member still looks for its cluster, or is sent its data: it lives, and is not
- * ready.
+ * Returns the health of a member that is still discovering its cluster or receiving a snapshot:
+ * live, but not ready.
  */
 export function waitingHealth(problems: Problems): HealthSource {
   return {
@@ -70,14 +70,14 @@ export function waitingHealth(problems: Problems): HealthSource {
   };
 }
 
-/** A store with room in its quota is in need all the same when its disk is full. */
+/** Returns storage usage. A full disk counts as pressure even if the store is within its quota. */
 function spaceOf(member: Member, disk: DiskSpace | undefined): ReturnType<HealthSource['space']> {
   const { report } = member.space;
   const pressure = report.pressure === 'none' ? (disk?.pressure ?? 'none') : report.pressure;
   return { ...report, pressure, diskFreeBytes: disk?.freeBytes };
 }
 
-/** The name of the first key, if there is one. */
+/** Reads the first key, if any, without its value. */
 async function readOne({ local }: Member, serializable: boolean): Promise<void> {
   const all = Buffer.from([0]);
   await local.unary(kvService.methods.range, { key: all, rangeEnd: all, limit: 1, keysOnly: true, serializable });

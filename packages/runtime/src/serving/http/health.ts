@@ -1,8 +1,8 @@
 /**
- * /health, as etcd answers it: alarms first, then whether there is a leader, then a read.
- * `?serializable=true` asks this member alone; `?exclude=NOSPACE` (repeatable) overlooks an alarm.
- * Load balancers and probes read it, so its bytes are etcd's. With `?verbose`, which etcd does not
- * know, it also says how full the store is, and what the log says of problems that last.
+ * Serves /health like etcd: it checks alarms, then the leader, then a read. `?serializable=true`
+ * checks only this member, and the repeatable `?exclude=NOSPACE` ignores an alarm. Load balancers
+ * parse the response, so it matches etcd's byte for byte. `?verbose`, an extension, adds storage
+ * usage and active problems.
  */
 import type { Counter, Logger, Meter } from '@quorate/base';
 import { AlarmType } from '@quorate/proto';
@@ -19,7 +19,7 @@ export class HealthEndpoint {
   readonly #logger: Logger;
   readonly #successes: Counter;
   readonly #failures: Counter;
-  /** Of the last answer: probes ask every few seconds, and one line about each change is enough. */
+  /** The reason in the last response. Probes are frequent, so only changes are logged. */
   #lastReason = '';
 
   constructor(source: HealthSource, meter: Meter, logger: Logger) {
@@ -58,7 +58,7 @@ export class HealthEndpoint {
     return { space: this.#source.space(), problems };
   }
 
-  /** The first problem, in etcd's words; empty when there is none. */
+  /** Returns the first problem in etcd's wording, or an empty string if the member is healthy. */
   async #problem(query: URLSearchParams): Promise<string> {
     const excluded = new Set(query.getAll('exclude'));
     for (const alarm of this.#source.alarms()) {

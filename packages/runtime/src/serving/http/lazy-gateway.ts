@@ -1,18 +1,18 @@
 /**
- * The JSON gateway, loaded with the first request for it: most members never see one, and start
- * sooner without.
+ * Loads the JSON gateway on its first request. Most members never get one, and start faster this
+ * way.
  */
 
 import type { HttpListener, ServiceMethod, WebSocketListener } from '@quorate/rpc';
 import type { Gateway, GatewayOptions } from '@quorate/rpc/gateway';
 
 export interface GatewayListeners {
-  /** For paths below `/v3/`. */
+  /** Handles paths under `/v3/`. */
   readonly http: HttpListener;
   readonly webSocket: WebSocketListener;
 }
 
-/** Whether a request is for the gateway. */
+/** Returns whether a URL belongs to the gateway. */
 export function isGatewayPath(url = ''): boolean {
   return /^\/v3(?:beta)?\//.test(url);
 }

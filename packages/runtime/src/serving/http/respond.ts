@@ -1,10 +1,8 @@
-/**
- * Writes plain-text answers and errors over HTTP, byte for byte as Go's net/http does it for etcd.
- */
+/** Writes plain-text HTTP responses and errors, byte for byte as Go's net/http does for etcd. */
 import { FatalError } from '@quorate/base';
 import type { HttpResponse } from '@quorate/rpc';
 
-/** Plain text with a status, as http.Error: a newline is added. */
+/** Sends an error like Go's http.Error, which appends a newline. */
 export function errorText(response: HttpResponse, status: number, text: string): void {
   response.setHeader('X-Content-Type-Options', 'nosniff');
   plainText(response, status, `${text}\n`);
@@ -17,7 +15,7 @@ export function plainText(response: HttpResponse, status: number, text: string):
   response.end(text);
 }
 
-/** Answers everything but GET with 405; true when it is GET. */
+/** Returns true for GET. Responds to any other method with 405. */
 export function isGet(method: string | undefined, response: HttpResponse): boolean {
   if (method === 'GET') return true;
   response.setHeader('Allow', 'GET');
@@ -25,7 +23,7 @@ export function isGet(method: string | undefined, response: HttpResponse): boole
   return false;
 }
 
-/** The message of a failed read. A FatalError is no answer and is thrown on. */
+/** Returns the message of a failed read. Rethrows a FatalError. */
 export function problemText(error: unknown): string {
   if (error instanceof FatalError) throw error;
   return error instanceof Error ? error.message : String(error);

@@ -76,21 +76,21 @@ function get(
 const noLeader = { hasLeader: () => false, linearizableRead: () => Promise.reject(new KvError('noLeader')) };
 const refuses = () => Promise.reject(new KvError('stopped'));
 
-// Bytes as etcd 3.5.30 sends them.
-test('/health is 200 with health as a string', async () => {
+// The expected bodies match etcd 3.5.30 byte for byte.
+test('/health returns 200 with health as a string', async () => {
   const { status, headers, body } = await get('/health');
   expect({ status, body }).toEqual({ status: 200, body: '{"health":"true","reason":""}' });
   expect(headers['content-type']).toBe('text/plain; charset=utf-8');
 });
 
-test('/health tells who asks for more how full the store is, and what is wrong', async () => {
+test('/health?verbose includes storage usage and active problems', async () => {
   const { body } = await get('/health?verbose');
   const space = { pressure: 'high', inUseBytes: 85, quotaBytes: 100, run: 'kvctl compaction 7 --physical' };
   const problems = [{ level: 'warn', problem: 'the disk fills up', free: '9 %' }];
   expect(JSON.parse(body)).toEqual({ health: 'true', reason: '', space, problems });
 });
 
-test.each(['POST', 'HEAD', 'DELETE'])('/health refuses %s with 405 and Allow', async (method) => {
+test.each(['POST', 'HEAD', 'DELETE'])('/health rejects %s with 405 and an Allow header', async (method) => {
   const { status, headers, body } = await get('/health', {}, { method });
   expect(status).toBe(405);
   expect(headers).toMatchObject({ allow: 'GET', 'x-content-type-options': 'nosniff', 'content-length': '19' });
@@ -98,41 +98,41 @@ test.each(['POST', 'HEAD', 'DELETE'])('/health refuses %s with 405 and Allow', a
 });
 
 test.each([
-  ['an alarm for space', { alarms: () => [AlarmType.NOSPACE] }, 'ALARM NOSPACE'],
-  ['an alarm for corruption', { alarms: () => [AlarmType.CORRUPT] }, 'ALARM CORRUPT'],
-  ['an alarm nobody knows', { alarms: () => [9] }, 'ALARM UNKNOWN'],
+  ['a NOSPACE alarm', { alarms: () => [AlarmType.NOSPACE] }, 'ALARM NOSPACE'],
+  ['a CORRUPT alarm', { alarms: () => [AlarmType.CORRUPT] }, 'ALARM CORRUPT'],
+  ['an unknown alarm', { alarms: () => [9] }, 'ALARM UNKNOWN'],
   ['no leader', noLeader, 'RAFT NO LEADER'],
   [
-    'a read that fails',
+    'a failing read',
     { linearizableRead: () => Promise.reject(new KvError('timeout')) },
     'RANGE ERROR:etcdserver: request timed out',
   ],
-])('/health is 503 with %s', async (_what, source, reason) => {
+])('/health returns 503 with %s', async (_what, source, reason) => {
   const { status, headers, body } = await get('/health', source);
   expect({ status, body }).toEqual({ status: 503, body: `{"health":"false","reason":"${reason}"}\n` });
   expect(headers['x-content-type-options']).toBe('nosniff');
 });
 
-test('/health names the alarm before the missing leader', async () => {
+test('/health reports an alarm before a missing leader', async () => {
   const { body } = await get('/health', { ...noLeader, alarms: () => [AlarmType.NOSPACE] });
   expect(body).toContain('ALARM NOSPACE');
 });
 
-test('/health can exclude alarms, one or more', async () => {
+test('/health can exclude one or more alarms', async () => {
   const alarms = () => [AlarmType.NOSPACE, AlarmType.CORRUPT];
   expect((await get('/health?exclude=NOSPACE', { alarms })).body).toContain('ALARM CORRUPT');
   expect((await get('/health?exclude=NOSPACE&exclude=CORRUPT', { alarms })).status).toBe(200);
   expect((await get('/health?exclude=nospace', { alarms })).status).toBe(503);
 });
 
-test('/health asks this member alone when told to', async () => {
+test('/health?serializable=true checks only the local member', async () => {
   expect((await get('/health?serializable=true', noLeader)).status).toBe(200);
   expect((await get('/health?serializable=yes', noLeader)).status).toBe(503);
   const { body } = await get('/health?serializable=true', { serializableRead: refuses });
   expect(body).toContain('RANGE ERROR:etcdserver: server stopped');
 });
 
-test('/health is counted', async () => {
+test('/health updates its success and failure counters', async () => {
   const meter = new PromMeter({ processMetrics: false });
   await get('/health', {}, { meter });
   await get('/health', noLeader, { meter });
@@ -142,7 +142,7 @@ test('/health is counted', async () => {
 });
 
 describe('/livez and /readyz', () => {
-  test('/livez and /readyz say ok', async () => {
+  test('return ok', async () => {
     for (const path of ['/livez', '/readyz', '/livez/serializable_read', '/readyz/non_learner']) {
       const { status, headers, body } = await get(path);
       expect({ path, status, body }).toEqual({ path, status: 200, body: 'ok\n' });
@@ -150,7 +150,7 @@ describe('/livez and /readyz', () => {
     }
   });
 
-  test('/livez and /readyz list their checks when asked to', async () => {
+  test('list their checks with ?verbose', async () => {
     expect((await get('/livez?verbose')).body).toBe('[+]serializable_read ok\nok\n');
     expect((await get('/readyz?verbose')).body.split('\n').sort()).toEqual(
       [
@@ -165,7 +165,7 @@ describe('/livez and /readyz', () => {
     expect((await get('/readyz/linearizable_read?verbose')).body).toBe('[+]linearizable_read ok\nok\n');
   });
 
-  test('/livez and /readyz list all checks when one fails', async () => {
+  test('list all checks when one fails', async () => {
     const { status, body } = await get('/readyz', noLeader);
     expect(status).toBe(503);
     expect(body.split('\n')).toEqual([
@@ -178,7 +178,7 @@ describe('/livez and /readyz', () => {
     ]);
   });
 
-  test('a member without a leader lives and is not ready', async () => {
+  test('a member without a leader is live but not ready', async () => {
     expect((await get('/livez', noLeader)).status).toBe(200);
     expect((await get('/readyz', noLeader)).status).toBe(503);
   });
@@ -187,12 +187,12 @@ describe('/livez and /readyz', () => {
     ['data_corruption', { alarms: () => [AlarmType.CORRUPT] }, 'alarm activated: CORRUPT'],
     ['non_learner', { isLearner: () => true }, 'not supported for learner'],
     ['serializable_read', { serializableRead: refuses }, 'etcdserver: server stopped'],
-  ])('%s fails by itself', async (name, source, reason) => {
+  ])('%s can fail independently', async (name, source, reason) => {
     expect((await get(`/readyz/${name}`, source)).body).toBe(`[-]${name} failed: ${reason}\n\n`);
     expect((await get(`/readyz?exclude=${name}`, source)).status).toBe(200);
   });
 
-  test('/livez and /readyz know nothing of other checks and other methods', async () => {
+  test('reject unknown checks and methods other than GET', async () => {
     expect((await get('/livez/linearizable_read')).status).toBe(404);
     expect((await get('/readyz/')).status).toBe(404);
     expect((await get('/readyz/constructor')).status).toBe(404);
@@ -201,7 +201,7 @@ describe('/livez and /readyz', () => {
     expect((await get('/readyz?exclude=nope')).status).toBe(200);
   });
 
-  test('/livez and /readyz are counted by check and result', async () => {
+  test('count results per check', async () => {
     const meter = new PromMeter({ processMetrics: false });
     await get('/readyz', noLeader, { meter });
     const text = await meter.text();
@@ -213,18 +213,18 @@ describe('/livez and /readyz', () => {
 });
 
 describe('other paths', () => {
-  test('/version tells the versions as etcd does', async () => {
+  test("/version matches etcd's format", async () => {
     const { headers, body } = await get('/version');
     expect(headers['content-type']).toBe('application/json');
     expect(body).toBe('{"etcdserver":"3.6.14","etcdcluster":"3.6.0","storage":"3.6.0"}');
     expect((await get('/version', {}, { method: 'POST' })).status).toBe(405);
   });
 
-  test('/metrics gives the metrics', async () => {
+  test('/metrics returns the metrics', async () => {
     expect((await get('/metrics')).body).toBe('a_metric 1\n');
   });
 
-  test('/metrics tells who asks for them the past revisions, and nothing else', async () => {
+  test('/metrics?past-revisions returns only the revision history', async () => {
     const { headers, body } = await get('/metrics?past-revisions');
     expect(headers['content-type']).toBe('text/plain; version=0.0.4');
     expect(body).toBe(
@@ -238,19 +238,19 @@ describe('other paths', () => {
     );
   });
 
-  test.each(['/', '/nope', '/health/x', '*'])('%s is not found, in the words of Go', async (path) => {
+  test.each(['/', '/nope', '/health/x', '*'])("%s returns Go's 404 text", async (path) => {
     const { status, headers, body } = await get(path);
     expect({ status, body }).toEqual({ status: 404, body: '404 page not found\n' });
     expect(headers['x-content-type-options']).toBe('nosniff');
   });
 
-  test('what is below /v3/ goes to the gateway, on client ports', async () => {
+  test('routes /v3/ to the gateway on client ports', async () => {
     expect((await get('/v3/kv/put', {}, { method: 'POST' })).body).toBe('gateway /v3/kv/put');
     expect((await get('/v3beta/kv/put', {}, { method: 'POST' })).body).toBe('gateway /v3beta/kv/put');
     expect((await get('/v3/kv/put', {}, { port: 'metrics' })).status).toBe(404);
   });
 
-  test('the dashboard is on one kind of port, with the gateway that it asks', async () => {
+  test('serves the dashboard and its gateway only on the configured kind of port', async () => {
     const gateway: HttpListener = ({ url }, response) => response.end(`gateway ${url}`);
     const statuses = async (at: 'client' | 'metrics'): Promise<(number | undefined)[]> => {
       const ask = (path: string, port: 'client' | 'metrics') => get(path, {}, { port, dashboard: { at, gateway } });
@@ -261,7 +261,7 @@ describe('other paths', () => {
     expect(await statuses('metrics')).toEqual([404, 308, 200]);
   });
 
-  test('a metrics port has no /version', async () => {
+  test('does not serve /version on a metrics port', async () => {
     expect((await get('/version', {}, { port: 'metrics' })).status).toBe(404);
     expect((await get('/health', {}, { port: 'metrics' })).status).toBe(200);
     expect((await get('/metrics', {}, { port: 'metrics' })).status).toBe(200);

@@ -1,4 +1,4 @@
-/** Finds the endpoint of a plain HTTP request; answers /version and /metrics. */
+/** Routes plain HTTP requests, and serves /version and /metrics. */
 import { FatalError, type Logger, type Meter } from '@quorate/base';
 import type { HttpListener, HttpRequest, HttpResponse } from '@quorate/rpc';
 import type { RevisionNote } from '@quorate/server';
@@ -9,7 +9,7 @@ import type { HealthSource } from './health-source.ts';
 import { isGatewayPath } from './lazy-gateway.ts';
 import { errorText, isGet } from './respond.ts';
 
-/** Gives the metrics in Prometheus' text format. */
+/** Provides metrics in the Prometheus text format. */
 export interface MetricsSource {
   readonly contentType: string;
   text(): Promise<string>;
@@ -17,28 +17,30 @@ export interface MetricsSource {
 
 export interface RouteOptions {
   readonly health: HealthSource;
-  /** Undefined: there is no /metrics. */
+  /** If undefined, /metrics is not served. */
   readonly metrics: MetricsSource | undefined;
-  /** What `/metrics?past-revisions` tells; there is none before there is a member. */
+  /** Supplies the data for `/metrics?past-revisions`. Absent until the member has started. */
   readonly pastRevisions?: () => readonly RevisionNote[];
   readonly meter: Meter;
   readonly logger: Logger;
-  /** Answers what is below /v3/; without it nothing is there. */
+  /** Handles paths under /v3/. If undefined, they return 404. */
   readonly gateway?: HttpListener | undefined;
-  /** The ports that serve the dashboard, and the gateway that it asks there; undefined: none. */
+  /**
+   * The kind of port that serves the dashboard, and its gateway. Undefined disables the dashboard.
+   */
   readonly dashboard?: { readonly at: 'client' | 'metrics'; readonly gateway: HttpListener } | undefined;
 }
 
-/** The listeners of the two kinds of ports. */
+/** The request listeners for client ports and metrics ports. */
 export interface Routes {
   /**
-   * A client port: /health, /livez, /readyz, /version, /metrics, /dashboard, and the JSON gateway
-   * below /v3/.
+   * Serves /health, /livez, /readyz, /version, /metrics, /dashboard and the JSON gateway under
+   * /v3/.
    */
   readonly client: HttpListener;
   /**
-   * A port of `--listen-metrics-urls`: the same without /version; the dashboard and its gateway
-   * only when that is asked for.
+   * Serves `--listen-metrics-urls`: health checks and metrics, plus the dashboard and its gateway
+   * if configured.
    */
   readonly metrics: HttpListener;
 }
@@ -98,7 +100,7 @@ async function serve(
   request: HttpRequest,
   response: HttpResponse,
 ): Promise<void> {
-  // Nothing here has a body to read.
+  // No route reads a request body.
   request.resume();
   const [path = '', query = ''] = splitOnce(request.url ?? '', '?');
   const route = find(path);
@@ -118,7 +120,10 @@ async function serveMetrics(type: string, text: string | Promise<string>, respon
   response.end(await text);
 }
 
-/** Hundreds of samples that change all the time: for people, not for each scrape. */
+/**
+ * Formats the revision history. It has hundreds of constantly changing series, so regular scrapes
+ * omit it.
+ */
 function pastRevisionsText(notes: readonly RevisionNote[]): string {
   const name = 'quorate_noted_revision';
   const head = [`# HELP ${name} The newest revision at that time.`, `# TYPE ${name} gauge`];
