@@ -99,7 +99,7 @@ describe('a failed startup', () => {
     expect(both.stderr).toContain('conflicting environment variable "KVD_NAME"');
     const crash = await run(['--data-dir', join(directory, 'data')], { KVD_CRASH_AT: 'nonsense' });
     expect(crash).toMatchObject({ code: 1 });
-    expect(crash.stderr).toContain('no such point');
+    expect(crash.stderr).toContain('unknown crash point');
   });
 
   test('names a client port that is in use, and leaves the directory unchanged', async () => {

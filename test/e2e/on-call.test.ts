@@ -67,7 +67,7 @@ test('a member reports that its files were deleted, and can still save a snapsho
   await runKvctl(['--endpoints', endpoint, 'put', 'a', 'b']);
   rmSync(options.directory, { recursive: true });
   const error = await waitFor('the error', 60_000, async () => (await errorsOf(member))[0]);
-  expect(error['problem']).toContain('the files of this member were deleted');
+  expect(error['problem']).toContain('the data files of this member were deleted');
   expect(error['path']).toBe(options.directory);
   const metrics = await (await fetch(`http://${endpoint}/metrics`)).text();
   expect(metrics).toContain(`quorate_files_deleted{path="${options.directory}"} 1`);

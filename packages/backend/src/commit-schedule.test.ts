@@ -222,7 +222,7 @@ describe('the commit schedule', () => {
     await clock.run(9_999);
     expect(fatal).toEqual([]);
     await clock.run(1);
-    expect(String(fatal[0])).toContain('cannot sync backend: a commit does not finish');
+    expect(String(fatal[0])).toContain('cannot sync backend: commit timed out');
     expect(fatal).toHaveLength(1);
   });
 

@@ -194,7 +194,7 @@ export class CommitSchedule {
         this.#watch(halves - 1);
         return;
       }
-      this.#fail(new StorageError('backend', 'sync', 'a commit does not finish', { deadlineMs: this.#deadlineMs }));
+      this.#fail(new StorageError('backend', 'sync', 'commit timed out', { deadlineMs: this.#deadlineMs }));
     });
   }
 

@@ -20,7 +20,7 @@ export const memberViewsMax: number = clientViewsMax + 64;
 /** Too many views are open. The caller can retry after some have closed. */
 export class TooManyViewsError extends Error {
   constructor(open: number) {
-    super(`too many backups, snapshots and hashes read the store at once: ${open}`);
+    super(`too many concurrent backups, snapshots and hash checks: ${open}`);
     this.name = 'TooManyViewsError';
   }
 }

@@ -117,6 +117,6 @@ describe('the write buffer', () => {
   test('rejects a second commit before the first has settled', () => {
     const buffer = new WriteBuffer();
     buffer.take();
-    expect(() => buffer.take()).toThrow('two commits at once');
+    expect(() => buffer.take()).toThrow('a commit is already in progress');
   });
 });

@@ -120,7 +120,7 @@ export class WriteBuffer {
 
   /** Hands the staged changes to a commit. They stay readable until {@link settle}. */
   take(): ChangeSet {
-    invariant(this.#committing === undefined, 'two commits at once');
+    invariant(this.#committing === undefined, 'a commit is already in progress');
     const taken = this.#staged;
     this.#committing = taken;
     this.#staged = new ChangeSet();

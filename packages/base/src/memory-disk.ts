@@ -167,7 +167,7 @@ class MemoryFile implements DiskFile {
   }
 
   write(position: number, bytes: Uint8Array): Promise<void> {
-    invariant(!this.#closed && this.#writable, 'write to a file not open for it', { path: this.path });
+    invariant(!this.#closed && this.#writable, 'write to a closed or read-only file', { path: this.path });
     const end = position + bytes.length;
     if (end > this.#inode.cached.sizeBytes) this.#resize(end);
     this.#inode.cached.set(position, bytes);

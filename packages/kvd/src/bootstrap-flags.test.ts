@@ -64,7 +64,7 @@ test.each([
     ['--discovery-srv=a', '--rejoin-after-data-loss'],
     '--rejoin-after-data-loss with --discovery-srv requires --bootstrap-expect',
   ],
-  [['--join=http://a/b'], '"http://a/b" is no address: write host, host:port or http://host:port'],
+  [['--join=http://a/b'], '"http://a/b" is not a valid address: use host, host:port or http://host:port'],
 ])('rejects %j', (args, message) => {
   expect(() => config(...args)).toThrow(message);
 });

@@ -73,7 +73,7 @@ const listenPeerUrls = ['http://127.0.0.1:2380'];
 test.each<[ClusterOptions & DiscoveryOptions, string]>([
   [{}, 'cluster needs members, or join to find them'],
   [{ join: ['a'] }, 'cluster.join needs cluster.listenPeerUrls'],
-  [{ join: ['a/b'], listenPeerUrls }, '"a/b" is no address'],
+  [{ join: ['a/b'], listenPeerUrls }, '"a/b" is not a valid address'],
   [
     { join: ['a'], members: { a: 'http://a:1' }, listenPeerUrls },
     'cluster.members and cluster.join are mutually exclusive',

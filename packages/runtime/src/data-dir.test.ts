@@ -149,7 +149,7 @@ test("rejects etcd's member directory and suggests importing its parent", async 
 test('rejects an etcd WAL and accepts a kvd WAL', async () => {
   const segment = join(base, '0000000000000000-0000000000000000.wal');
   await writeFile(segment, etcdSegment);
-  await expect(acquire(base)).rejects.toThrow('give kvd another --wal-dir');
+  await expect(acquire(base)).rejects.toThrow('choose another --wal-dir');
   expect(await readdir(base)).toEqual([basename(segment)]);
   await writeFile(segment, 'a segment of kvd');
   await acquire(base);

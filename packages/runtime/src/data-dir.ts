@@ -90,7 +90,7 @@ async function own(real: string, clock: Clock, wait?: OwnerWait): Promise<DataDi
     const isOurs = owner !== undefined && (await isSelf(owner));
     if (clock.nowMs() - startMs >= patienceMs && (wait === undefined || isOurs)) {
       const who = isOurs ? 'this process' : nameOf(owner);
-      const reason = `the data directory is in use by ${who}; each member needs its own`;
+      const reason = `the data directory is in use by ${who}; members cannot share one`;
       throw new StorageError('data-dir', 'lock', reason, { path: real });
     }
     if (!isWaiting && !isOurs) wait?.onWait(nameOf(owner), real);
@@ -109,7 +109,7 @@ async function mustExist(path: string): Promise<void> {
   try {
     if ((await stat(path)).isDirectory()) return;
   } catch (error) {
-    throw new StorageError('data-dir', 'open', 'there is no such directory', { path }, error);
+    throw new StorageError('data-dir', 'open', 'the directory does not exist', { path }, error);
   }
   throw new StorageError('data-dir', 'open', 'not a directory', { path });
 }
@@ -242,5 +242,5 @@ async function hasUnseenOwner(real: string, isForAll: boolean): Promise<boolean>
 
 async function unseenOn(real: string): Promise<string | undefined> {
   const fileSystem = await sharedFileSystem(real);
-  return fileSystem === undefined ? undefined : `members on other machines (${fileSystem})`;
+  return fileSystem === undefined ? undefined : `members on other hosts (${fileSystem})`;
 }

@@ -45,9 +45,9 @@ test('offline defragmentation shrinks the store and preserves its rows and file 
 });
 
 test('rejects a missing directory, a missing store and a running member, without creating files', async () => {
-  await expect(defragmentDataDir({ dataDir, logger })).rejects.toThrow('there is no such directory');
+  await expect(defragmentDataDir({ dataDir, logger })).rejects.toThrow('the directory does not exist');
   await mkdir(dataDir);
-  await expect(defragmentDataDir({ dataDir, logger })).rejects.toThrow('there is no store in the directory');
+  await expect(defragmentDataDir({ dataDir, logger })).rejects.toThrow('the directory contains no store');
   expect((await readdir(dataDir)).filter((name) => name.startsWith('db'))).toEqual([]);
   const owned = await acquireDataDir(dataDir, nodeClock);
   await expect(defragmentDataDir({ dataDir, logger })).rejects.toThrow('cannot lock');

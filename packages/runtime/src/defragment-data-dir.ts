@@ -39,7 +39,7 @@ export async function defragmentDataDir({ dataDir, logger }: DefragmentDataDirOp
       crash: noCrashPoints,
     });
     if (!(await backends.exists(storeName))) {
-      throw new StorageError('data-dir', 'open', 'there is no store in the directory', { path: owned.path });
+      throw new StorageError('data-dir', 'open', 'the directory contains no store', { path: owned.path });
     }
     const owner = await owned.pinned.use((root) => stat(join(root, storeName)));
     const backend = await backends.open(storeName);

@@ -111,14 +111,14 @@ export function spaceProblem(path: string, room: DiskRoom, sizes: MemberSizes): 
   const run = canShrink ? 'kvctl defrag' : undefined;
   const facts = { path, free, freeBytes, sizeBytes, run };
   if (freeBytes < reserveBytes) {
-    return { level: 'error', message: 'the disk is almost full: free space, or this member will stop', facts };
+    return { level: 'error', message: 'the disk is almost full: free up space, or this member will exit', facts };
   }
   if (freeBytes < Math.min(lowShare * sizeBytes, lowBytesMax)) {
-    return { level: 'warn', message: 'the disk fills up: when it is full, this member stops', facts };
+    return { level: 'warn', message: 'disk space is low: this member will exit when the disk is full', facts };
   }
   if (freeBytes >= copyBytes) return undefined;
   const message =
-    'the disk has no room for a second store, which a snapshot from another member or a defragmentation needs';
+    'not enough disk space for a second copy of the store, which defragmentation and receiving a snapshot require';
   return { level: 'warn', message, facts: { ...facts, neededBytes: copyBytes }, repeatMs: seldomMs };
 }
 

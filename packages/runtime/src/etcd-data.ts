@@ -19,12 +19,12 @@ export async function refuseEtcd(directory: string): Promise<void> {
   if (home !== undefined) {
     throw refusal(
       directory,
-      'it holds the data of etcd, which has formats of its own. Stop etcd and make a directory of them: ' +
+      'it contains etcd data, which uses a different format. Stop etcd and convert it: ' +
         `kvctl import --data-dir ${home} --to <new directory>`,
     );
   }
   if (await holdsEtcdLog(directory)) {
-    throw refusal(directory, 'it holds the log of etcd, which kvd cannot use: give kvd another --wal-dir, or none');
+    throw refusal(directory, 'it contains an etcd WAL, which kvd cannot use: choose another --wal-dir, or omit the flag');
   }
 }
 

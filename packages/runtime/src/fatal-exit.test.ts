@@ -46,7 +46,7 @@ test('logs a full disk with advice and without a stack trace', () => {
   expect(facts).toEqual({
     path: '/data/db',
     error: 'cannot write backend: no space left on device (path=/data/db)',
-    advice: 'make room on the disk, then start this member again: it has lost no acknowledged write',
+    advice: 'free up disk space, then restart this member: no acknowledged write was lost',
   });
 });
 

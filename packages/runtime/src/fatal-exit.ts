@@ -27,7 +27,7 @@ export interface ProcessEnd {
   exit(code: number): void;
 }
 
-const fullDiskAdvice = 'make room on the disk, then start this member again: it has lost no acknowledged write';
+const fullDiskAdvice = 'free up disk space, then restart this member: no acknowledged write was lost';
 
 const realEnd: ProcessEnd = {
   kill: killSelf,
@@ -40,7 +40,7 @@ const realEnd: ProcessEnd = {
  */
 export function die(error: unknown, logger: Logger, end: ProcessEnd = realEnd): void {
   try {
-    logger.error('fatal error, stopping at once', factsOf(error));
+    logger.error('fatal error, exiting immediately', factsOf(error));
   } catch {
     // The process must terminate even if the reason cannot be logged.
   }

@@ -37,7 +37,7 @@ export interface MemoryWatchOptions {
 export function watchMemory(options: MemoryWatchOptions): () => void {
   const { clock, meter, problems, content, sources = processMemory } = options;
   const { limitBytes } = sources.heap();
-  meter.gauge({ name: 'quorate_heap_limit_bytes', help: 'Size at which the heap is full.' }).set(limitBytes);
+  meter.gauge({ name: 'quorate_heap_limit_bytes', help: 'Maximum size of the JavaScript heap.' }).set(limitBytes);
   const heapBytes: number[] = [];
   let timer: Timer;
   const look = (): void => {
@@ -61,9 +61,9 @@ function memoryProblem(
   if (usedBytes < nearlyFull * limitBytes) return undefined;
   const advice =
     kind === 'heap'
-      ? 'find the client that uses it, or set NODE_OPTIONS=--max-old-space-size to more megabytes'
-      : 'find the client that uses it, or raise the memory limit of the container';
-  const message = `memory runs out: the ${kind} is almost full, and this member will end`;
+      ? 'find the client that causes the usage, or raise --max-old-space-size in NODE_OPTIONS'
+      : "find the client that causes the usage, or raise the container's memory limit";
+  const message = `memory is low: the ${kind} is almost full, and this member will crash at the limit`;
   return { level: 'error', message, facts: { usedBytes, limitBytes, ...content(), advice } };
 }
 

@@ -196,7 +196,7 @@ test('continues after short writes and short reads', async () => {
 test('fails instead of looping when a write makes no progress', async () => {
   const idle = { ...nodeFileCalls, write: () => Promise.resolve(0), writeNow: () => 0 };
   const file = await create('f', new NodeDisk(root, idle));
-  await expect(file.writeAndSync(0, [Buffer.from('x')])).rejects.toThrow('took nothing');
+  await expect(file.writeAndSync(0, [Buffer.from('x')])).rejects.toThrow('wrote zero bytes');
 });
 
 test.each([1, 100_000])('propagates the error of a %d-byte write without retrying', async (size) => {

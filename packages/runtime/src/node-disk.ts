@@ -275,7 +275,7 @@ class NodeFile implements DiskFile {
     let left = sizeOf(chunks);
     while (left > 0) {
       const bytes = await this.#calls.write(fd, rest, at);
-      if (bytes <= 0) throw new Error(`write of ${this.path} at ${at} took nothing`);
+      if (bytes <= 0) throw new Error(`write of ${this.path} at ${at} wrote zero bytes`);
       left -= bytes;
       at += bytes;
       if (left > 0) rest = skipBytes(rest, bytes);
@@ -283,7 +283,7 @@ class NodeFile implements DiskFile {
   }
 
   #mustBeWritable(): number {
-    invariant(this.#commitFd !== undefined, 'write to a file open for reading', { path: this.path });
+    invariant(this.#commitFd !== undefined, 'write to a read-only file', { path: this.path });
     return this.#commitFd;
   }
 }

@@ -25,7 +25,7 @@ export function pastRevisionsFile(dataDir: PinnedDirectory, logger: Pick<Logger,
           renameSync(`${path}.tmp`, path);
         });
       } catch (error) {
-        logger.warn('could not note the times of revisions', { reason: (error as Error).message });
+        logger.warn('cannot save revision timestamps', { reason: (error as Error).message });
       }
     },
   };

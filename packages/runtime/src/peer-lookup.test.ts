@@ -22,7 +22,7 @@ test.each([
 
 test.each(['', 'a b', 'ftp://a', 'a:b', 'a:70000', 'http://a/b', 'fd00::3'])('rejects %j', (address) => {
   expect(() => peerFinder([address], 'http', lookup)).toThrow(
-    'is no address: write host, host:port or http://host:port',
+    'is not a valid address: use host, host:port or http://host:port',
   );
 });
 

@@ -52,7 +52,7 @@ function placeOf(address: string, usualScheme: string): Place {
     /^(?:(https?):\/\/)?(?:\[([0-9A-Fa-f:.%]+)\]|([^[\]/:@?#\s]*))(?::(\d{1,5}))?\/?$/.exec(address) ?? [];
   const host = bracketed ?? plain;
   if (address === '' || (host === '' && port === undefined) || Number(port) > 65_535) {
-    throw new TypeError(`${JSON.stringify(address)} is no address: write host, host:port or http://host:port`);
+    throw new TypeError(`${JSON.stringify(address)} is not a valid address: use host, host:port or http://host:port`);
   }
   return { scheme, host, port: port === undefined ? usualPort : Number(port) };
 }

@@ -110,7 +110,7 @@ class Family {
   }
 
   check(type: MetricType): void {
-    invariant(type === this.type, 'metric was made with another type', { name: this.name, type });
+    invariant(type === this.type, 'metric is already registered with a different type', { name: this.name, type });
   }
 
   /**
@@ -137,7 +137,7 @@ class Family {
       isSame &&= value !== undefined;
       key += `${value}\0`;
     }
-    invariant(isSame, 'metric was made with other labels', { name: this.name });
+    invariant(isSame, 'metric is already registered with different labels', { name: this.name });
     return key;
   }
 

@@ -104,15 +104,15 @@ describe('files', () => {
     const path = join(directory, 'db');
     for (const content of ['', 'short', 'not lmdb'.repeat(5_000)]) {
       writeFileSync(path, content);
-      await expect(factory.open('db')).rejects.toThrow('cannot verify backend: not a data file of lmdb');
+      await expect(factory.open('db')).rejects.toThrow('cannot verify backend: not an lmdb data file');
       expect(readFileSync(path, 'latin1')).toBe(content);
     }
     await factory.remove('db');
     const foreign = openLmdb<string, string>({ path, noSubdir: true, overlappingSync: false });
     await foreign.put('key', 'value');
     await foreign.close();
-    await expect(factory.open('db')).rejects.toThrow('not a store of this program');
-    await expect(factory.open('db')).rejects.toThrow('not a store of this program');
+    await expect(factory.open('db')).rejects.toThrow('not a quorate store');
+    await expect(factory.open('db')).rejects.toThrow('not a quorate store');
     await factory.remove('db');
     mkdirSync(path);
     await expect(factory.open('db')).rejects.toThrow('cannot open backend: EISDIR');
@@ -184,7 +184,7 @@ describe('files', () => {
     const factory = makeFactory();
     await (await factory.open('db')).close();
     truncateSync(join(directory, 'db'), 4_096 + 100);
-    await expect(factory.open('db')).rejects.toThrow('cannot verify backend: not a data file of lmdb');
+    await expect(factory.open('db')).rejects.toThrow('cannot verify backend: not an lmdb data file');
     expect(statSync(join(directory, 'db')).size).toBe(4_096 + 100);
   });
 
@@ -263,9 +263,9 @@ describe('files', () => {
   test('must be given by name, not by path', async () => {
     const factory = makeFactory();
     for (const name of ['', '.', '..', '../db', 'a/b', 'a\0', '-x']) {
-      await expect(factory.open(name), name).rejects.toThrow('not a name of a store');
+      await expect(factory.open(name), name).rejects.toThrow('invalid store name');
     }
-    await expect(factory.replace('../x', 'db')).rejects.toThrow('not a name of a store');
+    await expect(factory.replace('../x', 'db')).rejects.toThrow('invalid store name');
     expect(readdirSync(directory)).toEqual([]);
   });
 });

@@ -47,7 +47,7 @@ export class LmdbCopies implements Copies {
   async #create(bytes: number): Promise<Engine> {
     const { path, copyPath, crash, openEngine } = this.#options;
     if (platform() === 'win32') {
-      const reason = 'Windows gives no other file the name of one in use; save a backup and restore it instead';
+      const reason = 'Windows cannot replace an open file; save a backup and restore it instead';
       throw new StorageError('backend', 'rename', reason, { path });
     }
     await this.#mustHave(bytes + reserveBytes);
@@ -66,7 +66,7 @@ export class LmdbCopies implements Copies {
     const { path, freeBytes: ask = freeBytesBeside } = this.#options;
     const freeBytes = await ask(path);
     if (freeBytes >= neededBytes) return;
-    throw new StorageError('backend', 'write', 'no room for a copy of the store', { path, freeBytes, neededBytes });
+    throw new StorageError('backend', 'write', 'not enough disk space for a copy of the store', { path, freeBytes, neededBytes });
   }
 
   install(copy: Engine): Promise<() => Promise<void>> {
@@ -76,7 +76,7 @@ export class LmdbCopies implements Copies {
   async #install(copy: Engine): Promise<() => Promise<void>> {
     const { path, copyPath, onInstalled } = this.#options;
     const made = this.#copy;
-    invariant(made !== undefined && made.engine === copy, 'not the copy that was made');
+    invariant(made !== undefined && made.engine === copy, 'unknown defragmentation copy');
     this.#copy = undefined;
     // The last close of the old file frees its space, which is slow. Hold a handle so that this
     // happens in the thread pool.

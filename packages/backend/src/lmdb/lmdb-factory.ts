@@ -114,7 +114,7 @@ class LmdbBackendFactory implements BackendFactory {
     meter.observedGauge(
       {
         name: 'etcd_mvcc_db_open_read_transactions',
-        help: 'Fixed views of the store that are open: backups, snapshots and hashes under way.',
+        help: 'Number of open read transactions, held by backups, snapshots and hash checks.',
       },
       () => this.#metered?.viewCount ?? 0,
     );
@@ -209,7 +209,7 @@ class LmdbBackendFactory implements BackendFactory {
     if (this.#checked.has(name)) return;
     const startedMs = clock.nowMs();
     await attempt('open', path, () => checkDataFile(path, reading));
-    logger.debug('checked all pages of a store', {
+    logger.debug('verified all pages of a store', {
       path: this.#displayPath(path),
       tookMs: Math.round(clock.nowMs() - startedMs),
     });
@@ -257,7 +257,7 @@ class LmdbBackendFactory implements BackendFactory {
   }
 
   #mustBeClosed(name: string): void {
-    if (this.#open.has(name)) throw new StorageError('backend', 'lock', 'the store is open already', { name });
+    if (this.#open.has(name)) throw new StorageError('backend', 'lock', 'the store is already open', { name });
   }
 }
 
@@ -267,12 +267,12 @@ function unpinned(path: string): StoreDirectory {
 
 function storePath(root: string, name: string): string {
   if (/^[a-z0-9][a-z0-9._-]*$/i.test(name)) return join(root, name);
-  throw new StorageError('backend', 'open', 'not a name of a store', { name });
+  throw new StorageError('backend', 'open', 'invalid store name', { name });
 }
 
 function checkFormat(engine: LmdbEngine, path: string): void {
   const found = engine.get(formatBucket, formatKey)?.toString('latin1');
   if (!isReadableFormat(found)) {
-    throw new StorageError('backend', 'open', 'not a store of this program', { path, found, expected: format });
+    throw new StorageError('backend', 'open', 'not a quorate store', { path, found, expected: format });
   }
 }

@@ -40,17 +40,17 @@ export class PageUse {
 export function takeFreePages(list: Buffer, pages: PageUse): string | undefined {
   const count = list.length < 8 ? 0n : list.readBigInt64LE(0);
   if (count < 0n || count > BigInt(Math.floor(list.length / 8) - 1))
-    return 'a list of free pages is longer than its place';
+    return 'a free list is longer than its row';
   for (let i = 1; i <= Number(count); i++) {
     const number = list.readBigInt64LE(8 * i);
     if (number === 0n) continue;
     const isRun = number < 0n;
-    if (isRun && ++i > Number(count)) return 'a list of free pages ends before the pages that it names';
+    if (isRun && ++i > Number(count)) return 'a free list ends in the middle of a run';
     const first = isRun ? list.readBigInt64LE(8 * i) : number;
     const end = first + (isRun ? -number : 1n);
-    if (first < 2n || end > BigInt(pages.end)) return `names ${first} as free, a page which there is not`;
+    if (first < 2n || end > BigInt(pages.end)) return `lists page ${first} as free, but it is out of range`;
     for (let page = Number(first); page < Number(end); page++) {
-      if (!pages.take(page)) return `names page ${page} as free, which is in use elsewhere`;
+      if (!pages.take(page)) return `lists page ${page} as free, but it is in use elsewhere`;
     }
   }
   return undefined;

@@ -59,6 +59,6 @@ export async function prepareDataFile(path: string): Promise<void> {
 
 async function readMeta(file: FileHandle, path: string, position: number): Promise<LmdbMeta> {
   const meta = parseMeta(await readableFile(file.fd).read(position, metaBytes), position);
-  if (meta === undefined) throw new CorruptionError('backend', 'not a data file of lmdb', { path, position });
+  if (meta === undefined) throw new CorruptionError('backend', 'not an lmdb data file', { path, position });
   return meta;
 }

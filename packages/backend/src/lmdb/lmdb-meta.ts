@@ -67,8 +67,8 @@ export async function readLmdbMeta(
   // Both pages record the page size. If the first is corrupt, assume the usual size.
   const pageSize = first?.pageSize ?? 4096;
   const second = parseMeta(await file.read(pageSize, metaBytes), pageSize);
-  if (first === undefined) sink.onProblem(0, 'not a data file of lmdb: the first meta page is damaged');
-  if (second === undefined) sink.onProblem(pageSize, 'not a data file of lmdb: the second meta page is damaged');
+  if (first === undefined) sink.onProblem(0, 'not an lmdb data file: the first meta page is corrupt');
+  if (second === undefined) sink.onProblem(pageSize, 'not an lmdb data file: the second meta page is corrupt');
   if (first !== undefined && second !== undefined) {
     const contradiction = contradictionOf(first, second);
     if (contradiction !== undefined) {
@@ -107,7 +107,7 @@ export function newerOf(first: LmdbMeta, second: LmdbMeta): LmdbMeta {
 function contradictionOf(first: LmdbMeta, second: LmdbMeta): string | undefined {
   const apart = second.transaction - first.transaction;
   if (apart !== 1n && apart !== -1n) {
-    return `the meta pages are of the transactions ${first.transaction} and ${second.transaction}, which do not follow each other`;
+    return `the meta pages have nonconsecutive transaction ids ${first.transaction} and ${second.transaction}`;
   }
   const isAlike =
     first.pageSize === second.pageSize &&

@@ -116,7 +116,7 @@ export function findFault(page: Buffer, isLeaf: boolean, span: Span, compare: Co
   const lower = wordAt(page, 20);
   const upper = wordAt(page, 22);
   if (lower % 2 !== 0 || lower > upper || upper > room || lower < (isLeaf ? 2 : 4)) {
-    return { at: 0, reason: 'the bounds of free space in a page contradict each other' };
+    return { at: 0, reason: 'a page has invalid free space bounds' };
   }
   let before = span.from;
   let used = 0;
@@ -124,7 +124,7 @@ export function findFault(page: Buffer, isLeaf: boolean, span: Span, compare: Co
     const node = nodePlace(page, i);
     const size = node < headerBytes + upper ? 0 : nodeSize(page, node, isLeaf);
     if (size === 0 || node + size > page.length) {
-      return { at: headerBytes + 2 * i, reason: 'a node does not lie in its page' };
+      return { at: headerBytes + 2 * i, reason: 'a node is outside its page' };
     }
     used += size + (size % 2);
     if (i === 0 && !isLeaf) continue;
@@ -221,7 +221,7 @@ export function mustBeSound(page: Buffer, number: number, isLeaf: boolean): void
     kindOf(page) === (isLeaf ? PageKind.leaf : PageKind.branch);
   const anyKey = { from: undefined, to: undefined };
   if (isRight && ((isLeaf && isSoundLeaf(page)) || findFault(page, isLeaf, anyKey, compareBytes) === undefined)) return;
-  throw new CorruptionError('backend', 'a page of the store is damaged', { page: number });
+  throw new CorruptionError('backend', 'a page of the store is corrupt', { page: number });
 }
 
 /** Compares keys of the main tree in lexicographic byte order. */

@@ -94,7 +94,7 @@ export async function walkLmdbFile(file: ReadableFile, sink: WalkSink): Promise<
   });
   // lmdb never writes free pages, so the file may end before them, but not before a page in use.
   if (size < needed && use.highest * meta.pageSize >= size) {
-    sink.onProblem(size, `the file is cut off: its last page in use is ${use.highest}`);
+    sink.onProblem(size, `the file is truncated: its last page in use is ${use.highest}`);
   }
 }
 
@@ -237,7 +237,7 @@ class Walk {
 
   /** Returns whether a page is valid at its position in the tree, and reports it if not. */
   #isSound({ page, bytes, from, level, span }: Visit, { compare }: TreeKind): boolean {
-    if (level < 1 || level > depthMax) return this.#refuse(from, 'a tree is not as deep as its meta page says');
+    if (level < 1 || level > depthMax) return this.#refuse(from, 'the tree depth does not match the meta page');
     const isLeaf = level === 1;
     if (!this.#take(page, bytes, from, isLeaf ? PageKind.leaf : PageKind.branch)) return false;
     if (isLeaf && compare === compareBytes && isSoundLeaf(bytes) && isWithin(bytes, span)) return true;
@@ -289,7 +289,7 @@ class Walk {
         if (!this.#takeLarge(bytes, at, base, value) || onNode === undefined) continue;
         node.moveTo(bytes, at, base);
         if (!node.takeLarge(value)) {
-          this.#problem(base + at, 'a large value is cut off');
+          this.#problem(base + at, 'a large value is truncated');
           continue;
         }
       } else {
@@ -329,17 +329,17 @@ class Walk {
 
   /** Marks a page as used. Returns whether it has the expected kind and was not already used. */
   #take(page: number, bytes: Buffer, from: number, kind: number): boolean {
-    if (!this.#isThere(page)) return this.#refuse(from, `names page ${page}, which there is not`);
+    if (!this.#isThere(page)) return this.#refuse(from, `refers to page ${page}, which is out of range`);
     const base = page * this.#meta.pageSize;
-    if (!this.#use.use(page)) return this.#refuse(from, `names page ${page}, which is in use elsewhere`);
-    if (bytes.length < this.#meta.pageSize) return this.#refuse(base, 'the page is cut off');
+    if (!this.#use.use(page)) return this.#refuse(from, `refers to page ${page}, which is in use elsewhere`);
+    if (bytes.length < this.#meta.pageSize) return this.#refuse(base, 'the page is truncated');
     if (numberAt(bytes, 0) !== page || wordAt(bytes, 6) !== 0) {
-      return this.#refuse(base, 'the page does not bear its own number');
+      return this.#refuse(base, 'the page header has the wrong page number');
     }
     if (numberAt(bytes, 8) > this.#lastTransaction || wordAt(bytes, 14) !== 0)
-      return this.#refuse(base, 'the page is of a later transaction');
+      return this.#refuse(base, 'the page was written by a later transaction');
     const found = kindOf(bytes);
-    return found === kind || this.#refuse(base, `a page of kind ${found} where one of kind ${kind} belongs`);
+    return found === kind || this.#refuse(base, `expected a page of kind ${kind}, found kind ${found}`);
   }
 
   /**
@@ -380,7 +380,7 @@ class Walk {
     if (!isPossible) return this.#refuseLarge(bytes, node, base);
     if (!this.#take(first, value, offset, PageKind.overflow)) return false;
     if (value.readUInt32LE(20) !== count) {
-      return this.#refuse(first * this.#meta.pageSize, 'a large value has other pages than its key says');
+      return this.#refuse(first * this.#meta.pageSize, 'the overflow page count of a large value does not match its key');
     }
     return this.#usePages(first + 1, first + count, offset, count);
   }
@@ -395,7 +395,7 @@ class Walk {
   /** Marks the pages [from, to) as used by a large value of `count` pages. */
   #usePages(from: number, to: number, offset: number, count: number): boolean {
     for (let page = from; page < to; page++) {
-      if (!this.#use.use(page)) return this.#refuse(offset, `names page ${page}, which is in use elsewhere`);
+      if (!this.#use.use(page)) return this.#refuse(offset, `refers to page ${page}, which is in use elsewhere`);
     }
     this.#counts.overflows += count;
     return true;
@@ -403,7 +403,7 @@ class Walk {
 
   #refuseLarge(bytes: Buffer, node: number, base: number): false {
     const { at, end } = keyAt(bytes, node);
-    return this.#refuse(base + node, `a large value does not lie in its pages: key ${bytes.toString('hex', at, end)}`);
+    return this.#refuse(base + node, `a large value has an invalid overflow page range: key ${bytes.toString('hex', at, end)}`);
   }
 
   #refuse(offset: number, reason: string): false {

@@ -7,7 +7,7 @@ test("reports the required glibc version when the system's is too old", () => {
   );
   expect(loadError(linker)).toMatchObject({
     subject: 'data-dir',
-    message: expect.stringContaining('cannot open data-dir: the library lmdb needs glibc 2.34 or newer'),
+    message: expect.stringContaining('cannot open data-dir: the lmdb library needs glibc 2.34 or newer'),
     cause: linker,
   });
 });
@@ -24,6 +24,6 @@ test('reports any other load failure on one line', () => {
     "Cannot find package 'lmdb' imported from /app/bundle.js\nRequire stack:\n- /app/bundle.js",
   );
   expect(loadError(missing).message).toBe(
-    "cannot open data-dir: the library lmdb cannot be loaded: Cannot find package 'lmdb' imported from /app/bundle.js",
+    "cannot open data-dir: cannot load the lmdb library: Cannot find package 'lmdb' imported from /app/bundle.js",
   );
 });

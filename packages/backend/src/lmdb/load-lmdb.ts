@@ -25,7 +25,7 @@ export function loadError(error: unknown): StorageError {
   const glibc = /GLIBC_([\d.]+)' not found/.exec(message)?.[1];
   const reason =
     glibc === undefined
-      ? `the library lmdb cannot be loaded: ${message}${bundled.test(message) ? `; ${bundlerAdvice}` : ''}`
-      : `the library lmdb needs glibc ${glibc} or newer, and this system has an older one`;
+      ? `cannot load the lmdb library: ${message}${bundled.test(message) ? `; ${bundlerAdvice}` : ''}`
+      : `the lmdb library needs glibc ${glibc} or newer, and this system has an older one`;
   return new StorageError('data-dir', 'open', reason, {}, error);
 }

@@ -11,7 +11,7 @@ export function readerOf(descriptor: number): ReadAt {
   return (target, at, length, position) => {
     for (let done = 0; done < length; ) {
       const count = readSync(descriptor, target, at + done, length - done, position + done);
-      if (count === 0) throw new Error('the file ends here');
+      if (count === 0) throw new Error('unexpected end of file');
       done += count;
     }
   };

@@ -74,7 +74,7 @@ test('detects corrupt overflow pages of a value written after startup', async ()
   await store.commit().durable;
   await damageValue(count + 1);
   store.remove(buckets.key, keyOf(count + 1));
-  await expect(store.commit().durable).rejects.toThrow('the page of a large value is damaged');
+  await expect(store.commit().durable).rejects.toThrow('the overflow page of a large value is corrupt');
   await store.close().catch(() => {});
 });
 
@@ -82,6 +82,6 @@ test('startup reads only the large values from wantedFrom on', async () => {
   await damageValue(1_000);
   await (await quietFactory(directory).open('db', { wantedFrom: keyOf(1_001) })).close();
   await expect(quietFactory(directory).open('db', { wantedFrom: keyOf(1_000) })).rejects.toThrow(
-    'a large value has other pages than its key says',
+    'the overflow page count of a large value does not match its key',
   );
 });

@@ -91,13 +91,13 @@ export class RemovedValues {
     const heads = await this.#readInGroups(places);
     for (const [i, pages] of large.entries()) {
       if (!isHeadOf(heads[i]!, pages, transaction))
-        throw new CorruptionError('backend', 'the page of a large value is damaged', { page: pages.first });
+        throw new CorruptionError('backend', 'the overflow page of a large value is corrupt', { page: pages.first });
     }
   }
 
   #meta(): LmdbMeta {
     const newest = newestMetaOf(this.#readNow);
-    if (newest === undefined) throw new CorruptionError('backend', 'a meta page is damaged', {});
+    if (newest === undefined) throw new CorruptionError('backend', 'a meta page is corrupt', {});
     return newest;
   }
 

@@ -34,7 +34,7 @@ export class RowFinder {
   /** Switches to the latest commit. Throws if the meta pages are invalid. */
   refresh(): void {
     const newest = newestMetaOf(this.#read);
-    if (newest === undefined) throw new Error('not a meta page');
+    if (newest === undefined) throw new Error('invalid meta page');
     if (newest.transaction === this.#meta?.transaction) return;
     this.#meta = newest;
     this.#numbers.fill(-1);

@@ -64,7 +64,7 @@ test('iterating row sizes throws on a corrupt page or a closed view', async () =
   // Corrupt every page except the meta pages.
   await file.write(Buffer.alloc(size - 8_192, 0xff), 0, size - 8_192, 8_192);
   await file.close();
-  expect(() => sizesIn(view)).toThrow('a page of the store is damaged');
+  expect(() => sizesIn(view)).toThrow('a page of the store is corrupt');
   view.close();
   expect(() => sizes.next()).toThrow('the view is closed');
 });

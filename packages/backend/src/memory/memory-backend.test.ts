@@ -90,7 +90,7 @@ describe('a crash with the in-memory store', () => {
     for (const { run } of waiting.splice(0)) run();
     await settled();
     expect([settledCount, batchOf(next)]).toEqual([0, 0]);
-    await expect(factory.open('db')).rejects.toThrow('open already');
+    await expect(factory.open('db')).rejects.toThrow('already open');
   });
 
   test("does not let the old backend release its successor's name", async () => {
@@ -99,7 +99,7 @@ describe('a crash with the in-memory store', () => {
     factory.crash({ keepUnflushed: true });
     await factory.open('db');
     await dead.close();
-    await expect(factory.open('db')).rejects.toThrow('open already');
+    await expect(factory.open('db')).rejects.toThrow('already open');
   });
 
   test('makes the surviving commits durable on the next open', async () => {

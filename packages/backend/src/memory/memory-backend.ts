@@ -127,7 +127,7 @@ export class MemoryBackendFactory implements BackendFactory {
   }
 
   #mustBeClosed(name: string): void {
-    if (this.#open.has(name)) throw new StorageError('backend', 'lock', 'the store is open already', { name });
+    if (this.#open.has(name)) throw new StorageError('backend', 'lock', 'the store is already open', { name });
   }
 }
 

@@ -429,10 +429,10 @@ export function testBackend(name: string, options: ConformanceOptions): void {
 
     describe('the factory', () => {
       test('rejects operations on a store that is open', async () => {
-        await expect(fixture.factory.open('db')).rejects.toThrow('open already');
-        await expect(fixture.factory.remove('db')).rejects.toThrow('open already');
-        await expect(fixture.factory.replace('db', 'other')).rejects.toThrow('open already');
-        await expect(fixture.factory.replace('other', 'db')).rejects.toThrow('open already');
+        await expect(fixture.factory.open('db')).rejects.toThrow('already open');
+        await expect(fixture.factory.remove('db')).rejects.toThrow('already open');
+        await expect(fixture.factory.replace('db', 'other')).rejects.toThrow('already open');
+        await expect(fixture.factory.replace('other', 'db')).rejects.toThrow('already open');
         await backend.close();
         backend = await fixture.factory.open('db');
         expect(backend.range(buckets.key, { from: '' })).toEqual([]);

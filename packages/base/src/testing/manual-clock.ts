@@ -86,7 +86,7 @@ export class ManualClock implements Clock {
       for (let i = 0; i < 50 && !isSettled; i++) await Promise.resolve();
       if (isSettled) break;
       if (this.step()) vainRounds = 0;
-      else if (++vainRounds > vainRoundsMax) throw new Error('nothing to wait for: the promise would never settle');
+      else if (++vainRounds > vainRoundsMax) throw new Error('no timers are pending, so the promise would never settle');
     }
     return promise;
   }

@@ -129,7 +129,7 @@ export class NodeListThreads implements ListThreads {
   #fail(error: unknown): void {
     if (this.#isOver) return;
     const reason = error instanceof Error ? error.message : String(error);
-    this.#logger.info('long lists are read by the thread that serves', { reason });
+    this.#logger.info('worker threads are unavailable: reading large ranges on the main thread', { reason });
     this.close().catch(() => {});
   }
 }

@@ -46,12 +46,12 @@ test('reports a certificate that is not yet valid, is about to expire, or has ju
     return lines.splice(0);
   };
   const renewal = 'replace the file, no restart is needed';
-  const early = 'the certificate of this member is not valid yet: check the clock of this machine';
+  const early = 'member certificate is not valid yet: check the system clock';
   expect(lines.splice(0)).toEqual([`error ${early} file`]);
   expect(expirations).toEqual([Math.floor((clock.wallMs() + 91 * dayMs) / 1_000)]);
   expect(linesAround(1)).toEqual([`info solved: ${early}`]);
-  expect(linesAround(84)).toEqual([`warn the certificate of this member expires soon: ${renewal} file`]);
-  expect(linesAround(91, 1)).toEqual([`error the certificate of this member has expired: ${renewal} file`]);
+  expect(linesAround(84)).toEqual([`warn member certificate expires soon: ${renewal} file`]);
+  expect(linesAround(91, 1)).toEqual([`error member certificate has expired: ${renewal} file`]);
   renew();
   expect(linesAround(93)).toEqual([]);
   expect(problems.current).toEqual([]);

@@ -48,7 +48,7 @@ export function watchCertificateDates(paths: readonly string[], options: Certifi
 
 const expirationMetric = {
   name: 'quorate_certificate_expiration_timestamp_seconds',
-  help: 'When a certificate of this member expires, in seconds since 1970.',
+  help: 'Expiration time of a member certificate, in seconds since the Unix epoch.',
 };
 
 /** Returns undefined if the file is unreadable or invalid, which the TLS listener reports. */
@@ -64,14 +64,14 @@ function problemOf({ validFrom, validTo }: X509Certificate, file: string, nowMs:
   const [fromMs, toMs] = [Date.parse(validFrom), Date.parse(validTo)];
   const facts = { file, validFrom, validTo };
   if (nowMs < fromMs) {
-    const message = 'the certificate of this member is not valid yet: check the clock of this machine';
+    const message = 'member certificate is not valid yet: check the system clock';
     return { level: 'error', message, facts };
   }
   if (nowMs > toMs) {
-    const message = 'the certificate of this member has expired: replace the file, no restart is needed';
+    const message = 'member certificate has expired: replace the file, no restart is needed';
     return { level: 'error', message, facts };
   }
   if (toMs - nowMs >= Math.min(noticeMs, (toMs - fromMs) / 10)) return undefined;
-  const message = 'the certificate of this member expires soon: replace the file, no restart is needed';
+  const message = 'member certificate expires soon: replace the file, no restart is needed';
   return { level: 'warn', message, facts };
 }

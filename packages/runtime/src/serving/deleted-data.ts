@@ -7,12 +7,12 @@ import type { Clock, Meter, Problems, Timer } from '@quorate/base';
 import { hasCode } from '../file-errors.ts';
 
 const lookEveryMs = 1_000;
-const message = 'the files of this member were deleted: it still has its data, and loses them when it ends';
+const message = 'the data files of this member were deleted: it keeps serving, but will lose its data on exit';
 const advice =
-  'if the other members are healthy, replace this one; if not, save its data first, with kvctl snapshot save';
+  'if the other members are healthy, replace this one; otherwise first back it up with kvctl snapshot save';
 const metric = {
   name: 'quorate_files_deleted',
-  help: 'Whether the files of this member were deleted while it runs.',
+  help: 'Whether the data files of this member were deleted while it was running.',
 };
 
 export interface DeletedDataOptions {

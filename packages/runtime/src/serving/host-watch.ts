@@ -15,7 +15,7 @@ import { watchDeletedData } from './deleted-data.ts';
 const processorLookMs = 5_000;
 /** How long CPU starvation stays an active problem after it was last observed. */
 const starvedForMs = 60_000;
-const starvedAdvice = 'stop or limit the other programs, or raise the limit of this one';
+const starvedAdvice = 'stop or throttle the other processes, or raise the CPU limit of this one';
 
 export interface HostWatchOptions {
   /** The directories that hold the member's data. */
@@ -93,7 +93,7 @@ export class HostWatch {
         return;
       }
       starvedMs = tookMs;
-      const starved = `${message}: other programs used the processor`;
+      const starved = `${message}: other processes were using the CPU`;
       const withAdvice = { ...facts, advice: starvedAdvice };
       logger.warn(starved, withAdvice);
       problems.report('processor', { level: 'warn', message: starved, facts: withAdvice, isLogged: true });

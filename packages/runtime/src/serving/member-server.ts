@@ -112,7 +112,7 @@ export class MemberServer {
     await this.#host.start();
     const refused = meter.counter({
       name: 'quorate_connections_refused_total',
-      help: 'Connections closed to keep file descriptors for the member.',
+      help: 'Connections refused to reserve file descriptors for the member.',
     });
     const bind = async (urls: readonly HostUrl[], ports: Port[], descriptorReserve: number): Promise<void> => {
       for (const url of urls) {

@@ -63,7 +63,7 @@ export function waitingHealth(problems: Problems): HealthSource {
     hasLeader: () => false,
     isLearner: () => false,
     serializableRead: () => Promise.resolve(),
-    linearizableRead: () => Promise.reject(new Error('the member waits for its cluster')),
+    linearizableRead: () => Promise.reject(new Error('the member is waiting for its cluster')),
     space: () => ({}),
     problems: () => problems.current,
     versions: () => ({ server: etcdVersion, cluster: 'not_decided', storage: storageVersion }),

@@ -229,7 +229,7 @@ describe('other paths', () => {
     expect(headers['content-type']).toBe('text/plain; version=0.0.4');
     expect(body).toBe(
       [
-        '# HELP quorate_noted_revision The newest revision at that time.',
+        '# HELP quorate_noted_revision The latest revision at the given time.',
         '# TYPE quorate_noted_revision gauge',
         'quorate_noted_revision{time="2026-06-01T11:42:00.000Z"} 7',
         'quorate_noted_revision{time="2026-06-01T11:43:00.000Z"} 9',

@@ -89,7 +89,7 @@ function listener(find: (path: string) => Route | undefined, logger: Logger): Ht
   return (request, response) => {
     serve(find, request, response).catch((error: unknown) => {
       if (error instanceof FatalError) throw error;
-      logger.error('could not answer an HTTP request', { path: request.url, error: String(error) });
+      logger.error('cannot serve an HTTP request', { path: request.url, error: String(error) });
       response.destroy();
     });
   };
@@ -126,7 +126,7 @@ async function serveMetrics(type: string, text: string | Promise<string>, respon
  */
 function pastRevisionsText(notes: readonly RevisionNote[]): string {
   const name = 'quorate_noted_revision';
-  const head = [`# HELP ${name} The newest revision at that time.`, `# TYPE ${name} gauge`];
+  const head = [`# HELP ${name} The latest revision at the given time.`, `# TYPE ${name} gauge`];
   const samples = notes.map(([atMs, revision]) => `${name}{time="${new Date(atMs).toISOString()}"} ${revision}`);
   return [...head, ...samples, ''].join('\n');
 }
