@@ -9,7 +9,7 @@
  * with that name locks it out, even across containers. After a crash, this lasts until the
  * directory is removed. A 0.1.0 owner is detected by its process or by its open store.
  */
-import { realpath, rm, stat } from 'node:fs/promises';
+import { realpath, rm, stat, statfs } from 'node:fs/promises';
 import { platform } from 'node:os';
 import { join } from 'node:path';
 import { isStoreInUse } from '@quorate/backend';
@@ -31,7 +31,6 @@ import {
   writeOwner,
 } from './owner-record.ts';
 import { type Claim, claim, NoSocketsError } from './owner-sockets.ts';
-import { sharedFileSystem } from './shared-file-systems.ts';
 
 const socketsName = 'lock.tmp';
 
@@ -243,4 +242,30 @@ async function hasUnseenOwner(real: string, isForAll: boolean): Promise<boolean>
 async function unseenOn(real: string): Promise<string | undefined> {
   const fileSystem = await sharedFileSystem(real);
   return fileSystem === undefined ? undefined : `members on other hosts (${fileSystem})`;
+}
+
+/** File system names by statfs(2) type. */
+const sharedTypes: ReadonlyMap<number, string> = new Map([
+  [0x6969, 'nfs'],
+  [0x517b, 'smb'],
+  [0xfe534d42, 'smb'],
+  [0xff534d42, 'cifs'],
+  [0x00c36400, 'ceph'],
+  [0x5346414f, 'afs'],
+  [0x01021997, '9p'],
+  [0x0bd00bd0, 'lustre'],
+  [0x01161970, 'gfs2'],
+  [0x7461636f, 'ocfs2'],
+  [0x47504653, 'gpfs'],
+  [0x65735546, 'fuse'],
+]);
+
+/**
+ * Detects NFS and other shared file systems, where socket files cannot lock out processes on other
+ * hosts. Sandboxes with their own kernel (virtual machines, gVisor, Kata) behave like other hosts,
+ * but are not detected.
+ */
+async function sharedFileSystem(path: string): Promise<string | undefined> {
+  const { type } = await statfs(path);
+  return sharedTypes.get(type);
 }

@@ -16,6 +16,7 @@
  *
  * Windows has no O_DSYNC, and on macOS it does not flush the drive cache, so both sync explicitly.
  */
+import { Worker } from 'node:worker_threads';
 import {
   close,
   constants,
@@ -40,7 +41,6 @@ import { platform } from 'node:os';
 import { dirname, resolve } from 'node:path';
 import { type Disk, type DiskFile, invariant } from '@quorate/base';
 import { nodeClock, type PinnedDirectory, readByPool, syncPath } from '@quorate/base/node';
-import { sha256InThread } from './file-hash.ts';
 import { SyncWritePolicy } from './sync-write-policy.ts';
 
 /**
@@ -332,4 +332,28 @@ async function unlessAbsent<T>(promise: Promise<T>): Promise<T | undefined> {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
     throw error;
   }
+}
+
+/** The worker's source is inline, so that it also works in a bundle. */
+const hashWorkerSource = `
+const { createHash } = require('node:crypto');
+const { readSync } = require('node:fs');
+const { parentPort, workerData: { descriptor, length } } = require('node:worker_threads');
+const hash = createHash('sha256');
+const piece = Buffer.allocUnsafeSlow(1024 * 1024);
+for (let at = 0; at < length; ) {
+  const count = readSync(descriptor, piece, 0, Math.min(piece.length, length - at), at);
+  if (count === 0) break;
+  hash.update(piece.subarray(0, count));
+  at += count;
+}
+parentPort.postMessage(hash.digest());`;
+
+/** Hashes the first `length` bytes of a file on a worker thread. The file must stay open. */
+function sha256InThread(descriptor: number, length: number): Promise<Buffer> {
+  return new Promise((resolve, reject) => {
+    const worker = new Worker(hashWorkerSource, { eval: true, execArgv: [], workerData: { descriptor, length } });
+    worker.once('message', (digest: Uint8Array) => resolve(Buffer.from(digest)));
+    worker.once('error', reject);
+  });
 }

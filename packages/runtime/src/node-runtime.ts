@@ -1,15 +1,16 @@
 /** Creates a member's `Runtime` on Node.js: clock, disk, stores, peer transport and metrics. */
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { lmdbBackendFactory } from '@quorate/backend';
 import type { CrashPoints, Logger, Meter, Problems } from '@quorate/base';
-import { nodeClock } from '@quorate/base/node';
-import { type PeerTransport, type Runtime, type StartError, walDirectory } from '@quorate/server';
+import { nodeClock, type PinnedDirectory } from '@quorate/base/node';
+import { type NoteKeeper, type PeerTransport, type Runtime, type StartError, walDirectory } from '@quorate/server';
 import { crc32c } from '@quorate/wal';
 import type { DataDir } from './data-dir.ts';
 import { NodeListThreads } from './lists/list-threads.ts';
 import { NodeDisk } from './node-disk.ts';
 import { nodeRandom } from './node-random.ts';
 import { ThreadedPasswords } from './passwords.ts';
-import { pastRevisionsFile } from './past-revisions-file.ts';
 import { RelocatedDisk } from './relocated-disk.ts';
 
 export interface NodeRuntimeOptions {
@@ -49,5 +50,31 @@ export function nodeRuntime(options: NodeRuntimeOptions): Runtime {
     listThreads: new NodeListThreads(logger),
     onExpelled,
     onFatal,
+  };
+}
+
+/** Persists the mapping from times to revisions across restarts, in the `revisions` file. */
+function pastRevisionsFile(dataDir: PinnedDirectory, logger: Pick<Logger, 'warn'>): NoteKeeper {
+  const fileName = 'revisions';
+  return {
+    load: () => {
+      try {
+        return dataDir.useSync((root) => readFileSync(join(root, fileName), 'utf8'));
+      } catch {
+        // A new member has no such file, and the data is optional.
+        return undefined;
+      }
+    },
+    keep: (text) => {
+      try {
+        dataDir.useSync((root) => {
+          const path = join(root, fileName);
+          writeFileSync(`${path}.tmp`, text, { mode: 0o600 });
+          renameSync(`${path}.tmp`, path);
+        });
+      } catch (error) {
+        logger.warn('cannot save revision timestamps', { reason: (error as Error).message });
+      }
+    },
   };
 }

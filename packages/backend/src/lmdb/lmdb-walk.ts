@@ -11,7 +11,6 @@ import { type Key, keyFromBytes } from '@quorate/base';
 import type { ByteRange, FirstReading } from '../backend.ts';
 import { buckets } from '../buckets.ts';
 import { valueIn } from '../row-checksum.ts';
-import { LeafNode } from './leaf-node.ts';
 import { PageUse, takeFreePages } from './lmdb-free-pages.ts';
 import { type LmdbMeta, readLmdbMeta, type TreeMeta } from './lmdb-meta.ts';
 import {
@@ -142,6 +141,45 @@ interface Visit {
 }
 
 const anyKey: Span = { from: undefined, to: undefined };
+
+type Mutable<T> = { -readonly [K in keyof T]: T[K] };
+
+const noBytes = Buffer.alloc(0);
+
+/** The key and value of one row in a leaf page. The object is reused for each row. */
+class LeafNode {
+  /** File offset of the node. */
+  offset = 0;
+  readonly key: Mutable<ByteRange> = { bytes: noBytes, at: 0, end: 0 };
+  readonly value: Mutable<ByteRange> = { bytes: noBytes, at: 0, end: 0 };
+
+  /** Moves to the node at offset `node` of a leaf page whose file offset is `base`. */
+  moveTo(page: Buffer, node: number, base: number): void {
+    const { key, value } = this;
+    this.offset = base + node;
+    const at = node + nodeBytes;
+    const keyEnd = at + page.readUInt16LE(node + 6);
+    key.bytes = page;
+    key.at = at;
+    key.end = keyEnd;
+    value.bytes = page;
+    value.at = keyEnd;
+    value.end = keyEnd + page.readUInt32LE(node);
+  }
+
+  /**
+   * Points the value at its overflow pages, which `pages` starts with. Returns false if they are
+   * truncated.
+   */
+  takeLarge(pages: Buffer): boolean {
+    const { value } = this;
+    const valueBytes = value.end - value.at;
+    value.bytes = pages;
+    value.at = headerBytes;
+    value.end = headerBytes + valueBytes;
+    return value.end <= pages.length;
+  }
+}
 
 class Walk {
   readonly #file: ReadableFile;

@@ -2,12 +2,12 @@
  * Monitors the host and the process for low disk space, deleted data files, expiring certificates,
  * low memory, CPU starvation and event loop stalls.
  */
+import { readFileSync } from 'node:fs';
 import type { Clock, Facts, Logger, Meter, Problems } from '@quorate/base';
 import type { Member, MemberConfig } from '@quorate/server';
 import { DiskSpace } from '../disk-space.ts';
 import { watchMemory } from '../memory-room.ts';
 import { watchEventLoop } from '../process-metrics.ts';
-import { ProcessorWait } from '../processor-wait.ts';
 import { watchCertificateDates } from './certificate-dates.ts';
 import { watchDeletedData } from './deleted-data.ts';
 
@@ -108,5 +108,32 @@ export class HostWatch {
     const segmentBytes = this.#config.walSegmentBytes;
     const backend = this.#member?.isServing === true ? this.#member.state.backend : undefined;
     return { segmentBytes, storeBytes: backend?.sizeBytes() ?? 0, storeInUseBytes: backend?.sizeInUseBytes() ?? 0 };
+  }
+}
+
+/**
+ * Measures how long the main thread waited for a CPU. This distinguishes an overloaded host from
+ * slow work in this process.
+ */
+class ProcessorWait {
+  #waitedMs = readWaitedMs();
+
+  /**
+   * Returns the wait time in milliseconds since the last call, or undefined if it is unavailable.
+   */
+  take(): number | undefined {
+    const before = this.#waitedMs;
+    this.#waitedMs = readWaitedMs();
+    return before === undefined || this.#waitedMs === undefined ? undefined : this.#waitedMs - before;
+  }
+}
+
+/** Reads the run queue time, which is the second field, in nanoseconds (Linux sched-stats.rst). */
+function readWaitedMs(): number | undefined {
+  try {
+    const waited = Number(readFileSync('/proc/self/schedstat', 'latin1').split(' ')[1]);
+    return Number.isFinite(waited) ? waited / 1e6 : undefined;
+  } catch {
+    return undefined;
   }
 }
