@@ -35,7 +35,7 @@ export {
 export { DurationError, parseGoDuration } from './go-duration.ts';
 export { parseGoDigits } from './go-number.ts';
 export { Heap } from './heap.ts';
-export { IdTable, type Numbered } from './id-table.ts';
+export { IdTable, type Numbered } from './v8/id-table.ts';
 export {
   type ClusterId,
   formatId,
@@ -46,7 +46,7 @@ export {
   parseId,
   type WatchId,
 } from './ids.ts';
-export { KeyMap } from './key-map.ts';
+export { KeyMap } from './v8/key-map.ts';
 export { type Key, keyFromBytes, keyToBytes, prefixEnd } from './keys.ts';
 export { MemoryDisk } from './memory-disk.ts';
 export { openSslReason } from './openssl.ts';

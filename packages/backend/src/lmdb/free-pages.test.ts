@@ -9,7 +9,7 @@ import { buckets } from '../buckets.ts';
 import { quietFactory } from '../testing/quiet-factory.ts';
 import { ChangeSet } from '../write-buffer.ts';
 import { LmdbEngine } from './lmdb-backend.ts';
-import { checkDataFile } from './lmdb-header.ts';
+import { checkDataFile } from './pages/check-file.ts';
 
 type Change = readonly [key: Key, sizeBytes: number | null];
 type Changes = readonly Change[];

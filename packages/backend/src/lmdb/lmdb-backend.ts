@@ -30,10 +30,10 @@ import { openError, readError, silenceFailures, writeError } from './lmdb-error.
 import { readersMax } from './lock-file.ts';
 import { keepFreedMemory } from './malloc-threshold.ts';
 import { countWrite } from './printed-errors.ts';
-import { type ReadAt, readerOf } from './read-at.ts';
-import { RemovedValues } from './removed-values.ts';
-import { prefetchRows } from './row-prefetch.ts';
-import { findTree, type RowTree, rowSizes } from './row-sizes.ts';
+import { type ReadAt, readerOf } from './pages/read-at.ts';
+import { RemovedValues } from './pages/removed-values.ts';
+import { prefetchRows } from './pages/row-prefetch.ts';
+import { findTree, type RowTree, rowSizes } from './pages/row-sizes.ts';
 
 export interface LmdbOptions {
   /** Path of the data file. The lock file has the same path with `-lock` appended. */

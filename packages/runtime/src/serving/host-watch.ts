@@ -5,9 +5,9 @@
 import { readFileSync } from 'node:fs';
 import type { Clock, Facts, Logger, Meter, Problems } from '@quorate/base';
 import type { Member, MemberConfig } from '@quorate/server';
-import { DiskSpace } from '../disk-space.ts';
-import { watchMemory } from '../memory-room.ts';
-import { watchEventLoop } from '../process-metrics.ts';
+import { DiskSpace } from './disk-space.ts';
+import { watchMemory } from '../platform/memory-monitor.ts';
+import { watchEventLoop } from '../platform/process-metrics.ts';
 import { watchCertificateDates } from './certificate-dates.ts';
 import { watchDeletedData } from './deleted-data.ts';
 

@@ -26,7 +26,7 @@ import {
 import type { TlsSettings } from '@quorate/rpc/tls';
 import { etcdVersion, type Member, type MemberConfig, memberServices } from '@quorate/server';
 import { guardedMethods } from '../guarded-methods.ts';
-import { observeFileDescriptors } from '../process-metrics.ts';
+import { observeFileDescriptors } from '../platform/process-metrics.ts';
 import { type HostUrl, isSecure } from './host-url.ts';
 import { HostWatch, type HostWatchOptions } from './host-watch.ts';
 import { dashboardAccess, type HttpAccess, withAccess, withWebSocketAccess } from './http/access.ts';

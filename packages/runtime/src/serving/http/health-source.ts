@@ -2,7 +2,7 @@
 import { noMember, type Problem, type Problems } from '@quorate/base';
 import { kvService } from '@quorate/proto';
 import { etcdVersion, type Member, storageVersion } from '@quorate/server';
-import type { DiskSpace } from '../../disk-space.ts';
+import type { DiskSpace } from '../disk-space.ts';
 import type { HostWatch } from '../host-watch.ts';
 
 export interface HealthSource {

@@ -4,10 +4,10 @@
  * current checksum.
  */
 import { keyFromBytes } from '@quorate/base';
-import { formatBucket, formatKey, mustBeKnown } from '../format.ts';
-import { valueIn } from '../row-checksum.ts';
-import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './lmdb-meta.ts';
-import { childAt, compareBytes, findFault, isLarge, keyAt, nodePlace } from './lmdb-page.ts';
+import { formatBucket, formatKey, mustBeKnown } from '../../format.ts';
+import { valueIn } from '../../row-checksum.ts';
+import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './meta.ts';
+import { childAt, compareBytes, findFault, isLarge, keyAt, nodePlace } from './page.ts';
 import type { ReadableFile } from './page-reader.ts';
 
 /** Throws UnsupportedError if a later version wrote the store in `file`. Checks nothing else. */

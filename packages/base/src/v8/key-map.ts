@@ -2,7 +2,7 @@
  * A map that stays fast for keys of any length. V8 hashes strings longer than 16,383 characters by
  * length only, so all such keys of one length collide in a Map. This map looks them up in chunks.
  */
-import { type Key, keyFromBytes, keyToBytes } from './keys.ts';
+import { type Key, keyFromBytes, keyToBytes } from '../keys.ts';
 
 /** Maximum length of a string that V8 hashes in full. */
 const pieceLength = 16_383;

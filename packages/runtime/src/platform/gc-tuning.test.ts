@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { expect, test } from 'vitest';
-import { HeapRoom, heapFlags } from './heap-room.ts';
+import { HeapRoom, heapFlags } from './gc-tuning.ts';
 
 const megabyte = 1024 * 1024;
 

@@ -3,10 +3,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CorruptionError } from '@quorate/base';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import type { Backend } from '../backend.ts';
-import { buckets } from '../buckets.ts';
-import { quietFactory } from '../testing/quiet-factory.ts';
-import { headerBytes } from './lmdb-page.ts';
+import type { Backend } from '../../backend.ts';
+import { buckets } from '../../buckets.ts';
+import { quietFactory } from '../../testing/quiet-factory.ts';
+import { headerBytes } from './page.ts';
 
 const pageSize = 4_096;
 const count = 3_000;

@@ -7,9 +7,9 @@
  */
 import { type FileHandle, open } from 'node:fs/promises';
 import { CorruptionError } from '@quorate/base';
-import type { FirstReading } from '../backend.ts';
-import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './lmdb-meta.ts';
-import { walkLmdbFile } from './lmdb-walk.ts';
+import type { FirstReading } from '../../backend.ts';
+import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './meta.ts';
+import { walkLmdbFile } from './walk.ts';
 import { readableFile } from './page-reader.ts';
 
 /** Maximum number of problems reported for one file. */

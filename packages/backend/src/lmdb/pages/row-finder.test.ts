@@ -7,10 +7,10 @@ import { type Key, noCrashPoints, silentLogger, silentMeter } from '@quorate/bas
 import { ManualClock } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import type { Backend, LentFile } from '../backend.ts';
-import { buckets } from '../buckets.ts';
-import { HurriedClock } from '../testing/hurried-clock.ts';
-import { lmdbBackendFactory } from './lmdb-factory.ts';
+import type { Backend, LentFile } from '../../backend.ts';
+import { buckets } from '../../buckets.ts';
+import { HurriedClock } from '../../testing/hurried-clock.ts';
+import { lmdbBackendFactory } from '../lmdb-factory.ts';
 import { RowFinder } from './row-finder.ts';
 
 let directory: string;

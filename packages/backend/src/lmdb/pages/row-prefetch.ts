@@ -7,8 +7,8 @@
  * the actual reader to report.
  */
 import { readByPool } from '@quorate/base/node';
-import type { RowRun } from '../backend.ts';
-import { type LmdbMeta, newestMetaOf } from './lmdb-meta.ts';
+import type { RowRun } from '../../backend.ts';
+import { type LmdbMeta, newestMetaOf } from './meta.ts';
 import {
   childAt,
   compareKey,
@@ -21,7 +21,7 @@ import {
   nodePlace,
   numberAt,
   storedRowKey,
-} from './lmdb-page.ts';
+} from './page.ts';
 import { readerOf } from './read-at.ts';
 
 /** Asynchronously fills `target` from the given file offset. */

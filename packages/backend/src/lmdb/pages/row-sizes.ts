@@ -3,9 +3,9 @@
  * that is about 1% of the file. lmdb has no API for this. A read transaction must pin the pages.
  */
 import type { Key } from '@quorate/base';
-import type { RowSize } from '../backend.ts';
-import { metaAt, type TreeMeta } from './lmdb-meta.ts';
-import { childAt, mustBeSound, nodeBytes, nodeCount, nodePlace } from './lmdb-page.ts';
+import type { RowSize } from '../../backend.ts';
+import { metaAt, type TreeMeta } from './meta.ts';
+import { childAt, mustBeSound, nodeBytes, nodeCount, nodePlace } from './page.ts';
 import type { ReadAt } from './read-at.ts';
 
 /** The main tree as one transaction sees it. */

@@ -6,9 +6,9 @@ import { noCrashPoints, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import type { Backend, BackendView, RowSize } from '../backend.ts';
-import { buckets } from '../buckets.ts';
-import { lmdbBackendFactory } from './lmdb-factory.ts';
+import type { Backend, BackendView, RowSize } from '../../backend.ts';
+import { buckets } from '../../buckets.ts';
+import { lmdbBackendFactory } from '../lmdb-factory.ts';
 
 let directory: string;
 let backend: Backend;

@@ -7,10 +7,10 @@ import { type Key, noCrashPoints, silentLogger, silentMeter } from '@quorate/bas
 import { ManualClock } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { Backend, LentFile, RowRun } from '../backend.ts';
-import { buckets } from '../buckets.ts';
-import { lmdbBackendFactory } from './lmdb-factory.ts';
-import { storedRowKey } from './lmdb-page.ts';
+import type { Backend, LentFile, RowRun } from '../../backend.ts';
+import { buckets } from '../../buckets.ts';
+import { lmdbBackendFactory } from '../lmdb-factory.ts';
+import { storedRowKey } from './page.ts';
 import { RowFinder } from './row-finder.ts';
 import { prefetchRows } from './row-prefetch.ts';
 

@@ -1,7 +1,7 @@
 import { Problems, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
-import { heapLimitIn, type MemoryUse, watchMemory } from './memory-room.ts';
+import { heapLimitIn, type MemoryUse, watchMemory } from './memory-monitor.ts';
 
 const mebibyte = 1024 ** 2;
 

@@ -22,8 +22,8 @@
  * key of a branch is treated as empty, so its child holds everything below the second key.
  */
 import { binarySearch, CorruptionError, type Key } from '@quorate/base';
-import type { ByteRange } from '../backend.ts';
-import { buckets } from '../buckets.ts';
+import type { ByteRange } from '../../backend.ts';
+import { buckets } from '../../buckets.ts';
 
 /** Size of the page header, which precedes the node offsets. */
 export const headerBytes = 24;

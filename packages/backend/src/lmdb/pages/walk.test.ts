@@ -6,9 +6,9 @@ import { type DiskFile, MemoryDisk } from '@quorate/base';
 import { randomRuns } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { buckets } from '../buckets.ts';
-import { quietFactory } from '../testing/quiet-factory.ts';
-import { type WalkedRow, walkLmdbFile } from './lmdb-walk.ts';
+import { buckets } from '../../buckets.ts';
+import { quietFactory } from '../../testing/quiet-factory.ts';
+import { type WalkedRow, walkLmdbFile } from './walk.ts';
 import type { ReadableFile } from './page-reader.ts';
 import { mustBeOfKnownFormat } from './stored-format.ts';
 

@@ -8,9 +8,9 @@
  * kernel read hundreds of kilobytes around it.
  */
 import { CorruptionError, type Key } from '@quorate/base';
-import { buckets } from '../buckets.ts';
-import type { ChangeSet } from '../write-buffer.ts';
-import { type LmdbMeta, newestMetaOf } from './lmdb-meta.ts';
+import { buckets } from '../../buckets.ts';
+import type { ChangeSet } from '../../write-buffer.ts';
+import { type LmdbMeta, newestMetaOf } from './meta.ts';
 import {
   childAt,
   compareKey,
@@ -23,7 +23,7 @@ import {
   mustBeSound,
   PageKind,
   storedRowKey,
-} from './lmdb-page.ts';
+} from './page.ts';
 import { type Place, type ReadableFile, readableFile, readPlaces } from './page-reader.ts';
 import { type ReadAt, readerOf } from './read-at.ts';
 

@@ -6,8 +6,8 @@
  * Pages are not validated here, so the caller must verify each row's checksum. They are stable
  * while the file is pinned ({@link LentFile}).
  */
-import { type LmdbMeta, newestMetaOf } from './lmdb-meta.ts';
-import { childAt, compareKey, headerBytes, isLarge, kindOf, lastUpTo, nodeBytes, PageKind } from './lmdb-page.ts';
+import { type LmdbMeta, newestMetaOf } from './meta.ts';
+import { childAt, compareKey, headerBytes, isLarge, kindOf, lastUpTo, nodeBytes, PageKind } from './page.ts';
 import type { ReadAt } from './read-at.ts';
 
 /** Size of the page cache, which is cleared after each commit. */

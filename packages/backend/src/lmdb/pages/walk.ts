@@ -8,11 +8,11 @@
  * bucket, which the mvcc package verifies.
  */
 import { type Key, keyFromBytes } from '@quorate/base';
-import type { ByteRange, FirstReading } from '../backend.ts';
-import { buckets } from '../buckets.ts';
-import { valueIn } from '../row-checksum.ts';
-import { PageUse, takeFreePages } from './lmdb-free-pages.ts';
-import { type LmdbMeta, readLmdbMeta, type TreeMeta } from './lmdb-meta.ts';
+import type { ByteRange, FirstReading } from '../../backend.ts';
+import { buckets } from '../../buckets.ts';
+import { valueIn } from '../../row-checksum.ts';
+import { PageUse, takeFreePages } from './free-list.ts';
+import { type LmdbMeta, readLmdbMeta, type TreeMeta } from './meta.ts';
 import {
   type CompareKeys,
   childAt,
@@ -34,7 +34,7 @@ import {
   type Span,
   storedRowKey,
   wordAt,
-} from './lmdb-page.ts';
+} from './page.ts';
 import { type Place, PlaceMemory, type ReadableFile, readPlaces } from './page-reader.ts';
 import { mustBeOfKnownFormat } from './stored-format.ts';
 
