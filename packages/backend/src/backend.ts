@@ -67,7 +67,7 @@ export interface RowVisitor {
 }
 
 /** Options for the scan of the key bucket when a store is opened. */
-export interface FirstReading {
+export interface OpenScan {
   /** Receives every row. */
   readonly visitor?: RowVisitor | undefined;
   /**
@@ -216,7 +216,7 @@ export interface BackendFactory {
    * Opens or creates a backend. Rejects with StorageError if it is already open or is not a valid
    * store.
    */
-  open(name: string, reading?: FirstReading): Promise<Backend>;
+  open(name: string, reading?: OpenScan): Promise<Backend>;
   exists(name: string): Promise<boolean>;
   /**
    * Atomically and durably renames `from` to `to`, replacing it if it exists. Both must be closed.

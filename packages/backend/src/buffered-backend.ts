@@ -23,7 +23,7 @@ import type { Bucket } from './buckets.ts';
 import { type Copies, Defragmenter } from './defragmenter.ts';
 import type { Engine } from './engine.ts';
 import { type RowCursor, takeRows, visitRows } from './row-cursor.ts';
-import { mustHaveRoom, type ViewUser } from './view-limit.ts';
+import { checkViewLimit, type ViewUser } from './view-limit.ts';
 import { type ChangeSet, WriteBuffer } from './write-buffer.ts';
 
 /**
@@ -65,7 +65,7 @@ export class BufferedBackend implements Backend {
   readonly #buffer = new WriteBuffer();
   readonly #views = new Set<OwnedView>();
   /** Data files that are pinned for other threads. */
-  readonly #loans = new Set<Loan>();
+  readonly #pins = new Set<Pin>();
   readonly #defragmenter: Defragmenter;
   /** Replaced engines that still have open views. */
   readonly #retired = new Set<RetiredEngine>();
@@ -118,8 +118,8 @@ export class BufferedBackend implements Backend {
     visitRows(this.#cursor(bucket, range, true), range.limit ?? Number.POSITIVE_INFINITY, visit);
   }
 
-  #cursor(bucket: Bucket, range: RowRange, lends: boolean): RowCursor {
-    return this.#buffer.cursor(bucket, range, () => this.#engine.cursor(bucket, range, lends));
+  #cursor(bucket: Bucket, range: RowRange, borrows: boolean): RowCursor {
+    return this.#buffer.cursor(bucket, range, () => this.#engine.cursor(bucket, range, borrows));
   }
 
   put(bucket: Bucket, key: Key, value: Buffer): void {
@@ -186,18 +186,18 @@ export class BufferedBackend implements Backend {
     this.#mustBeOpen();
     const file = this.#engine.lendFile?.();
     if (file === undefined) return undefined;
-    const loan = new Loan(this.#engine, file, () => {
-      this.#loans.delete(loan);
+    const pin = new Pin(this.#engine, file, () => {
+      this.#pins.delete(pin);
       this.#closeUnread();
     });
-    this.#loans.add(loan);
-    return loan;
+    this.#pins.add(pin);
+    return pin;
   }
 
   async openView(user: ViewUser = 'client'): Promise<BackendView> {
     await this.commit().done;
     this.#mustBeOpen();
-    mustHaveRoom(this.#views.size, user);
+    checkViewLimit(this.#views.size, user);
     const engine = this.#engine;
     const view = new OwnedView(engine.openView(), engine, (closed) => {
       this.#views.delete(closed);
@@ -217,7 +217,7 @@ export class BufferedBackend implements Backend {
     await this.#defragmenter.cancel();
     await this.#commit().durable;
     for (const view of [...this.#views]) view.close();
-    await Promise.all([...this.#loans].map(({ returned }) => returned.promise));
+    await Promise.all([...this.#pins].map(({ released }) => released.promise));
     await Promise.all([...this.#retired].map(({ closed }) => closed.promise));
     await this.#engine.close();
     this.#options.onClosed();
@@ -320,7 +320,7 @@ export class BufferedBackend implements Backend {
 
   /** Closes replaced engines that no longer have readers. */
   #closeUnread(): void {
-    const read = new Set([...this.#views, ...this.#loans].map(({ engine }) => engine));
+    const read = new Set([...this.#views, ...this.#pins].map(({ engine }) => engine));
     for (const retired of this.#retired) {
       if (retired.isClosing || read.has(retired.engine)) continue;
       retired.close().then(
@@ -357,14 +357,14 @@ class RetiredEngine {
 }
 
 /** A pinned data file, which must be released before its engine closes. */
-class Loan implements LentFile {
+class Pin implements LentFile {
   readonly descriptor: number;
   readonly id: number;
   readonly engine: Engine;
-  readonly returned = new Deferred<void>();
+  readonly released = new Deferred<void>();
   readonly #file: LentFile;
   readonly #onClose: () => void;
-  #isReturned = false;
+  #isReleased = false;
 
   constructor(engine: Engine, file: LentFile, onClose: () => void) {
     this.engine = engine;
@@ -379,10 +379,10 @@ class Loan implements LentFile {
   }
 
   close(): void {
-    if (this.#isReturned) return;
-    this.#isReturned = true;
+    if (this.#isReleased) return;
+    this.#isReleased = true;
     this.#file.close();
-    this.returned.resolve();
+    this.released.resolve();
     this.#onClose();
   }
 }

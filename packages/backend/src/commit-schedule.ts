@@ -51,7 +51,7 @@ export class CommitSchedule {
   #mark: number;
   #durableMark: number;
   /** When the disk will have been idle for as long as the last commit took. */
-  #restedMs = 0;
+  #diskIdleAtMs = 0;
   #timer: Timer | undefined;
   #deadline: Timer | undefined;
   /** The commit in progress. `#next` is the one queued behind it. */
@@ -89,8 +89,8 @@ export class CommitSchedule {
     this.#mark = Math.max(this.#mark, mark);
     if (this.#stopped) return;
     const { stagedCount, stagedBytes } = this.#options.backend;
-    const isMuch = stagedCount >= this.#opsMax || stagedBytes >= stagedBytesMax;
-    if (isMuch || (stagedBytes >= cachedBytesMax && this.#hasRested())) this.#commitInBackground();
+    const isOverLimit = stagedCount >= this.#opsMax || stagedBytes >= stagedBytesMax;
+    if (isOverLimit || (stagedBytes >= cachedBytesMax && this.#isDiskIdle())) this.#commitInBackground();
     else if (stagedCount > 0) this.#arm();
   }
 
@@ -123,8 +123,8 @@ export class CommitSchedule {
   }
 
   /** Limits early commits to half of the disk's time, because the WAL shares the disk. */
-  #hasRested(): boolean {
-    return this.#options.clock.nowMs() >= this.#restedMs;
+  #isDiskIdle(): boolean {
+    return this.#options.clock.nowMs() >= this.#diskIdleAtMs;
   }
 
   #arm(): void {
@@ -173,7 +173,7 @@ export class CommitSchedule {
       this.#deadline?.cancel();
       this.#deadline = undefined;
     }
-    this.#restedMs = 2 * clock.nowMs() - startedMs;
+    this.#diskIdleAtMs = 2 * clock.nowMs() - startedMs;
     this.#durableMark = Math.max(this.#durableMark, mark);
     this.#running = undefined;
     if (this.#awaited !== undefined && this.#awaited.mark <= this.#durableMark) {

@@ -32,7 +32,7 @@ export interface Copies {
   /** Creates an empty copy. Throws StorageError if there is not enough free space for `bytes`. */
   create(bytes: number): Promise<Engine>;
   /** Called before each batch. Throws StorageError if the disk is almost full. */
-  mustHaveRoom?(): Promise<void>;
+  checkFreeSpace?(): Promise<void>;
   /**
    * Durably renames `copy` over the store, which stays open. Resolves with a function that frees
    * the old file's space, to be called once the old store is closed.
@@ -94,24 +94,24 @@ export class Defragmenter {
     if (this.#cancelled) return undefined;
     const source = engine();
     const sizeBytesBefore = source.sizeBytes();
-    const copy = await copies.create(source.sizeInUseBytes()).catch(costCopyOnly);
-    let isWhole = false;
+    const copy = await copies.create(source.sizeInUseBytes()).catch(throwCopyError);
+    let isComplete = false;
     try {
       crash.hit('defragBeforeCopy');
-      isWhole = await this.#copyTo(copy, source, clock).catch(costCopyOnly);
-      if (isWhole) await this.#install(copy);
+      isComplete = await this.#copyTo(copy, source, clock).catch(throwCopyError);
+      if (isComplete) await this.#install(copy);
     } finally {
       this.#copying = undefined;
-      if (!isWhole) await copies.discard(copy);
+      if (!isComplete) await copies.discard(copy);
       this.#host.releaseCommits();
     }
-    return isWhole ? { sizeBytesBefore, sizeBytes: copy.sizeBytes(), rows: copy.rowCount() } : undefined;
+    return isComplete ? { sizeBytesBefore, sizeBytes: copy.sizeBytes(), rows: copy.rowCount() } : undefined;
   }
 
   /** Copies the store. Resolves with true once `copy` equals `source` and commits are paused. */
   async #copyTo(copy: Engine, source: Engine, clock: Clock): Promise<boolean> {
     const { crash, holdCommits, copies } = this.#host;
-    const copying = new StoreCopy({ source, copy, clock, mustHaveRoom: copies.mustHaveRoom?.bind(copies) });
+    const copying = new StoreCopy({ source, copy, clock, checkFreeSpace: copies.checkFreeSpace?.bind(copies) });
     this.#copying = copying;
     if (this.#cancelled || !(await copying.follow())) return false;
     crash.hit('defragAfterCopy');
@@ -138,7 +138,7 @@ export class Defragmenter {
 }
 
 /** Wraps a storage error in DefragmentError, unless it is corruption, which is fatal. */
-function costCopyOnly(error: unknown): never {
+function throwCopyError(error: unknown): never {
   if (error instanceof CorruptionError || !(error instanceof StorageError)) throw error;
   throw new DefragmentError(error);
 }

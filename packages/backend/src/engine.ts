@@ -14,9 +14,9 @@ export interface Engine {
   get(bucket: Bucket, key: Key): Buffer | undefined;
   /**
    * Opens a cursor over the committed rows of a range, ignoring `limit`. It must be exhausted or
-   * closed synchronously. With `lends`, a value is valid only until the next row is read.
+   * closed synchronously. With `borrows`, a value is valid only until the next row is read.
    */
-  cursor(bucket: Bucket, range: RowRange, lends?: boolean): RowCursor;
+  cursor(bucket: Bucket, range: RowRange, borrows?: boolean): RowCursor;
   /**
    * Writes `changes` as one atomic batch, which is readable once `done` resolves. Must not be
    * called again before `done` settles. Hits the crash points after the commit and after the flush.

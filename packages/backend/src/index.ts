@@ -5,7 +5,7 @@ export type {
   ByteRange,
   Commit,
   Defragmentation,
-  FirstReading,
+  OpenScan,
   LentFile,
   ManyPuts,
   Row,

@@ -99,7 +99,7 @@ export class MergedCursor implements RowCursor {
   readonly #reverse: boolean;
   /** The next committed row once it has been fetched, or undefined at the end. */
   #row: Row | undefined;
-  #isAsked = false;
+  #isFetched = false;
 
   constructor(base: RowCursor, overlays: readonly MapCursor<Change>[], reverse: boolean) {
     this.#base = base;
@@ -109,12 +109,12 @@ export class MergedCursor implements RowCursor {
 
   next(): Row | undefined {
     for (;;) {
-      if (!this.#isAsked) this.#row = this.#base.next();
-      this.#isAsked = true;
+      if (!this.#isFetched) this.#row = this.#base.next();
+      this.#isFetched = true;
       const row = this.#row;
       const key = firstKey(row?.key, this.#overlays, this.#reverse);
       if (key === undefined) return undefined;
-      if (row?.key === key) this.#isAsked = false;
+      if (row?.key === key) this.#isFetched = false;
       const change = this.#takeChange(key);
       if (change === undefined) return row;
       if (change !== null) return { key, value: change };

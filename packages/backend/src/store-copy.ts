@@ -15,7 +15,7 @@ import { ChangeSet } from './write-buffer.ts';
 /** Maximum time to read before yielding to the event loop. */
 const sliceMs = 2;
 /** Number of rows between clock checks. */
-const lookRows = 32;
+const rowsPerClockCheck = 32;
 /**
  * During the first pass, each batch is followed by a pause of this multiple of its duration, and at
  * least `pauseMsMin`, to leave disk bandwidth for other writers.
@@ -43,7 +43,7 @@ export interface StoreCopyOptions {
   readonly copy: Engine;
   readonly clock: Clock;
   /** Called before each batch while commits are running. If it throws, the copy is abandoned. */
-  readonly mustHaveRoom?: (() => Promise<void>) | undefined;
+  readonly checkFreeSpace?: (() => Promise<void>) | undefined;
 }
 
 export class StoreCopy {
@@ -77,11 +77,11 @@ export class StoreCopy {
    * canceled, and rejects with StorageError if the source grows faster than it can be copied.
    */
   async follow(): Promise<boolean> {
-    const { copy, clock, source, mustHaveRoom } = this.#options;
+    const { copy, clock, source, checkFreeSpace } = this.#options;
     const firstBytes = source.sizeInUseBytes();
     while (!this.#cancelled) {
       const batch = await this.#nextBatch();
-      if (mustHaveRoom !== undefined) await mustHaveRoom();
+      if (checkFreeSpace !== undefined) await checkFreeSpace();
       const startedMs = clock.nowMs();
       if (batch.count > 0) await copy.write(batch).durable;
       const tookMs = clock.nowMs() - startedMs;
@@ -162,7 +162,7 @@ export class StoreCopy {
         batch.set(bucket, row.key, row.value);
         // Resume at the smallest possible next key.
         this.#from = `${row.key}\0`;
-        if (n % lookRows === 0 && clock.nowMs() >= untilMs) return;
+        if (n % rowsPerClockCheck === 0 && clock.nowMs() >= untilMs) return;
       }
     } finally {
       rows.close();

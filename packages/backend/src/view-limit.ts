@@ -26,6 +26,6 @@ export class TooManyViewsError extends Error {
 }
 
 /** Throws TooManyViewsError if `open` views have reached the limit for `user`. */
-export function mustHaveRoom(open: number, user: ViewUser): void {
+export function checkViewLimit(open: number, user: ViewUser): void {
   if (open >= (user === 'client' ? clientViewsMax : memberViewsMax)) throw new TooManyViewsError(open);
 }

@@ -75,7 +75,7 @@ const unsupportedCodes = ['EINVAL', 'ENOSYS', 'ENOTSUP', 'EOPNOTSUPP'];
  * Returns whether a sync failed because the file system does not support it, as opposed to an I/O
  * error.
  */
-export function isWithoutSync(error: unknown): boolean {
+export function isSyncUnsupported(error: unknown): boolean {
   // Avoids `instanceof`, because under Jest, errors from Node.js core come from another realm.
   return unsupportedCodes.includes((error as { readonly code?: string } | undefined)?.code ?? '');
 }

@@ -47,10 +47,10 @@ export class Fifo<T> {
 
   /** Returns the item at offset `count` from the front, or undefined if the queue is shorter. */
   at(count: number): T | undefined {
-    const place = this.#head + count;
-    const number = Math.floor(place / blockLength);
+    const position = this.#head + count;
+    const number = Math.floor(position / blockLength);
     const block = number === this.#blocks.length ? this.#last : this.#blocks[number];
-    return block?.[place % blockLength];
+    return block?.[position % blockLength];
   }
 
   /** Iterates from oldest to newest. The queue must not be modified during iteration. */

@@ -12,7 +12,7 @@ export {
   noCrashPoints,
   SimulatedCrash,
 } from './crash-point.ts';
-export { type Disk, type DiskFile, isWithoutSync, joinPath } from './disk.ts';
+export { type Disk, type DiskFile, isSyncUnsupported, joinPath } from './disk.ts';
 export { editDistance } from './edit-distance.ts';
 export {
   CorruptionError,

@@ -13,11 +13,11 @@ const sectorBytes = 512;
 
 /** A growable byte buffer with amortized reallocation. */
 class Content {
-  #room: Buffer;
+  #buffer: Buffer;
   #sizeBytes: number;
 
   constructor(bytes: Buffer = Buffer.alloc(0)) {
-    this.#room = bytes;
+    this.#buffer = bytes;
     this.#sizeBytes = bytes.length;
   }
 
@@ -27,7 +27,7 @@ class Content {
 
   /** Returns a view that is valid until the next modification. */
   view(start: number = 0, end: number = this.#sizeBytes): Buffer {
-    return this.#room.subarray(start, Math.min(end, this.#sizeBytes));
+    return this.#buffer.subarray(start, Math.min(end, this.#sizeBytes));
   }
 
   copy(): Buffer {
@@ -36,17 +36,17 @@ class Content {
 
   /** Changes the size. Added bytes are zero. */
   resize(sizeBytes: number): void {
-    if (sizeBytes > this.#room.length) {
-      const room = Buffer.alloc(Math.max(sizeBytes, 2 * this.#room.length));
-      this.view().copy(room);
-      this.#room = room;
+    if (sizeBytes > this.#buffer.length) {
+      const buffer = Buffer.alloc(Math.max(sizeBytes, 2 * this.#buffer.length));
+      this.view().copy(buffer);
+      this.#buffer = buffer;
     }
-    this.#room.fill(0, sizeBytes, Math.max(sizeBytes, this.#sizeBytes));
+    this.#buffer.fill(0, sizeBytes, Math.max(sizeBytes, this.#sizeBytes));
     this.#sizeBytes = sizeBytes;
   }
 
   set(position: number, bytes: Uint8Array): void {
-    this.#room.set(bytes, position);
+    this.#buffer.set(bytes, position);
   }
 }
 
@@ -171,7 +171,7 @@ class MemoryFile implements DiskFile {
     const end = position + bytes.length;
     if (end > this.#inode.cached.sizeBytes) this.#resize(end);
     this.#inode.cached.set(position, bytes);
-    this.#soil(position, end);
+    this.#markDirty(position, end);
     return Promise.resolve();
   }
 
@@ -212,12 +212,12 @@ class MemoryFile implements DiskFile {
   #resize(sizeBytes: number): void {
     const { cached } = this.#inode;
     // Mark the added zeros as dirty, so that previously truncated data cannot reappear.
-    this.#soil(cached.sizeBytes, sizeBytes);
+    this.#markDirty(cached.sizeBytes, sizeBytes);
     cached.resize(sizeBytes);
   }
 
   /** Marks the sectors of [start, end) as not yet durable. */
-  #soil(start: number, end: number): void {
+  #markDirty(start: number, end: number): void {
     for (let s = Math.floor(start / sectorBytes); s * sectorBytes < end; s++) this.#inode.dirty.add(s);
   }
 }

@@ -28,7 +28,7 @@ export interface ProblemsOptions {
 
 const repeatMs = { warn: 3_600_000, error: 600_000 } as const;
 /** A flapping problem is logged at most once per this interval. */
-const flickerMs = 60_000;
+const flapIntervalMs = 60_000;
 
 /** The tracked state of one named problem. */
 interface Entry {
@@ -38,11 +38,11 @@ interface Entry {
   /** When the problem was resolved, or undefined while it is active. */
   endedMs: number | undefined;
   /** Time and level of the last log line that reported it as active. */
-  readonly said: { readonly atMs: number; readonly level: Problem['level'] };
+  readonly lastLogged: { readonly atMs: number; readonly level: Problem['level'] };
   /** When its resolution was last logged. */
   solvedMs: number;
   /** Whether the latest log line reports it as resolved. */
-  isCalledSolved: boolean;
+  isLoggedAsSolved: boolean;
 }
 
 export class Problems {
@@ -68,22 +68,22 @@ export class Problems {
       return;
     }
     const isNew = entry?.endedMs !== undefined || entry === undefined;
-    const isSaid = entry !== undefined && !isDue(entry, problem, nowMs);
+    const isAlreadyLogged = entry !== undefined && !isDue(entry, problem, nowMs);
     this.#entries.set(name, {
       problem,
       sinceMs: isNew ? nowMs : entry.sinceMs,
       endedMs: undefined,
-      said: isSaid ? entry.said : { atMs: nowMs, level: problem.level },
+      lastLogged: isAlreadyLogged ? entry.lastLogged : { atMs: nowMs, level: problem.level },
       solvedMs: entry?.solvedMs ?? Number.NEGATIVE_INFINITY,
-      isCalledSolved: isSaid && entry.isCalledSolved,
+      isLoggedAsSolved: isAlreadyLogged && entry.isLoggedAsSolved,
     });
-    if (!isSaid && problem.isLogged !== true) this.#options.logger[problem.level](problem.message, problem.facts);
+    if (!isAlreadyLogged && problem.isLogged !== true) this.#options.logger[problem.level](problem.message, problem.facts);
   }
 
   #solved(entry: Entry, nowMs: number): void {
     entry.endedMs ??= nowMs;
-    if (entry.isCalledSolved || nowMs - entry.solvedMs < flickerMs) return;
-    entry.isCalledSolved = true;
+    if (entry.isLoggedAsSolved || nowMs - entry.solvedMs < flapIntervalMs) return;
+    entry.isLoggedAsSolved = true;
     const { message, solution, isLogged } = entry.problem;
     if (isLogged === true) return;
     entry.solvedMs = nowMs;
@@ -91,10 +91,10 @@ export class Problems {
   }
 }
 
-function isDue({ problem: before, said, isCalledSolved }: Entry, problem: Problem, nowMs: number): boolean {
+function isDue({ problem: before, lastLogged, isLoggedAsSolved }: Entry, problem: Problem, nowMs: number): boolean {
   // The latest log line must never understate an active problem.
-  if (isCalledSolved || (problem.level === 'error' && said.level === 'warn')) return true;
+  if (isLoggedAsSolved || (problem.level === 'error' && lastLogged.level === 'warn')) return true;
   const isSame = before.message === problem.message;
-  const pauseMs = isSame ? (problem.repeatMs ?? repeatMs[problem.level]) : flickerMs;
-  return nowMs - said.atMs >= pauseMs;
+  const pauseMs = isSame ? (problem.repeatMs ?? repeatMs[problem.level]) : flapIntervalMs;
+  return nowMs - lastLogged.atMs >= pauseMs;
 }

@@ -5,7 +5,7 @@
  */
 import { type FileHandle, link, lstat, open, rename, unlink } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { isWithoutSync } from '@quorate/base';
+import { isSyncUnsupported } from '@quorate/base';
 import { syncOpen, syncPath } from '@quorate/base/node';
 import type { SnapshotResponse } from '@quorate/proto';
 import { type ReceivedSnapshot, receiveSnapshot } from './received-snapshot.ts';
@@ -97,6 +97,6 @@ async function syncIfPossible(file: FileHandle): Promise<void> {
   try {
     await syncOpen(file.fd);
   } catch (error) {
-    if (!isWithoutSync(error)) throw error;
+    if (!isSyncUnsupported(error)) throw error;
   }
 }

@@ -13,5 +13,5 @@ require('node:module').enableCompileCache?.(require('node:path').join(__dirname,
 const program = require('../dist/program.cjs');
 program.main(process.argv.slice(2), process.env).then((isServing) => {
   // Delayed until after startup: once a flag changes, V8 rejects all cached code.
-  if (isServing) setTimeout(program.leaveHeapRoom, 1_000).unref();
+  if (isServing) setTimeout(program.tuneGarbageCollection, 1_000).unref();
 });

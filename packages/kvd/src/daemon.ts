@@ -18,8 +18,8 @@ import {
   nodeRuntime,
   PromMeter,
   peerFinder,
-  tellServiceManager,
-  writeDamageMarker,
+  notifyServiceManager,
+  writeCorruptionMarker,
 } from '@quorate/runtime';
 import { MemberServer } from '@quorate/runtime/serving';
 import {
@@ -106,7 +106,7 @@ export class Daemon {
       if (this.#isStopping) return;
       const { logger } = this.#options;
       logger.info('ready to serve client requests');
-      void tellServiceManager('READY=1', process.env, logger);
+      void notifyServiceManager('READY=1', process.env, logger);
     } catch (error) {
       if (error !== this.#stopped.signal.reason) throw error;
     }
@@ -125,14 +125,14 @@ export class Daemon {
       note: path,
       advice: rebuildAdvice,
     });
-    writeDamageMarker(dataDir.pinned, damageNote, `${new Date(this.#clock.wallMs()).toISOString()} ${error.message}\n`);
+    writeCorruptionMarker(dataDir.pinned, damageNote, `${new Date(this.#clock.wallMs()).toISOString()} ${error.message}\n`);
   }
 
   /** Drains calls, transfers leadership, closes the store and unlocks the directories. */
   async stop(): Promise<void> {
     const { logger } = this.#options;
     this.#stopped.abort();
-    void tellServiceManager('STOPPING=1', process.env, logger);
+    void notifyServiceManager('STOPPING=1', process.env, logger);
     // start() reports startup failures.
     const booted = await this.#booting?.catch(() => undefined);
     await this.#server?.stop(booted?.member);

@@ -21,7 +21,7 @@ import { helpText, usageLine, versionText } from './flags/usage.ts';
 import { openLog } from './log.ts';
 import { StopSignals } from './stop-signals.ts';
 
-export { leaveHeapRoom } from '@quorate/runtime';
+export { tuneGarbageCollection } from '@quorate/runtime';
 
 /**
  * Runs the command line, and resolves with whether a member is serving. In that case, the process

@@ -10,7 +10,7 @@ import { hasCode } from './file-errors.ts';
 type User = Pick<Stats, 'uid' | 'gid'>;
 
 /** Changes the owner of `paths`, skipping missing files. Does nothing unless running as root. */
-export async function giveTo({ uid, gid }: User, paths: readonly string[]): Promise<void> {
+export async function chownAll({ uid, gid }: User, paths: readonly string[]): Promise<void> {
   if (process.geteuid?.() !== 0 || (uid === 0 && gid === 0)) return;
   for (const path of paths) {
     try {
@@ -22,7 +22,7 @@ export async function giveTo({ uid, gid }: User, paths: readonly string[]): Prom
 }
 
 /** Recursively changes the owner of a directory. */
-export async function giveTreeTo(user: User, directory: string): Promise<void> {
+export async function chownTree(user: User, directory: string): Promise<void> {
   const names = await readdir(directory, { recursive: true });
-  await giveTo(user, [directory, ...names.map((name) => join(directory, name))]);
+  await chownAll(user, [directory, ...names.map((name) => join(directory, name))]);
 }

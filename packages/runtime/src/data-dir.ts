@@ -15,11 +15,11 @@ import { join } from 'node:path';
 import { isStoreInUse } from '@quorate/backend';
 import { type Clock, StorageError, sleep, type Timer } from '@quorate/base';
 import { backgroundClock, DirectoryReplacedError, PinnedDirectory } from '@quorate/base/node';
-import { giveTo } from './chown.ts';
+import { chownAll } from './chown.ts';
 import { makeDirectory, syncDirectory } from './durable-directory.ts';
 import { refuseEtcd } from './etcd-data.ts';
 import { hasCode, reasonOf } from './file-errors.ts';
-import { claimName, isNameForAll } from './owner-name.ts';
+import { claimName, isNameHostWide } from './owner-name.ts';
 import {
   isOfThisBoot,
   isRunning,
@@ -38,7 +38,7 @@ const socketsName = 'lock.tmp';
 export const ownershipNames: ReadonlySet<string> = new Set([lockFileName, socketsName]);
 
 /** How long to wait for the current owner to exit when the caller does not wait indefinitely. */
-const patienceMs = 1_000;
+const lockTimeoutMs = 1_000;
 const retryMs = 100;
 /** Open files never resolve their path again, so only polling detects a replacement promptly. */
 const replacementPollMs = 500;
@@ -87,7 +87,7 @@ async function own(real: string, clock: Clock, wait?: OwnerWait): Promise<DataDi
     if (owned !== undefined) return owned;
     const owner = await readOwner(join(real, lockFileName));
     const isOurs = owner !== undefined && (await isSelf(owner));
-    if (clock.nowMs() - startMs >= patienceMs && (wait === undefined || isOurs)) {
+    if (clock.nowMs() - startMs >= lockTimeoutMs && (wait === undefined || isOurs)) {
       const who = isOurs ? 'this process' : nameOf(owner);
       const reason = `the data directory is in use by ${who}; members cannot share one`;
       throw new StorageError('data-dir', 'lock', reason, { path: real });
@@ -148,15 +148,15 @@ async function take(real: string, clock: Clock): Promise<DataDir | undefined> {
 async function lock(pinned: PinnedDirectory, root: string, clock: Clock): Promise<DataDir | undefined> {
   const stats = await stat(root);
   const lockFile = join(root, lockFileName);
-  const { claim: claimed, isForAll } = await claimIn(root, clock);
+  const { claim: claimed, isHostWide } = await claimIn(root, clock);
   if (claimed === undefined) return undefined;
   try {
-    if (await hasUnseenOwner(root, isForAll)) {
+    if (await hasUnseenOwner(root, isHostWide)) {
       await claimed.release();
       return undefined;
     }
     await writeOwner(lockFile);
-    await giveTo(stats, [lockFile, join(root, socketsName)]);
+    await chownAll(stats, [lockFile, join(root, socketsName)]);
     let timer: Timer | undefined;
     const onReplaced: DataDir['onReplaced'] = (listener) => {
       timer = backgroundClock.after(replacementPollMs, () => {
@@ -185,7 +185,7 @@ async function lock(pinned: PinnedDirectory, root: string, clock: Clock): Promis
       pinned,
       // Windows has no mode bits, and the ones that Node.js reports are synthetic.
       isOpenToOthers: platform() !== 'win32' && (stats.mode & 0o077) !== 0,
-      unseen: isForAll ? await unseenOn(root) : 'members in other containers',
+      unseen: isHostWide ? await unseenOn(root) : 'members in other containers',
       onReplaced,
       release: () => {
         released ??= unlock();
@@ -210,20 +210,20 @@ function isReplaced(pinned: PinnedDirectory): boolean {
 interface Claimant {
   readonly claim: Claim | undefined;
   /** Whether the lock excludes every process on this host. */
-  readonly isForAll: boolean;
+  readonly isHostWide: boolean;
 }
 
 async function claimIn(real: string, clock: Clock): Promise<Claimant> {
   const sockets = join(real, socketsName);
   try {
-    return { claim: await claim(sockets, clock), isForAll: true };
+    return { claim: await claim(sockets, clock), isHostWide: true };
   } catch (error) {
-    if (error instanceof NoSocketsError) return { claim: await claimName(real, clock), isForAll: isNameForAll() };
+    if (error instanceof NoSocketsError) return { claim: await claimName(real, clock), isHostWide: isNameHostWide() };
     if (!hasCode(error, 'ENOTDIR') && !hasCode(error, 'EEXIST')) throw error;
     // Version 0.1.0 crashed while writing this file, or is writing it now. In the latter case it
     // either fails because the file is gone, or `lock` exists on the next attempt.
     await rm(sockets, { force: true });
-    return { claim: undefined, isForAll: true };
+    return { claim: undefined, isHostWide: true };
   }
 }
 
@@ -231,9 +231,9 @@ async function claimIn(real: string, clock: Clock): Promise<Claimant> {
  * Returns whether the directory has an owner without a socket: a 0.1.0 member, or any member on a
  * file system without socket files.
  */
-async function hasUnseenOwner(real: string, isForAll: boolean): Promise<boolean> {
+async function hasUnseenOwner(real: string, isHostWide: boolean): Promise<boolean> {
   const owner = await readOwner(join(real, lockFileName));
-  if (owner === undefined || (isForAll && owner.host !== undefined)) return false;
+  if (owner === undefined || (isHostWide && owner.host !== undefined)) return false;
   if (owner.pid !== process.pid && (await isRunning(owner))) return true;
   if (owner.host !== undefined || !(await isOfThisBoot(owner))) return false;
   return (await isStoreInUse(join(real, 'db'))) ?? !(await seesAllProcesses());

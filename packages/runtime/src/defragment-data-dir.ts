@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { type Defragmentation, lmdbBackendFactory } from '@quorate/backend';
 import { type Clock, type Logger, noCrashPoints, StorageError, silentMeter } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
-import { giveTo } from './chown.ts';
+import { chownAll } from './chown.ts';
 import { acquireExistingDataDir } from './data-dir.ts';
 
 export interface DefragmentDataDirOptions {
@@ -47,7 +47,7 @@ export async function defragmentDataDir({ dataDir, logger }: DefragmentDataDirOp
       return (await backend.defragment(eagerClock))!;
     } finally {
       await backend.close();
-      await owned.pinned.use((root) => giveTo(owner, [join(root, storeName), join(root, `${storeName}-lock`)]));
+      await owned.pinned.use((root) => chownAll(owner, [join(root, storeName), join(root, `${storeName}-lock`)]));
     }
   } finally {
     await owned.release();

@@ -4,7 +4,7 @@
  */
 import { mkdir } from 'node:fs/promises';
 import { dirname } from 'node:path';
-import { isWithoutSync } from '@quorate/base';
+import { isSyncUnsupported } from '@quorate/base';
 import { syncPath } from '@quorate/base/node';
 import { hasCode, reasonOf } from './file-errors.ts';
 
@@ -41,7 +41,7 @@ export async function syncDirectory(path: string): Promise<void> {
   try {
     await syncPath(path);
   } catch (error) {
-    if (!isWithoutSync(error)) throw error;
+    if (!isSyncUnsupported(error)) throw error;
     const reason = `its file system cannot sync directories (${reasonOf(error)}); use a local disk`;
     throw new Error(reason, { cause: error });
   }

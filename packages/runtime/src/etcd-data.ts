@@ -17,18 +17,18 @@ export async function refuseEtcd(directory: string): Promise<void> {
   if (await exists(join(directory, 'db'))) return;
   const home = await etcdHomeOf(directory);
   if (home !== undefined) {
-    throw refusal(
+    throw rejection(
       directory,
       'it contains etcd data, which uses a different format. Stop etcd and convert it: ' +
         `kvctl import --data-dir ${home} --to <new directory>`,
     );
   }
   if (await holdsEtcdLog(directory)) {
-    throw refusal(directory, 'it contains an etcd WAL, which kvd cannot use: choose another --wal-dir, or omit the flag');
+    throw rejection(directory, 'it contains an etcd WAL, which kvd cannot use: choose another --wal-dir, or omit the flag');
   }
 }
 
-function refusal(path: string, reason: string): StorageError {
+function rejection(path: string, reason: string): StorageError {
   return new StorageError('data-dir', 'open', reason, { path });
 }
 

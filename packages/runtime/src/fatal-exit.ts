@@ -22,14 +22,14 @@ const unsupportedExitCode = 1;
 const killedExitCode = 137;
 
 /** The ways to terminate the process. Tests can override them. */
-export interface ProcessEnd {
+export interface ProcessTerminator {
   kill(): void;
   exit(code: number): void;
 }
 
 const fullDiskAdvice = 'free up disk space, then restart this member: no acknowledged write was lost';
 
-const realEnd: ProcessEnd = {
+const realTerminator: ProcessTerminator = {
   kill: killSelf,
   exit: (code) => process.exit(code),
 };
@@ -38,22 +38,22 @@ const realEnd: ProcessEnd = {
  * Logs the error and terminates the process immediately, even if logging fails. The logger must
  * write synchronously.
  */
-export function die(error: unknown, logger: Logger, end: ProcessEnd = realEnd): void {
+export function die(error: unknown, logger: Logger, terminator: ProcessTerminator = realTerminator): void {
   try {
     logger.error('fatal error, exiting immediately', factsOf(error));
   } catch {
     // The process must terminate even if the reason cannot be logged.
   }
-  if (error instanceof CorruptionError) end.exit(corruptionExitCode);
-  else if (error instanceof UnsupportedError) end.exit(unsupportedExitCode);
-  else end.kill();
+  if (error instanceof CorruptionError) terminator.exit(corruptionExitCode);
+  else if (error instanceof UnsupportedError) terminator.exit(unsupportedExitCode);
+  else terminator.kill();
 }
 
 /**
  * Durably creates the marker file `name` with `text`, unless it already exists. Errors are ignored:
  * the process is about to exit, and the corruption will be detected again.
  */
-export function writeDamageMarker(dataDir: PinnedDirectory, name: string, text: string): void {
+export function writeCorruptionMarker(dataDir: PinnedDirectory, name: string, text: string): void {
   try {
     dataDir.useSync((root) => {
       writeFileSync(join(root, name), text, { flag: 'wx', mode: 0o600, flush: true });

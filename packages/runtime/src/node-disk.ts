@@ -40,13 +40,13 @@ import {
 import { platform } from 'node:os';
 import { dirname, resolve } from 'node:path';
 import { type Disk, type DiskFile, invariant } from '@quorate/base';
-import { nodeClock, type PinnedDirectory, readByPool, syncPath } from '@quorate/base/node';
+import { nodeClock, type PinnedDirectory, readAsync, syncPath } from '@quorate/base/node';
 import { SyncWritePolicy } from './sync-write-policy.ts';
 
 /**
  * Larger reads check the file size first, so that a corrupt length cannot cause a huge allocation.
  */
-const askedBytesMax = 4 * 1024 * 1024;
+const uncheckedReadBytesMax = 4 * 1024 * 1024;
 const fileMode = 0o600;
 const directoryMode = 0o700;
 
@@ -67,7 +67,7 @@ export interface FileCalls {
 
 /** The real system calls. All but `writeNow` run on libuv's thread pool. */
 export const nodeFileCalls: FileCalls = {
-  read: readByPool,
+  read: readAsync,
   write: (fd, chunks, position) =>
     new Promise((done, fail) => {
       const finish = (error: Error | null, bytes: number): void => (error === null ? done(bytes) : fail(error));
@@ -206,7 +206,7 @@ class NodeFile implements DiskFile {
   }
 
   async read(position: number, length: number, target?: Buffer): Promise<Buffer> {
-    const isLarge = target === undefined && length > askedBytesMax;
+    const isLarge = target === undefined && length > uncheckedReadBytesMax;
     const wanted = isLarge ? Math.max(0, Math.min(length, (await this.size()) - position)) : length;
     const into = target?.subarray(0, wanted) ?? Buffer.allocUnsafe(wanted);
     let filled = 0;

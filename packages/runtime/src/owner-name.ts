@@ -26,7 +26,7 @@ export async function claimName(
  * Returns whether every process on this host sees the name. Abstract socket names on Linux are
  * scoped to a network namespace.
  */
-export function isNameForAll(system: NodeJS.Platform = platform()): boolean {
+export function isNameHostWide(system: NodeJS.Platform = platform()): boolean {
   return system !== 'linux';
 }
 

@@ -29,8 +29,8 @@ const unnamedSuffix = '.new';
  * How many times the smallest name checks whether the others have withdrawn. A socket that remains
  * belongs to the owner.
  */
-const looksMax = 50;
-const lookAgainMs = 20;
+const probesMax = 50;
+const retryIntervalMs = 20;
 /** Error codes of file systems that do not support socket files. */
 const unsupportedCodes = ['EPERM', 'ENOTSUP', 'EOPNOTSUPP', 'ENOSYS', 'EINVAL'];
 
@@ -45,19 +45,19 @@ export interface Claim {
 export class NoSocketsError extends Error {}
 
 /**
- * Acquires the lock represented by `place`, a directory that holds only these sockets. It is
+ * Acquires the lock represented by `directory`, a directory that holds only these sockets. It is
  * created on demand and removed with the last socket. Returns undefined if another process holds
  * the lock. Rejects with NoSocketsError or a node:fs error.
  */
-export async function claim(place: string, clock: Clock): Promise<Claim | undefined> {
-  if ((await living(place)).length > 0) return undefined;
-  const mine = await listen(place);
+export async function claim(directory: string, clock: Clock): Promise<Claim | undefined> {
+  if ((await liveSockets(directory)).length > 0) return undefined;
+  const mine = await listen(directory);
   if (mine === undefined) return undefined;
-  for (let look = 0; look < looksMax; look++) {
-    const others = await living(place, mine.name);
+  for (let probe = 0; probe < probesMax; probe++) {
+    const others = await liveSockets(directory, mine.name);
     if (others.length === 0) return mine;
     if (others.some((name) => name < mine.name)) break;
-    await sleep(clock, lookAgainMs);
+    await sleep(clock, retryIntervalMs);
   }
   await mine.release();
   return undefined;
@@ -67,27 +67,27 @@ export async function claim(place: string, clock: Clock): Promise<Claim | undefi
  * Creates this contender's socket. Returns undefined if the previous owner removed the directory
  * concurrently.
  */
-async function listen(place: string): Promise<(Claim & { readonly name: string }) | undefined> {
+async function listen(directory: string): Promise<(Claim & { readonly name: string }) | undefined> {
   const name = randomBytes(nameBytes / 2).toString('hex');
   const server = createServer((connection) => connection.destroy());
   const abandon = async (): Promise<void> => {
     if (server.listening) await new Promise((resolve) => server.close(resolve));
   };
   const release = async (): Promise<void> => {
-    await rm(join(place, name), { force: true });
+    await rm(join(directory, name), { force: true });
     await abandon();
-    await removeUnnamed(place);
+    await removeUnnamed(directory);
     // The directory may still contain another process's socket.
-    await rmdir(place).catch(() => {});
+    await rmdir(directory).catch(() => {});
   };
   try {
-    await mkdir(place, { recursive: true, mode: 0o700 });
-    await withAddresses(place, (address) => listenAt(server, address(name + unnamedSuffix)));
-    await rename(join(place, name + unnamedSuffix), join(place, name));
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    await withAddresses(directory, (address) => listenAt(server, address(name + unnamedSuffix)));
+    await rename(join(directory, name + unnamedSuffix), join(directory, name));
     return { name, release, abandon };
   } catch (error) {
     await release();
-    if (await wasRemoved(place, error as NodeJS.ErrnoException)) return undefined;
+    if (await wasRemoved(directory, error as NodeJS.ErrnoException)) return undefined;
     if (unsupportedCodes.some((code) => hasCode(error, code))) throw new NoSocketsError('no sockets', { cause: error });
     throw error;
   }
@@ -97,9 +97,9 @@ async function listen(place: string): Promise<(Claim & { readonly name: string }
  * Returns whether an operation failed because the directory had been removed. libuv reports that as
  * EACCES for listen.
  */
-async function wasRemoved(place: string, { code }: NodeJS.ErrnoException): Promise<boolean> {
+async function wasRemoved(directory: string, { code }: NodeJS.ErrnoException): Promise<boolean> {
   if (code !== 'EACCES') return code === 'ENOENT';
-  return access(place, constants.W_OK | constants.X_OK).then(
+  return access(directory, constants.W_OK | constants.X_OK).then(
     () => true,
     (error: NodeJS.ErrnoException) => error.code === 'ENOENT',
   );
@@ -116,13 +116,13 @@ function listenAt(server: Server, path: string): Promise<void> {
 }
 
 /** Returns the names of the live sockets other than `mine`, and removes the dead ones. */
-async function living(place: string, mine?: string): Promise<string[]> {
-  const names = (await unlessAbsent(readdir(place))).filter((name) => name !== mine && !name.endsWith(unnamedSuffix));
+async function liveSockets(directory: string, mine?: string): Promise<string[]> {
+  const names = (await unlessAbsent(readdir(directory))).filter((name) => name !== mine && !name.endsWith(unnamedSuffix));
   if (names.length === 0) return [];
-  const alive = await withAddresses(place, (address) => Promise.all(names.map((name) => isAlive(address(name)))));
+  const alive = await withAddresses(directory, (address) => Promise.all(names.map((name) => isAlive(address(name)))));
   const dead = names.filter((_name, i) => !alive[i]);
   // A dead socket that cannot be removed is harmless.
-  await Promise.all(dead.map((name) => rm(join(place, name), { force: true }).catch(() => {})));
+  await Promise.all(dead.map((name) => rm(join(directory, name), { force: true }).catch(() => {})));
   return names.filter((_name, i) => alive[i]);
 }
 
@@ -130,9 +130,9 @@ async function living(place: string, mine?: string): Promise<string[]> {
  * Removes sockets that a crash left under their temporary name. A process that is about to rename
  * its socket finds it gone and retries.
  */
-async function removeUnnamed(place: string): Promise<void> {
-  for (const name of await unlessAbsent(readdir(place))) {
-    if (name.endsWith(unnamedSuffix)) await rm(join(place, name), { force: true });
+async function removeUnnamed(directory: string): Promise<void> {
+  for (const name of await unlessAbsent(readdir(directory))) {
+    if (name.endsWith(unnamedSuffix)) await rm(join(directory, name), { force: true });
   }
 }
 
@@ -152,17 +152,17 @@ function isAlive(address: string): Promise<boolean> {
 }
 
 /**
- * Calls `use` with a function that maps file names in `place` to socket addresses. If the path is
+ * Calls `use` with a function that maps file names in `directory` to socket addresses. If the path is
  * too long, the addresses go through a descriptor of the directory.
  */
-async function withAddresses<T>(place: string, use: (address: (name: string) => string) => Promise<T>): Promise<T> {
-  const longest = Buffer.byteLength(place) + 1 + nameBytes + unnamedSuffix.length;
+async function withAddresses<T>(directory: string, use: (address: (name: string) => string) => Promise<T>): Promise<T> {
+  const longest = Buffer.byteLength(directory) + 1 + nameBytes + unnamedSuffix.length;
   const isLinux = platform() === 'linux';
   const isShort = longest <= (isLinux ? addressBytesMax.linux : addressBytesMax.others);
-  if (platform() !== 'win32' && isShort) return use((name) => join(place, name));
+  if (platform() !== 'win32' && isShort) return use((name) => join(directory, name));
   // Only Linux can address a directory through a descriptor.
   if (!isLinux) throw new NoSocketsError('no sockets');
-  const fd = await promisify(openFd)(place, constants.O_RDONLY | constants.O_DIRECTORY);
+  const fd = await promisify(openFd)(directory, constants.O_RDONLY | constants.O_DIRECTORY);
   try {
     return await use((name) => `/proc/self/fd/${fd}/${name}`);
   } finally {

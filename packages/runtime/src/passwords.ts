@@ -36,13 +36,13 @@ const niceness = platform() === 'linux' ? 10 : undefined;
 /** Maximum number of queued requests. Further requests are rejected. */
 const waitingMax = 1_000;
 /** Maximum number of cached passwords. The oldest is evicted first. */
-const rememberedMax = 10_000;
+const cachedMax = 10_000;
 
-type Question = { readonly password: string } & ({ readonly hash: string } | { readonly cost: number });
+type HashRequest = { readonly password: string } & ({ readonly hash: string } | { readonly cost: number });
 
 interface Waiting {
-  readonly question: Question;
-  readonly resolve: (answer: string | boolean) => void;
+  readonly request: HashRequest;
+  readonly resolve: (result: string | boolean) => void;
   readonly reject: (error: unknown) => void;
 }
 
@@ -56,7 +56,7 @@ export class ThreadedPasswords implements PasswordHasher {
   readonly #findLibrary: () => string;
   readonly #digestKey = randomBytes(32);
   /** Maps each hash to the keyed digest of its verified password. */
-  readonly #remembered = new Map<string, string>();
+  readonly #verified = new Map<string, string>();
   /** Comparisons in flight, by hash and digest. */
   readonly #comparing = new Map<string, Promise<boolean>>();
 
@@ -66,44 +66,44 @@ export class ThreadedPasswords implements PasswordHasher {
   }
 
   async hash(password: string, cost: number): Promise<string> {
-    return (await this.#ask({ password, cost })) as string;
+    return (await this.#submit({ password, cost })) as string;
   }
 
   matches(password: string, hash: string): Promise<boolean> {
     const digest = createHmac('sha256', this.#digestKey).update(password).digest('base64');
-    if (this.#remembered.get(hash) === digest) return Promise.resolve(true);
-    const question = `${hash} ${digest}`;
-    const known = this.#comparing.get(question);
+    if (this.#verified.get(hash) === digest) return Promise.resolve(true);
+    const request = `${hash} ${digest}`;
+    const known = this.#comparing.get(request);
     if (known !== undefined) return known;
-    const comparing = this.#compare(password, hash, digest).finally(() => this.#comparing.delete(question));
-    this.#comparing.set(question, comparing);
+    const comparing = this.#compare(password, hash, digest).finally(() => this.#comparing.delete(request));
+    this.#comparing.set(request, comparing);
     return comparing;
   }
 
   async #compare(password: string, hash: string, digest: string): Promise<boolean> {
     // Go, and therefore etcd, treats all minor versions of bcrypt 2 as equivalent.
     const sameVersion = hash.replace(/^\$2[^$]?\$/, '$2b$');
-    const isRight = (await this.#ask({ password, hash: sameVersion })) as boolean;
-    if (!isRight) return false;
-    this.#remembered.set(hash, digest);
-    const [oldest] = this.#remembered.keys();
-    if (this.#remembered.size > rememberedMax) this.#remembered.delete(oldest!);
+    const isMatch = (await this.#submit({ password, hash: sameVersion })) as boolean;
+    if (!isMatch) return false;
+    this.#verified.set(hash, digest);
+    const [oldest] = this.#verified.keys();
+    if (this.#verified.size > cachedMax) this.#verified.delete(oldest!);
     return true;
   }
 
-  #ask(question: Question): Promise<string | boolean> {
+  #submit(request: HashRequest): Promise<string | boolean> {
     if (this.#waiting.length >= waitingMax) return Promise.reject(new KvError('tooManyRequests'));
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ question, resolve, reject });
-      if (!this.#isOnMainThread) this.#post(question);
+      this.#waiting.push({ request, resolve, reject });
+      if (!this.#isOnMainThread) this.#post(request);
       else if (this.#waiting.length === 1) void this.#runOnMainThread();
     });
   }
 
-  #post(question: Question): void {
+  #post(request: HashRequest): void {
     try {
       this.#worker ??= this.#startWorker();
-      this.#worker.postMessage(question);
+      this.#worker.postMessage(request);
     } catch {
       this.#fallBack();
     }
@@ -114,9 +114,9 @@ export class ThreadedPasswords implements PasswordHasher {
     const workerData = { library: this.#findLibrary(), niceness };
     const worker = new Worker(program, { eval: true, execArgv: [], workerData });
     let hasWorked = false;
-    worker.on('message', (answer: string | boolean) => {
+    worker.on('message', (result: string | boolean) => {
       hasWorked = true;
-      this.#waiting.shift()!.resolve(answer);
+      this.#waiting.shift()!.resolve(result);
     });
     worker.on('error', (error) => {
       this.#worker = undefined;
@@ -135,15 +135,15 @@ export class ThreadedPasswords implements PasswordHasher {
   /** Drains the queue one request at a time. bcryptjs yields to the event loop every 100 ms. */
   async #runOnMainThread(): Promise<void> {
     for (let next = this.#waiting[0]; next !== undefined; next = this.#waiting[0]) {
-      await compute(next.question).then(next.resolve, next.reject);
+      await compute(next.request).then(next.resolve, next.reject);
       this.#waiting.shift();
     }
   }
 }
 
 /** The main-thread equivalent of {@link program}, with an import that bundlers can follow. */
-async function compute(question: Question): Promise<string | boolean> {
+async function compute(request: HashRequest): Promise<string | boolean> {
   const bcrypt = await import('bcryptjs');
-  if ('cost' in question) return bcrypt.hash(question.password, question.cost);
-  return bcrypt.compare(question.password, question.hash).catch(() => false);
+  if ('cost' in request) return bcrypt.hash(request.password, request.cost);
+  return bcrypt.compare(request.password, request.hash).catch(() => false);
 }

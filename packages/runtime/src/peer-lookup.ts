@@ -8,13 +8,13 @@ import { HostNames } from '@quorate/rpc';
 /** Resolves a host name to its addresses, and rejects if it has none. */
 export type HostLookup = (host: string) => Promise<readonly string[]>;
 
-interface Place {
+interface PeerAddress {
   readonly scheme: string;
   readonly host: string;
   readonly port: number;
 }
 
-const usualPort = 2380;
+const defaultPort = 2380;
 const anyAddress = /^(?:0\.0\.0\.0|::|)$/;
 
 const systemLookup: HostLookup = async (host) => {
@@ -32,38 +32,38 @@ export function peerFinder(
   scheme: string,
   lookup: HostLookup = systemLookup,
 ): () => Promise<readonly string[]> {
-  const places = addresses.map((address) => placeOf(address, scheme));
-  return async () => (await Promise.all(places.map((place) => urlsOf(place, lookup)))).flat();
+  const peers = addresses.map((address) => parseAddress(address, scheme));
+  return async () => (await Promise.all(peers.map((peer) => urlsOf(peer, lookup)))).flat();
 }
 
 /**
  * Returns the URLs to advertise for the listen URLs `urls`, replacing wildcard addresses with the
  * host name.
  */
-export function reachableUrls(urls: readonly string[], machine: string = hostname()): string[] {
+export function reachableUrls(urls: readonly string[], ownHost: string = hostname()): string[] {
   return urls.map((url) => {
-    const place = placeOf(url, 'http');
-    return anyAddress.test(place.host) ? textOf({ ...place, host: machine }) : url;
+    const peer = parseAddress(url, 'http');
+    return anyAddress.test(peer.host) ? textOf({ ...peer, host: ownHost }) : url;
   });
 }
 
-function placeOf(address: string, usualScheme: string): Place {
-  const [, scheme = usualScheme, bracketed, plain = '', port] =
+function parseAddress(address: string, defaultScheme: string): PeerAddress {
+  const [, scheme = defaultScheme, bracketed, plain = '', port] =
     /^(?:(https?):\/\/)?(?:\[([0-9A-Fa-f:.%]+)\]|([^[\]/:@?#\s]*))(?::(\d{1,5}))?\/?$/.exec(address) ?? [];
   const host = bracketed ?? plain;
   if (address === '' || (host === '' && port === undefined) || Number(port) > 65_535) {
     throw new TypeError(`${JSON.stringify(address)} is not a valid address: use host, host:port or http://host:port`);
   }
-  return { scheme, host, port: port === undefined ? usualPort : Number(port) };
+  return { scheme, host, port: port === undefined ? defaultPort : Number(port) };
 }
 
 /** Keeps a name that does not resolve, because it may still belong to a member. */
-async function urlsOf(place: Place, lookup: HostLookup): Promise<string[]> {
-  const found = await lookup(place.host).catch(() => []);
-  const hosts = found.length > 1 ? [...new Set(found)] : [place.host];
-  return hosts.map((host) => textOf({ ...place, host }));
+async function urlsOf(peer: PeerAddress, lookup: HostLookup): Promise<string[]> {
+  const found = await lookup(peer.host).catch(() => []);
+  const hosts = found.length > 1 ? [...new Set(found)] : [peer.host];
+  return hosts.map((host) => textOf({ ...peer, host }));
 }
 
-function textOf({ scheme, host, port }: Place): string {
+function textOf({ scheme, host, port }: PeerAddress): string {
   return `${scheme}://${host.includes(':') ? `[${host}]` : host}:${port}`;
 }

@@ -127,9 +127,9 @@ export class LmdbEngine implements Engine {
     return openValue(bucket.id, key, stored);
   }
 
-  cursor(bucket: Bucket, range: RowRange, lends = false): RowCursor {
+  cursor(bucket: Bucket, range: RowRange, borrows = false): RowCursor {
     const cursor = new LmdbCursor(this.#database, bucket, range);
-    return lends ? new LendingCursor(cursor, this.#values) : cursor;
+    return borrows ? new BorrowingCursor(cursor, this.#values) : cursor;
   }
 
   write(changes: ChangeSet): Commit {
@@ -295,7 +295,7 @@ class KeyCodec {
 /** Copies values out of lmdb's shared buffer, or returns views of it. */
 class ValueReader {
   /** If true, values are views of the shared buffer and are valid only until the next read. */
-  lends = false;
+  borrows = false;
   #shared: SharedValue | undefined;
   /** A view of the shared buffer with its true length. */
   #whole: Buffer = Buffer.alloc(0);
@@ -307,7 +307,7 @@ class ValueReader {
       this.#shared = value;
       this.#whole = Buffer.from(value.buffer, value.byteOffset, value.maxLength);
     }
-    if (this.lends) return this.#whole.subarray(0, sizeBytes);
+    if (this.borrows) return this.#whole.subarray(0, sizeBytes);
     const copy = Buffer.allocUnsafe(sizeBytes);
     this.#whole.copy(copy, 0, 0, sizeBytes);
     return copy;
@@ -378,7 +378,7 @@ class LmdbCursor implements RowCursor {
 }
 
 /** A cursor whose values are valid only until the next row is read. */
-class LendingCursor implements RowCursor {
+class BorrowingCursor implements RowCursor {
   readonly #cursor: LmdbCursor;
   readonly #values: ValueReader;
 
@@ -388,11 +388,11 @@ class LendingCursor implements RowCursor {
   }
 
   next(): Row | undefined {
-    this.#values.lends = true;
+    this.#values.borrows = true;
     try {
       return this.#cursor.next();
     } finally {
-      this.#values.lends = false;
+      this.#values.borrows = false;
     }
   }
 
@@ -437,7 +437,7 @@ class LmdbView implements BackendView {
 
   visit(bucket: Bucket, range: RowRange, visit: RowVisit): void {
     const cursor = new LmdbCursor(this.#database, bucket, range, this.#transaction);
-    visitRows(new LendingCursor(cursor, this.#values), range.limit ?? Number.POSITIVE_INFINITY, visit);
+    visitRows(new BorrowingCursor(cursor, this.#values), range.limit ?? Number.POSITIVE_INFINITY, visit);
   }
 
   sizes(): Iterator<RowSize, void> | undefined {

@@ -9,7 +9,7 @@ import { CopyCrashPoints } from '../copy-crash-points.ts';
 import type { Copies } from '../defragmenter.ts';
 import type { Engine } from '../engine.ts';
 import type { LmdbEngine } from './lmdb-backend.ts';
-import { attempt, freeBytesBeside, removeStore, renameStore, type StoreDirectory } from './store-files.ts';
+import { attempt, freeBytesAt, removeStore, renameStore, type StoreDirectory } from './store-files.ts';
 
 /** Free space required in addition to the copy, because the WAL and other files keep growing. */
 const reserveBytes = 64 * 1024 * 1024;
@@ -58,12 +58,12 @@ export class LmdbCopies implements Copies {
     return engine;
   }
 
-  mustHaveRoom(): Promise<void> {
+  checkFreeSpace(): Promise<void> {
     return this.#options.directory.use(() => this.#mustHave(reserveBytesMin));
   }
 
   async #mustHave(neededBytes: number): Promise<void> {
-    const { path, freeBytes: ask = freeBytesBeside } = this.#options;
+    const { path, freeBytes: ask = freeBytesAt } = this.#options;
     const freeBytes = await ask(path);
     if (freeBytes >= neededBytes) return;
     throw new StorageError('backend', 'write', 'not enough disk space for a copy of the store', { path, freeBytes, neededBytes });

@@ -1,7 +1,7 @@
 /** Translates lmdb errors, such as a full disk, into messages for operators. */
 import { CorruptionError, StorageError } from '@quorate/base';
 import { withoutPrinted } from './printed-errors.ts';
-import { freeBytesBeside } from './store-files.ts';
+import { freeBytesAt } from './store-files.ts';
 
 /** The Linux errno values that lmdb's errors carry. */
 const errno = { io: 5, noMemory: 12, noSpace: 28 } as const;
@@ -15,12 +15,12 @@ export function messageOf(error: unknown): string {
 /** Converts an lmdb read error to CorruptionError or StorageError. */
 export function readError(error: unknown): StorageError {
   const message = messageOf(error);
-  if (isDamage(error)) return new CorruptionError('backend', message, {});
+  if (isCorruption(error)) return new CorruptionError('backend', message, {});
   return new StorageError('backend', 'read', message, {}, error);
 }
 
 export function openError(error: unknown, path: string, mapSizeBytes: number): StorageError {
-  if (isDamage(error)) return new CorruptionError('backend', messageOf(error), { path });
+  if (isCorruption(error)) return new CorruptionError('backend', messageOf(error), { path });
   if (codeOf(error) !== errno.noMemory) return new StorageError('backend', 'open', messageOf(error), { path }, error);
   const reason = 'not enough address space to map the store, raise or remove its limit (ulimit -v)';
   return new StorageError('backend', 'open', reason, { path, neededBytes: mapSizeBytes }, error);
@@ -33,7 +33,7 @@ export function openError(error: unknown, path: string, mapSizeBytes: number): S
 export async function writeError(
   error: unknown,
   path: string,
-  freeBytes: (path: string) => Promise<number> = freeBytesBeside,
+  freeBytes: (path: string) => Promise<number> = freeBytesAt,
 ): Promise<StorageError> {
   const hidden = (error as { commitError?: Promise<unknown> }).commitError;
   let cause = error;
@@ -92,7 +92,7 @@ function codeOf(error: unknown): unknown {
  * Returns whether an error indicates inconsistent pages. They invalidate the transaction, and
  * sometimes lmdb reports only that.
  */
-function isDamage(error: unknown): boolean {
+function isCorruption(error: unknown): boolean {
   return /^MDB_(CORRUPTED|PAGE_NOTFOUND|CURSOR_FULL|PAGE_FULL|INVALID|VERSION_MISMATCH|BAD_VALSIZE|BAD_TXN|PANIC)/.test(
     messageOf(error),
   );

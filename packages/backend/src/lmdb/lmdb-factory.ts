@@ -22,7 +22,7 @@ import {
   StorageError,
 } from '@quorate/base';
 import type { PinnedDirectory } from '@quorate/base/node';
-import type { Backend, BackendFactory, FirstReading } from '../backend.ts';
+import type { Backend, BackendFactory, OpenScan } from '../backend.ts';
 import { BufferedBackend } from '../buffered-backend.ts';
 import { format, formatBucket, formatKey, isReadableFormat } from '../format.ts';
 import { ChangeSet } from '../write-buffer.ts';
@@ -65,7 +65,7 @@ export interface LmdbFactoryOptions {
 const mapSizeBytesDefault = 16 * 1024 ** 3;
 const creatingSuffix = '.creating';
 const copySuffix = '.defrag';
-const junkSuffixes = [creatingSuffix, copySuffix];
+const leftoverSuffixes = [creatingSuffix, copySuffix];
 
 /**
  * Creates a factory for the stores in `directory`. Use only one per directory, because it tracks
@@ -120,7 +120,7 @@ class LmdbBackendFactory implements BackendFactory {
     );
   }
 
-  async open(name: string, reading: FirstReading = {}): Promise<Backend> {
+  async open(name: string, reading: OpenScan = {}): Promise<Backend> {
     this.#mustBeClosed(name);
     this.#open.add(name);
     try {
@@ -151,20 +151,20 @@ class LmdbBackendFactory implements BackendFactory {
     await this.#directory.use(async (root) => {
       const path = storePath(root, name);
       await removeStore(path);
-      for (const suffix of junkSuffixes) await removeStore(path + suffix);
+      for (const suffix of leftoverSuffixes) await removeStore(path + suffix);
       await syncPath(root);
     });
   }
 
-  async #openAt(name: string, path: string, reading: FirstReading): Promise<Backend> {
+  async #openAt(name: string, path: string, reading: OpenScan): Promise<Backend> {
     const { clock, logger, crash } = this.#options;
-    const isThere = await fileExists(path);
+    const exists = await fileExists(path);
     // Verify first, so that nothing in the directory is modified if the store is rejected.
-    if (isThere) await this.#check(name, path, reading);
+    if (exists) await this.#check(name, path, reading);
     // Verifying a large store takes long enough for a volume to be mounted in the meantime.
     this.#directory.check();
-    await this.#removeJunk(path);
-    if (isThere) await attempt('open', path, () => prepareDataFile(path));
+    await this.#removeLeftovers(path);
+    if (exists) await attempt('open', path, () => prepareDataFile(path));
     else await this.#create(path);
     this.#checked.add(name);
     const engine = await this.#engine(path, crash);
@@ -204,7 +204,7 @@ class LmdbBackendFactory implements BackendFactory {
   }
 
   /** Verifies the pages before lmdb opens the file, because corruption can crash lmdb silently. */
-  async #check(name: string, path: string, reading: FirstReading): Promise<void> {
+  async #check(name: string, path: string, reading: OpenScan): Promise<void> {
     const { clock, logger } = this.#options;
     if (this.#checked.has(name)) return;
     const startedMs = clock.nowMs();
@@ -242,8 +242,8 @@ class LmdbBackendFactory implements BackendFactory {
     return new lmdb.LmdbEngine({ path, displayPath: this.#displayPath(path), crash, mapSizeBytes });
   }
 
-  async #removeJunk(path: string): Promise<void> {
-    for (const suffix of junkSuffixes) {
+  async #removeLeftovers(path: string): Promise<void> {
+    for (const suffix of leftoverSuffixes) {
       const junk = path + suffix;
       if (await fileExists(junk)) {
         this.#options.logger.warn('removing an incomplete store', { path: this.#displayPath(junk) });

@@ -10,20 +10,20 @@ const standardError = 2;
  */
 const printedDetail = /: Attempting to write .*/s;
 
-let writesUnderWay = 0;
+let writesInProgress = 0;
 
 /** Returns whether a write is in progress, so that lmdb may have just printed an error. */
 export function mayHavePrinted(): boolean {
-  return writesUnderWay > 0;
+  return writesInProgress > 0;
 }
 
 /** Counts `write` as in progress until it settles. */
 export async function countWrite<T>(write: Promise<T>): Promise<T> {
-  writesUnderWay++;
+  writesInProgress++;
   try {
     return await write;
   } finally {
-    writesUnderWay--;
+    writesInProgress--;
   }
 }
 

@@ -42,7 +42,7 @@ export async function fileExists(path: string): Promise<boolean> {
 }
 
 /** Returns the free space on the disk that holds the file at `path`. */
-export async function freeBytesBeside(path: string): Promise<number> {
+export async function freeBytesAt(path: string): Promise<number> {
   const { bavail, bsize } = await attempt('read', path, () => statfs(dirname(path)));
   return bavail * bsize;
 }

@@ -6,7 +6,7 @@
  * It is deterministic: the order of events depends only on the calls and on `schedule`.
  */
 import { type Clock, type CrashPoints, type Histogram, noCrashPoints, StorageError, silentMeter } from '@quorate/base';
-import type { Backend, BackendFactory, ByteRange, FirstReading, RowVisitor } from '../backend.ts';
+import type { Backend, BackendFactory, ByteRange, OpenScan, RowVisitor } from '../backend.ts';
 import { buckets } from '../buckets.ts';
 import { BufferedBackend } from '../buffered-backend.ts';
 import { CopyCrashPoints } from '../copy-crash-points.ts';
@@ -56,7 +56,7 @@ export class MemoryBackendFactory implements BackendFactory {
     };
   }
 
-  open(name: string, reading?: FirstReading): Promise<Backend> {
+  open(name: string, reading?: OpenScan): Promise<Backend> {
     return this.#defaultProcess.open(name, reading);
   }
 
@@ -97,7 +97,7 @@ export class MemoryBackendFactory implements BackendFactory {
     const schedule: Schedule = options.schedule ?? ((_step, run) => void Promise.resolve().then(run));
     const engine = new MemoryEngine(store, crash, schedule);
     this.#open.set(name, engine);
-    if (visitor !== undefined) showAll(engine, visitor);
+    if (visitor !== undefined) visitAll(engine, visitor);
     const copies = new MemoryCopies({ stores: this.#stores, open: this.#open, name, engine, crash, schedule });
     return new BufferedBackend({
       engine,
@@ -192,14 +192,14 @@ class MemoryCopies implements Copies {
   }
 }
 
-function showAll(engine: MemoryEngine, visitor: RowVisitor): void {
+function visitAll(engine: MemoryEngine, visitor: RowVisitor): void {
   visitRows(engine.cursor(buckets.key, { from: '' }), Number.POSITIVE_INFINITY, (row) => {
-    visitor.row(placeOf(Buffer.from(row.key, 'latin1')), placeOf(row.value));
+    visitor.row(byteRangeOf(Buffer.from(row.key, 'latin1')), byteRangeOf(row.value));
     return true;
   });
   visitor.end();
 }
 
-function placeOf(bytes: Buffer): ByteRange {
+function byteRangeOf(bytes: Buffer): ByteRange {
   return { bytes, at: 0, end: bytes.length };
 }

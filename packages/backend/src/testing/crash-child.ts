@@ -20,7 +20,7 @@ const clock: Clock = {
   soon: (run) => void setImmediate(run),
 };
 
-function tell(line: string): void {
+function print(line: string): void {
   writeSync(1, `${line}\n`);
 }
 
@@ -51,16 +51,16 @@ async function main(): Promise<void> {
   if (process.env['BACKEND_DEFRAGMENTS'] !== undefined) void defragmentForEver(backend);
   for (let batch = batchIn(backend) + 1; ; batch++) {
     stageBatch(backend, batch);
-    tell(`begin ${batch}`);
+    print(`begin ${batch}`);
     try {
       await backend.commit().done;
     } catch (error) {
-      tell(`failed ${(error as Error).message}`);
+      print(`failed ${(error as Error).message}`);
       const next = await backend.commit().done.catch((refused: unknown) => `refused: ${(refused as Error).message}`);
-      tell(`then ${next ?? 'committed'}`);
+      print(`then ${next ?? 'committed'}`);
       return;
     }
-    tell(`done ${batch}`);
+    print(`done ${batch}`);
   }
 }
 

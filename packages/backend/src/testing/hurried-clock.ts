@@ -4,13 +4,13 @@
  */
 import type { Clock, Timer } from '@quorate/base';
 
-const lookMs = 5;
+const msPerRead = 5;
 
 export class HurriedClock implements Clock {
   #nowMs = 0;
 
   nowMs(): number {
-    this.#nowMs += lookMs;
+    this.#nowMs += msPerRead;
     return this.#nowMs;
   }
 

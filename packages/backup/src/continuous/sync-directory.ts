@@ -1,12 +1,12 @@
 /**
  * Syncs the backup directory after files were created or deleted, if the file system supports it.
  */
-import { type Disk, isWithoutSync } from '@quorate/base';
+import { type Disk, isSyncUnsupported } from '@quorate/base';
 
 export async function syncDirectory(disk: Disk): Promise<void> {
   try {
     await disk.syncDirectory('');
   } catch (error) {
-    if (!isWithoutSync(error)) throw error;
+    if (!isSyncUnsupported(error)) throw error;
   }
 }

@@ -6,7 +6,7 @@ import { StorageError } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 import {
   acquireExistingDataDir,
-  giveTreeTo,
+  chownTree,
   hasCode,
   makeDirectory,
   ownershipNames,
@@ -55,7 +55,7 @@ export async function stageDirectory(path: string, flag: string): Promise<Staged
   let isPublished = false;
   const publish = async (last?: string): Promise<void> => {
     owned?.pinned.check();
-    if (exists) await giveTreeTo(await stat(target), staging);
+    if (exists) await chownTree(await stat(target), staging);
     await syncDirectory(staging);
     if (!exists) {
       await rename(staging, target);

@@ -1,5 +1,5 @@
 export { backgroundClock, machineClock, nodeClock } from './clock.ts';
 export { withNodeImmediates } from './immediates.ts';
 export { DirectoryReplacedError, type DirectoryStatus, PinnedDirectory } from './pinned-directory.ts';
-export { readByPool } from './read.ts';
+export { readAsync } from './read.ts';
 export { syncOpen, syncPath } from './sync.ts';

@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers';
 import type { Clock, Timer } from '../clock.ts';
 
 /** Maximum number of microtask rounds without a timer before `settle` gives up. */
-const vainRoundsMax = 1_000;
+const idleRoundsMax = 1_000;
 
 interface Pending {
   readonly atMs: number;
@@ -77,7 +77,7 @@ export class ManualClock implements Clock {
   /** Fires timers, letting promises settle in between, until `promise` settles. */
   async settle<T>(promise: Promise<T>): Promise<T> {
     let isSettled = false;
-    let vainRounds = 0;
+    let idleRounds = 0;
     const mark = (): void => {
       isSettled = true;
     };
@@ -85,8 +85,8 @@ export class ManualClock implements Clock {
     while (!isSettled) {
       for (let i = 0; i < 50 && !isSettled; i++) await Promise.resolve();
       if (isSettled) break;
-      if (this.step()) vainRounds = 0;
-      else if (++vainRounds > vainRoundsMax) throw new Error('no timers are pending, so the promise would never settle');
+      if (this.step()) idleRounds = 0;
+      else if (++idleRounds > idleRoundsMax) throw new Error('no timers are pending, so the promise would never settle');
     }
     return promise;
   }

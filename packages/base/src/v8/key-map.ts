@@ -24,7 +24,7 @@ export class KeyMap<V> {
   }
 
   set(key: Key, value: V): void {
-    const map = key.length <= pieceLength ? this.#short : this.#mapBehind(key.slice(0, pieceLength));
+    const map = key.length <= pieceLength ? this.#short : this.#mapAfter(key.slice(0, pieceLength));
     const sizeBefore = map.size;
     map.set(key.length <= pieceLength ? key : key.slice(pieceLength), value);
     this.#size += map.size - sizeBefore;
@@ -43,7 +43,7 @@ export class KeyMap<V> {
     for (const [piece, map] of this.#long ?? []) for (const [rest, value] of map) yield [piece + rest, value];
   }
 
-  #mapBehind(piece: Key): KeyMap<V> {
+  #mapAfter(piece: Key): KeyMap<V> {
     this.#long ??= new Map();
     let map = this.#long.get(piece);
     if (map === undefined) {

@@ -11,22 +11,22 @@ import type { LentFile } from '@quorate/backend';
 import { Fifo, type Logger } from '@quorate/base';
 import type { RowList, WantedRows } from '@quorate/mvcc';
 import type { ListThreads } from '@quorate/server';
-import type { ListAnswer, ListOrder } from './messages.ts';
+import type { ListResponse, ListRequest } from './messages.ts';
 
 /** Leaves one core for the main thread, which can keep about four workers busy. */
 const threadsMax = Math.min(4, Math.max(1, availableParallelism() - 1));
 /** Maximum requests in flight per worker. With two, the next one is queued when it finishes. */
-const ordersMax = 2;
+const requestsMax = 2;
 
 const findProgram = (): string => createRequire(import.meta.url).resolve('#list-thread');
 
 interface Job {
   readonly wanted: WantedRows;
-  readonly lend: () => LentFile | undefined;
+  readonly pin: () => LentFile | undefined;
   readonly done: (list: RowList | undefined) => void;
 }
 
-interface Order {
+interface PendingRead {
   readonly file: LentFile;
   readonly done: Job['done'];
 }
@@ -34,7 +34,7 @@ interface Order {
 interface Thread {
   readonly worker: Worker;
   /** Requests in flight, in the order of their responses. */
-  readonly orders: Order[];
+  readonly pending: PendingRead[];
 }
 
 export class NodeListThreads implements ListThreads {
@@ -43,7 +43,7 @@ export class NodeListThreads implements ListThreads {
   #threads: Thread[] = [];
   /** The worker that is starting. Only one starts at a time. */
   #starting: Worker | undefined;
-  #isOver = false;
+  #isClosed = false;
 
   constructor(logger: Logger) {
     this.#logger = logger;
@@ -55,47 +55,47 @@ export class NodeListThreads implements ListThreads {
     return false;
   }
 
-  read(wanted: WantedRows, lend: Job['lend'], done: Job['done']): void {
-    this.#waiting.push({ wanted, lend, done });
-    this.#giveOut();
+  read(wanted: WantedRows, pin: Job['lend'], done: Job['done']): void {
+    this.#waiting.push({ wanted, pin, done });
+    this.#dispatch();
   }
 
   async close(): Promise<void> {
-    this.#isOver = true;
+    this.#isClosed = true;
     const threads = this.#threads;
     this.#threads = [];
-    this.#giveOut();
-    await Promise.all([...threads.map(endThread), this.#starting?.terminate()]);
+    this.#dispatch();
+    await Promise.all([...threads.map(stopThread), this.#starting?.terminate()]);
   }
 
-  #giveOut(): void {
+  #dispatch(): void {
     while (this.#waiting.length > 0) {
       const [first, ...others] = this.#threads;
-      const idlest = others.reduce((best, one) => (one.orders.length < best!.orders.length ? one : best), first);
-      if (idlest !== undefined && idlest.orders.length >= ordersMax) {
+      const idlest = others.reduce((best, one) => (one.pending.length < best!.pending.length ? one : best), first);
+      if (idlest !== undefined && idlest.pending.length >= requestsMax) {
         this.#start();
         return;
       }
-      const { wanted, lend, done } = this.#waiting.shift()!;
-      const file = idlest === undefined ? undefined : lend();
+      const { wanted, pin, done } = this.#waiting.shift()!;
+      const file = idlest === undefined ? undefined : pin();
       if (idlest === undefined || file === undefined) setImmediate(done, undefined);
-      else this.#order(idlest, wanted, { file, done });
+      else this.#send(idlest, wanted, { file, done });
     }
   }
 
-  #order({ worker, orders }: Thread, { revisions, sizeBytes, keysOnly }: WantedRows, order: Order): void {
+  #send({ worker, pending }: Thread, { revisions, sizeBytes, keysOnly }: WantedRows, read: PendingRead): void {
     // The caller may have nothing else that keeps the process alive while it waits.
-    if (orders.length === 0) worker.ref();
-    orders.push(order);
-    const { descriptor, id: fileId } = order.file;
+    if (pending.length === 0) worker.ref();
+    pending.push(read);
+    const { descriptor, id: fileId } = read.file;
     const columns = Float64Array.from(revisions);
-    const message: ListOrder = { descriptor, fileId, revisions: columns, sizeBytes, keysOnly };
+    const message: ListRequest = { descriptor, fileId, revisions: columns, sizeBytes, keysOnly };
     worker.postMessage(message, [columns.buffer]);
   }
 
   /** Starts another worker if the pool is not full. */
   #start(): void {
-    if (this.#isOver || this.#starting !== undefined || this.#threads.length >= threadsMax) return;
+    if (this.#isClosed || this.#starting !== undefined || this.#threads.length >= threadsMax) return;
     try {
       const worker = new Worker(findProgram(), { execArgv: [], name: 'lists' });
       this.#starting = worker;
@@ -109,33 +109,33 @@ export class NodeListThreads implements ListThreads {
 
   #started(worker: Worker): void {
     this.#starting = undefined;
-    if (this.#isOver) return;
-    const thread: Thread = { worker, orders: [] };
-    worker.on('message', (answer: ListAnswer) => this.#answered(thread, answer));
+    if (this.#isClosed) return;
+    const thread: Thread = { worker, pending: [] };
+    worker.on('message', (response: ListResponse) => this.#onResponse(thread, response));
     this.#threads.push(thread);
-    this.#giveOut();
+    this.#dispatch();
   }
 
-  #answered(thread: Thread, answer: ListAnswer): void {
-    const order = thread.orders.shift();
-    if (order === undefined) return;
-    if (thread.orders.length === 0) thread.worker.unref();
-    order.file.close();
-    this.#giveOut();
-    order.done(answer === undefined ? undefined : { ...answer, bytes: bufferOf(answer.bytes) });
+  #onResponse(thread: Thread, response: ListResponse): void {
+    const read = thread.pending.shift();
+    if (read === undefined) return;
+    if (thread.pending.length === 0) thread.worker.unref();
+    read.file.close();
+    this.#dispatch();
+    read.done(response === undefined ? undefined : { ...response, bytes: bufferOf(response.bytes) });
   }
 
   /** Shuts the pool down after a worker fails, because a replacement would fail the same way. */
   #fail(error: unknown): void {
-    if (this.#isOver) return;
+    if (this.#isClosed) return;
     const reason = error instanceof Error ? error.message : String(error);
     this.#logger.info('worker threads are unavailable: reading large ranges on the main thread', { reason });
     this.close().catch(() => {});
   }
 }
 
-async function endThread({ worker, orders }: Thread): Promise<void> {
-  const open = orders.splice(0);
+async function stopThread({ worker, pending }: Thread): Promise<void> {
+  const open = pending.splice(0);
   for (const { done } of open) setImmediate(done, undefined);
   await worker.terminate();
   // The files can be released now that the worker has stopped reading.

@@ -1,7 +1,7 @@
 /** Messages between the main thread and the workers that read large ranges. */
 
 /** A request to read rows. */
-export interface ListOrder {
+export interface ListRequest {
   readonly descriptor: number;
   /** Identifies the file, because descriptor numbers can be reused. */
   readonly fileId: number;
@@ -14,4 +14,4 @@ export interface ListOrder {
  * A worker's response, or undefined if it could not read the file. Responses arrive in request
  * order.
  */
-export type ListAnswer = { readonly bytes: Uint8Array; readonly missing: readonly number[] } | undefined;
+export type ListResponse = { readonly bytes: Uint8Array; readonly missing: readonly number[] } | undefined;

@@ -4,7 +4,7 @@ import { parentPort } from 'node:worker_threads';
 import { RowFinder, readerOf } from '@quorate/backend';
 import { type RowList, RowListEncoder } from '@quorate/mvcc';
 import { crc32c } from '@quorate/wal';
-import type { ListAnswer, ListOrder } from './messages.ts';
+import type { ListResponse, ListRequest } from './messages.ts';
 
 /** Added to the process's nice value, so that writes take priority when CPU is scarce. */
 const niceness = 5;
@@ -12,7 +12,7 @@ const niceness = 5;
 const encoder = new RowListEncoder(crc32c);
 let file: { readonly id: number; readonly rows: RowFinder } | undefined;
 
-function rowsOf({ descriptor, fileId }: ListOrder): RowFinder {
+function rowsOf({ descriptor, fileId }: ListRequest): RowFinder {
   if (file?.id !== fileId) {
     file = { id: fileId, rows: new RowFinder(readerOf(descriptor)) };
   }
@@ -20,9 +20,9 @@ function rowsOf({ descriptor, fileId }: ListOrder): RowFinder {
   return file.rows;
 }
 
-function answer(order: ListOrder): RowList | undefined {
+function respond(request: ListRequest): RowList | undefined {
   try {
-    return encoder.encode(rowsOf(order), order);
+    return encoder.encode(rowsOf(request), request);
   } catch {
     // The main thread rereads these rows and reports the error.
     return undefined;
@@ -30,7 +30,7 @@ function answer(order: ListOrder): RowList | undefined {
 }
 
 /** Lowers this thread's priority. Only on Linux does pid 0 mean the thread, not the process. */
-function giveWay(): void {
+function lowerPriority(): void {
   if (platform() !== 'linux') return;
   try {
     setPriority(0, Math.min(getPriority(0) + niceness, constants.priority.PRIORITY_LOW));
@@ -39,10 +39,10 @@ function giveWay(): void {
   }
 }
 
-giveWay();
+lowerPriority();
 const port = parentPort!;
 port.postMessage('ready');
-port.on('message', (order: ListOrder) => {
-  const list: ListAnswer = answer(order);
+port.on('message', (request: ListRequest) => {
+  const list: ListResponse = respond(request);
   port.postMessage(list, list === undefined ? [] : [list.bytes.buffer as ArrayBuffer]);
 });

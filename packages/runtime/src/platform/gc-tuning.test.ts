@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { expect, test } from 'vitest';
-import { HeapRoom, heapFlags } from './gc-tuning.ts';
+import { GcTuner, heapFlags } from './gc-tuning.ts';
 
 const megabyte = 1024 * 1024;
 
@@ -8,7 +8,7 @@ test('raises the growth limit of a small heap and restores the default for a lar
   let usedBytes = 20 * megabyte;
   const set: string[] = [];
   const flags = { small: ['grow'], large: ['as usual'] };
-  const room = new HeapRoom({ usedBytes: () => usedBytes, setFlags: (given) => set.push(...given) }, flags);
+  const room = new GcTuner({ usedBytes: () => usedBytes, setFlags: (given) => set.push(...given) }, flags);
   room.check();
   expect(set).toEqual(['grow']);
   usedBytes = 255 * megabyte;

@@ -43,7 +43,7 @@ export function heapFlags(v8Version: string): HeapFlags {
   };
 }
 
-export class HeapRoom {
+export class GcTuner {
   readonly #heap: Heap;
   readonly #flags: HeapFlags;
   #set: readonly string[] | undefined;
@@ -66,8 +66,8 @@ export class HeapRoom {
  * Tunes garbage collection for the rest of the process's life, without keeping it alive. The
  * settings are process-wide, so libraries must not call this.
  */
-export function leaveHeapRoom(): void {
-  const room = new HeapRoom(nodeHeap, heapFlags(process.versions.v8));
-  room.check();
-  setInterval(() => room.check(), checkMs).unref();
+export function tuneGarbageCollection(): void {
+  const tuner = new GcTuner(nodeHeap, heapFlags(process.versions.v8));
+  tuner.check();
+  setInterval(() => tuner.check(), checkMs).unref();
 }

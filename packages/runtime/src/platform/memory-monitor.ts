@@ -6,9 +6,9 @@ import { readFileSync } from 'node:fs';
 import { getHeapStatistics } from 'node:v8';
 import type { Clock, Facts, Meter, Problem, Problems, Timer } from '@quorate/base';
 
-const lookEveryMs = 1_000;
+const pollIntervalMs = 1_000;
 /** The minimum of this many samples approximates the heap usage after garbage collection. */
-const looks = 5;
+const sampleCount = 5;
 const nearlyFull = 0.8;
 
 /** Memory usage and its limit. */
@@ -40,16 +40,16 @@ export function watchMemory(options: MemoryWatchOptions): () => void {
   meter.gauge({ name: 'quorate_heap_limit_bytes', help: 'Maximum size of the JavaScript heap.' }).set(limitBytes);
   const heapBytes: number[] = [];
   let timer: Timer;
-  const look = (): void => {
-    timer = clock.after(lookEveryMs, look);
+  const sample = (): void => {
+    timer = clock.after(pollIntervalMs, sample);
     heapBytes.push(sources.heap().usedBytes);
-    if (heapBytes.length < looks) return;
+    if (heapBytes.length < sampleCount) return;
     const heap = { usedBytes: Math.min(...heapBytes.splice(0)), limitBytes };
     problems.report('heap', memoryProblem('heap', heap, content));
     const container = sources.container();
     problems.report('memory', container && memoryProblem('container', container, content));
   };
-  look();
+  sample();
   return () => timer.cancel();
 }
 

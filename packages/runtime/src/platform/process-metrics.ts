@@ -36,7 +36,7 @@ export function watchEventLoop(clock: Clock, meter: Meter, onDelay: (delayMs: nu
   intervals.enable();
   let timer: Timer;
   // The monitor restarts with its first sample, so the time until then is measured here.
-  const lookFirst = (): void => {
+  const sampleFirst = (): void => {
     const beganMs = clock.nowMs();
     timer = clock.after(loopCheckMs, () => {
       const firstMs = Math.max(0, clock.nowMs() - beganMs - loopCheckMs);
@@ -46,10 +46,10 @@ export function watchEventLoop(clock: Clock, meter: Meter, onDelay: (delayMs: nu
   };
   const read = (firstMs: number): void => {
     const longestMs = Math.max(firstMs, takeDelays(intervals, delays));
-    lookFirst();
+    sampleFirst();
     onDelay(longestMs);
   };
-  lookFirst();
+  sampleFirst();
   return () => {
     timer.cancel();
     intervals.disable();

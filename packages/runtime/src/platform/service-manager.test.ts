@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { type Facts, silentLogger } from '@quorate/base';
 import { needs } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
-import { tellServiceManager } from './service-manager.ts';
+import { notifyServiceManager } from './service-manager.ts';
 
 /** Takes datagrams at an address in the abstract space, and prints them. */
 const receiver = `
@@ -26,7 +26,7 @@ test('the service manager is told, at an address in the abstract space too', {
     heard += data;
   });
   await once(manager.stdout, 'data');
-  await tellServiceManager('READY=1', { ...process.env, NOTIFY_SOCKET: `@${name}` }, silentLogger);
+  await notifyServiceManager('READY=1', { ...process.env, NOTIFY_SOCKET: `@${name}` }, silentLogger);
   while (!heard.endsWith('READY=1\n')) await once(manager.stdout, 'data');
   manager.kill();
   expect(heard).toBe('bound\nREADY=1\n');
@@ -35,9 +35,9 @@ test('the service manager is told, at an address in the abstract space too', {
 test('without a service manager nothing is sent, and one that cannot be reached is only logged', async () => {
   const lines: (Facts | undefined)[] = [];
   const logger = { ...silentLogger, warn: (_message: string, facts?: Facts) => lines.push(facts) };
-  await tellServiceManager('READY=1', {}, logger);
+  await notifyServiceManager('READY=1', {}, logger);
   expect(lines).toEqual([]);
   // Without a PATH there are no helpers.
-  await tellServiceManager('READY=1', { NOTIFY_SOCKET: '/nowhere', PATH: '/nowhere' }, logger);
+  await notifyServiceManager('READY=1', { NOTIFY_SOCKET: '/nowhere', PATH: '/nowhere' }, logger);
   expect(lines).toEqual([{ state: 'READY=1', address: '/nowhere' }]);
 });

@@ -55,7 +55,7 @@ const helpers: readonly Helper[] = [
  * Sends `state`, if a service manager wants to know. Returns at once and never fails: what goes
  * wrong is logged. Resolves when it is done, for tests.
  */
-export async function tellServiceManager(
+export async function notifyServiceManager(
   state: ServiceState,
   environment: NodeJS.ProcessEnv,
   logger: Logger,

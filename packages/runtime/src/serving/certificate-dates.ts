@@ -8,9 +8,9 @@ import type { Clock, Meter, Problem, Problems, Timer } from '@quorate/base';
 
 const hourMs = 3_600_000;
 /** Interval for rereading the files, which may be renewed at any time. */
-const lookEveryMs = 60_000;
+const pollIntervalMs = 60_000;
 /** A shorter interval while there is a problem, so that an operator sees a fix take effect. */
-const lookAgainMs = 5_000;
+const retryIntervalMs = 5_000;
 /** Warn this long before expiry, or at 10% of the certificate's lifetime if that is shorter. */
 const noticeMs = 7 * 24 * hourMs;
 
@@ -27,22 +27,22 @@ export function watchCertificateDates(paths: readonly string[], options: Certifi
   const { clock, meter, problems } = options;
   const files = [...new Set(paths)].filter((path) => path !== '');
   let timer: Timer;
-  const look = (): void => {
+  const check = (): void => {
     const nowMs = clock.wallMs();
-    let nextMs = lookEveryMs;
+    let nextMs = pollIntervalMs;
     for (const file of files) {
       const certificate = certificateIn(file);
       const problem = certificate && problemOf(certificate, file, nowMs);
       problems.report(`certificate ${file}`, problem);
       if (certificate === undefined) continue;
-      if (problem !== undefined) nextMs = Math.min(nextMs, lookAgainMs);
+      if (problem !== undefined) nextMs = Math.min(nextMs, retryIntervalMs);
       const endsMs = Date.parse(certificate.validTo);
       meter.gauge({ ...expirationMetric, labels: { file } }).set(endsMs / 1_000);
       if (endsMs >= nowMs) nextMs = Math.min(nextMs, endsMs - nowMs + 1);
     }
-    timer = clock.after(nextMs, look);
+    timer = clock.after(nextMs, check);
   };
-  look();
+  check();
   return () => timer.cancel();
 }
 

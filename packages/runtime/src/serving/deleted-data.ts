@@ -6,7 +6,7 @@ import { opendir } from 'node:fs/promises';
 import type { Clock, Meter, Problems, Timer } from '@quorate/base';
 import { hasCode } from '../file-errors.ts';
 
-const lookEveryMs = 1_000;
+const pollIntervalMs = 1_000;
 const message = 'the data files of this member were deleted: it keeps serving, but will lose its data on exit';
 const advice =
   'if the other members are healthy, replace this one; otherwise first back it up with kvctl snapshot save';
@@ -26,7 +26,7 @@ export function watchDeletedData(directories: readonly string[], options: Delete
   const { clock, meter, problems } = options;
   let isStopped = false;
   let timer: Timer;
-  const look = async (): Promise<void> => {
+  const check = async (): Promise<void> => {
     for (const path of directories) {
       const isDeleted = await isEmpty(path);
       meter.gauge({ ...metric, labels: { path } }).set(Number(isDeleted));
@@ -36,7 +36,7 @@ export function watchDeletedData(directories: readonly string[], options: Delete
     if (!isStopped) next();
   };
   const next = (): void => {
-    timer = clock.after(lookEveryMs, () => void look());
+    timer = clock.after(pollIntervalMs, () => void check());
   };
   next();
   return () => {

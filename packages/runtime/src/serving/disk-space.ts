@@ -6,16 +6,16 @@ import { stat, statfs } from 'node:fs/promises';
 import { mayHavePrinted } from '@quorate/backend';
 import type { Clock, Meter, Problem, Problems, Timer } from '@quorate/base';
 
-const lookEveryMs = 1_000;
+const pollIntervalMs = 1_000;
 /** Free space is low when it is below both this fraction of the disk and `lowBytesMax`. */
 const lowShare = 0.1;
 const lowBytesMax = 16 * 1024 ** 3;
 
 /** Interval for repeating a warning that is inherent in the size of the disk. */
-const seldomMs = 24 * 3_600_000;
+const dailyMs = 24 * 3_600_000;
 
 /** The free space and total size of a disk. */
-export interface DiskRoom {
+export interface DiskCapacity {
   readonly freeBytes: number;
   readonly sizeBytes: number;
 }
@@ -71,14 +71,14 @@ export class DiskSpace {
   async start(): Promise<void> {
     const { clock, directories } = this.#options;
     const disks = await distinctDisks(directories);
-    const look = async (): Promise<void> => {
-      const looks = (await Promise.all(disks.map((path) => this.#look(path)))).filter((one) => one !== undefined);
-      this.#freeBytes = looks.length === 0 ? undefined : Math.min(...looks.map(({ freeBytes }) => freeBytes));
-      const levels = looks.map(({ problem }) => problem?.level);
+    const check = async (): Promise<void> => {
+      const results = (await Promise.all(disks.map((path) => this.#check(path)))).filter((one) => one !== undefined);
+      this.#freeBytes = results.length === 0 ? undefined : Math.min(...results.map(({ freeBytes }) => freeBytes));
+      const levels = results.map(({ problem }) => problem?.level);
       this.#pressure = levels.includes('error') ? 'critical' : levels.includes('warn') ? 'high' : 'none';
-      if (!this.#isStopped) this.#timer = clock.after(lookEveryMs, () => void look());
+      if (!this.#isStopped) this.#timer = clock.after(pollIntervalMs, () => void check());
     };
-    await look();
+    await check();
   }
 
   stop(): void {
@@ -86,22 +86,22 @@ export class DiskSpace {
     this.#timer?.cancel();
   }
 
-  async #look(path: string): Promise<{ freeBytes: number; problem: Problem | undefined } | undefined> {
+  async #check(path: string): Promise<{ freeBytes: number; problem: Problem | undefined } | undefined> {
     const { meter, problems, sizes } = this.#options;
-    const room = await roomOf(path);
-    if (room === undefined) return undefined;
+    const capacity = await capacityOf(path);
+    if (capacity === undefined) return undefined;
     const labels = { path };
-    meter.gauge({ name: 'quorate_disk_free_bytes', help: 'Free space of the disk.', labels }).set(room.freeBytes);
-    meter.gauge({ name: 'quorate_disk_size_bytes', help: 'Size of the disk.', labels }).set(room.sizeBytes);
-    const problem = spaceProblem(path, room, sizes());
+    meter.gauge({ name: 'quorate_disk_free_bytes', help: 'Free space of the disk.', labels }).set(capacity.freeBytes);
+    meter.gauge({ name: 'quorate_disk_size_bytes', help: 'Size of the disk.', labels }).set(capacity.sizeBytes);
+    const problem = spaceProblem(path, capacity, sizes());
     problems.report(`disk space of ${path}`, problem);
-    return { freeBytes: room.freeBytes, problem };
+    return { freeBytes: capacity.freeBytes, problem };
   }
 }
 
 /** Returns the problem with a disk's free space, or undefined if there is enough. */
-export function spaceProblem(path: string, room: DiskRoom, sizes: MemberSizes): Problem | undefined {
-  const { freeBytes, sizeBytes } = room;
+export function spaceProblem(path: string, capacity: DiskCapacity, sizes: MemberSizes): Problem | undefined {
+  const { freeBytes, sizeBytes } = capacity;
   const { segmentBytes, storeBytes, storeInUseBytes } = sizes;
   const free = `${Math.floor((100 * freeBytes) / sizeBytes)} %`;
   const reserveBytes = 2 * segmentBytes;
@@ -119,13 +119,13 @@ export function spaceProblem(path: string, room: DiskRoom, sizes: MemberSizes): 
   if (freeBytes >= copyBytes) return undefined;
   const message =
     'not enough disk space for a second copy of the store, which defragmentation and receiving a snapshot require';
-  return { level: 'warn', message, facts: { ...facts, neededBytes: copyBytes }, repeatMs: seldomMs };
+  return { level: 'warn', message, facts: { ...facts, neededBytes: copyBytes }, repeatMs: dailyMs };
 }
 
 /**
  * Returns undefined if the file system reports no size. Writers report any I/O errors themselves.
  */
-async function roomOf(path: string): Promise<DiskRoom | undefined> {
+async function capacityOf(path: string): Promise<DiskCapacity | undefined> {
   try {
     const { bavail, blocks, bsize } = await statfs(path);
     return blocks === 0 ? undefined : { freeBytes: bavail * bsize, sizeBytes: blocks * bsize };

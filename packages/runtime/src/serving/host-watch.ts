@@ -12,7 +12,7 @@ import { watchCertificateDates } from './certificate-dates.ts';
 import { watchDeletedData } from './deleted-data.ts';
 
 /** Interval for sampling CPU wait time, so that a stall is not blamed on earlier waiting. */
-const processorLookMs = 5_000;
+const cpuSampleIntervalMs = 5_000;
 /** How long CPU starvation stays an active problem after it was last observed. */
 const starvedForMs = 60_000;
 const starvedAdvice = 'stop or throttle the other processes, or raise the CPU limit of this one';
@@ -75,15 +75,15 @@ export class HostWatch {
    */
   #onLoopDelay(): (delayMs: number) => void {
     const { clock, logger, problems } = this.#options;
-    const processor = new ProcessorWait();
+    const cpuWait = new CpuWait();
     let tookMs = clock.nowMs();
     let starvedMs = Number.NEGATIVE_INFINITY;
     return (delayMs) => {
       if (clock.nowMs() - starvedMs > starvedForMs) problems.report('processor', undefined);
       const isLong = delayMs > this.#config.electionMs / 2;
-      if (!isLong && clock.nowMs() - tookMs < processorLookMs) return;
+      if (!isLong && clock.nowMs() - tookMs < cpuSampleIntervalMs) return;
       tookMs = clock.nowMs();
-      const waitedMs = processor.take();
+      const waitedMs = cpuWait.take();
       if (!isLong) return;
       const isStarved = waitedMs !== undefined && waitedMs > delayMs / 2;
       const message = 'the event loop was blocked';
@@ -115,7 +115,7 @@ export class HostWatch {
  * Measures how long the main thread waited for a CPU. This distinguishes an overloaded host from
  * slow work in this process.
  */
-class ProcessorWait {
+class CpuWait {
   #waitedMs = readWaitedMs();
 
   /**

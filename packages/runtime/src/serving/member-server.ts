@@ -75,7 +75,7 @@ export class MemberServer {
   readonly #httpPorts: Port[] = [];
   readonly #metricsPorts: Port[] = [];
   /** Handles requests on metrics ports. Until the member starts, it reports that it is waiting. */
-  #forMonitors: HttpListener;
+  #metricsListener: HttpListener;
   /** Stops the request guards. */
   #stopGuards: (() => void) | undefined;
   #transport: RpcTransport | undefined;
@@ -86,7 +86,7 @@ export class MemberServer {
     this.#options = options;
     this.#host = new HostWatch(config.member, options);
     const health = waitingHealth(options.problems);
-    this.#forMonitors = makeRoutes({ ...options, health, gateway: undefined, dashboard: undefined }).metrics;
+    this.#metricsListener = makeRoutes({ ...options, health, gateway: undefined, dashboard: undefined }).metrics;
   }
 
   /** The bound client ports in URL order, with port 0 resolved to the assigned port. */
@@ -117,8 +117,8 @@ export class MemberServer {
     const bind = async (urls: readonly HostUrl[], ports: Port[], descriptorReserve: number): Promise<void> => {
       for (const url of urls) {
         const { host, port, path } = url;
-        const place = { host, port, path, tls: isSecure(url) ? tls : undefined };
-        ports.push(await Port.listen({ ...place, clock, logger, descriptorReserve, refused }));
+        const address = { host, port, path, tls: isSecure(url) ? tls : undefined };
+        ports.push(await Port.listen({ ...address, clock, logger, descriptorReserve, refused }));
       }
     };
     await bind(this.#config.listenClientUrls, this.#clientPorts, clientReserve);
@@ -126,7 +126,7 @@ export class MemberServer {
     // A smaller reserve keeps health checks working when clients exhaust their file descriptors.
     await bind(this.#config.listenMetricsUrls, this.#metricsPorts, innerReserve);
     for (const port of this.#metricsPorts) {
-      port.serve({ http: (request, response) => this.#forMonitors(request, response) });
+      port.serve({ http: (request, response) => this.#metricsListener(request, response) });
     }
   }
 
@@ -157,7 +157,7 @@ export class MemberServer {
       return (request, response) =>
         (isGatewayPath(request.url) || isDashboardPath(request.url) ? strict : general)(request, response);
     };
-    this.#forMonitors = dashboardAt === 'metrics' ? guarded(routes.metrics, true) : routes.metrics;
+    this.#metricsListener = dashboardAt === 'metrics' ? guarded(routes.metrics, true) : routes.metrics;
     for (const { text } of listenMetricsUrls) logger.info('serving metrics', { address: text });
     await published;
     if (this.#isStopping) return;

@@ -11,7 +11,7 @@
  */
 
 import { MembershipStore, readConsistentIndex, release } from '@quorate/apply';
-import { type Backend, type FirstReading, mustBeOfKnownFormat } from '@quorate/backend';
+import { type Backend, type OpenScan, mustBeOfKnownFormat } from '@quorate/backend';
 import { type ClusterId, CorruptionError, formatId, type MemberId, randomId } from '@quorate/base';
 import { IndexRestore, type SavedIndex } from '@quorate/mvcc';
 import {
@@ -256,7 +256,7 @@ async function restartMember(config: MemberConfig, runtime: Runtime, walOptions:
 }
 
 /** The store, if there is one. */
-async function openStore({ backends }: Runtime, reading: FirstReading): Promise<Backend | undefined> {
+async function openStore({ backends }: Runtime, reading: OpenScan): Promise<Backend | undefined> {
   return (await backends.exists(storeName)) ? backends.open(storeName, reading) : undefined;
 }
 

@@ -13,8 +13,8 @@ export function serviceNotifier(
   return (state) => {
     if ((environment['NOTIFY_SOCKET'] ?? '') === '' || reported.has(state)) return;
     reported.add(state);
-    void import('@quorate/runtime').then(({ tellServiceManager }) =>
-      tellServiceManager(state, environment, { ...silentLogger, warn }),
+    void import('@quorate/runtime').then(({ notifyServiceManager }) =>
+      notifyServiceManager(state, environment, { ...silentLogger, warn }),
     );
   };
 }

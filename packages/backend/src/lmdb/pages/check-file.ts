@@ -7,7 +7,7 @@
  */
 import { type FileHandle, open } from 'node:fs/promises';
 import { CorruptionError } from '@quorate/base';
-import type { FirstReading } from '../../backend.ts';
+import type { OpenScan } from '../../backend.ts';
 import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './meta.ts';
 import { walkLmdbFile } from './walk.ts';
 import { readableFile } from './page-reader.ts';
@@ -19,7 +19,7 @@ const problemsMax = 3;
  * Verifies the pages of a data file without modifying it, and throws CorruptionError if any is
  * invalid. Values are checked only by the visitor in `reading`.
  */
-export async function checkDataFile(path: string, reading: FirstReading = {}): Promise<void> {
+export async function checkDataFile(path: string, reading: OpenScan = {}): Promise<void> {
   const file = await open(path, 'r');
   try {
     const problems: string[] = [];

@@ -1,7 +1,7 @@
 import { type DiskFile, MemoryDisk } from '@quorate/base';
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { readPlaces } from './page-reader.ts';
+import { readExtents } from './page-reader.ts';
 
 const bytes = Buffer.from(Array.from({ length: 1_300_000 }, (_, i) => (i * 31) >>> 3));
 
@@ -15,10 +15,10 @@ test('returns the requested extents in request order, truncated at the end of th
   const file = await fileOf(bytes);
   const place = fc.record({ position: fc.nat(bytes.length + 10), length: fc.nat(300_000) });
   await fc.assert(
-    fc.asyncProperty(fc.array(place, { maxLength: 20 }), async (places) => {
-      const found = await readPlaces(file, places);
-      expect(found).toHaveLength(places.length);
-      for (const [i, { position, length }] of places.entries()) {
+    fc.asyncProperty(fc.array(place, { maxLength: 20 }), async (extents) => {
+      const found = await readExtents(file, extents);
+      expect(found).toHaveLength(extents.length);
+      for (const [i, { position, length }] of extents.entries()) {
         expect(found[i]!.equals(bytes.subarray(position, position + length))).toBe(true);
       }
     }),
@@ -37,7 +37,7 @@ test('coalesces adjacent extents and reads nothing else', async () => {
     },
   };
   const page = (number: number): { position: number; length: number } => ({ position: number * 4_096, length: 4_096 });
-  await readPlaces(counted, [page(7), page(3), page(2), page(100), page(4)]);
+  await readExtents(counted, [page(7), page(3), page(2), page(100), page(4)]);
   expect(reads).toEqual([
     [2 * 4_096, 3 * 4_096],
     [7 * 4_096, 4_096],

@@ -5,7 +5,7 @@
 import { fstat } from 'node:fs';
 import { promisify } from 'node:util';
 import type { DiskFile } from '@quorate/base';
-import { readByPool } from '@quorate/base/node';
+import { readAsync } from '@quorate/base/node';
 
 /** The read-only part of a file's interface. */
 export type ReadableFile = Pick<DiskFile, 'size' | 'read'>;
@@ -15,11 +15,11 @@ export function readableFile(descriptor: number): ReadableFile {
   return {
     size: async () => (await promisify(fstat)(descriptor)).size,
     read: async (position, length, target = Buffer.allocUnsafe(length)) =>
-      target.subarray(0, await readByPool(descriptor, target.subarray(0, length), position)),
+      target.subarray(0, await readAsync(descriptor, target.subarray(0, length), position)),
   };
 }
 
-export interface Place {
+export interface Extent {
   readonly position: number;
   readonly length: number;
 }
@@ -36,7 +36,7 @@ const gapShare = 1 / 16;
 /**
  * A reusable read buffer. Allocating fresh memory for an entire store costs more than reading it.
  */
-export class PlaceMemory {
+export class ReadBuffer {
   #bytes = Buffer.alloc(0);
 
   /** Returns a buffer of at least `length` bytes, which may overwrite the previous one. */
@@ -47,7 +47,7 @@ export class PlaceMemory {
 }
 
 /** A single read that covers one or more extents. */
-interface Run {
+interface CoalescedRead {
   readonly position: number;
   length: number;
   /** Indexes of the requested extents that it covers. */
@@ -58,38 +58,38 @@ interface Run {
  * Reads each extent, returning fewer bytes only at the end of the file. The results may share
  * memory and must not be modified. If `memory` is given, they are valid until it is reused.
  */
-export async function readPlaces(
+export async function readExtents(
   file: ReadableFile,
-  places: readonly Place[],
-  memory: PlaceMemory = new PlaceMemory(),
+  extents: readonly Extent[],
+  memory: ReadBuffer = new ReadBuffer(),
 ): Promise<Buffer[]> {
-  const found = new Array<Buffer>(places.length);
-  const runs = runsOf(places);
+  const found = new Array<Buffer>(extents.length);
+  const runs = runsOf(extents);
   const target = memory.take(runs.reduce((sum, { length }) => sum + length, 0));
   let end = 0;
   const reads = runs.map(async (run) => {
     const start = end;
     end += run.length;
-    take(run, await file.read(run.position, run.length, target.subarray(start, end)), places, found);
+    take(run, await file.read(run.position, run.length, target.subarray(start, end)), extents, found);
   });
   await Promise.all(reads);
   return found;
 }
 
 /** Slices the result of a coalesced read into `found`. */
-function take({ position, indexes }: Run, bytes: Buffer, places: readonly Place[], found: Buffer[]): void {
+function take({ position, indexes }: CoalescedRead, bytes: Buffer, extents: readonly Extent[], found: Buffer[]): void {
   for (const index of indexes) {
-    const at = places[index]!.position - position;
-    found[index] = bytes.subarray(at, at + places[index]!.length);
+    const at = extents[index]!.position - position;
+    found[index] = bytes.subarray(at, at + extents[index]!.length);
   }
 }
 
-function runsOf(places: readonly Place[]): Run[] {
-  const order = places.map((_, index) => index).sort((a, b) => places[a]!.position - places[b]!.position);
-  const runs: Run[] = [];
-  let last: Run | undefined;
+function runsOf(extents: readonly Extent[]): CoalescedRead[] {
+  const order = extents.map((_, index) => index).sort((a, b) => extents[a]!.position - extents[b]!.position);
+  const runs: CoalescedRead[] = [];
+  let last: CoalescedRead | undefined;
   for (const index of order) {
-    const { position, length } = places[index]!;
+    const { position, length } = extents[index]!;
     const end = position + length;
     const reach = last === undefined ? 0 : last.position + last.length * (1 + gapShare);
     if (last !== undefined && position <= reach && end - last.position <= readBytesMax) {

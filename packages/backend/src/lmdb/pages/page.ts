@@ -79,7 +79,7 @@ export function nodeCount(page: Buffer): number {
 }
 
 /** Returns the offset of node `i` within the page. */
-export function nodePlace(page: Buffer, i: number): number {
+export function nodeOffset(page: Buffer, i: number): number {
   return headerBytes + wordAt(page, headerBytes + 2 * i);
 }
 
@@ -112,16 +112,16 @@ export function isLarge(page: Buffer, node: number): boolean {
  * any.
  */
 export function findFault(page: Buffer, isLeaf: boolean, span: Span, compare: CompareKeys): Fault | undefined {
-  const room = page.length - headerBytes;
+  const capacity = page.length - headerBytes;
   const lower = wordAt(page, 20);
   const upper = wordAt(page, 22);
-  if (lower % 2 !== 0 || lower > upper || upper > room || lower < (isLeaf ? 2 : 4)) {
+  if (lower % 2 !== 0 || lower > upper || upper > capacity || lower < (isLeaf ? 2 : 4)) {
     return { at: 0, reason: 'a page has invalid free space bounds' };
   }
   let before = span.from;
   let used = 0;
   for (let i = 0; i < lower / 2; i++) {
-    const node = nodePlace(page, i);
+    const node = nodeOffset(page, i);
     const size = node < headerBytes + upper ? 0 : nodeSize(page, node, isLeaf);
     if (size === 0 || node + size > page.length) {
       return { at: headerBytes + 2 * i, reason: 'a node is outside its page' };
@@ -135,9 +135,9 @@ export function findFault(page: Buffer, isLeaf: boolean, span: Span, compare: Co
     before = key;
   }
   if (before !== undefined && span.to !== undefined && compare(before, span.to) >= 0) {
-    return outOfOrder(nodePlace(page, lower / 2 - 1), before);
+    return outOfOrder(nodeOffset(page, lower / 2 - 1), before);
   }
-  return used === room - upper ? undefined : { at: 0, reason: 'the nodes of a page do not fill it' };
+  return used === capacity - upper ? undefined : { at: 0, reason: 'the nodes of a page do not fill it' };
 }
 
 /**
@@ -145,7 +145,7 @@ export function findFault(page: Buffer, isLeaf: boolean, span: Span, compare: Co
  * the reason. Startup checks every leaf, so this fast path is a single loop without calls or
  * allocations.
  */
-export function isSoundLeaf(page: Buffer): boolean {
+export function isValidLeaf(page: Buffer): boolean {
   const lower = page[20]! + page[21]! * 256;
   const upper = page[22]! + page[23]! * 256;
   const { length } = page;
@@ -197,8 +197,8 @@ function outOfOrder(at: number, { bytes, at: from, end }: ByteRange): Fault {
  */
 export function lastUpTo(page: Buffer, key: Buffer): number {
   const first = kindOf(page) === PageKind.branch ? 1 : 0;
-  const above = binarySearch(first, nodeCount(page), (i) => compareKey(page, nodePlace(page, i), key) > 0);
-  return above === 0 ? -1 : nodePlace(page, above - 1);
+  const above = binarySearch(first, nodeCount(page), (i) => compareKey(page, nodeOffset(page, i), key) > 0);
+  return above === 0 ? -1 : nodeOffset(page, above - 1);
 }
 
 /** Compares a node's key with `key`. Returns a negative number, zero or a positive number. */
@@ -214,13 +214,13 @@ export function compareKey(page: Buffer, node: number, key: Buffer): number {
 }
 
 /** Throws CorruptionError unless `page` is a valid branch or leaf with that page number. */
-export function mustBeSound(page: Buffer, number: number, isLeaf: boolean): void {
+export function mustBeValidPage(page: Buffer, number: number, isLeaf: boolean): void {
   const isRight =
     page.length > headerBytes &&
     numberAt(page, 0) === number &&
     kindOf(page) === (isLeaf ? PageKind.leaf : PageKind.branch);
   const anyKey = { from: undefined, to: undefined };
-  if (isRight && ((isLeaf && isSoundLeaf(page)) || findFault(page, isLeaf, anyKey, compareBytes) === undefined)) return;
+  if (isRight && ((isLeaf && isValidLeaf(page)) || findFault(page, isLeaf, anyKey, compareBytes) === undefined)) return;
   throw new CorruptionError('backend', 'a page of the store is corrupt', { page: number });
 }
 

@@ -20,20 +20,20 @@ import {
   kindOf,
   largeValueBytes,
   lastUpTo,
-  mustBeSound,
+  mustBeValidPage,
   PageKind,
   storedRowKey,
 } from './page.ts';
-import { type Place, type ReadableFile, readableFile, readPlaces } from './page-reader.ts';
+import { type Extent, type ReadableFile, readableFile, readExtents } from './page-reader.ts';
 import { type ReadAt, readerOf } from './read-at.ts';
 
 /** Number of rows to look up per batch. Each may need a separate page. */
-const rowsAtOnce = 1_000;
+const rowsPerBatch = 1_000;
 /**
  * Maximum concurrent reads. WAL writes queue behind them in the thread pool, but each group also
  * delays the commit by an event loop iteration, which is long under load.
  */
-const readsAtOnce = 100;
+const concurrentReadsMax = 100;
 
 /** A tree page and the keys that belong in its subtree. */
 interface Below {
@@ -72,8 +72,8 @@ export class RemovedValues {
   async check(keys: readonly Key[]): Promise<void> {
     // The default sort compares code units, which is byte order for latin1.
     const sorted = [...keys].sort();
-    for (let at = 0; at < sorted.length; at += rowsAtOnce) {
-      await this.#check(sorted.slice(at, at + rowsAtOnce).map(storedRowKey));
+    for (let at = 0; at < sorted.length; at += rowsPerBatch) {
+      await this.#check(sorted.slice(at, at + rowsPerBatch).map(storedRowKey));
     }
   }
 
@@ -87,8 +87,8 @@ export class RemovedValues {
     }
     const leaves = await this.#read(level, pageSize, true);
     const large = level.flatMap(({ keys: below }, i) => largeIn(leaves[i]!, below));
-    const places = large.map(({ first }) => ({ position: first * pageSize, length: headerBytes }));
-    const heads = await this.#readInGroups(places);
+    const extents = large.map(({ first }) => ({ position: first * pageSize, length: headerBytes }));
+    const heads = await this.#readInGroups(extents);
     for (const [i, pages] of large.entries()) {
       if (!isHeadOf(heads[i]!, pages, transaction))
         throw new CorruptionError('backend', 'the overflow page of a large value is corrupt', { page: pages.first });
@@ -102,16 +102,16 @@ export class RemovedValues {
   }
 
   async #read(level: readonly Below[], pageSize: number, isLeaf: boolean): Promise<Buffer[]> {
-    const places = level.map(({ page }) => ({ position: page * pageSize, length: pageSize }));
-    const pages = await this.#readInGroups(places);
-    for (const [i, { page }] of level.entries()) mustBeSound(pages[i]!, page, isLeaf);
+    const extents = level.map(({ page }) => ({ position: page * pageSize, length: pageSize }));
+    const pages = await this.#readInGroups(extents);
+    for (const [i, { page }] of level.entries()) mustBeValidPage(pages[i]!, page, isLeaf);
     return pages;
   }
 
-  async #readInGroups(places: readonly Place[]): Promise<Buffer[]> {
+  async #readInGroups(extents: readonly Extent[]): Promise<Buffer[]> {
     const found: Buffer[] = [];
-    for (let at = 0; at < places.length; at += readsAtOnce) {
-      found.push(...(await readPlaces(this.#file, places.slice(at, at + readsAtOnce))));
+    for (let at = 0; at < extents.length; at += concurrentReadsMax) {
+      found.push(...(await readExtents(this.#file, extents.slice(at, at + concurrentReadsMax))));
     }
     return found;
   }

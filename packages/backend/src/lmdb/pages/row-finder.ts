@@ -70,13 +70,13 @@ export class RowFinder {
 
   #pageAt(number: number): Buffer {
     const { pageSize } = this.#meta!;
-    const place = number % cachedPages;
-    this.#pages[place] ??= Buffer.allocUnsafeSlow(pageSize);
-    const page = this.#pages[place];
-    if (this.#numbers[place] === number) return page;
-    this.#numbers[place] = -1;
+    const slot = number % cachedPages;
+    this.#pages[slot] ??= Buffer.allocUnsafeSlow(pageSize);
+    const page = this.#pages[slot];
+    if (this.#numbers[slot] === number) return page;
+    this.#numbers[slot] = -1;
     this.#read(page, 0, pageSize, number * pageSize);
-    this.#numbers[place] = number;
+    this.#numbers[slot] = number;
     return page;
   }
 }

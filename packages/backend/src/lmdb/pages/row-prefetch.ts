@@ -6,7 +6,7 @@
  * Only one read is in flight at a time, because WAL writes share the pool. Corruption is left for
  * the actual reader to report.
  */
-import { readByPool } from '@quorate/base/node';
+import { readAsync } from '@quorate/base/node';
 import type { RowRun } from '../../backend.ts';
 import { type LmdbMeta, newestMetaOf } from './meta.ts';
 import {
@@ -16,9 +16,9 @@ import {
   isLarge,
   keyAt,
   lastUpTo,
-  mustBeSound,
+  mustBeValidPage,
   nodeCount,
-  nodePlace,
+  nodeOffset,
   numberAt,
   storedRowKey,
 } from './page.ts';
@@ -34,7 +34,7 @@ const discarded = Buffer.allocUnsafeSlow(128 * 1024);
 export async function prefetchRows(
   descriptor: number,
   runs: readonly RowRun[],
-  readLater: ReadLater = (target, position) => readByPool(descriptor, target, position),
+  readLater: ReadLater = (target, position) => readAsync(descriptor, target, position),
 ): Promise<void> {
   try {
     const meta = newestMetaOf(readerOf(descriptor));
@@ -61,7 +61,7 @@ class Prefetch {
     for (let key: Buffer | undefined = storedRowKey(from); key !== undefined; ) {
       const { leaf, next } = await this.#leafOf(key);
       for (let i = 0; i < nodeCount(leaf); i++) {
-        const node = nodePlace(leaf, i);
+        const node = nodeOffset(leaf, i);
         if (compareKey(leaf, node, key) < 0) continue;
         const valueBytes = leaf.readUInt32LE(node);
         if (isLarge(leaf, node)) await this.#value(numberAt(leaf, keyAt(leaf, node).end), valueBytes);
@@ -89,7 +89,7 @@ class Prefetch {
     if (known !== undefined) return known;
     const page = Buffer.alloc(this.#meta.pageSize);
     await this.#read(page, number * page.length);
-    mustBeSound(page, number, isLeaf);
+    mustBeValidPage(page, number, isLeaf);
     this.#pages.set(number, page);
     return page;
   }
@@ -105,7 +105,7 @@ class Prefetch {
 
 function firstKeyAbove(branch: Buffer, key: Buffer): Buffer | undefined {
   for (let i = 1; i < nodeCount(branch); i++) {
-    const node = nodePlace(branch, i);
+    const node = nodeOffset(branch, i);
     if (compareKey(branch, node, key) <= 0) continue;
     const { at, end } = keyAt(branch, node);
     return branch.subarray(at, end);

@@ -5,7 +5,7 @@
 import type { Key } from '@quorate/base';
 import type { RowSize } from '../../backend.ts';
 import { metaAt, type TreeMeta } from './meta.ts';
-import { childAt, mustBeSound, nodeBytes, nodeCount, nodePlace } from './page.ts';
+import { childAt, mustBeValidPage, nodeBytes, nodeCount, nodeOffset } from './page.ts';
 import type { ReadAt } from './read-at.ts';
 
 /** The main tree as one transaction sees it. */
@@ -52,7 +52,7 @@ function* sizesBelow(walk: Walk, number: number, level: number): Generator<RowSi
   const page = pageAt(walk, number, level);
   const count = nodeCount(page);
   for (let i = 0; i < count; i++) {
-    const node = nodePlace(page, i);
+    const node = nodeOffset(page, i);
     // The first key of a branch is treated as empty.
     const bucketId = level > 1 && i === 0 ? 0 : page[node + nodeBytes]!;
     if (bucketId > walk.bucketId) return;
@@ -60,7 +60,7 @@ function* sizesBelow(walk: Walk, number: number, level: number): Generator<RowSi
       if (bucketId === walk.bucketId) yield { key: keyIn(page, node), sizeBytes: page.readUInt32LE(node) };
       continue;
     }
-    const isBefore = i + 1 < count && page[nodePlace(page, i + 1) + nodeBytes]! < walk.bucketId;
+    const isBefore = i + 1 < count && page[nodeOffset(page, i + 1) + nodeBytes]! < walk.bucketId;
     if (!isBefore) yield* sizesBelow(walk, childAt(page, node), level - 1);
   }
 }
@@ -74,6 +74,6 @@ function keyIn(page: Buffer, node: number): Key {
 function pageAt({ read, pageSize }: Walk, number: number, level: number): Buffer {
   const page = Buffer.allocUnsafe(pageSize);
   read(page, 0, pageSize, number * pageSize);
-  mustBeSound(page, number, level === 1);
+  mustBeValidPage(page, number, level === 1);
   return page;
 }

@@ -7,7 +7,7 @@ import { keyFromBytes } from '@quorate/base';
 import { formatBucket, formatKey, mustBeKnown } from '../../format.ts';
 import { valueIn } from '../../row-checksum.ts';
 import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './meta.ts';
-import { childAt, compareBytes, findFault, isLarge, keyAt, nodePlace } from './page.ts';
+import { childAt, compareBytes, findFault, isLarge, keyAt, nodeOffset } from './page.ts';
 import type { ReadableFile } from './page-reader.ts';
 
 /** Throws UnsupportedError if a later version wrote the store in `file`. Checks nothing else. */
@@ -20,7 +20,7 @@ async function readFormatRow(file: ReadableFile): Promise<string | undefined> {
   const meta = await readNewestMeta(file);
   const leaf = meta === undefined ? undefined : await readFirstLeaf(file, meta);
   if (leaf === undefined) return undefined;
-  const node = nodePlace(leaf, 0);
+  const node = nodeOffset(leaf, 0);
   const key = keyAt(leaf, node);
   const isFormat = leaf[key.at] === formatBucket.id && keyFromBytes(leaf.subarray(key.at + 1, key.end)) === formatKey;
   if (!isFormat || isLarge(leaf, node)) return undefined;
@@ -41,10 +41,10 @@ async function readFirstLeaf(file: ReadableFile, meta: LmdbMeta): Promise<Buffer
   let page = main.root ?? 0;
   for (let level = main.depth; level > 0 && page >= 2 && page <= lastPage; level--) {
     const bytes = await file.read(page * pageSize, pageSize);
-    const isWhole = bytes.length === pageSize;
-    if (!isWhole || findFault(bytes, level === 1, { from: undefined, to: undefined }, compareBytes)) return undefined;
+    const isComplete = bytes.length === pageSize;
+    if (!isComplete || findFault(bytes, level === 1, { from: undefined, to: undefined }, compareBytes)) return undefined;
     if (level === 1) return bytes;
-    page = childAt(bytes, nodePlace(bytes, 0));
+    page = childAt(bytes, nodeOffset(bytes, 0));
   }
   return undefined;
 }

@@ -8,7 +8,7 @@
  * bucket, which the mvcc package verifies.
  */
 import { type Key, keyFromBytes } from '@quorate/base';
-import type { ByteRange, FirstReading } from '../../backend.ts';
+import type { ByteRange, OpenScan } from '../../backend.ts';
 import { buckets } from '../../buckets.ts';
 import { valueIn } from '../../row-checksum.ts';
 import { PageUse, takeFreePages } from './free-list.ts';
@@ -22,20 +22,20 @@ import {
   findFault,
   headerBytes,
   isLarge,
-  isSoundLeaf,
+  isValidLeaf,
   keyAt,
   kindOf,
   largeValueBytes,
   nodeBytes,
   nodeCount,
-  nodePlace,
+  nodeOffset,
   numberAt,
   PageKind,
   type Span,
   storedRowKey,
   wordAt,
 } from './page.ts';
-import { type Place, PlaceMemory, type ReadableFile, readPlaces } from './page-reader.ts';
+import { type Extent, ReadBuffer, type ReadableFile, readExtents } from './page-reader.ts';
 import { mustBeOfKnownFormat } from './stored-format.ts';
 
 /** A row read from the data file. */
@@ -49,7 +49,7 @@ export interface WalkedRow {
 }
 
 /** Receives the results of a walk. Rows arrive in key order. */
-export interface WalkSink extends FirstReading {
+export interface WalkSink extends OpenScan {
   /**
    * Called for each row, unless there is a visitor. If both are absent, values are not read, and
    * neither are the key bucket's overflow pages below `wantedFrom`. Those are verified later,
@@ -63,8 +63,8 @@ export interface WalkSink extends FirstReading {
 /** An upper bound on tree depth, because every branch has at least two children. */
 const depthMax = 32;
 /** Approximate limit on the bytes of large values that are read in one batch. */
-const largeBytesAtOnce = 4 * 1024 * 1024;
-const nowhere: Place = { position: 0, length: 0 };
+const largeBytesPerBatch = 4 * 1024 * 1024;
+const emptyExtent: Extent = { position: 0, length: 0 };
 
 /**
  * Walks every row of the store in `file`. Rejects only on an I/O error, or with UnsupportedError if
@@ -81,7 +81,7 @@ export async function walkLmdbFile(file: ReadableFile, sink: WalkSink): Promise<
   await walk.tree(meta.main, {
     name: 'rows',
     compare: compareBytes,
-    onNode: tellerOf(sink),
+    onNode: rowCallbackOf(sink),
   });
   await walk.tree(meta.free, {
     name: 'free pages',
@@ -105,9 +105,9 @@ interface TreeKind {
 }
 
 /** Returns the callback that passes rows of the main tree to `sink`. */
-function tellerOf(sink: WalkSink): TreeKind['onNode'] {
+function rowCallbackOf(sink: WalkSink): TreeKind['onNode'] {
   const { visitor } = sink;
-  if (visitor === undefined) return sink.onRow === undefined ? undefined : (node) => tellRow(node, sink);
+  if (visitor === undefined) return sink.onRow === undefined ? undefined : (node) => emitRow(node, sink);
   return ({ key, value }) => {
     if (key.bytes[key.at] !== buckets.key.id) return;
     key.at++;
@@ -116,8 +116,8 @@ function tellerOf(sink: WalkSink): TreeKind['onNode'] {
 }
 
 /** Passes a row to `sink`, or reports a problem if its checksum does not match. */
-function tellRow({ offset, key: place, value: stored }: LeafNode, sink: WalkSink): void {
-  const bytes = bytesOf(place);
+function emitRow({ offset, key: keyRange, value: stored }: LeafNode, sink: WalkSink): void {
+  const bytes = bytesOf(keyRange);
   const bucketId = bytes[0]!;
   const key = keyFromBytes(bytes.subarray(1));
   const value = valueIn(bucketId, key, Buffer.from(bytesOf(stored)));
@@ -191,9 +191,9 @@ class Walk {
   /** The first key to prefetch, including its bucket id. */
   readonly #wantedFrom: Buffer | undefined;
   /** Double buffer for the leaves of the current branch and of the next one. */
-  readonly #leafMemory = [new PlaceMemory(), new PlaceMemory()] as const;
+  readonly #leafMemory = [new ReadBuffer(), new ReadBuffer()] as const;
   #leafReads = 0;
-  readonly #largeMemory = new PlaceMemory();
+  readonly #largeMemory = new ReadBuffer();
   #counts = { branches: 0, leaves: 0, overflows: 0, entries: 0 };
   #problems = 0;
 
@@ -229,7 +229,7 @@ class Walk {
   /** Verifies a subtree. `below` holds a branch's children if they are already being read. */
   async #visit(visit: Visit, kind: TreeKind, below?: Promise<Buffer[]>): Promise<void> {
     const { bytes, level } = visit;
-    if (!this.#isSound(visit, kind)) return;
+    if (!this.#isValid(visit, kind)) return;
     if (level === 1) return this.#leaf(visit, kind);
     this.#counts.branches++;
     const pages = await (below ?? this.#read(childrenOf(bytes), level - 1));
@@ -251,7 +251,7 @@ class Walk {
   #leaves(branch: Visit, pages: readonly Buffer[], first: number, kind: TreeKind): Promise<void> | undefined {
     for (let i = first; i < pages.length; i++) {
       const leaf = this.#below(branch, pages, i);
-      if (!this.#isSound(leaf, kind)) continue;
+      if (!this.#isValid(leaf, kind)) continue;
       const rest = this.#leaf(leaf, kind);
       if (rest !== undefined) return rest.then(() => this.#leaves(branch, pages, i + 1, kind));
     }
@@ -260,7 +260,7 @@ class Walk {
 
   /** Returns the visit for child `i` of a branch. `pages` holds all of its children. */
   #below({ page, bytes, level, span }: Visit, pages: readonly Buffer[], i: number): Visit {
-    const node = nodePlace(bytes, i);
+    const node = nodeOffset(bytes, i);
     return {
       page: childAt(bytes, node),
       bytes: pages[i]!,
@@ -268,19 +268,19 @@ class Walk {
       level: level - 1,
       span: {
         from: i === 0 ? span.from : keyAt(bytes, node),
-        to: i + 1 < pages.length ? keyAt(bytes, nodePlace(bytes, i + 1)) : span.to,
+        to: i + 1 < pages.length ? keyAt(bytes, nodeOffset(bytes, i + 1)) : span.to,
       },
     };
   }
 
   /** Returns whether a page is valid at its position in the tree, and reports it if not. */
-  #isSound({ page, bytes, from, level, span }: Visit, { compare }: TreeKind): boolean {
-    if (level < 1 || level > depthMax) return this.#refuse(from, 'the tree depth does not match the meta page');
+  #isValid({ page, bytes, from, level, span }: Visit, { compare }: TreeKind): boolean {
+    if (level < 1 || level > depthMax) return this.#reject(from, 'the tree depth does not match the meta page');
     const isLeaf = level === 1;
     if (!this.#take(page, bytes, from, isLeaf ? PageKind.leaf : PageKind.branch)) return false;
-    if (isLeaf && compare === compareBytes && isSoundLeaf(bytes) && isWithin(bytes, span)) return true;
+    if (isLeaf && compare === compareBytes && isValidLeaf(bytes) && isWithin(bytes, span)) return true;
     const fault = findFault(bytes, isLeaf, span, compare);
-    return fault === undefined || this.#refuse(page * this.#meta.pageSize + fault.at, fault.reason);
+    return fault === undefined || this.#reject(page * this.#meta.pageSize + fault.at, fault.reason);
   }
 
   /** Processes a leaf. Returns a promise only if it has to read overflow pages. */
@@ -291,7 +291,7 @@ class Walk {
     const base = page * this.#meta.pageSize;
     const node = this.#node;
     for (let i = 0; i < count; i++) {
-      const at = nodePlace(bytes, i);
+      const at = nodeOffset(bytes, i);
       if (isLarge(bytes, at)) {
         if (kind.onNode !== undefined || this.#isWanted(bytes, at)) return this.#restOfLeaf(bytes, i, base, kind);
         this.#takeUnread(bytes, at, base);
@@ -317,7 +317,7 @@ class Walk {
     let large: Buffer[] = [];
     let taken = 0;
     for (let i = first; i < count; i++) {
-      const at = nodePlace(bytes, i);
+      const at = nodeOffset(bytes, i);
       if (isLarge(bytes, at)) {
         if (taken === large.length) {
           large = await this.#readLarge(bytes, i, onNode !== undefined || this.#wantedFrom !== undefined);
@@ -344,9 +344,9 @@ class Walk {
    */
   #read(pages: readonly number[], level: number): Promise<Buffer[]> {
     const { pageSize } = this.#meta;
-    return readPlaces(
+    return readExtents(
       this.#file,
-      pages.map((page) => (this.#isThere(page) ? { position: page * pageSize, length: pageSize } : nowhere)),
+      pages.map((page) => (this.#exists(page) ? { position: page * pageSize, length: pageSize } : emptyExtent)),
       level === 1 ? this.#leafMemory[this.#leafReads++ & 1] : undefined,
     );
   }
@@ -361,23 +361,23 @@ class Walk {
     return pages;
   }
 
-  #isThere(page: number): boolean {
+  #exists(page: number): boolean {
     return page >= 2 && page <= this.#meta.lastPage;
   }
 
   /** Marks a page as used. Returns whether it has the expected kind and was not already used. */
   #take(page: number, bytes: Buffer, from: number, kind: number): boolean {
-    if (!this.#isThere(page)) return this.#refuse(from, `refers to page ${page}, which is out of range`);
+    if (!this.#exists(page)) return this.#reject(from, `refers to page ${page}, which is out of range`);
     const base = page * this.#meta.pageSize;
-    if (!this.#use.use(page)) return this.#refuse(from, `refers to page ${page}, which is in use elsewhere`);
-    if (bytes.length < this.#meta.pageSize) return this.#refuse(base, 'the page is truncated');
+    if (!this.#use.use(page)) return this.#reject(from, `refers to page ${page}, which is in use elsewhere`);
+    if (bytes.length < this.#meta.pageSize) return this.#reject(base, 'the page is truncated');
     if (numberAt(bytes, 0) !== page || wordAt(bytes, 6) !== 0) {
-      return this.#refuse(base, 'the page header has the wrong page number');
+      return this.#reject(base, 'the page header has the wrong page number');
     }
     if (numberAt(bytes, 8) > this.#lastTransaction || wordAt(bytes, 14) !== 0)
-      return this.#refuse(base, 'the page was written by a later transaction');
+      return this.#reject(base, 'the page was written by a later transaction');
     const found = kindOf(bytes);
-    return found === kind || this.#refuse(base, `expected a page of kind ${kind}, found kind ${found}`);
+    return found === kind || this.#reject(base, `expected a page of kind ${kind}, found kind ${found}`);
   }
 
   /**
@@ -386,21 +386,21 @@ class Walk {
    */
   #readLarge(bytes: Buffer, from: number, withValues: boolean): Promise<Buffer[]> {
     const { pageSize } = this.#meta;
-    const places: Place[] = [];
+    const extents: Extent[] = [];
     let sizeBytes = 0;
-    for (let i = from; i < nodeCount(bytes) && sizeBytes < largeBytesAtOnce; i++) {
-      const node = nodePlace(bytes, i);
+    for (let i = from; i < nodeCount(bytes) && sizeBytes < largeBytesPerBatch; i++) {
+      const node = nodeOffset(bytes, i);
       if (!isLarge(bytes, node)) continue;
-      const { first, isPossible } = this.#largePlace(bytes, node);
+      const { first, isPossible } = this.#overflowRange(bytes, node);
       const length = withValues ? Math.max(pageSize, headerBytes + bytes.readUInt32LE(node)) : pageSize;
-      places.push(isPossible ? { position: first * pageSize, length } : nowhere);
+      extents.push(isPossible ? { position: first * pageSize, length } : emptyExtent);
       sizeBytes += length;
     }
-    return readPlaces(this.#file, places, this.#largeMemory);
+    return readExtents(this.#file, extents, this.#largeMemory);
   }
 
   /** Returns the overflow pages that a node refers to, and whether they can hold its value. */
-  #largePlace(bytes: Buffer, node: number): { first: number; count: number; isPossible: boolean } {
+  #overflowRange(bytes: Buffer, node: number): { first: number; count: number; isPossible: boolean } {
     const { pageSize, lastPage } = this.#meta;
     const { end } = keyAt(bytes, node);
     const first = bytes.readUIntLE(end, 6);
@@ -414,37 +414,37 @@ class Walk {
    */
   #takeLarge(bytes: Buffer, node: number, base: number, value: Buffer): boolean {
     const offset = base + node;
-    const { first, count, isPossible } = this.#largePlace(bytes, node);
-    if (!isPossible) return this.#refuseLarge(bytes, node, base);
+    const { first, count, isPossible } = this.#overflowRange(bytes, node);
+    if (!isPossible) return this.#rejectLarge(bytes, node, base);
     if (!this.#take(first, value, offset, PageKind.overflow)) return false;
     if (value.readUInt32LE(20) !== count) {
-      return this.#refuse(first * this.#meta.pageSize, 'the overflow page count of a large value does not match its key');
+      return this.#reject(first * this.#meta.pageSize, 'the overflow page count of a large value does not match its key');
     }
     return this.#usePages(first + 1, first + count, offset, count);
   }
 
   /** Marks a node's overflow pages as used without reading them. */
   #takeUnread(bytes: Buffer, node: number, base: number): boolean {
-    const { first, count, isPossible } = this.#largePlace(bytes, node);
-    if (!isPossible || !this.#isThere(first)) return this.#refuseLarge(bytes, node, base);
+    const { first, count, isPossible } = this.#overflowRange(bytes, node);
+    if (!isPossible || !this.#exists(first)) return this.#rejectLarge(bytes, node, base);
     return this.#usePages(first, first + count, base + node, count);
   }
 
   /** Marks the pages [from, to) as used by a large value of `count` pages. */
   #usePages(from: number, to: number, offset: number, count: number): boolean {
     for (let page = from; page < to; page++) {
-      if (!this.#use.use(page)) return this.#refuse(offset, `refers to page ${page}, which is in use elsewhere`);
+      if (!this.#use.use(page)) return this.#reject(offset, `refers to page ${page}, which is in use elsewhere`);
     }
     this.#counts.overflows += count;
     return true;
   }
 
-  #refuseLarge(bytes: Buffer, node: number, base: number): false {
+  #rejectLarge(bytes: Buffer, node: number, base: number): false {
     const { at, end } = keyAt(bytes, node);
-    return this.#refuse(base + node, `a large value has an invalid overflow page range: key ${bytes.toString('hex', at, end)}`);
+    return this.#reject(base + node, `a large value has an invalid overflow page range: key ${bytes.toString('hex', at, end)}`);
   }
 
-  #refuse(offset: number, reason: string): false {
+  #reject(offset: number, reason: string): false {
     this.#problem(offset, reason);
     return false;
   }
@@ -457,14 +457,14 @@ class Walk {
 
 /** Returns whether the sorted keys of a leaf are within its parent's key range. */
 function isWithin(leaf: Buffer, { from, to }: Span): boolean {
-  const first = keyAt(leaf, nodePlace(leaf, 0));
-  const last = keyAt(leaf, nodePlace(leaf, nodeCount(leaf) - 1));
+  const first = keyAt(leaf, nodeOffset(leaf, 0));
+  const last = keyAt(leaf, nodeOffset(leaf, nodeCount(leaf) - 1));
   return (from === undefined || compareBytes(first, from) >= 0) && (to === undefined || compareBytes(last, to) < 0);
 }
 
 /** Returns the child page numbers of a valid branch. */
 function childrenOf(branch: Buffer): number[] {
-  return Array.from({ length: nodeCount(branch) }, (_, i) => childAt(branch, nodePlace(branch, i)));
+  return Array.from({ length: nodeCount(branch) }, (_, i) => childAt(branch, nodeOffset(branch, i)));
 }
 
 function bytesOf({ bytes, at, end }: ByteRange): Buffer {

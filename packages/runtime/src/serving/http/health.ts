@@ -38,8 +38,8 @@ export class HealthEndpoint {
   async serve(method: string | undefined, query: URLSearchParams, response: HttpResponse): Promise<void> {
     if (!isGet(method, response)) return;
     const reason = await this.#problem(query);
-    const answer = { health: reason === '' ? 'true' : 'false', reason };
-    const body = JSON.stringify(query.has('verbose') ? { ...answer, ...this.#details() } : answer);
+    const result = { health: reason === '' ? 'true' : 'false', reason };
+    const body = JSON.stringify(query.has('verbose') ? { ...result, ...this.#details() } : result);
     if (reason === '') {
       this.#successes.add();
       plainText(response, 200, body);
