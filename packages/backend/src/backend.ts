@@ -116,19 +116,23 @@ export interface RowRun {
 }
 
 /**
- * A store's data file, pinned so that other threads can read committed rows with `RowFinder`. Pages
- * that hold those rows are not reused until it is closed.
+ * Identifies pinned rows to `rowFinder`. It can be posted to a worker thread, and its other fields
+ * are private to the storage engine.
  */
-export interface LentFile {
-  readonly descriptor: number;
-  /** Identifies the file, because descriptor numbers can be reused. */
+export interface RowSource {
+  /** Equal for sources that can share a `RowFinder`. */
   readonly id: number;
+}
+
+/** Keeps the committed rows readable from other threads until it is closed. */
+export interface LentFile {
+  readonly source: RowSource;
   /**
    * Loads committed rows into the page cache so that reading them does not block. Never rejects.
    */
   prefetch(runs: readonly RowRun[]): Promise<void>;
   /**
-   * Unpins the file. Call it promptly, because pinned pages waste space and block the store from
+   * Unpins the rows. Call it promptly, because pinned pages waste space and block the store from
    * closing. Idempotent.
    */
   close(): void;
@@ -193,7 +197,7 @@ export interface Backend {
    * unchanged, if the copy does not fit or cannot be written.
    */
   defragment(clock: Clock): Promise<Defragmentation | undefined>;
-  /** Pins the data file for other threads. Returns undefined for an in-memory store. */
+  /** Pins the committed rows for other threads. Returns undefined for an in-memory store. */
   lendFile(): LentFile | undefined;
   /**
    * Commits staged changes and opens a view of the result. Rejects with TooManyViewsError at the

@@ -17,6 +17,7 @@ import type {
   RowRange,
   RowRun,
   RowSize,
+  RowSource,
   RowVisit,
 } from './backend.ts';
 import type { Bucket } from './buckets.ts';
@@ -64,7 +65,7 @@ export class BufferedBackend implements Backend {
   #engine: Engine;
   readonly #buffer = new WriteBuffer();
   readonly #views = new Set<OwnedView>();
-  /** Data files that are pinned for other threads. */
+  /** Rows that are pinned for other threads. */
   readonly #pins = new Set<Pin>();
   readonly #defragmenter: Defragmenter;
   /** Replaced engines that still have open views. */
@@ -356,10 +357,9 @@ class RetiredEngine {
   }
 }
 
-/** A pinned data file, which must be released before its engine closes. */
+/** Pinned rows, which must be released before their engine closes. */
 class Pin implements LentFile {
-  readonly descriptor: number;
-  readonly id: number;
+  readonly source: RowSource;
   readonly engine: Engine;
   readonly released = new Deferred<void>();
   readonly #file: LentFile;
@@ -368,8 +368,7 @@ class Pin implements LentFile {
 
   constructor(engine: Engine, file: LentFile, onClose: () => void) {
     this.engine = engine;
-    this.descriptor = file.descriptor;
-    this.id = file.id;
+    this.source = file.source;
     this.#file = file;
     this.#onClose = onClose;
   }

@@ -12,6 +12,7 @@ export type {
   RowRange,
   RowRun,
   RowSize,
+  RowSource,
   RowVisit,
   RowVisitor,
 } from './backend.ts';
@@ -23,8 +24,7 @@ export { isReadableFormat, refuseOldMembers } from './format.ts';
 export { type LmdbFactoryOptions, lmdbBackendFactory } from './lmdb/lmdb-factory.ts';
 export { type WalkedRow, type WalkSink, walkLmdbFile } from './lmdb/pages/walk.ts';
 export { mayHavePrinted } from './lmdb/printed-errors.ts';
-export { type ReadAt, readerOf } from './lmdb/pages/read-at.ts';
-export { RowFinder } from './lmdb/pages/row-finder.ts';
+export { type RowFinder, rowFinder } from './lmdb/pages/row-finder.ts';
 export { isStoreInUse } from './lmdb/store-in-use.ts';
 export { mustBeOfKnownFormat } from './lmdb/pages/stored-format.ts';
 export { MemoryBackendFactory, type MemoryProcessOptions } from './memory/memory-backend.ts';

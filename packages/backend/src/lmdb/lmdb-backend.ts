@@ -32,6 +32,7 @@ import { keepFreedMemory } from './malloc-threshold.ts';
 import { countWrite } from './printed-errors.ts';
 import { type ReadAt, readerOf } from './pages/read-at.ts';
 import { RemovedValues } from './pages/removed-values.ts';
+import type { FileRowSource } from './pages/row-finder.ts';
 import { prefetchRows } from './pages/row-prefetch.ts';
 import { findTree, type RowTree, rowSizes } from './pages/row-sizes.ts';
 
@@ -93,7 +94,7 @@ export class LmdbEngine implements Engine {
   readonly #codec = new KeyCodec();
   readonly #values = new ValueReader();
   readonly #path: string;
-  readonly #file: Pick<LentFile, 'descriptor' | 'id'>;
+  readonly #file: FileRowSource;
   readonly #crash: CrashPoints;
   readonly #removed: RemovedValues;
   #hasLargeValues = false;
@@ -192,8 +193,8 @@ export class LmdbEngine implements Engine {
   lendFile(): LentFile {
     // A read transaction also pins the pages of later commits.
     const transaction = this.#database.useReadTransaction();
-    const { descriptor, id } = this.#file;
-    return { descriptor, id, prefetch: (runs) => prefetchRows(descriptor, runs), close: () => transaction.done() };
+    const source = this.#file;
+    return { source, prefetch: (runs) => prefetchRows(source.descriptor, runs), close: () => transaction.done() };
   }
 
   async close(): Promise<void> {

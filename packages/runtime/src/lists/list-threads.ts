@@ -87,9 +87,8 @@ export class NodeListThreads implements ListThreads {
     // The caller may have nothing else that keeps the process alive while it waits.
     if (pending.length === 0) worker.ref();
     pending.push(read);
-    const { descriptor, id: fileId } = read.file;
     const columns = Float64Array.from(revisions);
-    const message: ListRequest = { descriptor, fileId, revisions: columns, sizeBytes, keysOnly };
+    const message: ListRequest = { source: read.file.source, revisions: columns, sizeBytes, keysOnly };
     worker.postMessage(message, [columns.buffer]);
   }
 

@@ -1,10 +1,9 @@
 /** Messages between the main thread and the workers that read large ranges. */
+import type { RowSource } from '@quorate/backend';
 
 /** A request to read rows. */
 export interface ListRequest {
-  readonly descriptor: number;
-  /** Identifies the file, because descriptor numbers can be reused. */
-  readonly fileId: number;
+  readonly source: RowSource;
   readonly revisions: Float64Array;
   readonly sizeBytes: number;
   readonly keysOnly: boolean;

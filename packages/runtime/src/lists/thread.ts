@@ -1,7 +1,7 @@
 /** Entry point of the worker threads that read and encode the rows of large ranges. */
 import { constants, getPriority, platform, setPriority } from 'node:os';
 import { parentPort } from 'node:worker_threads';
-import { RowFinder, readerOf } from '@quorate/backend';
+import { type RowFinder, rowFinder } from '@quorate/backend';
 import { type RowList, RowListEncoder } from '@quorate/mvcc';
 import { crc32c } from '@quorate/wal';
 import type { ListResponse, ListRequest } from './messages.ts';
@@ -12,10 +12,8 @@ const niceness = 5;
 const encoder = new RowListEncoder(crc32c);
 let file: { readonly id: number; readonly rows: RowFinder } | undefined;
 
-function rowsOf({ descriptor, fileId }: ListRequest): RowFinder {
-  if (file?.id !== fileId) {
-    file = { id: fileId, rows: new RowFinder(readerOf(descriptor)) };
-  }
+function rowsOf({ source }: ListRequest): RowFinder {
+  if (file?.id !== source.id) file = { id: source.id, rows: rowFinder(source) };
   file.rows.refresh();
   return file.rows;
 }

@@ -3,11 +3,10 @@
  * store reads alone, whatever is written, committed, compacted or damaged meanwhile. Here the other
  * thread is a later turn of this one.
  */
-import { readSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Backend, buckets, type LentFile, lmdbBackendFactory, RowFinder } from '@quorate/backend';
+import { type Backend, buckets, type LentFile, lmdbBackendFactory, rowFinder } from '@quorate/backend';
 import { type Clock, CorruptionError, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
 import { noLeases, type RowList, RowListEncoder, rowKey, Store, type WantedRows } from '@quorate/mvcc';
 import {
@@ -63,10 +62,8 @@ class LaterThreads implements ListThreads {
     return Promise.resolve();
   }
 
-  #read(wanted: WantedRows, { descriptor }: LentFile): RowList {
-    const rows = new RowFinder((target, at, length, position) => {
-      if (readSync(descriptor, target, at, length, position) !== length) throw new Error('the file ends');
-    });
+  #read(wanted: WantedRows, { source }: LentFile): RowList {
+    const rows = rowFinder(source);
     rows.refresh();
     const list = this.#encoder.encode(rows, wanted);
     this.rowsRead += wanted.revisions.length / 2;

@@ -1,5 +1,4 @@
 /** Checks that reading the file of an open store directly returns exactly the committed rows. */
-import { readSync } from 'node:fs';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,7 +10,7 @@ import type { Backend, LentFile } from '../../backend.ts';
 import { buckets } from '../../buckets.ts';
 import { HurriedClock } from '../../testing/hurried-clock.ts';
 import { lmdbBackendFactory } from '../lmdb-factory.ts';
-import { RowFinder } from './row-finder.ts';
+import { type RowFinder, rowFinder } from './row-finder.ts';
 
 let directory: string;
 let backend: Backend;
@@ -33,9 +32,7 @@ afterEach(async () => {
 function finder(): RowFinder {
   const file = backend.lendFile()!;
   lent.push(file);
-  const rows = new RowFinder((target, at, length, position) => {
-    expect(readSync(file.descriptor, target, at, length, position)).toBe(length);
-  });
+  const rows = rowFinder(file.source);
   rows.refresh();
   return rows;
 }
@@ -92,7 +89,7 @@ test('a pinned file stays readable through defragmentation, and closing the stor
   await backend.commit().done;
   for (let i = 0; i < 500; i++) expect(rowIn(rows, keyOf(i))).toEqual(Buffer.alloc(3_000, i));
   const now = finder();
-  expect(lent[1]!.id).not.toBe(former!.id);
+  expect(lent[1]!.source.id).not.toBe(former!.source.id);
   expect(rowIn(now, keyOf(3))).toEqual(Buffer.alloc(3_000, 252));
 
   let isClosed = false;

@@ -6,14 +6,25 @@
  * Pages are not validated here, so the caller must verify each row's checksum. They are stable
  * while the file is pinned ({@link LentFile}).
  */
+import type { RowSource } from '../../backend.ts';
 import { type LmdbMeta, newestMetaOf } from './meta.ts';
 import { childAt, compareKey, headerBytes, isLarge, kindOf, lastUpTo, nodeBytes, PageKind } from './page.ts';
-import type { ReadAt } from './read-at.ts';
+import { type ReadAt, readerOf } from './read-at.ts';
 
 /** Size of the page cache, which is cleared after each commit. */
 const cachedPages = 512;
 /** An upper bound on tree depth, because every branch has at least two children. */
 const depthMax = 32;
+
+/** The row source of an lmdb store. Descriptor numbers can be reused, so `id` identifies the file. */
+export interface FileRowSource extends RowSource {
+  readonly descriptor: number;
+}
+
+/** Creates a finder for the `source` of pinned rows. It can be called on any thread. */
+export function rowFinder(source: RowSource): RowFinder {
+  return new RowFinder(readerOf((source as FileRowSource).descriptor));
+}
 
 export class RowFinder {
   /** Value size of the most recently found row. */

@@ -11,7 +11,7 @@ import type { Backend, LentFile, RowRun } from '../../backend.ts';
 import { buckets } from '../../buckets.ts';
 import { lmdbBackendFactory } from '../lmdb-factory.ts';
 import { storedRowKey } from './page.ts';
-import { RowFinder } from './row-finder.ts';
+import { type FileRowSource, RowFinder } from './row-finder.ts';
 import { prefetchRows } from './row-prefetch.ts';
 
 const rowCount = 3_000;
@@ -38,9 +38,13 @@ afterAll(async () => {
   await rm(directory, { recursive: true, force: true });
 });
 
+function descriptor(): number {
+  return (file.source as FileRowSource).descriptor;
+}
+
 /** Reads the file and records which 4 KiB blocks were touched. */
 function readInto(blocks: Set<number>, target: Buffer, position: number): void {
-  readSync(file.descriptor, target, 0, target.length, position);
+  readSync(descriptor(), target, 0, target.length, position);
   for (let at = position >> 12; at <= (position + target.length - 1) >> 12; at++) blocks.add(at);
 }
 
@@ -65,7 +69,7 @@ test('reads exactly the pages of a run of rows, across leaves', async () => {
   const property = fc.asyncProperty(fc.nat(rowCount - 1), limits, async (first, { rowsMax, sizeBytes }) => {
     const run = { from: keyOf(first), rowsMax, sizeBytes };
     const blocks = new Set<number>();
-    await prefetchRows(file.descriptor, [run], async (target, position) => readInto(blocks, target, position));
+    await prefetchRows(descriptor(), [run], async (target, position) => readInto(blocks, target, position));
     expect(blocks).toEqual(blocksOf(first, run));
   });
   await fc.assert(property, { numRuns: 50 });
@@ -73,7 +77,7 @@ test('reads exactly the pages of a run of rows, across leaves', async () => {
 
 test('ignores corrupt and unreadable pages', async () => {
   const runs = [{ from: '', rowsMax: 10, sizeBytes: 1e6 }];
-  await expect(prefetchRows(file.descriptor, runs, async (target) => target.fill(255))).resolves.toBeUndefined();
-  await expect(prefetchRows(file.descriptor, runs, () => Promise.reject(new Error('EIO')))).resolves.toBeUndefined();
+  await expect(prefetchRows(descriptor(), runs, async (target) => target.fill(255))).resolves.toBeUndefined();
+  await expect(prefetchRows(descriptor(), runs, () => Promise.reject(new Error('EIO')))).resolves.toBeUndefined();
   await expect(file.prefetch(runs)).resolves.toBeUndefined();
 });
