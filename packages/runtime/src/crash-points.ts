@@ -3,7 +3,7 @@
  * `name:nth`, where nth counts hits from 1. The process sends itself SIGKILL, so no cleanup runs.
  */
 import { type CrashPointName, type CrashPoints, crashPointNames, noCrashPoints } from '@quorate/base';
-import { killSelf } from './fatal-exit.ts';
+import { killSelf } from './platform/kill-self.ts';
 
 /** `KVD_CRASH_AT` is invalid. Failing early keeps a typo from silently disabling a crash test. */
 export class CrashPointError extends Error {

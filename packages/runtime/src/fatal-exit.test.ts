@@ -1,4 +1,3 @@
-import { spawnSync } from 'node:child_process';
 import {
   CorruptionError,
   type Facts,
@@ -9,7 +8,7 @@ import {
   UnsupportedError,
 } from '@quorate/base';
 import { expect, test } from 'vitest';
-import { die, killSelf } from './fatal-exit.ts';
+import { die } from './fatal-exit.ts';
 
 function lastMoments(error: unknown): { end: string; facts: Facts | undefined } {
   let end = 'alive';
@@ -67,15 +66,4 @@ test('exits with code 1 and upgrade advice on data from a later version', () => 
   expect(end).toBe('exit 1');
   const text = 'written by a later version: a log entry with the unknown field 1100; install a version that knows it';
   expect(facts).toMatchObject({ error: `${text} (index=7)`, index: 7 });
-});
-
-test('killSelf runs no exit handlers and does not return', () => {
-  const program = `
-    process.on('exit', () => console.log('exit handler ran'));
-    console.log('before');
-    (${killSelf.toString()})();
-    console.log('after');
-  `;
-  const { signal, stdout } = spawnSync(process.execPath, ['-e', program], { encoding: 'utf8', timeout: 20_000 });
-  expect({ signal, stdout }).toEqual({ signal: 'SIGKILL', stdout: 'before\n' });
 });

@@ -12,14 +12,12 @@ import { join } from 'node:path';
 import { CorruptionError, type Facts, FatalError, type Logger, UnsupportedError } from '@quorate/base';
 import type { PinnedDirectory } from '@quorate/base/node';
 import { hasCode } from './file-errors.ts';
+import { killSelf } from './platform/kill-self.ts';
 
 /** Exit code for corrupt data files. */
 export const corruptionExitCode = 3;
 /** Exit code for data that requires a later version. */
 const unsupportedExitCode = 1;
-
-/** Exit status that shells and container runtimes report for SIGKILL. */
-const killedExitCode = 137;
 
 /** The ways to terminate the process. Tests can override them. */
 export interface ProcessTerminator {
@@ -64,23 +62,6 @@ export function writeCorruptionMarker(dataDir: PinnedDirectory, name: string, te
   } catch {
     // The marker already exists or cannot be written.
   }
-}
-
-/** Terminates this process like a crash, without running handlers or flushing. Does not return. */
-export function killSelf(): void {
-  process.kill(process.pid, 'SIGKILL');
-  // Only PID 1 of a container gets here, because Linux ignores a SIGKILL that it sends to itself
-  // (pid_namespaces(7)).
-  exitAsKilled();
-}
-
-/**
- * Exits without running handlers. Exiting waits for libuv's thread pool, where a DNS lookup can
- * block for 30 seconds, so in that case the process aborts instead, with status 139.
- */
-function exitAsKilled(): void {
-  if (process.getActiveResourcesInfo().includes('GetAddrInfoReqWrap')) process.abort();
-  (process as unknown as { reallyExit(code: number): void }).reallyExit(killedExitCode);
 }
 
 function factsOf(error: unknown): Facts {

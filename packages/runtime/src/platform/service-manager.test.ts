@@ -1,11 +1,14 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { type Facts, silentLogger } from '@quorate/base';
-import { needs } from '@quorate/base/testing';
-import { expect, test } from 'vitest';
+import { findProgram, needs } from '@quorate/base/testing';
+import { expect, onTestFinished, test } from 'vitest';
 import { notifyServiceManager } from './service-manager.ts';
 
-/** Takes datagrams at an address in the abstract space, and prints them. */
+/** Prints the datagrams that it receives on an abstract socket. */
 const receiver = `
 use Socket;
 $| = 1;
@@ -15,29 +18,35 @@ print "bound\\n";
 while (defined recv($s, my $text, 100, 0)) { print "$text\\n" }
 `;
 
-test('the service manager is told, at an address in the abstract space too', {
-  timeout: 30_000,
-  ...needs('perl'),
-}, async () => {
-  const name = `quorate-test-${process.pid}`;
-  const manager = spawn('perl', ['-e', receiver, name], { stdio: ['ignore', 'pipe', 'inherit'] });
-  let heard = '';
-  manager.stdout.on('data', (data) => {
-    heard += data;
+for (const program of ['perl', 'python3', 'systemd-notify']) {
+  const options = { timeout: 30_000, ...needs(program), ...needs('perl') };
+  test(`notifies an abstract socket when only ${program} is installed`, options, async () => {
+    const PATH = mkdtempSync(join(tmpdir(), 'notify-'));
+    symlinkSync(findProgram(program)!, join(PATH, program));
+    const name = `quorate-test-${process.pid}-${program}`;
+    const manager = spawn('perl', ['-e', receiver, name], { stdio: ['ignore', 'pipe', 'inherit'] });
+    onTestFinished(() => {
+      manager.kill();
+      rmSync(PATH, { recursive: true });
+    });
+    let received = '';
+    manager.stdout.on('data', (data) => {
+      received += data;
+    });
+    await once(manager.stdout, 'data');
+    await notifyServiceManager('READY=1', { PATH, NOTIFY_SOCKET: `@${name}` }, silentLogger);
+    while (!received.includes('READY=1\n')) await once(manager.stdout, 'data');
+    // Newer versions of systemd-notify follow up with a barrier.
+    expect(received.replace('BARRIER=1\n', '')).toBe('bound\nREADY=1\n');
   });
-  await once(manager.stdout, 'data');
-  await notifyServiceManager('READY=1', { ...process.env, NOTIFY_SOCKET: `@${name}` }, silentLogger);
-  while (!heard.endsWith('READY=1\n')) await once(manager.stdout, 'data');
-  manager.kill();
-  expect(heard).toBe('bound\nREADY=1\n');
-});
+}
 
-test('without a service manager nothing is sent, and one that cannot be reached is only logged', async () => {
+test('does nothing without NOTIFY_SOCKET, and only logs a failure to notify', async () => {
   const lines: (Facts | undefined)[] = [];
   const logger = { ...silentLogger, warn: (_message: string, facts?: Facts) => lines.push(facts) };
   await notifyServiceManager('READY=1', {}, logger);
   expect(lines).toEqual([]);
-  // Without a PATH there are no helpers.
+  // No helper can be found on this PATH.
   await notifyServiceManager('READY=1', { NOTIFY_SOCKET: '/nowhere', PATH: '/nowhere' }, logger);
   expect(lines).toEqual([{ state: 'READY=1', address: '/nowhere' }]);
 });

@@ -1,11 +1,11 @@
 /**
- * Tells systemd, or another service manager, when this process is ready and when it stops. It does
- * so by sd_notify(3), which units with `Type=notify` wait for, as etcd's do.
+ * Implements sd_notify(3), which systemd units with `Type=notify` wait for.
  *
- * That is a datagram on a Unix socket, and Node.js has no such sockets. It must come from this very
- * process, or systemd ignores it unless the unit says `NotifyAccess=all`. So a helper, in a
- * language that is at hand, opens the socket, hands it over (SCM_RIGHTS) and ends. Node keeps a
- * socket of a kind it does not know open, and its descriptor can be written to like a file.
+ * The notification is a datagram on a Unix socket, which Node.js does not support. It must come
+ * from this process: units copied from etcd lack `NotifyAccess=all`, so systemd ignores a message
+ * from `systemd-notify` unless it runs as root. A Perl or Python helper therefore opens the socket
+ * and passes it to this process (SCM_RIGHTS). Node.js leaves a descriptor of an unknown type open,
+ * so it can be written to like a file. Minimal Debian has only Perl, and minimal RHEL only Python.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { readdirSync, readlinkSync, writeSync } from 'node:fs';
@@ -13,13 +13,17 @@ import type { Logger } from '@quorate/base';
 
 export type ServiceState = 'READY=1' | 'STOPPING=1';
 
-/** A helper that takes longer is ended. */
+/** A helper is killed after this time. */
 const helperLimitMs = 5_000;
 
+/** Linux system call numbers of sendmsg on 64-bit architectures. Perl has no wrapper for it. */
+const sendmsgNumbers: Readonly<Record<string, number>> = { x64: 46, arm64: 211, riscv64: 211, loong64: 211 };
+const sendmsg = process.platform === 'linux' ? sendmsgNumbers[process.arch] : undefined;
+
 /**
- * Both connect a datagram socket to $NOTIFY_SOCKET, whose name in the abstract space begins with @,
- * send it over descriptor 3 with its inode in a message that Node understands, and wait until they
- * are let go.
+ * Each helper connects a datagram socket to $NOTIFY_SOCKET, where a leading @ means the abstract
+ * namespace. It sends the socket and its inode over the IPC channel on descriptor 3, and exits when
+ * that channel closes.
  */
 const perl = `
 use Socket;
@@ -30,8 +34,7 @@ my $text = sprintf("{\\"inode\\":%d}\\n", (stat $s)[1]);
 my $part = pack("PQ", $text, length $text);
 my $rights = pack("QiiiI", 20, SOL_SOCKET, 1, fileno $s, 0);
 my $message = pack("QQPQPQQ", 0, 0, $part, 1, $rights, 24, 0);
-my $number = (\`uname -m\` =~ /^x86_64/) ? 46 : 211;
-syscall($number, 3, $message, 0) > 0 or exit 1;
+syscall(${sendmsg}, 3, $message, 0) > 0 or exit 1;
 open(my $us, "<&=3") && sysread($us, my $end, 1);
 `;
 const python = `
@@ -47,14 +50,11 @@ us.recv(1)
 
 type Helper = readonly [program: string, ...args: string[]];
 const helpers: readonly Helper[] = [
-  ['perl', '-e', perl],
+  ...(sendmsg === undefined ? [] : [['perl', '-e', perl] as const]),
   ['python3', '-c', python],
 ];
 
-/**
- * Sends `state`, if a service manager wants to know. Returns at once and never fails: what goes
- * wrong is logged. Resolves when it is done, for tests.
- */
+/** Sends `state` if NOTIFY_SOCKET is set. Failures are logged, so it never rejects. */
 export async function notifyServiceManager(
   state: ServiceState,
   environment: NodeJS.ProcessEnv,
@@ -65,9 +65,9 @@ export async function notifyServiceManager(
   for (const helper of helpers) {
     if (await sendsThrough(helper, state, environment)) return;
   }
-  // In its own name, which counts for root and with NotifyAccess=all.
+  // systemd accepts this fallback from root, or if the unit has NotifyAccess=all.
   if (await succeeds(start(['systemd-notify', state], environment, 'ignore'))) return;
-  logger.warn('could not notify the service manager: perl, python3 or systemd-notify is needed', { state, address });
+  logger.warn('cannot notify the service manager: install perl, python3 or systemd-notify', { state, address });
 }
 
 async function sendsThrough(helper: Helper, state: ServiceState, environment: NodeJS.ProcessEnv): Promise<boolean> {
@@ -89,13 +89,13 @@ function start([program, ...args]: Helper, env: NodeJS.ProcessEnv, channel: 'ipc
 
 function succeeds(child: ChildProcess): Promise<boolean> {
   return new Promise((resolve) => {
-    // It is not installed.
+    // The program is not installed.
     child.once('error', () => resolve(false));
     child.once('exit', (code) => resolve(code === 0));
   });
 }
 
-/** Writes to the socket with that inode; false when it is not there or takes nothing. */
+/** Writes to the socket with this inode. Returns false if it is not open or the write fails. */
 function writeTo(inode: number, text: string): boolean {
   try {
     const descriptor = readdirSync('/proc/self/fd').find((name) => linkOf(name) === `socket:[${inode}]`);
@@ -109,7 +109,7 @@ function linkOf(descriptor: string): string {
   try {
     return readlinkSync(`/proc/self/fd/${descriptor}`);
   } catch {
-    // Closed meanwhile.
+    // The descriptor was closed after it was listed.
     return '';
   }
 }
