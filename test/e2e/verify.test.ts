@@ -130,7 +130,11 @@ describe('kvctl verify', () => {
   test('requires a directory, and does not create a missing one', async () => {
     const absent = join(copy, 'absent');
     const said = await runKvctlHere({ args: ['verify', '--data-dir', absent] }, '127.0.0.1:1');
-    expect(said).toMatchObject({ code: 1, stdout: '', stderr: expect.stringContaining('the directory does not exist') });
+    expect(said).toMatchObject({
+      code: 1,
+      stdout: '',
+      stderr: expect.stringContaining('the directory does not exist'),
+    });
     expect(readdirSync(copy)).not.toContain('absent');
     const without = await runKvctlHere({ args: ['verify'] }, '127.0.0.1:1');
     expect(without).toMatchObject({ code: 1, stderr: 'Error: required flag(s) "data-dir" not set\n' });

@@ -5,9 +5,9 @@ export type {
   ByteRange,
   Commit,
   Defragmentation,
-  OpenScan,
   LentFile,
   ManyPuts,
+  OpenScan,
   Row,
   RowRange,
   RowRun,
@@ -22,11 +22,11 @@ export { CommitSchedule, type CommitScheduleOptions } from './commit-schedule.ts
 export { DefragmentError } from './defragmenter.ts';
 export { isReadableFormat, refuseOldMembers } from './format.ts';
 export { type LmdbFactoryOptions, lmdbBackendFactory } from './lmdb/lmdb-factory.ts';
+export { type RowFinder, rowFinder } from './lmdb/pages/row-finder.ts';
+export { mustBeOfKnownFormat } from './lmdb/pages/stored-format.ts';
 export { type WalkedRow, type WalkSink, walkLmdbFile } from './lmdb/pages/walk.ts';
 export { mayHavePrinted } from './lmdb/printed-errors.ts';
-export { type RowFinder, rowFinder } from './lmdb/pages/row-finder.ts';
 export { isStoreInUse } from './lmdb/store-in-use.ts';
-export { mustBeOfKnownFormat } from './lmdb/pages/stored-format.ts';
 export { MemoryBackendFactory, type MemoryProcessOptions } from './memory/memory-backend.ts';
 export type { CommitStep } from './memory/memory-engine.ts';
 export { clientViewsMax, TooManyViewsError, type ViewUser } from './view-limit.ts';

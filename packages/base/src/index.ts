@@ -35,7 +35,6 @@ export {
 export { DurationError, parseGoDuration } from './go-duration.ts';
 export { parseGoDigits } from './go-number.ts';
 export { Heap } from './heap.ts';
-export { IdTable, type Numbered } from './v8/id-table.ts';
 export {
   type ClusterId,
   formatId,
@@ -46,7 +45,6 @@ export {
   parseId,
   type WatchId,
 } from './ids.ts';
-export { KeyMap } from './v8/key-map.ts';
 export { type Key, keyFromBytes, keyToBytes, prefixEnd } from './keys.ts';
 export { MemoryDisk } from './memory-disk.ts';
 export { openSslReason } from './openssl.ts';
@@ -64,4 +62,6 @@ export {
   silentLogger,
   silentMeter,
 } from './telemetry.ts';
+export { IdTable, type Numbered } from './v8/id-table.ts';
+export { KeyMap } from './v8/key-map.ts';
 export { ownVersion } from './version.ts';

@@ -77,7 +77,8 @@ export class Problems {
       solvedMs: entry?.solvedMs ?? Number.NEGATIVE_INFINITY,
       isLoggedAsSolved: isAlreadyLogged && entry.isLoggedAsSolved,
     });
-    if (!isAlreadyLogged && problem.isLogged !== true) this.#options.logger[problem.level](problem.message, problem.facts);
+    if (!isAlreadyLogged && problem.isLogged !== true)
+      this.#options.logger[problem.level](problem.message, problem.facts);
   }
 
   #solved(entry: Entry, nowMs: number): void {

@@ -16,9 +16,9 @@ import {
   type DataDir,
   nodeClock,
   nodeRuntime,
+  notifyServiceManager,
   PromMeter,
   peerFinder,
-  notifyServiceManager,
   writeCorruptionMarker,
 } from '@quorate/runtime';
 import { MemberServer } from '@quorate/runtime/serving';
@@ -125,7 +125,11 @@ export class Daemon {
       note: path,
       advice: rebuildAdvice,
     });
-    writeCorruptionMarker(dataDir.pinned, damageNote, `${new Date(this.#clock.wallMs()).toISOString()} ${error.message}\n`);
+    writeCorruptionMarker(
+      dataDir.pinned,
+      damageNote,
+      `${new Date(this.#clock.wallMs()).toISOString()} ${error.message}\n`,
+    );
   }
 
   /** Drains calls, transfers leadership, closes the store and unlocks the directories. */

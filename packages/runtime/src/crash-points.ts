@@ -20,7 +20,8 @@ export class CrashPointError extends Error {
 export function armCrashPoints(spec: string | undefined, kill: () => void = killSelf): CrashPoints {
   if (spec === undefined || spec === '') return noCrashPoints;
   const [name = '', nth = '1', ...rest] = spec.split(':');
-  if (!isCrashPoint(name)) throw new CrashPointError(spec, `unknown crash point; valid names are ${crashPointNames.join(', ')}`);
+  if (!isCrashPoint(name))
+    throw new CrashPointError(spec, `unknown crash point; valid names are ${crashPointNames.join(', ')}`);
   if (rest.length > 0 || !/^[1-9]\d*$/.test(nth)) throw new CrashPointError(spec, 'expected name or name:nth');
   let left = Number(nth);
   return {

@@ -24,7 +24,10 @@ export async function refuseEtcd(directory: string): Promise<void> {
     );
   }
   if (await holdsEtcdLog(directory)) {
-    throw rejection(directory, 'it contains an etcd WAL, which kvd cannot use: choose another --wal-dir, or omit the flag');
+    throw rejection(
+      directory,
+      'it contains an etcd WAL, which kvd cannot use: choose another --wal-dir, or omit the flag',
+    );
   }
 }
 

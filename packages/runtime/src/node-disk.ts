@@ -16,7 +16,7 @@
  *
  * Windows has no O_DSYNC, and on macOS it does not flush the drive cache, so both sync explicitly.
  */
-import { Worker } from 'node:worker_threads';
+
 import {
   close,
   constants,
@@ -39,6 +39,7 @@ import {
 } from 'node:fs';
 import { platform } from 'node:os';
 import { dirname, resolve } from 'node:path';
+import { Worker } from 'node:worker_threads';
 import { type Disk, type DiskFile, invariant } from '@quorate/base';
 import { nodeClock, type PinnedDirectory, readAsync, syncPath } from '@quorate/base/node';
 import { SyncWritePolicy } from './sync-write-policy.ts';

@@ -117,7 +117,9 @@ function listenAt(server: Server, path: string): Promise<void> {
 
 /** Returns the names of the live sockets other than `mine`, and removes the dead ones. */
 async function liveSockets(directory: string, mine?: string): Promise<string[]> {
-  const names = (await unlessAbsent(readdir(directory))).filter((name) => name !== mine && !name.endsWith(unnamedSuffix));
+  const names = (await unlessAbsent(readdir(directory))).filter(
+    (name) => name !== mine && !name.endsWith(unnamedSuffix),
+  );
   if (names.length === 0) return [];
   const alive = await withAddresses(directory, (address) => Promise.all(names.map((name) => isAlive(address(name)))));
   const dead = names.filter((_name, i) => !alive[i]);
@@ -152,8 +154,8 @@ function isAlive(address: string): Promise<boolean> {
 }
 
 /**
- * Calls `use` with a function that maps file names in `directory` to socket addresses. If the path is
- * too long, the addresses go through a descriptor of the directory.
+ * Calls `use` with a function that maps file names in `directory` to socket addresses. If the path
+ * is too long, the addresses go through a descriptor of the directory.
  */
 async function withAddresses<T>(directory: string, use: (address: (name: string) => string) => Promise<T>): Promise<T> {
   const longest = Buffer.byteLength(directory) + 1 + nameBytes + unnamedSuffix.length;

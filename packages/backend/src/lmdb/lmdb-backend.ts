@@ -29,12 +29,12 @@ import type { ChangeSet } from '../write-buffer.ts';
 import { openError, readError, silenceFailures, writeError } from './lmdb-error.ts';
 import { readersMax } from './lock-file.ts';
 import { keepFreedMemory } from './malloc-threshold.ts';
-import { countWrite } from './printed-errors.ts';
 import { type ReadAt, readerOf } from './pages/read-at.ts';
 import { RemovedValues } from './pages/removed-values.ts';
 import type { FileRowSource } from './pages/row-finder.ts';
 import { prefetchRows } from './pages/row-prefetch.ts';
 import { findTree, type RowTree, rowSizes } from './pages/row-sizes.ts';
+import { countWrite } from './printed-errors.ts';
 
 export interface LmdbOptions {
   /** Path of the data file. The lock file has the same path with `-lock` appended. */

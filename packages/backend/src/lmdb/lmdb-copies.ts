@@ -66,7 +66,11 @@ export class LmdbCopies implements Copies {
     const { path, freeBytes: ask = freeBytesAt } = this.#options;
     const freeBytes = await ask(path);
     if (freeBytes >= neededBytes) return;
-    throw new StorageError('backend', 'write', 'not enough disk space for a copy of the store', { path, freeBytes, neededBytes });
+    throw new StorageError('backend', 'write', 'not enough disk space for a copy of the store', {
+      path,
+      freeBytes,
+      neededBytes,
+    });
   }
 
   install(copy: Engine): Promise<() => Promise<void>> {

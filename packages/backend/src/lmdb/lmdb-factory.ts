@@ -28,9 +28,9 @@ import { format, formatBucket, formatKey, isReadableFormat } from '../format.ts'
 import { ChangeSet } from '../write-buffer.ts';
 import type { LmdbEngine } from './lmdb-backend.ts';
 import { LmdbCopies } from './lmdb-copies.ts';
-import { checkDataFile, prepareDataFile } from './pages/check-file.ts';
 import { loadLmdb } from './load-lmdb.ts';
 import { prepareLockFile } from './lock-file.ts';
+import { checkDataFile, prepareDataFile } from './pages/check-file.ts';
 import {
   attempt,
   fileExists,

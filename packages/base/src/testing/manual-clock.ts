@@ -86,7 +86,8 @@ export class ManualClock implements Clock {
       for (let i = 0; i < 50 && !isSettled; i++) await Promise.resolve();
       if (isSettled) break;
       if (this.step()) idleRounds = 0;
-      else if (++idleRounds > idleRoundsMax) throw new Error('no timers are pending, so the promise would never settle');
+      else if (++idleRounds > idleRoundsMax)
+        throw new Error('no timers are pending, so the promise would never settle');
     }
     return promise;
   }

@@ -11,7 +11,7 @@ import type { LentFile } from '@quorate/backend';
 import { Fifo, type Logger } from '@quorate/base';
 import type { RowList, WantedRows } from '@quorate/mvcc';
 import type { ListThreads } from '@quorate/server';
-import type { ListResponse, ListRequest } from './messages.ts';
+import type { ListRequest, ListResponse } from './messages.ts';
 
 /** Leaves one core for the main thread, which can keep about four workers busy. */
 const threadsMax = Math.min(4, Math.max(1, availableParallelism() - 1));
@@ -55,7 +55,7 @@ export class NodeListThreads implements ListThreads {
     return false;
   }
 
-  read(wanted: WantedRows, pin: Job['lend'], done: Job['done']): void {
+  read(wanted: WantedRows, pin: Job['pin'], done: Job['done']): void {
     this.#waiting.push({ wanted, pin, done });
     this.#dispatch();
   }

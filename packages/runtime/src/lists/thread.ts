@@ -4,7 +4,7 @@ import { parentPort } from 'node:worker_threads';
 import { type RowFinder, rowFinder } from '@quorate/backend';
 import { type RowList, RowListEncoder } from '@quorate/mvcc';
 import { crc32c } from '@quorate/wal';
-import type { ListResponse, ListRequest } from './messages.ts';
+import type { ListRequest, ListResponse } from './messages.ts';
 
 /** Added to the process's nice value, so that writes take priority when CPU is scarce. */
 const niceness = 5;

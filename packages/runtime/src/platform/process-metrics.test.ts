@@ -1,8 +1,8 @@
 import { silentMeter } from '@quorate/base';
 import { nodeClock } from '@quorate/base/node';
 import { expect, test } from 'vitest';
-import { observeFileDescriptors, watchEventLoop } from './process-metrics.ts';
 import { PromMeter } from '../prometheus.ts';
+import { observeFileDescriptors, watchEventLoop } from './process-metrics.ts';
 
 test('reports plausible file descriptor usage and limit', async () => {
   const meter = new PromMeter({ processMetrics: false });

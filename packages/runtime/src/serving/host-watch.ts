@@ -5,11 +5,11 @@
 import { readFileSync } from 'node:fs';
 import type { Clock, Facts, Logger, Meter, Problems } from '@quorate/base';
 import type { Member, MemberConfig } from '@quorate/server';
-import { DiskSpace } from './disk-space.ts';
 import { watchMemory } from '../platform/memory-monitor.ts';
 import { watchEventLoop } from '../platform/process-metrics.ts';
 import { watchCertificateDates } from './certificate-dates.ts';
 import { watchDeletedData } from './deleted-data.ts';
+import { DiskSpace } from './disk-space.ts';
 
 /** Interval for sampling CPU wait time, so that a stall is not blamed on earlier waiting. */
 const cpuSampleIntervalMs = 5_000;

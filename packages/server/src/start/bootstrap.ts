@@ -11,7 +11,7 @@
  */
 
 import { MembershipStore, readConsistentIndex, release } from '@quorate/apply';
-import { type Backend, type OpenScan, mustBeOfKnownFormat } from '@quorate/backend';
+import { type Backend, mustBeOfKnownFormat, type OpenScan } from '@quorate/backend';
 import { type ClusterId, CorruptionError, formatId, type MemberId, randomId } from '@quorate/base';
 import { IndexRestore, type SavedIndex } from '@quorate/mvcc';
 import {

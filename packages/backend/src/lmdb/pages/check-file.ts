@@ -9,8 +9,8 @@ import { type FileHandle, open } from 'node:fs/promises';
 import { CorruptionError } from '@quorate/base';
 import type { OpenScan } from '../../backend.ts';
 import { type LmdbMeta, metaBytes, newerOf, parseMeta } from './meta.ts';
-import { walkLmdbFile } from './walk.ts';
 import { readableFile } from './page-reader.ts';
+import { walkLmdbFile } from './walk.ts';
 
 /** Maximum number of problems reported for one file. */
 const problemsMax = 3;

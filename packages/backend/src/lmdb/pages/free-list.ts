@@ -39,8 +39,7 @@ export class PageUse {
 /** Marks the pages in a free list as seen. Returns the reason if the list is invalid. */
 export function takeFreePages(list: Buffer, pages: PageUse): string | undefined {
   const count = list.length < 8 ? 0n : list.readBigInt64LE(0);
-  if (count < 0n || count > BigInt(Math.floor(list.length / 8) - 1))
-    return 'a free list is longer than its row';
+  if (count < 0n || count > BigInt(Math.floor(list.length / 8) - 1)) return 'a free list is longer than its row';
   for (let i = 1; i <= Number(count); i++) {
     const number = list.readBigInt64LE(8 * i);
     if (number === 0n) continue;

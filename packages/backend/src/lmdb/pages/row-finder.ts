@@ -16,7 +16,9 @@ const cachedPages = 512;
 /** An upper bound on tree depth, because every branch has at least two children. */
 const depthMax = 32;
 
-/** The row source of an lmdb store. Descriptor numbers can be reused, so `id` identifies the file. */
+/**
+ * The row source of an lmdb store. Descriptor numbers can be reused, so `id` identifies the file.
+ */
 export interface FileRowSource extends RowSource {
   readonly descriptor: number;
 }

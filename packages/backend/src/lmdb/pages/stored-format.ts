@@ -42,7 +42,8 @@ async function readFirstLeaf(file: ReadableFile, meta: LmdbMeta): Promise<Buffer
   for (let level = main.depth; level > 0 && page >= 2 && page <= lastPage; level--) {
     const bytes = await file.read(page * pageSize, pageSize);
     const isComplete = bytes.length === pageSize;
-    if (!isComplete || findFault(bytes, level === 1, { from: undefined, to: undefined }, compareBytes)) return undefined;
+    if (!isComplete || findFault(bytes, level === 1, { from: undefined, to: undefined }, compareBytes))
+      return undefined;
     if (level === 1) return bytes;
     page = childAt(bytes, nodeOffset(bytes, 0));
   }

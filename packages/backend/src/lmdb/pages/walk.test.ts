@@ -8,9 +8,9 @@ import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { buckets } from '../../buckets.ts';
 import { quietFactory } from '../../testing/quiet-factory.ts';
-import { type WalkedRow, walkLmdbFile } from './walk.ts';
 import type { ReadableFile } from './page-reader.ts';
 import { mustBeOfKnownFormat } from './stored-format.ts';
+import { type WalkedRow, walkLmdbFile } from './walk.ts';
 
 interface Found {
   readonly rows: WalkedRow[];

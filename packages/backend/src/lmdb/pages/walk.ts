@@ -35,7 +35,7 @@ import {
   storedRowKey,
   wordAt,
 } from './page.ts';
-import { type Extent, ReadBuffer, type ReadableFile, readExtents } from './page-reader.ts';
+import { type Extent, type ReadableFile, ReadBuffer, readExtents } from './page-reader.ts';
 import { mustBeOfKnownFormat } from './stored-format.ts';
 
 /** A row read from the data file. */
@@ -418,7 +418,10 @@ class Walk {
     if (!isPossible) return this.#rejectLarge(bytes, node, base);
     if (!this.#take(first, value, offset, PageKind.overflow)) return false;
     if (value.readUInt32LE(20) !== count) {
-      return this.#reject(first * this.#meta.pageSize, 'the overflow page count of a large value does not match its key');
+      return this.#reject(
+        first * this.#meta.pageSize,
+        'the overflow page count of a large value does not match its key',
+      );
     }
     return this.#usePages(first + 1, first + count, offset, count);
   }
@@ -441,7 +444,10 @@ class Walk {
 
   #rejectLarge(bytes: Buffer, node: number, base: number): false {
     const { at, end } = keyAt(bytes, node);
-    return this.#reject(base + node, `a large value has an invalid overflow page range: key ${bytes.toString('hex', at, end)}`);
+    return this.#reject(
+      base + node,
+      `a large value has an invalid overflow page range: key ${bytes.toString('hex', at, end)}`,
+    );
   }
 
   #reject(offset: number, reason: string): false {
