@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Facts, silentLogger } from '@quorate/base';
-import { findProgram, needs } from '@quorate/base/testing';
+import { findPrograms, needs } from '@quorate/base/testing';
 import { expect, onTestFinished, test } from 'vitest';
 import { notifyServiceManager } from './service-manager.ts';
 
@@ -22,7 +22,8 @@ for (const program of ['perl', 'python3', 'systemd-notify']) {
   const options = { timeout: 30_000, ...needs(program), ...needs('perl') };
   test(`notifies an abstract socket when only ${program} is installed`, options, async () => {
     const PATH = mkdtempSync(join(tmpdir(), 'notify-'));
-    symlinkSync(findProgram(program)!, join(PATH, program));
+    // Earlier PATH entries may be version manager shims, which need more programs to run.
+    symlinkSync(findPrograms(program).at(-1)!, join(PATH, program));
     const name = `quorate-test-${process.pid}-${program}`;
     const manager = spawn('perl', ['-e', receiver, name], { stdio: ['ignore', 'pipe', 'inherit'] });
     onTestFinished(() => {
