@@ -125,7 +125,7 @@ export interface RowSource {
 }
 
 /** Keeps the committed rows readable from other threads until it is closed. */
-export interface LentFile {
+export interface PinnedRows {
   readonly source: RowSource;
   /**
    * Loads committed rows into the page cache so that reading them does not block. Never rejects.
@@ -198,7 +198,7 @@ export interface Backend {
    */
   defragment(clock: Clock): Promise<Defragmentation | undefined>;
   /** Pins the committed rows for other threads. Returns undefined for an in-memory store. */
-  lendFile(): LentFile | undefined;
+  pinRows(): PinnedRows | undefined;
   /**
    * Commits staged changes and opens a view of the result. Rejects with TooManyViewsError at the
    * limit, which is higher for the member itself than for `client`, the default.

@@ -11,8 +11,8 @@ import type {
   BackendView,
   Commit,
   Defragmentation,
-  LentFile,
   ManyPuts,
+  PinnedRows,
   Row,
   RowRange,
   RowRun,
@@ -183,9 +183,9 @@ export class BufferedBackend implements Backend {
     return this.#defragmenter.run(clock);
   }
 
-  lendFile(): LentFile | undefined {
+  pinRows(): PinnedRows | undefined {
     this.#mustBeOpen();
-    const file = this.#engine.lendFile?.();
+    const file = this.#engine.pinRows?.();
     if (file === undefined) return undefined;
     const pin = new Pin(this.#engine, file, () => {
       this.#pins.delete(pin);
@@ -358,15 +358,15 @@ class RetiredEngine {
 }
 
 /** Pinned rows, which must be released before their engine closes. */
-class Pin implements LentFile {
+class Pin implements PinnedRows {
   readonly source: RowSource;
   readonly engine: Engine;
   readonly released = new Deferred<void>();
-  readonly #file: LentFile;
+  readonly #file: PinnedRows;
   readonly #onClose: () => void;
   #isReleased = false;
 
-  constructor(engine: Engine, file: LentFile, onClose: () => void) {
+  constructor(engine: Engine, file: PinnedRows, onClose: () => void) {
     this.engine = engine;
     this.source = file.source;
     this.#file = file;

@@ -3,7 +3,7 @@
  * batch at a time. BufferedBackend handles staging, read overlays and commit ordering.
  */
 import type { Key } from '@quorate/base';
-import type { BackendView, Commit, LentFile, RowRange } from './backend.ts';
+import type { BackendView, Commit, PinnedRows, RowRange } from './backend.ts';
 import type { Bucket } from './buckets.ts';
 import type { RowCursor } from './row-cursor.ts';
 import type { ChangeSet } from './write-buffer.ts';
@@ -29,10 +29,10 @@ export interface Engine {
   /** Opens a view of the committed rows. It must not be used after the engine closes. */
   openView(): BackendView;
   /**
-   * See {@link Backend.lendFile}. In-memory engines omit it. The result must be closed exactly
+   * See {@link Backend.pinRows}. In-memory engines omit it. The result must be closed exactly
    * once, before the engine closes.
    */
-  lendFile?(): LentFile;
+  pinRows?(): PinnedRows;
   /** Closes the engine. All writes must have settled. */
   close(): Promise<void>;
 }

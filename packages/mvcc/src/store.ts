@@ -5,7 +5,7 @@
  * Everything is synchronous except opening, physical compaction and hashing. Only one write
  * transaction is open at a time, with no await between write() and end().
  */
-import { type Backend, buckets, type LentFile } from '@quorate/backend';
+import { type Backend, buckets, type PinnedRows } from '@quorate/backend';
 import { invariant, type Key, type LeaseId } from '@quorate/base';
 import { KeyValue, KvError } from '@quorate/proto';
 import { Compactor, compactionMarks, neverCompacted, readCompactionMarks } from './compaction.ts';
@@ -148,9 +148,9 @@ export class Store {
    * Lends the backend's file to other threads for reading committed rows. Returns undefined for an
    * in-memory backend.
    */
-  lendFile(): LentFile | undefined {
+  pinRows(): PinnedRows | undefined {
     this.#checkOpen();
-    return this.#backend.lendFile();
+    return this.#backend.pinRows();
   }
 
   /** Begins a write transaction. Only one may be open at a time. */

@@ -5,7 +5,7 @@
  */
 
 import type { Release } from '@quorate/apply';
-import type { BackendFactory, LentFile } from '@quorate/backend';
+import type { BackendFactory, PinnedRows } from '@quorate/backend';
 import type { Clock, CrashPoints, Disk, Logger, Meter, Problems, Random } from '@quorate/base';
 import type { ChangeListener, RowList, WantedRows } from '@quorate/mvcc';
 import type { SettingNames } from './common/setting-names.ts';
@@ -48,7 +48,7 @@ export interface ListThreads {
    * Reads rows of the file that `lend` gives when it is their turn. `done` gets undefined when that
    * gives none or the thread failed; it is called later, never at once.
    */
-  read(wanted: WantedRows, lend: () => LentFile | undefined, done: (list: RowList | undefined) => void): void;
+  read(wanted: WantedRows, lend: () => PinnedRows | undefined, done: (list: RowList | undefined) => void): void;
   /** Ends the threads; what they have not read is done with undefined. */
   close(): Promise<void>;
 }

@@ -106,7 +106,7 @@ export class TestBackend implements Backend {
     return 0;
   }
 
-  lendFile(): undefined {
+  pinRows(): undefined {
     return undefined;
   }
 

@@ -19,7 +19,7 @@ import { promisify } from 'node:util';
 import type { CrashPoints, Key } from '@quorate/base';
 import { withNodeImmediates } from '@quorate/base/node';
 import { nativeAddon, open, type RootDatabase } from 'lmdb';
-import type { BackendView, Commit, LentFile, Row, RowRange, RowSize, RowVisit } from '../backend.ts';
+import type { BackendView, Commit, PinnedRows, Row, RowRange, RowSize, RowVisit } from '../backend.ts';
 import { type Bucket, buckets } from '../buckets.ts';
 import { keyLengthMax } from '../buffered-backend.ts';
 import type { Engine } from '../engine.ts';
@@ -190,7 +190,7 @@ export class LmdbEngine implements Engine {
     return view;
   }
 
-  lendFile(): LentFile {
+  pinRows(): PinnedRows {
     // A read transaction also pins the pages of later commits.
     const transaction = this.#database.useReadTransaction();
     const source = this.#file;

@@ -7,7 +7,7 @@
 import { createRequire } from 'node:module';
 import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
-import type { LentFile } from '@quorate/backend';
+import type { PinnedRows } from '@quorate/backend';
 import { Fifo, type Logger } from '@quorate/base';
 import type { RowList, WantedRows } from '@quorate/mvcc';
 import type { ListThreads } from '@quorate/server';
@@ -22,12 +22,12 @@ const findProgram = (): string => createRequire(import.meta.url).resolve('#list-
 
 interface Job {
   readonly wanted: WantedRows;
-  readonly pin: () => LentFile | undefined;
+  readonly pin: () => PinnedRows | undefined;
   readonly done: (list: RowList | undefined) => void;
 }
 
 interface PendingRead {
-  readonly file: LentFile;
+  readonly file: PinnedRows;
   readonly done: Job['done'];
 }
 

@@ -18,11 +18,11 @@ function scrubberOf(slices: () => Iterable<ScrubSlice>, options: { readonly inte
       yield slice;
     }
   }
-  const lendFile = () => ({
+  const pinRows = () => ({
     prefetch: async (runs: readonly RowRun[]) => void log.push(`prefetched ${runs.map(({ from }) => from)}`),
     close: () => log.push('given back'),
   });
-  const stateOf = (): StateMachine => ({ store: { scrub: reading, lendFile } }) as unknown as StateMachine;
+  const stateOf = (): StateMachine => ({ store: { scrub: reading, pinRows } }) as unknown as StateMachine;
   live.state = stateOf();
   const scrubber = new Scrubber({
     clock,

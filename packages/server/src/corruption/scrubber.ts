@@ -56,13 +56,19 @@ export class Scrubber {
     const { meter } = options;
     this.#options = options;
     this.#rows = meter.counter({ name: 'quorate_scrub_rows_total', help: 'Rows verified by the background scrubber.' });
-    this.#bytes = meter.counter({ name: 'quorate_scrub_bytes_total', help: 'Bytes verified by the background scrubber.' });
+    this.#bytes = meter.counter({
+      name: 'quorate_scrub_bytes_total',
+      help: 'Bytes verified by the background scrubber.',
+    });
     this.#passes = meter.counter({
       name: 'quorate_scrub_passes_total',
       help: 'Completed scrub passes that found no corruption.',
     });
     meter.observedGauge(
-      { name: 'quorate_scrub_last_finished_seconds', help: 'Unix time of the last scrub pass that found no corruption.' },
+      {
+        name: 'quorate_scrub_last_finished_seconds',
+        help: 'Unix time of the last scrub pass that found no corruption.',
+      },
       () => this.#finishedWallMs / 1000,
     );
   }
@@ -127,7 +133,7 @@ export class Scrubber {
 }
 
 async function prefetch({ store }: StateMachine, rows: () => RowRun[]): Promise<void> {
-  const file = store.lendFile();
+  const file = store.pinRows();
   try {
     await file?.prefetch(rows());
   } finally {

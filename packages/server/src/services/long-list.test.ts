@@ -6,7 +6,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Backend, buckets, type LentFile, lmdbBackendFactory, rowFinder } from '@quorate/backend';
+import { type Backend, buckets, lmdbBackendFactory, type PinnedRows, rowFinder } from '@quorate/backend';
 import { type Clock, CorruptionError, noCrashPoints, SeededRandom, silentLogger, silentMeter } from '@quorate/base';
 import { noLeases, type RowList, RowListEncoder, rowKey, Store, type WantedRows } from '@quorate/mvcc';
 import {
@@ -48,7 +48,7 @@ class LaterThreads implements ListThreads {
     return this.isReady;
   }
 
-  read(wanted: WantedRows, lend: () => LentFile | undefined, done: (list: RowList | undefined) => void): void {
+  read(wanted: WantedRows, lend: () => PinnedRows | undefined, done: (list: RowList | undefined) => void): void {
     setImmediate(async () => {
       await this.before();
       const file = lend();
@@ -62,7 +62,7 @@ class LaterThreads implements ListThreads {
     return Promise.resolve();
   }
 
-  #read(wanted: WantedRows, { source }: LentFile): RowList {
+  #read(wanted: WantedRows, { source }: PinnedRows): RowList {
     const rows = rowFinder(source);
     rows.refresh();
     const list = this.#encoder.encode(rows, wanted);

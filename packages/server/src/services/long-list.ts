@@ -3,14 +3,14 @@
  * walks through the index, a slice at a time, and reads what the other one does not find: rows that
  * are not committed yet, and damaged ones, of which it says so.
  */
-import type { LentFile } from '@quorate/backend';
+import type { PinnedRows } from '@quorate/backend';
 import type { PinnedRead, RangeRest, RowList, RowLocations, Store } from '@quorate/mvcc';
 import { encodeRangePiece, keyValueWithoutValue } from '@quorate/proto';
 import type { ListThreads } from '../runtime.ts';
 
 export interface LongListOptions {
   readonly threads: ListThreads;
-  readonly store: Pick<Store, 'lendFile'>;
+  readonly store: Pick<Store, 'pinRows'>;
   readonly view: PinnedRead;
   readonly keysOnly: boolean;
   /** Runs a slice on a later turn that has no other. */
@@ -83,10 +83,10 @@ function readHere({ revisions }: Pick<RowLocations, 'revisions'>, options: LongL
 
 function readElsewhere(places: RowLocations, options: LongListOptions, goOn: () => void): void {
   const { threads, store, keysOnly, checkActive } = options;
-  const lend = (): LentFile | undefined => {
+  const lend = (): PinnedRows | undefined => {
     try {
       checkActive();
-      return store.lendFile();
+      return store.pinRows();
     } catch {
       // Said when the list goes on.
       return undefined;

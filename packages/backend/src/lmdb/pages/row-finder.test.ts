@@ -6,7 +6,7 @@ import { type Key, noCrashPoints, silentLogger, silentMeter } from '@quorate/bas
 import { ManualClock } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import type { Backend, LentFile } from '../../backend.ts';
+import type { Backend, PinnedRows } from '../../backend.ts';
 import { buckets } from '../../buckets.ts';
 import { HurriedClock } from '../../testing/hurried-clock.ts';
 import { lmdbBackendFactory } from '../lmdb-factory.ts';
@@ -14,7 +14,7 @@ import { type RowFinder, rowFinder } from './row-finder.ts';
 
 let directory: string;
 let backend: Backend;
-let lent: LentFile[];
+let lent: PinnedRows[];
 
 beforeEach(async () => {
   directory = await mkdtemp(join(tmpdir(), 'quorate-finder-'));
@@ -30,7 +30,7 @@ afterEach(async () => {
 });
 
 function finder(): RowFinder {
-  const file = backend.lendFile()!;
+  const file = backend.pinRows()!;
   lent.push(file);
   const rows = rowFinder(file.source);
   rows.refresh();

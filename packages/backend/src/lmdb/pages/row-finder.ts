@@ -4,7 +4,7 @@
  * first one's readers and would reuse their pages.
  *
  * Pages are not validated here, so the caller must verify each row's checksum. They are stable
- * while the file is pinned ({@link LentFile}).
+ * while the file is pinned ({@link PinnedRows}).
  */
 import type { RowSource } from '../../backend.ts';
 import { type LmdbMeta, newestMetaOf } from './meta.ts';

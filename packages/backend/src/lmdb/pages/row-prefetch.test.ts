@@ -7,7 +7,7 @@ import { type Key, noCrashPoints, silentLogger, silentMeter } from '@quorate/bas
 import { ManualClock } from '@quorate/base/testing';
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { Backend, LentFile, RowRun } from '../../backend.ts';
+import type { Backend, PinnedRows, RowRun } from '../../backend.ts';
 import { buckets } from '../../buckets.ts';
 import { lmdbBackendFactory } from '../lmdb-factory.ts';
 import { storedRowKey } from './page.ts';
@@ -21,7 +21,7 @@ const sizeOf = (i: number): number => (i % 500 === 7 ? 300_000 : i % 5 === 0 ? 6
 
 let directory: string;
 let backend: Backend;
-let file: LentFile;
+let file: PinnedRows;
 
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), 'quorate-prefetch-'));
@@ -29,7 +29,7 @@ beforeAll(async () => {
   backend = await lmdbBackendFactory({ directory, ...common }).open('db');
   for (let i = 0; i < rowCount; i++) backend.put(buckets.key, keyOf(i), Buffer.alloc(sizeOf(i), i));
   await backend.commit().done;
-  file = backend.lendFile()!;
+  file = backend.pinRows()!;
 });
 
 afterAll(async () => {
