@@ -251,6 +251,20 @@ describe('purity', () => {
   });
 });
 
+describe('private APIs', () => {
+  // Members with a leading underscore, except in SRV names, and undocumented APIs without one.
+  const privateApi =
+    /\._(?!tcp\b)[a-z]|\['_[a-z]|\{ _[a-z]\w*:|reallyExit|process\.binding|getOwnPropertySymbols|SOL_SOCKET/;
+
+  test('are used by exactly the files that the dependencies page lists', () => {
+    const page = readFileSync(join(root, 'docs', 'internals', 'dependencies.md'), 'utf8');
+    const section = page.split('\n## ').find((text) => text.startsWith('Private APIs')) ?? '';
+    const listed = [...section.matchAll(/`(packages\/\S+\.ts)`/g)].map(([, path]) => path);
+    const users = sources.filter(({ isTest, text }) => !isTest && privateApi.test(withoutComments(text)));
+    expect(users.map(({ path }) => path).sort()).toEqual(listed.sort());
+  });
+});
+
 describe('tidiness', () => {
   test('comments end at column 100', () => {
     // Tables, commands and indented text are exempt.
