@@ -44,9 +44,10 @@ async function addressRejection(certificate: X509Certificate, address: string): 
   const { names, hasAddresses } = alternativeNames(certificate);
   if (names.length === 0 && !hasAddresses) return undefined;
   if (hasAddresses && isFor(certificate, address)) return undefined;
-  if (names.length === 0) return `x509: certificate is not valid for ${address}`;
+  const remedy = 'add that source address to the certificate, or start kvd with --peer-skip-client-san-verification';
+  if (names.length === 0) return `x509: certificate is not valid for ${address}; ${remedy}`;
   if (await isAddressOf(names, address)) return undefined;
-  return `tls: "${address}" does not match any of DNSNames [${names.map((name) => `"${name}"`).join(' ')}]`;
+  return `tls: "${address}" does not match any of DNSNames [${names.map((name) => `"${name}"`).join(' ')}]; ${remedy}`;
 }
 
 async function isAddressOf(names: readonly string[], address: string): Promise<boolean> {

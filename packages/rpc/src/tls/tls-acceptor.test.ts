@@ -168,7 +168,11 @@ test('checks the client address against the subject alternative names, if there 
   expect(await dial(port, { ca, ...issue('nowhere', { hosts: [] }) })).toBe('nowhere by h2');
   expect(await dial(port, { ca, ...issue('by name', { hosts: ['localhost'] }) })).toBe('by name by h2');
   await expect(dial(port, { ca, ...issue('far', { hosts: ['10.9.8.7', '::1'] }) })).rejects.toThrow();
-  expect(logged.at(-1)?.facts).toMatchObject({ error: 'x509: certificate is not valid for 127.0.0.1' });
+  expect(logged.at(-1)?.facts).toMatchObject({
+    error: expect.stringMatching(
+      /^x509: certificate is not valid for 127\.0\.0\.1; .*--peer-skip-client-san-verification$/,
+    ),
+  });
 });
 
 test('accepts only client certificates with an allowed common name', async () => {
