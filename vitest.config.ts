@@ -28,11 +28,7 @@ type Suite = 'quick' | 'full';
 const suites: Readonly<Record<string, { readonly suite: Suite; readonly except: readonly string[] }>> = {
   unit: {
     suite: 'quick',
-    except: [
-      'packages/*/src/**/*fuzz.test.ts',
-      'packages/*/src/queue/long.test.ts',
-      'packages/backup/src/continuity.test.ts',
-    ],
+    except: ['packages/*/src/**/*fuzz.test.ts', 'packages/backup/src/continuous/continuity.test.ts'],
   },
   'unit-alone': { suite: 'quick', except: ['test/{legacy-history,suites,summary-reporter}.test.ts'] },
   sim: { suite: 'full', except: ['test/sim/{crash-replay,seeds-1}.test.ts'] },
@@ -93,7 +89,7 @@ const nodeVersionTests = [
   'packages/{quorate,rpc,runtime}/src/**/*.test.ts',
   'packages/backend/src/lmdb/lmdb-backend.test.ts',
   'packages/backup/src/restore/staged-directory.test.ts',
-  'packages/client/src/{bad-answers,grpc-proxy,transport}.test.ts',
+  'packages/client/src/{bad-responses,grpc-proxy,transport}.test.ts',
   'packages/kvctl/src/process.test.ts',
   'packages/kvd/src/config.test.ts',
   'packages/server/src/peers/*.test.ts',

@@ -1,6 +1,6 @@
 /** `npm test` and `npm run test:full` together run every test file exactly once per project. */
 import { execFile } from 'node:child_process';
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -42,4 +42,16 @@ test('the quick and full suites are disjoint, and no test file is left out', asy
   const selected = new Set([...all, ...installed].map((entry) => entry.split(':')[1]));
   const files = ['packages', 'test', 'bench'].flatMap(testFilesUnder);
   expect(files.filter((path) => !selected.has(path) && !path.startsWith(join('test', 'soak')))).toEqual([]);
+});
+
+// A stale name would silently move a renamed file to the other suite, or off newer Node.js versions.
+test('every test file that vitest.config.ts names exists', () => {
+  const config = readFileSync(join(root, 'vitest.config.ts'), 'utf8');
+  const patterns = [...config.matchAll(/'([^'*\s]+\.test\.ts)'/g)].map((match) => match[1]!);
+  const paths = patterns.flatMap((pattern) => {
+    const [prefix, names = '', suffix = ''] = pattern.split(/[{}]/);
+    return names.split(',').map((name) => `${prefix}${name}${suffix}`);
+  });
+  expect(paths).toContain('test/e2e/cluster.test.ts');
+  expect(paths.filter((path) => !existsSync(join(root, path)))).toEqual([]);
 });
