@@ -1,9 +1,8 @@
 /**
- * Maintenance.Hash: one CRC-32C over everything that a member stores; HashKV is in
- * `mvcc/src/hash.ts`. Bucket after bucket, names, keys and values are hashed as etcd does it. The
- * number itself differs from etcd's, whose store is another one; members that hold the same give
- * the same. The bucket meta is left out: it says how far a member is and how its store came to be,
- * which may differ between members that are level.
+ * Implements Maintenance.Hash: one CRC-32C over the entire store. Bucket names, keys and values are
+ * hashed as in etcd. The result differs from etcd's because the stored formats differ, but members
+ * with the same data return the same hash. The `meta` bucket is excluded: it records apply progress
+ * and the store's origin, which can differ between members that are caught up.
  */
 import { allBuckets, type Backend, type BackendView, type Bucket, buckets, type Row } from '@quorate/backend';
 import { type Clock, exponentialBuckets, type Histogram, keyToBytes, type Meter } from '@quorate/base';
@@ -14,7 +13,7 @@ export interface BackendHashOptions {
   readonly clock: Clock;
   readonly meter: Meter;
   readonly checksum: Checksum;
-  /** Awaited between two steps, so that others get their turn. */
+  /** Yields to other work between steps. */
   readonly pause: () => Promise<void>;
 }
 
@@ -30,7 +29,7 @@ export class BackendHash {
     );
   }
 
-  /** Hashes the present state, in slices. `checkCanceled` aborts it by throwing. */
+  /** Hashes the current state incrementally. `checkCanceled` can abort the run by throwing. */
   async run(backend: Backend, checkCanceled?: () => void): Promise<number> {
     const { clock, checksum } = this.#options;
     const pause = (): Promise<void> => this.#options.pause().then(checkCanceled);

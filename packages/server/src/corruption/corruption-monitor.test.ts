@@ -12,7 +12,7 @@ import { CorruptionMonitor, type CorruptionMonitorOptions } from './corruption-m
 const hashOf = (hash: number, hashRevision = 50): HashResult => ({ hash, compactRevision: 10, hashRevision });
 type Answers = Readonly<Record<string, HashAnswer | Error>>;
 
-/** Member 1 of three, by default the leader; the others answer from `answers`. */
+/** Sets up member 1 of 3, the leader by default. Peers respond with the configured hashes. */
 function world(answers: Answers, more: { readonly leads?: boolean; readonly confirms?: boolean } = {}) {
   const clock = new ManualClock();
   const alarms: string[] = [];
@@ -64,7 +64,7 @@ async function settle(): Promise<void> {
   for (let i = 0; i < 50; i++) await Promise.resolve();
 }
 
-test('a member that differs gets the alarm, once', async () => {
+test('raises the alarm once for a member whose hash differs', async () => {
   const { monitor, alarms, asked } = world({ 2: alike, 3: other });
   await monitor.checkNow();
   expect(asked).toEqual([
@@ -75,7 +75,7 @@ test('a member that differs gets the alarm, once', async () => {
   expect(alarms).toEqual(['3 CORRUPT']);
 });
 
-test('a member that is silent, behind, or has compacted that revision is no corrupt one', async () => {
+test('does not flag a member that is unreachable, lagging or has compacted the revision', async () => {
   const { monitor, alarms } = world({
     2: HashAnswer.create({ error: 'etcdserver: mvcc: required revision is a future revision' }),
     3: HashAnswer.create({ error: 'etcdserver: mvcc: required revision has been compacted' }),
@@ -84,20 +84,20 @@ test('a member that is silent, behind, or has compacted that revision is no corr
   expect(alarms).toEqual([]);
 });
 
-test('a leader that is not confirmed accuses nobody', async () => {
+test('raises no alarm unless leadership is confirmed', async () => {
   const { monitor, alarms } = world({ 2: other, 3: other }, { confirms: false });
   await expect(monitor.checkNow()).rejects.toThrow(KvError);
   expect(alarms).toEqual([]);
 });
 
-test('checks run after their interval, again and again, and on the leader alone', async () => {
+test('runs the checks periodically, and only on the leader', async () => {
   const led = world({ 2: alike, 3: alike });
   led.monitor.start();
   for (let i = 0; i < 3; i++) {
     led.clock.advance(1_000);
     await settle();
   }
-  // Two members asked three times in all, and once for the compaction, on which all agreed.
+  // Each of the two peers gets three periodic requests, plus one for the compaction, which matches.
   expect(led.asked.map(({ revision }) => revision).sort()).toEqual([40, 40, 50, 50, 50, 50, 50, 50]);
   led.monitor.stop();
   led.clock.advance(60_000);
@@ -109,7 +109,7 @@ test('checks run after their interval, again and again, and on the leader alone'
   expect(follower.asked).toEqual([]);
 });
 
-test('compactions are compared until all agree, and a minority gets the alarm', async () => {
+test('compares compaction hashes until they match, and raises the alarm for a minority', async () => {
   const answers: Record<string, HashAnswer | Error> = { 2: alike, 3: new Error('silence') };
   const { monitor, alarms, asked, kept } = world(answers);
   await monitor.checkCompactions();
@@ -126,7 +126,7 @@ test('compactions are compared until all agree, and a minority gets the alarm', 
   expect(alarms).toEqual(['3 CORRUPT']);
 });
 
-test('before serving, one that differs is refused, and silence says nothing', async () => {
+test('the initial check fails on a hash mismatch and ignores unreachable peers', async () => {
   await expect(world({ 2: alike, 3: other }).monitor.checkBeforeServing()).rejects.toThrow(StartError);
   await expect(world({ 2: alike, 3: other }).monitor.checkBeforeServing()).rejects.toThrow(
     'm1 found data inconsistency with peers: at revision 50 its hash differs from that of 3',
@@ -134,7 +134,7 @@ test('before serving, one that differs is refused, and silence says nothing', as
   await world({ 2: alike }).monitor.checkBeforeServing();
 });
 
-test('hashes of compactions are kept, the newest ten, and one that cannot be made is left out', async () => {
+test('keeps the 10 newest compaction hashes and skips one that cannot be computed', async () => {
   let compact: (revision: number) => void = () => {};
   const store = {
     onCompaction: (listener: (revision: number) => void) => {

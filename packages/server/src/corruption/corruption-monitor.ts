@@ -1,10 +1,9 @@
 /**
- * Compares the data of members by hashes, and raises the CORRUPT alarm when they differ
- * (`--initial-corrupt-check`, `--corrupt-check-time`). What differs raises the CORRUPT alarm,
- * through the log, on the member that is wrong; the whole cluster refuses writes then until an
- * operator disarms it, as etcd does, because members that contradict each other without one of them
- * knowing to be wrong are no cluster any more. (A member that finds its own store damaged is
- * another matter: corruption-marker.ts.)
+ * Detects inconsistent data by comparing hashes across members (`--initial-corrupt-check`,
+ * `--corrupt-check-time`). A mismatch raises the CORRUPT alarm, through the log, for the divergent
+ * member. As in etcd, the whole cluster then rejects writes until an operator disarms the alarm,
+ * because the divergent member cannot tell that its data is wrong. Corruption that a member detects
+ * in its own store is handled by corruption-marker.ts instead.
  */
 
 import { formatId, type MemberId, type Timer } from '@quorate/base';
@@ -20,7 +19,7 @@ import type { Runtime } from '../runtime.ts';
 import type { LiveState } from '../state/live-state.ts';
 import { differing, judgeCompaction, type PeerHash, wrongInPeriodicCheck } from './corruption-verdict.ts';
 
-/** Time-out for the hash of one member, in milliseconds. */
+/** Timeout for fetching one member's hash. */
 const hashLimitMs = 60_000;
 
 export interface CorruptionMonitorOptions {
@@ -37,14 +36,14 @@ export class CorruptionMonitor {
   readonly #options: CorruptionMonitorOptions;
   readonly #timers = new Map<string, Timer>();
   #stopped = false;
-  /** Newest compaction whose hashes all members agreed on. */
+  /** Latest compaction revision whose hash matched on all members. */
   #agreedRevision = 0;
 
   constructor(options: CorruptionMonitorOptions) {
     this.#options = options;
   }
 
-  /** Begins to compare, as often as the settings say. */
+  /** Schedules the periodic checks that are enabled in the configuration. */
   start(): void {
     const { corruptCheckMs, compactHashCheck, compactHashCheckMs } = this.#options.config;
     if (corruptCheckMs > 0) this.#every('periodic', corruptCheckMs, () => this.checkNow());
@@ -57,8 +56,8 @@ export class CorruptionMonitor {
   }
 
   /**
-   * Compares this member with the others before it serves. Others that do not answer, lag, or
-   * compacted at another time prove nothing. Rejects with StartError when one differs.
+   * Compares this member's hash with its peers' before it serves clients. Ignores peers that are
+   * unreachable, lagging or at a different compact revision. Rejects with StartError on a mismatch.
    */
   async checkBeforeServing(): Promise<void> {
     const { logger } = this.#options.runtime;
@@ -78,7 +77,7 @@ export class CorruptionMonitor {
     );
   }
 
-  /** One periodic check, if this member leads. */
+  /** Runs one periodic check. Rejects if this member is not the leader. */
   async checkNow(): Promise<void> {
     const { memberId } = this.#options;
     const { state } = this.#options.live;
@@ -90,7 +89,7 @@ export class CorruptionMonitor {
     if (wrong !== undefined) await this.#alarm(wrong, before);
   }
 
-  /** Compares the hashes of compactions that are not known to agree, the newest first. */
+  /** Compares the hashes of compactions that are not verified yet, newest first. */
   async checkCompactions(): Promise<void> {
     const hashes = this.#options.live.state.compactionHashes;
     for (const revision of hashes?.revisions() ?? []) {
@@ -104,10 +103,7 @@ export class CorruptionMonitor {
     }
   }
 
-  /**
-   * Runs `check` after every interval while this member leads; the next interval begins when it is
-   * over.
-   */
+  /** Runs `check` periodically while this member is the leader. Runs never overlap. */
   #every(name: string, intervalMs: number, check: () => Promise<void>): void {
     if (this.#stopped) return;
     const { clock, logger } = this.#options.runtime;
@@ -117,8 +113,8 @@ export class CorruptionMonitor {
       const checked = leadership.isLeader && isServing ? check() : Promise.resolve();
       checked
         .catch((error: unknown) => {
-          // Damage was reported by the store; anything else only means that nothing was proved this
-          // time.
+          // The store reports local corruption itself. Any other error only makes this check
+          // inconclusive.
           logger.warn('corruption check failed to complete', { check: name, reason: String(error) });
         })
         .finally(() => this.#every(name, intervalMs, check));
@@ -150,8 +146,8 @@ export class CorruptionMonitor {
   }
 
   /**
-   * Without it, one that was deposed meanwhile could take the new leader for a damaged member,
-   * because it is ahead.
+   * Confirms leadership with a quorum. A deposed leader would otherwise flag its successor as
+   * corrupt for being ahead.
    */
   #confirmLead(): Promise<void> {
     return new Promise((resolve, reject) => {

@@ -18,48 +18,48 @@ describe('a periodic check', () => {
   const own = { member: 1n, before: hashOf(7), after: hashOf(8, 10, 60) };
 
   test.each<[string, readonly PeerHash[], bigint | undefined]>([
-    ['proves nothing when all are alike', [answer(2n, hashOf(7)), answer(3n, hashOf(7), 55)], undefined],
-    ['proves nothing when nobody answers', [silent(2n), silent(3n)], undefined],
-    ['proves one wrong that has another hash', [answer(2n, hashOf(7)), answer(3n, hashOf(9))], 3n],
-    ['does not compare hashes of other compact revisions', [answer(2n, hashOf(9, 5))], undefined],
-    ['proves one wrong that is ahead of the leader', [answer(2n, hashOf(7), 61)], 2n],
-    ['proves one wrong that compacted what the leader has', [answer(2n, hashOf(9, 11))], 2n],
-    ['names the first of several', [answer(2n, hashOf(9)), answer(3n, hashOf(9))], 2n],
+    ['finds nothing when all hashes match', [answer(2n, hashOf(7)), answer(3n, hashOf(7), 55)], undefined],
+    ['finds nothing when no peer responds', [silent(2n), silent(3n)], undefined],
+    ['flags a peer with a different hash', [answer(2n, hashOf(7)), answer(3n, hashOf(9))], 3n],
+    ['ignores hashes with a different compact revision', [answer(2n, hashOf(9, 5))], undefined],
+    ['flags a peer that is ahead of the leader', [answer(2n, hashOf(7), 61)], 2n],
+    ['flags a peer that has compacted further than the leader', [answer(2n, hashOf(9, 11))], 2n],
+    ['reports the first of several divergent peers', [answer(2n, hashOf(9)), answer(3n, hashOf(9))], 2n],
   ])('%s', (_name, peers, wrong) => {
     expect(wrongInPeriodicCheck(own, peers)).toBe(wrong);
   });
 
-  test('a periodic check proves the leader wrong when its own hash changed by itself', () => {
+  test('a periodic check flags the leader when its own hash changes at the same revision', () => {
     expect(wrongInPeriodicCheck({ member: 1n, before: hashOf(7), after: hashOf(8) }, [])).toBe(1n);
   });
 });
 
-describe('the hashes of a compaction', () => {
+describe('a compaction hash check', () => {
   const own = { member: 1n, hash: hashOf(7) };
 
   test.each<[string, readonly PeerHash[], { agreed: boolean; wrong: readonly bigint[] }]>([
-    ['agree when all answered alike', [answer(2n, hashOf(7)), answer(3n, hashOf(7))], { agreed: true, wrong: [] }],
-    ['of a member alone agree', [], { agreed: true, wrong: [] }],
-    ['do not agree yet while somebody is silent', [answer(2n, hashOf(7)), silent(3n)], { agreed: false, wrong: [] }],
+    ['passes when all hashes match', [answer(2n, hashOf(7)), answer(3n, hashOf(7))], { agreed: true, wrong: [] }],
+    ['passes in a single-member cluster', [], { agreed: true, wrong: [] }],
+    ['is inconclusive while a peer does not respond', [answer(2n, hashOf(7)), silent(3n)], { agreed: false, wrong: [] }],
     [
-      'with another compact revision are not compared',
+      'ignores hashes with a different compact revision',
       [answer(2n, hashOf(9, 3)), answer(3n, hashOf(7))],
       { agreed: false, wrong: [] },
     ],
-    ['prove a minority wrong', [answer(2n, hashOf(7)), answer(3n, hashOf(9))], { agreed: false, wrong: [3n] }],
+    ['flags a minority', [answer(2n, hashOf(7)), answer(3n, hashOf(9))], { agreed: false, wrong: [3n] }],
     [
-      'prove the leader wrong when it is the minority',
+      'flags the leader when it is in the minority',
       [answer(2n, hashOf(9)), answer(3n, hashOf(9))],
       { agreed: false, wrong: [1n] },
     ],
     [
-      'accuse nobody by name without a majority',
+      'names no member when no hash has a quorum',
       [answer(2n, hashOf(9)), answer(3n, hashOf(8))],
       { agreed: false, wrong: [noMember] },
     ],
-    ['of two members that differ accuse nobody by name', [answer(2n, hashOf(9))], { agreed: false, wrong: [noMember] }],
+    ['names no member when a two-member cluster diverges', [answer(2n, hashOf(9))], { agreed: false, wrong: [noMember] }],
     [
-      'need a majority of all, not of those that answered',
+      'requires a quorum of all members, not of those that responded',
       [answer(2n, hashOf(9)), silent(3n)],
       { agreed: false, wrong: [noMember] },
     ],
@@ -68,7 +68,7 @@ describe('the hashes of a compaction', () => {
   });
 });
 
-test('before serving, those count that hashed the same stretch of history', () => {
+test('the initial check compares only hashes of the same revision range', () => {
   const peers = [answer(2n, hashOf(7)), answer(3n, hashOf(9)), answer(4n, hashOf(9, 3)), silent(5n)];
   expect(differing(hashOf(7), peers)).toEqual([3n]);
 });

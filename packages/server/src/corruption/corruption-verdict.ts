@@ -1,29 +1,29 @@
 /**
- * Finds the damaged member from the hashes of all members, as etcd does
- * (server/etcdserver/corrupt.go). An answer that cannot be compared proves nothing: a member that
- * lags, or compacts at another time, is not a wrong one.
+ * Identifies the corrupt member from the hashes of all members, as etcd does
+ * (server/etcdserver/corrupt.go). Hashes that are not comparable are ignored, so a member is never
+ * flagged for lagging or for compacting at a different time.
  */
 import type { MemberId } from '@quorate/base';
 import { noMember } from '@quorate/base';
 import type { HashResult } from '@quorate/mvcc';
 
-/** The hash of a member; `found` is undefined when it did not answer, or had no such hash. */
+/** A peer's hash. `found` is undefined if the peer did not respond or has no such hash. */
 export interface PeerHash {
   readonly member: MemberId;
-  /** `revision`: where the member is. */
+  /** `revision` is the peer's current revision. */
   readonly found: (HashResult & { readonly revision: number }) | undefined;
 }
 
 /** The leader's own hashes in a periodic check. */
 export interface OwnHashes {
   readonly member: MemberId;
-  /** Made before the others were asked. */
+  /** Computed before the peers were queried. */
   readonly before: HashResult;
-  /** Made after all answered and a majority confirmed that this member leads. */
+  /** Computed after all peers responded and a quorum confirmed leadership. */
   readonly after: HashResult;
 }
 
-/** The member that the leader's periodic check proves wrong; undefined when it proves nothing. */
+/** Returns the member that a periodic check shows to be corrupt, if any. */
 export function wrongInPeriodicCheck(own: OwnHashes, peers: readonly PeerHash[]): MemberId | undefined {
   const { before, after } = own;
   const isSame = before.hashRevision === after.hashRevision && before.compactRevision === after.compactRevision;
@@ -37,11 +37,11 @@ export function wrongInPeriodicCheck(own: OwnHashes, peers: readonly PeerHash[])
   return undefined;
 }
 
-/** The verdict on the hashes of one compaction. */
+/** Result of comparing the hashes of one compaction. */
 export interface CompactionVerdict {
-  /** All members answered, and alike: this compaction needs no further look. */
+  /** Whether all members returned the same hash, so the compaction need not be checked again. */
   readonly agreed: boolean;
-  /** Members that differ from a majority; noMember when they differ and there is none. */
+  /** Members whose hash differs from the quorum's, or `[noMember]` if no hash has a quorum. */
   readonly wrong: readonly MemberId[];
 }
 
@@ -66,7 +66,7 @@ export function judgeCompaction(
   return { agreed: false, wrong: minorities.length === groups.size ? [noMember] : minorities.flat() };
 }
 
-/** Members whose history differs from this one's at the same revisions. */
+/** Returns the peers whose hash differs from `own` over the same revision range. */
 export function differing(own: HashResult, peers: readonly PeerHash[]): MemberId[] {
   return peers
     .filter(({ found }) => found?.compactRevision === own.compactRevision && found.hash !== own.hash)

@@ -6,7 +6,9 @@ import { expect, test } from 'vitest';
 import type { StateMachine } from '../state/state-machine.ts';
 import { Scrubber } from './scrubber.ts';
 
-/** A scrubber of a store whose passes are these slices; `log` says what it read, and when. */
+/**
+ * Scrubs a fake store that yields these slices in each pass. `log` records each read and its time.
+ */
 function scrubberOf(slices: () => Iterable<ScrubSlice>, options: { readonly intervalMs?: number } = {}) {
   const clock = new ManualClock();
   const log: string[] = [];
@@ -42,7 +44,7 @@ function scrubberOf(slices: () => Iterable<ScrubSlice>, options: { readonly inte
 
 const slice = (rows: number, sizeBytes: number): ScrubSlice => ({ rows, sizeBytes });
 
-test('a pass of the scrubber keeps to its rate, and the next begins after the interval', () => {
+test('limits the scrub rate and starts the next pass after the interval', () => {
   const { run, log } = scrubberOf(() => [slice(1, 99_488), slice(2, 98_976)]);
   run(2_350);
   expect(log).toEqual([
@@ -54,13 +56,13 @@ test('a pass of the scrubber keeps to its rate, and the next begins after the in
   ]);
 });
 
-test('tiny rows are not read faster than large ones', () => {
+test('charges a fixed cost per row, so tiny rows are rate-limited too', () => {
   const { run, log } = scrubberOf(() => [slice(1_000, 0), slice(1, 0)]);
   run(1_600);
   expect(log.slice(0, 2)).toEqual(['1000 rows at 1000', '1 rows at 1512']);
 });
 
-test('after a slice that waited for the disk, the rows of the others are brought into memory first', async () => {
+test('prefetches the remaining slices after one had to wait for the disk', async () => {
   const before = (from: string): ScrubSlice => ({
     ...slice(1, 99_488),
     next: () => [{ from, rowsMax: 1, sizeBytes: 1 }],
@@ -79,7 +81,7 @@ test('after a slice that waited for the disk, the rows of the others are brought
   ]);
 });
 
-test('damage is reported once, and nothing is read any more', () => {
+test('reports corruption once and stops reading', () => {
   const { run, log } = scrubberOf(() => {
     throw new Error('damaged');
   });
@@ -87,7 +89,7 @@ test('damage is reported once, and nothing is read any more', () => {
   expect(log).toEqual(['fatal: Error: damaged']);
 });
 
-test('a pass over a state that was replaced is given up, and there is none while there is no state', () => {
+test('abandons a pass when the store is replaced, and starts none while no store is open', () => {
   const { run, log, live, stateOf } = scrubberOf(() => [slice(1, 99_488), slice(2, 99_488)]);
   run(1_050);
   live.state = stateOf();
@@ -100,7 +102,7 @@ test('a pass over a state that was replaced is given up, and there is none while
   expect(log).toEqual(['1 rows at 1000', '1 rows at 4100', '2 rows at 4200', 'background scrub found no corruption']);
 });
 
-test('an interval of zero switches the scrubber off, and so does stopping', () => {
+test('does not scrub when the interval is 0 or after stop()', () => {
   const off = scrubberOf(() => [slice(1, 1)], { intervalMs: 0 });
   off.run(10_000);
   expect(off.log).toEqual([]);

@@ -1,9 +1,8 @@
 /**
- * Reads the whole store again and again in the background to find damage (`--scrub-interval`,
- * `--scrub-rate-bytes`, with defaults in `server/src/config.ts`), while other members still have
- * sound copies. A pass goes slice by slice with pauses that keep to a rate; a pass over a small
- * store takes a moment, one over a large store minutes, with little effect on callers. Damage
- * ends the process (corruption-marker.ts).
+ * Periodically reads the whole store in the background to detect corruption while other members
+ * still have intact replicas (`--scrub-interval`, `--scrub-rate-bytes`). Each pass is rate-limited,
+ * slice by slice, so it has little effect on clients and takes minutes on a large store. Corruption
+ * is fatal to the process.
  */
 import type { RowRun } from '@quorate/backend';
 import type { Clock, Counter, Logger, Meter, Timer } from '@quorate/base';
@@ -11,18 +10,18 @@ import type { ScrubSlice } from '@quorate/mvcc';
 import type { StateMachine } from '../state/state-machine.ts';
 
 /**
- * Cost of reading a row besides its bytes, as bytes: a store of tiny rows must not be read faster
- * than one of large ones.
+ * Fixed cost charged per row, so that a store of tiny rows does not use more CPU than one of large
+ * rows.
  */
 const rowCostBytes = 512;
-/** A slice that takes longer has waited for the disk: the store is not all in memory. */
+/** A slower slice must have waited for the disk, so the store is not fully in the page cache. */
 const coldSliceMs = 4;
 
 interface Pass {
   readonly state: StateMachine;
   readonly slices: Iterator<ScrubSlice>;
   readonly startedMs: number;
-  /** From then on its rows are brought into memory first, which costs more than reading them. */
+  /** Once set, slices are prefetched. For cached rows, prefetching would cost more than reading. */
   isCold: boolean;
 }
 
@@ -30,14 +29,11 @@ export interface ScrubberOptions {
   readonly clock: Clock;
   readonly logger: Logger;
   readonly meter: Meter;
-  /** The live state; undefined while there is none. */
+  /** Returns the live state machine, or undefined if none is open. */
   readonly state: () => StateMachine | undefined;
-  /**
-   * `--scrub-interval`: between the end of a pass and the begin of the next, in milliseconds; 0
-   * switches it off.
-   */
+  /** Delay between passes (`--scrub-interval`). 0 disables scrubbing. */
   readonly intervalMs: number;
-  /** `--scrub-rate-bytes`: bytes read in a second. */
+  /** Maximum read rate (`--scrub-rate-bytes`). */
   readonly bytesPerSecond: number;
   readonly onFatal: (error: unknown) => void;
 }
@@ -73,7 +69,7 @@ export class Scrubber {
     );
   }
 
-  /** Begins to take passes. */
+  /** Schedules the first pass. */
   start(): void {
     if (this.#options.intervalMs > 0) this.#later(this.#options.intervalMs);
   }
@@ -92,7 +88,7 @@ export class Scrubber {
     });
   }
 
-  /** One slice, then a pause as long as its bytes are worth. */
+  /** Reads one slice, then waits in proportion to its size. */
   #step(): void {
     const { intervalMs, bytesPerSecond, onFatal } = this.#options;
     try {
@@ -109,7 +105,7 @@ export class Scrubber {
     }
   }
 
-  /** Undefined at the end of a pass, also when another state took the place of the one it read. */
+  /** Returns undefined at the end of a pass, or if the store was replaced during the pass. */
   #nextSlice(): ScrubSlice | undefined {
     const { clock, logger, state } = this.#options;
     const live = state();

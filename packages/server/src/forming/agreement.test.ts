@@ -6,7 +6,7 @@ import { type FormingStep, nextStep, type Promised } from './agreement.ts';
 interface Machine {
   readonly own: Founder;
   promised?: Promised | undefined;
-  /** Runs a version before 0.10.0, which drops the fields about the cluster ID. */
+  /** Runs a version before 0.10.0, which drops the cluster ID fields. */
   isOld?: boolean;
 }
 
@@ -14,7 +14,7 @@ function machine(name: string, incarnation: bigint): Machine {
   return { own: Founder.create({ name, peerUrls: [`http://${name}:2380`], incarnation }) };
 }
 
-/** What each member says when all of `group` reach each other. */
+/** The state that a member reports when all members of `group` can reach each other. */
 function stateOf(
   { own, promised, isOld = false }: Machine,
   group: readonly Machine[],
@@ -30,7 +30,9 @@ function stepOf(self: Machine, group: readonly Machine[], doubts: readonly strin
   return nextStep({ own: stateOf(self, group), promised: self.promised, others, doubts, names });
 }
 
-/** Members take steps in turn until all found; returns the lists, or the reasons why they wait. */
+/**
+ * Steps the members in turn until all bootstrap. Returns their member lists or reasons for waiting.
+ */
 function settle(group: readonly Machine[]): string[] {
   for (let round = 0; ; round++) {
     const steps = group.map((one) => {
@@ -42,14 +44,14 @@ function settle(group: readonly Machine[]): string[] {
     return steps.map((step) => {
       if (step.at === 'found')
         return step.founding.founders.map(({ name, incarnation }) => `${name}@${incarnation}`).join(' ');
-      return step.at === 'wait' ? step.reason : 'promises without end';
+      return step.at === 'wait' ? step.reason : 'the promises do not converge';
     });
   }
 }
 
 const three = (): [Machine, Machine, Machine] => [machine('b', 2n), machine('a', 1n), machine('c', 3n)];
 
-test('members that all reach each other found one cluster, with the same list', () => {
+test('fully connected members bootstrap one cluster with the same member list', () => {
   expect(settle(three())).toEqual(Array(3).fill('a@1 b@2 c@3'));
 });
 
@@ -83,11 +85,11 @@ test.each<[string, (group: Machine[]) => FormingStep]>([
       return nextStep({ own: stateOf(a!, [b!, a!, c!]), promised: undefined, others, doubts: [], names });
     },
   ],
-])('a member that founds a cluster by itself waits and says why: %s', (reason, step) => {
+])('waits and reports the reason: %s', (reason, step) => {
   expect(step(three())).toEqual({ at: 'wait', reason });
 });
 
-test('a member that lost its disk before the cluster was founded is taken in again, one of three', () => {
+test('accepts one of three members again after it loses its disk before bootstrap', () => {
   const [b, a, c] = three();
   for (const one of [a, b]) {
     const step = stepOf(one, [b, a, c]);
@@ -97,8 +99,8 @@ test('a member that lost its disk before the cluster was founded is taken in aga
   const again = machine('c', 33n);
   expect(settle([b, a, again])).toEqual(Array(3).fill('a@1 b@2 c@33'));
   expect(a.promised).toMatchObject({ founding: { round: 2 }, givenUp: [3n] });
-  // The disk that was given up stays out, and so does a second lost one: the two could have founded
-  // without the others.
+  // Rejects the abandoned disk, and a second disk loss: the two lost disks could have formed a
+  // quorum.
   expect(stepOf(a, [b, a, c])).toMatchObject({ at: 'wait', reason: expect.stringContaining('already agreed') });
   expect(stepOf(a, [machine('b', 22n), a, again])).toMatchObject({
     at: 'wait',
@@ -106,7 +108,7 @@ test('a member that lost its disk before the cluster was founded is taken in aga
   });
 });
 
-test('a member that promised never founds a cluster with members of other names', () => {
+test('never bootstraps with differently named members after making a promise', () => {
   const [b, a, c] = three();
   settle([b, a, c]);
   const others = [a, machine('d', 4n), machine('e', 5n)];
@@ -114,7 +116,7 @@ test('a member that promised never founds a cluster with members of other names'
   expect(a.promised?.founding.founders.map(({ name }) => name)).toEqual(['a', 'b', 'c']);
 });
 
-test('who has seen all promises founds, also when the others are gone by then', () => {
+test('bootstraps after seeing all promises, even if the other members are gone', () => {
   const [b, a, c] = three();
   settle([b, a, c]);
   expect(stepOf(b, [b, a, c], ['cannot reach http://d:2380'])).toMatchObject({ at: 'found' });

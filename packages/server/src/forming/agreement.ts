@@ -1,20 +1,19 @@
 /**
- * How members without data agree on the cluster that they found (`--bootstrap-expect`). Each tells
- * the others who ask what it is, whom it reaches, and what it promised (FormingState); nobody
- * changes anything at another. From what it was told, a member takes its next step:
+ * The protocol by which members without data agree to bootstrap a cluster (`--bootstrap-expect`).
+ * Each member polls the others for their FormingState (identity, reachable peers and promise) and
+ * never modifies remote state. It derives its next step from the responses:
  *
- *   1. When exactly the expected number of members reach each other, the one with the lowest name
- *      promises to found the cluster with them: names, addresses, and the incarnation of each one.
- *   2. The others promise the same. A promise is on the disk before it is told.
- *   3. Who has seen that all of them promised founds the cluster.
+ * 1. When exactly the expected number of members can reach each other, the one with the lowest name
+ *    promises to bootstrap with a member list: names, addresses and incarnations.
+ * 2. The others make the same promise. A promise is durable before it is announced.
+ * 3. A member bootstraps once it has seen the promise of every member on the list.
  *
- * Why there is never a second cluster: a member found in two lists would have to hold both
- * promises, and it founds with the last one only. A promise can be replaced in one case, when a
- * member lost its disk before it founded and came back as another incarnation: by a list of a
- * higher round with the same names and addresses. The incarnations that were given up never come
- * back into a list, and stay a minority. If some of them did found with the former list, they
- * cannot lead a majority: those who went on refuse them, as the log they begin with names the
- * incarnation of each member.
+ * Safety: two clusters would require a member to act on two promises, but it only bootstraps with
+ * its latest. A promise is replaced only when a member loses its disk before bootstrap and returns
+ * as a new incarnation. The new list has a higher round and the same names and addresses. Abandoned
+ * incarnations never reenter a list and always remain a minority. Even if they bootstrapped with
+ * the old list, they cannot reach quorum: the initial log pins each member's incarnation, so
+ * members on the new list reject them.
  *
  * The promise also says how the cluster ID is derived. A unique ID is proposed only if every member
  * accepts it. Versions before 0.10.0 drop that field, so their copy of such a promise never counts
@@ -24,21 +23,21 @@
 import { type FormingState, type Founder, Founding } from '@quorate/proto';
 import type { SettingNames } from '../common/setting-names.ts';
 
-/** A member's own promise, and what it gave up for it. */
+/** A member's current promise, and the incarnations that it abandoned to make it. */
 export interface Promised {
   readonly founding: Founding;
-  /** Incarnations in its former promises that are not in this one. */
+  /** Incarnations that were in earlier promises but are not in this one. */
   readonly givenUp: readonly bigint[];
 }
 
 export interface Surroundings {
   readonly own: Omit<FormingState, 'promise'> & { readonly own: Founder };
   readonly promised: Promised | undefined;
-  /** Members without data that were reached at the address they gave, each once. */
+  /** Other members without data that responded at their advertised address, without duplicates. */
   readonly others: readonly FormingState[];
   /**
-   * What stands against founding a cluster now, whoever is there: addresses that give no answer, as
-   * a running cluster may be behind them.
+   * Reasons not to bootstrap yet, such as an unreachable address that may belong to a running
+   * cluster.
    */
   readonly doubts: readonly string[];
   readonly names: SettingNames;
@@ -46,12 +45,12 @@ export interface Surroundings {
 
 export type FormingStep =
   | { readonly at: 'found'; readonly founding: Founding }
-  /** To be on the disk before anybody is told. */
+  /** The promise must be durable before it is announced. */
   | { readonly at: 'promise'; readonly promised: Promised }
-  /** `reason` is for the operator. */
+  /** `reason` is logged for the operator. */
   | { readonly at: 'wait'; readonly reason: string };
 
-/** What a member without data does next, as long as it knows of no cluster that runs. */
+/** Returns the next step for a member without data that has found no running cluster. */
 export function nextStep(around: Surroundings): FormingStep {
   const { promised, others, own } = around;
   if (promised !== undefined && isAgreed(promised.founding, own.own, others)) {
@@ -90,7 +89,7 @@ function isAgreed(founding: Founding, own: Founder, others: readonly FormingStat
   });
 }
 
-/** Why the members that are there cannot found a cluster. */
+/** Returns why the discovered members cannot bootstrap a cluster, or undefined if they can. */
 function problemOf({ own, others, doubts, names: settings }: Surroundings): string | undefined {
   const { expected, token } = own;
   const group = [own, ...others];
@@ -112,7 +111,7 @@ function problemOf({ own, others, doubts, names: settings }: Surroundings): stri
   return blind === undefined ? undefined : `${found}; ${blind.own!.name} cannot reach all of them yet`;
 }
 
-/** The promise of the highest round for exactly these members. */
+/** Returns the highest-round promise for exactly these members. */
 function newestOf(promises: readonly Founding[], group: readonly Founder[]): Founding | undefined {
   return promises
     .filter(({ founders }) => sameFounders(founders, group))

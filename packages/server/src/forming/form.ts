@@ -1,8 +1,7 @@
 /**
- * The first start of a member that finds its cluster by itself (`--bootstrap-expect`, `--join`):
- * founds one with the others (agreement.ts), or joins one that runs (join-rules.ts). It asks around
- * until it can. It never bootstraps while it finds a running cluster or is called by one, and
- * writes nothing but its note (forming-note.ts).
+ * Discovers the cluster on a member's first startup (`--bootstrap-expect`, `--join`). Polls the
+ * peers until it can either bootstrap a new cluster or join a running one. It never bootstraps
+ * while it sees a running cluster or is contacted by one, and it writes only the discovery file.
  */
 
 import { isAtLeast, release } from '@quorate/apply';
@@ -22,27 +21,27 @@ import { isReplacedBy, type Joiner } from './join-rules.ts';
 import { PeerSearch, type Sighting } from './peer-search.ts';
 import { WaitingLog } from './waiting-log.ts';
 
-/** What a member without data begins as. */
+/** The identity and initial membership of a new member. */
 export interface FirstStart {
   readonly identity: PeerIdentity;
-  /** Whom it founds its cluster with; undefined: it joins one, and begins with an empty log. */
+  /** Initial members of the new cluster. Undefined if the member joins with an empty log. */
   readonly founders: readonly InitialMember[] | undefined;
 }
 
 /** Delay between discovery rounds. It grows while the reason for waiting stays the same. */
 const roundBackoff: Backoff = { initialMs: 250, maxMs: 2_000, factor: 1.2 };
-/** Time that the leader has to make room for this member, in milliseconds. */
+/** Timeout for a join request, including the leader's membership changes. */
 const joinLimitMs = 15_000;
 
 /**
- * Resolves when the member has its place, however long that takes. Rejects with StartError when the
- * cluster refuses it for good, and with the reason of Runtime.startSignal.
+ * Resolves once the member has an identity, without a timeout. Rejects with StartError if the
+ * cluster rejects the member permanently, or with the abort reason of Runtime.startSignal.
  */
 export async function form(config: MemberConfig, runtime: Runtime): Promise<FirstStart> {
   const { disk, random, peers } = runtime;
   if (peers.forming === undefined || config.forming === undefined) throw new StartError('this member has no peers');
   const note = (await readNote(disk)) ?? { incarnation: randomId(random) };
-  // What others are told has to hold after a crash, too.
+  // The incarnation must be durable before peers see it.
   await writeNote(disk, note);
   return new Forming(config, config.forming, runtime, peers.forming, note).run();
 }
@@ -116,7 +115,7 @@ class Forming {
     return FormingState.create({ own: this.#own, expected, token, seen: this.#seen, promise, acceptsUniqueClusterId });
   }
 
-  /** One step towards a new cluster; undefined: not there yet. */
+  /** Takes one step toward bootstrapping. Returns undefined until the members have agreed. */
   async #found({ others, doubts }: Sighting): Promise<FirstStart | undefined> {
     this.#seen = [this.#own, ...others.map((other) => other.own!)].map(({ incarnation }) => incarnation);
     const caller = this.#calls.recentCaller;
@@ -150,7 +149,7 @@ class Forming {
     return { identity: { clusterId, memberId: computeMemberId(peerUrls, token), incarnation }, founders };
   }
 
-  /** Asks for an id in the cluster that runs; undefined: there is none yet. */
+  /** Requests a member ID from the running cluster. Returns undefined if it must be retried. */
   async #join(found: readonly RemoteInfo[]): Promise<FirstStart | undefined> {
     const running = found.filter((info) => !this.#gaveUp(info));
     if (running.length === 0) {
@@ -181,9 +180,9 @@ class Forming {
   }
 
   /**
-   * Whether this was founded with a list that this member replaced by a later one. Others may have
-   * founded with that: whoever goes on with the former list could give it a majority, too. Once it
-   * has a leader, a majority never promised the later one.
+   * Whether the peer bootstrapped with a member list that this member has since replaced. Joining
+   * it could give both lists a quorum. If the peer has a leader, joining is safe: a quorum never
+   * promised the newer list.
    */
   #gaveUp({ leader, members }: RemoteInfo): boolean {
     const givenUp = this.#note.promised?.givenUp ?? [];
@@ -199,14 +198,14 @@ class Forming {
   }
 
   /**
-   * The id of this data directory if it is one of the founders'. A learner still asks the leader,
-   * who may have been interrupted before the former member was removed.
+   * Returns the voter ID that is bound to this data directory, if any. A learner must still contact
+   * the leader, which may have been interrupted before it removed the replaced member.
    */
   #foundedIn({ members }: RemoteInfo): bigint | undefined {
     return members.find(({ incarnation, isLearner }) => incarnation === this.#own.incarnation && !isLearner)?.id;
   }
 
-  /** The leader's answer, or why there is none. */
+  /** Sends a join request to the leader. Returns its response, or the reason for the failure. */
   async #askLeader({ clusterId, leader, members }: RemoteInfo): Promise<JoinAnswer | string> {
     const urls = members.find(({ id }) => id === leader)?.peerUrls;
     if (urls === undefined) return 'the cluster has no leader: a quorum of its members must be running';
@@ -231,8 +230,9 @@ class Forming {
   }
 
   /**
-   * Begins as the member `memberId` of a running cluster. If the cluster is the one that this
-   * member promised to found, it begins like the other founders: they may need its log to go on.
+   * Starts as member `memberId` of a running cluster. If this member promised to bootstrap that
+   * cluster, it writes the initial log like the other initial members, which may need it for
+   * quorum.
    */
   async #begin({ clusterId, members }: RemoteInfo, memberId: bigint): Promise<FirstStart> {
     const { incarnation } = this.#own;
@@ -243,7 +243,7 @@ class Forming {
     if (founders !== undefined && isFounded && isBootstrappedBy(clusterId, founders, token)) {
       return { identity, founders };
     }
-    // The log that it begins with must not be taken for one that was being founded.
+    // Clear the promise, or a restart would mistake the empty log for an interrupted bootstrap.
     const wasVoter = this.#note.wasVoter === true || isVoterReplacementId(memberId);
     await this.#write({ ...this.#note, promised: undefined, wasVoter });
     this.#runtime.logger.info('joining the cluster', { cluster: formatId(clusterId), member: formatId(memberId) });
@@ -260,7 +260,7 @@ class Forming {
 const listenMs = 1_500;
 /** Covers a caller whose connection attempt times out (5 s) before it redials. */
 const rememberMs = 10_000;
-/** The description comes from the network and goes into the log. */
+/** Limits the caller's address, which is untrusted input that gets logged. */
 const callerLengthMax = 200;
 
 class ClusterCalls {
@@ -273,18 +273,20 @@ class ClusterCalls {
     this.#startedMs = clock.nowMs();
   }
 
-  /** Whether a running cluster would have called by now. */
+  /** Whether a running cluster would have connected to this member by now. */
   get hasListenedLongEnough(): boolean {
     return this.#clock.nowMs() - this.#startedMs >= listenMs;
   }
 
-  /** The address of a member that called recently. */
+  /** The address of a cluster member that connected recently. */
   get recentCaller(): string | undefined {
     const last = this.#last;
     return last !== undefined && this.#clock.nowMs() - last.atMs < rememberMs ? last.caller : undefined;
   }
 
-  /** Of several callers, keeps naming one while it calls, so that the logged reason is stable. */
+  /**
+   * Keeps the same caller for as long as it keeps connecting, so that the logged reason is stable.
+   */
   record(address: string): void {
     const caller = address.slice(0, callerLengthMax);
     const nowMs = this.#clock.nowMs();

@@ -1,7 +1,7 @@
 /**
- * The file in which a member without data notes its incarnation and its promise to the other
- * founders. The note is a file of the member's directory until the log is there and durable; one
- * that outlived a lost log would let the member go on as if it had never voted.
+ * The discovery file, in which a member without data persists its incarnation and its bootstrap
+ * promise. The file is removed once the WAL is durable: if it outlived a lost WAL, the member could
+ * resume under the same incarnation without its votes.
  */
 import { CorruptionError, type Disk, formatId, parseId } from '@quorate/base';
 import { Founder, Founding } from '@quorate/proto';
@@ -10,13 +10,13 @@ import type { Promised } from './agreement.ts';
 export interface FormingNote {
   readonly incarnation: bigint;
   readonly promised?: Promised | undefined;
-  /** Whether the member takes the place of a voter. */
+  /** Whether this member replaces a voter. */
   readonly wasVoter?: boolean;
 }
 
 const fileName = 'forming';
 const nextName = 'forming.next';
-/** Left behind for a learner that is to be promoted. */
+/** Marker file for a learner that must promote itself. */
 const promotionName = 'to-be-promoted';
 
 export async function readNote(disk: Disk): Promise<FormingNote | undefined> {
@@ -29,7 +29,7 @@ export async function readNote(disk: Disk): Promise<FormingNote | undefined> {
   }
 }
 
-/** Durable when it resolves. */
+/** Atomically replaces the discovery file. Resolves once it is durable. */
 export async function writeNote(disk: Disk, note: FormingNote): Promise<void> {
   await writeFile(disk, nextName, format(note));
   await disk.rename(nextName, fileName);
@@ -37,8 +37,8 @@ export async function writeNote(disk: Disk, note: FormingNote): Promise<void> {
 }
 
 /**
- * To be called before a member with data speaks to others. Durably removes the note; of it remains
- * only that a learner is to be promoted.
+ * Durably removes the discovery file, leaving a promotion marker if the member replaces a voter.
+ * Must be called before a member with data contacts its peers.
  */
 export async function dropNote(disk: Disk): Promise<void> {
   const note = await readNote(disk);
@@ -51,7 +51,7 @@ export async function dropNote(disk: Disk): Promise<void> {
   await disk.syncDirectory('.');
 }
 
-/** Whether this member took the place of a voter, and is a learner until it is level. */
+/** Whether this member replaced a voter and must promote itself once it has caught up. */
 export function isToBePromoted(disk: Disk): Promise<boolean> {
   return disk.exists(promotionName);
 }

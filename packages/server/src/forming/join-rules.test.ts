@@ -23,7 +23,7 @@ function viewOf(members: readonly MemberRecord[], present: readonly number[] = [
 
 const lost: Joiner = { name: 'm3', peerUrls: ['http://m3:2380'], incarnation: 500n, replaces: true };
 
-/** The members after the step, as the leader would make them. */
+/** Applies the step to the member list, as the leader would. */
 function take(members: readonly MemberRecord[], joiner: Joiner, nextId: number): MemberRecord[] | undefined {
   const step = nextJoinStep(joiner, viewOf(members));
   switch (step.at) {
@@ -49,8 +49,8 @@ function take(members: readonly MemberRecord[], joiner: Joiner, nextId: number):
   }
 }
 
-test('a member that lost its disk gets a new id, and its former one goes, whatever interrupts that', () => {
-  // At each step the disk may be lost again: then another incarnation goes on.
+test('replaces a member that lost its disk with a new ID, despite any interruption', () => {
+  // The disk may be lost again at any step, and a new incarnation then continues.
   fc.assert(
     fc.property(fc.array(fc.boolean(), { maxLength: 12 }), (lostAgain) => {
       let members: MemberRecord[] = [record(1), record(2), record(3)];
@@ -74,37 +74,37 @@ test('a member that lost its disk gets a new id, and its former one goes, whatev
 const all = [record(1), record(2), record(3)];
 
 test.each<[string, Joiner, readonly MemberRecord[], object]>([
-  ['m3 is still there', lost, all, { final: false, reason: expect.stringContaining('was recently connected') }],
+  ['m3 is still connected', lost, all, { final: false, reason: expect.stringContaining('was recently connected') }],
   [
-    'it may not take its place',
+    'the rejoin flag is not set',
     { ...lost, replaces: false },
     all,
     { final: true, reason: expect.stringContaining('--rejoin-after-data-loss') },
   ],
   [
-    'nobody knows it',
+    'the cluster does not know it',
     { ...lost, name: 'm4', peerUrls: ['http://m4:2380'] },
     all,
     { final: false, reason: expect.stringContaining('kvctl member add m4 --learner --peer-urls=http://m4:2380') },
   ],
   [
-    'its name and its address are of two members',
+    'its name and address match two different members',
     { ...lost, peerUrls: ['http://m2:2380'] },
     all,
     { final: true, reason: expect.stringContaining('m2 (2) and m3 (3)') },
   ],
   [
-    'another learner catches up',
+    'another learner is catching up',
     lost,
     [...all, record(4, { isLearner: true })],
     { final: false, reason: expect.stringContaining('m4 (4)') },
   ],
-])('a cluster refuses a member that joins by itself when %s', (what, joiner, members, expected) => {
-  const present = what === 'm3 is still there' ? [1, 2, 3] : [1, 2];
+])('rejects a joining member when %s', (what, joiner, members, expected) => {
+  const present = what === 'm3 is still connected' ? [1, 2, 3] : [1, 2];
   expect(nextJoinStep(joiner, viewOf(members, present))).toMatchObject({ at: 'refuse', ...expected });
 });
 
-test('a learner that an operator added is taken by the member it was added for, and by no second one', () => {
+test('binds a manually added learner to the first matching member only', () => {
   const added = record(4, { name: '', incarnation: 0n, isLearner: true });
   const joiner = { name: 'm4', peerUrls: ['http://m4:2380'], incarnation: 500n, replaces: false };
   expect(nextJoinStep(joiner, viewOf([...all, added]))).toEqual({ at: 'bind', id: 4n });

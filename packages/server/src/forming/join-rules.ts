@@ -1,17 +1,17 @@
 /**
- * The steps by which a member without data joins a running cluster, or takes the place of its
- * former self (`--rejoin-after-data-loss`). One that lost its disk never goes on under its former
- * id: that one's votes and acknowledgements are forgotten. It gets a new id as a learner, and the
- * former one is removed.
+ * Decides how a member without data joins a running cluster or replaces its previous incarnation
+ * (`--rejoin-after-data-loss`). A member that lost its disk must not reuse its ID, because it has
+ * forgotten its votes and acknowledgments. It joins as a learner with a new ID, and the old member
+ * is removed.
  *
- * The leader takes one step after the other, each chosen anew from the list of members as it is, so
- * that any leader can go on where another one stopped:
+ * Each step is derived from the current member list, so any leader can resume an interrupted join:
  *
- *   1. mark     the former member gets another peer URL, which leads to the same address. The cluster knows it still:
- *               if everybody stops here, the next question goes on.
- *   2. add      a learner with the member's name and URLs
- *   3. bind     the learner's id belongs to the incarnation that asks: no other data directory can use it
- *   4. remove   the former member, for good
+ * 1. mark: give the old member a different peer URL for the same address. This frees its URL but
+ *    keeps it listed, so the next join request can continue.
+ * 2. add: add a learner for the joining member.
+ * 3. bind: tie the learner's ID to the requesting incarnation, so no other data directory can use
+ *    it.
+ * 4. remove: permanently remove the old member.
  */
 
 import { formatId, type MemberId } from '@quorate/base';
@@ -19,13 +19,13 @@ import type { MemberRecord } from '@quorate/proto';
 import type { SettingNames } from '../common/setting-names.ts';
 import { isVoterReplacementId } from '../membership/member-ids.ts';
 
-/** Who asks. */
+/** The member that requests to join. */
 export interface Joiner {
   readonly name: string;
-  /** Sorted. */
+  /** Peer URLs in sorted order. */
   readonly peerUrls: readonly string[];
   readonly incarnation: bigint;
-  /** Whether it may take the place of a member that lost its data. */
+  /** Whether it may replace a member that lost its data. */
   readonly replaces: boolean;
 }
 
@@ -35,23 +35,23 @@ export interface JoinView {
   readonly maxLearners: number;
   /** Names of settings and commands in the advice that the joining member receives. */
   readonly names: SettingNames;
-  /** Whether the member was connected until lately, or is. */
+  /** Whether the member is connected or was connected recently. */
   readonly isInContact: (id: MemberId) => boolean;
-  /** Whether the leader was told of something on the member's disk. */
+  /** Whether the member has acknowledged any log entries to the leader. */
   readonly hasLog: (id: MemberId) => boolean;
 }
 
 export type JoinStep =
   | { readonly at: 'joined'; readonly id: MemberId }
   | { readonly at: 'mark'; readonly id: MemberId; readonly peerUrls: readonly string[] }
-  /** `learnersMax`: how many there may be until the former ones are removed. */
+  /** `learnersMax` is the learner limit that applies until the replaced members are removed. */
   | { readonly at: 'add'; readonly learnersMax: number; readonly replacesVoter: boolean }
   | { readonly at: 'bind'; readonly id: MemberId }
   | { readonly at: 'remove'; readonly id: MemberId }
-  /** Not now, or never if it is `final`. */
+  /** The member may retry unless `final` is set. */
   | { readonly at: 'refuse'; readonly reason: string; readonly final: boolean };
 
-/** The name of every member that was given none: it does not tell members apart. */
+/** The default member name, which does not identify a member. */
 const defaultName = 'default';
 const mark = '/replaced-';
 
@@ -67,10 +67,10 @@ export function nextJoinStep(joiner: Joiner, view: JoinView): JoinStep {
   return former === undefined ? { at: 'joined', id: own.id } : { at: 'remove', id: former.id };
 }
 
-/** What a member record and a peer's description of a member have in common. */
+/** Fields shared by a member record and a peer's description of a member. */
 type Listed = Pick<MemberRecord, 'name' | 'peerUrls' | 'incarnation'>;
 
-/** Whether `joiner` may take the place of `member`. Replacing one that has data needs the flag. */
+/** Whether `joiner` may replace `member`. Replacing a member that has started requires the flag. */
 export function isReplacedBy(member: Listed, joiner: Joiner): boolean {
   return isFormer(member, joiner) && (joiner.replaces || !hasStarted(member));
 }
@@ -79,7 +79,7 @@ function hasStarted({ incarnation, name }: Listed): boolean {
   return incarnation !== 0n || name !== '';
 }
 
-/** A learner that was added for the joiner and never ran. */
+/** Whether the member is a learner that was added for the joiner and has never started. */
 function isUnused({ id, isLearner, incarnation, peerUrls }: MemberRecord, joiner: Joiner, view: JoinView): boolean {
   return isLearner && incarnation === 0n && [...peerUrls].sort().join() === joiner.peerUrls.join() && !view.hasLog(id);
 }
@@ -89,7 +89,9 @@ function isFormer({ name, peerUrls }: Listed, joiner: Joiner): boolean {
   return (name === joiner.name && name !== defaultName) || peerUrls.some((url) => addresses.includes(addressOf(url)));
 }
 
-/** Steps towards a learner for the joiner; `formers` are what the cluster knows of it. */
+/**
+ * Returns the next step toward adding the joiner as a learner. `formers` are its previous records.
+ */
 function makeRoom(formers: readonly MemberRecord[], joiner: Joiner, view: JoinView): JoinStep {
   if (formers.length === 0) {
     const command = view.names.addLearner(joiner.name, joiner.peerUrls);
@@ -136,7 +138,7 @@ function originOf(url: string): string {
   return /^\w+:\/\/[^/]*/.exec(url)?.[0] ?? url;
 }
 
-/** Host and port. */
+/** Returns the host and port of a URL. */
 function addressOf(url: string): string {
   return originOf(url)
     .replace(/^\w+:\/\//, '')

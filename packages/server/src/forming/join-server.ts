@@ -1,6 +1,6 @@
 /**
- * The leader's side when a member without data joins: carries out the steps of join-rules.ts one
- * after the other, for one member at a time.
+ * Handles join requests on the leader by executing the steps of join-rules.ts, for one member at a
+ * time.
  */
 
 import { formatId, type MemberId, randomId } from '@quorate/base';
@@ -27,8 +27,8 @@ import type { LiveState } from '../state/live-state.ts';
 import { type Joiner, type JoinStep, nextJoinStep } from './join-rules.ts';
 
 /**
- * How long a member must have been out of contact before another may take its place, in
- * milliseconds: a process that is paused, or a network that is cut for a moment, is no lost disk.
+ * How long a member must be disconnected before it can be replaced, so that a paused process or a
+ * brief partition is not mistaken for a lost disk.
  */
 const absenceMs = 5_000;
 
@@ -59,7 +59,9 @@ export class JoinServer {
     options.consensus.onTick(() => this.#noteContacts());
   }
 
-  /** Never rejects for a reason that may pass: the member asks again. */
+  /**
+   * Returns transient failures in the response instead of rejecting, so that the member retries.
+   */
   async join({ name, peerUrls, incarnation, replace }: JoinQuestion): Promise<JoinAnswer> {
     const { leadership, memberId, runtime } = this.#options;
     if (leadership.leader !== memberId) return JoinAnswer.create({ notLeader: true });

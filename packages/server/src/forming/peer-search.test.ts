@@ -5,7 +5,7 @@ import { PeerSearch } from './peer-search.ts';
 
 const own = Founder.create({ name: 'm1', peerUrls: ['http://m1:2380'], incarnation: 1n });
 
-test('a member that is too busy to answer itself does not miss itself, at whatever address it is found', async () => {
+test("does not report a member's own addresses as unreachable when it is slow to respond", async () => {
   let isBusy = false;
   const itself: Encounter = { at: 'forming', state: FormingState.create({ own }) };
   const meet = (url: string): Promise<Encounter> =>

@@ -1,18 +1,18 @@
 /**
- * Asks the other members who is there and whether a cluster runs; names are looked up by DNS in
- * `runtime/src/peer-lookup.ts`. It asks at the addresses that a name or a list leads to now, at
- * those of members that called here, and at those that members gave for themselves.
+ * Polls peers to find other new members and running clusters. It queries the configured addresses
+ * (resolved again in each round), those of members that connected to this one, and those that peers
+ * advertise.
  */
 import type { FormingState, Founder } from '@quorate/proto';
 import type { Encounter, FormingPeers, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 
-/** Who was there in one round of questions. */
+/** Result of one polling round. */
 export interface Sighting {
   readonly running: readonly RemoteInfo[];
-  /** Members without data that answer at an address they gave, each once. */
+  /** Other members without data that responded at their advertised address, without duplicates. */
   readonly others: readonly FormingState[];
-  /** Addresses that gave no answer, for the operator. */
+  /** Descriptions of the addresses that did not respond, for the log. */
   readonly doubts: readonly string[];
 }
 
@@ -23,13 +23,13 @@ export interface PeerSearchOptions {
 }
 
 const answerLimitMs = 1_000;
-/** Addresses of callers that are kept; more than a cluster has members. */
+/** Maximum number of caller addresses to remember, well above any cluster size. */
 const callersMax = 32;
 
 export class PeerSearch {
   readonly #options: PeerSearchOptions;
   readonly #callers = new Set<string>();
-  /** Addresses that lead to this member. */
+  /** Addresses known to belong to this member. */
   readonly #own: Set<string>;
 
   constructor(options: PeerSearchOptions) {
@@ -37,12 +37,12 @@ export class PeerSearch {
     this.#own = new Set(options.own.peerUrls);
   }
 
-  /** A member without data asked who is here, and says that it is found at `urls`. */
+  /** Records the advertised URLs of a member without data that polled this one. */
   calledFrom(urls: readonly string[]): void {
     for (const url of urls) if (this.#callers.size < callersMax && URL.canParse(url)) this.#callers.add(url);
   }
 
-  /** Asks everybody once. `promised`: with whom the member is to found a cluster. */
+  /** Polls every known address once, including those of the members in `promised`. */
   async look(promised: readonly Founder[]): Promise<Sighting> {
     const doubts: string[] = [];
     const listed = await this.#listed(doubts);
@@ -55,7 +55,7 @@ export class PeerSearch {
     const further = given.filter((url) => !first.includes(url));
     for (const [url, answer] of await this.#ask(further, failures)) answers.set(url, answer);
     for (const [url, answer] of answers) if (isAt(answer, this.#options.own.incarnation)) this.#own.add(url);
-    // A busy process may be late to answer itself.
+    // A busy process can time out on a request to itself.
     for (const url of listed) {
       if (!answers.has(url) && !this.#own.has(url)) doubts.push(`cannot reach ${url}: ${failures.get(url)}`);
     }

@@ -1,7 +1,4 @@
-/**
- * Asks for a learner's promotion as soon as it is level (`--auto-promote`); the promotion itself:
- * `membership/cluster-server.ts`.
- */
+/** Requests this learner's promotion once it has caught up (`--auto-promote`). */
 
 import type { MemberId } from '@quorate/base';
 import { Deferred, formatId } from '@quorate/base';
@@ -13,7 +10,7 @@ import type { Runtime } from '../runtime.ts';
 import type { LiveState } from '../state/live-state.ts';
 import { isToBePromoted, wasPromoted } from './forming-note.ts';
 
-/** Pause before the leader is asked again, in milliseconds. */
+/** Delay between promotion attempts. */
 const againMs = 500;
 
 export interface SelfPromotionOptions {
@@ -25,11 +22,11 @@ export interface SelfPromotionOptions {
 }
 
 export interface SelfPromotion {
-  /** Resolves when the member is a voter, and at once for one that does not ask for that. */
+  /** Resolves when the member is a voter, or immediately if it does not promote itself. */
   readonly done: Promise<void>;
 }
 
-/** Begins to ask the leader where that is wanted. A learner that is not level yet is no error. */
+/** Starts requesting promotion if `--auto-promote` is set or this member replaces a voter. */
 export async function promoteWhenCaughtUp(
   options: SelfPromotionOptions,
   cluster: ClusterServer,
@@ -53,7 +50,7 @@ export async function promoteWhenCaughtUp(
   options.consensus.onTick(() => {
     if (isDone || clock.nowMs() < nextMs || !options.live.isServing) return;
     const own = options.live.state.members.get(memberId);
-    // What it has applied may be from before it was added.
+    // The applied state may predate this member's addition.
     if (own === undefined) return;
     if (!own.isLearner) {
       isDone = true;

@@ -1,23 +1,20 @@
-/** Logs what a member waits for that has not found its cluster yet. */
+/** Logs why a member is still waiting for its cluster, at a limited rate. */
 import type { Runtime } from '../runtime.ts';
 
-/** Milliseconds after which it is worth a line that the member waits. */
+/** How long a new reason must persist before it is logged. */
 const settledMs = 2_000;
-/**
- * Milliseconds after the last line until a known reason is told again: the first pause is for those
- * that keep changing from the start.
- */
+/** Intervals between repeated log lines. The first applies when no reason persists long enough. */
 const pauseMs = { first: 4_000, second: 15_000, max: 300_000 } as const;
 
 type Logs = Pick<Runtime, 'clock' | 'logger' | 'startNotices'>;
 
 export class WaitingLog {
   readonly #logs: Logs;
-  /** Members come and go while they start: what was said is not said at each change. */
+  /** Reasons already logged. They tend to recur while members are starting. */
   readonly #said = new Set<string>();
   #saidAtMs: number;
   #pauseMs: number = pauseMs.first;
-  /** Since when the reason is the same. */
+  /** When the reason last changed. */
   #sinceMs: number;
   #reason = '';
 
@@ -27,7 +24,7 @@ export class WaitingLog {
     this.#sinceMs = this.#saidAtMs;
   }
 
-  /** Tells a new reason once it has settled, and all others at growing intervals. */
+  /** Logs a new reason once it is stable, and any other reason at growing intervals. */
   waits(reason: string): void {
     const { clock, startNotices: logger = this.#logs.logger } = this.#logs;
     const nowMs = clock.nowMs();

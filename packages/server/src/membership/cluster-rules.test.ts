@@ -3,8 +3,8 @@ import { describe, expect, test } from 'vitest';
 import { type ClusterView, checkAddVoter, checkLearnerReady, checkPromote, checkRemove } from './cluster-rules.ts';
 
 /**
- * A cluster as its member 1 sees it, a letter per member: `H` healthy, `y` connected for less than
- * five seconds, `d` down, `u` never started, `L` a learner.
+ * The cluster as seen by member 1, one letter per member: `H` healthy, `y` connected for less than
+ * 5 s, `d` down, `u` never started, `L` learner.
  */
 function seen(letters: string): ClusterView {
   const members = [...letters].map((letter, i) =>
@@ -27,7 +27,7 @@ function verdict(check: () => void): string {
   }
 }
 
-describe('a change is allowed exactly when the cluster can go on after it', () => {
+describe('allows a change if and only if the cluster keeps quorum', () => {
   test.each([
     ['H', 'allowed'],
     ['HH', 'allowed'],
@@ -35,8 +35,7 @@ describe('a change is allowed exactly when the cluster can go on after it', () =
     ['HHd', 'allowed'],
     ['Hdd', 'unhealthy'],
     ['Hyy', 'unhealthy'],
-    // One that never started must not be followed by more: a cluster of two waits for its second
-    // member.
+    // A two-member cluster accepts no more voters until its second member has started.
     ['Hu', 'notEnoughStarted'],
     ['HHu', 'notEnoughStarted'],
     ['HHHu', 'allowed'],
@@ -44,7 +43,7 @@ describe('a change is allowed exactly when the cluster can go on after it', () =
     ['HHHHdd', 'allowed'],
     ['HL', 'allowed'],
     ['HHdL', 'allowed'],
-  ])('a voter is added to %s: %s', (letters, expected) => {
+  ])('adding a voter to %s: %s', (letters, expected) => {
     expect(verdict(() => checkAddVoter(seen(letters)))).toBe(expected);
   });
 
@@ -72,7 +71,7 @@ describe('a change is allowed exactly when the cluster can go on after it', () =
     ['HdL', 3, 'allowed'],
     ['HH', 9, 'allowed'],
   ])(
-    'removing a member is allowed only when the cluster can go on without it: from %s member %i: %s',
+    'removal requires that quorum is kept: cluster %s, member %i: %s',
     (letters, id, expected) => {
       expect(verdict(() => checkRemove(seen(letters), BigInt(id)))).toBe(expected);
     },
@@ -83,12 +82,12 @@ describe('a change is allowed exactly when the cluster can go on after it', () =
     ['HuL', 'allowed'],
     ['HuuL', 'notEnoughStarted'],
     ['HddL', 'allowed'],
-  ])('the learner of %s is promoted: %s', (letters, expected) => {
+  ])('promoting the learner of %s: %s', (letters, expected) => {
     expect(verdict(() => checkPromote(seen(letters)))).toBe(expected);
   });
 });
 
-test('a learner is level with nine tenths of the leader’s log', () => {
+test('a learner is ready once it has 90% of the leader’s log', () => {
   expect(verdict(() => checkLearnerReady({ learner: 89, leader: 100 }))).toBe('learnerNotReady');
   expect(verdict(() => checkLearnerReady({ learner: 90, leader: 100 }))).toBe('allowed');
   expect(verdict(() => checkLearnerReady({ learner: 0, leader: 1 }))).toBe('learnerNotReady');

@@ -1,12 +1,11 @@
 /**
- * Lists, adds, removes, updates and promotes members (the Cluster service); the conditions are in
- * `cluster-rules.ts`. A change goes through the log as an entry of its own kind, one at a time; it
- * is judged here by what this member sees (cluster-rules.ts) and by every member when it is applied
- * (package apply), and answered when it was applied here.
+ * Implements the Cluster service: lists, adds, removes, updates and promotes members. Changes go
+ * through the log one at a time, as configuration changes. Each is checked here before it is
+ * proposed and again by every member when it is applied. The response is sent after the local
+ * apply.
  *
- * Before a change is judged this member makes sure of a leader that can take it: the confirmation
- * of a linearizable read means that the leader has committed in its term, and that what is known
- * here of the members is up to date.
+ * Every change starts with a linearizable read. This guarantees that the leader has committed an
+ * entry in its term, and that the local member list is current.
  */
 
 import { type ApplyResult, memberOf } from '@quorate/apply';
@@ -44,7 +43,7 @@ import { type ClusterView, checkAddVoter, checkLearnerReady, checkPromote, check
 import { computeAddedMemberId } from './member-ids.ts';
 import { checkedPeerUrls, sortedPeerUrls } from './peer-urls.ts';
 
-/** Pause before a leader that could not be asked is asked again, in milliseconds. */
+/** Delay before retrying a request that did not reach the leader. */
 const askAgainMs = 50;
 
 export interface ClusterServerOptions {
@@ -72,8 +71,8 @@ export class ClusterServer {
   }
 
   /**
-   * Linearizable when asked (clients since 3.5 do), else what this member knows. The header has no
-   * revision, as in etcd.
+   * Lists the members, linearizably if requested (clients do so since 3.5) and otherwise from local
+   * state. As in etcd, the header has no revision.
    */
   memberList(request: MemberListRequest, reply: Reply<MemberListResponse>): void {
     const { reads } = this.#options;
@@ -88,8 +87,8 @@ export class ClusterServer {
   }
 
   /**
-   * Adds a voter, or a learner. Rejects with KvError memberBadUrls, peerUrlExist, memberExist,
-   * tooManyLearners, notEnoughStarted, unhealthy, and with the time-outs of proposals.
+   * Adds a voter or a learner. Rejects with KvError memberBadUrls, peerUrlExist, memberExist,
+   * tooManyLearners, notEnoughStarted, unhealthy or a proposal timeout.
    */
   async memberAdd({ peerURLs, isLearner }: MemberAddRequest): Promise<MemberAddResponse> {
     const peerUrls = sortedPeerUrls(peerURLs);
@@ -99,7 +98,7 @@ export class ClusterServer {
     const { strictReconfigCheck, maxLearners } = config;
     const id = this.newId(peerUrls);
     if (isLearner && this.#members().filter((member) => member.isLearner).length >= maxLearners) {
-      // Of two faults, etcd reports a URL that is taken.
+      // If both errors apply, etcd reports the duplicate URL.
       state.members.check({ kind: 'add', member: MemberRecord.create({ id, peerUrls }), learnersMax: 0 });
       throw new KvError('tooManyLearners');
     }
@@ -111,15 +110,15 @@ export class ClusterServer {
   }
 
   /**
-   * Removes a member for good: its id never comes back. A leader hands leadership over first.
-   * Answered when this member will know of it after any crash. Rejects with KvError memberNotFound,
-   * notEnoughStarted (also for the last voter), unhealthy, and with the time-outs of proposals.
+   * Permanently removes a member; its ID cannot be reused. A leader transfers leadership before it
+   * is removed. Resolves once the removal is durable on this member. Rejects with KvError
+   * memberNotFound, notEnoughStarted (also for the last voter), unhealthy or a proposal timeout.
    */
   async memberRemove({ id }: MemberRemoveRequest): Promise<MemberRemoveResponse> {
     await caughtUp(this.#options.reads);
     const { config, consensus, leadership, headers } = this.#options;
-    // Said before leadership moves for nothing; raft itself would take the last voter's removal for
-    // no change at all.
+    // Check early to avoid a needless leadership transfer. Raft would also treat the removal of the
+    // last voter as a no-op.
     this.#options.live.state.members.check({ kind: 'remove', id });
     if (config.strictReconfigCheck) this.#judged('remove', () => checkRemove(this.#view(), id));
     if (leadership.leader === id) {
@@ -127,14 +126,14 @@ export class ClusterServer {
       await caughtUp(this.#options.reads);
     }
     const members = await this.change(ConfChangeType.CONF_CHANGE_REMOVE_NODE, { id });
-    // The operator may delete the removed member's disk, and with it a vote, after this answer.
+    // After this response, the operator may delete the removed member's disk, and its vote with it.
     await this.#options.live.state.commits.commitDurably();
     return MemberRemoveResponse.create({ header: headers.header(0), members });
   }
 
   /**
-   * Gives a member other peer URLs, in this order. Rejects with KvError memberBadUrls,
-   * memberNotFound, peerUrlExist, and with time-outs.
+   * Replaces a member's peer URLs, preserving their order. Rejects with KvError memberBadUrls,
+   * memberNotFound, peerUrlExist or a timeout.
    */
   async memberUpdate({ id, peerURLs }: MemberUpdateRequest): Promise<MemberUpdateResponse> {
     const peerUrls = checkedPeerUrls(peerURLs);
@@ -144,8 +143,8 @@ export class ClusterServer {
   }
 
   /**
-   * Makes a learner a voter; the leader decides, wherever it is asked. Rejects with KvError
-   * memberNotFound, memberNotLearner, learnerNotReady, notEnoughStarted, and with time-outs.
+   * Promotes a learner to a voter, forwarding the request to the leader if necessary. Rejects with
+   * KvError memberNotFound, memberNotLearner, learnerNotReady, notEnoughStarted or a timeout.
    */
   async memberPromote({ id }: MemberPromoteRequest): Promise<MemberPromoteResponse> {
     const { config, runtime, leadership, memberId, headers } = this.#options;
@@ -164,7 +163,7 @@ export class ClusterServer {
     throw leadership.timeoutError(startedMs);
   }
 
-  /** Promotes when this member leads; asked by others for their callers. */
+  /** Promotes a learner if this member is the leader. Also handles requests forwarded by peers. */
   async promoteHere(id: MemberId): Promise<PromoteAnswer> {
     const { leadership, memberId } = this.#options;
     if (leadership.leader !== memberId) return PromoteAnswer.create({ notLeader: true });
@@ -193,7 +192,7 @@ export class ClusterServer {
     await this.change(ConfChangeType.CONF_CHANGE_ADD_NODE, { id, isPromote: true });
   }
 
-  /** The leader's answer; undefined when it could not be asked. */
+  /** Forwards the promotion to the leader. Returns undefined if the leader is unreachable. */
   async #askLeader(leader: MemberId, id: MemberId): Promise<PromoteAnswer | undefined> {
     if (leader === noMember) return undefined;
     const { config, runtime } = this.#options;
@@ -219,8 +218,8 @@ export class ClusterServer {
   }
 
   /**
-   * Proposes a change that was judged, and resolves with the members after it, as they are when it
-   * was applied here. Rejects with KvError.
+   * Proposes a validated change and resolves with the member list as of its local apply. Rejects
+   * with KvError.
    */
   change(type: number, record: Partial<MemberRecord> & { readonly id: MemberId }): Promise<Member[]> {
     return new Promise((resolve, reject) => {
@@ -232,8 +231,8 @@ export class ClusterServer {
   }
 
   /**
-   * As etcd makes it from addresses and time; the next second's when that one is taken, as by a
-   * member just removed.
+   * Derives a member ID from the peer URLs and the time, as etcd does. If the ID is taken, for
+   * example by a member that was just removed, tries the next second.
    */
   newId(peerUrls: readonly string[]): MemberId {
     const { runtime } = this.#options;
@@ -280,7 +279,7 @@ export class ClusterServer {
   }
 }
 
-/** The leader's refusal, as an error of our own. */
+/** Converts the error text in the leader's response back to an error. */
 function refusalOf(text: string): Error {
   const code = kvErrorCodeOf(text);
   return code === undefined ? new Error(text) : new KvError(code);

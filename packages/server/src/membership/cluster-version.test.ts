@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 import type { ProposalDone } from '../consensus/proposals.ts';
 import { ClusterVersion, type ClusterVersionOptions } from './cluster-version.ts';
 
-/** Member 1 of 1, 2 and 3; what it proposes waits in `proposed`. */
+/** Sets up member 1 of 3. Its proposals queue up in `proposed`. */
 function setUp({ lastIndex = 0 } = {}) {
   const clock = new ManualClock();
   const members = {
@@ -44,7 +44,7 @@ function setUp({ lastIndex = 0 } = {}) {
     clock.advance(1_000);
     version.tick();
   };
-  /** Applies what waits and returns what it says. */
+  /** Applies the queued proposals and returns their descriptions. */
   const applied = (): string[] =>
     proposed.splice(0).map(({ request, done, term }) => {
       if (request.clusterVersionSet !== undefined) members.clusterVersion = request.clusterVersionSet.version;
@@ -55,7 +55,7 @@ function setUp({ lastIndex = 0 } = {}) {
   return { live, leadership, listeners, members, versions, proposed, shown, tick, applied };
 }
 
-test('a new leader decides the version of the cluster at once, once, and in its own term only', () => {
+test('a new leader immediately proposes the cluster version once, bound to its term', () => {
   const { listeners, proposed, tick, applied } = setUp();
   listeners[0]!(1n);
   tick();
@@ -76,14 +76,14 @@ test('marks legacy history that is found only by replaying the log after a crash
   expect(applied()).toEqual(['3.7.0-history in term 7']);
 });
 
-test('only the leader decides the version of the cluster', () => {
+test('only the leader proposes the cluster version', () => {
   const { leadership, tick, proposed } = setUp();
   leadership.isLeader = false;
   tick();
   expect(proposed).toEqual([]);
 });
 
-test('a version of the cluster that was refused is proposed again', () => {
+test('retries a rejected cluster version proposal', () => {
   const { proposed, tick, applied } = setUp();
   tick();
   proposed.splice(0)[0]!.done(new KvError('leaderChanged'), Buffer.alloc(0));
@@ -91,7 +91,7 @@ test('a version of the cluster that was refused is proposed again', () => {
   expect(applied()).toEqual(['3.7.0 in term 7']);
 });
 
-test('the version rises when the last member has said a higher one', () => {
+test('raises the cluster version once all members report a higher version', () => {
   const { members, versions, tick, applied } = setUp();
   members.clusterVersion = '3.5.0';
   versions.set(2n, '3.6.0');
@@ -105,7 +105,7 @@ test('the version rises when the last member has said a higher one', () => {
   expect(applied()).toEqual(['3.6.0 in term 7']);
 });
 
-test('a downgrade takes the version down, and its end up again; the metrics show one version', () => {
+test('a downgrade lowers the version and canceling it restores it; the metric shows one version', () => {
   const { members, versions, shown, tick, applied } = setUp();
   versions.set(2n, '3.6.1').set(3n, '3.6.1');
   members.clusterVersion = '3.6.0';

@@ -1,8 +1,7 @@
 /**
- * Has the leader gather the versions of all members, and propose the cluster version that
- * `etcd-version-rules.ts` decides on. It is stored in the replicated membership, and shown by
- * `/version` and the metrics. It rises when the last member was upgraded, and falls only in a
- * downgrade (downgrade-server.ts).
+ * Collects the members' versions on the leader and proposes the cluster version. The version is
+ * stored in the replicated membership and reported by `/version` and the metrics. It increases once
+ * all members are upgraded, and decreases only during a downgrade.
  */
 
 import { withHistoryMark } from '@quorate/apply';
@@ -17,7 +16,7 @@ import type { Runtime } from '../runtime.ts';
 import type { LiveState } from '../state/live-state.ts';
 import { decideClusterVersion, isDowngraded, shortVersion, type VersionFacts } from './etcd-version-rules.ts';
 
-/** How often a leader looks at the members' versions, in milliseconds. */
+/** How often the leader checks the members' versions. */
 const checkIntervalMs = 1_000;
 
 export interface ClusterVersionOptions {
@@ -35,7 +34,7 @@ export class ClusterVersion {
   readonly #recoveredIndex: number;
   #proposing = false;
   #checkedMs = Number.NEGATIVE_INFINITY;
-  /** As last shown in the metrics. */
+  /** The version currently exported in the metrics. */
   #shown: string | undefined;
   #gauge: Gauge | undefined;
 
@@ -81,8 +80,8 @@ export class ClusterVersion {
   }
 
   /**
-   * Holds in this leader's term only; a refused or lost proposal is decided again, by the leader of
-   * that time.
+   * Proposes in the current term only. If the proposal is rejected or lost, the leader at that time
+   * decides again.
    */
   #propose(fields: Partial<InternalRaftRequest>, version: string | undefined): void {
     const { consensus, proposals, runtime } = this.#options;
@@ -100,7 +99,9 @@ export class ClusterVersion {
     }
   }
 
-  /** One series per version there was, of which the present one is 1, as etcd has it. */
+  /**
+   * Exports one series per version seen, with the value 1 for the current version, as etcd does.
+   */
   #show(version: string | undefined): void {
     if (version === undefined || version === this.#shown) return;
     this.#gauge?.set(0);

@@ -3,7 +3,7 @@ import { DowngradeInfo, type InternalRaftRequest, ResponseHeader } from '@quorat
 import { expect, test } from 'vitest';
 import { DowngradeServer, type DowngradeServerOptions } from './downgrade-server.ts';
 
-/** Of a cluster at 3.6, and what it proposes. */
+/** Sets up a server for a cluster at version 3.6 and records its proposals. */
 function open() {
   const proposed: (string | undefined)[] = [];
   const members = { clusterVersion: '3.6.0', downgrade: DowngradeInfo.create() };
@@ -21,7 +21,7 @@ function open() {
   return { server, proposed };
 }
 
-test('only an action to enable changes something; an unknown one is refused before its version is read', async () => {
+test('only ENABLE proposes a change, and an unknown action is rejected before the version is parsed', async () => {
   const { server, proposed } = open();
   expect(await server.downgrade({ action: 0, version: '3.5' })).toMatchObject({ version: '3.6' });
   expect(await server.downgrade({ action: 2, version: '' })).toMatchObject({ version: '3.6' });

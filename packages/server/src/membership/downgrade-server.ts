@@ -1,8 +1,7 @@
 /**
- * Maintenance.Downgrade: whether the cluster may go one minor version down, starting that, and
- * cancelling it. What is decided goes through the log; the leader then takes the cluster's version
- * down (cluster-version.ts), and ends the downgrade when every member runs the older version. The
- * checks and words are etcd 3.7's.
+ * Implements Maintenance.Downgrade: validates, enables or cancels a downgrade by one minor version.
+ * The decision goes through the log. The leader then lowers the cluster version, and finishes the
+ * downgrade once every member runs the target version. Checks and error texts follow etcd 3.7.
  */
 import type { ApplyResult } from '@quorate/apply';
 import type { Logger } from '@quorate/base';
@@ -23,7 +22,7 @@ export interface DowngradeServerOptions {
   readonly headers: Pick<HeaderSource, 'header'>;
   readonly logger: Logger;
   readonly reads: Pick<ReadIndex, 'confirm'>;
-  /** Throws KvError while there is none. */
+  /** Returns the state machine. Throws KvError while none is open. */
   readonly state: () => Pick<StateMachine, 'members' | 'store'>;
   readonly propose: (request: InternalRaftRequest) => Promise<ApplyResult | KvError>;
 }
@@ -38,17 +37,16 @@ export class DowngradeServer {
   }
 
   /**
-   * Rejects with KvError unknownMethod for an unknown action, wrongDowngradeVersionFormat,
-   * clusterVersionUnavailable, invalidDowngradeTargetVersion, downgradeInProcess, and with the
-   * time-outs of reads and proposals. Answers with the cluster's version. To cancel what is not
-   * going on is no error.
+   * Resolves with the cluster version. Canceling when no downgrade is in progress succeeds. Rejects
+   * with KvError unknownMethod (unknown action), wrongDowngradeVersionFormat,
+   * clusterVersionUnavailable, invalidDowngradeTargetVersion, downgradeInProcess, or a read or
+   * proposal timeout.
    */
   async downgrade({ action, version }: DowngradeRequest): Promise<DowngradeResponse> {
     const { headers, state, logger } = this.#options;
     if (!actions.has(action)) throw new KvError('unknownMethod');
     const target = action === DowngradeAction.CANCEL ? '' : downgradeTarget(version);
-    // Etcd answers with the version from before it waited: a downgrade that begins now has not
-    // changed it yet.
+    // Like etcd, respond with the version from before the request, unaffected by this downgrade.
     const cluster = this.#clusterVersion();
     await caughtUp(this.#options.reads);
     const { members } = state();

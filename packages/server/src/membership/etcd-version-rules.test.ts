@@ -20,40 +20,40 @@ const facts = (more: Partial<VersionFacts>): VersionFacts => ({
   ...more,
 });
 
-test('a cluster’s version is that of a server without the patch level', () => {
+test('the cluster version is the server version without the patch level', () => {
   expect(clusterVersionOf('3.6.14')).toBe('3.6.0');
   expect(clusterVersionOf('3.10.1-rc.0+git')).toBe('3.10.0');
   expect(clusterVersionOf('new')).toBeUndefined();
   expect(shortVersion('3.6.0')).toBe('3.6');
 });
 
-describe('the target of a downgrade', () => {
+describe('downgrade target', () => {
   test.each(['3.5', '3.5.0', '3.5.7', '03.5.0', '3.5.0-rc.1+x'])('%s means 3.5', (text) => {
     expect(downgradeTarget(text)).toBe('3.5.0');
   });
 
-  test.each(['', '3', 'x', '3.5.0.1', '3.-5.0', 'v3.5.0', '3.5.x', ' 3.5'])('"%s" is no version', (text) => {
+  test.each(['', '3', 'x', '3.5.0.1', '3.-5.0', 'v3.5.0', '3.5.x', ' 3.5'])('rejects "%s" as a version', (text) => {
     expect(() => downgradeTarget(text)).toThrow(new KvError('wrongDowngradeVersionFormat'));
   });
 
-  test('the target of a downgrade is one minor version down, and nothing else', () => {
+  test('the downgrade target must be exactly one minor version lower', () => {
     expect(() => checkDowngrade('3.5.0', '3.6.0', none)).not.toThrow();
     for (const target of ['3.6.0', '3.4.0', '3.7.0', '2.5.0', '4.5.0']) {
       expect(() => checkDowngrade(target, '3.6.0', none)).toThrow(new KvError('invalidDowngradeTargetVersion'));
     }
   });
 
-  test('the target of a downgrade is refused while a downgrade goes on', () => {
+  test('rejects a downgrade while another is in progress', () => {
     expect(() => checkDowngrade('3.5.0', '3.6.0', to35)).toThrow(new KvError('downgradeInProcess'));
   });
 });
 
-test('the version of the cluster is at first the lowest that is known', () => {
+test('the initial cluster version is the lowest known member version', () => {
   expect(decideClusterVersion(facts({ cluster: undefined, servers: ['3.6.14', undefined, '3.5.30'] }))).toBe('3.5.0');
   expect(decideClusterVersion(facts({ cluster: undefined, servers: [undefined] }))).toBeUndefined();
 });
 
-test('the version of the cluster rises when the last member was upgraded, and not before', () => {
+test('the cluster version increases only after the last member is upgraded', () => {
   const cluster = '3.5.0';
   expect(decideClusterVersion(facts({ cluster, servers: ['3.6.14', '3.5.30', '3.6.1'] }))).toBeUndefined();
   expect(decideClusterVersion(facts({ cluster, servers: ['3.6.14', undefined, '3.6.1'] }))).toBeUndefined();
@@ -61,13 +61,13 @@ test('the version of the cluster rises when the last member was upgraded, and no
   expect(decideClusterVersion(facts({ cluster, servers: ['4.0.0'] }))).toBeUndefined();
 });
 
-test('the version of the cluster falls to the target of a downgrade, at once, and rises again when that is cancelled', () => {
+test('the cluster version drops to the downgrade target immediately, and recovers on cancellation', () => {
   expect(decideClusterVersion(facts({ downgrade: to35, servers: ['3.6.14', undefined] }))).toBe('3.5.0');
   expect(decideClusterVersion(facts({ downgrade: to35, cluster: '3.5.0' }))).toBeUndefined();
   expect(decideClusterVersion(facts({ cluster: '3.5.0' }))).toBe('3.6.0');
 });
 
-test('the version of the cluster never falls without a downgrade, whoever joins', () => {
+test('the cluster version never decreases without a downgrade, even if an older member joins', () => {
   const version = fc.tuple(fc.integer({ min: 0, max: 9 }), fc.nat(30)).map(([minor, patch]) => `3.${minor}.${patch}`);
   fc.assert(
     fc.property(version, fc.array(fc.option(version, { nil: undefined })), (server, servers) => {
@@ -79,7 +79,7 @@ test('the version of the cluster never falls without a downgrade, whoever joins'
   );
 });
 
-test('a downgrade is over when every member runs the target', () => {
+test('a downgrade finishes when every member runs the target version', () => {
   const downgraded = facts({ cluster: '3.5.0', downgrade: to35, servers: ['3.5.30', '3.5.1'] });
   expect(isDowngraded(downgraded)).toBe(true);
   expect(isDowngraded({ ...downgraded, servers: ['3.5.30', '3.6.14'] })).toBe(false);

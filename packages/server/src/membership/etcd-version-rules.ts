@@ -12,19 +12,19 @@ interface Version {
 
 const semantic = /^([0-9]+)\.([0-9]+)\.[0-9]+(?:-[0-9A-Za-z.-]*)?(?:\+[0-9A-Za-z.-]*)?$/;
 
-/** `3.6.0` of `3.6.14`; undefined for what is no version. */
+/** Converts `3.6.14` to `3.6.0`. Returns undefined for an invalid version. */
 export function clusterVersionOf(serverVersion: string): string | undefined {
   const version = parse(serverVersion);
   return version === undefined ? undefined : textOf(version);
 }
 
-/** `3.6` of `3.6.0`, as answers and metrics have it. */
+/** Converts `3.6.0` to `3.6`, the form used in responses and metrics. */
 export function shortVersion(clusterVersion: string): string {
   return clusterVersion.split('.').slice(0, 2).join('.');
 }
 
 /**
- * The cluster version that a caller means with `3.5`, `3.5.0` or `3.5.7`. Throws KvError
+ * Normalizes `3.5`, `3.5.0` or `3.5.7` to a cluster version. Throws KvError
  * wrongDowngradeVersionFormat.
  */
 export function downgradeTarget(text: string): string {
@@ -35,7 +35,7 @@ export function downgradeTarget(text: string): string {
 
 /**
  * Throws KvError invalidDowngradeTargetVersion unless `target` is one minor version below the
- * cluster's, downgradeInProcess.
+ * cluster version, and downgradeInProcess if a downgrade is already running.
  */
 export function checkDowngrade(target: string, cluster: string, running: DowngradeInfo): void {
   const from = mustParse(cluster);
@@ -49,14 +49,14 @@ export interface VersionFacts {
   /** The cluster's version; undefined before the first decision. */
   readonly cluster: string | undefined;
   readonly downgrade: DowngradeInfo;
-  /** Of every member's server; undefined for one that has not said it to this member. */
+  /** Each member's server version, or undefined if it has not reported one to this member. */
   readonly servers: readonly (string | undefined)[];
 }
 
 /**
- * The version the cluster is to have from now on; undefined when it stays. The first one is the
- * lowest of those known. Later it rises to the lowest of all members, once all are known, and falls
- * only to the target of a downgrade.
+ * Returns the new cluster version, or undefined if it should not change. The initial version is the
+ * lowest known member version. After that it increases to the lowest member version once all are
+ * known, and decreases only to a downgrade target.
  */
 export function decideClusterVersion({ cluster, downgrade, servers }: VersionFacts): string | undefined {
   const known = servers.map((server) => (server === undefined ? undefined : parse(server)));
@@ -69,10 +69,7 @@ export function decideClusterVersion({ cluster, downgrade, servers }: VersionFac
   return now.major === lowest.major && compare(now, lowest) < 0 ? textOf(lowest) : undefined;
 }
 
-/**
- * Whether every member runs the version that the cluster was downgraded to: then the downgrade is
- * over.
- */
+/** Whether every member runs the target version, which completes the downgrade. */
 export function isDowngraded({ downgrade, servers }: VersionFacts): boolean {
   return (
     downgrade.enabled &&

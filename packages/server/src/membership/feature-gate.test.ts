@@ -14,8 +14,8 @@ const compaction = InternalRaftRequest.create({ compaction: CompactionRequest.cr
 const alarm = InternalRaftRequest.create({ alarm: AlarmRequest.create() });
 
 /**
- * Member 1 of 1, 2 and a learner 3; `programs` is what the others said. Notes what was proposed and
- * made durable.
+ * Sets up member 1 with voter 2 and learner 3, whose versions are in `programs`. Records proposals
+ * and durable commits.
  */
 async function setUp() {
   const backend = await new MemoryBackendFactory().open('db');
@@ -46,7 +46,7 @@ async function setUp() {
   return { gate, programs, done, members };
 }
 
-test('a request that members may not know is refused with their names, until all are connected and know it; learners count', async () => {
+test('rejects a new request type, naming the blocking members, until all voters and learners are connected and support it', async () => {
   const { gate, programs, done } = await setUp();
   const needs = 'etcdserver: not capable: all members must have kvd 0.2.0 or later; ';
   programs.set(2n, '');
@@ -59,7 +59,7 @@ test('a request that members may not know is refused with their names, until all
   gate.check(alarm);
 });
 
-test('the first use of a new request is agreed on once, durably, and holds for members that are away', async () => {
+test('the first use of a feature durably raises the minimum version once, which still holds while members are down', async () => {
   const { gate, programs, done, members } = await setUp();
   for (const id of [2n, 3n]) programs.set(id, '0.3.0');
   await gate.admit(compaction);

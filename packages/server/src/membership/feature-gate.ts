@@ -1,9 +1,9 @@
 /**
- * Keeps requests that older members do not know out of the log, until all members are new enough;
- * which these are: `apply/src/features.ts`. Members say their version when they connect. The first
- * request that needs a later one has the cluster agree on it, through the log: from then on older
- * members are refused, with the version to install, and the agreement is a part of the state. It is
- * made on demand: until then the cluster can go back.
+ * Keeps requests out of the log until all members support them (see `apply/src/features.ts`).
+ * Members report their version when they connect. The first request that needs a newer version
+ * raises the cluster's minimum version, which is replicated state. From then on, older members are
+ * rejected and told which version to install. Raising it on demand keeps a rollback possible until
+ * a new feature is used.
  */
 import {
   type ApplyResult,
@@ -28,7 +28,7 @@ import type { StateMachine } from '../state/state-machine.ts';
 export interface FeatureGateOptions {
   readonly memberId: MemberId;
   readonly runtime: Pick<Runtime, 'logger' | 'peers' | 'release'>;
-  /** Throws KvError while there is none. */
+  /** Returns the state machine. Throws KvError while none is open. */
   readonly state: () => Pick<StateMachine, 'members' | 'commits'>;
   readonly reads: Pick<ReadIndex, 'confirm'>;
   readonly proposals: Pick<Proposals, 'propose'>;
@@ -41,20 +41,20 @@ export class FeatureGate {
     this.#options = options;
   }
 
-  /** Whether the cluster has agreed that all members know what `request` asks for. */
+  /** Whether the cluster's minimum version supports `request`. */
   isKnown(request: InternalRaftRequest): boolean {
     const needed = versionFor(request, this.#release.features);
     return needed === undefined || this.#isAgreed(needed);
   }
 
-  /** Throws KvError notCapable for a request that {@link admit} has not let pass. */
+  /** Throws KvError notCapable if `request` needs a feature that {@link admit} has not enabled. */
   check(request: InternalRaftRequest): void {
     if (!this.isKnown(request)) throw new KvError('notCapable');
   }
 
   /**
-   * Resolves when every member carries out what `request` asks for: ask before proposing anything
-   * that is in the table of features. Rejects like {@link agreeOn}.
+   * Resolves once every member is guaranteed to support `request`. Call it before proposing any
+   * request in the feature table. Rejects like {@link agreeOn}.
    */
   async admit(request: InternalRaftRequest): Promise<void> {
     const needed = versionFor(request, this.#release.features);
@@ -62,8 +62,8 @@ export class FeatureGate {
   }
 
   /**
-   * Proposes and resolves with the outcome once it was applied here; refusals resolve as KvError
-   * too. Rejects like {@link agreeOn}.
+   * Proposes `request` and resolves with the result of the local apply. A rejected proposal also
+   * resolves, with a KvError. Rejects like {@link agreeOn}.
    */
   async propose(request: InternalRaftRequest, caller?: Caller): Promise<ApplyResult | KvError> {
     await this.admit(request);
@@ -78,9 +78,9 @@ export class FeatureGate {
   }
 
   /**
-   * Resolves when every member has kvd `needed`, and will have it from now on: for what is new and
-   * no request, such as another format. Rejects with StatusError FAILED_PRECONDITION, naming the
-   * members that are too old, and with KvError when the cluster does not answer.
+   * Raises the cluster's minimum kvd version to `needed`. Use it directly for features that are not
+   * requests, such as a new format. Rejects with StatusError FAILED_PRECONDITION, naming the
+   * members that are too old, or with KvError if the cluster is unavailable.
    */
   async agreeOn(needed: string): Promise<void> {
     const options = this.#options;
@@ -97,8 +97,8 @@ export class FeatureGate {
     const version = withNeeded(withHistoryMark(members.clusterVersion ?? commonVersion, members), needed);
     const outcome = await this.propose(InternalRaftRequest.create({ clusterVersionSet: { version } }));
     if (outcome instanceof KvError) throw outcome;
-    // An older kvd that is started on this directory must find the agreement before it finds what
-    // it does not know.
+    // An older kvd started on this directory must see the minimum version before any data that it
+    // cannot read.
     await options.state().commits.commitDurably();
   }
 

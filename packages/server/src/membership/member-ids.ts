@@ -15,14 +15,14 @@ export function computeMemberId(peerUrls: readonly string[], clusterToken: strin
 }
 
 /**
- * Id of a member that is added to a running cluster: the time, in seconds since 1970, in the place
- * of the token, so that another member at the same address is another one.
+ * Computes the ID of a member added to a running cluster. The Unix time replaces the token, so that
+ * a later member at the same address gets a different ID.
  */
 export function computeAddedMemberId(peerUrls: readonly string[], unixSeconds: number): MemberId {
   return computeMemberId(peerUrls, String(unixSeconds));
 }
 
-/** First 8 bytes of SHA-1 over the founding members' ids as 8 big-endian bytes each, ascending. */
+/** First 8 bytes of SHA-1 over the initial member IDs, ascending, as 8 big-endian bytes each. */
 export function computeClusterId(memberIds: readonly MemberId[]): ClusterId {
   const hash = createHash('sha1');
   const sorted = [...memberIds].sort((a, b) => (a < b ? -1 : a > b ? 1 : 0));

@@ -6,10 +6,10 @@ import { kvdSettingNames } from '../common/setting-names.ts';
 import { Refusal } from '../peers/peer-transport.ts';
 import { PeerAdmission } from './peer-admission.ts';
 
-/** Of the others. */
+/** Incarnations of the other members. */
 const program = '0.1.1';
 
-/** Member 1 and what it knows of others. */
+/** Sets up member 1 and its view of the membership. */
 function setUp() {
   const clock = new ManualClock();
   const removed = new Set<MemberId>();
@@ -43,7 +43,7 @@ function setUp() {
   return { clock, removed, incarnations, expelled, admission, settle, refusalChanges: () => refusalChanges };
 }
 
-test('a removed member goes unread at once, and is told only when its removal is known for good', async () => {
+test('ignores a removed member immediately, but notifies it only once the removal is durable', async () => {
   const { removed, admission, settle, refusalChanges } = setUp();
   removed.add(2n);
   admission.membersChanged();
@@ -55,13 +55,13 @@ test('a removed member goes unread at once, and is told only when its removal is
   expect(refusalChanges()).toBe(1);
 });
 
-test('members are those on the list', () => {
+test('treats only listed IDs as members', () => {
   const { removed, admission } = setUp();
   removed.add(3n);
   expect([2n, 3n, 9n].map((id) => admission.isMember(id))).toEqual([true, false, false]);
 });
 
-test('a member that named its data directory is refused with any other', () => {
+test('rejects a member whose incarnation differs from the registered one', () => {
   const { incarnations, admission } = setUp();
   expect(admission.refusalOf({ from: 2n, incarnation: 5n, program })).toBeUndefined();
   incarnations.set(2n, 5n);
@@ -69,14 +69,14 @@ test('a member that named its data directory is refused with any other', () => {
   expect(admission.refusalOf({ from: 2n, incarnation: 6n, program })).toBe(Refusal.otherIncarnation);
 });
 
-test('a member that others refuse ends once, with advice', () => {
+test('a member that its peers reject exits once, with advice', () => {
   const { expelled, admission } = setUp();
   admission.refusedBy(2n, Refusal.otherIncarnation);
   admission.refusedBy(3n, Refusal.removed);
   expect(expelled).toEqual([expect.stringMatching(/already been bootstrapped.*kvctl member remove 1/)]);
 });
 
-test('a member that knows of its own removal waits for another to say so, for a minute', () => {
+test('a member that applied its own removal waits up to a minute for a peer to confirm it', () => {
   const { clock, removed, expelled, admission } = setUp();
   removed.add(1n);
   admission.membersChanged();
@@ -87,7 +87,7 @@ test('a member that knows of its own removal waits for another to say so, for a 
   expect(expelled).toEqual([expect.stringContaining('permanently removed from the cluster')]);
 });
 
-test('a member that finds its id taken by another data directory in its own log ends, with advice', () => {
+test('a member exits with advice when its log binds its ID to another data directory', () => {
   const { clock, incarnations, expelled, admission } = setUp();
   incarnations.set(1n, 7n);
   admission.membersChanged();
@@ -100,7 +100,7 @@ test('a member that finds its id taken by another data directory in its own log 
   expect(expelled).toEqual([expect.stringMatching(/already been bootstrapped.*kvctl member remove 1/)]);
 });
 
-test('a member that is too old for what the cluster uses is refused with the version to install', () => {
+test('rejects a member below the minimum version and names the version to install', () => {
   const { admission } = setUp();
   for (const old of [{}, { program: '' }, { program: '0.1.0' }]) {
     expect(admission.refusalOf({ from: 2n, incarnation: 5n, ...old })).toBe('needs kvd 0.1.1 or later');

@@ -1,13 +1,12 @@
 /**
- * Refuses members that were removed, or that come back with another data directory, and stops this
- * one when others refuse it.
+ * Rejects peers that were removed or that return with a different data directory, and stops this
+ * member when its peers reject it.
  *
- * A removed member may not know that it is: it has not heard of its own removal, or it was started
- * again from old data. It would wait for a leader, ask for votes, and disturb. So everyone who
- * applied the removal refuses it, and says why; it then stops for good. A member whose data
- * directory was wiped comes back under its old id without its vote and its log; those who know
- * which directory it had (its incarnation, a part of the replicated membership) refuse it the same
- * way.
+ * A removed member may have missed its own removal or restarted from old data, and would disrupt
+ * the cluster by requesting votes. Every member that applied the removal therefore rejects it with
+ * a reason, which makes it exit. A member whose data directory was wiped returns under its old ID
+ * without its vote and log. Peers detect this by its incarnation, which is part of the replicated
+ * membership, and reject it in the same way.
  */
 
 import { isAtLeast, type MembershipStore } from '@quorate/apply';
@@ -18,34 +17,33 @@ import { Refusal, type Speaker } from '../peers/peer-transport.ts';
 
 export interface PeerAdmissionOptions {
   readonly memberId: MemberId;
-  /** Of this member's data directory. */
+  /** Incarnation of this member's data directory. */
   readonly incarnation: bigint;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly names: SettingNames;
-  /** The membership as applied here; undefined while a received snapshot takes its place. */
+  /** Returns the locally applied membership, or undefined while a snapshot is being installed. */
   readonly members: () => MembershipStore | undefined;
-  /** Resolves when everything applied up to now survives a loss of power. */
+  /** Resolves once everything applied so far is durable. */
   readonly makeDurable: () => Promise<unknown>;
-  /** Called when other members are refused than before: their streams are to end. */
+  /** Called when the set of rejected members changes, so that their streams can be closed. */
   readonly refusalsChanged: () => void;
-  /** Must end this member; called once. */
+  /** Called at most once. Must stop this member. */
   readonly onExpelled: (error: StartError) => void;
 }
 
 /**
- * How long a member that knows of its own removal waits to hear of it from another, in
- * milliseconds. Until another member knows that the removal is committed, its vote may be needed to
- * find out: of two members, the one that is left cannot lead without it.
+ * How long a member that applied its own removal waits for a peer to confirm it. Until a peer knows
+ * that the removal is committed, this member's vote may still be needed: in a two-member cluster,
+ * the remaining member cannot be elected without it.
  */
 const farewellMs = 60_000;
 
 export class PeerAdmission {
   readonly #options: PeerAdmissionOptions;
   /**
-   * Removed, and this member will still know that after any crash. Only then are they told, because
-   * they go for good, and with them a vote: of two members, the one that is left must never again
-   * need the other's.
+   * Members whose removal is durable here. Only these are notified, because they then exit
+   * permanently, and the remaining member of a two-member cluster must never need their vote again.
    */
   readonly #told = new Set<MemberId>();
   #isLeaving = false;
@@ -55,7 +53,7 @@ export class PeerAdmission {
     this.#options = options;
   }
 
-  /** Why `speaker` is not listened to; undefined when it is. */
+  /** Returns the reason to reject a peer, or undefined to accept it. */
   refusalOf({ from, incarnation, program = '' }: Speaker): Refusal | undefined {
     const members = this.#options.members();
     if (members === undefined) return undefined;
@@ -66,36 +64,36 @@ export class PeerAdmission {
   }
 
   /**
-   * Whether the member is on the list as applied here. A leader always has everyone on it who may
-   * ask something of it: it applied all changes of the members before it was elected.
+   * Whether `id` is in the locally applied member list. A leader's list includes every legitimate
+   * requester, because it applied all membership changes before it was elected.
    */
   isMember(id: MemberId): boolean {
     return this.#options.members()?.has(id) === true;
   }
 
-  /** Whether messages of this member go unread. */
+  /** Whether the member was removed, in which case its messages are ignored. */
   isRemoved(id: MemberId): boolean {
     return this.#options.members()?.wasRemoved(id) === true;
   }
 
-  /** Another member refused this one. */
+  /** Stops this member because a peer rejected it. */
   refusedBy(peer: MemberId, refusal: Refusal): void {
     this.#options.logger.warn('a peer rejected this member', { peer: formatId(peer), reason: refusal });
     this.#expel(refusal);
   }
 
   /**
-   * The members changed, or became known at the start. One that was removed itself waits for
-   * another to say so, and ends. One whose id belongs to another data directory ends at once: it
-   * started without data while no informed member could be asked, and learns it from the log that
-   * it is sent now.
+   * Handles a membership change, or the initial membership at startup. If this member was removed,
+   * it waits for a peer's confirmation and exits. If its ID is bound to another data directory, it
+   * exits immediately. That happens when it started without data while no informed peer was
+   * reachable, and now receives the log.
    */
   membersChanged(): void {
     const { memberId, incarnation, clock, logger } = this.#options;
     const refusal = this.refusalOf({ from: memberId, incarnation });
     if (refusal === Refusal.otherIncarnation) {
       logger.warn('this member is registered with a different data directory', { member: formatId(memberId) });
-      // Not in the midst of applying an entry.
+      // Defer the exit until the current entry is fully applied.
       clock.soon(() => this.#expel(refusal));
       return;
     }
@@ -118,7 +116,7 @@ export class PeerAdmission {
         for (const id of removed) this.#told.add(id);
         refusalsChanged();
       },
-      // The disk said no, which ends the member elsewhere; or it is being stopped.
+      // Either the disk failed, which is fatal and handled elsewhere, or the member is stopping.
       () => {},
     );
   }

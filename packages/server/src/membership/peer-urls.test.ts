@@ -2,13 +2,13 @@ import { KvError } from '@quorate/proto';
 import { describe, expect, test } from 'vitest';
 import { checkedPeerUrls, sortedPeerUrls } from './peer-urls.ts';
 
-test('URLs are trimmed, and sorted where that is wanted', () => {
+test('trims URLs and optionally sorts them', () => {
   const given = [' http://b:2', 'HTTP://a.example:1 ', 'http://[::1]:3'];
   expect(checkedPeerUrls(given)).toEqual(['http://b:2', 'http://a.example:1', 'http://[::1]:3']);
   expect(sortedPeerUrls(given)).toEqual(['http://[::1]:3', 'http://a.example:1', 'http://b:2']);
 });
 
-describe('what no member can be reached at is refused', () => {
+describe('rejects unusable peer URLs', () => {
   test.each([
     [[]],
     [['']],
@@ -33,6 +33,6 @@ describe('what no member can be reached at is refused', () => {
   });
 });
 
-test('peer URLs may be https', () => {
+test('accepts https peer URLs', () => {
   expect(checkedPeerUrls(['HTTPS://b:1', 'http://a:1'])).toEqual(['https://b:1', 'http://a:1']);
 });

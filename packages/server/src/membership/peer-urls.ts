@@ -4,20 +4,20 @@
  */
 import { KvError } from '@quorate/proto';
 
-/** Scheme, host and port, and nothing behind it. */
+/** Matches a scheme, host and port, with no path. */
 const peerUrl = /^https?:\/\/(?:\[[0-9A-Fa-f:.%]+\]|[^[\]/\\?#@:\s]+):(\d{1,5})$/;
 const portMax = 65_535;
 
 /**
- * The URLs, sorted, as the ids of members are made from them. Throws as {@link checkedPeerUrls}.
+ * Returns the URLs sorted, as needed to derive a member ID. Throws like {@link checkedPeerUrls}.
  */
 export function sortedPeerUrls(urls: readonly string[]): string[] {
   return checkedPeerUrls(urls).sort();
 }
 
 /**
- * The URLs in their order. Throws KvError memberBadUrls for none, and for one that no member could
- * be reached at.
+ * Returns the normalized URLs in their original order. Throws KvError memberBadUrls if the list is
+ * empty or a URL is invalid.
  */
 export function checkedPeerUrls(urls: readonly string[]): string[] {
   const trimmed = urls.map((url) => url.trim().replace(/^https?:/i, (scheme) => scheme.toLowerCase()));

@@ -31,7 +31,7 @@ function setUp({ stored = [] }: { readonly stored?: boolean[] } = {}) {
     leadership,
     features: {
       propose: (request) => new Promise((answer, refuse) => proposed.push({ request, answer, refuse })),
-      // Members know no URLs yet.
+      // The membership has no client URLs yet.
       isKnown: ({ memberAttributesSet }) => memberAttributesSet?.clientUrls.length === 0,
     },
     reads: { confirm: (read) => reads.push(read) },
@@ -46,12 +46,12 @@ function setUp({ stored = [] }: { readonly stored?: boolean[] } = {}) {
   return { clock, leadership, proposed, reads, urls, ticks, state, done };
 }
 
-/** Lets promises that can settle now do so. */
+/** Flushes pending promise callbacks. */
 function settled(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
-test('a member is known when its attributes were applied, and no timer keeps its process alive', async () => {
+test('resolves once the attributes are applied, and leaves no timer running', async () => {
   const { clock, leadership, proposed, done } = setUp();
   leadership.changed(2n);
   await settled();
@@ -61,7 +61,7 @@ test('a member is known when its attributes were applied, and no timer keeps its
   expect(clock.timerCount).toBe(0);
 });
 
-test('what the cluster knows from an earlier start is not proposed; the member serves when it has caught up', async () => {
+test('does not propose unchanged attributes, and resolves once the member has caught up', async () => {
   const { leadership, proposed, reads, state, done } = setUp({ stored: [true, true] });
   leadership.changed(2n);
   await settled();
@@ -71,7 +71,7 @@ test('what the cluster knows from an earlier start is not proposed; the member s
   expect(proposed).toHaveLength(0);
 });
 
-test('attributes are proposed when an entry that was not applied yet has others, or the member does not catch up', async () => {
+test('proposes the attributes if an unapplied entry changes them or the member cannot catch up', async () => {
   for (const [stored, error] of [
     [[true, false], undefined],
     [[true], new KvError('timeout')],
@@ -87,7 +87,7 @@ test('attributes are proposed when an entry that was not applied yet has others,
   }
 });
 
-test('nothing is proposed before there is a leader', async () => {
+test('proposes nothing until there is a leader', async () => {
   const { leadership, proposed } = setUp();
   await settled();
   expect(proposed).toHaveLength(0);
@@ -96,7 +96,7 @@ test('nothing is proposed before there is a leader', async () => {
   expect(proposed).toHaveLength(1);
 });
 
-test('a proposal whose answer a received snapshot took along is made once more', async () => {
+test('retries a proposal whose result was lost to a snapshot', async () => {
   const { clock, leadership, proposed, done } = setUp();
   leadership.changed(2n);
   await settled();
@@ -107,12 +107,12 @@ test('a proposal whose answer a received snapshot took along is made once more',
   await done;
 });
 
-test('a refusal is followed by another try, after a pause, until the member is stopping', async () => {
+test('retries a rejected proposal after a delay until the member stops', async () => {
   const { clock, leadership, proposed, state, done } = setUp();
   leadership.changed(2n);
   await settled();
-  // A member that is behind refuses at once: without a pause it would do nothing but ask, and never
-  // catch up.
+  // A lagging member rejects proposals immediately, so retrying without a delay would starve its
+  // catch-up.
   proposed[0]!.answer(new KvError('tooManyRequests'));
   await settled();
   expect(proposed).toHaveLength(1);
@@ -126,7 +126,7 @@ test('a refusal is followed by another try, after a pause, until the member is s
   await done;
 });
 
-test('what older members do not know is left out until they were replaced, and the member serves meanwhile', async () => {
+test('defers attributes that older members do not support, without delaying startup', async () => {
   const { clock, leadership, proposed, urls, ticks, state, done } = setUp();
   leadership.changed(2n);
   await settled();

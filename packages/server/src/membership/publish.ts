@@ -1,12 +1,11 @@
 /**
- * Publishes this member's name, client URLs and other attributes to the cluster after a start,
- * until they are applied here, the point at which etcd opens its client port. What the cluster
- * knows from an earlier start is not written again: then that point is reached when the member has
- * caught up.
+ * Publishes this member's name, client URLs and other attributes at startup, and waits until they
+ * are applied locally. This is the point at which etcd opens its client port. Unchanged attributes
+ * are not proposed again; the member then only waits until it has caught up.
  *
- * A member that is far behind refuses its own proposals at once. Between two tries it is left alone
- * to catch up. Attributes that older members do not know follow once these were replaced: until
- * then, this one has to serve without them.
+ * A member that lags far behind rejects its own proposals immediately, so retries are delayed to
+ * let it catch up. Attributes that older members do not support are deferred until those members
+ * are upgraded, and this member serves without them until then.
  */
 import { type Clock, Deferred, type Logger, noMember, sleep } from '@quorate/base';
 import { InternalRaftRequest, KvError, MemberAttributesSet } from '@quorate/proto';
@@ -21,31 +20,29 @@ export interface PublishOptions {
   readonly leadership: Pick<Leadership, 'waitFor' | 'leader'>;
   readonly features: Pick<FeatureGate, 'propose' | 'isKnown'>;
   readonly reads: Pick<ReadIndex, 'confirm'>;
-  /** Whether the state here has the attributes. Throws KvError while there is none. */
+  /** Whether the local state has these attributes. Throws KvError while no state is open. */
   readonly isStored: (attributes: MemberAttributesSet) => boolean;
-  /** How long to wait for a leader before a proposal says that there is none, in milliseconds. */
+  /** How long to wait for a leader before proposing anyway, which reports the missing leader. */
   readonly timeoutMs: number;
   readonly stopping: () => boolean;
   /** Calls the listener on every tick of the member. */
   readonly onTick: (listener: () => void) => void;
   readonly logger: Logger;
-  /** Called after five seconds, and then every five, with what is missing. */
+  /** Called every 5 seconds with what the member is still waiting for. */
   readonly onWait?: ((missing: 'leader' | 'data') => void) | undefined;
 }
 
-/** Pause after a refusal, in milliseconds. */
+/** Delay before retrying a rejected proposal. */
 const againMs = 100;
-/** Time without an answer after which it is proposed once more, in milliseconds. */
+/** How long to wait for a result before proposing again. */
 const silentMs = 1_000;
-/** How often to ask whether older members were replaced, in milliseconds. */
+/** How often to check whether the older members have been upgraded. */
 const upgradedMs = 5_000;
 
-/** How long it may take before somebody is told. */
+/** Interval between `onWait` calls. */
 const noticeMs = 5_000;
 
-/**
- * Resolves when the cluster knows the attributes, as far as all members can, or the member stops.
- */
+/** Resolves once the attributes that all members support are published, or the member stops. */
 export async function publish(options: PublishOptions): Promise<void> {
   const { clock, leadership, onWait } = options;
   const tell = (): void => {
@@ -78,7 +75,7 @@ async function proposeUntilKnown(options: PublishOptions): Promise<void> {
   }
 }
 
-/** Whether the cluster knows the attributes, also by what is not applied here yet. */
+/** Whether the stored attributes match, even after applying all committed entries. */
 async function isUnchanged(attributes: MemberAttributesSet, { isStored, reads }: PublishOptions): Promise<boolean> {
   try {
     if (!isStored(attributes)) return false;
@@ -90,7 +87,9 @@ async function isUnchanged(attributes: MemberAttributesSet, { isStored, reads }:
   }
 }
 
-/** A StatusError when members do not know all of them. */
+/**
+ * Proposes the attributes. Resolves with a StatusError if a member does not support all of them.
+ */
 async function outcomeOf(
   memberAttributesSet: MemberAttributesSet,
   { features }: PublishOptions,
@@ -104,7 +103,7 @@ async function outcomeOf(
   }
 }
 
-/** The attributes without those that members may not know. */
+/** Returns only the attributes that all members are guaranteed to support. */
 function knownToAll({ attributes, features }: PublishOptions): MemberAttributesSet {
   const known = Object.entries(attributes).filter(([name, value]) => {
     const memberAttributesSet = MemberAttributesSet.create({ [name]: value });
@@ -113,7 +112,7 @@ function knownToAll({ attributes, features }: PublishOptions): MemberAttributesS
   return MemberAttributesSet.create(Object.fromEntries(known));
 }
 
-/** Publishes all attributes when the last member was upgraded that does not know them. */
+/** Publishes the deferred attributes once all members have been upgraded. */
 function publishWhenKnown(options: PublishOptions): void {
   const { attributes, clock, onTick, logger } = options;
   let nextMs = clock.nowMs() + upgradedMs;
@@ -128,8 +127,8 @@ function publishWhenKnown(options: PublishOptions): void {
 }
 
 /**
- * A snapshot for this member may include the entry: then its proposer does not learn that it was
- * applied. Applying it twice changes nothing.
+ * Repeats the proposal until any attempt returns a result. If the entry arrives as part of a
+ * snapshot, the proposer never learns that it was applied. Applying it twice is harmless.
  */
 async function firstAnswer<T>(clock: Clock, propose: () => Promise<T>): Promise<T> {
   const answers: Promise<T>[] = [];
@@ -138,7 +137,7 @@ async function firstAnswer<T>(clock: Clock, propose: () => Promise<T>): Promise<
     const silence = new Deferred<undefined>();
     const timer = clock.after(silentMs, () => silence.resolve(undefined));
     const answer = await Promise.race([...answers, silence.promise]);
-    // It would keep the process of a member that was closed from ending.
+    // A pending timer would keep the process alive after the member is closed.
     timer.cancel();
     if (answer !== undefined) return answer;
   }

@@ -1,4 +1,4 @@
-/** Asks one member about its cluster, for a member that has no identity yet. */
+/** Fetches cluster information from a peer, for a member that has no identity yet. */
 import { firstVersion } from '@quorate/apply';
 import { Hello, InfoRequest, InfoResponse, services } from '@quorate/proto';
 import type { Encounter, RemoteInfo } from './peer-transport.ts';
@@ -6,20 +6,22 @@ import { connectPeer, type PeerParts } from './peer-wire.ts';
 
 interface FetchOptions extends PeerParts {
   readonly timeoutMs: number;
-  /** Version of kvd that asks. */
+  /** The requester's kvd version. */
   readonly program: string;
-  /** Where an asker without data is found. */
+  /** The requester's peer URLs, if it has no data yet. */
   readonly formingUrls?: readonly string[];
 }
 
-/** Rejects when there is no answer within `timeoutMs`, and at once when the port is closed. */
+/**
+ * Rejects if the peer does not respond within `timeoutMs`, or immediately if its port is closed.
+ */
 export async function fetchInfo(url: string, options: FetchOptions): Promise<RemoteInfo> {
   const answer = await meet(url, options);
   if (answer.at === 'forming') throw new Error(`${url} did not report a cluster`);
   return answer.info;
 }
 
-/** Like {@link fetchInfo}, also of a member that has no data yet. */
+/** Like {@link fetchInfo}, but also accepts a response from a member that has no data yet. */
 export async function meet(url: string, options: FetchOptions): Promise<Encounter> {
   const connection = connectPeer(url, options);
   try {

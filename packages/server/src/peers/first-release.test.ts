@@ -4,7 +4,7 @@ import { type ServerStream, StatusError } from '@quorate/rpc';
 import { expect, test } from 'vitest';
 import { Dismissals, noteFor } from './first-release.ts';
 
-test('the stream of a dismissed member ends after a while, with the reason, unless it ended before', () => {
+test("fails a rejected member's stream with the reason after a delay, unless it closes first", () => {
   const clock = new ManualClock();
   const dismissals = new Dismissals(clock);
   const reasons: unknown[] = [];
@@ -23,7 +23,7 @@ test('the stream of a dismissed member ends after a while, with the reason, unle
   expect(reasons).toHaveLength(2);
 });
 
-test('only members of the first release are shown the needed version in the list of members', () => {
+test('adds the required version to the member list only for 0.1.0 members', () => {
   expect(noteFor(undefined, '0.2.0')).toMatchObject([
     { name: 'this cluster needs kvd 0.2.0 or later, upgrade this member' },
   ]);

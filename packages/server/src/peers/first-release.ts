@@ -1,18 +1,18 @@
 /**
- * Tells members of kvd 0.1.0 that the cluster needs a later version. They know no such refusal, so
- * it goes into texts that they print. One with data logs why a stream ended that had been accepted;
- * one that joins prints the list of members that does not fit its flags. (One that goes back to
- * 0.1.0 prints the format of its store: refuseOldMembers in package backend.)
+ * Tells kvd 0.1.0 members that the cluster needs a later version. That release does not understand
+ * this rejection, so the reason is placed in text that it prints anyway: a member with data logs
+ * why an accepted stream failed, and a joining member prints the member list that does not match
+ * its flags. The backend package handles a member that is rolled back to 0.1.0.
  */
 import { firstVersion } from '@quorate/apply';
 import type { Clock, Timer } from '@quorate/base';
 import { type Batch, type Hello, PeerMember } from '@quorate/proto';
 import type { ServerStream, StatusError } from '@quorate/rpc';
 
-/** Milliseconds from one line in its log to the next. */
+/** Delay before the stream is failed, which limits how often the old member logs the reason. */
 const againMs = 10_000;
 
-/** Streams that were accepted to be ended with the reason why not. */
+/** Streams that were accepted only so that they can be failed with the rejection reason. */
 export class Dismissals {
   readonly #clock: Clock;
   readonly #timers = new Map<ServerStream<Batch>, Timer>();
@@ -21,7 +21,9 @@ export class Dismissals {
     this.#clock = clock;
   }
 
-  /** Ends `stream`, on which our hello was sent; what comes on it meanwhile is not to be read. */
+  /**
+   * Schedules `stream` to fail. The caller has sent its hello and must ignore incoming messages.
+   */
   add(stream: ServerStream<Batch>, reason: StatusError): void {
     const end = (): void => {
       this.#timers.delete(stream);
@@ -30,7 +32,7 @@ export class Dismissals {
     this.#timers.set(stream, this.#clock.after(againMs, end));
   }
 
-  /** The stream ended by itself. */
+  /** Forgets a stream that has already closed. */
   delete(stream: ServerStream<Batch>): void {
     this.#timers.get(stream)?.cancel();
     this.#timers.delete(stream);
@@ -41,12 +43,12 @@ export class Dismissals {
   }
 }
 
-/** Whether a member of kvd 0.1.0 speaks: it says no version. */
+/** Whether the hello is from kvd 0.1.0, which reports no version. */
 export function isFirstRelease(hello: Hello | undefined): boolean {
   return hello === undefined || hello.program === '';
 }
 
-/** A note for the operator of `asker`, as an entry in the list of members. */
+/** Returns a pseudo-member whose name tells the operator of a 0.1.0 member to upgrade. */
 export function noteFor(asker: Hello | undefined, neededVersion: string): PeerMember[] {
   if (neededVersion === firstVersion || !isFirstRelease(asker)) return [];
   return [PeerMember.create({ name: `this cluster needs kvd ${neededVersion} or later, upgrade this member` })];

@@ -33,12 +33,12 @@ async function listening(hasSecret = true): Promise<{ url: string; transport: Gr
   return { url, transport };
 }
 
-test('members without data tell each other what they are, and one that runs gives an id to who asks', async () => {
+test('members without data exchange their state, and a running member assigns an ID on request', async () => {
   const [a, b, stranger] = [await listening(), await listening(), await listening(false)];
   const calls: string[] = [];
   const own = Founder.create({ name: 'a', peerUrls: [a.url], incarnation: 1n });
   const state = FormingState.create({ own, expected: 3, token: 't', seen: [1n, 2n] });
-  // Before it is ready to say something, it is starting like any other member.
+  // Until discovery begins, it responds like any other starting member.
   await expect(b.transport.forming.meet(a.url, [b.url], limitMs)).rejects.toThrow('the member is starting');
   a.transport.forming.answer({
     state: () => state,
@@ -47,7 +47,7 @@ test('members without data tell each other what they are, and one that runs give
   });
   expect(await b.transport.forming.meet(a.url, [b.url], limitMs)).toEqual({ at: 'forming', state });
   expect(calls).toEqual([b.url]);
-  // Members that know nothing of this are told that it has no cluster.
+  // Members that do not use discovery see only that it has no cluster.
   await expect(b.transport.fetchInfo(a.url, limitMs)).rejects.toThrow('did not report a cluster');
   await expect(stranger.transport.forming.meet(a.url, [], limitMs)).rejects.toThrow('requires the peer secret');
 
@@ -75,7 +75,7 @@ test('members without data tell each other what they are, and one that runs give
   await expect(without).rejects.toThrow('requires the peer secret');
 });
 
-test.each([true, false])('a member without data learns that a cluster calls it (secret: %s)', async (hasSecret) => {
+test.each([true, false])('a member without data detects that a cluster is connecting to it (secret: %s)', async (hasSecret) => {
   const [empty, running] = [await listening(hasSecret), await listening(hasSecret)];
   const caller = new Promise<string>((calledByCluster) => {
     empty.transport.forming.answer({ state: () => FormingState.create(), calledFrom: () => {}, calledByCluster });

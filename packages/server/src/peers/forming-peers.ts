@@ -1,4 +1,4 @@
-/** The questions of members without data to others, each on a connection of its own. */
+/** Sends the discovery requests of a member without data, each on its own connection. */
 import { Hello, JoinAnswer, JoinAsk, services } from '@quorate/proto';
 import { meet } from './fetch-info.ts';
 import type { PeerServer } from './peer-server.ts';
@@ -6,7 +6,7 @@ import type { FormingPeers } from './peer-transport.ts';
 import { connectPeer, type PeerParts } from './peer-wire.ts';
 
 interface FormingPeersOptions extends PeerParts {
-  /** Versions of etcd and of kvd that are told to others. */
+  /** The etcd and kvd versions reported to peers. */
   readonly version: string;
   readonly program: string;
 }

@@ -20,10 +20,10 @@ import { GrpcPeerTransport } from './grpc-peer-transport.ts';
 import type { PeerHandler, StateStream } from './peer-transport.ts';
 import { Refusal, type Speaker } from './peer-transport.ts';
 
-/** For questions that are answered or refused at once, on however busy a machine. */
+/** Timeout for requests that complete immediately, generous enough for a loaded host. */
 const limitMs = 20_000;
 
-/** Not on the list of any member. */
+/** An ID that is in no member list. */
 const stranger: MemberId = 99n;
 
 const open: GrpcPeerTransport[] = [];
@@ -39,12 +39,12 @@ async function freeUrl(): Promise<string> {
   return `http://127.0.0.1:${port}`;
 }
 
-/** Resolves when `check` passes: connections take their time on a busy machine. */
+/** Polls until `check` passes, because connecting can be slow on a loaded host. */
 function soon(check: () => void): Promise<void> {
   return vi.waitFor(check, 30_000);
 }
 
-/** One member's transport, and the calls to its handler. */
+/** One member's transport, with a record of the calls to its handler. */
 async function member(
   id: MemberId,
   options: {
@@ -109,7 +109,7 @@ async function member(
   return { id, url, meter, transport, received, connected, refusedBy, refusals, expected, handler, identity, send };
 }
 
-/** A state of three chunks that stands at index 40; that of member 5 breaks in the middle. */
+/** Serves a three-chunk snapshot at index 40. The snapshot of member 5 fails midway. */
 async function stateOf(id: MemberId): Promise<StateStream> {
   const metadata = SnapshotMetadata.create({ index: 40, term: 2 });
   async function* chunks(): AsyncGenerator<Buffer> {
@@ -127,7 +127,7 @@ async function started(...args: Parameters<typeof member>) {
   return one;
 }
 
-test('messages sent before a peer answered the hello arrive, once and in order', async () => {
+test('delivers messages queued before the handshake exactly once and in order', async () => {
   const [a, b] = [await started(1n), await started(2n)];
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
   a.send(2n, 1);
@@ -137,19 +137,19 @@ test('messages sent before a peer answered the hello arrive, once and in order',
   expect(a.connected).toEqual([2n]);
 });
 
-test('a member that knows nobody answers whoever speaks to it, at the address in the hello', async () => {
+test("a member with an empty member list replies at the address in the peer's hello", async () => {
   const [a, joining] = [await started(1n), await started(2n)];
   a.transport.setPeers([{ id: 2n, urls: [joining.url] }]);
   await soon(() => expect(joining.transport.connectedSinceMs(1n)).toBeDefined());
   joining.send(1n, 5);
   await soon(() => expect(a.received).toEqual(['5 from 2']));
-  // And goes on to, while its own list still does not have it.
+  // The link stays up although the peer is still not listed.
   joining.transport.setPeers([]);
   joining.send(1n, 6);
   await soon(() => expect(a.received).toEqual(['5 from 2', '6 from 2']));
 });
 
-test('the next URL of a member is tried when nobody listens at the first; another list moves the link', async () => {
+test("falls back to a peer's next URL, and reconnects when its URLs are updated", async () => {
   const [a, b] = [await started(1n), await started(2n)];
   a.transport.setPeers([{ id: 2n, urls: [await freeUrl(), b.url] }]);
   await soon(() => expect(a.transport.connectedSinceMs(2n)).toBeDefined());
@@ -157,9 +157,9 @@ test('the next URL of a member is tried when nobody listens at the first; anothe
   expect(a.transport.connectedSinceMs(2n)).toBeUndefined();
 });
 
-test('peer URLs that cannot even be dialled are passed over like those where nobody listens', async () => {
+test('skips peer URLs that cannot be dialed, like unreachable ones', async () => {
   const [a, b] = [await started(1n), await started(2n)];
-  // https without certificates, and an address with a number too large.
+  // An https URL without certificates, and an address with an out-of-range number.
   a.transport.setPeers([
     { id: 2n, urls: ['https://127.0.0.1:1', 'http://127.0.0.256:1', b.url] },
     { id: 3n, urls: ['https://127.0.0.1:1'] },
@@ -169,7 +169,7 @@ test('peer URLs that cannot even be dialled are passed over like those where nob
   await expect(a.transport.askPromote(3n, 5n, limitMs)).rejects.toThrow('--peer-cert-file is not set');
 });
 
-test('the version of a member is known while it is connected: it may come back with another one', async () => {
+test("reports a peer's version only while it is connected", async () => {
   const [a, b] = [await started(1n), await started(2n)];
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
   await soon(() => expect(a.transport.programOf(2n)).toBe(release.version));
@@ -177,7 +177,7 @@ test('the version of a member is known while it is connected: it may come back w
   await soon(() => expect(a.transport.programOf(2n)).toBeUndefined());
 });
 
-test('a member that was started at another address than the list has is reached there at once, and says so', async () => {
+test('reaches a member that restarted at an unregistered address, and that member logs a warning', async () => {
   const listedUrl = await freeUrl();
   const warnings: unknown[] = [];
   const logger = { ...silentLogger, warn: (_message: string, facts?: object) => void warnings.push(facts) };
@@ -191,7 +191,7 @@ test('a member that was started at another address than the list has is reached 
   await soon(() => expect(warnings).toEqual([{ listed: listedUrl, listensAt: moved.url, advice }]));
 });
 
-test('the streams of a removed member end, and it is told why', async () => {
+test('closes the streams of a removed member with the reason', async () => {
   const [a, b] = [await started(1n), await started(2n)];
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
   b.transport.setPeers([{ id: 1n, urls: [a.url] }]);
@@ -205,7 +205,7 @@ test('the streams of a removed member end, and it is told why', async () => {
   expect(a.transport.connectedSinceMs(2n)).toBeUndefined();
 });
 
-test('a member that is too old for the cluster is told what to install, and goes on asking; one that joins is told, too', async () => {
+test('tells a member below the minimum version to upgrade, whether it is reconnecting or joining', async () => {
   const [a, old] = [await started(1n, { neededVersion: '0.2.0' }), await started(2n)];
   a.refusals.set(2n, 'needs kvd 0.2.0 or later');
   old.transport.setPeers([{ id: 1n, urls: [a.url] }]);
@@ -219,12 +219,12 @@ test('a member that is too old for the cluster is told what to install, and goes
   });
 });
 
-test('a member on another data directory is told nothing of raft’s, and why', async () => {
+test('sends no Raft messages to a member with a different incarnation, and tells it why', async () => {
   const [a, wiped] = [await started(1n), await started(2n, { incarnation: 99n })];
   a.expected.set(2n, 20n);
   a.transport.setPeers([{ id: 2n, urls: [wiped.url] }]);
   a.send(2n, 1);
-  // It hears of the cluster by that very stream, speaks up, and is refused.
+  // It learns the peer's address from that stream, connects back and is rejected.
   await soon(() => expect(wiped.refusedBy).toContain('otherIncarnation by 1'));
   const snapshot = Message.create({ type: MessageType.MSG_SNAP, from: 1n, to: 2n, term: 1 });
   const nothing = async function* (): AsyncGenerator<Buffer> {};
@@ -233,7 +233,7 @@ test('a member on another data directory is told nothing of raft’s, and why', 
   expect(a.transport.connectedSinceMs(2n)).toBeUndefined();
 });
 
-test('a member that was taken in before its data directory was known to be another loses its streams, and is told why', async () => {
+test('closes the streams of an accepted member once its incarnation turns out to be wrong', async () => {
   const [a, wiped] = [await started(1n), await started(2n, { incarnation: 99n })];
   a.transport.setPeers([{ id: 2n, urls: [wiped.url] }]);
   wiped.transport.setPeers([{ id: 1n, urls: [a.url] }]);
@@ -248,7 +248,7 @@ test('a member that was taken in before its data directory was known to be anoth
   expect([...wiped.received, ...a.received]).toEqual([]);
 });
 
-test('streams from members of another cluster, or for another member, are refused', async () => {
+test('rejects streams from another cluster or addressed to another member', async () => {
   const [a, stranger, b] = [await started(1n), await started(2n, { clusterId: 8n }), await started(3n)];
   a.transport.setPeers([
     { id: 2n, urls: [stranger.url] },
@@ -261,7 +261,7 @@ test('streams from members of another cluster, or for another member, are refuse
   expect([...stranger.received, ...b.received]).toEqual([]);
 });
 
-test('a member says what it knows to one without an identity, once it runs itself', async () => {
+test('a started member returns cluster information to a peer without an identity', async () => {
   const [asking, b] = [await member(1n), await member(2n)];
   await b.transport.listen();
   await expect(asking.transport.fetchInfo(b.url, limitMs)).rejects.toThrow('the member is starting');
@@ -277,7 +277,7 @@ test('a member says what it knows to one without an identity, once it runs itsel
   });
 });
 
-test('questions between members reach the one asked, or fail', async () => {
+test('peer requests reach the addressed member or fail', async () => {
   const [a, b] = [await started(1n), await started(2n)];
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
   expect(await a.transport.askPromote(2n, 5n, limitMs)).toMatchObject({ error: 'not 5' });
@@ -287,7 +287,7 @@ test('questions between members reach the one asked, or fail', async () => {
   await expect(a.transport.askPromote(3n, 5n, limitMs)).rejects.toThrow('no connection to 3');
 });
 
-test('a peer URL in use is refused by name', async () => {
+test('names the peer URL whose port is in use', async () => {
   const a = await started(1n);
   const second = new GrpcPeerTransport({
     listenUrls: [a.url],
@@ -300,7 +300,7 @@ test('a peer URL in use is refused by name', async () => {
   await expect(second.listen()).rejects.toThrow(StartError);
 });
 
-test('messages between members are counted by peer on both sides, and so are lost connections', async () => {
+test('counts traffic and disconnections per peer on both sides', async () => {
   const [a, b] = [await started(1n), await started(2n)];
   const pair = `{Local=${formatId(1n)},Remote=${formatId(2n)}}`;
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
@@ -322,7 +322,7 @@ test('messages between members are counted by peer on both sides, and so are los
   expect(a.meter.value(`etcd_network_known_peers${pair}`)).toBe(0);
 });
 
-test('a message that is not for this member is a receive failure of its sender', async () => {
+test('counts a misaddressed message as a receive failure for its sender', async () => {
   const [a, b] = [await started(1n), await started(2n)];
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
   a.transport.send([Message.create({ type: MessageType.MSG_APP, from: 5n, to: 2n, term: 1, index: 1 })]);
@@ -331,7 +331,7 @@ test('a message that is not for this member is a receive failure of its sender',
   expect(b.received).toEqual([]);
 });
 
-describe('a whole state', () => {
+describe('fetching a snapshot', () => {
   const own = { clusterId: 7n, memberId: 1n, incarnation: 10n };
 
   async function read(chunks: AsyncIterable<Buffer>): Promise<number> {
@@ -340,20 +340,20 @@ describe('a whole state', () => {
     return bytes;
   }
 
-  test('a whole state comes to a member that does not run, with where it stands', async () => {
+  test('a member that has not started can fetch a snapshot and its index', async () => {
     const [asking, b] = [await member(1n), await started(2n)];
     const { message, chunks } = await asking.transport.fetchState(b.url, { own, peer: 2n });
     expect(message.snapshot?.metadata?.index).toBe(40);
     expect(await read(chunks)).toBe(1024 * 1024 + 10);
   });
 
-  test('a whole state that breaks on the way is not taken for whole', async () => {
+  test('an interrupted snapshot fetch fails', async () => {
     const [asking, b] = [await member(1n), await started(5n)];
     const { chunks } = await asking.transport.fetchState(b.url, { own, peer: 5n });
     await expect(read(chunks)).rejects.toThrow('the view is gone');
   });
 
-  test('a whole state is for members of this cluster alone, and not for one that was removed', async () => {
+  test('serves snapshots only to current members of the cluster', async () => {
     const [asking, b] = [await member(1n), await started(2n)];
     const refusalFor = async (who: Partial<typeof own>): Promise<unknown> =>
       asking.transport.fetchState(b.url, { own: { ...own, ...who }, peer: 2n }).catch(({ message }: Error) => message);
@@ -363,7 +363,7 @@ describe('a whole state', () => {
     expect(await refusalFor({})).toContain('permanently removed');
   });
 
-  test('a whole state is logged with its receiver', async () => {
+  test('logs which member fetched a snapshot', async () => {
     const warn = vi.fn<Logger['warn']>();
     const [asking, b] = [await member(1n), await started(2n, { logger: { ...silentLogger, warn } })];
     await asking.transport.fetchState(b.url, { own, peer: 2n });
@@ -372,7 +372,7 @@ describe('a whole state', () => {
   });
 });
 
-test('who is not a member can ask members nothing', async () => {
+test('rejects peer requests from a non-member', async () => {
   const [a, b] = [await started(stranger), await started(2n)];
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
   await soon(() => expect(a.transport.connectedSinceMs(2n)).toBeDefined());
@@ -381,7 +381,7 @@ test('who is not a member can ask members nothing', async () => {
   await expect(a.transport.askPromote(2n, 3n, limitMs)).rejects.toThrow(refused);
 });
 
-test('a hash of the history is asked for over the link', async () => {
+test('fetches a KV hash from a peer', async () => {
   const [a, b] = [await started(1n), await started(2n)];
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
   await soon(() => expect(a.transport.connectedSinceMs(2n)).toBeDefined());
@@ -390,7 +390,7 @@ test('a hash of the history is asked for over the link', async () => {
   await expect(a.transport.askHash(9n, { revision: 33, ofCompaction: true }, limitMs)).rejects.toThrow('no connection');
 });
 
-test.skipIf(platform() === 'darwin')('other members are connected to from the address that was given', async () => {
+test.skipIf(platform() === 'darwin')('connects to peers from the configured local address', async () => {
   const a = await member(1n, { localAddress: '127.0.0.2' });
   const listener = createServer();
   await new Promise<void>((resolve) => listener.listen(0, '127.0.0.1', resolve));

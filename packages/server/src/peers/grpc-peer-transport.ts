@@ -1,13 +1,12 @@
 /**
- * The connections between members, over gRPC: a server for the streams of others (peer-server.ts)
- * and one link per peer (peer-link.ts). One message carries all that left in a turn, and leaves
- * before the turn goes on to its disk.
+ * The gRPC peer transport: a server for incoming streams and one outgoing link per peer. All
+ * messages for a peer from one event loop turn are sent as one batch, before that turn's disk
+ * write.
  *
- * Whom it is connected to follows the list of members. A member that speaks to us and is not on our
- * list, because we have not applied yet that it was added, is answered all the same, at the address
- * that its hello names: a new member has no list at all, and one that was away for long may have
- * one without a present member. A member that is on the list is looked for at both: it may have
- * moved while we were away, or not know yet that it is listed elsewhere.
+ * Links follow the member list. An unlisted member that connects is also dialed, at the address in
+ * its hello, because the local list may be empty (on a new member) or stale (after a long outage).
+ * A listed member is dialed at both its listed and its announced addresses, because either may be
+ * out of date.
  */
 import { release } from '@quorate/apply';
 import type { Clock, Logger, MemberId, Meter } from '@quorate/base';
@@ -40,36 +39,34 @@ import { RoundTrips } from './round-trips.ts';
 import { fetchState } from './state-stream.ts';
 
 export interface GrpcPeerTransportOptions {
-  /** `--listen-peer-urls` */
+  /** URLs to listen on (`--listen-peer-urls`). */
   readonly listenUrls: readonly string[];
   /**
-   * `--initial-advertise-peer-urls`: where others reach this member. They learn it when this member
-   * connects to them, so that one that was started at a new address serves although the list of
-   * members has the old one. Undefined: where the list says.
+   * URLs announced to peers on connect (`--initial-advertise-peer-urls`), so that a member
+   * restarted at a new address works before the member list is updated. Defaults to the listed
+   * URLs.
    */
   readonly advertiseUrls?: readonly string[] | undefined;
-  /** Of this machine: other members are connected to from there. Undefined: the system chooses. */
+  /** Source address for outgoing connections. By default the operating system chooses. */
   readonly localAddress?: string | undefined;
   readonly clock: Clock;
-  /** Certificates for URLs that are https, our own and the others'. */
+  /** TLS settings for listening on and dialing https URLs. */
   readonly tls?: TlsSettings | undefined;
-  /** Undefined: whoever can connect, and has a certificate where that is required, is let in. */
+  /** Without a secret, any connection is accepted, subject to client certificate checks. */
   readonly secret?: PeerSecretOptions | undefined;
-  /** `--trusted-ca-file`: if members have the same authority, clients get through to this port. */
+  /** The client CA (`--trusted-ca-file`). If peers share it, clients can also use the peer port. */
   readonly clientCaFile?: string | undefined;
   readonly logger: Logger;
   readonly meter: Meter;
   /** Version of etcd reported to peers. */
   readonly version: string;
-  /** Version of kvd reported to peers. Default: this one. */
+  /** Version of kvd reported to peers. Defaults to the running version. */
   readonly program?: string;
 }
 
-/** Strangers that are answered at a time. */
+/** Maximum number of links to unlisted members. */
 const strangersMax = 16;
-/**
- * Milliseconds in which this member must answer itself at the address that the cluster has for it.
- */
+/** Timeout for the check that this member is reachable at its registered peer URLs. */
 const listedUrlTimeoutMs = 5_000;
 
 export class GrpcPeerTransport implements PeerTransport {
@@ -79,21 +76,21 @@ export class GrpcPeerTransport implements PeerTransport {
   readonly #secrets: PeerSecrets | undefined;
   readonly #links = new Map<MemberId, PeerLink>();
   readonly #roundTrips: RoundTrips;
-  /** One per peer, whatever becomes of its links. */
+  /** Outage state per peer, which outlives individual links. */
   readonly #outages = new Map<MemberId, PeerOutage>();
-  /** URLs of the members on the list. */
+  /** Peer URLs from the member list. */
   #listed: ReadonlyMap<MemberId, readonly string[]> = new Map();
   #names: ReadonlyMap<MemberId, string | undefined> = new Map();
   /** The URLs that members last announced for themselves. */
   readonly #announced = new Map<MemberId, readonly string[]>();
-  /** Where the list had this member when that was last checked. */
+  /** This member's registered URLs as of the last check. */
   #checkedUrls = '';
   #isListening = false;
   #identity: PeerIdentity | undefined;
   #handler: PeerHandler | undefined;
   #metrics: PeerMetrics | undefined;
 
-  /** Throws TlsError and StartError for files that cannot be used. */
+  /** Throws TlsError or StartError if a certificate or secret file is unusable. */
   constructor(options: GrpcPeerTransportOptions) {
     this.#options = options;
     this.#secrets = options.secret && new PeerSecrets(options.secret, options.logger);
@@ -103,8 +100,8 @@ export class GrpcPeerTransport implements PeerTransport {
   }
 
   /**
-   * Binds the peer URLs, so that one in use is found before anything is written. Rejects with
-   * StartError.
+   * Binds the peer URLs, so that a port conflict is detected before anything is written to disk.
+   * Rejects with StartError.
    */
   async listen(): Promise<void> {
     if (this.#isListening) return;
@@ -145,7 +142,7 @@ export class GrpcPeerTransport implements PeerTransport {
     this.#listed = new Map(peers.map((peer) => [peer.id, peer.urls]));
     this.#names = new Map(peers.map((peer) => [peer.id, peer.name]));
     this.#metrics?.listed(peers.map((peer) => peer.id));
-    // One that is listed is looked for again: its rightful data directory may come back.
+    // A listed member is redialed, because it may return with its correct data directory.
     for (const [id, link] of this.#links) {
       const hasSpoken = link.incarnation !== 0n || !this.#listed.has(id);
       const speaker = { from: id, incarnation: link.incarnation, program: link.program ?? this.#program };
@@ -234,7 +231,7 @@ export class GrpcPeerTransport implements PeerTransport {
     }
   }
 
-  /** A member opened its stream to us, and we may not know yet where it is. */
+  /** Dials back a member that connected to us, whose address may not be known yet. */
   #heardFrom({ from, peerUrls }: Hello): void {
     if (peerUrls.length === 0 || this.connectedSinceMs(from) !== undefined) return;
     const strangers = [...this.#links.keys()].filter((id) => !this.#listed.has(id) && id !== from);
@@ -293,15 +290,17 @@ export class GrpcPeerTransport implements PeerTransport {
   }
 
   /**
-   * Where this member says that it is. Loopback addresses, which are the flag's default, say
-   * nothing to members elsewhere: they count only where the whole cluster is on one machine.
+   * Returns the URLs that this member announces. Loopback URLs, the flag's default, are useless to
+   * remote peers, so they are included only if the registered URLs are loopback too.
    */
   #ownUrls(): readonly string[] {
     const isLocal = this.#listedUrls().every(isLoopback);
     return (this.#options.advertiseUrls ?? []).filter((url) => isLocal || !isLoopback(url));
   }
 
-  /** Warns when this member does not answer at its listed URLs: `member update` was forgotten. */
+  /**
+   * Warns if this member is unreachable at its registered URLs, as after a missed `member update`.
+   */
   #checkListedUrls(): void {
     const [listed, own] = [this.#listedUrls(), this.#ownUrls()];
     const isListed = own.length === 0 || own.some((url) => listed.includes(url));

@@ -1,22 +1,21 @@
 /**
- * Receives the chunks of a snapshot, no faster than the member writes them. Reading from the
- * network stops while more wait than one read should bring, so a member that is slow to write slows
- * the sender.
+ * Buffers incoming snapshot chunks with backpressure. Reading from the network pauses when the
+ * buffer exceeds about one read, so a receiver with a slow disk slows the sender.
  */
 import { Deferred } from '@quorate/base';
 import type { SnapshotChunk } from '@quorate/proto';
 
-/** Bytes of chunks that wait beyond which nothing is read. */
+/** Buffer size above which reading pauses. */
 const waitingBytesMax = 256 * 1024;
 
-/** Where the chunks come from. */
+/** The stream that delivers the chunks. */
 export interface ChunkSource {
   pause(): void;
   resume(): void;
 }
 
 export class IncomingChunks {
-  /** Bytes of state handed on. */
+  /** Snapshot bytes passed to the consumer so far. */
   bytes = 0;
   readonly #source: () => ChunkSource;
   #chunks: SnapshotChunk[] = [];
@@ -29,7 +28,7 @@ export class IncomingChunks {
     this.#source = source;
   }
 
-  /** The next chunk came. */
+  /** Buffers a received chunk. */
   take(chunk: SnapshotChunk): void {
     this.#chunks.push(chunk);
     this.#waitingBytes += chunk.data.length;
@@ -37,19 +36,19 @@ export class IncomingChunks {
     this.#changed.resolve();
   }
 
-  /** There are no more. */
+  /** Marks the stream as complete. */
   end(): void {
     this.#isWhole = true;
     this.#changed.resolve();
   }
 
-  /** The stream broke before its end. */
+  /** Marks the stream as failed. */
   fail(error: Error): void {
     this.#failure ??= error;
     this.#changed.resolve();
   }
 
-  /** The next chunk; undefined after the last. Rejects when the stream broke. */
+  /** Returns the next chunk, or undefined after the last. Rejects if the stream failed. */
   async next(): Promise<SnapshotChunk | undefined> {
     while (this.#chunks.length === 0 && !this.#isWhole && this.#failure === undefined) {
       this.#changed = new Deferred();
@@ -65,7 +64,7 @@ export class IncomingChunks {
     return chunk;
   }
 
-  /** The state in the chunks that are left. */
+  /** Yields the data of the remaining chunks. */
   async *data(): AsyncGenerator<Buffer> {
     for (let chunk = await this.next(); chunk !== undefined; chunk = await this.next()) {
       this.bytes += chunk.data.length;

@@ -9,7 +9,7 @@ import { openingOf, type PeerPortSettings } from './open-port.ts';
 const directory = mkdtempSync(join(tmpdir(), 'quorate-open-port-'));
 afterAll(() => rmSync(directory, { recursive: true }));
 
-/** An authority in a file, and the same one renewed beside another in a second file. */
+/** One file holds a CA. A second holds its renewed certificate and another CA. */
 function authorities(): { members: string; clients: string; others: string } {
   const make = (): (() => string) => {
     const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
@@ -41,13 +41,13 @@ describe.each([['http://10.0.0.1:2380'], ['https://10.0.0.1:2380']])('a port at 
   const messageOf = (settings: Partial<PeerPortSettings>): string | undefined =>
     openingOf({ listenUrls: ['http://127.0.0.1:1', url], ...settings })?.message;
 
-  test('a peer port is open to everybody without secret and certificates, and closed with a secret', () => {
+  test('warns about a peer port without certificates unless it has a secret', () => {
     expect(messageOf({})).toBe(anybody);
     expect(messageOf({ tls: { ...tlsDefaults, certFile: 'c' } })).toBe(anybody);
     expect(messageOf({ secret })).toBeUndefined();
   });
 
-  test('a peer port is open until the secret is required', () => {
+  test('warns while the peer secret is optional', () => {
     expect(messageOf({ secret: { ...secret, isRequired: false } })).toMatch(
       'the peer secret is optional',
     );
@@ -55,23 +55,23 @@ describe.each([['http://10.0.0.1:2380'], ['https://10.0.0.1:2380']])('a port at 
 });
 
 test.each<[string, Partial<TlsSettings>, string, string | RegExp | undefined]>([
-  ['of the authority of members alone', {}, others, undefined],
-  ['of an authority that clients have, too', {}, clients, ofClients],
-  ['of that authority with certain names', { allowedCommonNames: ['m1'] }, clients, undefined],
-  ['of that authority for certain hosts', { allowedHostnames: ['m1.example'] }, clients, undefined],
+  ['from a dedicated peer CA', {}, others, undefined],
+  ['from a CA shared with clients', {}, clients, ofClients],
+  ['from a shared CA, restricted by common name', { allowedCommonNames: ['m1'] }, clients, undefined],
+  ['from a shared CA, restricted by host name', { allowedHostnames: ['m1.example'] }, clients, undefined],
   [
-    'of any public authority',
+    'from any public CA',
     { trustedCaFile: '', clientCertAuth: true },
     others,
     /^any client with a certificate from a public/,
   ],
-  ['that members made for themselves', { isSelfSigned: true }, others, anybody],
-])('the warning of a peer port with certificates %s', (_name, tls, clientCaFile, message) => {
+  ['that are self-signed', { isSelfSigned: true }, others, anybody],
+])('checks the exposure of a peer port with certificates %s', (_name, tls, clientCaFile, message) => {
   const opening = openingOf({ listenUrls: ['https://10.0.0.1:1'], tls: { ...verified, ...tls }, clientCaFile });
   if (message === undefined) expect(opening).toBeUndefined();
   else expect(opening?.message).toMatch(message);
 });
 
-test.each(['http://localhost:1', 'http://127.0.0.2:1', 'http://[::1]:1'])('%s is not open to others', (url) => {
+test.each(['http://localhost:1', 'http://127.0.0.2:1', 'http://[::1]:1'])('does not warn about %s', (url) => {
   expect(openingOf({ listenUrls: [url] })).toBeUndefined();
 });

@@ -1,7 +1,7 @@
 /**
- * Warns when others than members can use the peer port, as where no certificate and no secret is
- * asked for. Users and permissions do not count there: whoever is let in can read and write
- * everything.
+ * Detects configurations in which non-members can use the peer port, for example when neither a
+ * certificate nor a secret is required. The peer port bypasses authentication, so any accepted
+ * connection can read and write all data.
  */
 import { shareAuthority, type TlsSettings, wantsClientCertificate } from '@quorate/rpc/tls';
 import type { PeerSecretOptions } from './peer-secrets.ts';
@@ -10,19 +10,19 @@ export interface PeerPortSettings {
   readonly listenUrls: readonly string[];
   readonly tls?: TlsSettings | undefined;
   readonly secret?: PeerSecretOptions | undefined;
-  /** Authorities whose certificates the client port accepts; empty or undefined: there are none. */
+  /** CA file of the client port. Empty or undefined if there is none. */
   readonly clientCaFile?: string | undefined;
 }
 
 export interface OpenPort {
-  /** A warning for the operator, and what to do. */
+  /** The warning to log, and how to fix its cause. */
   readonly message: string;
   readonly advice: string;
 }
 
 const secretAdvice = 'give all members the same --peer-secret-file';
 
-/** Undefined when members alone get through, as far as settings can tell. */
+/** Returns a warning if the settings let non-members use the peer port. */
 export function openingOf({ listenUrls, tls, secret, clientCaFile = '' }: PeerPortSettings): OpenPort | undefined {
   const urls = listenUrls.filter((url) => !isLoopback(url));
   if (urls.length === 0 || secret?.isRequired === true) return undefined;

@@ -1,14 +1,14 @@
 /**
- * Sends one snapshot to a member, on a connection of its own; when and how fast:
- * `snapshots/snapshot-pacing.ts`. On that of the raft messages it would stand before them. It takes
- * turns: a socket that takes everything at once must not keep the member from its heartbeats.
+ * Sends one snapshot on a dedicated connection, so that it does not block Raft messages. It yields
+ * to the event loop regularly, because a socket that never applies backpressure would otherwise
+ * starve heartbeats.
  */
 import { type Clock, Deferred, nextTurn } from '@quorate/base';
 import { SnapshotChunk, SnapshotReceipt, Status, services } from '@quorate/proto';
 import { type RpcCall, type RpcConnection, type RpcStatus, StatusError } from '@quorate/rpc';
 import type { SnapshotChunks } from './peer-transport.ts';
 
-/** Bytes sent in one turn. */
+/** Maximum bytes sent per event loop turn. */
 const turnBytesMax = 256 * 1024;
 
 export class OutgoingSnapshot {
@@ -20,12 +20,12 @@ export class OutgoingSnapshot {
   #isOver = false;
   #moved = new Deferred<void>();
 
-  /** Takes `connection` over. */
+  /** Takes ownership of `connection`. */
   constructor(connection: RpcConnection, clock: Clock) {
     this.#clock = clock;
     this.#connection = connection;
     this.#receipt.promise.catch(() => {
-      // Seen by send, at the latest when everything is sent.
+      // send() reports the error, at the latest after the last chunk.
     });
     this.#call = connection.open(services.peer.methods.snapshot.path, {
       onMessage: (message) => {
@@ -37,8 +37,8 @@ export class OutgoingSnapshot {
   }
 
   /**
-   * Resolves when the receiver has it all; rejects when it did not take it. `sent` gets the bytes
-   * of each chunk. Call it once.
+   * Resolves when the receiver acknowledges the snapshot, and rejects if it does not. Calls `sent`
+   * with the size of each chunk. Must be called only once.
    */
   async send(first: SnapshotChunk, chunks: SnapshotChunks, sent: (bytes: number) => void): Promise<void> {
     try {

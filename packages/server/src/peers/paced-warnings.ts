@@ -1,8 +1,8 @@
-/** Warnings about others who try again every second, said once a minute about each. */
+/** Limits warnings about peers that retry every second to one per minute and peer. */
 import type { Clock, Facts, Logger } from '@quorate/base';
 
 const againMs = 60_000;
-/** How many are told apart. */
+/** Maximum number of peers tracked. */
 const subjectsMax = 100;
 
 export class PacedWarnings {
@@ -15,7 +15,7 @@ export class PacedWarnings {
     this.#logger = logger;
   }
 
-  /** `subject` is whom the warning is about. */
+  /** `subject` identifies the peer for rate limiting. */
   warn(subject: string, message: string, facts: Facts): void {
     const nowMs = this.#clock.nowMs();
     if (nowMs < (this.#silentUntilMs.get(subject) ?? 0)) return;

@@ -13,7 +13,7 @@ afterEach(async () => {
   for (const one of open.splice(0)) await one.stop();
 });
 
-/** A link from member 1 to a peer that answers the hello, and then reads when it is told to. */
+/** Links member 1 to a peer that completes the handshake and then reads only on demand. */
 async function linkToSlowPeer() {
   const received: { readonly sizeBytes: number; readonly indexes: readonly number[] }[] = [];
   const streams: ClientStream<Batch>[] = [];
@@ -66,15 +66,15 @@ async function linkToSlowPeer() {
 
 const partBytes = 250_000;
 
-/** What the peer lacks, 20 MB. */
+/** A backlog of 20 MB for the peer. */
 const entries = [{ type: 0, term: 1, index: 1, data: Buffer.alloc(partBytes) }];
 const appends = Array.from({ length: 80 }, (_, index) => Message.create({ type: MessageType.MSG_APP, index, entries }));
 const heartbeat = Message.create({ type: MessageType.MSG_HEARTBEAT, index: 1_000 });
 
-test('messages for a slow peer arrive once, in small pieces, and the heartbeat does not wait behind them', async () => {
+test("delivers a slow peer's backlog once, in small batches, without delaying heartbeats", async () => {
   const { link, peer, received, reports, counted } = await linkToSlowPeer();
   link.send([...appends, heartbeat]);
-  // To encode all of it would take as long as to encode 20 MB.
+  // The backlog must not be encoded all at once.
   expect(counted('etcd_network_peer_sent_bytes_total')).toBeLessThan(4 * partBytes);
   expect(link.takesRequests).toBe(false);
   peer.resume();
@@ -87,10 +87,10 @@ test('messages for a slow peer arrive once, in small pieces, and the heartbeat d
   expect(reports).toEqual(['connected']);
 });
 
-test('a heartbeat overtakes the messages that still wait for a peer', async () => {
+test('a heartbeat overtakes queued appends', async () => {
   const { link, peer, received, counted } = await linkToSlowPeer();
   link.send(appends);
-  // The peer's window is used up.
+  // The peer's flow control window is exhausted.
   await vi.waitFor(
     () => expect(counted('etcd_network_peer_sent_bytes_total')).toBeGreaterThan(4 * 1024 * 1024),
     30_000,
@@ -101,7 +101,7 @@ test('a heartbeat overtakes the messages that still wait for a peer', async () =
   expect(received.flatMap(({ indexes }) => indexes).indexOf(1_000)).toBeLessThan(25);
 });
 
-test('messages that wait when the stream to a peer breaks are reported as lost, and counted', async () => {
+test('reports and counts queued messages as lost when the stream fails', async () => {
   const { link, peer, reports, counted } = await linkToSlowPeer();
   link.send(appends);
   await peer.stop();

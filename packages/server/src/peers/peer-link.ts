@@ -1,8 +1,8 @@
 /**
- * Sends raft messages to one peer over a long stream, and opens it again when it breaks. A broken
- * stream is opened again after a pause, at the peer's next URL if it has several; what was on it is
- * lost, which raft expects. Nothing of raft's goes out before the peer answered with its own hello:
- * another data directory under the peer's id must not get messages for the former one.
+ * Sends Raft messages to one peer over a long-lived stream. A failed stream is reopened after a
+ * backoff, at the peer's next URL if it has several. In-flight messages are lost, which Raft
+ * tolerates. No Raft message is sent until the peer returns its hello, so that a different
+ * incarnation with the same ID never receives messages meant for the previous one.
  */
 
 import { firstVersion } from '@quorate/apply';
@@ -34,54 +34,54 @@ import { WaitingMessages } from './waiting-messages.ts';
 
 export interface PeerLinkOptions extends PeerParts {
   readonly peer: MemberId;
-  /** At least one. */
+  /** The peer's URLs. Must not be empty. */
   readonly urls: readonly string[];
   readonly hello: () => Hello;
   readonly metrics: PeerHandles;
   readonly outage: PeerOutage;
-  /** Of this member. */
+  /** Returns this member's applied index. */
   readonly appliedIndex: () => number;
-  /** The peer accepted our stream. */
+  /** Called when the peer accepts the stream. */
   readonly connected: () => void;
   readonly unreachable: () => void;
-  /** The peer was connected and its port refuses connections now. */
+  /** Called when a previously connected peer refuses connections. */
   readonly gone: () => void;
-  /** Why the peer is not to be spoken to; undefined when it is. */
+  /** Returns the reason to reject the peer, or undefined to accept it. */
   readonly refusalOf: (speaker: Speaker) => Refusal | undefined;
-  /** The peer does not listen to us any more. */
+  /** Called when the peer permanently rejects this member. */
   readonly refused: (refusal: Refusal) => void;
 }
 
-/** With more than this waiting for the peer, requests are not forwarded to it. */
+/** Queue size above which client requests are not forwarded to the peer. */
 const forwardingBytesMax = 8 * 1024 * 1024;
 const reconnectBackoff: Backoff = { initialMs: 50, maxMs: 1_000 };
 
 type OpenStream = {
   readonly at: 'open';
   readonly call: RpcCall;
-  /** Since when the peer has accepted us: messages wait for that. */
+  /** When the peer accepted the stream. Messages are queued until then. */
   sinceMs: number | undefined;
   readonly waiting: WaitingMessages;
-  /** The stream has as much as it can take: messages wait until it is drained. */
+  /** Whether the stream applies backpressure. Messages are queued until it drains. */
   isFull: boolean;
 };
 type Stream = { readonly at: 'closed' } | { readonly at: 'waiting'; readonly timer: Timer } | OpenStream;
 
 export class PeerLink {
   readonly #options: PeerLinkOptions;
-  /** Made when it is needed, and again once it is broken. */
+  /** Created lazily, and again after it closes. */
   #connection: RpcConnection | undefined;
   #snapshot: OutgoingSnapshot | undefined;
   #urlAt = 0;
   #stream: Stream = { at: 'closed' };
   #retries = 0;
-  /** Since the peer was last reported gone. */
+  /** Whether the peer has connected since it was last reported gone. */
   #wasConnected = false;
   #stopped = false;
   #incarnation = 0n;
   #version: string | undefined;
   #program: string | undefined;
-  /** Why the peer was not spoken to when it answered last. */
+  /** Why the peer's last hello was rejected, if it was. */
   #refusal: Refusal | undefined;
 
   constructor(options: PeerLinkOptions) {
@@ -92,27 +92,29 @@ export class PeerLink {
     return this.#options.urls;
   }
 
-  /** Of the peer's data directory, as its last hello said; 0n before. */
+  /** The incarnation in the peer's last hello, or 0n before the first. */
   get incarnation(): bigint {
     return this.#incarnation;
   }
 
-  /** Of the peer's server, as its last hello said; undefined before. */
+  /** The etcd version in the peer's last hello, or undefined before the first. */
   get version(): string | undefined {
     return this.#version;
   }
 
-  /** Of the peer's kvd, as its last hello said: empty for 0.1.0, undefined before. */
+  /**
+   * The kvd version in the peer's last hello: empty for 0.1.0, undefined before the first hello.
+   */
   get program(): string | undefined {
     return this.#program;
   }
 
-  /** Since when the peer accepted our stream without a break; undefined while it has not. */
+  /** When the peer accepted the current stream, or undefined if it is disconnected. */
   get connectedSinceMs(): number | undefined {
     return this.#stream.at === 'open' ? this.#stream.sinceMs : undefined;
   }
 
-  /** Milliseconds that its clock is ahead of this member's; undefined while that is not known. */
+  /** How far the peer's clock is ahead of the local clock, if known. */
   clockAheadMs: number | undefined;
 
   get roundTrip(): Histogram {
@@ -123,7 +125,7 @@ export class PeerLink {
     this.#open();
   }
 
-  /** The peer called us, so it is there: the pause between two attempts is over. */
+  /** Skips the reconnect backoff, because the peer just connected to this member. */
   called(): void {
     this.#retries = 0;
     if (this.#stream.at !== 'waiting') return;
@@ -131,13 +133,16 @@ export class PeerLink {
     this.#open();
   }
 
-  /** Whether requests that are forwarded to the peer now would leave soon. */
+  /** Whether a request forwarded to the peer now would be sent promptly. */
   get takesRequests(): boolean {
     const stream = this.#stream;
     return stream.at === 'open' && stream.sinceMs !== undefined && stream.waiting.sizeBytes <= forwardingBytesMax;
   }
 
-  /** Drops messages, and says so, when there is no stream or too much waits for it. */
+  /**
+   * Queues messages. Drops them and reports the peer unreachable if there is no stream or the queue
+   * is full.
+   */
   send(messages: readonly Message[]): void {
     const stream = this.#stream;
     if (stream.at !== 'open') {
@@ -149,7 +154,7 @@ export class PeerLink {
     this.#writeWaiting(stream);
   }
 
-  /** Writes what was sent; without it that happens at the end of the turn. */
+  /** Writes buffered messages now instead of at the end of the event loop turn. */
   flush(): void {
     this.#connection?.flush();
   }
@@ -170,8 +175,8 @@ export class PeerLink {
   }
 
   /**
-   * Asks for what the peer says at once, and shows it as metrics. Resolves with what its clock
-   * shows, or 0 from a former version; rejects when there is no answer within `timeoutMs`.
+   * Fetches the peer's status and exports it as metrics. Resolves with the peer's wall clock time,
+   * or 0 if its version does not report it. Rejects after `timeoutMs`.
    */
   async ping(timeoutMs: number): Promise<number> {
     const request = InfoRequest.encode(InfoRequest.create({ hello: this.#options.hello() }));
@@ -183,8 +188,8 @@ export class PeerLink {
   }
 
   /**
-   * Only to a peer that is who we think it is; rejects otherwise, and when the receiver does not
-   * take it.
+   * Sends a snapshot. Rejects if the handshake has not verified the peer's identity, or if the peer
+   * does not accept the snapshot.
    */
   async sendSnapshot(message: Message, chunks: SnapshotChunks): Promise<void> {
     if (this.connectedSinceMs === undefined) throw new Error(`not connected to ${formatId(this.#options.peer)}`);
@@ -221,7 +226,7 @@ export class PeerLink {
     const connection = this.#tryConnect();
     if (connection === undefined) return;
     const call = connection.open(methods.raft.path, {
-      // The peer's only message on this stream is its hello: it accepted us.
+      // The peer's only message on this stream is its hello, which accepts the stream.
       onMessage: (bytes) => this.#accepted(stream, Batch.decode(bytes).hello),
       onEnd: (status) => this.#broken(stream, status),
       onDrain: () => {
@@ -241,8 +246,8 @@ export class PeerLink {
   }
 
   /**
-   * Any client that may add members chooses their URLs. One that cannot even be dialled, as https
-   * without certificates, is a peer that cannot be reached.
+   * Treats a URL that cannot be dialed, such as https without certificates, as an unreachable peer.
+   * This must not throw, because any client that may add members can choose such a URL.
    */
   #tryConnect(): RpcConnection | undefined {
     try {
@@ -265,7 +270,7 @@ export class PeerLink {
     const isNews = refusal !== this.#refusal;
     this.#refusal = refusal;
     if (refusal !== undefined) {
-      // It is asked again every second.
+      // The link retries every second, so log only changes.
       if (isNews) logger.warn('refusing to communicate with a member', { peer: formatId(peer), reason: refusal });
       this.#retries = Number.POSITIVE_INFINITY;
       stream.call.cancel();
@@ -279,7 +284,7 @@ export class PeerLink {
     connected();
   }
 
-  /** Goes on when the stream is drained, on another turn of the event loop. */
+  /** Writes queued messages until the stream is full. Resumes on drain, in a later turn. */
   #writeWaiting(stream: OpenStream): void {
     while (stream.sinceMs !== undefined && !stream.isFull && stream.waiting.count > 0) {
       this.#write(stream, { hello: undefined, messages: stream.waiting.takeBatch() });
@@ -305,7 +310,7 @@ export class PeerLink {
     const reason = status.message === '' ? 'closed by peer' : status.message;
     if (wasConnected) outage.lost(this.#url, reason);
     else outage.failed(this.#url, reason);
-    // One that was there for long is asked at once: if its process is dead, the port says so.
+    // Redial a long-lived peer immediately: a refused connection shows that its process died.
     const isSudden = stream.sinceMs !== undefined && clock.nowMs() - stream.sinceMs > reconnectBackoff.maxMs;
     if (isSudden) this.#stream = { at: 'waiting', timer: clock.after(0, () => this.#open()) };
     else this.#openLater();
@@ -325,7 +330,7 @@ export class PeerLink {
     this.#stream = { at: 'waiting', timer: this.#options.clock.after(delayMs, () => this.#open()) };
   }
 
-  /** The peer's other URLs may lead through another network. */
+  /** Switches to the peer's next URL, which may use a different network. */
   #useNextUrl(): void {
     const at = (this.#urlAt + 1) % this.#options.urls.length;
     if (at === this.#urlAt) return;
@@ -338,8 +343,8 @@ export class PeerLink {
 const { methods } = services.peer;
 
 /**
- * A refused connection is the word of the peer's machine that the port is closed; silence would
- * only mean a broken network.
+ * Whether the peer's host reported that the port is closed. Unlike a timeout, this cannot be
+ * explained by a network partition.
  */
 function isRefused({ code, message }: RpcStatus): boolean {
   return code === Status.UNAVAILABLE && message.includes('ECONNREFUSED');

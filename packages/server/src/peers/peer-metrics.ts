@@ -1,8 +1,7 @@
 /**
- * Metrics of the connection to each other member, under etcd's names: alerts made for etcd look at
- * the round trip, the failures and who is connected. Handles are made once per peer, and are at 0
- * from the moment in which the peer is known: an alert on a rate needs the sample before the first
- * failure.
+ * Per-peer connection metrics. They use etcd's names, so that etcd alerts on round-trip time,
+ * failures and connectivity work unchanged. Each series starts at 0 as soon as the peer is known,
+ * because rate alerts need a sample before the first failure.
  */
 import {
   type Counter,
@@ -14,31 +13,31 @@ import {
   type Meter,
 } from '@quorate/base';
 
-/** What a peer said of itself when it was asked last. */
+/** The status that a peer reported in its last ping response. */
 export interface PeerReport {
-  /** Entries of the log that this member had applied, and the peer had not. */
+  /** Number of log entries that this member had applied and the peer had not. */
   readonly behind: number;
-  /** 0 when it does not say. */
+  /** Bytes in use in the peer's store, or 0 if it does not report them. */
   readonly storeInUseBytes: number;
-  /** Of its kvd. */
+  /** The peer's kvd version. */
   readonly version: string;
 }
 
-/** Handles of one peer. */
+/** Metric handles for one peer. */
 export class PeerHandles {
-  /** Bytes sent to it, and messages that were dropped. */
+  /** Bytes sent to the peer, and messages dropped. */
   readonly sentBytes: Counter;
   readonly sendFailures: Counter;
-  /** Bytes received from it, and messages that could not be read, were not for us, or broke off. */
+  /** Bytes received from the peer, and messages that were malformed, misaddressed or truncated. */
   readonly receivedBytes: Counter;
   readonly receiveFailures: Counter;
-  /** Seconds. */
+  /** Round-trip time in seconds. */
   readonly roundTrip: Histogram;
   readonly #active: Gauge;
   readonly #disconnected: Counter;
   readonly #meter: Meter;
   readonly #peer: MemberId;
-  /** There from its first report on: 0 would say something else. */
+  /** Created on the first report, because an initial 0 would be misleading. */
   #report: { readonly behind: Gauge; readonly storeInUse: Gauge } | undefined;
   #version: { readonly text: string; readonly gauge: Gauge } | undefined;
 
@@ -98,7 +97,7 @@ export class PeerHandles {
     this.#version.gauge.set(1);
   }
 
-  /** Of one that was connected. */
+  /** Records the loss of an established connection. */
   disconnected(): void {
     this.#active.set(0);
     this.#disconnected.add();
@@ -117,7 +116,7 @@ export class PeerMetrics {
     this.listed([]);
   }
 
-  /** The same handles for the same peer. */
+  /** Returns the handles for `peer`, creating them on first use. */
   of(peer: MemberId): PeerHandles {
     let handles = this.#handles.get(peer);
     if (handles === undefined) {
@@ -127,7 +126,7 @@ export class PeerMetrics {
     return handles;
   }
 
-  /** The other members as of now. This one counts as known, as in etcd. */
+  /** Updates the set of known peers. As in etcd, it includes this member. */
   listed(others: readonly MemberId[]): void {
     const listed = new Set([this.#local, ...others]);
     for (const id of listed) if (!this.#known.has(id)) this.#known.set(id, this.#knownGauge(id));

@@ -20,7 +20,7 @@ function setUp() {
   return { clock, said, outage, failFor };
 }
 
-test('a peer that stays away is named with address and reason, seldom, and when it is back', () => {
+test('logs a lasting outage with address and reason at a limited rate, and logs the recovery', () => {
   const { said, outage, failFor } = setUp();
   failFor(300_000);
   expect(said).toHaveLength(4);
@@ -33,7 +33,7 @@ test('a peer that stays away is named with address and reason, seldom, and when 
   expect(said).toHaveLength(6);
 });
 
-test('a peer is named as soon as its name is known', () => {
+test("includes the peer's name once it is known", () => {
   const facts: unknown[] = [];
   let name: string | undefined;
   const logger = { ...silentLogger, warn: (_message: string, fact?: object) => void facts.push(fact) };
@@ -47,7 +47,7 @@ test('a peer is named as soon as its name is known', () => {
   ]);
 });
 
-test('nothing is said of a peer that starts a moment later', () => {
+test('logs nothing for a peer that starts slightly later', () => {
   const { said, outage, failFor } = setUp();
   failFor(1_500);
   outage.over(address);
@@ -60,7 +60,7 @@ test.each([
     'lookup m2.test: the name server does not answer',
     'the name m2.test cannot be resolved: the name server does not answer',
   ],
-])('a fault of the name service is told from one of the peer: %s', (error, why) => {
+])('distinguishes a DNS failure from a peer failure: %s', (error, why) => {
   const { outage } = setUp();
   outage.failed(address, error);
   expect(outage.why).toBe(`${address}: ${why}`);

@@ -1,21 +1,17 @@
 /**
- * Logs that a peer cannot be reached, with the reason: once an outage has lasted, again at growing
- * intervals, and when it is over. Members that start together miss each other for a moment; that is
- * no outage.
+ * Logs why a peer is unreachable: after a grace period, again at growing intervals, and on
+ * recovery. The grace period avoids warnings when members start at slightly different times.
  */
 import { type Clock, type Facts, formatId, type Logger, type MemberId } from '@quorate/base';
 
-/** An outage is spoken of when it has lasted that long, in milliseconds. */
+/** How long an outage must last before it is logged. */
 const graceMs = 2_000;
-/**
- * Least and greatest pause between two lines about it, in milliseconds; between them, it is as long
- * as the outage has lasted.
- */
+/** Bounds of the interval between warnings, which otherwise equals the outage's duration so far. */
 const againMs = { min: 60_000, max: 600_000 };
 
 export interface PeerOutageOptions {
   readonly peer: MemberId;
-  /** Undefined or empty while it is not known. */
+  /** Returns the peer's name, or undefined or an empty string if it is unknown. */
   readonly name?: () => string | undefined;
   readonly clock: Pick<Clock, 'nowMs'>;
   readonly logger: Logger;
@@ -23,7 +19,7 @@ export interface PeerOutageOptions {
 
 export class PeerOutage {
   readonly #options: PeerOutageOptions;
-  /** Undefined while the peer can be reached. */
+  /** When the outage began, or undefined while the peer is reachable. */
   #sinceMs: number | undefined;
   #nextWarningMs = 0;
   #isKnown = false;
@@ -33,12 +29,12 @@ export class PeerOutage {
     this.#options = options;
   }
 
-  /** Where the peer was looked for last, and why it was not reached; empty while it is reached. */
+  /** The last address tried and why it failed. Empty while the peer is reachable. */
   get why(): string {
     return this.#sinceMs === undefined ? '' : this.#why;
   }
 
-  /** The peer accepted us, and then the connection was lost. */
+  /** Records the loss of an established connection. */
   lost(address: string, reason: string): void {
     const { clock, logger } = this.#options;
     this.#why = `${address}: ${reason}`;
@@ -46,7 +42,7 @@ export class PeerOutage {
     logger.warn('lost the connection to a peer', { ...this.#peer, address, reason });
   }
 
-  /** An attempt to reach it failed. */
+  /** Records a failed connection attempt. */
   failed(address: string, error: string): void {
     const { clock, logger } = this.#options;
     const reason = plainReason(error);
@@ -60,7 +56,7 @@ export class PeerOutage {
     this.#isKnown = true;
   }
 
-  /** The peer accepted us. */
+  /** Records a successful connection. */
   over(address: string): void {
     const { clock, logger } = this.#options;
     const afterMs = Math.round(clock.nowMs() - (this.#sinceMs ?? 0));
@@ -83,7 +79,7 @@ export class PeerOutage {
   }
 }
 
-/** Part of the reason where a name server did not answer, which is no fault of the peer. */
+/** Marks an outage reason as a DNS failure rather than a failure of the peer. */
 export const unresolved = 'cannot be resolved';
 
 function plainReason(error: string): string {

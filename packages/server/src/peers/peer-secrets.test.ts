@@ -14,7 +14,7 @@ import { type Challenge, PeerSecrets } from './peer-secrets.ts';
 import type { PeerHandler } from './peer-transport.ts';
 
 const [old, young] = ['the old secret of this cluster, long enough', 'the young secret of this cluster, as long'];
-/** For what is answered or refused at once, on however busy a machine. */
+/** Timeout for requests that complete immediately, generous enough for a loaded host. */
 const limitMs = 20_000;
 
 let directory: string;
@@ -34,14 +34,14 @@ function write(name: string, ...lines: string[]): string {
 }
 
 interface Settings {
-  /** Lines of its file; without them it knows of no secrets, like members of earlier versions. */
+  /** Lines of the secret file. If omitted, the member has no secrets, like earlier versions. */
   readonly secrets?: readonly string[];
   readonly isRequired?: boolean;
   readonly tls?: TlsSettings;
   readonly logger?: Logger;
 }
 
-/** A member that runs, and a way to ask it. */
+/** A running member, and a way to send it requests. */
 async function started(id: MemberId, { secrets, isRequired = true, tls, logger = silentLogger }: Settings) {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
@@ -70,7 +70,7 @@ async function started(id: MemberId, { secrets, isRequired = true, tls, logger =
 
 type Member = Awaited<ReturnType<typeof started>>;
 
-/** What comes of all that a member can ask another for: "ok", or why not. */
+/** Sends every type of peer request, and returns "ok" or the error for each. */
 async function outcomes(from: Member, to: Member, url = to.url): Promise<string[]> {
   const outcome = (asked: Promise<unknown>): Promise<string> =>
     asked.then(
@@ -89,14 +89,14 @@ async function outcomes(from: Member, to: Member, url = to.url): Promise<string[
 const all = ['ok', 'ok', 'ok'];
 const refused = (reason: string): string[] => [reason, reason, 'unreachable'];
 
-test('who asks a member that requires the secret gets everything with one that both have, whatever others there are', async () => {
+test('accepts all peer requests when both sides share at least one secret', async () => {
   const b = await started(2n, { secrets: ['# until spring', old, '', young] });
   for (const [id, secrets] of [[old], [young], ['another secret, that the other lacks', young]].entries()) {
     expect(await outcomes(await started(BigInt(id + 3), { secrets }), b)).toEqual(all);
   }
 });
 
-test('who asks a member that requires the secret gets nothing without it, and is logged', async () => {
+test('rejects and logs all peer requests without the required secret', async () => {
   const warn = vi.fn<Logger['warn']>();
   const b = await started(2n, { secrets: [old], logger: { ...silentLogger, warn } });
   const reason = 'this member requires the peer secret';
@@ -105,18 +105,18 @@ test('who asks a member that requires the secret gets nothing without it, and is
   expect(warn.mock.calls).toEqual([['rejected a connection without the peer secret', facts]]);
 });
 
-test('who asks a member that requires the secret gets nothing with another one', async () => {
+test('rejects all peer requests with a different secret', async () => {
   const b = await started(2n, { secrets: [old] });
   const reason = 'this member has a different peer secret';
   expect(await outcomes(await started(1n, { secrets: [young] }), b)).toEqual(refused(reason));
 });
 
-test('a member that requires the secret asks nobody who does not prove it', async () => {
+test('a member that requires the secret sends no requests to a peer that cannot prove it', async () => {
   const reason = 'the peer does not have the peer secret: start it with --peer-secret-file';
   expect(await outcomes(await started(1n, { secrets: [old] }), await started(2n, {}))).toEqual(refused(reason));
 });
 
-test('while the peer secret is not required, members with it, without it and with another one understand each other', async () => {
+test('while the secret is optional, members communicate with the same, a different or no secret', async () => {
   const introducing = { secrets: [old], isRequired: false };
   const [a, without, other] = [
     await started(1n, introducing),
@@ -134,7 +134,7 @@ test('while the peer secret is not required, members with it, without it and wit
   expect(await outcomes(a, await started(4n, { secrets: [old] }))).toEqual(all);
 });
 
-test('peer secrets can be changed in the files of running members', async () => {
+test('reloads the secret file without a restart', async () => {
   const [a, b] = [await started(1n, { secrets: [old] }), await started(2n, { secrets: [old] })];
   for (const [file, ...secrets] of [
     ['1', old, young],
@@ -149,7 +149,7 @@ test('peer secrets can be changed in the files of running members', async () => 
   await expect(late.transport.fetchInfo(b.url, limitMs)).rejects.toThrow('this member has a different peer secret');
 });
 
-test('over TLS, the peer secret holds off who stands in between, although nobody verifies certificates', async () => {
+test('the secret defeats a TLS man-in-the-middle even without certificate verification', async () => {
   const files = selfSignedFiles({ directory, hosts: [], years: 1, wallMs: Date.now(), logger: silentLogger });
   const tls = { ...tlsDefaults, ...files, isSelfSigned: true };
   const [a, b] = [await started(1n, { secrets: [old], tls }), await started(2n, { secrets: [old], tls })];
@@ -171,7 +171,7 @@ test('over TLS, the peer secret holds off who stands in between, although nobody
   }
 });
 
-test('a proof holds for one side, one pair of nonces, one member and one channel', () => {
+test('a proof is bound to one side, nonce pair, member and channel', () => {
   const secrets = new PeerSecrets({ file: write('file', old), isRequired: true }, silentLogger);
   const [a, b] = [Buffer.alloc(32, 'a'), Buffer.alloc(32, 'b')];
   const challenge: Challenge = { nonces: [a, b], to: 1n, channel: a };
@@ -191,14 +191,14 @@ test.each([
   ['the secret on line 2 has fewer than 32 characters', ['', 'changeme']],
   ['line 1 contains characters other than printable ASCII', ['ein Geheimnis, das lang genug wäre, um zu gelten']],
   ['the file contains more than 16 secrets', Array<string>(17).fill(old)],
-])('a file is refused because %s', (reason, lines) => {
+])('rejects a secret file because %s', (reason, lines) => {
   const file = write('file', ...lines);
   const make = (): PeerSecrets => new PeerSecrets({ file, isRequired: true }, silentLogger);
   expect(make).toThrow(StartError);
   expect(make).toThrow(`cannot use the peer secret file: ${file}: ${reason}`);
 });
 
-test('a file from Windows is read like any other, one that is not there is named', () => {
+test('reads a secret file written on Windows, and names a missing file in the error', () => {
   const of = (name: string): PeerSecrets =>
     new PeerSecrets({ file: join(directory, name), isRequired: true }, silentLogger);
   write('plain', old, young);

@@ -1,48 +1,46 @@
 /**
- * Reads the secrets of a cluster (`--peer-secret-file`), and makes and checks the proofs by which
- * members show each other that they know one. The file may change while the member runs. A member
- * that connects to another proves that it knows one of them, and gets the same proof back, before
- * anything else is said. No secret leaves a member, and no proof is good for another connection or
- * another member.
+ * Loads the peer secrets (`--peer-secret-file`), and creates and verifies the proofs with which
+ * members authenticate each other. The file is reloaded when it changes. Both sides prove knowledge
+ * of a secret before any other call. Secrets are never transmitted, and a proof is valid for only
+ * one connection and member.
  *
- *   member that connects               member that it reaches
- *     an empty question           ──►
- *                                 ◄──  its nonce
- *     own nonce, who is meant,
- *     a proof for each secret     ──►  one must be of a secret it has
- *                                 ◄──  a proof for each of its secrets
- *     its calls                   ──►
+ *   client                           server
+ *     empty request            ──►
+ *                              ◄──  server nonce
+ *     client nonce, target ID,
+ *     one proof per secret     ──►  one must match a known secret
+ *                              ◄──  one proof per secret
+ *     calls                    ──►
  *
- * There may be several secrets, to change them: once every file has the old and the new one, the
- * old one can be removed from one file after the other.
+ * Multiple secrets allow rotation: add the new secret to every file, then remove the old one.
  */
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import type { Logger, MemberId } from '@quorate/base';
 import { FromFiles, TlsError } from '@quorate/rpc/tls';
 import { StartError } from '../common/start-error.ts';
 
-/** How members prove to each other that they are of one cluster. */
+/** Settings for authenticating peers with a shared secret. */
 export interface PeerSecretOptions {
-  /** `--peer-secret-file`: one secret on each line. */
+  /** File with one secret per line (`--peer-secret-file`). */
   readonly file: string;
-  /** `--peer-secret-required`; false while the other members are still to get the secret. */
+  /** False while the secret is being rolled out (`--peer-secret-required`). */
   readonly isRequired: boolean;
 }
 
-/** What a proof is good for. */
+/** The values that a proof is bound to. */
 export interface Challenge {
-  /** Random, of the member that is reached and of the one that connects. */
+  /** The server's nonce and the client's nonce. */
   readonly nonces: readonly [Buffer, Buffer];
-  /** The member that is meant; 0 when the one that connects does not know whom it reaches. */
+  /** ID of the target member, or 0 if the client does not know it. */
   readonly to: MemberId;
-  /** Of the secure connection; empty without TLS. */
+  /** TLS channel binding. Empty without TLS. */
   readonly channel: Buffer;
 }
 
 export const nonceBytes = 32;
 /** Largest `Prove` message. One with a proof for each of 16 secrets has about 600 bytes. */
 export const proofBytesMax = 4096;
-/** Whoever gets a proof can try secrets against it: short ones would be found. */
+/** A proof allows offline guessing, so secrets must be long. */
 const secretLengthMin = 32;
 const secretsMax = 16;
 const advice = 'generate one with: openssl rand -base64 32';
@@ -51,7 +49,7 @@ export class PeerSecrets {
   readonly isRequired: boolean;
   readonly #secrets: FromFiles<readonly string[]>;
 
-  /** Throws StartError when the file has no usable secret. */
+  /** Throws StartError if the file has no usable secret. */
   constructor({ file, isRequired }: PeerSecretOptions, logger: Logger) {
     this.isRequired = isRequired;
     try {
@@ -69,12 +67,12 @@ export class PeerSecrets {
     }
   }
 
-  /** One proof for each secret, as given by the member that connects or by the one it reaches. */
+  /** Returns one proof per secret for the given side of the connection. */
   prove(side: 'connects' | 'reached', challenge: Challenge): Buffer[] {
     return this.#secrets.current.map((secret) => proofOf(secret, side, challenge));
   }
 
-  /** Whether one of the proofs from that side is of a secret in the file. */
+  /** Whether any of the given side's proofs matches a secret in the file. */
   accept(side: 'connects' | 'reached', challenge: Challenge, proofs: readonly Buffer[]): boolean {
     const given = proofs.slice(0, secretsMax);
     return this.prove(side, challenge).some((own) =>
@@ -83,7 +81,7 @@ export class PeerSecrets {
   }
 }
 
-/** Every part but the last has a fixed length, so no two challenges make the same bytes. */
+/** Every part except the last has a fixed length, so the encoding is unambiguous. */
 function proofOf(secret: string, side: string, { nonces, to, channel }: Challenge): Buffer {
   const meant = Buffer.alloc(8);
   meant.writeBigUInt64BE(to);
@@ -93,7 +91,7 @@ function proofOf(secret: string, side: string, { nonces, to, channel }: Challeng
     .digest();
 }
 
-/** The secrets in a file: a line each; empty lines and those that begin with # do not count. */
+/** Parses a secret file: one secret per line, ignoring empty lines and lines that start with #. */
 function secretsIn(text: Buffer): readonly string[] {
   const lines = text
     .toString('utf8')

@@ -1,6 +1,6 @@
 /**
- * Receives the streams of other members, and refuses those of another cluster, for another member,
- * and of members that were removed.
+ * Serves the peer port. Rejects streams that come from another cluster or a removed member, or that
+ * are addressed to another member.
  */
 import { type Clock, type Facts, formatId, type Logger, type MemberId } from '@quorate/base';
 import type { SnapshotChunk } from '@quorate/proto';
@@ -48,23 +48,23 @@ import { addressOf, peerKeepalive, peerMessageBytesMax, refusalError } from './p
 import { SecretGuard } from './secret-guard.ts';
 import { sendState } from './state-stream.ts';
 
-/** The member behind the server, once it knows its identity. */
+/** The local member, once its identity is known. */
 export interface PeerServerParty {
   readonly identity: PeerIdentity;
   readonly handler: PeerHandler;
   readonly metrics: PeerMetrics;
-  /** Our own hello to a member. */
+  /** Returns this member's hello for a peer. */
   readonly hello: (to: MemberId) => Hello;
-  /** A member opened a stream to us: it says where it is reached. */
+  /** Called with the hello, which includes the peer's URLs, when a peer opens a stream. */
   readonly heardFrom: (hello: Hello) => void;
 }
 
 export interface PeerServerOptions {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** For URLs that are https. */
+  /** TLS settings for https URLs. */
   readonly tls?: TlsSettings | undefined;
-  /** Callers have to prove one of them. */
+  /** Secrets of which a peer must prove one. */
   readonly secrets?: PeerSecrets | undefined;
 }
 
@@ -109,14 +109,12 @@ export class PeerServer {
       logger,
       receiveBytesMax: peerMessageBytesMax,
       admit: (call) => admit(call, guard),
-      // Members may ask as often as they like whether we are there.
+      // Peers may send keepalive pings at any rate.
       keepalive: { minTimeMs: 0, ...peerKeepalive },
     });
   }
 
-  /**
-   * Binds a peer URL; calls are answered UNAVAILABLE until {@link serve}. Rejects with StartError.
-   */
+  /** Binds a peer URL. Calls fail with UNAVAILABLE until {@link serve}. Rejects with StartError. */
   async listen(url: string): Promise<void> {
     try {
       const tls = url.startsWith('https:') ? (this.#tls ?? tlsDefaults) : undefined;
@@ -130,17 +128,17 @@ export class PeerServer {
     }
   }
 
-  /** Until {@link serve}, tells who asks what this member without data says of itself. */
+  /** Responds to discovery requests for a member without data, until {@link serve} is called. */
   form(party: FormingParty): void {
     this.#forming = party;
   }
 
-  /** From now on streams are taken in. */
+  /** Starts accepting peer streams. */
   serve(party: PeerServerParty): void {
     this.#party = party;
   }
 
-  /** Ends the streams of members that are refused by now, and tells them why. */
+  /** Fails the open streams of members that are now rejected, with the reason. */
   endRefused(): void {
     for (const [stream, hello] of [...this.#streams]) {
       const refusal = this.#refusal(hello);
@@ -179,7 +177,7 @@ export class PeerServer {
     this.#dismissals.delete(stream);
   }
 
-  /** Returns whether the sender of this hello is accepted; if not, tells it why. */
+  /** Returns whether the sender is accepted. If it is not, fails the stream with the reason. */
   #greet(hello: Hello, stream: ServerStream<Batch>): boolean {
     const party = this.#party;
     if (party === undefined) this.#forming?.calledByCluster(hello.peerUrls.join() || `member ${formatId(hello.from)}`);
@@ -256,7 +254,7 @@ export class PeerServer {
     );
   }
 
-  /** Like {@link PeerServer.#partyFor}, for questions that only members of the cluster may ask. */
+  /** Like {@link PeerServer.#partyFor}, but also requires the sender to be a cluster member. */
   #askedBy(hello: Hello | undefined): PeerServerParty {
     const party = this.#partyFor(hello);
     const { from } = hello!;
@@ -265,7 +263,7 @@ export class PeerServer {
     throw new StatusError(Status.FAILED_PRECONDITION, `${formatId(from)} is not a member of the cluster`);
   }
 
-  /** Throws StatusError when a question with this hello is not for us. */
+  /** Validates the hello of a request. Throws StatusError if it is missing or rejected. */
   #partyFor(hello: Hello | undefined): PeerServerParty {
     if (hello === undefined) throw new StatusError(Status.INVALID_ARGUMENT, 'the peer request has no hello message');
     const refusal = this.#refusal(hello);
@@ -273,7 +271,7 @@ export class PeerServer {
     return this.#party!;
   }
 
-  /** The asker is no member yet: its hello has the data directory that is to have the id. */
+  /** The sender is not a member yet. Its hello carries the incarnation to bind the new ID to. */
   #join({ hello, ...ask }: JoinAsk, reply: Reply<JoinAnswer>): void {
     const { handler } = this.#partyFor(hello);
     handler.join({ ...ask, incarnation: hello!.incarnation }).then(
@@ -304,7 +302,7 @@ export class PeerServer {
     );
   }
 
-  /** Why a stream with this hello is not for us. */
+  /** Returns the error with which to reject this hello, or undefined to accept it. */
   #refusal(hello: Hello): StatusError | undefined {
     if (this.#party === undefined) return notReady();
     const { identity, handler } = this.#party;
@@ -338,7 +336,7 @@ function admit(call: IncomingCall, guard: SecretGuard | undefined): Admission {
   return { rejection: { code: Status.UNIMPLEMENTED, message: 'the peer port does not accept compressed requests' } };
 }
 
-/** Raft's batches arrive undecoded: their bytes are counted per peer. */
+/** Receives Raft batches undecoded, so that their bytes can be counted per peer. */
 const undecoded = { ...Batch, encode: (bytes: Buffer): Buffer => bytes, decode: (bytes: Buffer): Buffer => bytes };
 
 function raftMethod(handler: BidiHandler<Buffer, Batch>): ServiceMethod {
@@ -359,7 +357,7 @@ function notReady(): StatusError {
   return new StatusError(Status.UNAVAILABLE, 'the member is starting');
 }
 
-/** Errors of the handler are reported as UNAVAILABLE: the same question may succeed later. */
+/** Reports handler errors as UNAVAILABLE, because a retry may succeed. */
 function asStatusError(error: unknown): StatusError {
   if (error instanceof StatusError) return error;
   const message = error instanceof Error ? error.message : String(error);

@@ -44,7 +44,7 @@ async function listening(url: string, settings: TlsSettings | undefined): Promis
   return transport;
 }
 
-test('members reach each other over TLS when their authority is the same', async () => {
+test('members with the same CA connect over TLS', async () => {
   const address = await freeAddress();
   const trusting = { ...tls, trustedCaFile: tls.certFile };
   await listening(`https://${address}`, trusting);
@@ -52,14 +52,14 @@ test('members reach each other over TLS when their authority is the same', async
   await expect(asking.fetchInfo(`https://${address}`, 30_000)).rejects.toThrow('the member is starting');
 });
 
-test('members with certificates of their own making do not verify each other', async () => {
+test('members with self-signed certificates skip verification', async () => {
   const address = await freeAddress();
   await listening(`https://${address}`, { ...tls, isSelfSigned: true });
   const asking = await listening(`https://${await freeAddress()}`, { ...tls, isSelfSigned: true });
   await expect(asking.fetchInfo(`https://${address}`, 30_000)).rejects.toThrow('the member is starting');
 });
 
-test('a mistake in the scheme or the certificates is said, long before a time-out', async () => {
+test('reports a wrong scheme or certificate without waiting for the timeout', async () => {
   const [secure, plain] = [await freeAddress(), await freeAddress()];
   const one = await listening(`https://${secure}`, tls);
   const other = await listening(`http://${plain}`, undefined);

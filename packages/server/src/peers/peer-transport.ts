@@ -1,8 +1,7 @@
 /**
- * The interface of the connections between members, which the simulator implements as well.
- * Delivery is at most once and in order per direction while a connection lasts; raft copes with
- * loss. A state too large for a message (a snapshot) travels on a stream of its own, with its own
- * flow control.
+ * The peer transport interface, which the simulator also implements. Delivery is at-most-once, and
+ * ordered per direction within a connection; Raft tolerates loss. Snapshots use a separate stream
+ * with its own flow control.
  */
 import type { ClusterId, MemberId } from '@quorate/base';
 import type {
@@ -18,137 +17,134 @@ import type {
   PromoteAnswer,
 } from '@quorate/proto';
 
-/** The sender of messages; the other side refuses them when it does not match. */
+/** Identifies the sender of messages. The receiver rejects them on a mismatch. */
 export interface PeerIdentity {
   readonly clusterId: ClusterId;
   readonly memberId: MemberId;
-  /** Random per data directory, so that a wiped member is told apart from its former self. */
+  /**
+   * Random ID of the data directory, which distinguishes a wiped member from its previous instance.
+   */
   readonly incarnation: bigint;
 }
 
-/** Another member and where it can be reached. */
+/** A peer and its URLs. */
 export interface PeerAddress {
   readonly id: MemberId;
-  /** For logs; absent or empty while it is not known. */
+  /** The peer's name, for logs. Absent or empty if unknown. */
   readonly name?: string;
   readonly urls: readonly string[];
 }
 
-/** A member's knowledge of its cluster, as asked by peers. */
+/** A member's view of its cluster, as reported to peers. */
 export interface PeerInfo {
   readonly members: readonly PeerMember[];
   readonly leader: MemberId;
   readonly appliedIndex: number;
-  /** The version of kvd that members must have at least. */
+  /** Minimum kvd version that the cluster requires. */
   readonly neededVersion: string;
-  /** Bytes of its store that are in use; absent where nothing is known of them. */
+  /** Bytes in use in the member's store, if known. */
   readonly storeInUseBytes?: number;
 }
 
-/** The answer to a member that has no data yet. */
+/** A peer's view of its cluster, with its cluster and member IDs. */
 export interface RemoteInfo extends PeerInfo {
   readonly clusterId: ClusterId;
   readonly memberId: MemberId;
 }
 
-/** A member's whole state, on its way: the message says where it stands. */
+/** A snapshot in transit. The message carries its index and term. */
 export interface StateStream {
   readonly message: Message;
   readonly chunks: SnapshotChunks;
 }
 
-/** A question to the leader about a lease. */
+/** A lease request forwarded to the leader. */
 export type LeaseQuestion = Pick<LeaseAsk, 'id' | 'renew' | 'keys'>;
 
-/** Which hash of the history is asked for. */
+/** Selects the KV hash that a peer should return. */
 export type HashQuestion = Pick<HashAsk, 'revision' | 'ofCompaction'>;
 
-/** A member without data that asks for an id. */
+/** A request for a member ID from a member without data. */
 export type JoinQuestion = Pick<JoinAsk, 'name' | 'peerUrls' | 'replace'> & { readonly incarnation: bigint };
 
 /**
- * Chunks of an encoded snapshot, in order; the sender pulls, so a slow receiver slows the reading.
+ * The chunks of an encoded snapshot, in order. The sender pulls them, which provides backpressure.
  */
 export type SnapshotChunks = AsyncIterable<Buffer>;
 
 /** The member's handlers, called by the transport. */
 export interface PeerHandler {
-  /**
-   * Messages of one batch from one peer, already checked to be of this cluster and for this member.
-   */
+  /** Handles one batch from one peer. The cluster ID and the recipient are already verified. */
   receive(messages: readonly Message[]): void;
   /**
-   * A snapshot stream: resolves when the state is on disk and handed to raft; rejects when it was
-   * refused or damaged.
+   * Receives a snapshot. Resolves once it is durable and handed to Raft, and rejects if it is
+   * corrupt or not accepted.
    */
   receiveSnapshot(message: Message, chunks: SnapshotChunks): Promise<void>;
-  /** `peer` takes messages from now on, and may have missed all that came before. */
+  /** Called when `peer` connects. It may have missed all earlier messages. */
   connected(peer: MemberId): void;
-  /** A message to `peer` could not be delivered. */
+  /** Called when a message to `peer` could not be delivered. */
   unreachable(peer: MemberId): void;
   /**
-   * Nobody listens at `peer`'s address any more, although the machine answers: its process is dead.
+   * Called when the host of `peer` refuses connections, which means that its process has exited.
    */
   gone(peer: MemberId): void;
   /**
-   * The remaining time of a lease, after its renewal if that is asked for. Rejects when it is not
-   * known now.
+   * Returns a lease's remaining TTL, after renewing it if requested. Rejects if the TTL is
+   * currently unknown.
    */
   lease(ask: LeaseQuestion): Promise<LeaseAnswer>;
-  /** This member's knowledge of the cluster, for members that join or check. */
+  /** Returns this member's view of the cluster. */
   info(): PeerInfo;
-  /**
-   * This member's whole state, for one whose own is damaged. Rejects when there is none to be had
-   * now.
-   */
+  /** Returns a snapshot for a peer that is rebuilding its store. Rejects if none is available. */
   state(): Promise<StateStream>;
-  /** The hash of this member's history. Never rejects: an answer says why there is none. */
+  /** Returns this member's KV hash. Never rejects; errors are reported in the response. */
   hash(ask: HashQuestion): Promise<HashAnswer>;
-  /** Makes a learner a voter, if this member leads. */
+  /** Promotes a learner if this member is the leader. */
   promote(id: MemberId): Promise<PromoteAnswer>;
-  /** Gives a member without data an id in the cluster, if this member leads. */
+  /** Assigns an ID to a member without data if this member is the leader. */
   join(ask: JoinQuestion): Promise<JoinAnswer>;
-  /** Where this member is reached by its peers. */
+  /** Returns this member's registered peer URLs. */
   peerUrls(): readonly string[];
-  /** Whether a member is on the list as applied here: others can ask and propose nothing. */
+  /**
+   * Whether `id` is in the locally applied member list. Non-members cannot send requests or
+   * proposals.
+   */
   isMember(id: MemberId): boolean;
-  /** Why a member is not to be listened to; undefined when it is. */
+  /** Returns the reason to reject a peer, or undefined to accept it. */
   refusalOf(speaker: Speaker): Refusal | undefined;
-  /** `peer` does not listen to this member any more, for good. */
+  /** Called when `peer` permanently rejects this member. */
   refusedBy(peer: MemberId, refusal: Refusal): void;
 }
 
 export interface PeerCondition {
   readonly outage: string;
-  /** Milliseconds that its clock is ahead of this member's; undefined while that is not known. */
+  /** How far the peer's clock is ahead of the local clock, if known. */
   readonly clockAheadMs: number | undefined;
 }
 
-/** Who answers at an address: a member of a running cluster, or one without data. */
+/** The response to a discovery request, from either a running member or a member without data. */
 export type Encounter =
   | { readonly at: 'running'; readonly info: RemoteInfo }
   | { readonly at: 'forming'; readonly state: FormingState };
 
-/** A member that has no data, and so no identity yet, as the transport sees it. */
+/** The transport's interface to a local member that has no data, and so no identity yet. */
 export interface FormingParty {
-  /** The response to other members without data. */
+  /** Returns the state to report to other members without data. */
   readonly state: () => FormingState;
-  /** Receives the URLs of a member without data that called. */
+  /** Called with the URLs of a member without data that polled this one. */
   readonly calledFrom: (urls: readonly string[]) => void;
-  /** Receives the URLs or the host of a running cluster's member that expects a peer here. */
+  /** Called with the URLs or host of a running member that expects a peer at this address. */
   readonly calledByCluster: (caller: string) => void;
 }
 
-/** What members without data say to others, before {@link PeerTransport.start}. */
+/** The discovery requests that a member without data can use before {@link PeerTransport.start}. */
 export interface FormingPeers {
   /** Passes incoming calls to `party` until the transport starts. */
   answer(party: FormingParty): void;
-  /**
-   * Asks who is at `url`, and says that the asker is at `own`. Rejects when there is no answer in
-   * time.
-   */
+  /** Polls the member at `url` and announces the requester's URLs, `own`. Rejects on timeout. */
   meet(url: string, own: readonly string[], timeoutMs: number): Promise<Encounter>;
-  /** Asks the member `to` for an id in its cluster. Rejects when there is no answer in time. */
+  /** Requests a member ID from the member `to`. Rejects on timeout. */
   join(
     url: string,
     to: Pick<PeerIdentity, 'clusterId' | 'memberId'>,
@@ -158,79 +154,69 @@ export interface FormingPeers {
 }
 
 export interface PeerTransport {
-  /** Absent: members cannot find each other over this transport. */
+  /** Absent if the transport does not support discovery. */
   readonly forming?: FormingPeers;
-  /** Starts to accept and to connect. */
+  /** Starts accepting and opening connections. */
   start(identity: PeerIdentity, handler: PeerHandler): Promise<void>;
   /**
-   * Asks the member at `url` for its knowledge of the cluster; may be called before start. Rejects
-   * when it does not answer in time.
+   * Fetches the cluster view of the member at `url`. May be called before `start`. Rejects on
+   * timeout.
    */
   fetchInfo(url: string, timeoutMs: number): Promise<RemoteInfo>;
   /**
-   * Asks the member `peer` at `url` for its whole state; may be called before start. Rejects when
-   * it cannot be had; the chunks throw when the stream breaks.
+   * Fetches a snapshot from the member `peer` at `url`. May be called before `start`. Rejects if
+   * none is available; iterating the chunks throws if the stream fails later.
    */
   fetchState(url: string, who: { readonly own: PeerIdentity; readonly peer: MemberId }): Promise<StateStream>;
   /**
-   * The other members as of now; connections to and from members that are refused end. One that is
-   * not listed and not refused, but speaks to us, knows more than we do: it is answered at the
-   * address it names.
+   * Updates the peer list and closes connections to and from rejected members. An unlisted member
+   * that connects and is not rejected has a newer member list, so it is dialed at the address that
+   * it announces.
    */
   setPeers(peers: readonly PeerAddress[]): void;
   /**
-   * Sends without waiting; messages of one call to one peer travel together. Lost messages are
-   * reported as unreachable.
+   * Sends messages without waiting, as one batch per peer. Dropped messages are reported through
+   * `unreachable`.
    */
   send(messages: readonly Message[]): void;
-  /**
-   * Whether requests that are forwarded to `peer` now would leave soon. Otherwise they may be lost.
-   */
+  /** Whether a request forwarded to `peer` now would be sent promptly. If not, it may be lost. */
   takesRequests(peer: MemberId): boolean;
   /** Sends a snapshot; resolves when the receiver has it. */
   sendSnapshot(message: Message, chunks: SnapshotChunks): Promise<void>;
-  /**
-   * Asks a member that may lead about a lease; rejects when there is no answer within `timeoutMs`.
-   */
+  /** Forwards a lease request to the presumed leader. Rejects after `timeoutMs`. */
   askLease(to: MemberId, ask: LeaseQuestion, timeoutMs: number): Promise<LeaseAnswer>;
-  /**
-   * Asks a member that may lead to make a learner a voter; rejects when there is no answer within
-   * `timeoutMs`.
-   */
+  /** Forwards a learner promotion to the presumed leader. Rejects after `timeoutMs`. */
   askPromote(to: MemberId, id: MemberId, timeoutMs: number): Promise<PromoteAnswer>;
-  /**
-   * Asks a member for the hash of its history; rejects when there is no answer within `timeoutMs`.
-   */
+  /** Fetches a member's KV hash. Rejects after `timeoutMs`. */
   askHash(to: MemberId, ask: HashQuestion, timeoutMs: number): Promise<HashAnswer>;
   /**
-   * Milliseconds (clock) since when the peer is connected without a break, undefined while it is
-   * not.
+   * Returns the clock time at which the current connection was established, or undefined if the
+   * peer is disconnected.
    */
   connectedSinceMs(peer: MemberId): number | undefined;
   /**
-   * Version of the server that the peer runs, as it said when it was connected last; undefined
-   * before.
+   * Returns the etcd version that the peer last reported, or undefined if it has never connected.
    */
   versionOf(peer: MemberId): string | undefined;
   /**
-   * Version of kvd that the peer runs: empty for 0.1.0; undefined while it is not connected, as it
-   * may come back with another one.
+   * Returns the peer's kvd version, which is empty for 0.1.0. Returns undefined while the peer is
+   * disconnected, because it may return with a different version.
    */
   programOf(peer: MemberId): string | undefined;
-  /** For the operator: why `peer` cannot be reached, empty when it can, and how its clock goes. */
+  /** Returns diagnostics for `peer`: its outage reason (empty if reachable) and clock offset. */
   conditionOf?(peer: MemberId): PeerCondition;
   stop(): Promise<void>;
 }
 
-/** Why a member is not listened to. */
+/** Reasons for rejecting a peer. */
 export const Refusal = { removed: 'removed', otherIncarnation: 'otherIncarnation' } as const;
-/** The last kind is of members that are too old for what the cluster uses. */
+/** `needs kvd …` rejects a member below the cluster's minimum version. */
 export type Refusal = (typeof Refusal)[keyof typeof Refusal] | `needs kvd ${string}`;
 
-/** The sender of a message, and its data directory. */
+/** The sender of a message, and the incarnation of its data directory. */
 export interface Speaker {
   readonly from: MemberId;
   readonly incarnation: bigint;
-  /** Its version of kvd; that of members who say none is 0.1.0. */
+  /** The sender's kvd version. A member that reports none runs 0.1.0. */
   readonly program?: string;
 }

@@ -1,6 +1,6 @@
 /**
- * What both ends of a connection between members share: limits, pings, and the texts with which one
- * refuses another.
+ * Definitions shared by both ends of a peer connection: limits, keepalive settings and rejection
+ * texts.
  */
 import { randomBytes } from 'node:crypto';
 import { type Clock, type Logger, type MemberId, noMember } from '@quorate/base';
@@ -13,39 +13,34 @@ import { nonceBytes, proofBytesMax } from './peer-secrets.ts';
 import { Refusal } from './peer-transport.ts';
 
 /**
- * Largest message taken from a peer: far more than a link lets wait for one, so that it is a peer's
- * error to send it.
+ * Maximum size of a peer message. It far exceeds a link's queue limit, so only a faulty peer
+ * reaches it.
  */
 export const peerMessageBytesMax: number = 1024 * 1024 * 1024;
 
 /**
- * A connection between members on which nothing is read is asked that often, and given up that long
- * after.
+ * Ping interval for an idle peer connection, and how long to wait for the reply before closing it.
  */
 export const peerKeepalive = { intervalMs: 5_000, timeoutMs: 5_000 } as const;
 
-/**
- * A member that does not greet us within that time is tried again, elsewhere if it has several
- * URLs.
- */
+/** Connection timeout. The link then retries, at the peer's next URL if it has several. */
 const connectTimeoutMs = 5_000;
 
 /** Dependencies of a connection to a member. */
 export interface PeerParts {
   readonly clock: Clock;
   readonly logger: Logger;
-  /** For members whose URL is https. */
+  /** Dialer for https peer URLs. */
   readonly tls?: TlsDialer | undefined;
-  /** Undefined: this member has none. */
+  /** The peer secrets, if this member has any. */
   readonly secrets?: PeerSecrets | undefined;
-  /** Where this member connects from; undefined: the system chooses. */
+  /** Source address for outgoing connections. By default the operating system chooses. */
   readonly localAddress?: string | undefined;
 }
 
 /**
- * A new connection to the member `peer` at `url`. Connects by itself. Without `peer`, whoever is
- * there can only be asked for its cluster. Throws when the URL is https and there are no
- * certificates.
+ * Opens a connection to the member `peer` at `url`. Without `peer`, the connection can only fetch
+ * cluster information. Throws if the URL is https and no certificates are configured.
  */
 export function connectPeer(
   url: string,
@@ -76,13 +71,13 @@ export function addressOf(url: string): { readonly host: string; readonly port: 
   };
 }
 
-/** Those that end the member. */
+/** Texts of the permanent rejections. Peers of all versions compare them: do not change them. */
 const refusalTexts: Readonly<Record<keyof typeof Refusal, string>> = {
   [Refusal.removed]: 'the member has been permanently removed from the cluster',
   [Refusal.otherIncarnation]: 'the member came back with another data directory',
 };
 
-/** A refusal as the error that ends a stream. */
+/** Converts a rejection to the error that fails the stream. */
 export function refusalError(refusal: Refusal): StatusError {
   const text = isFinal(refusal) ? refusalTexts[refusal] : `the cluster ${refusal}: upgrade this member`;
   return new StatusError(Status.FAILED_PRECONDITION, text);
@@ -92,9 +87,7 @@ function isFinal(refusal: Refusal): refusal is keyof typeof Refusal {
   return refusal in refusalTexts;
 }
 
-/**
- * The refusal that the end of a call says, if it is final; undefined when it says something else.
- */
+/** Returns the permanent rejection that a call's status represents, if any. */
 export function refusalIn({ code, message }: RpcStatus): Refusal | undefined {
   if (code !== Status.FAILED_PRECONDITION) return undefined;
   return Object.values(Refusal).find((refusal) => refusalTexts[refusal] === message);
@@ -104,13 +97,13 @@ const limits = { timeoutMs: 5_000, receiveBytesMax: proofBytesMax };
 const { path } = services.peer.methods.prove;
 
 /**
- * Proves on a new connection to the member `to`, 0 for whoever it is, that both ends have a secret
- * of the cluster. Rejects when the other end refuses the proof, and when it gives none itself,
- * unless the secret is not required yet.
+ * Mutually authenticates a new connection to the member `to` (0 if unknown) with the peer secret.
+ * Rejects if the peer rejects the proof, or if the secret is required and the peer does not prove
+ * it.
  */
 async function proveSecret(connection: NewConnection, secrets: PeerSecrets, to: MemberId): Promise<void> {
   const hasProven = await exchange(connection, secrets, to).catch((error: unknown) => {
-    // A member of an earlier version, or one that was given no secret.
+    // The peer runs an earlier version or has no secret configured.
     if (error instanceof StatusError && error.status === Status.UNIMPLEMENTED) return false;
     throw error;
   });
@@ -119,7 +112,7 @@ async function proveSecret(connection: NewConnection, secrets: PeerSecrets, to: 
   }
 }
 
-/** Resolves with whether the other end has a secret of ours. */
+/** Exchanges proofs, and resolves with whether the peer shares a secret with this member. */
 async function exchange({ unary, socket }: NewConnection, secrets: PeerSecrets, to: MemberId): Promise<boolean> {
   const ask = async (question: Partial<SecretProof>): Promise<SecretProof> =>
     SecretProof.decode(await unary(path, SecretProof.encode(SecretProof.create(question)), limits));

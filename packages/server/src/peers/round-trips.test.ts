@@ -5,7 +5,7 @@ import { RoundTrips, roundTripEveryMs } from './round-trips.ts';
 interface PeerOptions {
   readonly connected: boolean;
   readonly answersAfterMs?: number;
-  /** How far its clock is ahead. */
+  /** How far the peer's clock is ahead. */
   readonly aheadMs?: number;
 }
 
@@ -24,7 +24,7 @@ function peer(clock: ManualClock, options: PeerOptions) {
   return { seconds, asked, connectedSinceMs, roundTrip, ping, clockAheadMs: undefined as number | undefined };
 }
 
-test('every connected peer is asked again and again, and its answers are timed', async () => {
+test('pings every connected peer periodically and records the round-trip time', async () => {
   const clock = new ManualClock();
   const [near, far, away] = [
     peer(clock, { connected: true, answersAfterMs: 2 }),
@@ -53,7 +53,7 @@ test.each([
   { aheadMs: 50, atLeastMs: 0 },
   { aheadMs: -50, atLeastMs: -50 },
 ])(
-  'the difference to a clock that is $aheadMs ms ahead is known, but for what the way can explain',
+  'measures a clock offset of $aheadMs ms, minus what the round trip can explain',
   async ({ aheadMs, atLeastMs }) => {
     const clock = new ManualClock();
     const other = peer(clock, { connected: true, answersAfterMs: 100, aheadMs });
@@ -66,7 +66,7 @@ test.each([
   },
 );
 
-test('a question without an answer counts nothing, and none is asked after the stop', async () => {
+test('records nothing for a failed ping, and stops pinging after stop()', async () => {
   const clock = new ManualClock();
   const silent = peer(clock, { connected: true });
   const roundTrips = new RoundTrips(clock, () => [silent]);

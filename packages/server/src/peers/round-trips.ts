@@ -1,28 +1,24 @@
 /**
- * Measures the round trip to each peer, and how far its clock differs. Every member does so all the
- * time, not only a leader and its followers: a slow path is to be seen before the member on it has
- * to lead. The question costs its receiver nothing; its answer waits for the event loop there, as
- * raft's messages do.
+ * Measures the round-trip time and clock offset of each peer. Every member probes every peer, so
+ * that a slow link is visible before either end becomes the leader. A ping is cheap for the
+ * receiver, but waits for its event loop like a Raft message.
  */
 import type { Clock, Histogram, Timer } from '@quorate/base';
 
-/** A peer as it is asked. */
+/** A peer that can be pinged. */
 export interface Asked {
-  /** Undefined while it is not connected. */
+  /** When the peer connected, or undefined if it is disconnected. */
   readonly connectedSinceMs: number | undefined;
   readonly roundTrip: Histogram;
-  /** Set to how far its clock is ahead of ours; undefined: not known. */
+  /** Receives the measured offset of the peer's clock, or undefined if it is unknown. */
   clockAheadMs: number | undefined;
   /**
-   * Resolves with what the peer's clock shows, 0 when it does not say; rejects when there is no
-   * answer within `timeoutMs`.
+   * Resolves with the peer's wall clock time, or 0 if it reports none. Rejects after `timeoutMs`.
    */
   ping(timeoutMs: number): Promise<number>;
 }
 
-/**
- * Milliseconds between two questions to a peer, and at most for an answer: etcd probes as often.
- */
+/** Ping interval and timeout. etcd probes at the same interval. */
 export const roundTripEveryMs = 5_000;
 
 export class RoundTrips {
@@ -30,7 +26,7 @@ export class RoundTrips {
   readonly #peers: () => Iterable<Asked>;
   #timer: Timer | undefined;
 
-  /** `peers`: all there are now. */
+  /** `peers` returns the current peers. */
   constructor(clock: Clock, peers: () => Iterable<Asked>) {
     this.#clock = clock;
     this.#peers = peers;
@@ -55,7 +51,7 @@ export class RoundTrips {
         peer.roundTrip.observe(tookMs / 1_000);
         peer.clockAheadMs = theirMs === 0 ? undefined : clockDifference(theirMs, this.#clock.wallMs(), tookMs);
       },
-      // The peer's stream shows whether it can be reached.
+      // Reachability is reported by the peer's Raft stream instead.
       () => {
         peer.clockAheadMs = undefined;
       },
@@ -64,8 +60,8 @@ export class RoundTrips {
 }
 
 /**
- * What is certain of the difference between two clocks, in milliseconds: theirs was read at some
- * time within the `tookMs` before ours.
+ * Returns the smallest clock offset consistent with the measurement, given that the peer read its
+ * clock at some point in the `tookMs` before `ourMs`.
  */
 function clockDifference(theirMs: number, ourMs: number, tookMs: number): number {
   const atMost = theirMs - (ourMs - tookMs);

@@ -30,10 +30,12 @@ export interface SecretGuardOptions {
   readonly warnings: PacedWarnings;
 }
 
-/** How far the other end of a connection is with its proof. */
+/** Authentication state of a connection. */
 type Standing =
   | { readonly at: 'asked'; readonly nonce: Buffer }
-  /** `to` as in the challenge: 0 allows no more than to ask which cluster this is. */
+  /**
+   * `to` is the challenge's target. If it is 0, the connection may only fetch cluster information.
+   */
   | { readonly at: 'proven'; readonly to: MemberId };
 
 const infoPath = services.peer.methods.info.path;
@@ -88,7 +90,7 @@ export class SecretGuard {
       reply.ok(SecretProof.create({ nonce: own }));
       return;
     }
-    // A nonce is good for one try.
+    // A nonce is valid for one attempt.
     this.#standings.delete(socket!);
     if (standing?.at !== 'asked' || nonce.length !== nonceBytes) {
       throw new StatusError(Status.INVALID_ARGUMENT, 'the proof does not match a pending challenge');
@@ -119,7 +121,7 @@ export class SecretGuard {
   }
 }
 
-/** Each connection comes from another port. */
+/** Strips the port, which differs for every connection. */
 function hostOf(peer: string): string {
   return peer.replace(/:\d+$/, '');
 }

@@ -1,6 +1,4 @@
-/**
- * Sends a whole state to a member that rebuilds its damaged store; `start/rebuild.ts` asks for it.
- */
+/** Transfers a snapshot on request, to a member that is rebuilding its corrupt store. */
 import { type Hello, InfoRequest, SnapshotChunk, Status, services } from '@quorate/proto';
 import { type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
 import { IncomingChunks } from './incoming-chunks.ts';
@@ -8,8 +6,8 @@ import type { StateStream } from './peer-transport.ts';
 import { connectPeer, type PeerParts } from './peer-wire.ts';
 
 /**
- * Rejects when the member refuses or goes away before the state begins; the chunks throw when it
- * does later.
+ * Requests a snapshot. Rejects if the peer fails before the snapshot begins; after that, iterating
+ * the chunks throws.
  */
 export async function fetchState(url: string, hello: Hello, parts: PeerParts): Promise<StateStream> {
   const connection = connectPeer(url, parts, hello.to);
@@ -34,8 +32,8 @@ export async function fetchState(url: string, hello: Hello, parts: PeerParts): P
 }
 
 /**
- * Sends what `state` resolves with, at the reader's pace. Never rejects: a failure ends the stream
- * with an error from `asError`.
+ * Streams the snapshot with backpressure. Never rejects: on failure, it fails the stream with the
+ * error from `asError`.
  */
 export async function sendState(
   call: ServerCall,

@@ -19,7 +19,7 @@ function batchesOf(waiting: WaitingMessages): Message[][] {
   return batches;
 }
 
-test('heartbeats, votes and answers to a peer go before appends and requests, each in their order', () => {
+test('sends heartbeats, votes and responses before appends and proposals, in order within each queue', () => {
   const waiting = new WaitingMessages();
   const others = ['MSG_HEARTBEAT', 'MSG_VOTE', 'MSG_PRE_VOTE_RESP', 'MSG_APP_RESP', 'MSG_TIMEOUT_NOW'] as const;
   waiting.add([append(1, 9), append(2), Message.create({ type: MessageType.MSG_PROP, index: 3 })]);
@@ -28,7 +28,7 @@ test('heartbeats, votes and answers to a peer go before appends and requests, ea
   expect([waiting.count, waiting.sizeBytes]).toEqual([0, 0]);
 });
 
-test('a batch is small once encoded; what is larger by itself goes alone', () => {
+test('limits the encoded batch size, and sends a larger message alone', () => {
   const waiting = new WaitingMessages();
   const sizes = [200, 50, 50, 1_000, 10].map((size) => size * kilobyte);
   waiting.add(sizes.map((size, i) => append(i, size)));
@@ -39,7 +39,7 @@ test('a batch is small once encoded; what is larger by itself goes alone', () =>
   expect(Math.max(...encoded.filter((_, i) => i !== 2))).toBeLessThanOrEqual(256 * kilobyte);
 });
 
-test('too many appends that wait for a peer are dropped together, and heartbeats stay', () => {
+test('drops all queued appends on overflow, but keeps heartbeats', () => {
   const waiting = new WaitingMessages();
   const megabyte = Buffer.alloc(1024 * kilobyte);
   const large = (index: number): Message => ({
@@ -52,7 +52,7 @@ test('too many appends that wait for a peer are dropped together, and heartbeats
   expect(batchesOf(waiting).map((batch) => batch.map(({ index }) => index))).toEqual([[0, 5, 6]]);
 });
 
-test('a single message of any size may wait', () => {
+test('queues a single message of any size', () => {
   const waiting = new WaitingMessages();
   const entries = Array.from({ length: 100 }, () => ({
     type: 0,

@@ -1,27 +1,25 @@
 /**
- * Raft messages that wait to be written to a peer, in two lines: those that may have entries, and
- * all others, such as heartbeats and votes, which go first. So a heartbeat, a vote or an answer
- * never waits behind what a member lacks. Messages of one line keep their order: raft takes the
- * answer to a later append for the news that an earlier one was lost.
+ * The outgoing Raft messages for one peer, in two queues: messages that may carry entries, and all
+ * others, which have priority. Heartbeats, votes and responses therefore never wait behind a
+ * replication backlog. Each queue preserves order, because Raft interprets a response to a later
+ * append as the loss of an earlier one.
  *
- * What waits is not encoded, so it costs no more than the log it refers to, and it leaves in
- * batches of a limited size: to encode one is the matter of a millisecond, and its receiver can
- * take it.
+ * Queued messages are not encoded, so they share memory with the log. They are sent in bounded
+ * batches that take about a millisecond to encode and fit the receiver's size limit.
  */
 import { Fifo } from '@quorate/base';
 import { type Message, MessageType } from '@quorate/proto';
 import { entriesSizeBytes } from '@quorate/raft';
 
-/** A batch takes no further message once it has that many bytes. */
+/** Maximum batch size, unless a single message is larger. */
 const batchBytesMax = 256 * 1024;
 /**
- * Bytes that wait in the line of those with entries: far more than raft sends ahead to a member.
- * One message may always wait.
+ * Size limit of the append queue, far above Raft's in-flight limit. A single message may exceed it.
  */
 const appendBytesMax = 64 * 1024 * 1024;
-/** Bytes that wait in the other line: those of minutes. */
+/** Size limit of the priority queue, enough for minutes of traffic. */
 const promptBytesMax = 4 * 1024 * 1024;
-/** Bytes of a message beside its entries and its context, estimated from above. */
+/** Upper bound on a message's size, excluding its entries and context. */
 const messageOverheadBytes = 64;
 
 interface Line {
@@ -38,14 +36,14 @@ export class WaitingMessages {
     return this.#prompt.messages.length + this.#appends.messages.length;
   }
 
-  /** Estimated size of what waits. */
+  /** Estimated size of the queued messages. */
   get sizeBytes(): number {
     return this.#prompt.bytes + this.#appends.bytes;
   }
 
   /**
-   * Adds messages at the end. Returns how many were dropped: all of a line that became too long,
-   * since the later ones are worth nothing without those before.
+   * Enqueues messages and returns how many were dropped. A queue that overflows is dropped
+   * entirely, because later messages are useless without the earlier ones.
    */
   add(messages: readonly Message[]): number {
     let droppedCount = 0;
@@ -58,7 +56,7 @@ export class WaitingMessages {
     return droppedCount;
   }
 
-  /** Takes the messages that go next, in one batch; none when nothing waits. */
+  /** Dequeues the next batch, which is empty if nothing is queued. */
   takeBatch(): Message[] {
     const batch: Message[] = [];
     const bytes = move(this.#prompt, batch, 0);

@@ -1,9 +1,9 @@
-/** Says what an active alarm (NOSPACE, CORRUPT) refuses, and what helps. */
+/** Describes an active NOSPACE or CORRUPT alarm and its remedy. */
 import type { Problem } from '@quorate/base';
 import { AlarmType } from '@quorate/proto';
 import type { SpaceReport, StoreFacts } from '../state/space-watch.ts';
 
-/** How full the store is, whether history is being removed, and the command that helps. */
+/** Store usage, whether a compaction is running, and the suggested command. */
 type Space = Pick<SpaceReport, 'pressure' | 'run'> & Pick<StoreFacts, 'isCompacting'>;
 
 export function activeAlarm(

@@ -1,18 +1,18 @@
 /**
- * Finds clients that open watches or grant leases without end. Neither fails anything until memory
- * runs out, so their number is looked at, and the client that has most of them is named.
+ * Detects clients that leak watches or leases. A leak causes no errors until memory runs out, so
+ * this checks the totals and names the client that holds the most.
  */
 import type { Problem } from '@quorate/base';
 
-/** The machine with most of something. */
+/** The client host with the highest count. */
 export interface Busiest {
-  /** Its connection with most, as `host:port`: the port leads to the program. */
+  /** The host's busiest connection, as `host:port`. The port identifies the process. */
   readonly client: string;
-  /** Of all programs on that machine. */
+  /** Total across all connections from the host. */
   readonly count: number;
 }
 
-/** What clients hold on a member: both are found out only when they are asked for. */
+/** Number of watches or leases on a member, and the busiest client. Both are computed on access. */
 export interface ClientLoad {
   readonly count: number;
   readonly busiest: Busiest | undefined;
@@ -20,9 +20,9 @@ export interface ClientLoad {
 
 const watchesMany = 10_000;
 const leasesMany = 5_000;
-/** Machines that are told apart. */
+/** Maximum number of hosts tracked. */
 const clientsMax = 1_000;
-/** Connections of one machine that are. */
+/** Maximum number of connections tracked per host. */
 const connectionsMax = 100;
 
 export function manyWatches(load: ClientLoad): Problem | undefined {
@@ -35,7 +35,7 @@ export function manyWatches(load: ClientLoad): Problem | undefined {
 export function manyLeases(load: ClientLoad): Problem | undefined {
   const { count } = load;
   if (count < leasesMany) return undefined;
-  // A client is known at the member that it asks.
+  // Only the member that received the grants knows the client.
   const elsewhere = load.busiest === undefined ? { advice: 'check the logs of the other members for the client address' } : {};
   const facts = { leases: count, ...most(load), ...elsewhere };
   return { level: 'warn', message: 'too many leases: a client may be leaking them', facts };
@@ -43,22 +43,24 @@ export function manyLeases(load: ClientLoad): Problem | undefined {
 
 function most({ busiest, count }: ClientLoad): { client?: string; ofClient?: number } {
   if (busiest === undefined) return {};
-  // Some of its requests may be on their way through the log.
+  // The client's count includes grants that may not be applied yet.
   return { client: busiest.client, ofClient: Math.min(busiest.count, count) };
 }
 
-/** Of one machine. */
+/** Counts for one client host. */
 interface Machine {
   count: number;
-  /** The same by connection, for the first ones that there were. */
+  /** Counts per connection, for the first connections seen. */
   readonly connections: Map<string, number>;
 }
 
-/** Counts by machine, for a bounded number of machines. */
+/** Counts resources per client host, for a bounded number of hosts. */
 export class ClientCounts {
   readonly #machines = new Map<string, Machine>();
 
-  /** `address`: `host:port`, as of a connection; undefined is not counted. */
+  /**
+   * Adds to the count of the connection at `address` (`host:port`). Ignores an undefined address.
+   */
   add(address: string | undefined, count = 1): void {
     if (address === undefined) return;
     const host = address.slice(0, address.lastIndexOf(':'));
@@ -70,7 +72,7 @@ export class ClientCounts {
     if (known !== undefined || connections.size < connectionsMax) connections.set(address, (known ?? 0) + count);
   }
 
-  /** The machine with most, by its connection with most. */
+  /** The host with the highest count, identified by its busiest connection. */
   get busiest(): Busiest | undefined {
     const machine = mostOf(this.#machines.values(), ({ count }) => count);
     const connection = machine && mostOf(machine.connections, ([, count]) => count);

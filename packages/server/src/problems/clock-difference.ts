@@ -1,17 +1,17 @@
 /**
- * Warns when the clocks of members differ. The member itself does not depend on them, but
- * certificates and signed tokens do, and whoever reads the logs of several members.
+ * Warns about clock skew between members. kvd does not depend on synchronized clocks, but
+ * certificates, signed tokens and log correlation do.
  */
 import type { Problem } from '@quorate/base';
 
 /** The clock of another member. */
 export interface OtherClock {
   readonly name: string;
-  /** Milliseconds that it is ahead of the clock of this member. */
+  /** How far the peer's clock is ahead of the local clock. */
   readonly aheadMs: number;
 }
 
-/** As in etcd. */
+/** Maximum tolerated clock skew, as in etcd. */
 const limitMs = 1_000;
 
 export function clockDifference(known: readonly OtherClock[]): Problem | undefined {
@@ -19,7 +19,7 @@ export function clockDifference(known: readonly OtherClock[]): Problem | undefin
   const middle = far[Math.floor(far.length / 2)];
   if (middle === undefined) return undefined;
   const names = far.map(({ name }) => name).join(', ');
-  // When most others differ, the odd one out is this member.
+  // If most peers differ, the local clock is the outlier.
   if (known.length > 1 && far.length > known.length / 2) {
     const advice = 'check time synchronization on this host';
     const facts = { aheadSeconds: seconds(-middle.aheadMs), others: names, advice };

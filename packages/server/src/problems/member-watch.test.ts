@@ -7,7 +7,7 @@ import { MemberWatch } from './member-watch.ts';
 const pace = { writes: 0, slow: 0, longestMs: 0, tookMs: 0 };
 const idle = { count: 0, busiest: undefined };
 
-test('a member tells of its cluster what it sees, as long as it lasts', () => {
+test('reports cluster problems for as long as they last', () => {
   const clock = new ManualClock();
   const problems = new Problems({ clock, logger: silentLogger });
   let leader = 1n;
@@ -53,7 +53,7 @@ test('a member tells of its cluster what it sees, as long as it lasts', () => {
   expect(messagesAfter(1)).toEqual([]);
 });
 
-test('slow writes are the fault of the disk only while the process can run', () => {
+test('attributes slow writes to the disk only if the process was not stalled', () => {
   const clock = new ManualClock();
   const problems = new Problems({ clock, logger: silentLogger });
   const slow = { writes: 60, slow: 0, longestMs: 300, tookMs: 4_000 };
@@ -83,7 +83,7 @@ test('slow writes are the fault of the disk only while the process can run', () 
   // Two minutes after the last delay.
   const isSlow = 'the WAL disk is slow, which delays every write';
   expect(tick(100, 100)).toEqual([isSlow]);
-  // Nothing tells that it is better now.
+  // There is no evidence yet that the disk has recovered.
   expect(tick(10, 200)).toEqual([isSlow]);
   slow.slow = 0;
   expect(tick(10, 100)).toEqual([]);

@@ -1,6 +1,6 @@
 /**
- * Looks for problems of a member once a second: no leader, members that cannot be reached, a slow
- * disk, clocks that differ, clients that open things without end; each in a file beside this one.
+ * Checks once per second for a missing leader, unreachable peers, a slow disk, clock skew, and
+ * clients that leak watches or leases.
  */
 import { type Clock, formatId, type MemberId, type Meter, noMember, type Problem, type Problems } from '@quorate/base';
 import type { Member } from '@quorate/proto';
@@ -18,21 +18,24 @@ export interface MemberWatchOptions {
   readonly problems: Problems;
   readonly peers: Pick<PeerTransport, 'connectedSinceMs' | 'conditionOf'>;
   readonly leader: () => MemberId;
-  /** The list of members; empty while no state is open. */
+  /** Returns the member list, which is empty while no state is open. */
   readonly members: () => readonly Member[];
   readonly wal: Pick<Wal, 'pace' | 'syncStartedAtMs'>;
   readonly watches: ClientLoad;
   readonly leases: ClientLoad;
-  /** Milliseconds between two ticks. */
+  /** Interval between ticks. */
   readonly tickMs: number;
 }
 
 const lookEveryMs = 1_000;
-/** What was slow in so many milliseconds after the whole process stood still is not the disk. */
+/** For this long after a process stall, individual slow writes are not attributed to the disk. */
 const pauseCountsMs = 120_000;
-/** How long the clock of a member counts that is not connected: a clock does not mend by that. */
+/**
+ * How long a disconnected peer's clock offset is still reported. Disconnecting does not fix a
+ * clock.
+ */
 const clockCountsMs = 60_000;
-/** A tick that comes so much too late shows that the process could not run, nor see a write end. */
+/** A tick this late indicates a process stall, which also inflates the measured write latency. */
 const lateTickMs = 50;
 
 export class MemberWatch {
@@ -40,7 +43,7 @@ export class MemberWatch {
   #lookedMs: number;
   #pausedMs = Number.NEGATIVE_INFINITY;
   #tickedMs: number;
-  /** When ticks came late, oldest first. */
+  /** Times of recent late ticks, oldest first. */
   readonly #lateTicks: number[] = [];
   #leaderlessSinceMs: number | undefined;
   #diskProblem: Problem | undefined;
@@ -118,7 +121,7 @@ export class MemberWatch {
     return clockDifference(clocks);
   }
 
-  /** The transport logs each of them, at a pace of its own. */
+  /** Reports unreachable peers without logging them, because the transport already does. */
   #unreachable(others: readonly Member[]): Problem | undefined {
     const unreachable = others.flatMap((member) => {
       const outage = this.#outageOf(member);
@@ -129,7 +132,9 @@ export class MemberWatch {
     return { level: 'warn', message: 'members cannot be reached', facts, isLogged: true };
   }
 
-  /** Undefined for a member that is connected; empty where the reason is not known. */
+  /**
+   * Returns the outage reason, which is empty if unknown, or undefined if the member is connected.
+   */
   #outageOf({ id }: Member): string | undefined {
     const { peers } = this.#options;
     return peers.connectedSinceMs(id) === undefined ? (peers.conditionOf?.(id).outage ?? '') : undefined;

@@ -1,24 +1,24 @@
-/** Says why there is no leader, and what helps. */
+/** Explains why there is no leader and suggests a remedy. */
 import type { Problem } from '@quorate/base';
 import { unresolved } from '../peers/peer-outage.ts';
 
 /** Another voter as this member sees it. */
 interface Voter {
   readonly name: string;
-  /** Why it is not reached, empty if that is not known; undefined when it is reached. */
+  /** Why the voter is unreachable (empty if unknown), or undefined if it is reachable. */
   readonly outage: string | undefined;
 }
 
-/** An election takes a second or two; milliseconds. */
+/** Grace period that covers a normal election, which takes 1 to 2 seconds. */
 const graceMs = 5_000;
-/** Until a connection on which nothing arrives any more is known to be lost. */
+/** Time needed to detect that a silent connection is dead. */
 const silenceMs = 15_000;
 const repeatMs = 60_000;
 
 export interface Leaderless {
   readonly forMs: number;
   readonly others: readonly Voter[];
-  /** False: this member is a learner. */
+  /** False if this member is a learner. */
   readonly hasVote: boolean;
 }
 

@@ -6,7 +6,7 @@ import { clockDifference } from './clock-difference.ts';
 import { missingLeader } from './missing-leader.ts';
 import { slowDisk } from './slow-disk.ts';
 
-test('without a leader, the members that cannot be reached are named with the reason', () => {
+test('lists the unreachable members and their errors when there is no leader', () => {
   const [there, away, unknown] = [
     { name: 'm1', outage: undefined },
     { name: 'm2', outage: 'http://10.0.0.2:2380: connection refused' },
@@ -24,14 +24,14 @@ test('without a leader, the members that cannot be reached are named with the re
     message: expect.stringContaining('although a quorum of members is connected'),
     facts: { reached: 2, needed: 2 },
   });
-  // A learner counts the votes of others.
+  // A learner does not count itself toward the quorum.
   expect(missingLeader({ forMs: 10_000, hasVote: false, others: [there, away, unknown] })?.facts).toMatchObject({
     reached: 1,
     needed: 2,
   });
 });
 
-test('a name server that does not answer is named as what to repair', () => {
+test('advises fixing DNS when peer names cannot be resolved', () => {
   const away = { name: 'm2', outage: 'the name m2.test cannot be resolved (EAI_AGAIN)' };
   const adviceFor = (...others: { name: string; outage: string }[]): unknown =>
     missingLeader({ forMs: 10_000, hasVote: true, others })?.facts?.['advice'];
@@ -41,9 +41,9 @@ test('a name server that does not answer is named as what to repair', () => {
 
 test.each<[string, Readonly<Record<string, number>>, object | undefined]>([
   ['within a second', { m1: 900, m3: -900 }, undefined],
-  ['not known', {}, undefined],
+  ['unknown offset', {}, undefined],
   [
-    'of this machine',
+    'local clock is off',
     { m1: -3_600_100, m3: -3_599_900 },
     {
       message: 'the clock of this host differs from those of the other members',
@@ -51,15 +51,15 @@ test.each<[string, Readonly<Record<string, number>>, object | undefined]>([
     },
   ],
   [
-    'of another machine',
+    'peer clock is off',
     { m1: 20, m2: 3_600_000 },
     {
       message: 'the clock of another member differs from that of this host',
       facts: { member: 'm2', aheadSeconds: 3_600 },
     },
   ],
-  ['of one of two', { m2: -2_000 }, { facts: { member: 'm2', aheadSeconds: -2 } }],
-])('a clock that differs: %s', (_which, ahead, expected) => {
+  ['two-member cluster', { m2: -2_000 }, { facts: { member: 'm2', aheadSeconds: -2 } }],
+])('clock skew: %s', (_which, ahead, expected) => {
   const clocks = Object.entries(ahead).map(([name, aheadMs]) => ({ name, aheadMs }));
   const problem = clockDifference(clocks);
   if (expected === undefined) expect(problem).toBeUndefined();
@@ -70,17 +70,17 @@ const none = { writes: 0, slow: 0, longestMs: 0, tookMs: 0 };
 
 test.each([
   ['a single slow write', { writes: 100, slow: 1, longestMs: 900, tookMs: 1_000 }, 0, undefined, undefined],
-  ['a very slow one', { writes: 100, slow: 1, longestMs: 1_200, tookMs: 1_400 }, 0, 'warn', undefined],
-  ['one that is under way', none, 1_200, 'warn', undefined],
-  ['one that does not end', none, 20_000, 'error', undefined],
-  ['few among very many', { writes: 10_000, slow: 20, longestMs: 300, tookMs: 20_000 }, 0, undefined, undefined],
-  ['every write slow', { writes: 50, slow: 50, longestMs: 410, tookMs: 20_000 }, 0, 'warn', 'warn'],
-])('a disk with %s, and the same after the process stood still', (_what, pace, hangsMs, level, levelAfterPause) => {
+  ['one very slow write', { writes: 100, slow: 1, longestMs: 1_200, tookMs: 1_400 }, 0, 'warn', undefined],
+  ['a slow write in progress', none, 1_200, 'warn', undefined],
+  ['a stalled write', none, 20_000, 'error', undefined],
+  ['a small share of slow writes', { writes: 10_000, slow: 20, longestMs: 300, tookMs: 20_000 }, 0, undefined, undefined],
+  ['only slow writes', { writes: 50, slow: 50, longestMs: 410, tookMs: 20_000 }, 0, 'warn', 'warn'],
+])('classifies a disk with %s, with and without a process stall', (_what, pace, hangsMs, level, levelAfterPause) => {
   expect(slowDisk({ pace, hangsMs, wasPaused: false, delays: 0, isLeader: false })?.level).toBe(level);
   expect(slowDisk({ pace, hangsMs, wasPaused: true, delays: 0, isLeader: false })?.level).toBe(levelAfterPause);
 });
 
-test('writes whose end was seen late, as the process could not run, do not count against the disk', () => {
+test('does not blame the disk for writes that were delayed by a process stall', () => {
   const pace = { writes: 50, slow: 12, longestMs: 410, tookMs: 2_000 };
   expect(slowDisk({ pace, hangsMs: 0, wasPaused: false, delays: 8, isLeader: false })).toBeUndefined();
   expect(slowDisk({ pace, hangsMs: 0, wasPaused: false, delays: 7, isLeader: false })).toMatchObject({
@@ -89,7 +89,7 @@ test('writes whose end was seen late, as the process could not run, do not count
   });
 });
 
-test('what was said of a disk stands with the figures of now while the process cannot tell', () => {
+test('keeps the previous disk warning, with current figures, while stalls make measurements unreliable', () => {
   const before = { level: 'warn', message: 'the WAL disk is slow', facts: { averageMs: 72 } } as const;
   const unsure = { hangsMs: 0, wasPaused: true, delays: 60, isLeader: false };
   expect(
@@ -101,7 +101,7 @@ test('what was said of a disk stands with the figures of now while the process c
   expect(slowDisk({ pace: none, ...unsure }, before)).toBeUndefined();
 });
 
-test('an active alarm says what is refused, and what helps', () => {
+test('describes an active alarm and its remedy', () => {
   const alarms = (...active: number[]) => ({ any: (type: number) => active.includes(type) });
   const full = { pressure: 'exceeded', isCompacting: false, run: 'kvctl compaction 7' } as const;
   expect(activeAlarm(alarms(), full)).toBeUndefined();
@@ -125,12 +125,12 @@ test('an active alarm says what is refused, and what helps', () => {
   expect(activeAlarm(alarms(AlarmType.NOSPACE, AlarmType.CORRUPT), full)?.message).toContain('CORRUPT');
 });
 
-test('the client with most of too many watches or leases is named', () => {
+test('names the client that holds the most watches or leases', () => {
   const counts = new ClientCounts();
   counts.add('10.0.0.1:5000', 9_000);
   counts.add('10.0.0.2:5000', 6_000);
   counts.add('10.0.0.2:5001', 5_000);
-  // Another program of the same machine, which came last.
+  // Another process on the same host, which connected last.
   counts.add('10.0.0.2:5002', 1);
   counts.add(undefined, 90_000);
   const { busiest } = counts;

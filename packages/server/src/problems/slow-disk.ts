@@ -1,11 +1,11 @@
-/** Warns of a slow disk: when writes of the log take long. */
+/** Warns when WAL writes are slow. */
 import type { Problem } from '@quorate/base';
 import type { Pace } from '@quorate/wal';
 
-/** One write may always be slow; of many, a tenth. */
+/** A warning needs at least 5 slow writes that make up at least 10% of all writes. */
 const slowMin = 5;
 const slowShare = 0.1;
-/** A write that takes so many milliseconds is worth a word by itself, as in etcd. */
+/** As in etcd, a single write that takes longer than this triggers a warning. */
 const verySlowMs = 1_000;
 
 const advice =
@@ -13,21 +13,19 @@ const advice =
 
 export interface DiskPace {
   readonly pace: Pace;
-  /** How long the write under way has taken. */
+  /** Elapsed time of the write in progress. */
   readonly hangsMs: number;
-  /** The whole process stood still lately, and single writes with it. */
+  /** Whether the whole process stalled recently, which also delays individual writes. */
   readonly wasPaused: boolean;
-  /**
-   * How often the process could not run for a moment: the end of one write was seen late each time.
-   */
+  /** Number of brief process stalls. Each may have inflated the measured latency of one write. */
   readonly delays: number;
-  /** Nobody waits for the disk of one slow follower. */
+  /** Only the leader's disk delays every write; a single slow follower delays none. */
   readonly isLeader: boolean;
 }
 
 /**
- * `before`, what was said last, stands as long as nothing can be said of the disk, with the figures
- * of now.
+ * Returns the disk problem, if any. While the measurements are inconclusive, keeps the previous
+ * problem, `before`, with updated figures.
  */
 export function slowDisk(
   { pace, hangsMs, wasPaused, delays, isLeader }: DiskPace,

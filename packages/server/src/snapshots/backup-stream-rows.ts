@@ -1,16 +1,16 @@
 /**
- * Converts the rows of a store to those of etcd, for a backup that its tools take. Most are the
- * same bytes on both sides:
+ * Converts the store's rows to etcd's format, for a backup that etcd's tools can read. Most rows
+ * are identical:
  *
- * | bucket | what differs in etcd |
+ * | bucket | difference in etcd |
  * |---|---|
  * | `key` | no checksum before the record |
- * | `lease`, `alarm`, `auth`, `authUsers`, `authRoles`, `members_removed` | nothing |
- * | `meta` | index and term in rows of their own, the configuration as JSON, the version of the schema |
- * | `cluster` | `neededVersion` alone, see {@link clusterRows} |
+ * | `lease`, `alarm`, `auth`, `authUsers`, `authRoles`, `members_removed` | none |
+ * | `meta` | separate rows for index and term, the configuration as JSON, the storage version |
+ * | `cluster` | only `neededVersion`, see {@link clusterRows} |
  * | `members` | JSON |
  *
- * backup/src/restore/etcd-rows.ts is the way back.
+ * backup/src/restore/etcd-rows.ts implements the reverse conversion.
  */
 import { neededVersionKey, readConsistentIndex } from '@quorate/apply';
 import { type BackendView, type Bucket, buckets, type Row } from '@quorate/backend';
@@ -19,26 +19,29 @@ import { compactionMarks, recordBytesOf, recordOf } from '@quorate/mvcc';
 import { type ConfState, MemberRecord } from '@quorate/proto';
 import { sizeSteps, viewSteps } from './view-steps.ts';
 
-/** Takes the buckets in the order of their names, each with its rows in the order of keys. */
+/** Receives the buckets in name order, and the rows of each in key order. */
 export interface RowTarget {
   beginBucket(name: Key): void;
-  /** `value` is good until this returns. */
+  /** `value` is valid only during the call. */
   add(key: Key, value: Buffer): void;
 }
 
 export interface ExportOptions {
   readonly clock: Pick<Clock, 'nowMs'>;
-  /** Of the stored schema, as etcd counts it. */
+  /** The storage schema version, in etcd's numbering. */
   readonly storageVersion: string;
 }
 
-/** Takes the same, with the sizes of values in place of these. */
+/** Like {@link RowTarget}, but receives value sizes instead of values. */
 export interface SizeTarget {
   beginBucket(name: Key): void;
   add(key: Key, valueBytes: number): void;
 }
 
-/** Passes all rows of `view` to `target`, in steps too short to delay calls. Yields after each. */
+/**
+ * Passes all rows of `view` to `target`, yielding after each short step so requests are not
+ * delayed.
+ */
 export function* exportSteps(view: BackendView, options: ExportOptions, target: RowTarget): Generator<void> {
   for (const exported of exportedBuckets) {
     target.beginBucket(exported.bucket.name);
@@ -46,7 +49,9 @@ export function* exportSteps(view: BackendView, options: ExportOptions, target: 
   }
 }
 
-/** The same for the sizes of rows. Large values are not read, where the store can tell. */
+/**
+ * Like {@link exportSteps}, but for row sizes. Avoids reading large values if the store allows it.
+ */
 export function* exportSizes(view: BackendView, options: ExportOptions, target: SizeTarget): Generator<void> {
   const sizes = view.sizes?.();
   for (const exported of exportedBuckets) {
@@ -70,9 +75,9 @@ function* bucketSteps(
 
 interface ExportedBucket {
   readonly bucket: Bucket;
-  /** The value for etcd of a row under the same key; undefined: `rows` has all there are. */
+  /** Converts a row's value for etcd. If undefined, only `rows` is exported. */
   readonly convert?: (value: Buffer) => Buffer;
-  /** The rows of a small bucket that differ. */
+  /** Builds the rows of a small bucket whose layout differs in etcd. */
   readonly rows?: (view: BackendView, options: ExportOptions) => readonly Row[];
 }
 
@@ -109,8 +114,8 @@ function metaRows(view: BackendView, { storageVersion }: ExportOptions): Row[] {
 }
 
 /**
- * The version of kvd that can read the state; etcd ignores it. The version of the cluster is
- * decided anew after a restore, and an earlier etcd would refuse to start with this one.
+ * Exports only the minimum kvd version, which etcd ignores. The cluster version is omitted: it is
+ * recomputed after a restore, and an older etcd would refuse to start with it.
  */
 function clusterRows(view: BackendView): Row[] {
   return view.range(buckets.cluster, { from: '' }).filter(({ key }) => key === neededVersionKey);
@@ -122,7 +127,7 @@ function memberRows(view: BackendView): Row[] {
     .map(({ key, value }) => ({ key, value: Buffer.from(memberJson(MemberRecord.decode(value))) }));
 }
 
-/** Ids have 64 bits: more than numbers that JSON.stringify takes. */
+/** Builds the JSON manually, because JSON.stringify cannot represent 64-bit IDs. */
 function confStateJson(state: ConfState): string {
   const lists = [
     ['voters', state.voters],

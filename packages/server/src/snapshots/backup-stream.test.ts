@@ -32,7 +32,7 @@ function optionsOf(
   return { clock, unfinished, checksum: crc32c, storageVersion: '3.6.0', backend, pause, onFatal };
 }
 
-/** A caller that takes `window` messages and then waits for permission to continue. */
+/** A client that accepts `window` messages and then blocks until it is resumed. */
 class Caller {
   readonly messages: SnapshotResponse[] = [];
   readonly window: number;
@@ -99,7 +99,7 @@ class Caller {
   }
 }
 
-/** The rows in a bucket of the file, in one text. */
+/** Returns the rows of one bucket in the file as a single string. */
 async function rowsIn(bytes: Buffer, bucket: string): Promise<string> {
   const file = await BoltFile.open(await fileOf(bytes));
   const rows: string[] = [];
@@ -112,11 +112,11 @@ async function rowsIn(bytes: Buffer, bucket: string): Promise<string> {
   return rows.join('');
 }
 
-/** Lets everything that is ready run. */
+/** Runs all pending tasks. */
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
 test.each([0, 1, 700, 5_000])(
-  'a backup of %i rows holds them all, is aligned and ends with its SHA-256',
+  'a backup of %i rows is complete, aligned and ends with its SHA-256',
   async (count) => {
     const backend = await filled(count);
     const caller = new Caller();
@@ -130,7 +130,7 @@ test.each([0, 1, 700, 5_000])(
     const content = file.subarray(0, -32);
     expect(content.length % 4_096).toBe(0);
     expect(file.subarray(-32)).toEqual(createHash('sha256').update(content).digest());
-    // Without the checksum that stands before each record here.
+    // The exported record omits the checksum that precedes it in the store.
     const expected = backend
       .range(buckets.key, { from: '' })
       .map(({ key, value }) => `${key}=${value.toString('hex').slice(8)}\n`);
@@ -138,7 +138,7 @@ test.each([0, 1, 700, 5_000])(
   },
 );
 
-test('a backup says how much follows in every message, and keeps to the size of etcd’s messages', async () => {
+test('every message reports the remaining bytes and respects etcd’s message size', async () => {
   const backend = await filled(2_000);
   const caller = new Caller();
   await sendBackup(
@@ -156,7 +156,7 @@ test('a backup says how much follows in every message, and keeps to the size of 
   expect(Math.max(...caller.messages.map(({ blob }) => blob.length))).toBe(32 * 1024);
 });
 
-test('a backup waits for a caller that takes no more, and holds the state of its beginning', async () => {
+test('applies backpressure and sends the state as of the start of the backup', async () => {
   const backend = await filled(2_000);
   const caller = new Caller(3);
   const done = sendBackup(
@@ -178,7 +178,7 @@ test('a backup waits for a caller that takes no more, and holds the state of its
   expect(caller.file.includes('later')).toBe(false);
 });
 
-test('a backup of a store with a damaged version is not sent to its end, and the process must hear of it', async () => {
+test('aborts the backup and reports a fatal error when a key version is corrupt', async () => {
   const backend = await filled(2_000);
   const damaged = backend.get(buckets.key, 'key001500')!;
   damaged[damaged.length - 1]! ^= 1;
@@ -198,7 +198,7 @@ test('a backup of a store with a damaged version is not sent to its end, and the
   expect(fatal).toEqual([caller.failure]);
 });
 
-test('a backup stops when the caller goes away while it waits, without an end and without a checksum', async () => {
+test('stops without a checksum when the client disconnects during backpressure', async () => {
   const backend = await filled(2_000);
   const caller = new Caller(3);
   const done = sendBackup(
@@ -213,7 +213,7 @@ test('a backup stops when the caller goes away while it waits, without an end an
   expect(caller.messages).toHaveLength(3);
 });
 
-test('a backup is given up when nothing of it was read for a minute, and not while a little is', async () => {
+test('aborts a backup after a minute without reads, but not while the client reads slowly', async () => {
   const backend = await filled(2_000);
   const caller = new Caller(3);
   const clock = new ManualClock();
@@ -244,7 +244,7 @@ test('a backup is given up when nothing of it was read for a minute, and not whi
   expect(unfinished.problem).toBeUndefined();
 });
 
-test('a backup fails as a stopping member does when the store is closed or replaced under it', async () => {
+test('fails with the stopped error when the store is closed or replaced during a backup', async () => {
   const backend = await filled(10_000);
   const other = await filled(1);
   let live = backend;
@@ -266,7 +266,7 @@ test('a backup fails as a stopping member does when the store is closed or repla
   expect(caller.ended).toBe(false);
 });
 
-test('a backup hands on what goes wrong while the store is still the live one', async () => {
+test('propagates other errors while the store is still live', async () => {
   const backend = await filled(1);
   const broken = Object.assign(Object.create(backend) as Backend, {
     openView: () => Promise.reject(new FatalError('broken')),

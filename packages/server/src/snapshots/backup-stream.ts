@@ -1,9 +1,8 @@
 /**
- * Maintenance.Snapshot, for `snapshot save`: sends a backup of this member as a file of etcd's
- * store, and ends one that is not read. The file is one of bbolt, with the SHA-256 of everything
- * before it behind it, so that etcd's tools read it and an etcd can start from it. The rows are
- * gone through twice, first for their sizes alone: a bbolt file says at its beginning how large it
- * is.
+ * Implements Maintenance.Snapshot (`snapshot save`). The backup is a bbolt file followed by its
+ * SHA-256, so etcd and its tools can use it. The rows are read twice, first only for their sizes,
+ * because a bbolt file starts with its total size. The stream is aborted if the client stops
+ * reading.
  */
 import type { Backend, BackendView } from '@quorate/backend';
 import type { Clock, Timer } from '@quorate/base';
@@ -16,37 +15,36 @@ import type { Checksum } from './snapshot-codec.ts';
 import type { UnfinishedBackups } from './unfinished-backups.ts';
 import { verifiedView } from './verified-view.ts';
 
-/** Largest blob of one message, as etcd's. */
+/** Maximum blob size per message, as in etcd. */
 const blobBytesMax = 32 * 1024;
 /**
- * Milliseconds after which a stream is given up of which nothing was read: it keeps memory, and
- * pages of the store from being used again.
+ * How long a client may go without reading before the stream is aborted. An open stream holds
+ * memory and prevents the store from reusing pages.
  */
 export const unreadMsMax = 60_000;
 const unreadText = `etcdserver: the client read no snapshot data for ${unreadMsMax / 1_000} s`;
 
 export interface BackupOptions {
   readonly checksum: Checksum;
-  /** The version of the stored schema for the messages. */
+  /** The storage schema version reported in each message. */
   readonly storageVersion: string;
   /**
-   * The live store; throws KvError while a received snapshot takes its place, and after the member
-   * stopped.
+   * Returns the live store. Throws KvError during snapshot installation and after the member stops.
    */
   readonly backend: () => Backend;
   readonly clock: Clock;
-  /** Hears how it ended, unless the caller went away. */
+  /** Receives the outcome, unless the client disconnected. */
   readonly unfinished: UnfinishedBackups;
-  /** Lets other work run between two slices. */
+  /** Yields to other work between steps. */
   readonly pause: () => Promise<void>;
-  /** Called for damage in the state that is sent. */
+  /** Called if the store turns out to be corrupt. */
   readonly onFatal: (error: unknown) => void;
 }
 
 /**
- * Sends the state as it is now, at the caller's pace; writes go on meanwhile. The view of the store
- * is released when the stream ends, however it ends. Never rejects: a failure ends the stream
- * without the checksum, so that no tool takes it for whole.
+ * Streams a point-in-time backup with backpressure, without blocking writes. The store view is
+ * always released when the stream ends. Never rejects: a failed stream has no checksum, so no tool
+ * mistakes it for a complete backup.
  */
 export async function sendBackup(
   options: BackupOptions,
@@ -68,7 +66,7 @@ export async function sendBackup(
   }
 }
 
-/** Returns whether everything was sent; false when the caller went away. */
+/** Returns true once everything is sent, or false if the client disconnected. */
 async function sendState(options: BackupOptions, backend: Backend, pace: Pace): Promise<boolean> {
   const view = await backend.openView();
   try {
@@ -79,7 +77,7 @@ async function sendState(options: BackupOptions, backend: Backend, pace: Pace): 
   }
 }
 
-/** How large the file gets, from the lengths of its rows; undefined when the caller went away. */
+/** Computes the file layout from the row sizes. Returns undefined if the client disconnected. */
 async function planFile(view: BackendView, options: BackupOptions, pace: Pace): Promise<BoltLayout | undefined> {
   const packer = new PagePacker();
   try {
@@ -117,7 +115,7 @@ class BackupFile {
     this.#remainingBytes = sizeBytes;
   }
 
-  /** Sends `pieces` in messages of the allowed size; false when the caller went away. */
+  /** Sends `pieces` in size-limited messages. Returns false if the client disconnected. */
   async append(pieces: readonly Buffer[]): Promise<boolean> {
     for (const bytes of pieces) {
       for (let at = 0; at < bytes.length; at += blobBytesMax) {
@@ -139,7 +137,7 @@ class BackupFile {
   }
 }
 
-/** Sends no faster than the caller takes. */
+/** Sends messages no faster than the client reads them. */
 class Pace {
   readonly #clock: Clock;
   readonly #call: ServerCall;
@@ -154,20 +152,19 @@ class Pace {
     call.onCancel(() => this.#resume());
   }
 
-  /** Whether the receiver is gone. */
+  /** Whether the client has disconnected. */
   get isOver(): boolean {
     return this.#call.cancelled;
   }
 
   /**
-   * Resolves when the next message may follow; false when the receiver is gone. Rejects when it
-   * does not read.
+   * Resolves once the next message can be sent, with false if the client disconnected. Rejects if
+   * the client stops reading.
    */
   async send(response: SnapshotResponse): Promise<boolean> {
     if (this.#call.cancelled) return false;
     if (!this.#stream.send(response)) {
-      // A send also answers false for a call that is over, and then neither callback comes any
-      // more.
+      // send() also returns false for a finished call, for which neither callback will fire.
       await new Promise<void>((resolve, reject) => {
         const timer = this.#whenUnread(reject);
         this.#resume = () => {
@@ -180,7 +177,7 @@ class Pace {
     return !this.#call.cancelled;
   }
 
-  /** Calls `fail` once the caller has taken nothing at all for {@link unreadMsMax}. */
+  /** Calls `fail` once the client has read nothing for {@link unreadMsMax}. */
   #whenUnread(fail: (error: StatusError) => void): { stop(): void } {
     let timer: Timer;
     const look = (queuedBefore: number): void => {
@@ -196,8 +193,8 @@ class Pace {
 }
 
 /**
- * False once another store took the place of the one being read, or the member stopped: reading on
- * failed because of that.
+ * Returns false if the store was replaced or the member stopped, either of which explains a read
+ * error.
  */
 function isStillLive({ backend }: BackupOptions, read: Backend | undefined): boolean {
   try {

@@ -17,7 +17,7 @@ function setUp() {
   return { commits, store, bulk: new BulkCommits(store) };
 }
 
-test('rows of a received state come in while those before are written, and no more than one batch ahead', async () => {
+test('stages at most one batch while the previous one is being committed', async () => {
   const { commits, store, bulk } = setUp();
   store.stagedBytes = 1_000;
   await bulk.staged();
@@ -35,11 +35,11 @@ test('rows of a received state come in while those before are written, and no mo
   expect(commits).toHaveLength(2);
 });
 
-test('a commit that fails is told of by the next call', async () => {
+test('reports a failed commit on the next call', async () => {
   const { commits, store, bulk } = setUp();
   store.stagedCount = 2_000;
   await bulk.staged();
-  commits[0]!.reject(new Error('disk said no'));
+  commits[0]!.reject(new Error('write failed'));
   await new Promise((resolve) => setImmediate(resolve));
-  await expect(bulk.finish()).rejects.toThrow('disk said no');
+  await expect(bulk.finish()).rejects.toThrow('write failed');
 });

@@ -1,7 +1,7 @@
 /**
- * Writes a whole state to a store in many commits: that of a received snapshot in small ones, so
- * that others who write to the same disk are not held up. One commit runs while the next is
- * gathered, so that neither the disk nor the network waits for the other.
+ * Writes a received snapshot to a store in small commits, so that other writers on the same disk
+ * are not stalled. The next batch is staged while the previous one commits, which keeps both the
+ * disk and the network busy.
  */
 import { type Backend, isBulkBatchFull } from '@quorate/backend';
 
@@ -18,7 +18,9 @@ export class BulkCommits {
     this.#isFull = isFull;
   }
 
-  /** Begins a commit when enough is staged; waits for the one before. Rejects when that failed. */
+  /**
+   * Starts a commit once a batch is full, after the previous commit. Rejects if that one failed.
+   */
   async staged(): Promise<void> {
     if (!this.#isFull(this.#store.stagedCount, this.#store.stagedBytes)) return;
     await this.#running;
@@ -28,7 +30,7 @@ export class BulkCommits {
     });
   }
 
-  /** Commits what is left, durably. */
+  /** Durably commits the remaining rows. */
   async finish(): Promise<void> {
     await this.#running;
     await this.#store.commit().durable;

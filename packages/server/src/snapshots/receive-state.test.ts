@@ -1,6 +1,6 @@
 /**
- * Taking in whole states from leaders, in every order in which they, raft, the disk and the end of
- * the member can come.
+ * Tests snapshot reception under different orderings of leaders, Raft, the disk and member
+ * shutdown.
  */
 import { ConsistentIndex } from '@quorate/apply';
 import { type BackendFactory, buckets, MemoryBackendFactory } from '@quorate/backend';
@@ -38,7 +38,7 @@ function snapshotterOn(stores: BackendFactory, clusterId: bigint): Snapshotter {
   });
 }
 
-/** The state at `index`, as the leader of `term` sends it. */
+/** Returns the snapshot at `index`, as sent by the leader of `term`. */
 async function stateAt(index: number, term: number, clusterId = 7n, sizeBytes = 0): Promise<StateStream> {
   const source = await new MemoryBackendFactory().open(storeName);
   const at = new ConsistentIndex(source);
@@ -51,7 +51,7 @@ async function stateAt(index: number, term: number, clusterId = 7n, sizeBytes = 
   return snapshotterOn(backends, clusterId).prepare(message, source);
 }
 
-/** The first chunks of a state, after which the sender falls silent. */
+/** Yields the first chunks of a snapshot and then stalls. */
 function cutOff({ message, chunks }: StateStream, count = 1): StateStream & { readonly began: Promise<void> } {
   const began = new Deferred<void>();
   async function* first(): AsyncGenerator<Buffer> {
@@ -66,7 +66,7 @@ function cutOff({ message, chunks }: StateStream, count = 1): StateStream & { re
   return { message, chunks: first(), began: began.promise };
 }
 
-describe('a received state', () => {
+describe('a received snapshot', () => {
   let snapshotter: Snapshotter;
   beforeEach(() => {
     snapshotter = snapshotterOn(backends, 7n);
@@ -76,7 +76,7 @@ describe('a received state', () => {
     await snapshotter.receive(message, chunks, offer);
   };
 
-  test('a received state that is in place before raft answers the offer does not keep later ones out', async () => {
+  test('a snapshot that is installed before Raft responds to the offer does not block later ones', async () => {
     await receive(5, async () => {
       await snapshotter.swap(5);
       return true;
@@ -85,7 +85,7 @@ describe('a received state', () => {
     expect(await snapshotter.receivedIndex()).toBe(6);
   });
 
-  test('a received state that raft took keeps others out until it is in place', async () => {
+  test('an accepted snapshot blocks others until it is installed', async () => {
     await receive(5);
     await expect(receive(6, undefined, 3)).rejects.toThrow('a received snapshot is being installed');
     await snapshotter.swap(5);
@@ -93,14 +93,14 @@ describe('a received state', () => {
     expect(await snapshotter.receivedIndex()).toBe(6);
   });
 
-  test('a received state that raft refused is gone, and the next one is received', async () => {
+  test('discards a snapshot that Raft rejects, and receives the next one', async () => {
     await receive(5, () => Promise.resolve(false));
     expect(await backends.exists(nextStoreName)).toBe(false);
     await receive(6);
     expect(await snapshotter.receivedIndex()).toBe(6);
   });
 
-  test('a received state whose sender is silent makes way for that of a later leader, not for that of an earlier one', async () => {
+  test('a stalled snapshot is superseded by one from a newer leader, but not from an older one', async () => {
     const silent = cutOff(await stateAt(5, 2));
     const first = snapshotter.receive(silent.message, silent.chunks, () => expect.unreachable());
     first.catch(() => {});
@@ -111,14 +111,14 @@ describe('a received state', () => {
     expect(await snapshotter.receivedIndex()).toBe(6);
   });
 
-  test('a received state is refused when it is of another cluster', async () => {
+  test('rejects a snapshot from another cluster', async () => {
     const { message, chunks } = await stateAt(5, 2, 8n);
     const receiving = snapshotter.receive(message, chunks, () => expect.unreachable());
     await expect(receiving).rejects.toThrow('the snapshot belongs to another cluster');
     expect(await backends.exists(nextStoreName)).toBe(false);
   });
 
-  test('a received state of which a crash left a part is not taken for a whole one', async () => {
+  test('does not treat a partial snapshot left by a crash as complete', async () => {
     const part = cutOff(await stateAt(5, 2, 7n, 5_000_000), 20);
     snapshotter.receive(part.message, part.chunks, () => expect.unreachable()).catch(() => {});
     await part.began;
@@ -129,7 +129,7 @@ describe('a received state', () => {
     expect(await snapshotterOn(backends, 7n).receivedIndex()).toBeUndefined();
   });
 
-  test('a received state is left for the next start when the member is stopping after raft took it', async () => {
+  test('keeps an accepted snapshot for the next startup when the member stops', async () => {
     const answer = new Deferred<boolean>();
     const receiving = receive(5, () => answer.promise);
     await expect.poll(() => snapshotter.receivedIndex()).toBe(5);
@@ -141,13 +141,13 @@ describe('a received state', () => {
   });
 });
 
-/** A member whose peers are in the hands of the test, driven until `wanted` is there. */
+/** Starts a member with test-controlled peers, which can be driven until `wanted` settles. */
 function memberOn(stores: BackendFactory, disk = new MemoryDisk()) {
   const member = manualMember(config, stores, disk);
   return { ...member, state: (index: number, term: number) => stateAt(index, term, member.clusterId()) };
 }
 
-test('a member takes in one state after the other, and refuses what it has', async () => {
+test('installs consecutive snapshots and rejects one that it already has', async () => {
   const { start, until, state, receive } = memberOn(backends);
   const member = await start();
   for (const index of [10, 10, 20]) await until(receive(await state(index, 2)));
@@ -156,7 +156,7 @@ test('a member takes in one state after the other, and refuses what it has', asy
   expect(await backends.exists(nextStoreName)).toBe(false);
 });
 
-test('a member that stops while it is sent a state leaves the directory alone from then on', async () => {
+test('does not touch the data directory after stopping during a snapshot transfer', async () => {
   const { start, until, state, receive } = memberOn(backends);
   const member = await start();
   const silent = cutOff(await state(10, 2));
@@ -168,7 +168,7 @@ test('a member that stops while it is sent a state leaves the directory alone fr
   await expect(receiving).rejects.toThrow('the member is stopping');
 });
 
-test('a member ends when the disk is too small for what it is sent', async () => {
+test('exits when the disk is too small for the snapshot', async () => {
   const { failures, start, until, state, receive } = memberOn(fullFor(nextStoreName, full));
   await start();
   const receiving = receive(await state(10, 2));
@@ -176,7 +176,7 @@ test('a member ends when the disk is too small for what it is sent', async () =>
   expect(failures).toEqual([full]);
 });
 
-test('a member starts on a disk that half a state fills: that goes before the log is touched', async () => {
+test('starts on a disk filled by a partial snapshot, which it deletes before opening the WAL', async () => {
   const disk = new MemoryDisk();
   const first = memberOn(backends, disk);
   const member = await first.start();
@@ -193,7 +193,7 @@ test('a member starts on a disk that half a state fills: that goes before the lo
 
 const full = new StorageError('backend', 'write', 'no space left on device');
 
-/** Stores of which one cannot be committed. */
+/** A store factory in which commits to one store fail. */
 function fullFor(fullName: string, error: StorageError): BackendFactory {
   return {
     open: async (name, reading) => {

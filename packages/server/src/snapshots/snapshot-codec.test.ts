@@ -44,7 +44,7 @@ async function sample(rowCount: number): Promise<Backend> {
   return backend;
 }
 
-test('a snapshot carries every row of every bucket, whatever the sizes of its chunks', async () => {
+test('round-trips every row of every bucket for any chunk size', async () => {
   const backend = await sample(2_000);
   const bytes = await encoded(backend);
   for (const chunkBytes of [1_000, 7_919, bytes.length]) {
@@ -55,11 +55,11 @@ test('a snapshot carries every row of every bucket, whatever the sizes of its ch
   }
 });
 
-test('a snapshot of nothing is whole too', async () => {
+test('round-trips an empty snapshot', async () => {
   expect(decoded(await encoded(await sample(0)), 10).rows).toEqual([]);
 });
 
-test('a snapshot with any byte changed or any part missing is refused', async () => {
+test('rejects a snapshot with any byte changed or any part missing', async () => {
   const bytes = await encoded(await sample(60));
   await fc.assert(
     fc.asyncProperty(fc.nat(bytes.length - 1), fc.integer({ min: 1, max: 255 }), fc.boolean(), (at, flip, cut) => {
@@ -72,7 +72,7 @@ test('a snapshot with any byte changed or any part missing is refused', async ()
   );
 });
 
-test('a snapshot with a frame doubled, or bytes behind its end, is refused', async () => {
+test('rejects a snapshot with a duplicate frame or trailing bytes', async () => {
   const bytes = await encoded(await sample(5));
   expect(() => decoded(Buffer.concat([bytes, Buffer.from([0])]), 100)).toThrow(CorruptionError);
   const first = bytes.readUInt32LE(9) + 9;

@@ -1,7 +1,7 @@
 /**
- * Cuts a snapshot for another member into frames, and reads them; the format of backups is in
- * `backup-stream.ts`. It is logical (rows of all buckets in order), so it does not depend on the
- * store behind it and every frame proves itself.
+ * Encodes and decodes the snapshots that members send to each other (backups use a different
+ * format). The format is logical, with the rows of all buckets in order, so it is independent of
+ * the storage engine. Every frame has its own checksum.
  *
  * | part    | bytes | content                                            |
  * |---------|-------|----------------------------------------------------|
@@ -11,9 +11,8 @@
  * |         | 4     | CRC-32C of kind, length and payload, little endian |
  * |         | n     | payload: snappb Header, Rows or Trailer            |
  *
- * One header, any number of rows frames, one trailer, nothing behind it. The trailer counts rows
- * and bytes and chains the frames' checksums, so a missing, doubled or swapped frame is noticed
- * too.
+ * A snapshot has one header, any number of row frames and one trailer. The trailer holds the row
+ * and byte counts and a chained checksum, which detects missing, duplicated and reordered frames.
  */
 import { allBuckets, type BackendView, type Bucket, type Row as StoredPair } from '@quorate/backend';
 import { type Clock, CorruptionError, type Key, keyFromBytes, keyToBytes } from '@quorate/base';
@@ -24,15 +23,12 @@ export type Checksum = (bytes: Uint8Array, seed: number) => number;
 
 const magic = Buffer.from('QRMSNAP1', 'latin1');
 const frameHeaderBytes = 9;
-/**
- * Frames have up to this size; a larger row has one of its own. One step of reading makes about
- * one.
- */
+/** Maximum frame size, about one read step. A larger row gets its own frame. */
 const frameBytesTarget = stepBytesMax + 16 * 1024;
-/** Largest frame a receiver accepts: one row of the largest request, with room. */
+/** Largest frame that a receiver accepts: one row from the largest request, plus headroom. */
 const frameBytesMax = 64 * 1024 * 1024;
 
-/** Field 1 of snappb.Rows, a message: rows are written into their frame one by one. */
+/** Protobuf tag of field 1 of snappb.Rows, needed because rows are encoded one at a time. */
 const rowsFieldTag = 10;
 
 const FrameKind = { header: 1, rows: 2, trailer: 3 } as const;
@@ -40,7 +36,7 @@ const FrameKind = { header: 1, rows: 2, trailer: 3 } as const;
 export interface EncodeOptions {
   readonly checksum: Checksum;
   readonly clock: Pick<Clock, 'nowMs'>;
-  /** Awaited after each step of reading, so that a large state never holds the event loop. */
+  /** Awaited after each read step, so that a large store never blocks the event loop. */
   readonly pause: () => Promise<void>;
 }
 
@@ -65,10 +61,10 @@ export async function* encodeSnapshot(
   yield writer.trailer();
 }
 
-/** Builds frames. Rows are copied once, to where they leave from. */
+/** Builds frames, copying each row only once, directly into the output buffer. */
 class FrameWriter {
   readonly #checksum: Checksum;
-  /** The frame that rows are added to, its header still unwritten. */
+  /** The frame being filled. Its header is not written yet. */
   #open: Writer | undefined;
   #full: Buffer[] = [];
   #rows = 0;
@@ -85,7 +81,7 @@ class FrameWriter {
     return this.#seal(kind, frame);
   }
 
-  /** Adds a row, whose value is not kept. */
+  /** Adds a row without retaining its value. */
   add(row: Row): void {
     const rowBytes = Row.size(row);
     const neededBytes = 1 + sizeDelimited(rowBytes);
@@ -97,7 +93,7 @@ class FrameWriter {
     this.#rows++;
   }
 
-  /** Frames that take no more rows. */
+  /** Removes and returns the completed frames. */
   takeFull(): Buffer[] {
     const full = this.#full;
     this.#full = [];
@@ -133,7 +129,7 @@ class FrameWriter {
   }
 }
 
-/** Memory for a frame that has room for a row of `rowBytes`. */
+/** Allocates a frame that can hold at least a row of `rowBytes`. */
 function beginFrame(rowBytes: number): Writer {
   const writer = new Writer(Math.max(frameBytesTarget, frameHeaderBytes + rowBytes));
   writer.pos = frameHeaderBytes;
@@ -159,9 +155,8 @@ export interface SnapshotSink {
 }
 
 /**
- * Takes the stream in chunks of any size. Every complete frame is verified before the sink sees it.
- * Throws CorruptionError for anything that is not a whole, undamaged snapshot; {@link finish}
- * throws when the end is missing.
+ * Decodes a snapshot from chunks of any size, verifying each frame before passing it to the sink.
+ * Throws CorruptionError for invalid data; {@link finish} throws if the snapshot is truncated.
  */
 export class SnapshotDecoder {
   readonly #sink: SnapshotSink;
@@ -176,8 +171,7 @@ export class SnapshotDecoder {
   #chain = 0;
 
   /**
-   * Behind the end it takes up to `paddingBytesMax` zeros, none by default; a backup file is filled
-   * up with them.
+   * Accepts up to `paddingBytesMax` zero bytes after the trailer, because backup files are padded.
    */
   constructor(sink: SnapshotSink, checksum: Checksum, paddingBytesMax = 0) {
     this.#sink = sink;
@@ -189,7 +183,7 @@ export class SnapshotDecoder {
     this.#pending = this.#pending.length === 0 ? chunk : Buffer.concat([this.#pending, chunk]);
     if (this.#at === 'magic' && !this.#takeMagic()) return;
     while (this.#at !== 'done' && this.#takeFrame()) {
-      /* each call takes one */
+      /* each call consumes one frame */
     }
     if (this.#at === 'done') this.#takePadding();
   }
@@ -248,7 +242,7 @@ export class SnapshotDecoder {
     }
   }
 
-  /** Copies the value out of the chunk: rows outlive it. */
+  /** Copies the value, because rows outlive the chunk. */
   #resolve(row: Row): SnapshotRow {
     const bucket = bucketsByName.get(keyFromBytes(row.bucket));
     if (bucket === undefined) this.#damaged('unknown bucket');

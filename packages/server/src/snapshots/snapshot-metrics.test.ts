@@ -3,7 +3,7 @@ import { expect, test } from 'vitest';
 import { CountingMeter } from '../testing/counting-meter.ts';
 import { SnapshotMetrics } from './snapshot-metrics.ts';
 
-test('a metric shows a received state while it is put in place, also when that fails', async () => {
+test('sets the in-progress gauge during installation and clears it even on failure', async () => {
   const meter = new CountingMeter();
   const metrics = new SnapshotMetrics(new ManualClock(), meter);
   const shown = (): number | undefined => meter.value('etcd_server_snapshot_apply_in_progress_total');
@@ -16,7 +16,7 @@ test('a metric shows a received state while it is put in place, also when that f
   expect([...during, shown()]).toEqual([1, 0, 1, 0]);
 });
 
-test('saves and syncs of a received state are timed when they are done, not when they failed', async () => {
+test('records save and fsync durations only on success', async () => {
   const meter = new CountingMeter();
   const metrics = new SnapshotMetrics(new ManualClock(), meter);
   await metrics.saving(() => metrics.syncing(() => Promise.resolve()));

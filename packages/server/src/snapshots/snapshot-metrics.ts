@@ -1,4 +1,4 @@
-/** Metrics of how long received snapshots take to be stored, under etcd's names. */
+/** Metrics for saving and installing received snapshots, under etcd's names. */
 import { type Clock, exponentialBuckets, type Gauge, type Histogram, type Meter } from '@quorate/base';
 
 export class SnapshotMetrics {
@@ -23,12 +23,12 @@ export class SnapshotMetrics {
     });
   }
 
-  /** Rejects as `save` does; what failed is not timed. */
+  /** Runs `save` and records its duration if it succeeds. */
   saving<T>(save: () => Promise<T>): Promise<T> {
     return this.#timed(this.#save, save);
   }
 
-  /** As {@link saving}. */
+  /** Runs `sync` and records its duration if it succeeds. */
   syncing(sync: () => Promise<void>): Promise<void> {
     return this.#timed(this.#fsync, sync);
   }

@@ -11,7 +11,7 @@ const state = { sizeInUseBytes: () => 1_000_000 } as Backend;
 
 const hooks = { onIndex: () => {}, isWanted: () => true };
 
-/** Chunks of these sizes go out to member 2; what arrives is noted with the time. */
+/** Sends chunks of these sizes to member 2 and records their arrival times. */
 function setUp(bytesPerSecond: number, sizes: readonly number[] = []) {
   const clock = new ManualClock();
   const arrived: { atMs: number; bytes: number }[] = [];
@@ -51,7 +51,7 @@ function setUp(bytesPerSecond: number, sizes: readonly number[] = []) {
       },
     },
   });
-  /** Time passes until `done`. */
+  /** Advances the clock until `done`. */
   const until = async (done: Promise<void>): Promise<void> => {
     let isDone = false;
     const settled = done.finally(() => (isDone = true)).catch(() => {});
@@ -64,7 +64,7 @@ function setUp(bytesPerSecond: number, sizes: readonly number[] = []) {
   return { clock, arrived, counts, gauges, lines, transfer, until, stream };
 }
 
-test('a snapshot is sent as fast as the limit allows, and never faster than that and a tenth of a second', async () => {
+test('sends at the configured rate, with a burst of at most 100 ms', async () => {
   const sizes = Array.from({ length: 50 }, (_, i) => 1_000 * (1 + (i % 7)));
   const { arrived, transfer, until } = setUp(10_000, sizes);
   await until(transfer.send(message, state, hooks));
@@ -77,7 +77,7 @@ test('a snapshot is sent as fast as the limit allows, and never faster than that
   expect(arrived.at(-1)!.atMs).toBeLessThan((before * 1_000) / 10_000 + 100);
 });
 
-test('without a limit a state of 400 MB is there within ten seconds, if the log is written quickly', async () => {
+test('sends 400 MB within 10 s when there is no limit and WAL writes are fast', async () => {
   const chunk = 1_000_000;
   const sizes = Array.from({ length: 400 }, () => chunk);
   const { arrived, transfer, until } = setUp(0, sizes);
@@ -86,14 +86,14 @@ test('without a limit a state of 400 MB is there within ten seconds, if the log 
   expect(arrived.at(-1)!.atMs).toBeLessThan(10_000);
 });
 
-test('a state that nobody wants any more ends on the way', async () => {
+test('aborts a transfer that is no longer needed', async () => {
   const { arrived, transfer } = setUp(0, [10, 10, 10]);
   const isWanted = (): boolean => arrived.length < 2;
   await expect(transfer.send(message, state, { ...hooks, isWanted })).rejects.toThrow('the leader changed');
   expect(arrived).toHaveLength(2);
 });
 
-test('both sides of a transfer of a state count how it ended, and log how far it is', async () => {
+test('both sides count the outcome of a transfer and log its progress', async () => {
   const sizes = Array.from({ length: 100 }, () => 1_000);
   const { counts, gauges, lines, transfer, until } = setUp(10_000, sizes);
   const sending = transfer.send(message, state, hooks);
@@ -109,7 +109,7 @@ test('both sides of a transfer of a state count how it ended, and log how far it
   expect(lines[0]).toMatchObject({ peer: '2', ofAbout: 1_000_000 });
 });
 
-test('a state that is refused is counted as a failure where it was refused', async () => {
+test('counts a rejected snapshot as a failure on the side that rejected it', async () => {
   const { counts, gauges, transfer, stream } = setUp(0, [10]);
   await expect(transfer.receive(message, stream(), () => Promise.resolve(false))).rejects.toThrow('not wanted');
   expect(counts.get('etcd_network_snapshot_receive_failures {"From":"1"}')).toBe(1);

@@ -1,9 +1,8 @@
 /**
- * Limits the rate of snapshots between members (`--snapshot-bytes-per-second`), and logs their
- * progress. One snapshot at a time goes to a member that lags, no faster than the limit, so that
- * what the leader does for its callers keeps its share of network, disk and CPU. Both sides count,
- * and say every few seconds how far they are: an operator who waits for a member wants to know
- * whether it moves. What is in a snapshot, and how it is put in place: snapshotter.ts.
+ * Rate-limits snapshot transfers between members (`--snapshot-bytes-per-second`), so that client
+ * traffic keeps its share of the leader's network, disk and CPU. A lagging member receives one
+ * snapshot at a time. Both sides export metrics and log progress every few seconds, so that an
+ * operator can see that the transfer is advancing.
  */
 
 import type { Backend } from '@quorate/backend';
@@ -32,19 +31,19 @@ export interface SnapshotPacingOptions {
   readonly meter: Meter;
   readonly peers: Pick<PeerTransport, 'sendSnapshot'>;
   readonly snapshotter: Pick<Snapshotter, 'prepare' | 'receive'>;
-  /** Most bytes a second that one snapshot is sent with; 0 when {@link TransferRate} decides. */
+  /** Maximum send rate per snapshot. 0 lets {@link TransferRate} adapt the rate to the load. */
   readonly bytesPerSecond: number;
   readonly wal: Pick<Wal, 'syncStartedAtMs'> & { readonly pace: Pick<Wal['pace'], 'recent'> };
 }
 
 /** How often progress is logged, in milliseconds. */
 const progressMs = 5_000;
-/** Bytes sent at once are limited to the rate's share of this time. */
+/** Maximum burst, expressed as time at the current rate. */
 const burstMs = 20;
 
 type Direction = 'send' | 'receive';
 
-/** One transfer under way. */
+/** A transfer in progress. */
 interface Progress {
   readonly peer: MemberId;
   readonly startedMs: number;
@@ -62,7 +61,7 @@ export class SnapshotPacing {
     this.#options = options;
   }
 
-  /** Members without the state, for the list of problems; undefined when there is none. */
+  /** The health problem that lists the members currently being sent a snapshot, if any. */
   get problem(): Problem | undefined {
     const sent = [...this.#running.send.values()];
     if (sent.length === 0) return undefined;
@@ -72,10 +71,7 @@ export class SnapshotPacing {
     return { level: 'warn', message, facts: { to, bytes, ofAbout }, isLogged: true };
   }
 
-  /**
-   * Sends the state of `backend` to the member the message is for. Rejects when the member did not
-   * take it.
-   */
+  /** Sends a snapshot of `backend` to the recipient of `message`. Rejects if it is not accepted. */
   async send(message: Message, backend: Backend, { onIndex, isWanted }: SendHooks): Promise<void> {
     const { peers, snapshotter } = this.#options;
     const totalBytes = backend.sizeInUseBytes();
@@ -86,16 +82,13 @@ export class SnapshotPacing {
     });
   }
 
-  /**
-   * The state of `backend` for a member that asks for it, with the message that says where it
-   * stands.
-   */
+  /** Opens a rate-limited snapshot of `backend` for a member that requested one. */
   async open(message: Message, backend: Backend): Promise<StateStream> {
     const { message: complete, chunks } = await this.#options.snapshotter.prepare(message, backend);
     return { message: complete, chunks: this.#paced(chunks) };
   }
 
-  /** Takes a state in; see {@link Snapshotter.receive}. */
+  /** Receives a snapshot; see {@link Snapshotter.receive}. */
   async receive(message: Message, chunks: SnapshotChunks, offer: () => Promise<boolean>): Promise<void> {
     await this.#run('receive', { peer: message.from, totalBytes: 0 }, (progress) =>
       this.#options.snapshotter.receive(message, this.#counted('receive', progress, chunks), offer),
@@ -142,7 +135,7 @@ export class SnapshotPacing {
     }
   }
 
-  /** A chunk goes out when those before it have had their time, less what may go at once. */
+  /** Delays each chunk to maintain the rate, allowing a short burst. */
   async *#paced(chunks: SnapshotChunks): AsyncGenerator<Buffer> {
     const { clock, bytesPerSecond: limit, wal } = this.#options;
     let dueMs = clock.nowMs();
@@ -172,7 +165,7 @@ function sum(all: readonly Progress[], field: 'bytes' | 'totalBytes'): number {
   return all.reduce((total, one) => total + one[field], 0);
 }
 
-/** Ends a transfer that is not wanted any more, such as that of a former leader. */
+/** Aborts a transfer that is no longer needed, for example after losing leadership. */
 async function* whileWanted(chunks: SnapshotChunks, isWanted: () => boolean): AsyncGenerator<Buffer> {
   for await (const chunk of chunks) {
     if (!isWanted()) throw new Error('the leader changed');
@@ -186,7 +179,7 @@ interface Series {
   readonly seconds: Histogram;
 }
 
-/** Etcd's names and labels, and one of our own for how far the one under way is. */
+/** Registers etcd's snapshot metrics, plus a gauge for the progress of the current transfer. */
 function makeSeries(
   meter: Meter,
   of: { readonly direction: Direction; readonly peer: MemberId; readonly progress: () => Progress | undefined },

@@ -8,7 +8,7 @@ import { crc32c } from '@quorate/wal';
 import { expect, test } from 'vitest';
 import { Snapshotter } from './snapshotter.ts';
 
-/** Bytes that each commit of a store took that was opened through the factory. */
+/** Records the size of each commit to the stores that the factory opens. */
 function watched(backends: BackendFactory, sizes: number[]): BackendFactory {
   return {
     open: async (name, reading) => {
@@ -49,13 +49,13 @@ function snapshotterOn(backends: BackendFactory): Snapshotter {
   });
 }
 
-test('a state with large values is taken in by small commits: they were of 5,000 rows, and the disk stood still for others', async () => {
+test('writes a snapshot with large values in small commits', async () => {
   const valueBytes = 10_000;
   const rows = 1_000;
   const sizes: number[] = [];
   const snapshotter = snapshotterOn(watched(new MemoryBackendFactory(), sizes));
   const source = await stateAt(1);
-  // Rows of keys prove themselves; of these only the size matters.
+  // Key rows need valid checksums, but only the size of these rows matters.
   for (let i = 0; i < rows; i++) source.put(buckets.meta, `row ${i}`, Buffer.alloc(valueBytes));
   const { message, chunks } = await snapshotter.prepare(Message.create({ from: 1n }), source);
 
@@ -72,7 +72,7 @@ async function openKeys(backend: Backend, known?: Parameters<typeof Store.open>[
   return clock.settle(Store.open({ ...parts, backend, leases: noLeases, onFatal: () => expect.unreachable() }, known));
 }
 
-test('the index of a received state is made on the way: none of its rows is read again, unless they are many and small', async () => {
+test('builds the key index while receiving, unless the snapshot has many small rows', async () => {
   for (const { keys, valueBytes, isKnown } of [
     { keys: 300, valueBytes: 5_000, isKnown: true },
     { keys: 100_001, valueBytes: 1, isKnown: false },
@@ -99,7 +99,7 @@ test('the index of a received state is made on the way: none of its rows is read
   }
 });
 
-test('the snapshot that begins last is received: the sender of the one before it may lead no more', async () => {
+test('a new transfer supersedes the one in progress, whose sender may have been deposed', async () => {
   const snapshotter = snapshotterOn(new MemoryBackendFactory());
   const take = (): Promise<boolean> => Promise.resolve(true);
   const former = await snapshotter.prepare(Message.create({ from: 1n, term: 2 }), await stateAt(5));

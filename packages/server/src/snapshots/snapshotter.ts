@@ -1,15 +1,15 @@
 /**
- * Receives snapshots and puts them in the place of the store, and reads the state for those that
- * are sent, which `snapshot-codec.ts` cuts into frames; backups are made in `backup-stream.ts`. A
- * received state is built beside the live one, made durable, and only then handed to raft; it
- * becomes the live one after the WAL says so. A crash between any two steps leaves the old state
- * or the new one:
+ * Creates snapshots for lagging members, and receives and installs snapshots from the leader. A
+ * received snapshot is written alongside the live store and made durable before Raft sees it. It
+ * replaces the live store only after the WAL records it, so a crash at any point leaves either the
+ * old or the new state:
  *
- *   1. rows into the store `db.next`, then its completion mark, durable          crash: junk, removed at the next start
- *   2. MSG_SNAP to raft, which accepts it
- *   3. snapshot mark into the WAL, synced                                        crash: the next start finishes from here
- *   4. `db.next` takes the place of `db`                                         crash: old WAL segments are released later
- *   5. the log before the snapshot is dropped
+ * 1. Durably write the rows and then a completion marker to `db.next`. After a crash, startup
+ *    deletes it.
+ * 2. Pass MSG_SNAP to Raft, which accepts it.
+ * 3. Sync a snapshot record to the WAL. After a crash, startup finishes the installation.
+ * 4. Replace `db` with `db.next`. After a crash, old WAL segments are released later.
+ * 5. Drop the log before the snapshot.
  */
 
 import { readConsistentIndex } from '@quorate/apply';
@@ -32,18 +32,20 @@ import { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from
 import { SnapshotMetrics } from './snapshot-metrics.ts';
 import { verifiedView } from './verified-view.ts';
 
-/** Names of the live store and of the one being received, within the member's directory. */
+/** File names of the live store and of the store being received. */
 export const storeName = 'db';
 export const nextStoreName = 'db.next';
 
-/** Row in the meta bucket of a received store, written last: its index as decimal text. */
+/**
+ * Key of the completion marker, written last to the meta bucket. Its value is the decimal index.
+ */
 const completeKey = 'snapshotComplete';
 const formatVersion = 1;
 
 /**
- * The key index is built from the rows as they come, beside the one in use: else all of them are
- * read again while the member can do nothing else. It takes memory by the number of rows, so not
- * when there are more than so many of fewer bytes.
+ * The key index is built while rows arrive, because rereading them during installation would block
+ * the member. This second index costs memory per row, so it is skipped if there are more than
+ * `countMax` rows that average fewer than `bytes`.
  */
 const smallRows = { countMax: 100_000, bytes: 1_000 } as const;
 
@@ -55,27 +57,27 @@ export interface SnapshotterOptions {
   readonly logger: Logger;
   readonly clock: Clock;
   readonly meter: Meter;
-  /** Lets other work run between two slices. */
+  /** Yields to other work between steps. */
   readonly pause: () => Promise<void>;
-  /** Called for damage in the state that is sent. */
+  /** Called if the store being sent turns out to be corrupt. */
   readonly onFatal: (error: unknown) => void;
 }
 
 /**
- * The state of the store `db.next`. It changes here only, and raft's answer to an offer may come
- * before or after the installation:
+ * State of `db.next`, which only this class modifies. Raft's response to an offer may arrive before
+ * or after the installation:
  *
- *   idle → receiving → offered → idle      raft refused it, or it took the place of the live store
- *              └→ idle                     the stream was not whole, or another one took its place
+ *   idle → receiving → offered → idle      rejected by Raft, or installed
+ *              └→ idle                     incomplete, or superseded by another snapshot
  */
 type Phase =
-  /** Unused; its contents are junk. */
+  /** Unused. Any contents are garbage. */
   | { readonly at: 'idle' }
   /** Being written by `reception`. */
   | { readonly at: 'receiving'; readonly reception: Reception }
-  /** Whole. `reception` waits for raft's answer, or has it. */
+  /** Complete and offered to Raft, which may or may not have responded. */
   | { readonly at: 'offered'; readonly reception: Reception }
-  /** For the next start to look at. */
+  /** The member has stopped. The next startup inspects the store. */
   | { readonly at: 'stopped' };
 
 export class Snapshotter {
@@ -89,9 +91,8 @@ export class Snapshotter {
   }
 
   /**
-   * Opens a view of `backend` and returns the message a lagging member needs, with the index the
-   * view stands at (which is at or above the one raft asked for), and the encoded state. The view
-   * closes when the stream ends, however it ends.
+   * Opens a view of `backend`, and returns the encoded snapshot and its message. The snapshot's
+   * index is at least the one that Raft requested. The view is always closed when the stream ends.
    */
   async prepare(message: Message, backend: Backend): Promise<{ message: Message; chunks: SnapshotChunks }> {
     const { clusterId, crash } = this.#options;
@@ -112,10 +113,10 @@ export class Snapshotter {
   }
 
   /**
-   * Builds the received state beside the live one, makes it durable and gives it to raft through
-   * `offer`, which resolves with whether raft took it. Rejects, leaving nothing behind, when the
-   * stream is not whole, and when another one begins: its sender knows why, the former one may be
-   * gone. Until a state that was taken is in place no other is received.
+   * Durably stores a received snapshot and passes it to Raft through `offer`, which resolves with
+   * whether Raft accepted it. Cleans up and rejects if the stream is incomplete, or if another
+   * transfer begins, since the first sender may be gone. No other snapshot is received until an
+   * accepted one is installed.
    */
   async receive(message: Message, chunks: SnapshotChunks, offer: () => Promise<boolean>): Promise<void> {
     const reception = await this.#begin(message.term);
@@ -126,13 +127,13 @@ export class Snapshotter {
       isTaken = await offer();
       if (!isTaken) await this.discardReceived();
     } finally {
-      // One that was taken is for swap() to settle, which may have done so by now.
+      // For an accepted snapshot, swap() resets the phase, and may already have done so.
       if (!isTaken) this.#phase = { at: 'idle' };
       reception.over.resolve();
     }
   }
 
-  /** Ends the reception under way and takes its place, unless a later leader is the sender. */
+  /** Aborts and supersedes the transfer in progress, unless its sender has a higher term. */
   async #begin(term: number): Promise<Reception> {
     while (this.#phase.at === 'receiving') {
       const { reception } = this.#phase;
@@ -147,8 +148,7 @@ export class Snapshotter {
   }
 
   /**
-   * Ends the reception under way, and receives nothing any more. Once it resolves, the stores are
-   * left alone.
+   * Aborts the transfer in progress and rejects new ones. No store is touched after it resolves.
    */
   async stop(): Promise<void> {
     while (this.#phase.at === 'receiving') await this.#phase.reception.end('the member is stopping');
@@ -187,14 +187,14 @@ export class Snapshotter {
     }
   }
 
-  /** Shows that a received state takes the place of the live one while `install` runs. */
+  /** Sets the in-progress gauge while `install` runs. */
   installing(install: () => Promise<void>): Promise<void> {
     return this.#metrics.applying(install);
   }
 
   /**
-   * Puts the received state of `index` in the place of the live one, which must be closed. Its mark
-   * goes: it has done its work. Resolves with the index of its rows, if there is one.
+   * Replaces the live store, which must be closed, with the snapshot at `index`, and removes the
+   * completion marker. Resolves with the key index if one was built during the transfer.
    */
   async swap(index: number): Promise<IndexRestore | undefined> {
     const { backends, crash } = this.#options;
@@ -211,10 +211,7 @@ export class Snapshotter {
     return known;
   }
 
-  /**
-   * Index of a wholly received state that waits beside the live one; undefined when there is none
-   * or it is not whole.
-   */
+  /** Returns the index of the received snapshot, or undefined if it is absent or incomplete. */
   async receivedIndex(): Promise<number | undefined> {
     const { backends } = this.#options;
     if (!(await backends.exists(nextStoreName))) return undefined;
@@ -227,18 +224,18 @@ export class Snapshotter {
     }
   }
 
-  /** Removes a received state that nothing refers to. */
+  /** Deletes a received snapshot that will not be installed. */
   async discardReceived(): Promise<void> {
     await this.#options.backends.remove(nextStoreName);
   }
 }
 
-/** A state on its way in. */
+/** An incoming snapshot transfer. */
 class Reception {
-  /** Of the leader that sends it. */
+  /** Term of the sending leader. */
   readonly term: number;
   readonly over: Deferred<void> = new Deferred();
-  /** Of the keys in the state, once that is whole. */
+  /** The snapshot's key index, set once the transfer completes. */
   index: IndexRestore | undefined;
   #endedBy: Error | undefined;
   #interrupt: (reason: Error) => void = () => {};
@@ -247,7 +244,7 @@ class Reception {
     this.term = term;
   }
 
-  /** Resolves when it is over. One that is whole by now goes on. */
+  /** Aborts the transfer unless all chunks have arrived. Resolves once it has settled. */
   end(reason: string): Promise<void> {
     this.#endedBy ??= new Error(reason);
     this.#interrupt(this.#endedBy);
@@ -255,14 +252,13 @@ class Reception {
   }
 
   /**
-   * Passes chunks on until the end; does not wait for the next one then: its sender may have
-   * vanished.
+   * Forwards chunks until the transfer is aborted, without waiting for a sender that may be gone.
    */
   async *untilEnded(chunks: SnapshotChunks): AsyncGenerator<Buffer> {
     const rest = chunks[Symbol.asyncIterator]();
     try {
       for (;;) {
-        // Not a race with one promise for all chunks: that would keep them all in memory.
+        // Racing every chunk against one shared promise would retain all chunks in memory.
         const next = await new Promise<IteratorResult<Buffer>>((resolve, reject) => {
           this.#interrupt = reject;
           if (this.#endedBy !== undefined) reject(this.#endedBy);
@@ -272,7 +268,7 @@ class Reception {
         yield next.value;
       }
     } finally {
-      // Answered when the chunk under way is, if ever.
+      // Not awaited: return() settles only after the pending chunk, which may never arrive.
       rest.return?.().catch(() => {});
     }
   }
@@ -284,11 +280,11 @@ interface SinkOptions {
   readonly checksum: Checksum;
 }
 
-/** Writes rows into the store and checks that the stream says what the message said. */
+/** Writes rows to the store and verifies that the snapshot matches its Raft message. */
 class StoreSink {
   readonly #store: Backend;
   readonly #options: SinkOptions;
-  /** Of the keys; undefined when it is better made later. */
+  /** The key index being built, or undefined if it is deferred until installation. */
   index: IndexRestore | undefined;
   #keyRows = 0;
   #keyBytes = 0;
@@ -323,7 +319,9 @@ class StoreSink {
     else this.index = undefined;
   }
 
-  /** All rows are here. The state inside must stand at the index outside. */
+  /**
+   * Verifies, after the last row, that the store's consistent index matches the snapshot metadata.
+   */
   finish(): void {
     const { metadata } = this.#options;
     const { index, term } = readConsistentIndex(this.#store);

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
 import { slowestRate, TransferRate } from './transfer-rate.ts';
 
-test('a state is sent ever faster while the log is written quickly, and slower at once when it is not', () => {
+test('raises the rate while WAL writes are fast, and lowers it as soon as they are slow', () => {
   const rate = new TransferRate(0, { writes: 0, tookMs: 0 });
   const after = (fromMs: number, toMs: number, syncingMs: number): number => {
     let last = 0;
@@ -21,7 +21,7 @@ test.each([
   { usualMs: 2, syncingMs: 25, isSlow: false },
   { usualMs: 10, syncingMs: 45, isSlow: true },
 ])(
-  'where a write to the log takes $usualMs ms, one of $syncingMs is slow: $isSlow',
+  'with a usual WAL latency of $usualMs ms, a write of $syncingMs ms is slow: $isSlow',
   ({ usualMs, syncingMs, isSlow }) => {
     const rate = new TransferRate(0, { writes: 1_000, tookMs: 1_000 * usualMs });
     expect(rate.next(100, syncingMs) === slowestRate).toBe(isSlow);

@@ -1,22 +1,19 @@
 /**
- * Adapts the rate of a snapshot to the load when no limit is given: ever faster, as long as the log
- * of this member is written as quickly as callers are used to. The receiver may share its disk, its
- * network or its processors with those who answer them.
+ * Adapts the snapshot send rate when no limit is configured: the rate grows as long as local WAL
+ * writes stay near their usual latency. The receiver may share a disk, network or CPU with members
+ * that serve clients.
  */
 import type { Pace } from '@quorate/wal';
 
-/**
- * The slowest rate, in bytes a second. A receiver must get ahead of the writes that go on, whatever
- * the disks are like.
- */
+/** Minimum rate in bytes/s. The receiver must outpace ongoing writes even on slow disks. */
 export const slowestRate: number = 20 * 1024 * 1024;
 const fastestRate = 1024 * 1024 * 1024;
 /**
- * A write to the log says that too much is asked of the disks when it takes so many times as long
- * as those before the transfer did on average.
+ * A WAL write indicates disk contention if it takes `timesUsual` times the average from before the
+ * transfer, clamped to these bounds.
  */
 const slowSync = { timesUsual: 15, msMin: 5, msMax: 40 } as const;
-/** Time between two changes of the rate, in milliseconds. */
+/** Interval between rate adjustments. */
 const lookMs = 100;
 const change = { up: 1.15, down: 0.6 } as const;
 
@@ -26,7 +23,7 @@ export class TransferRate {
   #lookedMs: number;
   #isStrained = false;
 
-  /** `usual`: the writes to the log until now. */
+  /** `usual` holds the WAL write statistics from before the transfer. */
   constructor(nowMs: number, usual: Pick<Pace, 'writes' | 'tookMs'>) {
     const { timesUsual, msMin, msMax } = slowSync;
     const slowMs = usual.writes === 0 ? msMax : (timesUsual * usual.tookMs) / usual.writes;
@@ -35,8 +32,8 @@ export class TransferRate {
   }
 
   /**
-   * Bytes a second from `nowMs` on, when a write to the log has been under way for `syncingMs`. Ask
-   * for every chunk.
+   * Returns the rate in bytes/s, given that the current WAL write has taken `syncingMs` so far.
+   * Call it for every chunk.
    */
   next(nowMs: number, syncingMs: number): number {
     this.#isStrained ||= syncingMs > this.#slowSyncMs;

@@ -1,7 +1,4 @@
-/**
- * Remembers a backup that was not finished, for the list of problems; `backup-stream.ts` ends one
- * that nobody reads.
- */
+/** Tracks the most recent failed backup for the list of health problems. */
 import type { Clock, Facts, Logger, Problem } from '@quorate/base';
 
 export interface UnfinishedBackupsOptions {
@@ -9,7 +6,7 @@ export interface UnfinishedBackupsOptions {
   readonly logger: Logger;
 }
 
-/** It is told for so many milliseconds. */
+/** How long a failed backup is reported. */
 const toldMs = 600_000;
 const message = 'a backup did not complete';
 
@@ -21,7 +18,7 @@ export class UnfinishedBackups {
     this.#options = options;
   }
 
-  /** Until a backup is finished, or for ten minutes. */
+  /** Reports the failure for 10 minutes, or until a backup succeeds. */
   get problem(): Problem | undefined {
     if (this.#last === undefined || this.#options.clock.nowMs() >= this.#last.atMs + toldMs) return undefined;
     return { level: 'warn', message, facts: this.#last.facts, isLogged: true };

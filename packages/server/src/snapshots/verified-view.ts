@@ -1,6 +1,6 @@
 /**
- * Checks each row's checksum before it goes into a snapshot or a backup. Damage must not spread:
- * every version is checked against its checksum on its way out (the backend checks other rows).
+ * Verifies the checksum of each key version before it goes into a snapshot or backup, so that
+ * corruption does not spread. The backend verifies all other rows.
  */
 import { type BackendView, buckets } from '@quorate/backend';
 import { verifyChecksum } from '@quorate/mvcc';
@@ -8,15 +8,14 @@ import { isStoreDamage } from '../common/corruption-marker.ts';
 import type { Checksum } from './snapshot-codec.ts';
 
 /**
- * Damage is thrown and reported: the receiver of the state gets an error, and this process must
- * end.
+ * Corruption is both thrown, which fails the transfer, and passed to `onFatal`, which must exit.
  */
 export interface SoundViewOptions {
   readonly checksum: Checksum;
   readonly onFatal: (error: unknown) => void;
 }
 
-/** `view`, whose reads throw CorruptionError for damaged rows. */
+/** Wraps `view` so that reading a corrupt row throws CorruptionError. */
 export function verifiedView(view: BackendView, { checksum, onFatal }: SoundViewOptions): BackendView {
   const reporting = <T>(read: () => T): T => {
     try {

@@ -18,7 +18,7 @@ test.each([
   { rows: 5_000, valueBytes: 100 },
   { rows: 100, valueBytes: 50_000 },
   { rows: 12, valueBytes: 1_000_000 },
-])('a step through a store reads few bytes beside its last row: $rows rows of $valueBytes', async (size) => {
+])('limits the bytes read per step, except for the last row: $rows rows of $valueBytes', async (size) => {
   const steps: number[] = [];
   const keys: string[] = [];
   let bytes = 0;
@@ -34,7 +34,7 @@ test.each([
   expect(keys).toEqual(Array.from({ length: size.rows }, (_, i) => String(i).padStart(6, '0')));
 });
 
-test('a step through a store that takes long ends, however few its bytes are', async () => {
+test('ends a slow step even if it has read few bytes', async () => {
   let nowMs = 0;
   const steps: number[] = [];
   let rows = 0;
@@ -50,7 +50,7 @@ test('a step through a store that takes long ends, however few its bytes are', a
   expect(Math.max(...steps)).toBeLessThanOrEqual(16);
 });
 
-test('others get their turn after each large value of a state that is sent', async () => {
+test('yields after each large value while encoding a snapshot', async () => {
   let pauses = 0;
   let frames = 0;
   const pause = async (): Promise<void> => {

@@ -1,24 +1,21 @@
 /**
- * Reads all rows of a store in steps too short to delay calls, for snapshots, backups and hashes. A
- * step ends after so many bytes or so much time, and steps of all readers of a member take turns
- * (slice-queue.ts).
+ * Iterates over a store in steps that are short enough not to delay requests, for snapshots,
+ * backups and hashes. Each step is limited in bytes and time, and the steps of all readers on a
+ * member are interleaved.
  */
 import type { BackendView, Bucket, Row, RowSize } from '@quorate/backend';
 import type { Clock, Key } from '@quorate/base';
 
-/** Bytes read in one step; the row that reaches it is the last. */
+/** Byte limit per step. The row that reaches it is still included. */
 export const stepBytesMax: number = 128 * 1024;
-/**
- * Milliseconds after which a step ends that has fewer: small rows cost more than their bytes, and a
- * cold disk costs most.
- */
+/** Time limit per step. Bytes alone underestimate the cost of small rows and uncached pages. */
 const stepMsMax = 2;
-/** Rows between two looks at the clock. */
+/** Number of rows between clock reads. */
 const rowsPerLook = 16;
 
 /**
- * Shows `visit` each row of `bucket` in key order; its value is good until `visit` returns. Yields
- * after each step.
+ * Calls `visit` for each row of `bucket` in key order, yielding after each step. A row's value is
+ * valid only during the call.
  */
 export function* viewSteps(
   view: BackendView,
@@ -47,7 +44,7 @@ export function* viewSteps(
   }
 }
 
-/** The same for rows without values. */
+/** Like {@link viewSteps}, but visits row sizes instead of values. */
 export function* sizeSteps(
   sizes: Iterator<RowSize, void>,
   clock: Pick<Clock, 'nowMs'>,

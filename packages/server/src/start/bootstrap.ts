@@ -1,13 +1,14 @@
 /**
- * Starts a member from its disk, for the first time or again, and refuses files that do not belong
- * together. A first start writes the founding configuration into an empty log, or begins with an
- * empty one when the member joins a running cluster (join.ts). A crash anywhere in a first start is
- * continued by the next one.
+ * Initializes or recovers a member's data directory. The first startup writes the initial
+ * configuration to a new log, or leaves the log empty if the member joins a running cluster. If it
+ * crashes, the next startup resumes it.
  *
- * Store and log must fit together, or the start is refused with nothing changed:
- *   - the store may be behind the log's end or at it, never beyond (an applied entry was committed, so it was durable);
- *   - the store is at or beyond the log's beginning, unless a received snapshot waits to be put in place;
- *   - a store without a log, or a log of another member, is somebody's mistake.
+ * The member refuses to start, without changing anything, unless the store and the log are
+ * consistent:
+ * - The store is not ahead of the log, because every applied entry was durable first.
+ * - The store is not older than the start of the log, unless a received snapshot awaits
+ *   installation.
+ * - A store with data has a log, and the log belongs to this member.
  */
 
 import { MembershipStore, readConsistentIndex, release } from '@quorate/apply';
@@ -50,19 +51,19 @@ import { rebuildStore } from './rebuild.ts';
 
 export const walDirectory = 'wal';
 
-/** The contents of the disk, ready for raft and the state machine. */
+/** The recovered log and store, ready for Raft and the state machine. */
 export interface Booted extends RecoveredLog {
   readonly backend: Backend;
   /**
-   * Has the rows of {@link backend}, or those up to some revision; the state takes it when it
-   * opens, once.
+   * Key index for {@link backend}, possibly only up to some revision. The state machine consumes it
+   * once, when it opens.
    */
   knownIndex?: IndexRestore | SavedIndex | undefined;
-  /** True when this start created the data. */
+  /** Whether this startup created the data. */
   readonly created: boolean;
 }
 
-/** Brings the disk to a state a member can run from, creating it on a first start. */
+/** Recovers the data directory, or initializes it on the first startup. */
 export async function boot(config: MemberConfig, runtime: Runtime): Promise<Booted> {
   const walOptions = walOptionsOf(config, runtime);
   const booted = (await Wal.exists(walOptions))
@@ -76,11 +77,11 @@ async function bootFromData(config: MemberConfig, runtime: Runtime, walOptions: 
   if (await mustRebuild(config, runtime)) await rebuild(await withPeers(config, runtime), runtime, walOptions);
   const founders = (await readNote(runtime.disk))?.promised?.founding.founders;
   if (founders === undefined) return restartMember(config, runtime, walOptions);
-  // It died while it founded a cluster with them.
+  // The previous process crashed while bootstrapping a cluster with these members.
   return restartMember({ ...config, initialCluster: founders, initialClusterState: 'new' }, runtime, walOptions);
 }
 
-/** Ids of the founding members by name, in the order given. */
+/** Returns the IDs of the initial members by name, in configuration order. */
 export function foundingIds(config: MemberConfig): Map<string, MemberId> {
   return new Map(
     config.initialCluster.map((member) => [member.name, computeMemberId(member.peerUrls, config.initialClusterToken)]),
@@ -107,7 +108,7 @@ async function createMember(config: MemberConfig, runtime: Runtime, walOptions: 
   const { memberId, clusterId } = identity;
   runtime.crash.hit('bootstrapBeforeWal');
   const wal = await Wal.create(walOptions, identity);
-  // One that joins begins with nothing, and is sent the log or a snapshot by the leader.
+  // A joining member starts empty and receives the log or a snapshot from the leader.
   const { entries, hardState } =
     founders === undefined ? emptyLog : foundingLog(founders, foundingIds({ ...config, initialCluster: founders }));
   if (entries.length > 0) {
@@ -131,7 +132,9 @@ async function createMember(config: MemberConfig, runtime: Runtime, walOptions: 
   };
 }
 
-/** What the flags say of a member without data, after a look at the others. */
+/**
+ * Derives a new member's identity from the static configuration, after checking it with the peers.
+ */
 async function firstStart(config: MemberConfig, runtime: Runtime): Promise<FirstStart> {
   const joins = config.initialClusterState === 'existing';
   const ids = joins ? await findCluster(config, runtime) : await foundCluster(config, runtime);
@@ -145,8 +148,8 @@ const emptyLog: { readonly entries: Entry[]; readonly hardState: HardState } = {
 };
 
 /**
- * The ids that the flags of a founding member mean. Rejects with StartError when they, or what the
- * others say, forbid it.
+ * Computes an initial member's IDs from the configuration. Rejects with StartError if it is invalid
+ * or conflicts with what the peers report.
  */
 async function foundCluster(
   config: MemberConfig,
@@ -162,8 +165,8 @@ async function foundCluster(
 }
 
 /**
- * A store that holds data although its log is gone: the log was lost or removed, and with it
- * acknowledged writes.
+ * Refuses to start if the store has data but the log is missing, because acknowledged writes may
+ * have been lost with it.
  */
 async function refuseOrphanStore(runtime: Runtime): Promise<void> {
   if (!(await runtime.backends.exists(storeName))) return;
@@ -179,9 +182,9 @@ async function refuseOrphanStore(runtime: Runtime): Promise<void> {
 }
 
 /**
- * The founding configuration as the first entries of the log, already committed: every founder
- * writes the same. Where the founders agreed on their incarnations, these follow, so that nobody
- * ever listens to a member under one of the ids that has other data.
+ * Builds the first, already committed log entries, which are identical on all initial members. If
+ * the members agreed on incarnations, these are recorded too, so that no other data directory is
+ * ever accepted under their IDs.
  */
 function foundingLog(
   members: readonly InitialMember[],
@@ -208,9 +211,9 @@ function foundingLog(
 }
 
 /**
- * Throws CorruptionError for a store that was found damaged and is not to be rebuilt. When a later
- * version wrote it, the note may be about rows that an older version could not read: then the
- * answer is UnsupportedError.
+ * Returns whether to rebuild the store. Throws CorruptionError if it is marked as corrupt and no
+ * rebuild was requested. Throws UnsupportedError instead if a later version wrote the store,
+ * because the marker may only mean that an older version could not read it.
  */
 async function mustRebuild({ rebuildStore: when }: MemberConfig, { disk }: Runtime): Promise<boolean> {
   if (when === 'yes') return true;
@@ -223,7 +226,7 @@ async function mustRebuild({ rebuildStore: when }: MemberConfig, { disk }: Runti
   throw new CorruptionError('backend', `the store is marked as corrupt: ${rebuildAdvice}`, { note: damageNote });
 }
 
-/** Those who have the state may be found like the cluster was. */
+/** Adds the discovered peer URLs as sources for the rebuild. */
 async function withPeers(config: MemberConfig, { findPeers }: Runtime): Promise<MemberConfig> {
   const urls = (await findPeers?.()) ?? [];
   return {
@@ -255,12 +258,12 @@ async function restartMember(config: MemberConfig, runtime: Runtime, walOptions:
   }
 }
 
-/** The store, if there is one. */
+/** Opens the store if it exists. */
 async function openStore({ backends }: Runtime, reading: OpenScan): Promise<Backend | undefined> {
   return (await backends.exists(storeName)) ? backends.open(storeName, reading) : undefined;
 }
 
-/** Undefined for the index of another store, or of one that was compacted beyond it since. */
+/** Returns undefined if the saved index belongs to another store or predates a later compaction. */
 function indexFor(
   backend: Backend,
   known: IndexRestore | FoundIndex,
@@ -276,17 +279,20 @@ interface Restart {
   readonly walOptions: WalOptions;
 }
 
-/** `store`: undefined when there is none; open, unless a received snapshot took its place. */
+/**
+ * Recovers the log for an open `store`, if any. Closes the store if a received snapshot replaces
+ * it.
+ */
 async function restartOn(
   store: Backend | undefined,
   known: IndexRestore | FoundIndex,
   { config, runtime, walOptions }: Restart,
 ): Promise<Booted> {
   const stored = store === undefined ? 0 : readConsistentIndex(store).index;
-  // It receives nothing, so the cluster does not matter.
+  // This snapshotter receives nothing, so the cluster ID is irrelevant.
   const snapshotter = new Snapshotter({ ...runtime, clusterId: 0n, pause: () => Promise.resolve() });
   const received = await snapshotter.receivedIndex();
-  // Half a snapshot may be what fills the disk, and the log needs room.
+  // A partial snapshot may have filled the disk, and opening the log needs free space.
   if (received === undefined) await snapshotter.discardReceived();
   const { wal, recovery } = await Wal.open(walOptions, { committedAtLeast: stored });
   const { metadata, snapshot } = recovery;
@@ -299,7 +305,7 @@ async function restartOn(
     }
   }
   const clusterId: ClusterId = metadata.clusterId;
-  // Flags that fit the data need no second opinion.
+  // Peers need not be consulted if the configuration matches the stored cluster ID.
   if (!isBootstrappedBy(clusterId, config.initialCluster, config.initialClusterToken)) {
     await checkOthersBeforeRestart(config, runtime, metadata);
   }
@@ -333,8 +339,7 @@ async function restartOn(
     knownIndex: isReplaced ? undefined : indexFor(backend, known, metadata.incarnation),
     logStart,
     entries,
-    // The store may have seen more commits than the log recorded: the commit index alone is never
-    // synced.
+    // The store may be ahead of the logged commit index, which is never synced on its own.
     hardState: { ...hardState, commit: Math.max(hardState.commit, appliedIndex) },
     confState,
     appliedIndex,
@@ -343,8 +348,8 @@ async function restartOn(
 }
 
 /**
- * A first start that died between creating the log and writing the founding configuration is
- * continued here.
+ * Resumes a first startup that crashed after creating the log but before writing the initial
+ * configuration.
  */
 async function completeFounding(
   config: MemberConfig,

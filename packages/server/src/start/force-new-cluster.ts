@@ -1,9 +1,8 @@
 /**
- * `--force-new-cluster`: a member whose peers are lost for good goes on alone, with all its data.
- * Its whole log counts as committed: its tail may contain acknowledged entries, and no other member
- * is left to confirm them. Behind it come the entries that make this member a voter and remove all
- * others; they take effect like any change of members. The removed ones may never come back: their
- * ids are spent.
+ * Implements `--force-new-cluster`: turns a member whose peers are permanently lost into a
+ * single-member cluster. The entire log is treated as committed, because its tail may contain
+ * acknowledged entries that no peer can confirm. Ordinary configuration changes are appended to
+ * make this member a voter and remove all others, whose IDs can never be reused.
  */
 import { formatId, type Logger, type MemberId } from '@quorate/base';
 import {
@@ -21,7 +20,7 @@ export interface ForceNewClusterOptions {
   readonly memberId: MemberId;
   readonly wal: Wal;
   readonly logger: Logger;
-  /** The log behind its beginning. */
+  /** All entries that the log retains. */
   readonly entries: readonly Entry[];
   readonly hardState: HardState;
   /** Configuration at the applied index. */
@@ -29,7 +28,7 @@ export interface ForceNewClusterOptions {
   readonly appliedIndex: number;
 }
 
-/** Writes the changes to the log, durably, and returns the log as it is then. */
+/** Durably appends the configuration changes and returns the resulting log. */
 export async function forceNewCluster(
   options: ForceNewClusterOptions,
 ): Promise<{ readonly entries: Entry[]; readonly hardState: HardState }> {
@@ -57,8 +56,8 @@ export async function forceNewCluster(
 }
 
 /**
- * Changes that remove every other member which may be in the configuration at the end of the log.
- * One too many does no harm: applying refuses a change about a stranger.
+ * Returns changes that remove every other member that may be configured at the end of the log. An
+ * extra removal is harmless, because apply rejects changes to unknown members.
  */
 function changesToBeAlone({ memberId, confState, appliedIndex, entries }: ForceNewClusterOptions): ConfChange[] {
   const voters = new Set(confState.voters);

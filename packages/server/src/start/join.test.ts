@@ -28,7 +28,7 @@ const info = (more: Partial<RemoteInfo> = {}): RemoteInfo => ({
   ...more,
 });
 
-/** A world in which members answer at their URLs, or do not. */
+/** A fake network in which only the given URLs respond. */
 function world(answers: Readonly<Record<string, RemoteInfo>>): { runtime: Runtime; asked: string[] } {
   const asked: string[] = [];
   const fetchInfo = (url: string): Promise<RemoteInfo> => {
@@ -39,8 +39,8 @@ function world(answers: Readonly<Record<string, RemoteInfo>>): { runtime: Runtim
   return { runtime: { logger: silentLogger, peers: { fetchInfo } } as unknown as Runtime, asked };
 }
 
-describe('a member that joins', () => {
-  test('a member that joins takes its ids from the member that is furthest, and asks only others', async () => {
+describe('a joining member', () => {
+  test('a joining member queries only its peers and takes its IDs from the most up-to-date one', async () => {
     const behind = info({ members: all.slice(0, 2), appliedIndex: 9 });
     const { runtime, asked } = world({ 'http://a:1': behind, 'http://b:1': info() });
     expect(await findCluster(config, runtime)).toEqual({ clusterId: 7n, memberId: 3n });
@@ -49,47 +49,47 @@ describe('a member that joins', () => {
 
   const refusals: [string, Record<string, RemoteInfo>, RegExp][] = [
     [
-      'nobody answers',
+      'no peer responds',
       {},
       /^cannot fetch cluster info from peer urls: .* \(http:\/\/a:1: refused; http:\/\/b:1: refused\)$/,
     ],
     [
-      'those that answer are of two clusters',
+      'the peers belong to two clusters',
       { 'http://a:1': info(), 'http://b:1': info({ clusterId: 8n }) },
       /^http:\/\/a:1 belongs to cluster 7 and http:\/\/b:1 to 8: --initial-cluster names members of different clusters/,
     ],
     [
-      'there are fewer members than it was told',
+      'the cluster has fewer members than configured',
       { 'http://a:1': info({ members: all.slice(0, 2) }) },
       /^error validating peerURLs \{ClusterID:7 Members:\[&\{ID:1 RaftAttributes:\{PeerURLs:\[http:\/\/a:1\] IsLearner:false\} Attributes:\{Name:a ClientURLs:\[\]\}\} &\{ID:2 .*\] RemovedMemberIDs:\[\]\}: member count is unequal/,
     ],
     [
-      'a member is elsewhere',
+      'a member has different peer URLs',
       { 'http://a:1': info({ members: [peer(1n, 'a'), peer(2n, 'x'), peer(3n, 'c')] }) },
       /: PeerURLs: no match found for existing member \(2, \[http:\/\/x:1\]\)/,
     ],
     [
-      'it ran before, with other data',
+      'it previously ran with another data directory',
       { 'http://a:1': info({ members: [...all.slice(0, 2), peer(3n, 'c', { incarnation: 5n })] }) },
       /^member 3 has already been bootstrapped from another data directory/,
     ],
   ];
-  test.each(refusals)('a member that joins is refused when %s', async (_name, answers, words) => {
+  test.each(refusals)('refuses to join when %s', async (_name, answers, words) => {
     await expect(findCluster(config, world(answers).runtime)).rejects.toThrow(words);
   });
 });
 
-describe('a member that founds its cluster', () => {
+describe('an initial member', () => {
   const own = { clusterId: 7n, memberId: 3n };
   const found = (answers: Record<string, RemoteInfo>): Promise<void> =>
     checkOthersBeforeFounding(config, world(answers).runtime, own);
 
-  test('a member that founds its cluster may do so while others are not there, or have just begun as well', async () => {
+  test('bootstraps while the other members are down or have also just started', async () => {
     await found({});
     await found({ 'http://a:1': info({ members: [], appliedIndex: 0 }), 'http://b:1': info({ appliedIndex: 3 }) });
   });
 
-  test('a member that founds its cluster may not when its flags mean another cluster, or the cluster knows it or has dismissed it', async () => {
+  test('refuses to bootstrap if its peers belong to another cluster, already know it or have removed it', async () => {
     await expect(found({ 'http://b:1': info({ clusterId: 8n }) })).rejects.toThrow(
       /^cluster ID mismatch: http:\/\/b:1 belongs to cluster 8, but the flags of this member describe cluster 7/,
     );
@@ -99,7 +99,7 @@ describe('a member that founds its cluster', () => {
   });
 });
 
-test('a member with data is refused when its flags name another cluster, and nobody of its own', async () => {
+test('refuses to restart if the configured peers all belong to another cluster', async () => {
   const own = { clusterId: 7n, memberId: 3n };
   const restart = (answers: Record<string, RemoteInfo>): Promise<void> =>
     checkOthersBeforeRestart(config, world(answers).runtime, own);
@@ -111,7 +111,7 @@ test('a member with data is refused when its flags name another cluster, and nob
   );
 });
 
-test('a member with data is refused when the cluster went on without it, and only then', async () => {
+test('refuses to restart if and only if the cluster has removed the member', async () => {
   const urls = ['http://a:1', 'http://b:1'];
   const restart = (answers: Record<string, RemoteInfo>): Promise<void> => {
     const runtime = { ...world(answers).runtime, findPeers: () => Promise.resolve(urls) };
@@ -120,7 +120,7 @@ test('a member with data is refused when the cluster went on without it, and onl
   const without = all.slice(0, 2);
   await restart({});
   await restart({ 'http://a:1': info() });
-  // One that is behind may not know the member yet, and one that was just started knows nobody.
+  // A lagging peer may not know the member yet, and a new peer has an empty member list.
   await restart({ 'http://a:1': info({ members: without, appliedIndex: 9 }), 'http://b:1': info({ members: [] }) });
   await restart({ 'http://a:1': info({ members: without, clusterId: 8n }) });
   await expect(restart({ 'http://a:1': info(), 'http://b:1': info({ members: without }) })).rejects.toThrow(

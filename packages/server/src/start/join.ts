@@ -1,8 +1,8 @@
 /**
- * Asks the others when a member starts: one without data, whether the cluster runs already,
- * whether the flags fit it, and under which id it is to join; one with data, whether they are of
- * the same cluster. A wrongly started member gets an error, and nothing is changed anywhere. The
- * texts are etcd's where etcd has them (server/etcdserver/bootstrap.go, cluster_util.go).
+ * Checks the configuration against the peers at startup. A member without data learns whether the
+ * cluster is already running, whether its settings match, and its ID. A member with data checks
+ * that the peers belong to its cluster. A misconfigured member fails without changing anything.
+ * Error texts follow etcd where it has them (server/etcdserver/bootstrap.go, cluster_util.go).
  */
 
 import { isAtLeast, release } from '@quorate/apply';
@@ -18,16 +18,13 @@ import type { Runtime } from '../runtime.ts';
 
 type Identity = Pick<PeerIdentity, 'clusterId' | 'memberId'>;
 
-/**
- * How long the others have to answer, in milliseconds: an operator should not wait for a mistake to
- * be named.
- */
+/** Timeout for peer responses. It is short so that configuration errors are reported quickly. */
 const answerLimitMs = 1_000;
 
 /**
- * Finds the cluster to join and this member's id in it: the answers of the running members must
- * match `--initial-cluster`. Rejects with StartError when no member answers, when the two do not
- * fit, and when the member ran before with other data.
+ * Returns the IDs of the cluster to join and of this member. Rejects with StartError if no peer
+ * responds, the member list does not match `--initial-cluster`, or the member previously ran with
+ * another data directory.
  */
 export async function findCluster(config: MemberConfig, runtime: Runtime): Promise<Identity> {
   const names = settingNamesOf(runtime);
@@ -65,9 +62,9 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
 }
 
 /**
- * Whether this member may found its cluster with the others: not when they run already and knew it
- * with other data, or without it, and not when they are of another cluster. Those that do not
- * answer may be about to be started, too. Rejects with StartError.
+ * Checks that this member may bootstrap. Rejects with StartError if a peer belongs to another
+ * cluster, knows this member by another data directory, or has removed it. Unreachable peers are
+ * ignored, because they may not have started yet.
  */
 export async function checkOthersBeforeFounding(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
   const names = settingNamesOf(runtime);
@@ -82,10 +79,9 @@ export async function checkOthersBeforeFounding(config: MemberConfig, runtime: R
 }
 
 /**
- * Checks whether a member with data may start with these flags: not when they name members of
- * another cluster, and none of its own, as when the flags of one member are given with the
- * directory of another. Flags may be older than the cluster, so only answers count. Rejects with
- * StartError.
+ * Rejects with StartError if the configured peers belong to another cluster and none to this
+ * member's, as when the wrong data directory is used. The settings may be outdated, so only peers
+ * that respond are considered.
  */
 export async function checkOthersBeforeRestart(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
   const names = settingNamesOf(runtime);
@@ -100,9 +96,9 @@ export async function checkOthersBeforeRestart(config: MemberConfig, runtime: Ru
 }
 
 /**
- * Refuses a member that was removed while it was away, so long ago that those whom it knows are
- * gone as well: they could not tell it. `appliedIndex`: where its own list of members has it.
- * Rejects with StartError.
+ * Rejects with StartError if this member was removed while it was down. This covers the case in
+ * which all peers that it knows are gone too and cannot notify it. `appliedIndex` is an index at
+ * which the local member list still includes this member.
  */
 export async function checkStillMember(
   runtime: Runtime,
@@ -116,7 +112,7 @@ export async function checkStillMember(
   }
 }
 
-/** The entry of this member in `--initial-cluster`. Throws StartError. */
+/** Returns this member's entry in `--initial-cluster`. Throws StartError if there is none. */
 export function mustHaveOwn(config: MemberConfig): InitialMember {
   const own = config.initialCluster.find((member) => member.name === config.name);
   if (own === undefined) {
@@ -130,7 +126,7 @@ interface Answer {
   readonly info: RemoteInfo;
 }
 
-/** Adds to `reasons` why members do not answer. */
+/** Fetches cluster information from the configured peers, and appends each failure to `reasons`. */
 function askOthers(config: MemberConfig, runtime: Runtime, reasons: string[] = []): Promise<Answer[]> {
   const others = config.initialCluster.filter((member) => member.name !== config.name);
   return askAt(
@@ -163,7 +159,7 @@ function otherCluster(url: string, theirs: ClusterId, ours: ClusterId, names: Se
   );
 }
 
-/** The flags must name exactly the running members, by their peer URLs. Throws StartError. */
+/** Throws StartError unless the configured peer URLs match the running members exactly. */
 function validate(given: readonly InitialMember[], { clusterId, members }: RemoteInfo, names: SettingNames): void {
   const fail = (reason: string): never => {
     throw new StartError(
@@ -182,7 +178,7 @@ function sameUrls(a: readonly string[], b: readonly string[]): boolean {
   return [...a].sort().join() === [...b].sort().join();
 }
 
-/** As Go prints etcd's list of members. */
+/** Formats the member list as etcd prints it. */
 function describe(clusterId: ClusterId, members: readonly PeerMember[]): string {
   const list = members.map(
     ({ id, name, peerUrls, clientUrls, isLearner }) =>

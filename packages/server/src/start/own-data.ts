@@ -1,21 +1,21 @@
 /**
- * Refuses to start a member on another member's data, as when the wrong volume is mounted; on that
- * of another cluster: `join.ts`. It would take the other's identity and votes, and the cluster
- * would wait for the member that is missing.
+ * Refuses to start a member on the data directory of another member of the same cluster, for
+ * example after the wrong volume was mounted. It would assume that member's identity and votes, and
+ * the cluster would keep waiting for the intended member.
  */
 import { formatId, type MemberId } from '@quorate/base';
 import type { Member } from '@quorate/proto';
 import { StartError } from '../common/start-error.ts';
 import type { MemberConfig } from '../config.ts';
 
-/** The defaults of `--name` and `--initial-advertise-peer-urls` do not tell members apart. */
+/** The defaults of `--name` and `--initial-advertise-peer-urls` do not identify a member. */
 const defaultName = 'default';
 const defaultPeerUrl = 'http://localhost:2380';
 
 /**
- * Throws StartError when the settings are those of another one of `members` than `memberId`, whose
- * data these are. One that was renamed or has moved keeps at least the other of the two, or has a
- * name and address that nobody else has.
+ * Throws StartError if the settings identify a member other than `memberId`, the owner of the data.
+ * A renamed or moved member passes if it keeps its name or its address, or if no other member uses
+ * either.
  */
 export function mustBeOwnData(config: MemberConfig, members: readonly Member[], memberId: MemberId): void {
   const { name, initialCluster, forceNewCluster } = config;
@@ -24,7 +24,7 @@ export function mustBeOwnData(config: MemberConfig, members: readonly Member[], 
     (name !== defaultName && member.name === name) ||
     member.peerURLs.some((url) => url !== defaultPeerUrl && urls.includes(url));
   const owner = members.find(({ id }) => id === memberId);
-  // After a disaster, any member's data may go on anywhere.
+  // Disaster recovery may use any member's data on any host.
   if (owner === undefined || isMeant(owner) || forceNewCluster) return;
   const meant = members.find(isMeant);
   if (meant === undefined) return;

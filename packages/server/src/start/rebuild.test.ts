@@ -25,7 +25,7 @@ import { damagedStoreName, rebuildStore } from './rebuild.ts';
 const clusterId = 7n;
 const confState = ConfState.create({ voters: [1n, 2n, 3n] });
 
-/** A store that stands at `index` and says whose it is. */
+/** Creates a store at `index` that records its owner. */
 async function fill(backend: Backend, index: number, owner: string): Promise<void> {
   const at = new ConsistentIndex(backend);
   for (let i = 1; i <= index; i++) at.moveTo({ index: i, term: 2 });
@@ -40,11 +40,11 @@ interface Other {
   readonly index: number;
   readonly leads?: boolean;
   readonly clusterId?: bigint;
-  /** An error in place of its state. */
+  /** An error to throw instead of returning a snapshot. */
   readonly failure?: unknown;
 }
 
-/** A clock on which every timer fires at once and moves the time ahead. */
+/** A clock whose timers fire immediately and advance the time. */
 function jumpingClock(): Clock {
   let nowMs = 0;
   return {
@@ -59,7 +59,7 @@ function jumpingClock(): Clock {
   };
 }
 
-/** The other members; `asked` gets the names of those whose state was requested. */
+/** Fakes the peers. `asked` records the names of those whose snapshot was requested. */
 class Others implements Pick<PeerTransport, 'fetchInfo' | 'fetchState'> {
   readonly asked: string[] = [];
   readonly #others: readonly Other[];
@@ -122,7 +122,7 @@ function configWith(urls: readonly string[]): MemberConfig {
   };
 }
 
-/** Member 1 with a store at 20, a log committed to 30, and others at their URLs. */
+/** Sets up member 1 with a store at index 20, a log committed to 30, and the given peers. */
 async function world(
   others: readonly Other[],
   more: { readonly urls?: readonly string[]; readonly cut?: boolean } = {},
@@ -178,7 +178,7 @@ async function world(
   return { disk, marks, asked: peers.asked, rebuild, arm, stored };
 }
 
-test('a rebuild takes the state of the leader, keeps the damaged store aside, and tells the log where it begins', async () => {
+test("installs the leader's snapshot, keeps the corrupt store and records the snapshot in the WAL", async () => {
   const w = await world([
     { id: 2n, index: 50 },
     { id: 3n, index: 40, leads: true },
@@ -191,7 +191,7 @@ test('a rebuild takes the state of the leader, keeps the damaged store aside, an
   expect(await hasCorruptionMarker(w.disk)).toBe(false);
 });
 
-test('a rebuild passes over those that are behind what is committed here, of another cluster, or fail', async () => {
+test('skips peers that are behind the local commit index, belong to another cluster or fail', async () => {
   const w = await world([
     { id: 2n, index: 29 },
     { id: 3n, index: 60, leads: true, failure: new Error('it broke') },
@@ -203,7 +203,7 @@ test('a rebuild passes over those that are behind what is committed here, of ano
   expect(await w.stored(storeName)).toBe('m5 at 30');
 });
 
-test('a rebuild finds members that the flags do not name through one that they do', async () => {
+test('discovers unconfigured members through a configured one', async () => {
   const w = await world(
     [
       { id: 2n, index: 5 },
@@ -215,7 +215,7 @@ test('a rebuild finds members that the flags do not name through one that they d
   expect(await w.stored(storeName)).toBe('m3 at 44');
 });
 
-test('a rebuild that finds nobody changes nothing', async () => {
+test('changes nothing if no peer has a snapshot', async () => {
   const w = await world([{ id: 2n, index: 29 }]);
   await expect(w.rebuild()).rejects.toThrow(StartError);
   expect(await w.stored(storeName)).toBe('own at 20');
@@ -223,13 +223,13 @@ test('a rebuild that finds nobody changes nothing', async () => {
   expect(w.marks).toEqual([]);
 });
 
-test('a rebuild ends with an error of its own disk', async () => {
+test('fails on a local disk error', async () => {
   const failure = new StorageError('backend', 'write', 'no space left on device');
   const w = await world([{ id: 2n, index: 50, failure }]);
   await expect(w.rebuild()).rejects.toThrow('no space left');
 });
 
-test('a rebuild of a member alone leaves the work to a log that was never cut, and is refused with one that was', async () => {
+test('rebuilds a single member from a complete log, and fails if the log was truncated', async () => {
   const whole = await world([], { cut: false });
   await whole.rebuild();
   expect(await whole.stored(storeName)).toBeUndefined();
@@ -240,7 +240,7 @@ test('a rebuild of a member alone leaves the work to a log that was never cut, a
 });
 
 test.each<CrashPointName>(['snapshotAfterWalRecord', 'snapshotBeforeSwap', 'snapshotAfterSwap'])(
-  'that dies at %s is noted, and done again by the next start',
+  'a rebuild that crashes at %s leaves a marker and is repeated at the next startup',
   async (name) => {
     const w = await world([{ id: 2n, index: 50 }]);
     w.arm(name);

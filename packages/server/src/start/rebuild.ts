@@ -1,21 +1,19 @@
 /**
- * Rebuilds a damaged store at the start (`--rebuild-store`): the state of another member takes its
- * place, before this one takes part in anything. Log, term, vote and identity stay as they are, so
- * nothing that this member promised is forgotten: an entry it acknowledged is still in its log, and
- * a vote it gave is still given. Only what it computed from the log is replaced, by what another
- * computed from the same log. Raft does not run meanwhile, so the member neither votes, campaigns
- * nor acknowledges.
+ * Rebuilds a corrupt store from another member's snapshot at startup (`--rebuild-store`). The log,
+ * term, vote and identity are kept, so the member forgets no acknowledged entry or vote. Only state
+ * derived from the log is replaced. Raft is not running yet, so the member neither votes, campaigns
+ * nor acknowledges entries.
  *
- *   1. the other's state into `db.next`, whole and durable           crash: nothing happened; what was received is junk
- *   2. a note that the store is damaged, durable (corruption-marker.ts)         crash: every start from here on refuses or rebuilds
- *   3. the damaged store moves aside, to `db.damaged`                crash: as before
- *   4. snapshot mark into the log, synced                            crash: as before; the log only knows a later beginning
- *   5. `db.next` becomes `db`                                        crash: rebuilt once more
- *   6. the note goes
+ * 1. Durably receive the snapshot into `db.next`. After a crash, it is discarded.
+ * 2. Durably write the corruption marker. After a crash from here on, startup either fails or
+ *    rebuilds again.
+ * 3. Move the corrupt store to `db.damaged`.
+ * 4. Sync a snapshot record to the WAL, which only advances the start of the log.
+ * 5. Rename `db.next` to `db`.
+ * 6. Remove the marker.
  *
- * The state must stand at or beyond everything this member knows to be committed. Where its own log
- * goes on behind that state, the entries stay and are applied as after any start; where the log
- * contradicts it, what contradicts was never committed.
+ * The snapshot must be at or beyond the local commit index. Later log entries are kept and applied
+ * as usual. Entries that conflict with the snapshot were never committed.
  */
 import { type ClusterId, CorruptionError, FatalError, formatId, nextTurn } from '@quorate/base';
 import { ConfState, type SnapshotMetadata } from '@quorate/proto';
@@ -27,17 +25,12 @@ import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 
-/**
- * Where a damaged store is kept, for those who want to know what happened to it. Only the last one.
- */
+/** File name under which the most recent corrupt store is kept for diagnosis. */
 export const damagedStoreName = 'db.damaged';
 
-/** Time-out for the answer of one member, in milliseconds. */
+/** Timeout for fetching cluster information from one peer. */
 const answerLimitMs = 1_000;
-/**
- * How long to look for a member that has the state, in milliseconds, and the pause between two
- * rounds.
- */
+/** How long to search for a peer with a usable snapshot, and the delay between attempts. */
 const searchLimitMs = 30_000;
 const searchPauseMs = 500;
 
@@ -51,9 +44,9 @@ export interface RebuildParts {
 }
 
 /**
- * Puts another member's state in the place of the store. A member that has no others, and a log
- * that was never cut, only moves its store aside: the log makes it again. Rejects with StartError,
- * the store untouched, when no other member has a state for it.
+ * Replaces the store with a peer's snapshot. A single member with a complete log only moves its
+ * store aside and replays the log. Rejects with StartError, leaving the store untouched, if no peer
+ * provides a snapshot.
  */
 export async function rebuildStore(parts: RebuildParts): Promise<void> {
   const { config, runtime, wal, recovery } = parts;
@@ -96,12 +89,12 @@ interface Candidate {
   readonly info: RemoteInfo;
 }
 
-/** Looks for a member that has the state, and takes it in. */
+/** Finds a peer with a usable snapshot and receives it. */
 class Search {
   readonly #parts: RebuildParts;
   readonly #urls: Set<string>;
   readonly #snapshotter: Snapshotter;
-  /** The state must not be older. */
+  /** Minimum acceptable snapshot index. */
   readonly #floor: number;
 
   constructor(parts: RebuildParts, urls: readonly string[], snapshotter: Snapshotter) {
@@ -125,7 +118,7 @@ class Search {
     }
   }
 
-  /** Members of this cluster that are far enough, the leader first, then by how far they are. */
+  /** Returns the peers that are sufficiently caught up: the leader first, then by applied index. */
   async #candidates(): Promise<Candidate[]> {
     const { clusterId, memberId } = this.#parts.recovery.metadata;
     const answers = await Promise.all([...this.#urls].map((url) => this.#ask(url)));
@@ -138,7 +131,7 @@ class Search {
       .sort((a, b) => rank(b) - rank(a));
   }
 
-  /** The flags may be older than the cluster: what members say of each other counts, too. */
+  /** Adds the members that a peer reports, because the configured list may be outdated. */
   #learn(info: RemoteInfo, clusterId: ClusterId): void {
     if (info.clusterId !== clusterId) return;
     const { memberId } = this.#parts.recovery.metadata;
@@ -168,7 +161,7 @@ class Search {
       await this.#snapshotter.receive(message, chunks, () => Promise.resolve(true));
       return metadata;
     } catch (error) {
-      // The own disk said no. What is wrong with the other's stream is the other's matter.
+      // A local disk error is fatal. A corrupt stream only disqualifies that peer.
       if (error instanceof FatalError && !(error instanceof CorruptionError)) throw error;
       runtime.logger.warn('failed to copy a snapshot from a member', {
         from: formatId(info.memberId),
