@@ -64,7 +64,7 @@ export const membership: readonly Mutant[] = [
     {
       id: 'wiped-member-admitted',
       fault: 'Messages are taken from a member whose data directory is another than at first.',
-      from: 'if (known !== 0n && known !== incarnation) return Refusal.otherIncarnation;',
+      from: 'if (known !== 0n && known !== incarnation) return PeerRejection.otherIncarnation;',
       to: '',
     },
   ]),
@@ -84,7 +84,7 @@ export const membership: readonly Mutant[] = [
       to: 'program !== undefined && !isAtLeast(program, needed)',
     },
   ]),
-  ...faultsIn('packages/server/src/forming/join-rules.ts', 'packages/server/src/forming/join-rules.test.ts', [
+  ...faultsIn('packages/server/src/discovery/join-rules.ts', 'packages/server/src/discovery/join-rules.test.ts', [
     {
       id: 'learner-of-another-machine',
       fault: 'A new member is given the id of a learner that runs already.',

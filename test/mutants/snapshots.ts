@@ -2,7 +2,7 @@
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const codecTest = 'packages/server/src/snapshots/snapshot-codec.test.ts';
-const receiveTest = 'packages/server/src/snapshots/receive-state.test.ts';
+const receiveTest = 'packages/server/src/snapshots/receive-snapshot.test.ts';
 const compactorTest = 'packages/server/src/consensus/log-compactor.test.ts';
 const laggingTest = 'test/sim/lagging.test.ts';
 
@@ -17,13 +17,13 @@ export const snapshots: readonly Mutant[] = [
     {
       id: 'part-of-a-snapshot-missing',
       fault: 'A snapshot is taken of which a part in the middle is missing.',
-      from: "if (!whole) this.#damaged('frames are missing');",
+      from: "if (!isComplete) this.#throwCorrupt('frames are missing');",
       to: '',
     },
     {
       id: 'end-of-a-snapshot-missing',
       fault: 'A snapshot is taken whose sender died in the midst of it.',
-      from: "if (this.#at !== 'done') this.#damaged('snapshot is truncated');",
+      from: "if (this.#at !== 'done') this.#throwCorrupt('snapshot is truncated');",
       to: '',
     },
   ]),
@@ -38,8 +38,8 @@ export const snapshots: readonly Mutant[] = [
     {
       id: 'snapshot-of-a-deposed-leader',
       fault: 'A leader of an older term takes the place of the present one in sending a snapshot.',
-      from: 'if (reception.term > term) throw',
-      to: 'if (reception.term < 0) throw',
+      from: 'if (incoming.term > term) throw',
+      to: 'if (incoming.term < 0) throw',
     },
     {
       id: 'snapshot-of-another-cluster',

@@ -103,9 +103,9 @@ test.each([
   'start/join.ts',
   'start/own-data.ts',
   'membership/peer-admission.ts',
-  'forming/agreement.ts',
-  'forming/form.ts',
-  'forming/join-rules.ts',
+  'discovery/agreement.ts',
+  'discovery/discover.ts',
+  'discovery/join-rules.ts',
 ])('no message in %s hard-codes a flag or a kvctl command', (file) => {
   const source = readFileSync(new URL(`../../server/src/${file}`, import.meta.url), 'utf8');
   const strings = source.replace(/\/\*[\s\S]*?\*\/|\/\/.*/g, '').match(/'[^'\n]*'|`[^`]*`/g)!;

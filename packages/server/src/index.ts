@@ -18,28 +18,28 @@ export { sortedPeerUrls } from './membership/peer-urls.ts';
 export { GrpcPeerTransport, type GrpcPeerTransportOptions } from './peers/grpc-peer-transport.ts';
 export type { PeerSecretOptions } from './peers/peer-secrets.ts';
 export type {
-  Encounter,
-  FormingParty,
-  FormingPeers,
-  HashQuestion,
-  JoinQuestion,
-  LeaseQuestion,
+  DiscoveryHandler,
+  DiscoveryPeers,
+  DiscoveryResponse,
+  JoinRequest,
   PeerAddress,
   PeerHandler,
+  PeerHashRequest,
   PeerIdentity,
   PeerInfo,
+  PeerLeaseRequest,
   PeerTransport,
   RemoteInfo,
   SnapshotChunks,
-  StateStream,
+  SnapshotStream,
 } from './peers/peer-transport.ts';
-export { Refusal, type Speaker } from './peers/peer-transport.ts';
+export { PeerRejection, type PeerSender } from './peers/peer-transport.ts';
 export type { ListThreads, NoteKeeper, PasswordHasher, Runtime, TokenClaims, TokenSigner } from './runtime.ts';
 export { LocalCaller } from './services/local-caller.ts';
 export { memberServices } from './services/services.ts';
 export { BulkCommits } from './snapshots/bulk-commits.ts';
 export { type Checksum, encodeSnapshot, SnapshotDecoder, type SnapshotRow } from './snapshots/snapshot-codec.ts';
 export { nextStoreName, storeName } from './snapshots/snapshotter.ts';
-export { type Booted, foundingIds, walDirectory } from './start/bootstrap.ts';
+export { type Booted, initialMemberIds, walDirectory } from './start/bootstrap.ts';
 export type { RevisionNote } from './state/past-revisions.ts';
 export { StateMachine, type StateMachineOptions } from './state/state-machine.ts';

@@ -28,8 +28,8 @@ import type { ReadIndex } from './consensus/read-index.ts';
 import type { HeaderSource } from './consensus/response-header.ts';
 import { CorruptionMonitor } from './corruption/corruption-monitor.ts';
 import { Scrubber } from './corruption/scrubber.ts';
-import { JoinServer } from './forming/join-server.ts';
-import { promoteWhenCaughtUp, type SelfPromotion } from './forming/self-promotion.ts';
+import { JoinServer } from './discovery/join-server.ts';
+import { promoteWhenCaughtUp, type SelfPromotion } from './discovery/self-promotion.ts';
 import { LeaseKeeper } from './leases/lease-keeper.ts';
 import { LeaseServer } from './leases/lease-server.ts';
 import { ClusterServer } from './membership/cluster-server.ts';
@@ -40,7 +40,7 @@ import { PeerAdmission } from './membership/peer-admission.ts';
 import { publish } from './membership/publish.ts';
 import type { PeerIdentity } from './peers/peer-transport.ts';
 import { activeAlarm } from './problems/active-alarm.ts';
-import { MemberWatch } from './problems/member-watch.ts';
+import { HealthMonitor } from './problems/health-monitor.ts';
 import type { Runtime } from './runtime.ts';
 import { AuthServer } from './services/auth-server.ts';
 import { ElectionServer } from './services/election-server.ts';
@@ -194,7 +194,7 @@ export class Member implements MemberServices {
       names: settingNamesOf(runtime),
       members: () => live.current?.members,
       makeDurable: () => live.state.commits.commitDurably(),
-      refusalsChanged: () => {
+      rejectionsChanged: () => {
         if (live.isServing && !live.stopping) this.#connectPeers();
       },
       onExpelled: (error) => {
@@ -417,7 +417,7 @@ export class Member implements MemberServices {
     const { memberId, runtime, consensus, live } = this.#layers;
     const { clock, meter, peers } = runtime;
     const { problems, leadership, kv, maintenance, watch, leases, space } = this;
-    const watching = new MemberWatch({
+    const watching = new HealthMonitor({
       memberId,
       clock,
       meter,

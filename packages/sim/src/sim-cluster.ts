@@ -5,7 +5,7 @@ import { buckets } from '@quorate/backend';
 import { formatId, type MemberId, type Random, SeededRandom } from '@quorate/base';
 import { checkHistory, type Finding, History } from '@quorate/checker';
 import { KeyValue } from '@quorate/proto';
-import { foundingIds, type InitialMember, type Member, type MemberConfig, memberDefaults } from '@quorate/server';
+import { type InitialMember, initialMemberIds, type Member, type MemberConfig, memberDefaults } from '@quorate/server';
 import { Scheduler } from './scheduler.ts';
 import { checkSentBytes } from './sent-entries.ts';
 import { normalDiskMs, SimMember } from './sim-member.ts';
@@ -62,7 +62,7 @@ export class SimCluster {
         advertiseClientUrls: [`http://${member.name}:2379`],
       }),
     );
-    this.ids = [...foundingIds(configs[0]!).values()];
+    this.ids = [...initialMemberIds(configs[0]!).values()];
     const { scheduler, random, network, trace, truth } = this;
     this.members = configs.map((config) => new SimMember({ config, scheduler, random, network, trace, truth }));
   }

@@ -17,18 +17,18 @@ import {
   type Message as RaftMessage,
 } from '@quorate/proto';
 import type {
-  Encounter,
-  FormingParty,
-  HashQuestion,
-  JoinQuestion,
-  LeaseQuestion,
+  DiscoveryHandler,
+  DiscoveryResponse,
+  JoinRequest,
   PeerAddress,
   PeerHandler,
+  PeerHashRequest,
   PeerIdentity,
+  PeerLeaseRequest,
+  PeerSender,
   RemoteInfo,
   SnapshotChunks,
-  Speaker,
-  StateStream,
+  SnapshotStream,
 } from '@quorate/server';
 import type { SimProcess } from './process.ts';
 import type { Scheduler } from './scheduler.ts';
@@ -74,7 +74,7 @@ interface Endpoint {
 }
 
 /** A member that has no data and no ID yet. */
-interface Newcomer extends FormingParty {
+interface Newcomer extends DiscoveryHandler {
   readonly process: SimProcess;
 }
 
@@ -245,7 +245,7 @@ export class SimNetwork {
   }
 
   /** Sends a lease request to a peer and returns its response. */
-  askLease(from: MemberId, to: MemberId, ask: LeaseQuestion, limits: AskLimits): Promise<LeaseAnswer> {
+  askLease(from: MemberId, to: MemberId, ask: PeerLeaseRequest, limits: AskLimits): Promise<LeaseAnswer> {
     const bytes = LeaseAsk.encode(LeaseAsk.create(ask));
     const path = { there: () => this.#reached(from, to), back: () => this.reaches(to, from), ...limits };
     return this.#ask(path, async ({ handler }) => {
@@ -263,7 +263,7 @@ export class SimNetwork {
   }
 
   /** Sends a hash request to a peer and returns its response. */
-  askHash(from: MemberId, to: MemberId, ask: HashQuestion, limits: AskLimits): Promise<HashAnswer> {
+  askHash(from: MemberId, to: MemberId, ask: PeerHashRequest, limits: AskLimits): Promise<HashAnswer> {
     const path = { there: () => this.#reached(from, to), back: () => this.reaches(to, from), ...limits };
     return this.#ask(path, async ({ handler }) => HashAnswer.decode(HashAnswer.encode(await handler.hash(ask))));
   }
@@ -271,10 +271,10 @@ export class SimNetwork {
   /**
    * Streams a peer's snapshot to a member that is not running yet, and so cannot be partitioned.
    */
-  async fetchState(own: PeerIdentity, peer: MemberId, asker: SimProcess): Promise<StateStream> {
+  async fetchState(own: PeerIdentity, peer: MemberId, asker: SimProcess): Promise<SnapshotStream> {
     await asker.later(this.#delay(), () => undefined);
     const target = this.#endpoints.get(peer);
-    if (target?.process.alive !== true || target.handler.refusalOf(speakerOf(own)) !== undefined) {
+    if (target?.process.alive !== true || target.handler.rejectionOf(speakerOf(own)) !== undefined) {
       throw new Error('peer is not reachable');
     }
     if (!target.handler.isMember(own.memberId)) throw new Error('not a member of the cluster');
@@ -304,14 +304,14 @@ export class SimNetwork {
   }
 
   /** Probes `url` from the host `home`. */
-  meet(home: string, url: string, limits: AskLimits): Promise<Encounter> {
+  meet(home: string, url: string, limits: AskLimits): Promise<DiscoveryResponse> {
     const back = (): boolean => !this.#isPartitioned(home, url);
     const newcomer = (): Newcomer | undefined => {
       const one = this.#newcomers.get(url);
       return back() && one?.process.alive === true ? one : undefined;
     };
     const there = (): Endpoint | Newcomer | undefined => this.#memberAt(home, url) ?? newcomer();
-    return this.#ask({ there, back, ...limits }, (target): Promise<Encounter> => {
+    return this.#ask({ there, back, ...limits }, (target): Promise<DiscoveryResponse> => {
       if ('handler' in target) {
         const { handler, identity } = target;
         const { clusterId, memberId } = identity;
@@ -326,7 +326,7 @@ export class SimNetwork {
   join(
     home: string,
     url: string,
-    { to, ask, ...limits }: AskLimits & { readonly to: MemberId; readonly ask: JoinQuestion },
+    { to, ask, ...limits }: AskLimits & { readonly to: MemberId; readonly ask: JoinRequest },
   ): Promise<JoinAnswer> {
     const there = (): Endpoint | undefined => {
       const member = this.#memberAt(home, url);
@@ -436,9 +436,9 @@ export class SimNetwork {
   }
 
   #refuses(one: Endpoint, other: Endpoint): boolean {
-    const refusal = one.handler.refusalOf(speakerOf(other.identity));
+    const refusal = one.handler.rejectionOf(speakerOf(other.identity));
     if (refusal === undefined) return false;
-    const told = other.process.guard(() => other.handler.refusedBy(one.identity.memberId, refusal));
+    const told = other.process.guard(() => other.handler.rejectedBy(one.identity.memberId, refusal));
     this.#scheduler.after(this.#delay(), told);
     return true;
   }
@@ -472,7 +472,7 @@ export class SimNetwork {
 }
 
 /** All simulated members run the current version. */
-function speakerOf({ memberId, incarnation }: PeerIdentity): Speaker {
+function speakerOf({ memberId, incarnation }: PeerIdentity): PeerSender {
   return { from: memberId, incarnation, program: release.version };
 }
 

@@ -3,17 +3,17 @@ import { release } from '@quorate/apply';
 import type { MemberId } from '@quorate/base';
 import type { HashAnswer, LeaseAnswer, PromoteAnswer, Message as RaftMessage } from '@quorate/proto';
 import {
+  type DiscoveryPeers,
   etcdVersion,
-  type FormingPeers,
-  type HashQuestion,
-  type LeaseQuestion,
   type PeerAddress,
   type PeerHandler,
+  type PeerHashRequest,
   type PeerIdentity,
+  type PeerLeaseRequest,
   type PeerTransport,
   type RemoteInfo,
   type SnapshotChunks,
-  type StateStream,
+  type SnapshotStream,
 } from '@quorate/server';
 import type { SimProcess } from './process.ts';
 import type { SimNetwork } from './sim-network.ts';
@@ -22,7 +22,7 @@ export class SimPeers implements PeerTransport {
   readonly #network: SimNetwork;
   readonly #process: SimProcess;
   readonly #home: string;
-  readonly forming: FormingPeers;
+  readonly forming: DiscoveryPeers;
   #identity: PeerIdentity | undefined;
   #handler: PeerHandler | undefined;
   #listed: readonly PeerAddress[] = [];
@@ -73,7 +73,7 @@ export class SimPeers implements PeerTransport {
     return this.#network.sendSnapshot(this.#identity!.memberId, message, chunks, this.#process);
   }
 
-  askLease(to: MemberId, ask: LeaseQuestion, timeoutMs: number): Promise<LeaseAnswer> {
+  askLease(to: MemberId, ask: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer> {
     return this.#network.askLease(this.#identity!.memberId, to, ask, { asker: this.#process, timeoutMs });
   }
 
@@ -81,7 +81,7 @@ export class SimPeers implements PeerTransport {
     return this.#network.askPromote(this.#identity!.memberId, to, id, { asker: this.#process, timeoutMs });
   }
 
-  askHash(to: MemberId, ask: HashQuestion, timeoutMs: number): Promise<HashAnswer> {
+  askHash(to: MemberId, ask: PeerHashRequest, timeoutMs: number): Promise<HashAnswer> {
     return this.#network.askHash(this.#identity!.memberId, to, ask, { asker: this.#process, timeoutMs });
   }
 
@@ -89,7 +89,7 @@ export class SimPeers implements PeerTransport {
     return this.#network.fetchInfo(url, { asker: this.#process, timeoutMs });
   }
 
-  fetchState(_url: string, who: { own: PeerIdentity; peer: MemberId }): Promise<StateStream> {
+  fetchState(_url: string, who: { own: PeerIdentity; peer: MemberId }): Promise<SnapshotStream> {
     return this.#network.fetchState(who.own, who.peer, this.#process);
   }
 

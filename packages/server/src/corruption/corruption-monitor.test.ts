@@ -5,7 +5,7 @@ import { AlarmType, HashAnswer, type InternalRaftRequest, KvError } from '@quora
 import { expect, test } from 'vitest';
 import { StartError } from '../common/start-error.ts';
 import { memberDefaults } from '../config.ts';
-import type { HashQuestion } from '../peers/peer-transport.ts';
+import type { PeerHashRequest } from '../peers/peer-transport.ts';
 import { CompactionHashes } from '../state/compaction-hashes.ts';
 import { CorruptionMonitor, type CorruptionMonitorOptions } from './corruption-monitor.ts';
 
@@ -16,7 +16,7 @@ type Answers = Readonly<Record<string, HashAnswer | Error>>;
 function world(answers: Answers, more: { readonly leads?: boolean; readonly confirms?: boolean } = {}) {
   const clock = new ManualClock();
   const alarms: string[] = [];
-  const asked: HashQuestion[] = [];
+  const asked: PeerHashRequest[] = [];
   const kept = new Map([[40, hashOf(7, 40)]]);
   const options = {
     config: { ...memberDefaults, name: 'm1', corruptCheckMs: 1_000, compactHashCheck: true, compactHashCheckMs: 1_000 },
@@ -35,7 +35,7 @@ function world(answers: Answers, more: { readonly leads?: boolean; readonly conf
       clock,
       logger: silentLogger,
       peers: {
-        askHash: (to: bigint, ask: HashQuestion) => {
+        askHash: (to: bigint, ask: PeerHashRequest) => {
           asked.push(ask);
           const said = answers[String(to)] ?? new Error('silence');
           return said instanceof Error ? Promise.reject(said) : Promise.resolve(said);

@@ -14,13 +14,13 @@ import type { MemberConfig } from '../config.ts';
 import type { Leadership } from '../consensus/leadership.ts';
 import type { ReadIndex } from '../consensus/read-index.ts';
 import type { FeatureGate } from '../membership/feature-gate.ts';
-import type { HashQuestion } from '../peers/peer-transport.ts';
+import type { PeerHashRequest } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import type { LiveState } from '../state/live-state.ts';
-import { differing, judgeCompaction, type PeerHash, wrongInPeriodicCheck } from './corruption-verdict.ts';
+import { compareCompactionHashes, differing, findCorruptMember, type PeerHash } from './corruption-verdict.ts';
 
 /** Timeout for fetching one member's hash. */
-const hashLimitMs = 60_000;
+const hashTimeoutMs = 60_000;
 
 export interface CorruptionMonitorOptions {
   readonly config: MemberConfig;
@@ -82,10 +82,10 @@ export class CorruptionMonitor {
     const { memberId } = this.#options;
     const { state } = this.#options.live;
     const before = await state.store.hashKv(0);
-    const peers = await this.#askAll({ revision: before.hashRevision, ofCompaction: false }, hashLimitMs);
+    const peers = await this.#askAll({ revision: before.hashRevision, ofCompaction: false }, hashTimeoutMs);
     await this.#confirmLead();
     const after = await this.#options.live.state.store.hashKv(0);
-    const wrong = wrongInPeriodicCheck({ member: memberId, before, after }, peers);
+    const wrong = findCorruptMember({ member: memberId, before, after }, peers);
     if (wrong !== undefined) await this.#alarm(wrong, before);
   }
 
@@ -95,8 +95,8 @@ export class CorruptionMonitor {
     for (const revision of hashes?.revisions() ?? []) {
       const hash = hashes?.get(revision);
       if (hash === undefined || revision <= this.#agreedRevision) continue;
-      const peers = await this.#askAll({ revision, ofCompaction: true }, hashLimitMs);
-      const { agreed, wrong } = judgeCompaction({ member: this.#options.memberId, hash }, peers);
+      const peers = await this.#askAll({ revision, ofCompaction: true }, hashTimeoutMs);
+      const { agreed, wrong } = compareCompactionHashes({ member: this.#options.memberId, hash }, peers);
       for (const member of wrong) await this.#alarm(member, hash);
       if (agreed) this.#agreedRevision = revision;
       if (agreed || wrong.length > 0) return;
@@ -122,14 +122,14 @@ export class CorruptionMonitor {
     this.#timers.set(name, timer);
   }
 
-  #askAll(ask: HashQuestion, timeoutMs: number): Promise<PeerHash[]> {
+  #askAll(ask: PeerHashRequest, timeoutMs: number): Promise<PeerHash[]> {
     const { memberId } = this.#options;
     const { state } = this.#options.live;
     const others = state.members.list().filter((member) => member.id !== memberId);
     return Promise.all(others.map(({ id }) => this.#ask(id, ask, timeoutMs)));
   }
 
-  async #ask(member: MemberId, ask: HashQuestion, timeoutMs: number): Promise<PeerHash> {
+  async #ask(member: MemberId, ask: PeerHashRequest, timeoutMs: number): Promise<PeerHash> {
     const { peers, logger } = this.#options.runtime;
     try {
       const { error, ...found } = await peers.askHash(member, ask, timeoutMs);

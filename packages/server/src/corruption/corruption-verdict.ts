@@ -24,7 +24,7 @@ export interface OwnHashes {
 }
 
 /** Returns the member that a periodic check shows to be corrupt, if any. */
-export function wrongInPeriodicCheck(own: OwnHashes, peers: readonly PeerHash[]): MemberId | undefined {
+export function findCorruptMember(own: OwnHashes, peers: readonly PeerHash[]): MemberId | undefined {
   const { before, after } = own;
   const isSame = before.hashRevision === after.hashRevision && before.compactRevision === after.compactRevision;
   if (isSame && before.hash !== after.hash) return own.member;
@@ -46,7 +46,7 @@ export interface CompactionVerdict {
 }
 
 /** Groups members by the hash of one compaction. */
-export function judgeCompaction(
+export function compareCompactionHashes(
   own: { readonly member: MemberId; readonly hash: HashResult },
   peers: readonly PeerHash[],
 ): CompactionVerdict {

@@ -19,7 +19,7 @@ import { type MemberConfig, requestTimeoutMs } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
 import type { Proposals } from '../consensus/proposals.ts';
 import { caughtUp } from '../consensus/read-index.ts';
-import type { LeaseQuestion } from '../peers/peer-transport.ts';
+import type { PeerLeaseRequest } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import type { StateMachine } from '../state/state-machine.ts';
 import { type RenewalRequest, Renewals } from './renewals.ts';
@@ -89,7 +89,7 @@ export class LeaseKeeper {
   }
 
   /** Answers for a lease when this member leads, confirmed by a majority. Rejects with KvError. */
-  async ask(question: LeaseQuestion): Promise<LeaseAnswer> {
+  async ask(question: PeerLeaseRequest): Promise<LeaseAnswer> {
     const { config, runtime, consensus, state } = this.#options;
     const { clock } = runtime;
     const timeoutMs = requestTimeoutMs(config);
@@ -239,7 +239,7 @@ export class LeaseKeeper {
   }
 }
 
-function describe(lessor: Lessor, { id, renew, keys }: LeaseQuestion): LeaseAnswer {
+function describe(lessor: Lessor, { id, renew, keys }: PeerLeaseRequest): LeaseAnswer {
   if (!lessor.has(id)) return LeaseAnswer.create();
   const grantedTTL = lessor.ttlOf(id);
   return LeaseAnswer.create({

@@ -26,7 +26,7 @@ import type { ClientStream, Reply, ServerCall, ServerStream } from '@quorate/rpc
 import type { Access, Credentials } from '../auth/access.ts';
 import type { Leadership } from '../consensus/leadership.ts';
 import type { HeaderSource } from '../consensus/response-header.ts';
-import type { LeaseQuestion, PeerTransport } from '../peers/peer-transport.ts';
+import type { PeerLeaseRequest, PeerTransport } from '../peers/peer-transport.ts';
 import { ClientCounts, type ClientLoad } from '../problems/busy-clients.ts';
 import type { SpaceGate } from '../state/space-gate.ts';
 import type { StateMachine } from '../state/state-machine.ts';
@@ -158,7 +158,7 @@ export class LeaseServer {
   }
 
   /** Asks the present leader until there is an answer. Rejects with KvError. */
-  async #ask(question: LeaseQuestion, call?: ServerCall): Promise<LeaseAnswer> {
+  async #ask(question: PeerLeaseRequest, call?: ServerCall): Promise<LeaseAnswer> {
     const { clock, leadership, timeoutMs } = this.#options;
     const startedMs = clock.nowMs();
     for (;;) {
@@ -175,7 +175,7 @@ export class LeaseServer {
   }
 
   /** Undefined when there was no answer, or another member leads by now. */
-  async #askOnce(leader: MemberId, question: LeaseQuestion, timeoutMs: number): Promise<LeaseAnswer | undefined> {
+  async #askOnce(leader: MemberId, question: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer | undefined> {
     const { leadership, keeper, peers } = this.#options;
     if (leader === noMember) return undefined;
     if (leadership.isLeader) return leadership.answerOf(leader, keeper.ask(question));

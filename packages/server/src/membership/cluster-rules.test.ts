@@ -70,12 +70,9 @@ describe('allows a change if and only if the cluster keeps quorum', () => {
     ['HL', 2, 'allowed'],
     ['HdL', 3, 'allowed'],
     ['HH', 9, 'allowed'],
-  ])(
-    'removal requires that quorum is kept: cluster %s, member %i: %s',
-    (letters, id, expected) => {
-      expect(verdict(() => checkRemove(seen(letters), BigInt(id)))).toBe(expected);
-    },
-  );
+  ])('removal requires that quorum is kept: cluster %s, member %i: %s', (letters, id, expected) => {
+    expect(verdict(() => checkRemove(seen(letters), BigInt(id)))).toBe(expected);
+  });
 
   test.each([
     ['HL', 'allowed'],

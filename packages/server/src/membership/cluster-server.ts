@@ -44,7 +44,7 @@ import { computeAddedMemberId } from './member-ids.ts';
 import { checkedPeerUrls, sortedPeerUrls } from './peer-urls.ts';
 
 /** Delay before retrying a request that did not reach the leader. */
-const askAgainMs = 50;
+const retryDelayMs = 50;
 
 export interface ClusterServerOptions {
   readonly config: MemberConfig;
@@ -77,11 +77,11 @@ export class ClusterServer {
   memberList(request: MemberListRequest, reply: Reply<MemberListResponse>): void {
     const { reads } = this.#options;
     if (!request.linearizable) {
-      this.#answerList(reply);
+      this.#sendList(reply);
       return;
     }
     reads.confirm((error) => {
-      if (error === undefined) this.#answerList(reply);
+      if (error === undefined) this.#sendList(reply);
       else reply.fail(error);
     });
   }
@@ -102,7 +102,7 @@ export class ClusterServer {
       state.members.check({ kind: 'add', member: MemberRecord.create({ id, peerUrls }), learnersMax: 0 });
       throw new KvError('tooManyLearners');
     }
-    if (strictReconfigCheck && !isLearner) this.#judged('add', () => checkAddVoter(this.#view()));
+    if (strictReconfigCheck && !isLearner) this.#check('add', () => checkAddVoter(this.#view()));
     const type = isLearner ? ConfChangeType.CONF_CHANGE_ADD_LEARNER_NODE : ConfChangeType.CONF_CHANGE_ADD_NODE;
     const members = await this.change(type, { id, peerUrls, isLearner, learnersMax: isLearner ? maxLearners : 0 });
     const member = Member.create({ id, peerURLs: peerUrls, isLearner });
@@ -120,7 +120,7 @@ export class ClusterServer {
     // Check early to avoid a needless leadership transfer. Raft would also treat the removal of the
     // last voter as a no-op.
     this.#options.live.state.members.check({ kind: 'remove', id });
-    if (config.strictReconfigCheck) this.#judged('remove', () => checkRemove(this.#view(), id));
+    if (config.strictReconfigCheck) this.#check('remove', () => checkRemove(this.#view(), id));
     if (leadership.leader === id) {
       await consensus.leadershipTransfer.awayFrom(id);
       await caughtUp(this.#options.reads);
@@ -152,13 +152,13 @@ export class ClusterServer {
     const startedMs = clock.nowMs();
     while (clock.nowMs() - startedMs < requestTimeoutMs(config)) {
       const { leader } = leadership;
-      const answer = leader === memberId ? await this.promoteHere(id) : await this.#askLeader(leader, id);
-      if (answer === undefined || answer.notLeader) {
-        await new Promise<void>((resolve) => clock.after(askAgainMs, resolve));
+      const response = leader === memberId ? await this.promoteHere(id) : await this.#askLeader(leader, id);
+      if (response === undefined || response.notLeader) {
+        await new Promise<void>((resolve) => clock.after(retryDelayMs, resolve));
         continue;
       }
-      if (answer.error !== '') throw refusalOf(answer.error);
-      return MemberPromoteResponse.create({ header: headers.header(0), members: answer.members.map(memberOf) });
+      if (response.error !== '') throw errorOf(response.error);
+      return MemberPromoteResponse.create({ header: headers.header(0), members: response.members.map(memberOf) });
     }
     throw leadership.timeoutError(startedMs);
   }
@@ -188,7 +188,7 @@ export class ClusterServer {
     if (learner === undefined) throw new KvError('memberNotFound');
     checkLearnerReady({ learner, leader });
     const isLearner = this.#members().find((member) => member.id === id)?.isLearner === true;
-    if (config.strictReconfigCheck && isLearner) this.#judged('promote', () => checkPromote(this.#view()));
+    if (config.strictReconfigCheck && isLearner) this.#check('promote', () => checkPromote(this.#view()));
     await this.change(ConfChangeType.CONF_CHANGE_ADD_NODE, { id, isPromote: true });
   }
 
@@ -246,7 +246,7 @@ export class ClusterServer {
     }
   }
 
-  #judged(what: string, check: () => void): void {
+  #check(what: string, check: () => void): void {
     try {
       check();
     } catch (error) {
@@ -269,7 +269,7 @@ export class ClusterServer {
     return this.#options.live.state.members.list();
   }
 
-  #answerList(reply: Reply<MemberListResponse>): void {
+  #sendList(reply: Reply<MemberListResponse>): void {
     try {
       const { headers } = this.#options;
       reply.ok(MemberListResponse.create({ header: headers.header(0), members: this.#members() }));
@@ -280,7 +280,7 @@ export class ClusterServer {
 }
 
 /** Converts the error text in the leader's response back to an error. */
-function refusalOf(text: string): Error {
+function errorOf(text: string): Error {
   const code = kvErrorCodeOf(text);
   return code === undefined ? new Error(text) : new KvError(code);
 }

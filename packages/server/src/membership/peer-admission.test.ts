@@ -3,7 +3,7 @@ import { type MemberId, silentLogger } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { expect, test } from 'vitest';
 import { kvdSettingNames } from '../common/setting-names.ts';
-import { Refusal } from '../peers/peer-transport.ts';
+import { PeerRejection } from '../peers/peer-transport.ts';
 import { PeerAdmission } from './peer-admission.ts';
 
 /** Incarnations of the other members. */
@@ -32,7 +32,7 @@ function setUp() {
     names: kvdSettingNames,
     members: () => members,
     makeDurable: () => new Promise<void>((resolve) => durable.push(resolve)),
-    refusalsChanged: () => refusalChanges++,
+    rejectionsChanged: () => refusalChanges++,
     onExpelled: (error) => expelled.push(error.message),
   });
   const settle = async (): Promise<void> => {
@@ -49,9 +49,9 @@ test('ignores a removed member immediately, but notifies it only once the remova
   admission.membersChanged();
   expect(admission.isRemoved(2n)).toBe(true);
   await new Promise((resolve) => setImmediate(resolve));
-  expect(admission.refusalOf({ from: 2n, incarnation: 0n, program })).toBeUndefined();
+  expect(admission.rejectionOf({ from: 2n, incarnation: 0n, program })).toBeUndefined();
   await settle();
-  expect(admission.refusalOf({ from: 2n, incarnation: 0n, program })).toBe(Refusal.removed);
+  expect(admission.rejectionOf({ from: 2n, incarnation: 0n, program })).toBe(PeerRejection.removed);
   expect(refusalChanges()).toBe(1);
 });
 
@@ -63,16 +63,16 @@ test('treats only listed IDs as members', () => {
 
 test('rejects a member whose incarnation differs from the registered one', () => {
   const { incarnations, admission } = setUp();
-  expect(admission.refusalOf({ from: 2n, incarnation: 5n, program })).toBeUndefined();
+  expect(admission.rejectionOf({ from: 2n, incarnation: 5n, program })).toBeUndefined();
   incarnations.set(2n, 5n);
-  expect(admission.refusalOf({ from: 2n, incarnation: 5n, program })).toBeUndefined();
-  expect(admission.refusalOf({ from: 2n, incarnation: 6n, program })).toBe(Refusal.otherIncarnation);
+  expect(admission.rejectionOf({ from: 2n, incarnation: 5n, program })).toBeUndefined();
+  expect(admission.rejectionOf({ from: 2n, incarnation: 6n, program })).toBe(PeerRejection.otherIncarnation);
 });
 
 test('a member that its peers reject exits once, with advice', () => {
   const { expelled, admission } = setUp();
-  admission.refusedBy(2n, Refusal.otherIncarnation);
-  admission.refusedBy(3n, Refusal.removed);
+  admission.rejectedBy(2n, PeerRejection.otherIncarnation);
+  admission.rejectedBy(3n, PeerRejection.removed);
   expect(expelled).toEqual([expect.stringMatching(/already been bootstrapped.*kvctl member remove 1/)]);
 });
 
@@ -103,6 +103,6 @@ test('a member exits with advice when its log binds its ID to another data direc
 test('rejects a member below the minimum version and names the version to install', () => {
   const { admission } = setUp();
   for (const old of [{}, { program: '' }, { program: '0.1.0' }]) {
-    expect(admission.refusalOf({ from: 2n, incarnation: 5n, ...old })).toBe('needs kvd 0.1.1 or later');
+    expect(admission.rejectionOf({ from: 2n, incarnation: 5n, ...old })).toBe('needs kvd 0.1.1 or later');
   }
 });

@@ -13,7 +13,7 @@ import { isAtLeast, type MembershipStore } from '@quorate/apply';
 import { type Clock, formatId, type Logger, type MemberId } from '@quorate/base';
 import type { SettingNames } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
-import { Refusal, type Speaker } from '../peers/peer-transport.ts';
+import { PeerRejection, type PeerSender } from '../peers/peer-transport.ts';
 
 export interface PeerAdmissionOptions {
   readonly memberId: MemberId;
@@ -27,7 +27,7 @@ export interface PeerAdmissionOptions {
   /** Resolves once everything applied so far is durable. */
   readonly makeDurable: () => Promise<unknown>;
   /** Called when the set of rejected members changes, so that their streams can be closed. */
-  readonly refusalsChanged: () => void;
+  readonly rejectionsChanged: () => void;
   /** Called at most once. Must stop this member. */
   readonly onExpelled: (error: StartError) => void;
 }
@@ -37,7 +37,7 @@ export interface PeerAdmissionOptions {
  * that the removal is committed, this member's vote may still be needed: in a two-member cluster,
  * the remaining member cannot be elected without it.
  */
-const farewellMs = 60_000;
+const confirmationTimeoutMs = 60_000;
 
 export class PeerAdmission {
   readonly #options: PeerAdmissionOptions;
@@ -45,7 +45,7 @@ export class PeerAdmission {
    * Members whose removal is durable here. Only these are notified, because they then exit
    * permanently, and the remaining member of a two-member cluster must never need their vote again.
    */
-  readonly #told = new Set<MemberId>();
+  readonly #durablyRemoved = new Set<MemberId>();
   #isLeaving = false;
   #isExpelled = false;
 
@@ -54,12 +54,12 @@ export class PeerAdmission {
   }
 
   /** Returns the reason to reject a peer, or undefined to accept it. */
-  refusalOf({ from, incarnation, program = '' }: Speaker): Refusal | undefined {
+  rejectionOf({ from, incarnation, program = '' }: PeerSender): PeerRejection | undefined {
     const members = this.#options.members();
     if (members === undefined) return undefined;
-    if (this.#told.has(from)) return Refusal.removed;
+    if (this.#durablyRemoved.has(from)) return PeerRejection.removed;
     const known = members.incarnationOf(from);
-    if (known !== 0n && known !== incarnation) return Refusal.otherIncarnation;
+    if (known !== 0n && known !== incarnation) return PeerRejection.otherIncarnation;
     return isAtLeast(program, members.neededVersion) ? undefined : `needs kvd ${members.neededVersion} or later`;
   }
 
@@ -77,9 +77,9 @@ export class PeerAdmission {
   }
 
   /** Stops this member because a peer rejected it. */
-  refusedBy(peer: MemberId, refusal: Refusal): void {
-    this.#options.logger.warn('a peer rejected this member', { peer: formatId(peer), reason: refusal });
-    this.#expel(refusal);
+  rejectedBy(peer: MemberId, rejection: PeerRejection): void {
+    this.#options.logger.warn('a peer rejected this member', { peer: formatId(peer), reason: rejection });
+    this.#expel(rejection);
   }
 
   /**
@@ -90,41 +90,41 @@ export class PeerAdmission {
    */
   membersChanged(): void {
     const { memberId, incarnation, clock, logger } = this.#options;
-    const refusal = this.refusalOf({ from: memberId, incarnation });
-    if (refusal === Refusal.otherIncarnation) {
+    const rejection = this.rejectionOf({ from: memberId, incarnation });
+    if (rejection === PeerRejection.otherIncarnation) {
       logger.warn('this member is registered with a different data directory', { member: formatId(memberId) });
       // Defer the exit until the current entry is fully applied.
-      clock.soon(() => this.#expel(refusal));
+      clock.soon(() => this.#expel(rejection));
       return;
     }
-    this.#prepareToTell();
+    this.#persistRemovals();
     if (this.#isLeaving || !this.isRemoved(memberId)) return;
     this.#isLeaving = true;
     logger.warn('this member was removed from the cluster; waiting for a peer to confirm the removal', {
       member: formatId(memberId),
-      limitMs: farewellMs,
+      limitMs: confirmationTimeoutMs,
     });
-    clock.after(farewellMs, () => this.#expel(Refusal.removed));
+    clock.after(confirmationTimeoutMs, () => this.#expel(PeerRejection.removed));
   }
 
-  #prepareToTell(): void {
-    const { members, makeDurable, refusalsChanged } = this.#options;
-    const removed = (members()?.removedIds() ?? []).filter((id) => !this.#told.has(id));
+  #persistRemovals(): void {
+    const { members, makeDurable, rejectionsChanged } = this.#options;
+    const removed = (members()?.removedIds() ?? []).filter((id) => !this.#durablyRemoved.has(id));
     if (removed.length === 0) return;
     makeDurable().then(
       () => {
-        for (const id of removed) this.#told.add(id);
-        refusalsChanged();
+        for (const id of removed) this.#durablyRemoved.add(id);
+        rejectionsChanged();
       },
       // Either the disk failed, which is fatal and handled elsewhere, or the member is stopping.
       () => {},
     );
   }
 
-  #expel(refusal: Refusal): void {
+  #expel(rejection: PeerRejection): void {
     if (this.#isExpelled) return;
     this.#isExpelled = true;
-    this.#options.onExpelled(expulsion(this.#options.memberId, refusal, this.#options.names));
+    this.#options.onExpelled(rejectedMemberError(this.#options.memberId, rejection, this.#options.names));
   }
 }
 
@@ -133,9 +133,9 @@ export class PeerAdmission {
  * cluster that was bootstrapped by accident with the same IDs, so this directory may hold the only
  * copy of the data.
  */
-export function expulsion(memberId: MemberId, refusal: Refusal, names: SettingNames): StartError {
+export function rejectedMemberError(memberId: MemberId, rejection: PeerRejection, names: SettingNames): StartError {
   const id = formatId(memberId);
-  if (refusal === Refusal.removed) {
+  if (rejection === PeerRejection.removed) {
     return new StartError(
       `the member has been permanently removed from the cluster (member ${id}). Keep its data directory until you have checked ` +
         `that the running cluster has your data. To run a member here again, add it with ${names.memberAdd} and start it on ` +

@@ -33,9 +33,9 @@ export interface PublishOptions {
 }
 
 /** Delay before retrying a rejected proposal. */
-const againMs = 100;
+const retryDelayMs = 100;
 /** How long to wait for a result before proposing again. */
-const silentMs = 1_000;
+const resultTimeoutMs = 1_000;
 /** How often to check whether the older members have been upgraded. */
 const upgradedMs = 5_000;
 
@@ -45,22 +45,22 @@ const noticeMs = 5_000;
 /** Resolves once the attributes that all members support are published, or the member stops. */
 export async function publish(options: PublishOptions): Promise<void> {
   const { clock, leadership, onWait } = options;
-  const tell = (): void => {
+  const notify = (): void => {
     onWait?.(leadership.leader === noMember ? 'leader' : 'data');
-    timer = clock.after(noticeMs, tell);
+    timer = clock.after(noticeMs, notify);
   };
-  let timer = onWait && clock.after(noticeMs, tell);
+  let timer = onWait && clock.after(noticeMs, notify);
   await proposeUntilKnown(options).finally(() => timer?.cancel());
 }
 
 async function proposeUntilKnown(options: PublishOptions): Promise<void> {
   const { clock, leadership, timeoutMs, stopping, logger } = options;
   let { attributes } = options;
-  let said = '';
+  let loggedReason = '';
   for (;;) {
     await leadership.waitFor((leader) => leader !== noMember, timeoutMs);
     if (stopping() || (await isUnchanged(attributes, options))) return;
-    const outcome = await firstAnswer(clock, () => outcomeOf(attributes, options));
+    const outcome = await firstResult(clock, () => outcomeOf(attributes, options));
     if (outcome === 'applied') return;
     const { message: reason } = outcome;
     if (outcome instanceof StatusError && attributes === options.attributes) {
@@ -69,9 +69,10 @@ async function proposeUntilKnown(options: PublishOptions): Promise<void> {
       publishWhenKnown(options);
       continue;
     }
-    if (reason !== said) logger.warn('failed to publish member attributes to the cluster; retrying', { reason });
-    said = reason;
-    await sleep(clock, againMs);
+    if (reason !== loggedReason)
+      logger.warn('failed to publish member attributes to the cluster; retrying', { reason });
+    loggedReason = reason;
+    await sleep(clock, retryDelayMs);
   }
 }
 
@@ -130,15 +131,15 @@ function publishWhenKnown(options: PublishOptions): void {
  * Repeats the proposal until any attempt returns a result. If the entry arrives as part of a
  * snapshot, the proposer never learns that it was applied. Applying it twice is harmless.
  */
-async function firstAnswer<T>(clock: Clock, propose: () => Promise<T>): Promise<T> {
-  const answers: Promise<T>[] = [];
+async function firstResult<T>(clock: Clock, propose: () => Promise<T>): Promise<T> {
+  const responses: Promise<T>[] = [];
   for (;;) {
-    answers.push(propose());
-    const silence = new Deferred<undefined>();
-    const timer = clock.after(silentMs, () => silence.resolve(undefined));
-    const answer = await Promise.race([...answers, silence.promise]);
+    responses.push(propose());
+    const timeout = new Deferred<undefined>();
+    const timer = clock.after(resultTimeoutMs, () => timeout.resolve(undefined));
+    const response = await Promise.race([...responses, timeout.promise]);
     // A pending timer would keep the process alive after the member is closed.
     timer.cancel();
-    if (answer !== undefined) return answer;
+    if (response !== undefined) return response;
   }
 }

@@ -1,10 +1,10 @@
 /** Fetches cluster information from a peer, for a member that has no identity yet. */
 import { firstVersion } from '@quorate/apply';
 import { Hello, InfoRequest, InfoResponse, services } from '@quorate/proto';
-import type { Encounter, RemoteInfo } from './peer-transport.ts';
-import { connectPeer, type PeerParts } from './peer-wire.ts';
+import type { DiscoveryResponse, RemoteInfo } from './peer-transport.ts';
+import { connectPeer, type PeerDependencies } from './peer-wire.ts';
 
-interface FetchOptions extends PeerParts {
+interface FetchOptions extends PeerDependencies {
   readonly timeoutMs: number;
   /** The requester's kvd version. */
   readonly program: string;
@@ -16,20 +16,20 @@ interface FetchOptions extends PeerParts {
  * Rejects if the peer does not respond within `timeoutMs`, or immediately if its port is closed.
  */
 export async function fetchInfo(url: string, options: FetchOptions): Promise<RemoteInfo> {
-  const answer = await meet(url, options);
-  if (answer.at === 'forming') throw new Error(`${url} did not report a cluster`);
-  return answer.info;
+  const response = await meet(url, options);
+  if (response.at === 'forming') throw new Error(`${url} did not report a cluster`);
+  return response.info;
 }
 
 /** Like {@link fetchInfo}, but also accepts a response from a member that has no data yet. */
-export async function meet(url: string, options: FetchOptions): Promise<Encounter> {
+export async function meet(url: string, options: FetchOptions): Promise<DiscoveryResponse> {
   const connection = connectPeer(url, options);
   try {
     const { path } = services.peer.methods.info;
     const { program, formingUrls = [], timeoutMs } = options;
     const request = InfoRequest.create({ hello: Hello.create({ program }), formingUrls: [...formingUrls] });
-    const answer = InfoResponse.decode(await connection.unary(path, InfoRequest.encode(request), timeoutMs));
-    const { hello, members, leader, appliedIndex, neededProgram, forming } = answer;
+    const response = InfoResponse.decode(await connection.unary(path, InfoRequest.encode(request), timeoutMs));
+    const { hello, members, leader, appliedIndex, neededProgram, forming } = response;
     if (forming?.own !== undefined) return { at: 'forming', state: forming };
     if (hello === undefined) throw new Error(`${url} did not report a cluster`);
     const neededVersion = neededProgram || firstVersion;

@@ -2,11 +2,11 @@ import { ManualClock } from '@quorate/base/testing';
 import { type Batch, Hello, Status } from '@quorate/proto';
 import { type ServerStream, StatusError } from '@quorate/rpc';
 import { expect, test } from 'vitest';
-import { Dismissals, noteFor } from './first-release.ts';
+import { DeferredRejections, noteFor } from './first-release.ts';
 
 test("fails a rejected member's stream with the reason after a delay, unless it closes first", () => {
   const clock = new ManualClock();
-  const dismissals = new Dismissals(clock);
+  const dismissals = new DeferredRejections(clock);
   const reasons: unknown[] = [];
   const stream = (): ServerStream<Batch> => ({ fail: (error: unknown) => reasons.push(error) }) as never;
   const reason = new StatusError(Status.FAILED_PRECONDITION, 'the cluster needs kvd 0.2.0');

@@ -10,10 +10,10 @@ import { type Batch, type Hello, PeerMember } from '@quorate/proto';
 import type { ServerStream, StatusError } from '@quorate/rpc';
 
 /** Delay before the stream is failed, which limits how often the old member logs the reason. */
-const againMs = 10_000;
+const logIntervalMs = 10_000;
 
 /** Streams that were accepted only so that they can be failed with the rejection reason. */
-export class Dismissals {
+export class DeferredRejections {
   readonly #clock: Clock;
   readonly #timers = new Map<ServerStream<Batch>, Timer>();
 
@@ -29,7 +29,7 @@ export class Dismissals {
       this.#timers.delete(stream);
       stream.fail(reason);
     };
-    this.#timers.set(stream, this.#clock.after(againMs, end));
+    this.#timers.set(stream, this.#clock.after(logIntervalMs, end));
   }
 
   /** Forgets a stream that has already closed. */

@@ -17,14 +17,14 @@ import { afterEach, describe, expect, test, vi } from 'vitest';
 import { StartError } from '../common/start-error.ts';
 import { CountingMeter } from '../testing/counting-meter.ts';
 import { GrpcPeerTransport } from './grpc-peer-transport.ts';
-import type { PeerHandler, StateStream } from './peer-transport.ts';
-import { Refusal, type Speaker } from './peer-transport.ts';
+import type { PeerHandler, SnapshotStream } from './peer-transport.ts';
+import { PeerRejection, type PeerSender } from './peer-transport.ts';
 
 /** Timeout for requests that complete immediately, generous enough for a loaded host. */
 const limitMs = 20_000;
 
 /** An ID that is in no member list. */
-const stranger: MemberId = 99n;
+const foreign: MemberId = 99n;
 
 const open: GrpcPeerTransport[] = [];
 afterEach(async () => {
@@ -70,8 +70,8 @@ async function member(
   open.push(transport);
   const received: string[] = [];
   const connected: MemberId[] = [];
-  const refusedBy: string[] = [];
-  const refusals = new Map<MemberId, Refusal>();
+  const rejectedBy: string[] = [];
+  const refusals = new Map<MemberId, PeerRejection>();
   const expected = new Map<MemberId, bigint>();
   const handler: PeerHandler = {
     receive: (messages) => {
@@ -96,21 +96,21 @@ async function member(
     promote: (learner) => Promise.resolve(PromoteAnswer.create({ error: `not ${learner}` })),
     join: ({ name, incarnation }) => Promise.resolve(JoinAnswer.create({ reason: `not ${name} ${incarnation}` })),
     peerUrls: () => [options.listedUrl ?? url],
-    refusalOf: ({ from, incarnation }: Speaker) => {
+    rejectionOf: ({ from, incarnation }: PeerSender) => {
       const known = expected.get(from);
-      return known !== undefined && known !== incarnation ? Refusal.otherIncarnation : refusals.get(from);
+      return known !== undefined && known !== incarnation ? PeerRejection.otherIncarnation : refusals.get(from);
     },
-    isMember: (one) => one !== stranger,
-    refusedBy: (peer, refusal) => void refusedBy.push(`${refusal} by ${peer}`),
+    isMember: (one) => one !== foreign,
+    rejectedBy: (peer, rejection) => void rejectedBy.push(`${rejection} by ${peer}`),
   };
   const identity = { clusterId: options.clusterId ?? 7n, memberId: id, incarnation: options.incarnation ?? id * 10n };
   const send = (to: MemberId, index: number): void =>
     transport.send([Message.create({ type: MessageType.MSG_APP, from: id, to, term: 1, index })]);
-  return { id, url, meter, transport, received, connected, refusedBy, refusals, expected, handler, identity, send };
+  return { id, url, meter, transport, received, connected, rejectedBy, refusals, expected, handler, identity, send };
 }
 
 /** Serves a three-chunk snapshot at index 40. The snapshot of member 5 fails midway. */
-async function stateOf(id: MemberId): Promise<StateStream> {
+async function stateOf(id: MemberId): Promise<SnapshotStream> {
   const metadata = SnapshotMetadata.create({ index: 40, term: 2 });
   async function* chunks(): AsyncGenerator<Buffer> {
     yield Buffer.from('one ');
@@ -196,9 +196,9 @@ test('closes the streams of a removed member with the reason', async () => {
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
   b.transport.setPeers([{ id: 1n, urls: [a.url] }]);
   await soon(() => expect(b.transport.connectedSinceMs(1n)).toBeDefined());
-  a.refusals.set(2n, Refusal.removed);
+  a.refusals.set(2n, PeerRejection.removed);
   a.transport.setPeers([]);
-  await soon(() => expect(b.refusedBy).toContain('removed by 1'));
+  await soon(() => expect(b.rejectedBy).toContain('removed by 1'));
   b.send(1n, 9);
   await expect(b.transport.askPromote(1n, 5n, limitMs)).rejects.toThrow('permanently removed');
   expect(a.received).toEqual([]);
@@ -212,7 +212,7 @@ test('tells a member below the minimum version to upgrade, whether it is reconne
   await expect(old.transport.askPromote(1n, 5n, limitMs)).rejects.toThrow(
     'the cluster needs kvd 0.2.0 or later: upgrade this member',
   );
-  expect(old.refusedBy).toEqual([]);
+  expect(old.rejectedBy).toEqual([]);
   expect(await old.transport.fetchInfo(a.url, limitMs)).toMatchObject({
     neededVersion: '0.2.0',
     members: [{ id: 1n }],
@@ -225,7 +225,7 @@ test('sends no Raft messages to a member with a different incarnation, and tells
   a.transport.setPeers([{ id: 2n, urls: [wiped.url] }]);
   a.send(2n, 1);
   // It learns the peer's address from that stream, connects back and is rejected.
-  await soon(() => expect(wiped.refusedBy).toContain('otherIncarnation by 1'));
+  await soon(() => expect(wiped.rejectedBy).toContain('otherIncarnation by 1'));
   const snapshot = Message.create({ type: MessageType.MSG_SNAP, from: 1n, to: 2n, term: 1 });
   const nothing = async function* (): AsyncGenerator<Buffer> {};
   await expect(a.transport.sendSnapshot(snapshot, nothing())).rejects.toThrow('not connected to 2');
@@ -244,21 +244,23 @@ test('closes the streams of an accepted member once its incarnation turns out to
   expect(a.transport.connectedSinceMs(2n)).toBeUndefined();
   a.send(2n, 1);
   wiped.send(1n, 2);
-  await soon(() => expect(wiped.refusedBy).toContain('otherIncarnation by 1'));
+  await soon(() => expect(wiped.rejectedBy).toContain('otherIncarnation by 1'));
   expect([...wiped.received, ...a.received]).toEqual([]);
 });
 
 test('rejects streams from another cluster or addressed to another member', async () => {
-  const [a, stranger, b] = [await started(1n), await started(2n, { clusterId: 8n }), await started(3n)];
+  const [a, foreign, b] = [await started(1n), await started(2n, { clusterId: 8n }), await started(3n)];
   a.transport.setPeers([
-    { id: 2n, urls: [stranger.url] },
+    { id: 2n, urls: [foreign.url] },
     { id: 4n, urls: [b.url] },
   ]);
   a.send(2n, 1);
   a.send(4n, 2);
   await expect(a.transport.askPromote(2n, 5n, limitMs)).rejects.toThrow('cluster ID mismatch');
-  await expect(a.transport.askPromote(4n, 5n, limitMs)).rejects.toThrow('the stream is addressed to a different member');
-  expect([...stranger.received, ...b.received]).toEqual([]);
+  await expect(a.transport.askPromote(4n, 5n, limitMs)).rejects.toThrow(
+    'the stream is addressed to a different member',
+  );
+  expect([...foreign.received, ...b.received]).toEqual([]);
 });
 
 test('a started member returns cluster information to a peer without an identity', async () => {
@@ -358,8 +360,8 @@ describe('fetching a snapshot', () => {
     const refusalFor = async (who: Partial<typeof own>): Promise<unknown> =>
       asking.transport.fetchState(b.url, { own: { ...own, ...who }, peer: 2n }).catch(({ message }: Error) => message);
     expect(await refusalFor({ clusterId: 8n })).toBe('cluster ID mismatch');
-    expect(await refusalFor({ memberId: stranger })).toBe('63 is not a member of the cluster');
-    b.refusals.set(1n, Refusal.removed);
+    expect(await refusalFor({ memberId: foreign })).toBe('63 is not a member of the cluster');
+    b.refusals.set(1n, PeerRejection.removed);
     expect(await refusalFor({})).toContain('permanently removed');
   });
 
@@ -373,7 +375,7 @@ describe('fetching a snapshot', () => {
 });
 
 test('rejects peer requests from a non-member', async () => {
-  const [a, b] = [await started(stranger), await started(2n)];
+  const [a, b] = [await started(foreign), await started(2n)];
   a.transport.setPeers([{ id: 2n, urls: [b.url] }]);
   await soon(() => expect(a.transport.connectedSinceMs(2n)).toBeDefined());
   const refused = '63 is not a member of the cluster';

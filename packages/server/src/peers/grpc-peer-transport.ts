@@ -13,30 +13,30 @@ import type { Clock, Logger, MemberId, Meter } from '@quorate/base';
 import { formatId } from '@quorate/base';
 import { type HashAnswer, Hello, type LeaseAnswer, type Message, type PromoteAnswer } from '@quorate/proto';
 import { TlsDialer, type TlsSettings } from '@quorate/rpc/tls';
+import { discoveryPeers } from './discovery-peers.ts';
 import { fetchInfo } from './fetch-info.ts';
-import { formingPeers } from './forming-peers.ts';
-import { isLoopback, openingOf } from './open-port.ts';
+import { isLoopback, openPortWarning } from './open-port.ts';
 import { PeerLink } from './peer-link.ts';
 import { PeerMetrics } from './peer-metrics.ts';
 import { PeerOutage } from './peer-outage.ts';
 import { type PeerSecretOptions, PeerSecrets } from './peer-secrets.ts';
 import { PeerServer } from './peer-server.ts';
 import type {
-  FormingPeers,
-  HashQuestion,
-  LeaseQuestion,
+  DiscoveryPeers,
   PeerAddress,
   PeerCondition,
   PeerHandler,
+  PeerHashRequest,
   PeerIdentity,
+  PeerLeaseRequest,
   PeerTransport,
   RemoteInfo,
   SnapshotChunks,
-  StateStream,
+  SnapshotStream,
 } from './peer-transport.ts';
-import type { PeerParts } from './peer-wire.ts';
+import type { PeerDependencies } from './peer-wire.ts';
 import { RoundTrips } from './round-trips.ts';
-import { fetchState } from './state-stream.ts';
+import { fetchState } from './snapshot-stream.ts';
 
 export interface GrpcPeerTransportOptions {
   /** URLs to listen on (`--listen-peer-urls`). */
@@ -65,7 +65,7 @@ export interface GrpcPeerTransportOptions {
 }
 
 /** Maximum number of links to unlisted members. */
-const strangersMax = 16;
+const unlistedPeersMax = 16;
 /** Timeout for the check that this member is reachable at its registered peer URLs. */
 const listedUrlTimeoutMs = 5_000;
 
@@ -107,7 +107,7 @@ export class GrpcPeerTransport implements PeerTransport {
     if (this.#isListening) return;
     this.#isListening = true;
     for (const url of this.#options.listenUrls) await this.#server.listen(url);
-    const opening = openingOf(this.#options);
+    const opening = openPortWarning(this.#options);
     if (opening !== undefined) this.#options.logger.warn(opening.message, { advice: opening.advice });
   }
 
@@ -122,16 +122,16 @@ export class GrpcPeerTransport implements PeerTransport {
     this.#roundTrips.start();
   }
 
-  get forming(): FormingPeers {
+  get forming(): DiscoveryPeers {
     const { version } = this.#options;
-    return formingPeers(this.#server, { ...this.#parts, version, program: this.#program });
+    return discoveryPeers(this.#server, { ...this.#parts, version, program: this.#program });
   }
 
   fetchInfo(url: string, timeoutMs: number): Promise<RemoteInfo> {
     return fetchInfo(url, { ...this.#parts, timeoutMs, program: this.#program });
   }
 
-  fetchState(url: string, { own, peer }: { own: PeerIdentity; peer: MemberId }): Promise<StateStream> {
+  fetchState(url: string, { own, peer }: { own: PeerIdentity; peer: MemberId }): Promise<SnapshotStream> {
     const { clusterId, memberId, incarnation } = own;
     const { version } = this.#options;
     const hello = Hello.create({ clusterId, from: memberId, to: peer, incarnation, version, program: this.#program });
@@ -146,10 +146,10 @@ export class GrpcPeerTransport implements PeerTransport {
     for (const [id, link] of this.#links) {
       const hasSpoken = link.incarnation !== 0n || !this.#listed.has(id);
       const speaker = { from: id, incarnation: link.incarnation, program: link.program ?? this.#program };
-      if (hasSpoken && this.#handler?.refusalOf(speaker) !== undefined) this.#disconnect(id);
+      if (hasSpoken && this.#handler?.rejectionOf(speaker) !== undefined) this.#disconnect(id);
     }
     for (const { id } of peers) this.#connect(id);
-    this.#server.endRefused();
+    this.#server.closeRejected();
     this.#checkListedUrls();
   }
 
@@ -175,7 +175,7 @@ export class GrpcPeerTransport implements PeerTransport {
     await this.#linkTo(message.to).sendSnapshot(message, chunks);
   }
 
-  async askLease(to: MemberId, ask: LeaseQuestion, timeoutMs: number): Promise<LeaseAnswer> {
+  async askLease(to: MemberId, ask: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer> {
     return this.#linkTo(to).askLease(ask, timeoutMs);
   }
 
@@ -183,7 +183,7 @@ export class GrpcPeerTransport implements PeerTransport {
     return this.#linkTo(to).askPromote(id, timeoutMs);
   }
 
-  async askHash(to: MemberId, ask: HashQuestion, timeoutMs: number): Promise<HashAnswer> {
+  async askHash(to: MemberId, ask: PeerHashRequest, timeoutMs: number): Promise<HashAnswer> {
     return this.#linkTo(to).askHash(ask, timeoutMs);
   }
 
@@ -211,7 +211,7 @@ export class GrpcPeerTransport implements PeerTransport {
     await this.#server.stop();
   }
 
-  get #parts(): PeerParts {
+  get #parts(): PeerDependencies {
     const { clock, logger, localAddress } = this.#options;
     return { clock, logger, localAddress, tls: this.#tls, secrets: this.#secrets };
   }
@@ -234,8 +234,8 @@ export class GrpcPeerTransport implements PeerTransport {
   /** Dials back a member that connected to us, whose address may not be known yet. */
   #heardFrom({ from, peerUrls }: Hello): void {
     if (peerUrls.length === 0 || this.connectedSinceMs(from) !== undefined) return;
-    const strangers = [...this.#links.keys()].filter((id) => !this.#listed.has(id) && id !== from);
-    if (!this.#listed.has(from) && strangers.length >= strangersMax) return;
+    const unlisted = [...this.#links.keys()].filter((id) => !this.#listed.has(id) && id !== from);
+    if (!this.#listed.has(from) && unlisted.length >= unlistedPeersMax) return;
     this.#announced.set(from, peerUrls);
     this.#connect(from);
     this.#links.get(from)?.called();
@@ -260,8 +260,8 @@ export class GrpcPeerTransport implements PeerTransport {
       connected: () => this.#handler?.connected(id),
       unreachable: () => this.#handler?.unreachable(id),
       gone: () => this.#handler?.gone(id),
-      refusalOf: (speaker) => this.#handler?.refusalOf(speaker),
-      refused: (refusal) => this.#handler?.refusedBy(id, refusal),
+      rejectionOf: (speaker) => this.#handler?.rejectionOf(speaker),
+      refused: (rejection) => this.#handler?.rejectedBy(id, rejection),
     });
     this.#links.set(id, link);
     link.start();

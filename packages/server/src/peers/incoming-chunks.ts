@@ -20,7 +20,7 @@ export class IncomingChunks {
   readonly #source: () => ChunkSource;
   #chunks: SnapshotChunk[] = [];
   #waitingBytes = 0;
-  #isWhole = false;
+  #isComplete = false;
   #failure: Error | undefined;
   #changed = new Deferred<void>();
 
@@ -38,7 +38,7 @@ export class IncomingChunks {
 
   /** Marks the stream as complete. */
   end(): void {
-    this.#isWhole = true;
+    this.#isComplete = true;
     this.#changed.resolve();
   }
 
@@ -50,7 +50,7 @@ export class IncomingChunks {
 
   /** Returns the next chunk, or undefined after the last. Rejects if the stream failed. */
   async next(): Promise<SnapshotChunk | undefined> {
-    while (this.#chunks.length === 0 && !this.#isWhole && this.#failure === undefined) {
+    while (this.#chunks.length === 0 && !this.#isComplete && this.#failure === undefined) {
       this.#changed = new Deferred();
       await this.#changed.promise;
     }

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TlsSettings, tlsDefaults, writeCertificate } from '@quorate/rpc/tls';
 import { afterAll, describe, expect, test } from 'vitest';
-import { openingOf, type PeerPortSettings } from './open-port.ts';
+import { openPortWarning, type PeerPortSettings } from './open-port.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'quorate-open-port-'));
 afterAll(() => rmSync(directory, { recursive: true }));
@@ -34,12 +34,13 @@ const { members, clients, others } = authorities();
 const verified: TlsSettings = { ...tlsDefaults, certFile: 'c', keyFile: 'k', trustedCaFile: members };
 const secret = { file: 's', isRequired: true };
 
-const anybody = 'any client that can connect to the peer port can read and write all data, even with authentication enabled';
+const anybody =
+  'any client that can connect to the peer port can read and write all data, even with authentication enabled';
 const ofClients = /^clients can connect to the peer port with their certificates and read and write all data/;
 
 describe.each([['http://10.0.0.1:2380'], ['https://10.0.0.1:2380']])('a port at %s', (url) => {
   const messageOf = (settings: Partial<PeerPortSettings>): string | undefined =>
-    openingOf({ listenUrls: ['http://127.0.0.1:1', url], ...settings })?.message;
+    openPortWarning({ listenUrls: ['http://127.0.0.1:1', url], ...settings })?.message;
 
   test('warns about a peer port without certificates unless it has a secret', () => {
     expect(messageOf({})).toBe(anybody);
@@ -48,9 +49,7 @@ describe.each([['http://10.0.0.1:2380'], ['https://10.0.0.1:2380']])('a port at 
   });
 
   test('warns while the peer secret is optional', () => {
-    expect(messageOf({ secret: { ...secret, isRequired: false } })).toMatch(
-      'the peer secret is optional',
-    );
+    expect(messageOf({ secret: { ...secret, isRequired: false } })).toMatch('the peer secret is optional');
   });
 });
 
@@ -67,11 +66,11 @@ test.each<[string, Partial<TlsSettings>, string, string | RegExp | undefined]>([
   ],
   ['that are self-signed', { isSelfSigned: true }, others, anybody],
 ])('checks the exposure of a peer port with certificates %s', (_name, tls, clientCaFile, message) => {
-  const opening = openingOf({ listenUrls: ['https://10.0.0.1:1'], tls: { ...verified, ...tls }, clientCaFile });
+  const opening = openPortWarning({ listenUrls: ['https://10.0.0.1:1'], tls: { ...verified, ...tls }, clientCaFile });
   if (message === undefined) expect(opening).toBeUndefined();
   else expect(opening?.message).toMatch(message);
 });
 
 test.each(['http://localhost:1', 'http://127.0.0.2:1', 'http://[::1]:1'])('does not warn about %s', (url) => {
-  expect(openingOf({ listenUrls: [url] })).toBeUndefined();
+  expect(openPortWarning({ listenUrls: [url] })).toBeUndefined();
 });

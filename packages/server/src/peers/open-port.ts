@@ -23,7 +23,12 @@ export interface OpenPort {
 const secretAdvice = 'give all members the same --peer-secret-file';
 
 /** Returns a warning if the settings let non-members use the peer port. */
-export function openingOf({ listenUrls, tls, secret, clientCaFile = '' }: PeerPortSettings): OpenPort | undefined {
+export function openPortWarning({
+  listenUrls,
+  tls,
+  secret,
+  clientCaFile = '',
+}: PeerPortSettings): OpenPort | undefined {
   const urls = listenUrls.filter((url) => !isLoopback(url));
   if (urls.length === 0 || secret?.isRequired === true) return undefined;
   if (secret !== undefined) {

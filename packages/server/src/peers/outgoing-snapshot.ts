@@ -16,7 +16,7 @@ export class OutgoingSnapshot {
   readonly #connection: RpcConnection;
   readonly #call: RpcCall;
   readonly #receipt = new Deferred<SnapshotReceipt>();
-  #answer: SnapshotReceipt | undefined;
+  #response: SnapshotReceipt | undefined;
   #isOver = false;
   #moved = new Deferred<void>();
 
@@ -29,7 +29,7 @@ export class OutgoingSnapshot {
     });
     this.#call = connection.open(services.peer.methods.snapshot.path, {
       onMessage: (message) => {
-        this.#answer = SnapshotReceipt.decode(message);
+        this.#response = SnapshotReceipt.decode(message);
       },
       onDrain: () => this.#moved.resolve(),
       onEnd: (status) => this.#over(status),
@@ -75,7 +75,8 @@ export class OutgoingSnapshot {
     this.#isOver = true;
     this.#moved.resolve();
     if (code !== Status.OK) this.#receipt.reject(new StatusError(code, message));
-    else if (this.#answer === undefined) this.#receipt.reject(new StatusError(Status.INTERNAL, 'the peer did not acknowledge the snapshot'));
-    else this.#receipt.resolve(this.#answer);
+    else if (this.#response === undefined)
+      this.#receipt.reject(new StatusError(Status.INTERNAL, 'the peer did not acknowledge the snapshot'));
+    else this.#receipt.resolve(this.#response);
   }
 }

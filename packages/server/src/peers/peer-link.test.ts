@@ -48,7 +48,7 @@ async function linkToSlowPeer() {
     connected: () => void reports.push('connected'),
     unreachable: () => void reports.push('unreachable'),
     gone: () => {},
-    refusalOf: () => undefined,
+    rejectionOf: () => undefined,
     refused: () => {},
   });
   const peer = {

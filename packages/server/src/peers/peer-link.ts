@@ -28,11 +28,11 @@ import type { RpcCall, RpcConnection, RpcStatus } from '@quorate/rpc';
 import { OutgoingSnapshot } from './outgoing-snapshot.ts';
 import type { PeerHandles } from './peer-metrics.ts';
 import type { PeerOutage } from './peer-outage.ts';
-import type { HashQuestion, LeaseQuestion, Refusal, SnapshotChunks, Speaker } from './peer-transport.ts';
-import { connectPeer, type PeerParts, refusalIn } from './peer-wire.ts';
-import { WaitingMessages } from './waiting-messages.ts';
+import type { PeerHashRequest, PeerLeaseRequest, PeerRejection, PeerSender, SnapshotChunks } from './peer-transport.ts';
+import { connectPeer, type PeerDependencies, parseRejection } from './peer-wire.ts';
+import { SendQueue } from './send-queue.ts';
 
-export interface PeerLinkOptions extends PeerParts {
+export interface PeerLinkOptions extends PeerDependencies {
   readonly peer: MemberId;
   /** The peer's URLs. Must not be empty. */
   readonly urls: readonly string[];
@@ -47,9 +47,9 @@ export interface PeerLinkOptions extends PeerParts {
   /** Called when a previously connected peer refuses connections. */
   readonly gone: () => void;
   /** Returns the reason to reject the peer, or undefined to accept it. */
-  readonly refusalOf: (speaker: Speaker) => Refusal | undefined;
+  readonly rejectionOf: (speaker: PeerSender) => PeerRejection | undefined;
   /** Called when the peer permanently rejects this member. */
-  readonly refused: (refusal: Refusal) => void;
+  readonly refused: (rejection: PeerRejection) => void;
 }
 
 /** Queue size above which client requests are not forwarded to the peer. */
@@ -61,7 +61,7 @@ type OpenStream = {
   readonly call: RpcCall;
   /** When the peer accepted the stream. Messages are queued until then. */
   sinceMs: number | undefined;
-  readonly waiting: WaitingMessages;
+  readonly waiting: SendQueue;
   /** Whether the stream applies backpressure. Messages are queued until it drains. */
   isFull: boolean;
 };
@@ -82,7 +82,7 @@ export class PeerLink {
   #version: string | undefined;
   #program: string | undefined;
   /** Why the peer's last hello was rejected, if it was. */
-  #refusal: Refusal | undefined;
+  #rejection: PeerRejection | undefined;
 
   constructor(options: PeerLinkOptions) {
     this.#options = options;
@@ -159,7 +159,7 @@ export class PeerLink {
     this.#connection?.flush();
   }
 
-  async askLease(ask: LeaseQuestion, timeoutMs: number): Promise<LeaseAnswer> {
+  async askLease(ask: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer> {
     const request = LeaseAsk.encode(LeaseAsk.create({ ...ask, hello: this.#options.hello() }));
     return LeaseAnswer.decode(await this.#connect().unary(methods.lease.path, request, timeoutMs));
   }
@@ -169,7 +169,7 @@ export class PeerLink {
     return PromoteAnswer.decode(await this.#connect().unary(methods.promote.path, request, timeoutMs));
   }
 
-  async askHash(ask: HashQuestion, timeoutMs: number): Promise<HashAnswer> {
+  async askHash(ask: PeerHashRequest, timeoutMs: number): Promise<HashAnswer> {
     const request = HashAsk.encode(HashAsk.create({ ...ask, hello: this.#options.hello() }));
     return HashAnswer.decode(await this.#connect().unary(methods.hash.path, request, timeoutMs));
   }
@@ -180,8 +180,8 @@ export class PeerLink {
    */
   async ping(timeoutMs: number): Promise<number> {
     const request = InfoRequest.encode(InfoRequest.create({ hello: this.#options.hello() }));
-    const answer = InfoResponse.decode(await this.#connect().unary(methods.info.path, request, timeoutMs));
-    const { appliedIndex, storeInUseBytes, hello, unixMs } = answer;
+    const response = InfoResponse.decode(await this.#connect().unary(methods.info.path, request, timeoutMs));
+    const { appliedIndex, storeInUseBytes, hello, unixMs } = response;
     const behind = Math.max(0, this.#options.appliedIndex() - appliedIndex);
     this.#options.metrics.reported({ behind, storeInUseBytes, version: hello?.program || firstVersion });
     return unixMs;
@@ -238,7 +238,7 @@ export class PeerLink {
       at: 'open',
       call,
       sinceMs: undefined,
-      waiting: new WaitingMessages(),
+      waiting: new SendQueue(),
       isFull: false,
     };
     this.#stream = stream;
@@ -262,16 +262,16 @@ export class PeerLink {
 
   #accepted(stream: OpenStream, hello: Hello | undefined): void {
     if (hello === undefined || this.#stream !== stream || stream.sinceMs !== undefined) return;
-    const { logger, peer, clock, connected, refusalOf, metrics, outage } = this.#options;
+    const { logger, peer, clock, connected, rejectionOf, metrics, outage } = this.#options;
     this.#incarnation = hello.incarnation;
     this.#version = hello.version;
     this.#program = hello.program;
-    const refusal = refusalOf({ from: peer, incarnation: hello.incarnation, program: hello.program });
-    const isNews = refusal !== this.#refusal;
-    this.#refusal = refusal;
-    if (refusal !== undefined) {
+    const rejection = rejectionOf({ from: peer, incarnation: hello.incarnation, program: hello.program });
+    const isNew = rejection !== this.#rejection;
+    this.#rejection = rejection;
+    if (rejection !== undefined) {
       // The link retries every second, so log only changes.
-      if (isNews) logger.warn('refusing to communicate with a member', { peer: formatId(peer), reason: refusal });
+      if (isNew) logger.warn('refusing to communicate with a member', { peer: formatId(peer), reason: rejection });
       this.#retries = Number.POSITIVE_INFINITY;
       stream.call.cancel();
       return;
@@ -317,8 +317,8 @@ export class PeerLink {
     if (!wasConnected) this.#useNextUrl();
     if (stream.waiting.count > 0) metrics.sendFailures.add(stream.waiting.count);
     unreachable();
-    const refusal = refusalIn(status);
-    if (refusal !== undefined) refused(refusal);
+    const rejection = parseRejection(status);
+    if (rejection !== undefined) refused(rejection);
     if (wasConnected) this.#wasConnected = true;
     if (!this.#wasConnected || !isRefused(status)) return;
     this.#wasConnected = false;

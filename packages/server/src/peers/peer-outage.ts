@@ -7,7 +7,7 @@ import { type Clock, type Facts, formatId, type Logger, type MemberId } from '@q
 /** How long an outage must last before it is logged. */
 const graceMs = 2_000;
 /** Bounds of the interval between warnings, which otherwise equals the outage's duration so far. */
-const againMs = { min: 60_000, max: 600_000 };
+const logIntervalMs = { min: 60_000, max: 600_000 };
 
 export interface PeerOutageOptions {
   readonly peer: MemberId;
@@ -52,7 +52,7 @@ export class PeerOutage {
     if (nowMs < this.#nextWarningMs) return;
     const forMs = Math.round(nowMs - sinceMs);
     logger.warn('cannot reach a peer', { ...this.#peer, address, reason, forMs });
-    this.#nextWarningMs = nowMs + Math.min(Math.max(forMs, againMs.min), againMs.max);
+    this.#nextWarningMs = nowMs + Math.min(Math.max(forMs, logIntervalMs.min), logIntervalMs.max);
     this.#isKnown = true;
   }
 

@@ -57,7 +57,7 @@ async function started(id: MemberId, { secrets, isRequired = true, tls, logger =
   const handler: Partial<PeerHandler> = {
     connected: () => {},
     unreachable: () => void failures.push('unreachable'),
-    refusalOf: () => undefined,
+    rejectionOf: () => undefined,
     isMember: () => true,
     peerUrls: () => [url],
     info: () => ({ members: [PeerMember.create({ id })], leader: 1n, appliedIndex: 4, neededVersion: '0.1.0' }),

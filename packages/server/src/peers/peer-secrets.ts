@@ -102,7 +102,8 @@ function secretsIn(text: Buffer): readonly string[] {
   if (lines.length === 0) throw new Error(`the file contains no secret; ${advice}`);
   if (lines.length > secretsMax) throw new Error(`the file contains more than ${secretsMax} secrets`);
   for (const { secret, number } of lines) {
-    if (!/^[ -~]*$/.test(secret)) throw new Error(`line ${number} contains characters other than printable ASCII; ${advice}`);
+    if (!/^[ -~]*$/.test(secret))
+      throw new Error(`line ${number} contains characters other than printable ASCII; ${advice}`);
     if (secret.length < secretLengthMin) {
       throw new Error(`the secret on line ${number} has fewer than ${secretLengthMin} characters; ${advice}`);
     }

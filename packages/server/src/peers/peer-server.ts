@@ -38,18 +38,18 @@ import {
 } from '@quorate/rpc';
 import { type TlsSettings, tlsDefaults } from '@quorate/rpc/tls';
 import { StartError } from '../common/start-error.ts';
-import { Dismissals, isFirstRelease, noteFor } from './first-release.ts';
+import { DeferredRejections, isFirstRelease, noteFor } from './first-release.ts';
 import { IncomingChunks } from './incoming-chunks.ts';
-import { PacedWarnings } from './paced-warnings.ts';
 import type { PeerHandles, PeerMetrics } from './peer-metrics.ts';
 import type { PeerSecrets } from './peer-secrets.ts';
-import type { FormingParty, PeerHandler, PeerIdentity } from './peer-transport.ts';
-import { addressOf, peerKeepalive, peerMessageBytesMax, refusalError } from './peer-wire.ts';
+import type { DiscoveryHandler, PeerHandler, PeerIdentity } from './peer-transport.ts';
+import { addressOf, peerKeepalive, peerMessageBytesMax, rejectionError } from './peer-wire.ts';
 import { SecretGuard } from './secret-guard.ts';
-import { sendState } from './state-stream.ts';
+import { sendState } from './snapshot-stream.ts';
+import { ThrottledWarnings } from './throttled-warnings.ts';
 
 /** The local member, once its identity is known. */
-export interface PeerServerParty {
+export interface LocalMember {
   readonly identity: PeerIdentity;
   readonly handler: PeerHandler;
   readonly metrics: PeerMetrics;
@@ -79,17 +79,17 @@ export class PeerServer {
   readonly #transport: RpcTransport;
   readonly #ports: Port[] = [];
   readonly #streams = new Map<ServerStream<Batch>, Hello>();
-  readonly #dismissals: Dismissals;
-  readonly #warnings: PacedWarnings;
-  #party: PeerServerParty | undefined;
-  #forming: FormingParty | undefined;
+  readonly #deferredRejections: DeferredRejections;
+  readonly #warnings: ThrottledWarnings;
+  #local: LocalMember | undefined;
+  #forming: DiscoveryHandler | undefined;
 
   constructor({ clock, logger, tls, secrets }: PeerServerOptions) {
     this.#tls = tls;
     this.#clock = clock;
-    this.#dismissals = new Dismissals(clock);
+    this.#deferredRejections = new DeferredRejections(clock);
     this.#logger = logger;
-    this.#warnings = new PacedWarnings({ clock, logger });
+    this.#warnings = new ThrottledWarnings({ clock, logger });
     const methods = serviceHandlers(services.peer, {
       snapshot: this.#acceptSnapshot,
       lease: (request, _call, reply) => this.#ask(request, reply, ({ handler }) => handler.lease(request)),
@@ -100,7 +100,7 @@ export class PeerServer {
       info: (request, _call, reply) => this.#info(request, reply),
     });
     const all = [raftMethod(this.#acceptRaft), ...methods];
-    const memberId = (): MemberId | undefined => this.#party?.identity.memberId;
+    const memberId = (): MemberId | undefined => this.#local?.identity.memberId;
     const calledEarly = (host: string): void => this.#forming?.calledByCluster(host);
     const guard = secrets && new SecretGuard({ secrets, memberId, calledEarly, warnings: this.#warnings });
     this.#transport = serveH2([...all, ...(guard?.methods() ?? [])], {
@@ -129,27 +129,27 @@ export class PeerServer {
   }
 
   /** Responds to discovery requests for a member without data, until {@link serve} is called. */
-  form(party: FormingParty): void {
+  form(party: DiscoveryHandler): void {
     this.#forming = party;
   }
 
   /** Starts accepting peer streams. */
-  serve(party: PeerServerParty): void {
-    this.#party = party;
+  serve(party: LocalMember): void {
+    this.#local = party;
   }
 
   /** Fails the open streams of members that are now rejected, with the reason. */
-  endRefused(): void {
+  closeRejected(): void {
     for (const [stream, hello] of [...this.#streams]) {
-      const refusal = this.#refusal(hello);
-      if (refusal === undefined) continue;
+      const rejection = this.#rejection(hello);
+      if (rejection === undefined) continue;
       this.#streams.delete(stream);
-      stream.fail(refusal);
+      stream.fail(rejection);
     }
   }
 
   async stop(): Promise<void> {
-    this.#dismissals.stop();
+    this.#deferredRejections.stop();
     this.#transport.close();
     await Promise.all(this.#ports.map((port) => port.close(0)));
   }
@@ -161,9 +161,9 @@ export class PeerServer {
       if (batch.hello !== undefined && !this.#greet(batch.hello, stream)) return;
       const from = this.#streams.get(stream)?.from;
       if (from === undefined) return;
-      metrics ??= this.#party!.metrics.of(from);
+      metrics ??= this.#local!.metrics.of(from);
       metrics.receivedBytes.add(bytes.length);
-      if (batch.messages.length > 0) this.#takeIn(batch.messages, from, metrics);
+      if (batch.messages.length > 0) this.#deliver(batch.messages, from, metrics);
     });
     requests.onEnd(() => {
       this.#forget(stream);
@@ -174,21 +174,21 @@ export class PeerServer {
 
   #forget(stream: ServerStream<Batch>): void {
     this.#streams.delete(stream);
-    this.#dismissals.delete(stream);
+    this.#deferredRejections.delete(stream);
   }
 
   /** Returns whether the sender is accepted. If it is not, fails the stream with the reason. */
   #greet(hello: Hello, stream: ServerStream<Batch>): boolean {
-    const party = this.#party;
+    const party = this.#local;
     if (party === undefined) this.#forming?.calledByCluster(hello.peerUrls.join() || `member ${formatId(hello.from)}`);
-    const refusal = this.#refusal(hello);
-    if (refusal !== undefined || party === undefined) {
+    const rejection = this.#rejection(hello);
+    if (rejection !== undefined || party === undefined) {
       this.#streams.delete(stream);
-      if (refusal !== undefined && party?.handler.refusalOf(hello) !== undefined && isFirstRelease(hello)) {
+      if (rejection !== undefined && party?.handler.rejectionOf(hello) !== undefined && isFirstRelease(hello)) {
         stream.send(Batch.create({ hello: party.hello(hello.from) }));
-        this.#dismissals.add(stream, refusal);
+        this.#deferredRejections.add(stream, rejection);
       } else {
-        stream.fail(refusal ?? notReady());
+        stream.fail(rejection ?? notReady());
       }
       return false;
     }
@@ -198,8 +198,8 @@ export class PeerServer {
     return true;
   }
 
-  #takeIn(messages: readonly Message[], from: MemberId, metrics: PeerHandles): void {
-    const { handler, identity } = this.#party!;
+  #deliver(messages: readonly Message[], from: MemberId, metrics: PeerHandles): void {
+    const { handler, identity } = this.#local!;
     const ours = messages.filter((m) => m.to === identity.memberId && m.from === from);
     if (ours.length < messages.length) metrics.receiveFailures.add(messages.length - ours.length);
     handler.receive(ours);
@@ -221,7 +221,7 @@ export class PeerServer {
     if (first?.message === undefined) {
       throw new StatusError(Status.INVALID_ARGUMENT, 'the snapshot stream has no Raft message');
     }
-    const { handler, metrics } = this.#partyFor(first.hello);
+    const { handler, metrics } = this.#validate(first.hello);
     const { receivedBytes, receiveFailures } = metrics.of(first.hello!.from);
     try {
       await handler.receiveSnapshot(first.message, chunks.data());
@@ -235,7 +235,7 @@ export class PeerServer {
   }
 
   #sendState(hello: Hello | undefined, call: ServerCall, stream: ServerStream<SnapshotChunk>): void {
-    const { handler } = this.#askedBy(hello);
+    const { handler } = this.#validateMember(hello);
     this.#logger.warn('sending a snapshot requested by a member', {
       to: formatId(hello!.from),
       remote: call.peer,
@@ -246,17 +246,17 @@ export class PeerServer {
   #ask<T>(
     { hello }: { readonly hello: Hello | undefined },
     reply: Reply<T>,
-    run: (party: PeerServerParty) => Promise<T>,
+    run: (party: LocalMember) => Promise<T>,
   ): void {
-    run(this.#askedBy(hello)).then(
+    run(this.#validateMember(hello)).then(
       (answer) => reply.ok(answer),
       (error: unknown) => reply.fail(asStatusError(error)),
     );
   }
 
-  /** Like {@link PeerServer.#partyFor}, but also requires the sender to be a cluster member. */
-  #askedBy(hello: Hello | undefined): PeerServerParty {
-    const party = this.#partyFor(hello);
+  /** Like {@link PeerServer.#validate}, but also requires the sender to be a cluster member. */
+  #validateMember(hello: Hello | undefined): LocalMember {
+    const party = this.#validate(hello);
     const { from } = hello!;
     if (party.handler.isMember(from)) return party;
     this.#warn(from, 'rejected peer request from a non-member', {});
@@ -264,16 +264,16 @@ export class PeerServer {
   }
 
   /** Validates the hello of a request. Throws StatusError if it is missing or rejected. */
-  #partyFor(hello: Hello | undefined): PeerServerParty {
+  #validate(hello: Hello | undefined): LocalMember {
     if (hello === undefined) throw new StatusError(Status.INVALID_ARGUMENT, 'the peer request has no hello message');
-    const refusal = this.#refusal(hello);
-    if (refusal !== undefined) throw refusal;
-    return this.#party!;
+    const rejection = this.#rejection(hello);
+    if (rejection !== undefined) throw rejection;
+    return this.#local!;
   }
 
   /** The sender is not a member yet. Its hello carries the incarnation to bind the new ID to. */
   #join({ hello, ...ask }: JoinAsk, reply: Reply<JoinAnswer>): void {
-    const { handler } = this.#partyFor(hello);
+    const { handler } = this.#validate(hello);
     handler.join({ ...ask, incarnation: hello!.incarnation }).then(
       (answer) => reply.ok(answer),
       (error: unknown) => reply.fail(asStatusError(error)),
@@ -281,7 +281,7 @@ export class PeerServer {
   }
 
   #info({ hello, formingUrls }: InfoRequest, reply: Reply<InfoResponse>): void {
-    const party = this.#party;
+    const party = this.#local;
     if (party === undefined) {
       if (formingUrls.length > 0) this.#forming?.calledFrom(formingUrls);
       if (this.#forming === undefined) reply.fail(notReady());
@@ -303,9 +303,9 @@ export class PeerServer {
   }
 
   /** Returns the error with which to reject this hello, or undefined to accept it. */
-  #refusal(hello: Hello): StatusError | undefined {
-    if (this.#party === undefined) return notReady();
-    const { identity, handler } = this.#party;
+  #rejection(hello: Hello): StatusError | undefined {
+    if (this.#local === undefined) return notReady();
+    const { identity, handler } = this.#local;
     if (hello.clusterId !== identity.clusterId) {
       this.#warn(hello.from, 'rejected stream from a member of another cluster', {
         theirs: formatId(hello.clusterId),
@@ -317,10 +317,10 @@ export class PeerServer {
     if (hello.to !== identity.memberId) {
       return new StatusError(Status.FAILED_PRECONDITION, 'the stream is addressed to a different member');
     }
-    const refusal = handler.refusalOf(hello);
-    if (refusal === undefined) return undefined;
-    this.#warn(hello.from, 'rejected stream from a member', { reason: refusal });
-    return refusalError(refusal);
+    const rejection = handler.rejectionOf(hello);
+    if (rejection === undefined) return undefined;
+    this.#warn(hello.from, 'rejected stream from a member', { reason: rejection });
+    return rejectionError(rejection);
   }
 
   #warn(from: MemberId, message: string, facts: Facts): void {

@@ -53,19 +53,19 @@ export interface RemoteInfo extends PeerInfo {
 }
 
 /** A snapshot in transit. The message carries its index and term. */
-export interface StateStream {
+export interface SnapshotStream {
   readonly message: Message;
   readonly chunks: SnapshotChunks;
 }
 
 /** A lease request forwarded to the leader. */
-export type LeaseQuestion = Pick<LeaseAsk, 'id' | 'renew' | 'keys'>;
+export type PeerLeaseRequest = Pick<LeaseAsk, 'id' | 'renew' | 'keys'>;
 
 /** Selects the KV hash that a peer should return. */
-export type HashQuestion = Pick<HashAsk, 'revision' | 'ofCompaction'>;
+export type PeerHashRequest = Pick<HashAsk, 'revision' | 'ofCompaction'>;
 
 /** A request for a member ID from a member without data. */
-export type JoinQuestion = Pick<JoinAsk, 'name' | 'peerUrls' | 'replace'> & { readonly incarnation: bigint };
+export type JoinRequest = Pick<JoinAsk, 'name' | 'peerUrls' | 'replace'> & { readonly incarnation: bigint };
 
 /**
  * The chunks of an encoded snapshot, in order. The sender pulls them, which provides backpressure.
@@ -93,17 +93,17 @@ export interface PeerHandler {
    * Returns a lease's remaining TTL, after renewing it if requested. Rejects if the TTL is
    * currently unknown.
    */
-  lease(ask: LeaseQuestion): Promise<LeaseAnswer>;
+  lease(ask: PeerLeaseRequest): Promise<LeaseAnswer>;
   /** Returns this member's view of the cluster. */
   info(): PeerInfo;
   /** Returns a snapshot for a peer that is rebuilding its store. Rejects if none is available. */
-  state(): Promise<StateStream>;
+  state(): Promise<SnapshotStream>;
   /** Returns this member's KV hash. Never rejects; errors are reported in the response. */
-  hash(ask: HashQuestion): Promise<HashAnswer>;
+  hash(ask: PeerHashRequest): Promise<HashAnswer>;
   /** Promotes a learner if this member is the leader. */
   promote(id: MemberId): Promise<PromoteAnswer>;
   /** Assigns an ID to a member without data if this member is the leader. */
-  join(ask: JoinQuestion): Promise<JoinAnswer>;
+  join(ask: JoinRequest): Promise<JoinAnswer>;
   /** Returns this member's registered peer URLs. */
   peerUrls(): readonly string[];
   /**
@@ -112,9 +112,9 @@ export interface PeerHandler {
    */
   isMember(id: MemberId): boolean;
   /** Returns the reason to reject a peer, or undefined to accept it. */
-  refusalOf(speaker: Speaker): Refusal | undefined;
+  rejectionOf(speaker: PeerSender): PeerRejection | undefined;
   /** Called when `peer` permanently rejects this member. */
-  refusedBy(peer: MemberId, refusal: Refusal): void;
+  rejectedBy(peer: MemberId, rejection: PeerRejection): void;
 }
 
 export interface PeerCondition {
@@ -124,12 +124,12 @@ export interface PeerCondition {
 }
 
 /** The response to a discovery request, from either a running member or a member without data. */
-export type Encounter =
+export type DiscoveryResponse =
   | { readonly at: 'running'; readonly info: RemoteInfo }
   | { readonly at: 'forming'; readonly state: FormingState };
 
 /** The transport's interface to a local member that has no data, and so no identity yet. */
-export interface FormingParty {
+export interface DiscoveryHandler {
   /** Returns the state to report to other members without data. */
   readonly state: () => FormingState;
   /** Called with the URLs of a member without data that polled this one. */
@@ -139,23 +139,23 @@ export interface FormingParty {
 }
 
 /** The discovery requests that a member without data can use before {@link PeerTransport.start}. */
-export interface FormingPeers {
+export interface DiscoveryPeers {
   /** Passes incoming calls to `party` until the transport starts. */
-  answer(party: FormingParty): void;
+  answer(party: DiscoveryHandler): void;
   /** Polls the member at `url` and announces the requester's URLs, `own`. Rejects on timeout. */
-  meet(url: string, own: readonly string[], timeoutMs: number): Promise<Encounter>;
+  meet(url: string, own: readonly string[], timeoutMs: number): Promise<DiscoveryResponse>;
   /** Requests a member ID from the member `to`. Rejects on timeout. */
   join(
     url: string,
     to: Pick<PeerIdentity, 'clusterId' | 'memberId'>,
-    ask: JoinQuestion,
+    ask: JoinRequest,
     timeoutMs: number,
   ): Promise<JoinAnswer>;
 }
 
 export interface PeerTransport {
   /** Absent if the transport does not support discovery. */
-  readonly forming?: FormingPeers;
+  readonly forming?: DiscoveryPeers;
   /** Starts accepting and opening connections. */
   start(identity: PeerIdentity, handler: PeerHandler): Promise<void>;
   /**
@@ -167,7 +167,7 @@ export interface PeerTransport {
    * Fetches a snapshot from the member `peer` at `url`. May be called before `start`. Rejects if
    * none is available; iterating the chunks throws if the stream fails later.
    */
-  fetchState(url: string, who: { readonly own: PeerIdentity; readonly peer: MemberId }): Promise<StateStream>;
+  fetchState(url: string, who: { readonly own: PeerIdentity; readonly peer: MemberId }): Promise<SnapshotStream>;
   /**
    * Updates the peer list and closes connections to and from rejected members. An unlisted member
    * that connects and is not rejected has a newer member list, so it is dialed at the address that
@@ -184,11 +184,11 @@ export interface PeerTransport {
   /** Sends a snapshot; resolves when the receiver has it. */
   sendSnapshot(message: Message, chunks: SnapshotChunks): Promise<void>;
   /** Forwards a lease request to the presumed leader. Rejects after `timeoutMs`. */
-  askLease(to: MemberId, ask: LeaseQuestion, timeoutMs: number): Promise<LeaseAnswer>;
+  askLease(to: MemberId, ask: PeerLeaseRequest, timeoutMs: number): Promise<LeaseAnswer>;
   /** Forwards a learner promotion to the presumed leader. Rejects after `timeoutMs`. */
   askPromote(to: MemberId, id: MemberId, timeoutMs: number): Promise<PromoteAnswer>;
   /** Fetches a member's KV hash. Rejects after `timeoutMs`. */
-  askHash(to: MemberId, ask: HashQuestion, timeoutMs: number): Promise<HashAnswer>;
+  askHash(to: MemberId, ask: PeerHashRequest, timeoutMs: number): Promise<HashAnswer>;
   /**
    * Returns the clock time at which the current connection was established, or undefined if the
    * peer is disconnected.
@@ -209,12 +209,12 @@ export interface PeerTransport {
 }
 
 /** Reasons for rejecting a peer. */
-export const Refusal = { removed: 'removed', otherIncarnation: 'otherIncarnation' } as const;
+export const PeerRejection = { removed: 'removed', otherIncarnation: 'otherIncarnation' } as const;
 /** `needs kvd …` rejects a member below the cluster's minimum version. */
-export type Refusal = (typeof Refusal)[keyof typeof Refusal] | `needs kvd ${string}`;
+export type PeerRejection = (typeof PeerRejection)[keyof typeof PeerRejection] | `needs kvd ${string}`;
 
 /** The sender of a message, and the incarnation of its data directory. */
-export interface Speaker {
+export interface PeerSender {
   readonly from: MemberId;
   readonly incarnation: bigint;
   /** The sender's kvd version. A member that reports none runs 0.1.0. */

@@ -10,7 +10,7 @@ import type { TlsDialer } from '@quorate/rpc/tls';
 import { channelBinding } from '@quorate/rpc/tls';
 import type { PeerSecrets } from './peer-secrets.ts';
 import { nonceBytes, proofBytesMax } from './peer-secrets.ts';
-import { Refusal } from './peer-transport.ts';
+import { PeerRejection } from './peer-transport.ts';
 
 /**
  * Maximum size of a peer message. It far exceeds a link's queue limit, so only a faulty peer
@@ -27,7 +27,7 @@ export const peerKeepalive = { intervalMs: 5_000, timeoutMs: 5_000 } as const;
 const connectTimeoutMs = 5_000;
 
 /** Dependencies of a connection to a member. */
-export interface PeerParts {
+export interface PeerDependencies {
   readonly clock: Clock;
   readonly logger: Logger;
   /** Dialer for https peer URLs. */
@@ -44,7 +44,7 @@ export interface PeerParts {
  */
 export function connectPeer(
   url: string,
-  { clock, logger, tls, secrets, localAddress }: PeerParts,
+  { clock, logger, tls, secrets, localAddress }: PeerDependencies,
   peer: MemberId = noMember,
 ): RpcConnection {
   const isSecure = url.startsWith('https:');
@@ -72,25 +72,25 @@ export function addressOf(url: string): { readonly host: string; readonly port: 
 }
 
 /** Texts of the permanent rejections. Peers of all versions compare them: do not change them. */
-const refusalTexts: Readonly<Record<keyof typeof Refusal, string>> = {
-  [Refusal.removed]: 'the member has been permanently removed from the cluster',
-  [Refusal.otherIncarnation]: 'the member came back with another data directory',
+const rejectionTexts: Readonly<Record<keyof typeof PeerRejection, string>> = {
+  [PeerRejection.removed]: 'the member has been permanently removed from the cluster',
+  [PeerRejection.otherIncarnation]: 'the member came back with another data directory',
 };
 
 /** Converts a rejection to the error that fails the stream. */
-export function refusalError(refusal: Refusal): StatusError {
-  const text = isFinal(refusal) ? refusalTexts[refusal] : `the cluster ${refusal}: upgrade this member`;
+export function rejectionError(rejection: PeerRejection): StatusError {
+  const text = isFinal(rejection) ? rejectionTexts[rejection] : `the cluster ${rejection}: upgrade this member`;
   return new StatusError(Status.FAILED_PRECONDITION, text);
 }
 
-function isFinal(refusal: Refusal): refusal is keyof typeof Refusal {
-  return refusal in refusalTexts;
+function isFinal(rejection: PeerRejection): rejection is keyof typeof PeerRejection {
+  return rejection in rejectionTexts;
 }
 
 /** Returns the permanent rejection that a call's status represents, if any. */
-export function refusalIn({ code, message }: RpcStatus): Refusal | undefined {
+export function parseRejection({ code, message }: RpcStatus): PeerRejection | undefined {
   if (code !== Status.FAILED_PRECONDITION) return undefined;
-  return Object.values(Refusal).find((refusal) => refusalTexts[refusal] === message);
+  return Object.values(PeerRejection).find((rejection) => rejectionTexts[rejection] === message);
 }
 
 const limits = { timeoutMs: 5_000, receiveBytesMax: proofBytesMax };

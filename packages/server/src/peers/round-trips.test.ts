@@ -52,19 +52,16 @@ test.each([
   { aheadMs: -3_600_000, atLeastMs: -3_600_000 },
   { aheadMs: 50, atLeastMs: 0 },
   { aheadMs: -50, atLeastMs: -50 },
-])(
-  'measures a clock offset of $aheadMs ms, minus what the round trip can explain',
-  async ({ aheadMs, atLeastMs }) => {
-    const clock = new ManualClock();
-    const other = peer(clock, { connected: true, answersAfterMs: 100, aheadMs });
-    const roundTrips = new RoundTrips(clock, () => [other]);
-    roundTrips.start();
-    clock.advance(roundTripEveryMs + 100);
-    await Promise.resolve();
-    expect(other.clockAheadMs).toBe(atLeastMs);
-    roundTrips.stop();
-  },
-);
+])('measures a clock offset of $aheadMs ms, minus what the round trip can explain', async ({ aheadMs, atLeastMs }) => {
+  const clock = new ManualClock();
+  const other = peer(clock, { connected: true, answersAfterMs: 100, aheadMs });
+  const roundTrips = new RoundTrips(clock, () => [other]);
+  roundTrips.start();
+  clock.advance(roundTripEveryMs + 100);
+  await Promise.resolve();
+  expect(other.clockAheadMs).toBe(atLeastMs);
+  roundTrips.stop();
+});
 
 test('records nothing for a failed ping, and stops pinging after stop()', async () => {
   const clock = new ManualClock();

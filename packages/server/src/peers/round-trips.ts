@@ -6,7 +6,7 @@
 import type { Clock, Histogram, Timer } from '@quorate/base';
 
 /** A peer that can be pinged. */
-export interface Asked {
+export interface ProbedPeer {
   /** When the peer connected, or undefined if it is disconnected. */
   readonly connectedSinceMs: number | undefined;
   readonly roundTrip: Histogram;
@@ -23,11 +23,11 @@ export const roundTripEveryMs = 5_000;
 
 export class RoundTrips {
   readonly #clock: Clock;
-  readonly #peers: () => Iterable<Asked>;
+  readonly #peers: () => Iterable<ProbedPeer>;
   #timer: Timer | undefined;
 
   /** `peers` returns the current peers. */
-  constructor(clock: Clock, peers: () => Iterable<Asked>) {
+  constructor(clock: Clock, peers: () => Iterable<ProbedPeer>) {
     this.#clock = clock;
     this.#peers = peers;
   }
@@ -43,7 +43,7 @@ export class RoundTrips {
     this.#timer?.cancel();
   }
 
-  #ask(peer: Asked): void {
+  #ask(peer: ProbedPeer): void {
     const startedMs = this.#clock.nowMs();
     peer.ping(roundTripEveryMs).then(
       (theirMs) => {

@@ -18,8 +18,8 @@ import {
   serviceHandlers,
 } from '@quorate/rpc';
 import { channelBinding } from '@quorate/rpc/tls';
-import type { PacedWarnings } from './paced-warnings.ts';
 import { nonceBytes, type PeerSecrets, proofBytesMax } from './peer-secrets.ts';
+import type { ThrottledWarnings } from './throttled-warnings.ts';
 
 export interface SecretGuardOptions {
   readonly secrets: PeerSecrets;
@@ -27,11 +27,11 @@ export interface SecretGuardOptions {
   readonly memberId: () => MemberId | undefined;
   /** Called when a host with the secret expects a member here before this one has an ID. */
   readonly calledEarly: (host: string) => void;
-  readonly warnings: PacedWarnings;
+  readonly warnings: ThrottledWarnings;
 }
 
 /** Authentication state of a connection. */
-type Standing =
+type AuthState =
   | { readonly at: 'asked'; readonly nonce: Buffer }
   /**
    * `to` is the challenge's target. If it is 0, the connection may only fetch cluster information.
@@ -47,7 +47,7 @@ const tooManyProofs = { code: Status.RESOURCE_EXHAUSTED, message: 'too many conc
 
 export class SecretGuard {
   readonly #options: SecretGuardOptions;
-  readonly #standings = new WeakMap<Socket, Standing>();
+  readonly #authStates = new WeakMap<Socket, AuthState>();
 
   constructor(options: SecretGuardOptions) {
     this.#options = options;
@@ -67,8 +67,8 @@ export class SecretGuard {
   }
 
   #isAllowed({ socket, path, peer }: IncomingCall): boolean {
-    const standing = this.#standings.get(socket);
-    if (standing?.at === 'proven' && (standing.to !== noMember || path === infoPath)) return true;
+    const auth = this.#authStates.get(socket);
+    if (auth?.at === 'proven' && (auth.to !== noMember || path === infoPath)) return true;
     const { secrets, warnings } = this.#options;
     const remote = hostOf(peer);
     if (secrets.isRequired) {
@@ -83,20 +83,20 @@ export class SecretGuard {
 
   #prove({ nonce, to, proofs }: SecretProof, { socket, peer }: ServerCall, reply: Reply<SecretProof>): void {
     const { secrets, memberId, calledEarly, warnings } = this.#options;
-    const standing = this.#standings.get(socket!);
+    const auth = this.#authStates.get(socket!);
     if (nonce.length === 0) {
       const own = randomBytes(nonceBytes);
-      this.#standings.set(socket!, { at: 'asked', nonce: own });
+      this.#authStates.set(socket!, { at: 'asked', nonce: own });
       reply.ok(SecretProof.create({ nonce: own }));
       return;
     }
     // A nonce is valid for one attempt.
-    this.#standings.delete(socket!);
-    if (standing?.at !== 'asked' || nonce.length !== nonceBytes) {
+    this.#authStates.delete(socket!);
+    if (auth?.at !== 'asked' || nonce.length !== nonceBytes) {
       throw new StatusError(Status.INVALID_ARGUMENT, 'the proof does not match a pending challenge');
     }
     const own = memberId();
-    const challenge = { nonces: [standing.nonce, nonce], to, channel: channelBinding(socket!) } as const;
+    const challenge = { nonces: [auth.nonce, nonce], to, channel: channelBinding(socket!) } as const;
     const isProven = secrets.accept('connects', challenge, proofs);
     if (to !== noMember && own === undefined) {
       if (isProven) calledEarly(hostOf(peer));
@@ -106,7 +106,7 @@ export class SecretGuard {
       throw new StatusError(Status.FAILED_PRECONDITION, 'the connection is addressed to a different member');
     }
     if (isProven) {
-      this.#standings.set(socket!, { at: 'proven', to });
+      this.#authStates.set(socket!, { at: 'proven', to });
       reply.ok(SecretProof.create({ proofs: secrets.prove('reached', challenge) }));
       return;
     }

@@ -5,7 +5,7 @@
 import type { Problem } from '@quorate/base';
 
 /** The client host with the highest count. */
-export interface Busiest {
+export interface BusiestClient {
   /** The host's busiest connection, as `host:port`. The port identifies the process. */
   readonly client: string;
   /** Total across all connections from the host. */
@@ -15,7 +15,7 @@ export interface Busiest {
 /** Number of watches or leases on a member, and the busiest client. Both are computed on access. */
 export interface ClientLoad {
   readonly count: number;
-  readonly busiest: Busiest | undefined;
+  readonly busiest: BusiestClient | undefined;
 }
 
 const watchesMany = 10_000;
@@ -36,7 +36,8 @@ export function manyLeases(load: ClientLoad): Problem | undefined {
   const { count } = load;
   if (count < leasesMany) return undefined;
   // Only the member that received the grants knows the client.
-  const elsewhere = load.busiest === undefined ? { advice: 'check the logs of the other members for the client address' } : {};
+  const elsewhere =
+    load.busiest === undefined ? { advice: 'check the logs of the other members for the client address' } : {};
   const facts = { leases: count, ...most(load), ...elsewhere };
   return { level: 'warn', message: 'too many leases: a client may be leaking them', facts };
 }
@@ -48,7 +49,7 @@ function most({ busiest, count }: ClientLoad): { client?: string; ofClient?: num
 }
 
 /** Counts for one client host. */
-interface Machine {
+interface HostCounts {
   count: number;
   /** Counts per connection, for the first connections seen. */
   readonly connections: Map<string, number>;
@@ -56,7 +57,7 @@ interface Machine {
 
 /** Counts resources per client host, for a bounded number of hosts. */
 export class ClientCounts {
-  readonly #machines = new Map<string, Machine>();
+  readonly #hosts = new Map<string, HostCounts>();
 
   /**
    * Adds to the count of the connection at `address` (`host:port`). Ignores an undefined address.
@@ -64,19 +65,19 @@ export class ClientCounts {
   add(address: string | undefined, count = 1): void {
     if (address === undefined) return;
     const host = address.slice(0, address.lastIndexOf(':'));
-    const machine = this.#machines.get(host) ?? { count: 0, connections: new Map<string, number>() };
-    if (this.#machines.size < clientsMax) this.#machines.set(host, machine);
-    machine.count += count;
-    const { connections } = machine;
+    const counts = this.#hosts.get(host) ?? { count: 0, connections: new Map<string, number>() };
+    if (this.#hosts.size < clientsMax) this.#hosts.set(host, counts);
+    counts.count += count;
+    const { connections } = counts;
     const known = connections.get(address);
     if (known !== undefined || connections.size < connectionsMax) connections.set(address, (known ?? 0) + count);
   }
 
   /** The host with the highest count, identified by its busiest connection. */
-  get busiest(): Busiest | undefined {
-    const machine = mostOf(this.#machines.values(), ({ count }) => count);
-    const connection = machine && mostOf(machine.connections, ([, count]) => count);
-    return connection && { client: connection[0], count: machine.count };
+  get busiest(): BusiestClient | undefined {
+    const counts = mostOf(this.#hosts.values(), ({ count }) => count);
+    const connection = counts && mostOf(counts.connections, ([, count]) => count);
+    return connection && { client: connection[0], count: counts.count };
   }
 }
 

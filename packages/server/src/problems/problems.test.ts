@@ -73,7 +73,13 @@ test.each([
   ['one very slow write', { writes: 100, slow: 1, longestMs: 1_200, tookMs: 1_400 }, 0, 'warn', undefined],
   ['a slow write in progress', none, 1_200, 'warn', undefined],
   ['a stalled write', none, 20_000, 'error', undefined],
-  ['a small share of slow writes', { writes: 10_000, slow: 20, longestMs: 300, tookMs: 20_000 }, 0, undefined, undefined],
+  [
+    'a small share of slow writes',
+    { writes: 10_000, slow: 20, longestMs: 300, tookMs: 20_000 },
+    0,
+    undefined,
+    undefined,
+  ],
   ['only slow writes', { writes: 50, slow: 50, longestMs: 410, tookMs: 20_000 }, 0, 'warn', 'warn'],
 ])('classifies a disk with %s, with and without a process stall', (_what, pace, hangsMs, level, levelAfterPause) => {
   expect(slowDisk({ pace, hangsMs, wasPaused: false, delays: 0, isLeader: false })?.level).toBe(level);

@@ -13,20 +13,20 @@ import {
 } from '@quorate/proto';
 import type { MemberConfig } from '../config.ts';
 import type { Consensus } from '../consensus/consensus.ts';
-import type { JoinServer } from '../forming/join-server.ts';
+import type { JoinServer } from '../discovery/join-server.ts';
 import type { LeaseKeeper } from '../leases/lease-keeper.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
 import type { PeerAdmission } from '../membership/peer-admission.ts';
 import type {
-  HashQuestion,
-  JoinQuestion,
-  LeaseQuestion,
+  JoinRequest,
   PeerHandler,
+  PeerHashRequest,
   PeerInfo,
-  Refusal,
+  PeerLeaseRequest,
+  PeerRejection,
+  PeerSender,
   SnapshotChunks,
-  Speaker,
-  StateStream,
+  SnapshotStream,
 } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import type { LiveState } from '../state/live-state.ts';
@@ -92,7 +92,7 @@ export class PeerEvents implements PeerHandler {
     this.#options.consensus.elections.processEnded(peer);
   }
 
-  lease(ask: LeaseQuestion): Promise<LeaseAnswer> {
+  lease(ask: PeerLeaseRequest): Promise<LeaseAnswer> {
     return this.#options.leaseKeeper.ask(ask);
   }
 
@@ -108,12 +108,12 @@ export class PeerEvents implements PeerHandler {
     };
   }
 
-  async state(): Promise<StateStream> {
+  async state(): Promise<SnapshotStream> {
     const { memberId, live } = this.#options;
     return live.transfer.open(Message.create({ from: memberId }), live.state.backend);
   }
 
-  hash(ask: HashQuestion): Promise<HashAnswer> {
+  hash(ask: PeerHashRequest): Promise<HashAnswer> {
     return answerHash(this.#options.live, ask);
   }
 
@@ -121,7 +121,7 @@ export class PeerEvents implements PeerHandler {
     return this.#options.cluster.promoteHere(id);
   }
 
-  join(ask: JoinQuestion): Promise<JoinAnswer> {
+  join(ask: JoinRequest): Promise<JoinAnswer> {
     return this.#options.joins.join(ask);
   }
 
@@ -133,17 +133,17 @@ export class PeerEvents implements PeerHandler {
     return known ?? initialCluster.find(({ name }) => name === own)?.peerUrls ?? [];
   }
 
-  refusalOf(speaker: Speaker): Refusal | undefined {
-    return this.#options.admission.refusalOf(speaker);
+  rejectionOf(speaker: PeerSender): PeerRejection | undefined {
+    return this.#options.admission.rejectionOf(speaker);
   }
 
-  refusedBy(peer: MemberId, refusal: Refusal): void {
-    this.#options.admission.refusedBy(peer, refusal);
+  rejectedBy(peer: MemberId, refusal: PeerRejection): void {
+    this.#options.admission.rejectedBy(peer, refusal);
   }
 }
 
 /** Rejects only with what must end the process anyway. */
-async function answerHash(live: LiveState, ask: HashQuestion): Promise<HashAnswer> {
+async function answerHash(live: LiveState, ask: PeerHashRequest): Promise<HashAnswer> {
   try {
     const { store, compactionHashes } = live.state;
     const found = ask.ofCompaction ? compactionHashes?.get(ask.revision) : await store.hashKv(ask.revision);

@@ -115,28 +115,25 @@ async function rowsIn(bytes: Buffer, bucket: string): Promise<string> {
 /** Runs all pending tasks. */
 const settled = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test.each([0, 1, 700, 5_000])(
-  'a backup of %i rows is complete, aligned and ends with its SHA-256',
-  async (count) => {
-    const backend = await filled(count);
-    const caller = new Caller();
-    await sendBackup(
-      optionsOf(() => backend),
-      caller.call,
-      caller.stream,
-    );
-    expect(caller).toMatchObject({ ended: true, failure: undefined });
-    const { file } = caller;
-    const content = file.subarray(0, -32);
-    expect(content.length % 4_096).toBe(0);
-    expect(file.subarray(-32)).toEqual(createHash('sha256').update(content).digest());
-    // The exported record omits the checksum that precedes it in the store.
-    const expected = backend
-      .range(buckets.key, { from: '' })
-      .map(({ key, value }) => `${key}=${value.toString('hex').slice(8)}\n`);
-    expect((await rowsIn(content, 'key')) === expected.join('')).toBe(true);
-  },
-);
+test.each([0, 1, 700, 5_000])('a backup of %i rows is complete, aligned and ends with its SHA-256', async (count) => {
+  const backend = await filled(count);
+  const caller = new Caller();
+  await sendBackup(
+    optionsOf(() => backend),
+    caller.call,
+    caller.stream,
+  );
+  expect(caller).toMatchObject({ ended: true, failure: undefined });
+  const { file } = caller;
+  const content = file.subarray(0, -32);
+  expect(content.length % 4_096).toBe(0);
+  expect(file.subarray(-32)).toEqual(createHash('sha256').update(content).digest());
+  // The exported record omits the checksum that precedes it in the store.
+  const expected = backend
+    .range(buckets.key, { from: '' })
+    .map(({ key, value }) => `${key}=${value.toString('hex').slice(8)}\n`);
+  expect((await rowsIn(content, 'key')) === expected.join('')).toBe(true);
+});
 
 test('every message reports the remaining bytes and respects etcd’s message size', async () => {
   const backend = await filled(2_000);

@@ -189,12 +189,12 @@ export class SnapshotDecoder {
   }
 
   finish(): void {
-    if (this.#at !== 'done') this.#damaged('snapshot is truncated');
+    if (this.#at !== 'done') this.#throwCorrupt('snapshot is truncated');
   }
 
   #takeMagic(): boolean {
     if (this.#pending.length < magic.length) return false;
-    if (!this.#pending.subarray(0, magic.length).equals(magic)) this.#damaged('not a snapshot');
+    if (!this.#pending.subarray(0, magic.length).equals(magic)) this.#throwCorrupt('not a snapshot');
     this.#take(magic.length);
     this.#at = 'header';
     return true;
@@ -204,12 +204,12 @@ export class SnapshotDecoder {
     if (this.#pending.length < frameHeaderBytes) return false;
     const kind = this.#pending[0]!;
     const length = this.#pending.readUInt32LE(1);
-    if (length > frameBytesMax) this.#damaged('frame too large');
+    if (length > frameBytesMax) this.#throwCorrupt('frame too large');
     const total = frameHeaderBytes + length;
     if (this.#pending.length < total) return false;
     const frame = this.#pending.subarray(0, total);
     if (frameChecksum(frame, length, this.#checksum) !== frame.readUInt32LE(5))
-      this.#damaged('frame checksum mismatch');
+      this.#throwCorrupt('frame checksum mismatch');
     this.#onFrame(kind, frame.subarray(frameHeaderBytes));
     this.#bytes += total;
     this.#chain = this.#checksum(frame.subarray(0, frameHeaderBytes), this.#chain);
@@ -220,7 +220,7 @@ export class SnapshotDecoder {
   #takePadding(): void {
     this.#padding += this.#pending.length;
     const isPadding = this.#padding <= this.#paddingBytesMax && this.#pending.every((byte) => byte === 0);
-    if (!isPadding) this.#damaged('unexpected bytes after the end of the snapshot');
+    if (!isPadding) this.#throwCorrupt('unexpected bytes after the end of the snapshot');
     this.#take(this.#pending.length);
   }
 
@@ -234,18 +234,18 @@ export class SnapshotDecoder {
       this.#sink.onRows(rows);
     } else if (kind === FrameKind.trailer && this.#at === 'rows') {
       const trailer = Trailer.decode(payload);
-      const whole = trailer.rows === this.#rows && trailer.bytes === this.#bytes && trailer.crc === this.#chain;
-      if (!whole) this.#damaged('frames are missing');
+      const isComplete = trailer.rows === this.#rows && trailer.bytes === this.#bytes && trailer.crc === this.#chain;
+      if (!isComplete) this.#throwCorrupt('frames are missing');
       this.#at = 'done';
     } else {
-      this.#damaged('frame out of order');
+      this.#throwCorrupt('frame out of order');
     }
   }
 
   /** Copies the value, because rows outlive the chunk. */
   #resolve(row: Row): SnapshotRow {
     const bucket = bucketsByName.get(keyFromBytes(row.bucket));
-    if (bucket === undefined) this.#damaged('unknown bucket');
+    if (bucket === undefined) this.#throwCorrupt('unknown bucket');
     return { bucket, key: keyFromBytes(row.key), value: Buffer.from(row.value) };
   }
 
@@ -254,7 +254,7 @@ export class SnapshotDecoder {
     this.#offset += bytes;
   }
 
-  #damaged(reason: string): never {
+  #throwCorrupt(reason: string): never {
     throw new CorruptionError('snapshot', reason, { offset: this.#offset });
   }
 }

@@ -10,11 +10,17 @@ export class SnapshotMetrics {
   constructor(clock: Pick<Clock, 'nowMs'>, meter: Meter) {
     this.#clock = clock;
     this.#save = meter.histogram(
-      { name: 'etcd_snap_db_save_total_duration_seconds', help: 'Time taken to receive a snapshot and make it durable.' },
+      {
+        name: 'etcd_snap_db_save_total_duration_seconds',
+        help: 'Time taken to receive a snapshot and make it durable.',
+      },
       exponentialBuckets(0.1, 2, 10),
     );
     this.#fsync = meter.histogram(
-      { name: 'etcd_snap_db_fsync_duration_seconds', help: 'Time taken by the final commit and fsync of a received snapshot.' },
+      {
+        name: 'etcd_snap_db_fsync_duration_seconds',
+        help: 'Time taken by the final commit and fsync of a received snapshot.',
+      },
       exponentialBuckets(0.001, 2, 14),
     );
     this.#applying = meter.gauge({

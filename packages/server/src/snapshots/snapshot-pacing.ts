@@ -21,7 +21,7 @@ import {
 import type { Message } from '@quorate/proto';
 import type { Wal } from '@quorate/wal';
 import type { SendHooks } from '../consensus/replicated-state-machine.ts';
-import type { PeerTransport, SnapshotChunks, StateStream } from '../peers/peer-transport.ts';
+import type { PeerTransport, SnapshotChunks, SnapshotStream } from '../peers/peer-transport.ts';
 import type { Snapshotter } from './snapshotter.ts';
 import { TransferRate } from './transfer-rate.ts';
 
@@ -83,7 +83,7 @@ export class SnapshotPacing {
   }
 
   /** Opens a rate-limited snapshot of `backend` for a member that requested one. */
-  async open(message: Message, backend: Backend): Promise<StateStream> {
+  async open(message: Message, backend: Backend): Promise<SnapshotStream> {
     const { message: complete, chunks } = await this.#options.snapshotter.prepare(message, backend);
     return { message: complete, chunks: this.#paced(chunks) };
   }

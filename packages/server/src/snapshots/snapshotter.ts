@@ -73,10 +73,10 @@ export interface SnapshotterOptions {
 type Phase =
   /** Unused. Any contents are garbage. */
   | { readonly at: 'idle' }
-  /** Being written by `reception`. */
-  | { readonly at: 'receiving'; readonly reception: Reception }
+  /** Being written by `incoming`. */
+  | { readonly at: 'receiving'; readonly incoming: IncomingSnapshot }
   /** Complete and offered to Raft, which may or may not have responded. */
-  | { readonly at: 'offered'; readonly reception: Reception }
+  | { readonly at: 'offered'; readonly incoming: IncomingSnapshot }
   /** The member has stopped. The next startup inspects the store. */
   | { readonly at: 'stopped' };
 
@@ -99,7 +99,11 @@ export class Snapshotter {
     crash.hit('snapshotBeforeCreate');
     const view = verifiedView(await backend.openView('member'), this.#options);
     const { index, term, confState } = readConsistentIndex(view);
-    invariant(index >= (message.snapshot?.metadata?.index ?? 0), 'the snapshot is older than the index that Raft requested', { index });
+    invariant(
+      index >= (message.snapshot?.metadata?.index ?? 0),
+      'the snapshot is older than the index that Raft requested',
+      { index },
+    );
     const header = Header.create({
       format: formatVersion,
       clusterId,
@@ -119,40 +123,40 @@ export class Snapshotter {
    * accepted one is installed.
    */
   async receive(message: Message, chunks: SnapshotChunks, offer: () => Promise<boolean>): Promise<void> {
-    const reception = await this.#begin(message.term);
-    let isTaken = false;
+    const incoming = await this.#begin(message.term);
+    let isAccepted = false;
     try {
-      reception.index = await this.#metrics.saving(() => this.#receiveInto(message, reception.untilEnded(chunks)));
-      this.#phase = { at: 'offered', reception };
-      isTaken = await offer();
-      if (!isTaken) await this.discardReceived();
+      incoming.index = await this.#metrics.saving(() => this.#receiveInto(message, incoming.untilEnded(chunks)));
+      this.#phase = { at: 'offered', incoming };
+      isAccepted = await offer();
+      if (!isAccepted) await this.discardReceived();
     } finally {
       // For an accepted snapshot, swap() resets the phase, and may already have done so.
-      if (!isTaken) this.#phase = { at: 'idle' };
-      reception.over.resolve();
+      if (!isAccepted) this.#phase = { at: 'idle' };
+      incoming.over.resolve();
     }
   }
 
   /** Aborts and supersedes the transfer in progress, unless its sender has a higher term. */
-  async #begin(term: number): Promise<Reception> {
+  async #begin(term: number): Promise<IncomingSnapshot> {
     while (this.#phase.at === 'receiving') {
-      const { reception } = this.#phase;
-      if (reception.term > term) throw new Error('a newer leader is sending a snapshot');
-      await reception.end('superseded by another snapshot');
+      const { incoming } = this.#phase;
+      if (incoming.term > term) throw new Error('a newer leader is sending a snapshot');
+      await incoming.end('superseded by another snapshot');
     }
     if (this.#phase.at === 'offered') throw new Error('a received snapshot is being installed');
     if (this.#phase.at === 'stopped') throw new Error('the member is stopping');
-    const reception = new Reception(term);
-    this.#phase = { at: 'receiving', reception };
-    return reception;
+    const incoming = new IncomingSnapshot(term);
+    this.#phase = { at: 'receiving', incoming };
+    return incoming;
   }
 
   /**
    * Aborts the transfer in progress and rejects new ones. No store is touched after it resolves.
    */
   async stop(): Promise<void> {
-    while (this.#phase.at === 'receiving') await this.#phase.reception.end('the member is stopping');
-    if (this.#phase.at === 'offered') await this.#phase.reception.over.promise;
+    while (this.#phase.at === 'receiving') await this.#phase.incoming.end('the member is stopping');
+    if (this.#phase.at === 'offered') await this.#phase.incoming.over.promise;
     this.#phase = { at: 'stopped' };
   }
 
@@ -198,7 +202,7 @@ export class Snapshotter {
    */
   async swap(index: number): Promise<IndexRestore | undefined> {
     const { backends, crash } = this.#options;
-    const known = this.#phase.at === 'offered' ? this.#phase.reception.index : undefined;
+    const known = this.#phase.at === 'offered' ? this.#phase.incoming.index : undefined;
     crash.hit('snapshotBeforeSwap');
     const received = await this.receivedIndex();
     invariant(received === index, 'the received snapshot is not the one that Raft accepted', { received, index });
@@ -231,7 +235,7 @@ export class Snapshotter {
 }
 
 /** An incoming snapshot transfer. */
-class Reception {
+class IncomingSnapshot {
   /** Term of the sending leader. */
   readonly term: number;
   readonly over: Deferred<void> = new Deferred();

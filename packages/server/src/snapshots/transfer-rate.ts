@@ -14,13 +14,13 @@ const fastestRate = 1024 * 1024 * 1024;
  */
 const slowSync = { timesUsual: 15, msMin: 5, msMax: 40 } as const;
 /** Interval between rate adjustments. */
-const lookMs = 100;
+const adjustIntervalMs = 100;
 const change = { up: 1.15, down: 0.6 } as const;
 
 export class TransferRate {
   readonly #slowSyncMs: number;
   #bytesPerSecond = slowestRate;
-  #lookedMs: number;
+  #adjustedMs: number;
   #isStrained = false;
 
   /** `usual` holds the WAL write statistics from before the transfer. */
@@ -28,7 +28,7 @@ export class TransferRate {
     const { timesUsual, msMin, msMax } = slowSync;
     const slowMs = usual.writes === 0 ? msMax : (timesUsual * usual.tookMs) / usual.writes;
     this.#slowSyncMs = Math.min(msMax, Math.max(msMin, slowMs));
-    this.#lookedMs = nowMs;
+    this.#adjustedMs = nowMs;
   }
 
   /**
@@ -37,10 +37,10 @@ export class TransferRate {
    */
   next(nowMs: number, syncingMs: number): number {
     this.#isStrained ||= syncingMs > this.#slowSyncMs;
-    if (nowMs - this.#lookedMs >= lookMs) {
+    if (nowMs - this.#adjustedMs >= adjustIntervalMs) {
       const wanted = this.#bytesPerSecond * (this.#isStrained ? change.down : change.up);
       this.#bytesPerSecond = Math.min(fastestRate, Math.max(slowestRate, wanted));
-      this.#lookedMs = nowMs;
+      this.#adjustedMs = nowMs;
       this.#isStrained = false;
     }
     return this.#bytesPerSecond;

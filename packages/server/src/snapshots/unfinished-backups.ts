@@ -7,7 +7,7 @@ export interface UnfinishedBackupsOptions {
 }
 
 /** How long a failed backup is reported. */
-const toldMs = 600_000;
+const reportForMs = 600_000;
 const message = 'a backup did not complete';
 
 export class UnfinishedBackups {
@@ -20,7 +20,7 @@ export class UnfinishedBackups {
 
   /** Reports the failure for 10 minutes, or until a backup succeeds. */
   get problem(): Problem | undefined {
-    if (this.#last === undefined || this.#options.clock.nowMs() >= this.#last.atMs + toldMs) return undefined;
+    if (this.#last === undefined || this.#options.clock.nowMs() >= this.#last.atMs + reportForMs) return undefined;
     return { level: 'warn', message, facts: this.#last.facts, isLogged: true };
   }
 

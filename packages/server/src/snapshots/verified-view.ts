@@ -10,13 +10,13 @@ import type { Checksum } from './snapshot-codec.ts';
 /**
  * Corruption is both thrown, which fails the transfer, and passed to `onFatal`, which must exit.
  */
-export interface SoundViewOptions {
+export interface VerifiedViewOptions {
   readonly checksum: Checksum;
   readonly onFatal: (error: unknown) => void;
 }
 
 /** Wraps `view` so that reading a corrupt row throws CorruptionError. */
-export function verifiedView(view: BackendView, { checksum, onFatal }: SoundViewOptions): BackendView {
+export function verifiedView(view: BackendView, { checksum, onFatal }: VerifiedViewOptions): BackendView {
   const reporting = <T>(read: () => T): T => {
     try {
       return read();

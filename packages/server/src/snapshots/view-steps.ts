@@ -11,7 +11,7 @@ export const stepBytesMax: number = 128 * 1024;
 /** Time limit per step. Bytes alone underestimate the cost of small rows and uncached pages. */
 const stepMsMax = 2;
 /** Number of rows between clock reads. */
-const rowsPerLook = 16;
+const rowsPerClockRead = 16;
 
 /**
  * Calls `visit` for each row of `bucket` in key order, yielding after each step. A row's value is
@@ -35,7 +35,7 @@ export function* viewSteps(
       last = row.key;
       rows++;
       bytes += row.key.length + row.value.length;
-      isMore = bytes >= stepBytesMax || (rows % rowsPerLook === 0 && clock.nowMs() >= endMs);
+      isMore = bytes >= stepBytesMax || (rows % rowsPerClockRead === 0 && clock.nowMs() >= endMs);
       return !isMore;
     });
     if (last === undefined) return;
@@ -55,7 +55,7 @@ export function* sizeSteps(
     const { done, value } = sizes.next();
     if (done === true) return;
     visit(value);
-    if (rows % rowsPerLook !== 0 || clock.nowMs() < endMs) continue;
+    if (rows % rowsPerClockRead !== 0 || clock.nowMs() < endMs) continue;
     yield;
     endMs = clock.nowMs() + stepMsMax;
   }

@@ -31,8 +31,8 @@ import { damageNote, hasCorruptionMarker, rebuildAdvice } from '../common/corrup
 import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
 import type { RecoveredLog } from '../consensus/consensus.ts';
-import { type FirstStart, form } from '../forming/form.ts';
-import { dropNote, readNote } from '../forming/forming-note.ts';
+import { discover, type NewMember } from '../discovery/discover.ts';
+import { readDiscoveryFile, removeDiscoveryFile } from '../discovery/discovery-file.ts';
 import { computeClusterId, computeMemberId, isBootstrappedBy } from '../membership/member-ids.ts';
 import type { PeerIdentity } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
@@ -40,8 +40,8 @@ import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 import { type FoundIndex, fits, removeIndexFile, takeIndexFile } from '../state/index-file.ts';
 import { forceNewCluster } from './force-new-cluster.ts';
 import {
-  checkOthersBeforeFounding,
-  checkOthersBeforeRestart,
+  checkPeersBeforeBootstrap,
+  checkPeersBeforeRestart,
   checkStillMember,
   findCluster,
   mustHaveOwn,
@@ -69,20 +69,20 @@ export async function boot(config: MemberConfig, runtime: Runtime): Promise<Boot
   const booted = (await Wal.exists(walOptions))
     ? await bootFromData(config, runtime, walOptions)
     : await createMember(config, runtime, walOptions);
-  await dropNote(runtime.disk);
+  await removeDiscoveryFile(runtime.disk);
   return booted;
 }
 
 async function bootFromData(config: MemberConfig, runtime: Runtime, walOptions: WalOptions): Promise<Booted> {
   if (await mustRebuild(config, runtime)) await rebuild(await withPeers(config, runtime), runtime, walOptions);
-  const founders = (await readNote(runtime.disk))?.promised?.founding.founders;
+  const founders = (await readDiscoveryFile(runtime.disk))?.promised?.founding.founders;
   if (founders === undefined) return restartMember(config, runtime, walOptions);
   // The previous process crashed while bootstrapping a cluster with these members.
   return restartMember({ ...config, initialCluster: founders, initialClusterState: 'new' }, runtime, walOptions);
 }
 
 /** Returns the IDs of the initial members by name, in configuration order. */
-export function foundingIds(config: MemberConfig): Map<string, MemberId> {
+export function initialMemberIds(config: MemberConfig): Map<string, MemberId> {
   return new Map(
     config.initialCluster.map((member) => [member.name, computeMemberId(member.peerUrls, config.initialClusterToken)]),
   );
@@ -104,13 +104,13 @@ function walOptionsOf(config: MemberConfig, runtime: Runtime): WalOptions {
 
 async function createMember(config: MemberConfig, runtime: Runtime, walOptions: WalOptions): Promise<Booted> {
   await refuseOrphanStore(runtime);
-  const { identity, founders } = await (config.forming === undefined ? firstStart : form)(config, runtime);
+  const { identity, founders } = await (config.forming === undefined ? firstStart : discover)(config, runtime);
   const { memberId, clusterId } = identity;
   runtime.crash.hit('bootstrapBeforeWal');
   const wal = await Wal.create(walOptions, identity);
   // A joining member starts empty and receives the log or a snapshot from the leader.
   const { entries, hardState } =
-    founders === undefined ? emptyLog : foundingLog(founders, foundingIds({ ...config, initialCluster: founders }));
+    founders === undefined ? emptyLog : initialLog(founders, initialMemberIds({ ...config, initialCluster: founders }));
   if (entries.length > 0) {
     wal.append(hardState, entries);
     await wal.sync();
@@ -135,9 +135,9 @@ async function createMember(config: MemberConfig, runtime: Runtime, walOptions: 
 /**
  * Derives a new member's identity from the static configuration, after checking it with the peers.
  */
-async function firstStart(config: MemberConfig, runtime: Runtime): Promise<FirstStart> {
+async function firstStart(config: MemberConfig, runtime: Runtime): Promise<NewMember> {
   const joins = config.initialClusterState === 'existing';
-  const ids = joins ? await findCluster(config, runtime) : await foundCluster(config, runtime);
+  const ids = joins ? await findCluster(config, runtime) : await bootstrapIds(config, runtime);
   const identity = { ...ids, incarnation: randomId(runtime.random) };
   return { identity, founders: joins ? undefined : config.initialCluster };
 }
@@ -151,16 +151,16 @@ const emptyLog: { readonly entries: Entry[]; readonly hardState: HardState } = {
  * Computes an initial member's IDs from the configuration. Rejects with StartError if it is invalid
  * or conflicts with what the peers report.
  */
-async function foundCluster(
+async function bootstrapIds(
   config: MemberConfig,
   runtime: Runtime,
 ): Promise<Pick<PeerIdentity, 'clusterId' | 'memberId'>> {
   const own = mustHaveOwn(config);
-  const ids = foundingIds(config);
+  const ids = initialMemberIds(config);
   if (new Set(ids.values()).size !== ids.size)
     throw new StartError('two members of the initial cluster have the same URLs');
   const identity = { clusterId: computeClusterId([...ids.values()]), memberId: ids.get(own.name)! };
-  await checkOthersBeforeFounding(config, runtime, identity);
+  await checkPeersBeforeBootstrap(config, runtime, identity);
   return identity;
 }
 
@@ -186,7 +186,7 @@ async function refuseOrphanStore(runtime: Runtime): Promise<void> {
  * the members agreed on incarnations, these are recorded too, so that no other data directory is
  * ever accepted under their IDs.
  */
-function foundingLog(
+function initialLog(
   members: readonly InitialMember[],
   ids: ReadonlyMap<string, MemberId>,
 ): { entries: Entry[]; hardState: HardState } {
@@ -307,7 +307,7 @@ async function restartOn(
   const clusterId: ClusterId = metadata.clusterId;
   // Peers need not be consulted if the configuration matches the stored cluster ID.
   if (!isBootstrappedBy(clusterId, config.initialCluster, config.initialClusterToken)) {
-    await checkOthersBeforeRestart(config, runtime, metadata);
+    await checkPeersBeforeRestart(config, runtime, metadata);
   }
   const logStart = { index: snapshot?.index ?? 0, term: snapshot?.term ?? 0 };
   const isReplaced = received === logStart.index && stored < logStart.index;
@@ -318,7 +318,7 @@ async function restartOn(
   } else if (received !== undefined) await snapshotter.discardReceived();
   const backend = isReplaced || store === undefined ? await runtime.backends.open(storeName) : store;
   const { index: appliedIndex, confState } = readConsistentIndex(backend);
-  const founding = await completeFounding(config, wal, recovery, clusterId);
+  const founding = await resumeBootstrap(config, wal, recovery, clusterId);
   const before = { ...(founding ?? recovery), appliedIndex, confState };
   const { entries, hardState } = config.forceNewCluster
     ? await forceNewCluster({ ...before, memberId: metadata.memberId, wal, logger: runtime.logger })
@@ -351,7 +351,7 @@ async function restartOn(
  * Resumes a first startup that crashed after creating the log but before writing the initial
  * configuration.
  */
-async function completeFounding(
+async function resumeBootstrap(
   config: MemberConfig,
   wal: Wal,
   recovery: WalRecovery,
@@ -361,7 +361,7 @@ async function completeFounding(
   const { initialCluster, initialClusterState, initialClusterToken } = config;
   if (initialClusterState === 'existing' || !isBootstrappedBy(clusterId, initialCluster, initialClusterToken))
     return undefined;
-  const log = foundingLog(initialCluster, foundingIds(config));
+  const log = initialLog(initialCluster, initialMemberIds(config));
   wal.append(log.hardState, log.entries);
   await wal.sync();
   return log;

@@ -4,7 +4,7 @@ import { describe, expect, test } from 'vitest';
 import { type MemberConfig, memberDefaults } from '../config.ts';
 import type { RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
-import { checkOthersBeforeFounding, checkOthersBeforeRestart, checkStillMember, findCluster } from './join.ts';
+import { checkPeersBeforeBootstrap, checkPeersBeforeRestart, checkStillMember, findCluster } from './join.ts';
 
 const config: MemberConfig = {
   ...memberDefaults,
@@ -82,7 +82,7 @@ describe('a joining member', () => {
 describe('an initial member', () => {
   const own = { clusterId: 7n, memberId: 3n };
   const found = (answers: Record<string, RemoteInfo>): Promise<void> =>
-    checkOthersBeforeFounding(config, world(answers).runtime, own);
+    checkPeersBeforeBootstrap(config, world(answers).runtime, own);
 
   test('bootstraps while the other members are down or have also just started', async () => {
     await found({});
@@ -102,7 +102,7 @@ describe('an initial member', () => {
 test('refuses to restart if the configured peers all belong to another cluster', async () => {
   const own = { clusterId: 7n, memberId: 3n };
   const restart = (answers: Record<string, RemoteInfo>): Promise<void> =>
-    checkOthersBeforeRestart(config, world(answers).runtime, own);
+    checkPeersBeforeRestart(config, world(answers).runtime, own);
   await restart({});
   await restart({ 'http://a:1': info() });
   await restart({ 'http://a:1': info({ clusterId: 8n }), 'http://b:1': info() });

@@ -11,15 +11,15 @@ import type { PeerMember } from '@quorate/proto';
 import { type SettingNames, settingNamesOf } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import type { InitialMember, MemberConfig } from '../config.ts';
-import { expulsion } from '../membership/peer-admission.ts';
+import { rejectedMemberError } from '../membership/peer-admission.ts';
 import type { PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
-import { Refusal } from '../peers/peer-transport.ts';
+import { PeerRejection } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 
 type Identity = Pick<PeerIdentity, 'clusterId' | 'memberId'>;
 
 /** Timeout for peer responses. It is short so that configuration errors are reported quickly. */
-const answerLimitMs = 1_000;
+const responseTimeoutMs = 1_000;
 
 /**
  * Returns the IDs of the cluster to join and of this member. Rejects with StartError if no peer
@@ -30,9 +30,9 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
   const names = settingNamesOf(runtime);
   const own = mustHaveOwn(config);
   const reasons: string[] = [];
-  const answers = await askOthers(config, runtime, reasons);
-  const newest = answers.reduce<Answer | undefined>(
-    (best, answer) => (best === undefined || answer.info.appliedIndex > best.info.appliedIndex ? answer : best),
+  const responses = await askOthers(config, runtime, reasons);
+  const newest = responses.reduce<PeerResponse | undefined>(
+    (best, response) => (best === undefined || response.info.appliedIndex > best.info.appliedIndex ? response : best),
     undefined,
   );
   if (newest === undefined) {
@@ -41,11 +41,11 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
         `of the cluster first, or check the URLs of ${names.initialCluster} (${reasons.join('; ')})`,
     );
   }
-  const stranger = answers.find(({ info }) => info.clusterId !== newest.info.clusterId);
-  if (stranger !== undefined) {
+  const foreign = responses.find(({ info }) => info.clusterId !== newest.info.clusterId);
+  if (foreign !== undefined) {
     throw new StartError(
-      `${newest.url} belongs to cluster ${formatId(newest.info.clusterId)} and ${stranger.url} to ` +
-        `${formatId(stranger.info.clusterId)}: ${names.initialCluster} names members of different clusters`,
+      `${newest.url} belongs to cluster ${formatId(newest.info.clusterId)} and ${foreign.url} to ` +
+        `${formatId(foreign.info.clusterId)}: ${names.initialCluster} names members of different clusters`,
     );
   }
   const { clusterId, members, neededVersion } = newest.info;
@@ -57,7 +57,7 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
   }
   validate(config.initialCluster, newest.info, names);
   const record = members.find((member) => sameUrls(member.peerUrls, own.peerUrls))!;
-  if (record.incarnation !== 0n) throw expulsion(record.id, Refusal.otherIncarnation, names);
+  if (record.incarnation !== 0n) throw rejectedMemberError(record.id, PeerRejection.otherIncarnation, names);
   return { clusterId, memberId: record.id };
 }
 
@@ -66,15 +66,15 @@ export async function findCluster(config: MemberConfig, runtime: Runtime): Promi
  * cluster, knows this member by another data directory, or has removed it. Unreachable peers are
  * ignored, because they may not have started yet.
  */
-export async function checkOthersBeforeFounding(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
+export async function checkPeersBeforeBootstrap(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
   const names = settingNamesOf(runtime);
   for (const { url, info } of await askOthers(config, runtime)) {
     if (info.clusterId !== own.clusterId) throw otherCluster(url, info.clusterId, own.clusterId, names);
     const record = info.members.find((member) => member.id === own.memberId);
     if (record !== undefined && record.incarnation !== 0n)
-      throw expulsion(own.memberId, Refusal.otherIncarnation, names);
+      throw rejectedMemberError(own.memberId, PeerRejection.otherIncarnation, names);
     const isFounded = info.appliedIndex > config.initialCluster.length;
-    if (record === undefined && isFounded) throw expulsion(own.memberId, Refusal.removed, names);
+    if (record === undefined && isFounded) throw rejectedMemberError(own.memberId, PeerRejection.removed, names);
   }
 }
 
@@ -83,14 +83,14 @@ export async function checkOthersBeforeFounding(config: MemberConfig, runtime: R
  * member's, as when the wrong data directory is used. The settings may be outdated, so only peers
  * that respond are considered.
  */
-export async function checkOthersBeforeRestart(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
+export async function checkPeersBeforeRestart(config: MemberConfig, runtime: Runtime, own: Identity): Promise<void> {
   const names = settingNamesOf(runtime);
-  const answers = await askOthers(config, runtime);
-  const stranger = answers.find(({ info }) => info.clusterId !== own.clusterId);
-  if (stranger === undefined || answers.some(({ info }) => info.clusterId === own.clusterId)) return;
+  const responses = await askOthers(config, runtime);
+  const foreign = responses.find(({ info }) => info.clusterId !== own.clusterId);
+  if (foreign === undefined || responses.some(({ info }) => info.clusterId === own.clusterId)) return;
   throw new StartError(
     `cluster ID mismatch: the data directory belongs to member ${formatId(own.memberId)} of cluster ${formatId(own.clusterId)}, ` +
-      `but ${stranger.url} belongs to cluster ${formatId(stranger.info.clusterId)}; give this member its own ${names.dataDir}, or the ` +
+      `but ${foreign.url} belongs to cluster ${formatId(foreign.info.clusterId)}; give this member its own ${names.dataDir}, or the ` +
       `${names.initialCluster} of its cluster. If both were imported from etcd, their logs ended at different entries: import all members together`,
   );
 }
@@ -108,7 +108,8 @@ export async function checkStillMember(
   const urls = await runtime.findPeers?.().catch(() => []);
   for (const { info } of await askAt(urls ?? [], runtime)) {
     const isLater = info.clusterId === clusterId && info.appliedIndex >= appliedIndex && info.members.length > 0;
-    if (isLater && !info.members.some(({ id }) => id === memberId)) throw expulsion(memberId, Refusal.removed, names);
+    if (isLater && !info.members.some(({ id }) => id === memberId))
+      throw rejectedMemberError(memberId, PeerRejection.removed, names);
   }
 }
 
@@ -121,13 +122,13 @@ export function mustHaveOwn(config: MemberConfig): InitialMember {
   return own;
 }
 
-interface Answer {
+interface PeerResponse {
   readonly url: string;
   readonly info: RemoteInfo;
 }
 
 /** Fetches cluster information from the configured peers, and appends each failure to `reasons`. */
-function askOthers(config: MemberConfig, runtime: Runtime, reasons: string[] = []): Promise<Answer[]> {
+function askOthers(config: MemberConfig, runtime: Runtime, reasons: string[] = []): Promise<PeerResponse[]> {
   const others = config.initialCluster.filter((member) => member.name !== config.name);
   return askAt(
     others.flatMap((member) => member.peerUrls),
@@ -136,9 +137,9 @@ function askOthers(config: MemberConfig, runtime: Runtime, reasons: string[] = [
   );
 }
 
-async function askAt(urls: readonly string[], runtime: Runtime, reasons: string[] = []): Promise<Answer[]> {
-  const ask = (url: string): Promise<Answer | undefined> =>
-    runtime.peers.fetchInfo(url, answerLimitMs).then(
+async function askAt(urls: readonly string[], runtime: Runtime, reasons: string[] = []): Promise<PeerResponse[]> {
+  const ask = (url: string): Promise<PeerResponse | undefined> =>
+    runtime.peers.fetchInfo(url, responseTimeoutMs).then(
       (info) => ({ url, info }),
       (error: unknown) => {
         const reason = error instanceof Error ? error.message : String(error);
@@ -147,8 +148,8 @@ async function askAt(urls: readonly string[], runtime: Runtime, reasons: string[
         return undefined;
       },
     );
-  const answers = await Promise.all(urls.map(ask));
-  return answers.filter((answer) => answer !== undefined);
+  const responses = await Promise.all(urls.map(ask));
+  return responses.filter((response) => response !== undefined);
 }
 
 function otherCluster(url: string, theirs: ClusterId, ours: ClusterId, names: SettingNames): StartError {

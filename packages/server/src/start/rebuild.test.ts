@@ -17,10 +17,10 @@ import { expect, test } from 'vitest';
 import { hasCorruptionMarker, writeCorruptionMarker } from '../common/corruption-marker.ts';
 import { StartError } from '../common/start-error.ts';
 import { type MemberConfig, memberDefaults } from '../config.ts';
-import type { PeerTransport, RemoteInfo, StateStream } from '../peers/peer-transport.ts';
+import type { PeerTransport, RemoteInfo, SnapshotStream } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
-import { damagedStoreName, rebuildStore } from './rebuild.ts';
+import { corruptStoreName, rebuildStore } from './rebuild.ts';
 
 const clusterId = 7n;
 const confState = ConfState.create({ voters: [1n, 2n, 3n] });
@@ -83,7 +83,7 @@ class Others implements Pick<PeerTransport, 'fetchInfo' | 'fetchState'> {
     };
   }
 
-  async fetchState(url: string): Promise<StateStream> {
+  async fetchState(url: string): Promise<SnapshotStream> {
     const { id, index, failure } = this.#at(url)!;
     this.asked.push(`m${id}`);
     if (failure !== undefined) throw failure;
@@ -186,7 +186,7 @@ test("installs the leader's snapshot, keeps the corrupt store and records the sn
   await writeCorruptionMarker(w.disk, 'damaged');
   await w.rebuild();
   expect(await w.stored(storeName)).toBe('m3 at 40');
-  expect(await w.stored(damagedStoreName)).toBe('own at 20');
+  expect(await w.stored(corruptStoreName)).toBe('own at 20');
   expect(w.marks).toEqual([40]);
   expect(await hasCorruptionMarker(w.disk)).toBe(false);
 });
@@ -233,7 +233,7 @@ test('rebuilds a single member from a complete log, and fails if the log was tru
   const whole = await world([], { cut: false });
   await whole.rebuild();
   expect(await whole.stored(storeName)).toBeUndefined();
-  expect(await whole.stored(damagedStoreName)).toBe('own at 20');
+  expect(await whole.stored(corruptStoreName)).toBe('own at 20');
   const cut = await world([]);
   await expect(cut.rebuild()).rejects.toThrow('names no other member');
   expect(await cut.stored(storeName)).toBe('own at 20');

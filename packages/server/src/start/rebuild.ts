@@ -26,17 +26,17 @@ import type { Runtime } from '../runtime.ts';
 import { Snapshotter, storeName } from '../snapshots/snapshotter.ts';
 
 /** File name under which the most recent corrupt store is kept for diagnosis. */
-export const damagedStoreName = 'db.damaged';
+export const corruptStoreName = 'db.damaged';
 
 /** Timeout for fetching cluster information from one peer. */
-const answerLimitMs = 1_000;
+const responseTimeoutMs = 1_000;
 /** How long to search for a peer with a usable snapshot, and the delay between attempts. */
-const searchLimitMs = 30_000;
+const searchTimeoutMs = 30_000;
 const searchPauseMs = 500;
 
-const noteText = 'being rebuilt from the other members';
+const markerText = 'being rebuilt from the other members';
 
-export interface RebuildParts {
+export interface RebuildOptions {
   readonly config: MemberConfig;
   readonly runtime: Runtime;
   readonly wal: Wal;
@@ -48,15 +48,15 @@ export interface RebuildParts {
  * store aside and replays the log. Rejects with StartError, leaving the store untouched, if no peer
  * provides a snapshot.
  */
-export async function rebuildStore(parts: RebuildParts): Promise<void> {
+export async function rebuildStore(parts: RebuildOptions): Promise<void> {
   const { config, runtime, wal, recovery } = parts;
   const { backends, clock, disk, checksum, crash, logger, meter, onFatal } = runtime;
   const { clusterId } = recovery.metadata;
   const urls = config.initialCluster.filter(({ name }) => name !== config.name).flatMap(({ peerUrls }) => peerUrls);
   if (urls.length === 0) {
-    if (recovery.snapshot !== undefined) throw nobodyToAsk();
-    logger.warn('moving the corrupt store aside; it will be rebuilt from the log', { movedTo: damagedStoreName });
-    await writeCorruptionMarker(disk, noteText);
+    if (recovery.snapshot !== undefined) throw noPeersError();
+    logger.warn('moving the corrupt store aside; it will be rebuilt from the log', { movedTo: corruptStoreName });
+    await writeCorruptionMarker(disk, markerText);
     await moveAside(runtime);
     await removeCorruptionMarker(disk);
     return;
@@ -64,21 +64,21 @@ export async function rebuildStore(parts: RebuildParts): Promise<void> {
   const pause = (): Promise<void> => nextTurn(clock);
   const snapshotter = new Snapshotter({ backends, clusterId, checksum, crash, logger, clock, meter, pause, onFatal });
   const { index, term, confState } = await new Search(parts, urls, snapshotter).receive();
-  await writeCorruptionMarker(disk, noteText);
+  await writeCorruptionMarker(disk, markerText);
   await moveAside(runtime);
   wal.append(undefined, [], { index, term, confState: ConfState.encode(confState ?? ConfState.create()) });
   await wal.sync();
   crash.hit('snapshotAfterWalRecord');
   await snapshotter.swap(index);
   await removeCorruptionMarker(disk);
-  logger.warn('rebuilt the store from another member', { index, damaged: damagedStoreName });
+  logger.warn('rebuilt the store from another member', { index, damaged: corruptStoreName });
 }
 
 async function moveAside({ backends }: Runtime): Promise<void> {
-  if (await backends.exists(storeName)) await backends.replace(storeName, damagedStoreName);
+  if (await backends.exists(storeName)) await backends.replace(storeName, corruptStoreName);
 }
 
-function nobodyToAsk(): StartError {
+function noPeersError(): StartError {
   return new StartError(
     '--rebuild-store: --initial-cluster names no other member to copy a snapshot from; add running members, or restore a backup',
   );
@@ -91,13 +91,13 @@ interface Candidate {
 
 /** Finds a peer with a usable snapshot and receives it. */
 class Search {
-  readonly #parts: RebuildParts;
+  readonly #parts: RebuildOptions;
   readonly #urls: Set<string>;
   readonly #snapshotter: Snapshotter;
   /** Minimum acceptable snapshot index. */
   readonly #floor: number;
 
-  constructor(parts: RebuildParts, urls: readonly string[], snapshotter: Snapshotter) {
+  constructor(parts: RebuildOptions, urls: readonly string[], snapshotter: Snapshotter) {
     const { hardState, snapshot } = parts.recovery;
     this.#parts = parts;
     this.#urls = new Set(urls);
@@ -107,13 +107,13 @@ class Search {
 
   async receive(): Promise<SnapshotMetadata> {
     const { clock } = this.#parts.runtime;
-    const deadlineMs = clock.nowMs() + searchLimitMs;
+    const deadlineMs = clock.nowMs() + searchTimeoutMs;
     for (;;) {
       for (const candidate of await this.#candidates()) {
         const received = await this.#receiveFrom(candidate);
         if (received !== undefined) return received;
       }
-      if (clock.nowMs() >= deadlineMs) throw this.#nobody();
+      if (clock.nowMs() >= deadlineMs) throw this.#noSnapshotError();
       await new Promise<void>((resolve) => void clock.after(searchPauseMs, resolve));
     }
   }
@@ -121,8 +121,8 @@ class Search {
   /** Returns the peers that are sufficiently caught up: the leader first, then by applied index. */
   async #candidates(): Promise<Candidate[]> {
     const { clusterId, memberId } = this.#parts.recovery.metadata;
-    const answers = await Promise.all([...this.#urls].map((url) => this.#ask(url)));
-    const known = answers.filter((answer) => answer !== undefined);
+    const responses = await Promise.all([...this.#urls].map((url) => this.#ask(url)));
+    const known = responses.filter((response) => response !== undefined);
     for (const { info } of known) this.#learn(info, clusterId);
     const rank = ({ info }: Candidate): number => (info.leader === info.memberId ? Infinity : info.appliedIndex);
     return known
@@ -142,7 +142,7 @@ class Search {
 
   #ask(url: string): Promise<Candidate | undefined> {
     const { peers, logger } = this.#parts.runtime;
-    return peers.fetchInfo(url, answerLimitMs).then(
+    return peers.fetchInfo(url, responseTimeoutMs).then(
       (info) => ({ url, info }),
       (error: unknown) => {
         logger.debug('failed to fetch cluster information from a member', { url, reason: String(error) });
@@ -172,7 +172,7 @@ class Search {
     }
   }
 
-  #nobody(): StartError {
+  #noSnapshotError(): StartError {
     return new StartError(
       `--rebuild-store: no member at ${[...this.#urls].join(', ')} provided a snapshot at index ${this.#floor} or later; start a ` +
         'quorum of the other members first, or add running members to --initial-cluster. The store was not changed',

@@ -5,7 +5,7 @@ import { ManualClock } from '@quorate/base/testing';
 import { crc32c } from '@quorate/wal';
 import type { MemberConfig } from '../config.ts';
 import { Member } from '../member.ts';
-import type { PeerHandler, PeerTransport, StateStream } from '../peers/peer-transport.ts';
+import type { PeerHandler, PeerTransport, SnapshotStream } from '../peers/peer-transport.ts';
 
 export interface ManualMember {
   readonly clock: ManualClock;
@@ -15,7 +15,7 @@ export interface ManualMember {
   readonly until: <T>(wanted: Promise<T>) => Promise<T>;
   readonly start: () => Promise<Member>;
   readonly clusterId: () => bigint;
-  readonly receive: (state: StateStream) => ReturnType<PeerHandler['receiveSnapshot']>;
+  readonly receive: (state: SnapshotStream) => ReturnType<PeerHandler['receiveSnapshot']>;
 }
 
 export function manualMember(config: MemberConfig, stores: BackendFactory, disk: Disk): ManualMember {

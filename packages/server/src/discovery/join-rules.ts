@@ -60,7 +60,8 @@ export function nextJoinStep(joiner: Joiner, view: JoinView): JoinStep {
   const own = members.find(({ incarnation }) => incarnation === joiner.incarnation);
   const added = members.find((member) => isUnused(member, joiner, view));
   const formers = members.filter((member) => member !== own && member !== added && isFormer(member, joiner));
-  if (own === undefined) return added === undefined ? makeRoom(formers, joiner, view) : { at: 'bind', id: added.id };
+  if (own === undefined)
+    return added === undefined ? stepTowardLearner(formers, joiner, view) : { at: 'bind', id: added.id };
   const former = formers.find(
     (member) => isReplacedBy(member, joiner) && (isMarked(member) || !view.isInContact(member.id)),
   );
@@ -92,7 +93,7 @@ function isFormer({ name, peerUrls }: Listed, joiner: Joiner): boolean {
 /**
  * Returns the next step toward adding the joiner as a learner. `formers` are its previous records.
  */
-function makeRoom(formers: readonly MemberRecord[], joiner: Joiner, view: JoinView): JoinStep {
+function stepTowardLearner(formers: readonly MemberRecord[], joiner: Joiner, view: JoinView): JoinStep {
   if (formers.length === 0) {
     const command = view.names.addLearner(joiner.name, joiner.peerUrls);
     return wait(`the cluster does not know this member; to add it: ${command}`);
@@ -115,7 +116,9 @@ function makeRoom(formers: readonly MemberRecord[], joiner: Joiner, view: JoinVi
   const learners = view.members.filter(({ isLearner }) => isLearner);
   const others = learners.filter((member) => !formers.includes(member));
   if (others.length >= view.maxLearners) {
-    return wait(`another member, ${nameOf(others[0] ?? formers[0]!)}, is a learner, and the learner limit is ${view.maxLearners}`);
+    return wait(
+      `another member, ${nameOf(others[0] ?? formers[0]!)}, is a learner, and the learner limit is ${view.maxLearners}`,
+    );
   }
   const clashing = formers.find(({ peerUrls }) => peerUrls.some((url) => joiner.peerUrls.includes(url)));
   if (clashing === undefined) {

@@ -30,7 +30,7 @@ export interface Promised {
   readonly givenUp: readonly bigint[];
 }
 
-export interface Surroundings {
+export interface AgreementView {
   readonly own: Omit<FormingState, 'promise'> & { readonly own: Founder };
   readonly promised: Promised | undefined;
   /** Other members without data that responded at their advertised address, without duplicates. */
@@ -39,11 +39,11 @@ export interface Surroundings {
    * Reasons not to bootstrap yet, such as an unreachable address that may belong to a running
    * cluster.
    */
-  readonly doubts: readonly string[];
+  readonly blockers: readonly string[];
   readonly names: SettingNames;
 }
 
-export type FormingStep =
+export type AgreementStep =
   | { readonly at: 'found'; readonly founding: Founding }
   /** The promise must be durable before it is announced. */
   | { readonly at: 'promise'; readonly promised: Promised }
@@ -51,7 +51,7 @@ export type FormingStep =
   | { readonly at: 'wait'; readonly reason: string };
 
 /** Returns the next step for a member without data that has found no running cluster. */
-export function nextStep(around: Surroundings): FormingStep {
+export function nextStep(around: AgreementView): AgreementStep {
   const { promised, others, own } = around;
   if (promised !== undefined && isAgreed(promised.founding, own.own, others)) {
     return { at: 'found', founding: promised.founding };
@@ -74,7 +74,7 @@ export function nextStep(around: Surroundings): FormingStep {
 
 /** Whether two lists name the same members, with the same data directories. */
 function sameFounders(a: readonly Founder[], b: readonly Founder[]): boolean {
-  return samePlaces(a, b) && a.every(({ incarnation }, i) => incarnation === b[i]!.incarnation);
+  return sameAddresses(a, b) && a.every(({ incarnation }, i) => incarnation === b[i]!.incarnation);
 }
 
 function byName(a: Founder, b: Founder): number {
@@ -90,7 +90,7 @@ function isAgreed(founding: Founding, own: Founder, others: readonly FormingStat
 }
 
 /** Returns why the discovered members cannot bootstrap a cluster, or undefined if they can. */
-function problemOf({ own, others, doubts, names: settings }: Surroundings): string | undefined {
+function problemOf({ own, others, blockers, names: settings }: AgreementView): string | undefined {
   const { expected, token } = own;
   const group = [own, ...others];
   const names = group.map((one) => one.own!.name).sort();
@@ -104,11 +104,13 @@ function problemOf({ own, others, doubts, names: settings }: Surroundings): stri
     return `${found}; ${other.own!.name} ${what}: start all members with the same settings`;
   }
   if (names.length > expected) return `${found}: more than expected`;
-  if (doubts.length > 0) return `${found}; ${doubts.join('; ')}`;
+  if (blockers.length > 0) return `${found}; ${blockers.join('; ')}`;
   if (names.length < expected) return found;
   const incarnations = group.map((one) => one.own!.incarnation);
-  const blind = others.find(({ seen }) => seen.length !== expected || !incarnations.every((id) => seen.includes(id)));
-  return blind === undefined ? undefined : `${found}; ${blind.own!.name} cannot reach all of them yet`;
+  const partitioned = others.find(
+    ({ seen }) => seen.length !== expected || !incarnations.every((id) => seen.includes(id)),
+  );
+  return partitioned === undefined ? undefined : `${found}; ${partitioned.own!.name} cannot reach all of them yet`;
 }
 
 /** Returns the highest-round promise for exactly these members. */
@@ -121,19 +123,23 @@ function newestOf(promises: readonly Founding[], group: readonly Founder[]): Fou
     );
 }
 
-function promise(founding: Founding, former: Promised | undefined): FormingStep {
+function promise(founding: Founding, former: Promised | undefined): AgreementStep {
   if (former === undefined) return { at: 'promise', promised: { founding, givenUp: [] } };
   const { founders } = former.founding;
   const kept = new Set(founding.founders.map(({ incarnation }) => incarnation));
   const lost = founders.map(({ incarnation }) => incarnation).filter((incarnation) => !kept.has(incarnation));
   const givenUp = [...former.givenUp, ...lost];
   const isMinority = givenUp.length <= (founders.length - 1) / 2;
-  if (samePlaces(founders, founding.founders) && isMinority && !givenUp.some((incarnation) => kept.has(incarnation))) {
+  if (
+    sameAddresses(founders, founding.founders) &&
+    isMinority &&
+    !givenUp.some((incarnation) => kept.has(incarnation))
+  ) {
     return { at: 'promise', promised: { founding, givenUp } };
   }
-  const places = founders.map(({ name, peerUrls }) => `${name}=${peerUrls.join()}`).join(',');
+  const addresses = founders.map(({ name, peerUrls }) => `${name}=${peerUrls.join()}`).join(',');
   return wait(
-    `this member already agreed to bootstrap a cluster with ${places}: start those members with their data directories. ` +
+    `this member already agreed to bootstrap a cluster with ${addresses}: start those members with their data directories. ` +
       'If that cluster never started, move the data directory of this member aside',
   );
 }
@@ -142,13 +148,13 @@ function same(a: Founding, b: Founding): boolean {
   return a.round === b.round && a.uniqueClusterId === b.uniqueClusterId && sameFounders(a.founders, b.founders);
 }
 
-function samePlaces(a: readonly Founder[], b: readonly Founder[]): boolean {
+function sameAddresses(a: readonly Founder[], b: readonly Founder[]): boolean {
   return (
     a.length === b.length &&
     a.every(({ name, peerUrls }, i) => name === b[i]!.name && peerUrls.join() === b[i]!.peerUrls.join())
   );
 }
 
-function wait(reason: string): FormingStep {
+function wait(reason: string): AgreementStep {
   return { at: 'wait', reason };
 }

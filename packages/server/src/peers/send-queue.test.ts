@@ -1,6 +1,6 @@
 import { Batch, Message, MessageType } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import { WaitingMessages } from './waiting-messages.ts';
+import { SendQueue } from './send-queue.ts';
 
 const kilobyte = 1024;
 
@@ -13,14 +13,14 @@ function heartbeat(index: number): Message {
   return Message.create({ type: MessageType.MSG_HEARTBEAT, index });
 }
 
-function batchesOf(waiting: WaitingMessages): Message[][] {
+function batchesOf(waiting: SendQueue): Message[][] {
   const batches: Message[][] = [];
   for (let batch = waiting.takeBatch(); batch.length > 0; batch = waiting.takeBatch()) batches.push(batch);
   return batches;
 }
 
 test('sends heartbeats, votes and responses before appends and proposals, in order within each queue', () => {
-  const waiting = new WaitingMessages();
+  const waiting = new SendQueue();
   const others = ['MSG_HEARTBEAT', 'MSG_VOTE', 'MSG_PRE_VOTE_RESP', 'MSG_APP_RESP', 'MSG_TIMEOUT_NOW'] as const;
   waiting.add([append(1, 9), append(2), Message.create({ type: MessageType.MSG_PROP, index: 3 })]);
   waiting.add(others.map((type, i) => Message.create({ type: MessageType[type], index: 4 + i })));
@@ -29,7 +29,7 @@ test('sends heartbeats, votes and responses before appends and proposals, in ord
 });
 
 test('limits the encoded batch size, and sends a larger message alone', () => {
-  const waiting = new WaitingMessages();
+  const waiting = new SendQueue();
   const sizes = [200, 50, 50, 1_000, 10].map((size) => size * kilobyte);
   waiting.add(sizes.map((size, i) => append(i, size)));
   waiting.add([heartbeat(9)]);
@@ -40,7 +40,7 @@ test('limits the encoded batch size, and sends a larger message alone', () => {
 });
 
 test('drops all queued appends on overflow, but keeps heartbeats', () => {
-  const waiting = new WaitingMessages();
+  const waiting = new SendQueue();
   const megabyte = Buffer.alloc(1024 * kilobyte);
   const large = (index: number): Message => ({
     ...append(index),
@@ -53,7 +53,7 @@ test('drops all queued appends on overflow, but keeps heartbeats', () => {
 });
 
 test('queues a single message of any size', () => {
-  const waiting = new WaitingMessages();
+  const waiting = new SendQueue();
   const entries = Array.from({ length: 100 }, () => ({
     type: 0,
     term: 1,

@@ -11,7 +11,7 @@ import { clockDifference } from './clock-difference.ts';
 import { missingLeader } from './missing-leader.ts';
 import { slowDisk } from './slow-disk.ts';
 
-export interface MemberWatchOptions {
+export interface HealthMonitorOptions {
   readonly memberId: MemberId;
   readonly clock: Clock;
   readonly meter: Meter;
@@ -27,7 +27,7 @@ export interface MemberWatchOptions {
   readonly tickMs: number;
 }
 
-const lookEveryMs = 1_000;
+const checkIntervalMs = 1_000;
 /** For this long after a process stall, individual slow writes are not attributed to the disk. */
 const pauseCountsMs = 120_000;
 /**
@@ -38,9 +38,9 @@ const clockCountsMs = 60_000;
 /** A tick this late indicates a process stall, which also inflates the measured write latency. */
 const lateTickMs = 50;
 
-export class MemberWatch {
-  readonly #options: MemberWatchOptions;
-  #lookedMs: number;
+export class HealthMonitor {
+  readonly #options: HealthMonitorOptions;
+  #checkedMs: number;
   #pausedMs = Number.NEGATIVE_INFINITY;
   #tickedMs: number;
   /** Times of recent late ticks, oldest first. */
@@ -49,10 +49,10 @@ export class MemberWatch {
   #diskProblem: Problem | undefined;
   readonly #clocksSeen = new Map<MemberId, { readonly aheadMs: number; readonly atMs: number }>();
 
-  constructor(options: MemberWatchOptions) {
+  constructor(options: HealthMonitorOptions) {
     this.#options = options;
-    this.#lookedMs = options.clock.nowMs();
-    this.#tickedMs = this.#lookedMs;
+    this.#checkedMs = options.clock.nowMs();
+    this.#tickedMs = this.#checkedMs;
   }
 
   /** Called on every tick. */
@@ -60,14 +60,14 @@ export class MemberWatch {
     const nowMs = this.#options.clock.nowMs();
     if (nowMs - this.#tickedMs >= this.#options.tickMs + lateTickMs) this.#lateTicks.push(nowMs);
     this.#tickedMs = nowMs;
-    const passedMs = nowMs - this.#lookedMs;
-    if (passedMs < lookEveryMs) return;
-    if (passedMs > 1.5 * lookEveryMs) this.#pausedMs = nowMs;
-    this.#lookedMs = nowMs;
-    this.#look(nowMs);
+    const passedMs = nowMs - this.#checkedMs;
+    if (passedMs < checkIntervalMs) return;
+    if (passedMs > 1.5 * checkIntervalMs) this.#pausedMs = nowMs;
+    this.#checkedMs = nowMs;
+    this.#check(nowMs);
   }
 
-  #look(nowMs: number): void {
+  #check(nowMs: number): void {
     const { problems, memberId, watches, leases, members } = this.#options;
     const all = members();
     const others = all.filter(({ id }) => id !== memberId);

@@ -1,11 +1,11 @@
 /** Limits warnings about peers that retry every second to one per minute and peer. */
 import type { Clock, Facts, Logger } from '@quorate/base';
 
-const againMs = 60_000;
+const logIntervalMs = 60_000;
 /** Maximum number of peers tracked. */
 const subjectsMax = 100;
 
-export class PacedWarnings {
+export class ThrottledWarnings {
   readonly #clock: Clock;
   readonly #logger: Logger;
   readonly #silentUntilMs = new Map<string, number>();
@@ -20,7 +20,7 @@ export class PacedWarnings {
     const nowMs = this.#clock.nowMs();
     if (nowMs < (this.#silentUntilMs.get(subject) ?? 0)) return;
     if (this.#silentUntilMs.size >= subjectsMax) this.#silentUntilMs.clear();
-    this.#silentUntilMs.set(subject, nowMs + againMs);
+    this.#silentUntilMs.set(subject, nowMs + logIntervalMs);
     this.#logger.warn(message, facts);
   }
 }

@@ -13,16 +13,16 @@ import { type SettingNames, settingNamesOf } from '../common/setting-names.ts';
 import { StartError } from '../common/start-error.ts';
 import type { FormingSettings, InitialMember, MemberConfig } from '../config.ts';
 import { computeMemberId, initialClusterId, isBootstrappedBy, isVoterReplacementId } from '../membership/member-ids.ts';
-import type { FormingPeers, PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
+import type { DiscoveryPeers, PeerIdentity, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import { nextStep, type Promised } from './agreement.ts';
-import { type FormingNote, readNote, writeNote } from './forming-note.ts';
+import { type DiscoveryRecord, readDiscoveryFile, writeDiscoveryFile } from './discovery-file.ts';
 import { isReplacedBy, type Joiner } from './join-rules.ts';
-import { PeerSearch, type Sighting } from './peer-search.ts';
+import { PeerSearch, type SearchResult } from './peer-search.ts';
 import { WaitingLog } from './waiting-log.ts';
 
 /** The identity and initial membership of a new member. */
-export interface FirstStart {
+export interface NewMember {
   readonly identity: PeerIdentity;
   /** Initial members of the new cluster. Undefined if the member joins with an empty log. */
   readonly founders: readonly InitialMember[] | undefined;
@@ -31,32 +31,32 @@ export interface FirstStart {
 /** Delay between discovery rounds. It grows while the reason for waiting stays the same. */
 const roundBackoff: Backoff = { initialMs: 250, maxMs: 2_000, factor: 1.2 };
 /** Timeout for a join request, including the leader's membership changes. */
-const joinLimitMs = 15_000;
+const joinTimeoutMs = 15_000;
 
 /**
  * Resolves once the member has an identity, without a timeout. Rejects with StartError if the
  * cluster rejects the member permanently, or with the abort reason of Runtime.startSignal.
  */
-export async function form(config: MemberConfig, runtime: Runtime): Promise<FirstStart> {
+export async function discover(config: MemberConfig, runtime: Runtime): Promise<NewMember> {
   const { disk, random, peers } = runtime;
   if (peers.forming === undefined || config.forming === undefined) throw new StartError('this member has no peers');
-  const note = (await readNote(disk)) ?? { incarnation: randomId(random) };
+  const note = (await readDiscoveryFile(disk)) ?? { incarnation: randomId(random) };
   // The incarnation must be durable before peers see it.
-  await writeNote(disk, note);
-  return new Forming(config, config.forming, runtime, peers.forming, note).run();
+  await writeDiscoveryFile(disk, note);
+  return new Discovery(config, config.forming, runtime, peers.forming, note).run();
 }
 
-class Forming {
+class Discovery {
   readonly #config: MemberConfig;
   readonly #settings: FormingSettings;
   readonly #runtime: Runtime;
   readonly #names: SettingNames;
-  readonly #peers: FormingPeers;
+  readonly #peers: DiscoveryPeers;
   readonly #own: Founder;
   readonly #search: PeerSearch;
   readonly #calls: ClusterCalls;
   readonly #log: WaitingLog;
-  #note: FormingNote;
+  #record: DiscoveryRecord;
   #seen: bigint[] = [];
   #reason = '';
   #retries = 0;
@@ -65,8 +65,8 @@ class Forming {
     config: MemberConfig,
     settings: FormingSettings,
     runtime: Runtime,
-    peers: FormingPeers,
-    note: FormingNote,
+    peers: DiscoveryPeers,
+    note: DiscoveryRecord,
   ) {
     const { name, initialCluster } = config;
     const peerUrls = initialCluster.find((member) => member.name === name)?.peerUrls ?? [];
@@ -75,14 +75,14 @@ class Forming {
     this.#runtime = runtime;
     this.#names = settingNamesOf(runtime);
     this.#peers = peers;
-    this.#note = note;
+    this.#record = note;
     this.#own = Founder.create({ name, peerUrls: [...peerUrls].sort(), incarnation: note.incarnation });
     this.#search = new PeerSearch({ own: this.#own, peers, findPeers: runtime.findPeers });
     this.#calls = new ClusterCalls(runtime.clock);
     this.#log = new WaitingLog(runtime);
   }
 
-  async run(): Promise<FirstStart> {
+  async run(): Promise<NewMember> {
     const { clock, startSignal } = this.#runtime;
     this.#peers.answer({
       state: () => this.#state(),
@@ -91,17 +91,17 @@ class Forming {
     });
     for (;;) {
       startSignal?.throwIfAborted();
-      const sighting = await this.#search.look(this.#note.promised?.founding.founders ?? []);
+      const sighting = await this.#search.look(this.#record.promised?.founding.founders ?? []);
       startSignal?.throwIfAborted();
       const { running } = sighting;
-      const start = running.length > 0 ? await this.#join(running) : await this.#found(sighting);
+      const start = running.length > 0 ? await this.#join(running) : await this.#tryBootstrap(sighting);
       if (start !== undefined) return start;
       const pause = sleep(clock, backoffDelayMs(roundBackoff, this.#retries));
       await (startSignal === undefined ? pause : unlessAborted(pause, startSignal));
     }
   }
 
-  #waits(reason: string): void {
+  #waitFor(reason: string): void {
     this.#retries = reason === this.#reason ? this.#retries + 1 : 0;
     this.#reason = reason;
     this.#log.waits(reason);
@@ -110,36 +110,42 @@ class Forming {
   #state(): FormingState {
     const { initialClusterToken: token } = this.#config;
     const { expected, isStatic = false } = this.#settings;
-    const promise = this.#note.promised?.founding;
+    const promise = this.#record.promised?.founding;
     const acceptsUniqueClusterId = !isStatic;
     return FormingState.create({ own: this.#own, expected, token, seen: this.#seen, promise, acceptsUniqueClusterId });
   }
 
   /** Takes one step toward bootstrapping. Returns undefined until the members have agreed. */
-  async #found({ others, doubts }: Sighting): Promise<FirstStart | undefined> {
+  async #tryBootstrap({ others, blockers }: SearchResult): Promise<NewMember | undefined> {
     this.#seen = [this.#own, ...others.map((other) => other.own!)].map(({ incarnation }) => incarnation);
     const caller = this.#calls.recentCaller;
     if (caller !== undefined) {
-      this.#waits(
+      this.#waitFor(
         `a member of an existing cluster is connecting to this address from ${caller}, so no new cluster is bootstrapped. To join it, add ` +
           `one of its members to ${this.#names.join}; if it has lost quorum, recover it first. If it is obsolete, stop its members`,
       );
       return undefined;
     }
     if (this.#settings.expected === 0) {
-      this.#waits(`no running member of the cluster found; ${doubts.join('; ')}`);
+      this.#waitFor(`no running member of the cluster found; ${blockers.join('; ')}`);
       return undefined;
     }
-    const { promised } = this.#note;
-    const step = nextStep({ own: { ...this.#state(), own: this.#own }, promised, others, doubts, names: this.#names });
-    if (step.at === 'wait') this.#waits(step.reason);
+    const { promised } = this.#record;
+    const step = nextStep({
+      own: { ...this.#state(), own: this.#own },
+      promised,
+      others,
+      blockers,
+      names: this.#names,
+    });
+    if (step.at === 'wait') this.#waitFor(step.reason);
     else if (!this.#calls.hasListenedLongEnough) this.#retries = 0;
-    else if (step.at === 'promise') await this.#write({ ...this.#note, promised: step.promised });
-    else return this.#founding(step.founding);
+    else if (step.at === 'promise') await this.#write({ ...this.#record, promised: step.promised });
+    else return this.#bootstrap(step.founding);
     return undefined;
   }
 
-  #founding({ founders, uniqueClusterId }: Founding): FirstStart {
+  #bootstrap({ founders, uniqueClusterId }: Founding): NewMember {
     const { initialClusterToken: token } = this.#config;
     const names = founders.map(({ name }) => name).join();
     const clusterId = initialClusterId(founders, token, uniqueClusterId);
@@ -150,8 +156,8 @@ class Forming {
   }
 
   /** Requests a member ID from the running cluster. Returns undefined if it must be retried. */
-  async #join(found: readonly RemoteInfo[]): Promise<FirstStart | undefined> {
-    const running = found.filter((info) => !this.#gaveUp(info));
+  async #join(found: readonly RemoteInfo[]): Promise<NewMember | undefined> {
+    const running = found.filter((info) => !this.#usesAbandonedList(info));
     if (running.length === 0) {
       this.#log.waits(
         'a member is running on a data directory that was missing when the others agreed to bootstrap without it: start it ' +
@@ -160,22 +166,22 @@ class Forming {
       return undefined;
     }
     const newest = running.reduce((best, info) => (info.appliedIndex > best.appliedIndex ? info : best));
-    const stranger = running.find(({ clusterId }) => clusterId !== newest.clusterId);
-    if (stranger !== undefined) {
-      const ids = [newest, stranger].map(({ clusterId }) => formatId(clusterId)).join(' and ');
-      this.#waits(
+    const foreign = running.find(({ clusterId }) => clusterId !== newest.clusterId);
+    if (foreign !== undefined) {
+      const ids = [newest, foreign].map(({ clusterId }) => formatId(clusterId)).join(' and ');
+      this.#waitFor(
         `the peer addresses belong to different clusters, ${ids}: stop the unwanted one, and keep all data directories`,
       );
       return undefined;
     }
     this.#mustBeNewEnough(newest);
-    const known = running.find((info) => this.#foundedIn(info) !== undefined);
-    if (known !== undefined) return this.#begin(known, this.#foundedIn(known)!);
-    const answer = await this.#askLeader(newest);
-    if (typeof answer === 'string') this.#waits(answer);
-    else if (answer.final) throw new StartError(answer.reason);
-    else if (answer.id !== noMember) return this.#begin(newest, answer.id);
-    else this.#waits(answer.notLeader ? 'the cluster has no leader' : answer.reason);
+    const known = running.find((info) => this.#voterIdIn(info) !== undefined);
+    if (known !== undefined) return this.#begin(known, this.#voterIdIn(known)!);
+    const response = await this.#askLeader(newest);
+    if (typeof response === 'string') this.#waitFor(response);
+    else if (response.final) throw new StartError(response.reason);
+    else if (response.id !== noMember) return this.#begin(newest, response.id);
+    else this.#waitFor(response.notLeader ? 'the cluster has no leader' : response.reason);
     return undefined;
   }
 
@@ -184,8 +190,8 @@ class Forming {
    * it could give both lists a quorum. If the peer has a leader, joining is safe: a quorum never
    * promised the newer list.
    */
-  #gaveUp({ leader, members }: RemoteInfo): boolean {
-    const givenUp = this.#note.promised?.givenUp ?? [];
+  #usesAbandonedList({ leader, members }: RemoteInfo): boolean {
+    const givenUp = this.#record.promised?.givenUp ?? [];
     return leader === noMember && members.some(({ incarnation }) => givenUp.includes(incarnation));
   }
 
@@ -201,7 +207,7 @@ class Forming {
    * Returns the voter ID that is bound to this data directory, if any. A learner must still contact
    * the leader, which may have been interrupted before it removed the replaced member.
    */
-  #foundedIn({ members }: RemoteInfo): bigint | undefined {
+  #voterIdIn({ members }: RemoteInfo): bigint | undefined {
     return members.find(({ incarnation, isLearner }) => incarnation === this.#own.incarnation && !isLearner)?.id;
   }
 
@@ -214,12 +220,12 @@ class Forming {
     const voters = members.filter(({ isLearner }) => !isLearner);
     // Leaders before 0.10.0 do not tag the ID of a voter's replacement, so infer it here too.
     const wasVoter = voters.length < this.#settings.expected || voters.some((voter) => isReplacedBy(voter, joiner));
-    if (wasVoter && this.#note.wasVoter !== true) await this.#write({ ...this.#note, wasVoter });
+    if (wasVoter && this.#record.wasVoter !== true) await this.#write({ ...this.#record, wasVoter });
     const ask = { name, peerUrls, incarnation, replace: this.#settings.rejoins };
     const reasons: string[] = [];
     for (const url of urls) {
       try {
-        return await this.#peers.join(url, { clusterId, memberId: leader }, ask, joinLimitMs);
+        return await this.#peers.join(url, { clusterId, memberId: leader }, ask, joinTimeoutMs);
       } catch (error) {
         const isOld = error instanceof StatusError && error.status === Status.UNIMPLEMENTED;
         const reason = isOld ? 'it runs an earlier version that cannot admit this member: upgrade it' : String(error);
@@ -234,25 +240,25 @@ class Forming {
    * cluster, it writes the initial log like the other initial members, which may need it for
    * quorum.
    */
-  async #begin({ clusterId, members }: RemoteInfo, memberId: bigint): Promise<FirstStart> {
+  async #begin({ clusterId, members }: RemoteInfo, memberId: bigint): Promise<NewMember> {
     const { incarnation } = this.#own;
     const identity = { clusterId, memberId, incarnation };
-    const founders = this.#note.promised?.founding.founders;
+    const founders = this.#record.promised?.founding.founders;
     const isFounded = founders?.every((one) => members.some((member) => member.incarnation === one.incarnation));
     const { initialClusterToken: token } = this.#config;
     if (founders !== undefined && isFounded && isBootstrappedBy(clusterId, founders, token)) {
       return { identity, founders };
     }
     // Clear the promise, or a restart would mistake the empty log for an interrupted bootstrap.
-    const wasVoter = this.#note.wasVoter === true || isVoterReplacementId(memberId);
-    await this.#write({ ...this.#note, promised: undefined, wasVoter });
+    const wasVoter = this.#record.wasVoter === true || isVoterReplacementId(memberId);
+    await this.#write({ ...this.#record, promised: undefined, wasVoter });
     this.#runtime.logger.info('joining the cluster', { cluster: formatId(clusterId), member: formatId(memberId) });
     return { identity, founders: undefined };
   }
 
-  async #write(note: FormingNote & { readonly promised?: Promised | undefined }): Promise<void> {
-    await writeNote(this.#runtime.disk, note);
-    this.#note = note;
+  async #write(note: DiscoveryRecord & { readonly promised?: Promised | undefined }): Promise<void> {
+    await writeDiscoveryFile(this.#runtime.disk, note);
+    this.#record = note;
   }
 }
 

@@ -21,7 +21,7 @@ import { caughtUp } from '../consensus/read-index.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
 import type { FeatureGate } from '../membership/feature-gate.ts';
 import { voterReplacementId } from '../membership/member-ids.ts';
-import type { JoinQuestion } from '../peers/peer-transport.ts';
+import type { JoinRequest } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 import type { LiveState } from '../state/live-state.ts';
 import { type Joiner, type JoinStep, nextJoinStep } from './join-rules.ts';
@@ -62,7 +62,7 @@ export class JoinServer {
   /**
    * Returns transient failures in the response instead of rejecting, so that the member retries.
    */
-  async join({ name, peerUrls, incarnation, replace }: JoinQuestion): Promise<JoinAnswer> {
+  async join({ name, peerUrls, incarnation, replace }: JoinRequest): Promise<JoinAnswer> {
     const { leadership, memberId, runtime } = this.#options;
     if (leadership.leader !== memberId) return JoinAnswer.create({ notLeader: true });
     if (this.#isBusy) return JoinAnswer.create({ reason: 'another member is being admitted' });

@@ -10,14 +10,14 @@ import { ConfState, Message, MessageType } from '@quorate/proto';
 import { crc32c } from '@quorate/wal';
 import { beforeEach, describe, expect, test } from 'vitest';
 import { type MemberConfig, memberDefaults } from '../config.ts';
-import type { StateStream } from '../peers/peer-transport.ts';
-import { foundingIds } from '../start/bootstrap.ts';
+import type { SnapshotStream } from '../peers/peer-transport.ts';
+import { initialMemberIds } from '../start/bootstrap.ts';
 import { manualMember } from '../testing/manual-member.ts';
 import { nextStoreName, Snapshotter, storeName } from './snapshotter.ts';
 
 const initialCluster = ['m1', 'm2', 'm3'].map((name) => ({ name, peerUrls: [`http://${name}`] }));
 const config: MemberConfig = { ...memberDefaults, name: 'm1', initialCluster, advertiseClientUrls: [] };
-const [own = 0n, leader = 0n, other = 0n] = foundingIds(config).values();
+const [own = 0n, leader = 0n, other = 0n] = initialMemberIds(config).values();
 
 let backends: MemoryBackendFactory;
 beforeEach(() => {
@@ -39,7 +39,7 @@ function snapshotterOn(stores: BackendFactory, clusterId: bigint): Snapshotter {
 }
 
 /** Returns the snapshot at `index`, as sent by the leader of `term`. */
-async function stateAt(index: number, term: number, clusterId = 7n, sizeBytes = 0): Promise<StateStream> {
+async function stateAt(index: number, term: number, clusterId = 7n, sizeBytes = 0): Promise<SnapshotStream> {
   const source = await new MemoryBackendFactory().open(storeName);
   const at = new ConsistentIndex(source);
   for (let i = 1; i <= index; i++) at.moveTo({ index: i, term: 1 });
@@ -52,7 +52,7 @@ async function stateAt(index: number, term: number, clusterId = 7n, sizeBytes = 
 }
 
 /** Yields the first chunks of a snapshot and then stalls. */
-function cutOff({ message, chunks }: StateStream, count = 1): StateStream & { readonly began: Promise<void> } {
+function cutOff({ message, chunks }: SnapshotStream, count = 1): SnapshotStream & { readonly began: Promise<void> } {
   const began = new Deferred<void>();
   async function* first(): AsyncGenerator<Buffer> {
     let left = count;

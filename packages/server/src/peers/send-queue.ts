@@ -18,27 +18,27 @@ const batchBytesMax = 256 * 1024;
  */
 const appendBytesMax = 64 * 1024 * 1024;
 /** Size limit of the priority queue, enough for minutes of traffic. */
-const promptBytesMax = 4 * 1024 * 1024;
+const priorityBytesMax = 4 * 1024 * 1024;
 /** Upper bound on a message's size, excluding its entries and context. */
 const messageOverheadBytes = 64;
 
-interface Line {
+interface Queue {
   readonly bytesMax: number;
   messages: Fifo<Message>;
   bytes: number;
 }
 
-export class WaitingMessages {
-  readonly #prompt: Line = { bytesMax: promptBytesMax, messages: new Fifo(), bytes: 0 };
-  readonly #appends: Line = { bytesMax: appendBytesMax, messages: new Fifo(), bytes: 0 };
+export class SendQueue {
+  readonly #priority: Queue = { bytesMax: priorityBytesMax, messages: new Fifo(), bytes: 0 };
+  readonly #appends: Queue = { bytesMax: appendBytesMax, messages: new Fifo(), bytes: 0 };
 
   get count(): number {
-    return this.#prompt.messages.length + this.#appends.messages.length;
+    return this.#priority.messages.length + this.#appends.messages.length;
   }
 
   /** Estimated size of the queued messages. */
   get sizeBytes(): number {
-    return this.#prompt.bytes + this.#appends.bytes;
+    return this.#priority.bytes + this.#appends.bytes;
   }
 
   /**
@@ -48,10 +48,10 @@ export class WaitingMessages {
   add(messages: readonly Message[]): number {
     let droppedCount = 0;
     for (const message of messages) {
-      const line = mayHaveEntries(message) ? this.#appends : this.#prompt;
-      line.messages.push(message);
-      line.bytes += sizeOf(message);
-      if (line.bytes > line.bytesMax && line.messages.length > 1) droppedCount += clear(line);
+      const queue = mayHaveEntries(message) ? this.#appends : this.#priority;
+      queue.messages.push(message);
+      queue.bytes += sizeOf(message);
+      if (queue.bytes > queue.bytesMax && queue.messages.length > 1) droppedCount += clear(queue);
     }
     return droppedCount;
   }
@@ -59,29 +59,29 @@ export class WaitingMessages {
   /** Dequeues the next batch, which is empty if nothing is queued. */
   takeBatch(): Message[] {
     const batch: Message[] = [];
-    const bytes = move(this.#prompt, batch, 0);
+    const bytes = move(this.#priority, batch, 0);
     if (bytes < batchBytesMax) move(this.#appends, batch, bytes);
     return batch;
   }
 }
 
-function move(line: Line, batch: Message[], bytesBefore: number): number {
+function move(queue: Queue, batch: Message[], bytesBefore: number): number {
   let bytes = bytesBefore;
-  for (let next = line.messages.peek(); next !== undefined; next = line.messages.peek()) {
+  for (let next = queue.messages.peek(); next !== undefined; next = queue.messages.peek()) {
     const size = sizeOf(next);
     if (batch.length > 0 && bytes + size > batchBytesMax) return batchBytesMax;
-    line.messages.shift();
-    line.bytes -= size;
+    queue.messages.shift();
+    queue.bytes -= size;
     bytes += size;
     batch.push(next);
   }
   return bytes;
 }
 
-function clear(line: Line): number {
-  const { length } = line.messages;
-  line.messages = new Fifo();
-  line.bytes = 0;
+function clear(queue: Queue): number {
+  const { length } = queue.messages;
+  queue.messages = new Fifo();
+  queue.bytes = 0;
   return length;
 }
 

@@ -11,8 +11,8 @@ type Logs = Pick<Runtime, 'clock' | 'logger' | 'startNotices'>;
 export class WaitingLog {
   readonly #logs: Logs;
   /** Reasons already logged. They tend to recur while members are starting. */
-  readonly #said = new Set<string>();
-  #saidAtMs: number;
+  readonly #logged = new Set<string>();
+  #loggedAtMs: number;
   #pauseMs: number = pauseMs.first;
   /** When the reason last changed. */
   #sinceMs: number;
@@ -20,8 +20,8 @@ export class WaitingLog {
 
   constructor(logs: Logs) {
     this.#logs = logs;
-    this.#saidAtMs = logs.clock.nowMs();
-    this.#sinceMs = this.#saidAtMs;
+    this.#loggedAtMs = logs.clock.nowMs();
+    this.#sinceMs = this.#loggedAtMs;
   }
 
   /** Logs a new reason once it is stable, and any other reason at growing intervals. */
@@ -30,14 +30,14 @@ export class WaitingLog {
     const nowMs = clock.nowMs();
     if (reason !== this.#reason) this.#sinceMs = nowMs;
     this.#reason = reason;
-    const isNews = !this.#said.has(reason) && nowMs - this.#sinceMs >= settledMs;
-    const isDue = nowMs - this.#saidAtMs >= this.#pauseMs;
-    if (!isNews && !isDue) return;
-    if (isDue || this.#said.size === 0) {
+    const isNew = !this.#logged.has(reason) && nowMs - this.#sinceMs >= settledMs;
+    const isDue = nowMs - this.#loggedAtMs >= this.#pauseMs;
+    if (!isNew && !isDue) return;
+    if (isDue || this.#logged.size === 0) {
       this.#pauseMs = Math.min(Math.max(this.#pauseMs * 2, pauseMs.second), pauseMs.max);
     }
-    this.#said.add(reason);
-    this.#saidAtMs = nowMs;
+    this.#logged.add(reason);
+    this.#loggedAtMs = nowMs;
     logger.warn('waiting for the cluster', { reason });
   }
 }

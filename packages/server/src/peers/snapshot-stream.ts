@@ -2,14 +2,14 @@
 import { type Hello, InfoRequest, SnapshotChunk, Status, services } from '@quorate/proto';
 import { type ServerCall, type ServerStream, StatusError } from '@quorate/rpc';
 import { IncomingChunks } from './incoming-chunks.ts';
-import type { StateStream } from './peer-transport.ts';
-import { connectPeer, type PeerParts } from './peer-wire.ts';
+import type { SnapshotStream } from './peer-transport.ts';
+import { connectPeer, type PeerDependencies } from './peer-wire.ts';
 
 /**
  * Requests a snapshot. Rejects if the peer fails before the snapshot begins; after that, iterating
  * the chunks throws.
  */
-export async function fetchState(url: string, hello: Hello, parts: PeerParts): Promise<StateStream> {
+export async function fetchState(url: string, hello: Hello, parts: PeerDependencies): Promise<SnapshotStream> {
   const connection = connectPeer(url, parts, hello.to);
   const received: IncomingChunks = new IncomingChunks(() => call);
   const call = connection.open(services.peer.methods.state.path, {
@@ -38,7 +38,7 @@ export async function fetchState(url: string, hello: Hello, parts: PeerParts): P
 export async function sendState(
   call: ServerCall,
   stream: ServerStream<SnapshotChunk>,
-  state: Promise<StateStream>,
+  state: Promise<SnapshotStream>,
   asError: (error: unknown) => StatusError,
 ): Promise<void> {
   let writable: (() => void) | undefined;

@@ -4,25 +4,25 @@
  * advertise.
  */
 import type { FormingState, Founder } from '@quorate/proto';
-import type { Encounter, FormingPeers, RemoteInfo } from '../peers/peer-transport.ts';
+import type { DiscoveryPeers, DiscoveryResponse, RemoteInfo } from '../peers/peer-transport.ts';
 import type { Runtime } from '../runtime.ts';
 
 /** Result of one polling round. */
-export interface Sighting {
+export interface SearchResult {
   readonly running: readonly RemoteInfo[];
   /** Other members without data that responded at their advertised address, without duplicates. */
   readonly others: readonly FormingState[];
   /** Descriptions of the addresses that did not respond, for the log. */
-  readonly doubts: readonly string[];
+  readonly blockers: readonly string[];
 }
 
 export interface PeerSearchOptions {
   readonly own: Founder;
-  readonly peers: Pick<FormingPeers, 'meet'>;
+  readonly peers: Pick<DiscoveryPeers, 'meet'>;
   readonly findPeers: Runtime['findPeers'];
 }
 
-const answerLimitMs = 1_000;
+const responseTimeoutMs = 1_000;
 /** Maximum number of caller addresses to remember, well above any cluster size. */
 const callersMax = 32;
 
@@ -43,41 +43,41 @@ export class PeerSearch {
   }
 
   /** Polls every known address once, including those of the members in `promised`. */
-  async look(promised: readonly Founder[]): Promise<Sighting> {
-    const doubts: string[] = [];
-    const listed = await this.#listed(doubts);
+  async look(promised: readonly Founder[]): Promise<SearchResult> {
+    const blockers: string[] = [];
+    const listed = await this.#listed(blockers);
     const first = [...new Set([...listed, ...this.#callers, ...promised.flatMap(({ peerUrls }) => peerUrls)])];
     const failures = new Map<string, string>();
-    const answers = await this.#ask(first, failures);
-    const given = [...answers.values()].flatMap((answer) =>
-      answer.at === 'forming' ? answer.state.own!.peerUrls : [],
+    const responses = await this.#ask(first, failures);
+    const given = [...responses.values()].flatMap((response) =>
+      response.at === 'forming' ? response.state.own!.peerUrls : [],
     );
     const further = given.filter((url) => !first.includes(url));
-    for (const [url, answer] of await this.#ask(further, failures)) answers.set(url, answer);
-    for (const [url, answer] of answers) if (isAt(answer, this.#options.own.incarnation)) this.#own.add(url);
+    for (const [url, response] of await this.#ask(further, failures)) responses.set(url, response);
+    for (const [url, response] of responses) if (isAt(response, this.#options.own.incarnation)) this.#own.add(url);
     // A busy process can time out on a request to itself.
     for (const url of listed) {
-      if (!answers.has(url) && !this.#own.has(url)) doubts.push(`cannot reach ${url}: ${failures.get(url)}`);
+      if (!responses.has(url) && !this.#own.has(url)) blockers.push(`cannot reach ${url}: ${failures.get(url)}`);
     }
-    return { ...this.#sort(answers, doubts), doubts };
+    return { ...this.#sort(responses, blockers), blockers };
   }
 
-  async #listed(doubts: string[]): Promise<readonly string[]> {
+  async #listed(blockers: string[]): Promise<readonly string[]> {
     try {
       return [...new Set(await this.#options.findPeers?.())];
     } catch (error) {
-      doubts.push(messageOf(error));
+      blockers.push(messageOf(error));
       return [];
     }
   }
 
   /** Returns the responses by URL, and adds the reason for each missing one to `failures`. */
-  async #ask(urls: readonly string[], failures: Map<string, string>): Promise<Map<string, Encounter>> {
+  async #ask(urls: readonly string[], failures: Map<string, string>): Promise<Map<string, DiscoveryResponse>> {
     const { peers, own } = this.#options;
-    const answers = await Promise.all(
+    const responses = await Promise.all(
       urls.map((url) =>
-        peers.meet(url, own.peerUrls, answerLimitMs).then(
-          (answer) => [[url, answer] as const],
+        peers.meet(url, own.peerUrls, responseTimeoutMs).then(
+          (response) => [[url, response] as const],
           (error: unknown) => {
             failures.set(url, messageOf(error));
             return [];
@@ -85,23 +85,26 @@ export class PeerSearch {
         ),
       ),
     );
-    return new Map(answers.flat());
+    return new Map(responses.flat());
   }
 
-  #sort(answers: ReadonlyMap<string, Encounter>, doubts: string[]): Pick<Sighting, 'running' | 'others'> {
+  #sort(
+    responses: ReadonlyMap<string, DiscoveryResponse>,
+    blockers: string[],
+  ): Pick<SearchResult, 'running' | 'others'> {
     const running: RemoteInfo[] = [];
     const others = new Map<bigint, FormingState>();
-    for (const answer of answers.values()) {
-      if (answer.at === 'running') running.push(answer.info);
-      else if (answer.state.own!.incarnation !== this.#options.own.incarnation) {
-        others.set(answer.state.own!.incarnation, answer.state);
+    for (const response of responses.values()) {
+      if (response.at === 'running') running.push(response.info);
+      else if (response.state.own!.incarnation !== this.#options.own.incarnation) {
+        others.set(response.state.own!.incarnation, response.state);
       }
     }
     for (const [incarnation, { own }] of others) {
-      const isThere = own!.peerUrls.some((url) => isAt(answers.get(url), incarnation));
+      const isThere = own!.peerUrls.some((url) => isAt(responses.get(url), incarnation));
       if (isThere) continue;
       others.delete(incarnation);
-      doubts.push(`${own!.name} is not reachable at its advertised address ${own!.peerUrls.join()}`);
+      blockers.push(`${own!.name} is not reachable at its advertised address ${own!.peerUrls.join()}`);
     }
     return { running, others: [...others.values()] };
   }
@@ -111,6 +114,6 @@ function messageOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-function isAt(answer: Encounter | undefined, incarnation: bigint): boolean {
-  return answer?.at === 'forming' && answer.state.own!.incarnation === incarnation;
+function isAt(response: DiscoveryResponse | undefined, incarnation: bigint): boolean {
+  return response?.at === 'forming' && response.state.own!.incarnation === incarnation;
 }

@@ -2,16 +2,16 @@
 import { Hello, JoinAnswer, JoinAsk, services } from '@quorate/proto';
 import { meet } from './fetch-info.ts';
 import type { PeerServer } from './peer-server.ts';
-import type { FormingPeers } from './peer-transport.ts';
-import { connectPeer, type PeerParts } from './peer-wire.ts';
+import type { DiscoveryPeers } from './peer-transport.ts';
+import { connectPeer, type PeerDependencies } from './peer-wire.ts';
 
-interface FormingPeersOptions extends PeerParts {
+interface DiscoveryPeersOptions extends PeerDependencies {
   /** The etcd and kvd versions reported to peers. */
   readonly version: string;
   readonly program: string;
 }
 
-export function formingPeers(server: PeerServer, options: FormingPeersOptions): FormingPeers {
+export function discoveryPeers(server: PeerServer, options: DiscoveryPeersOptions): DiscoveryPeers {
   return {
     answer: (party) => server.form(party),
     meet: (url, own, timeoutMs) => meet(url, { ...options, formingUrls: own, timeoutMs }),

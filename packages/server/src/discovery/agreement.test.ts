@@ -1,7 +1,7 @@
 import { type FormingState, Founder } from '@quorate/proto';
 import { expect, test } from 'vitest';
 import { kvdSettingNames as names } from '../common/setting-names.ts';
-import { type FormingStep, nextStep, type Promised } from './agreement.ts';
+import { type AgreementStep, nextStep, type Promised } from './agreement.ts';
 
 interface Machine {
   readonly own: Founder;
@@ -25,9 +25,9 @@ function stateOf(
   return { own, expected, token: 't', seen, promise, acceptsUniqueClusterId: !isOld };
 }
 
-function stepOf(self: Machine, group: readonly Machine[], doubts: readonly string[] = []): FormingStep {
+function stepOf(self: Machine, group: readonly Machine[], blockers: readonly string[] = []): AgreementStep {
   const others = group.filter((one) => one !== self).map((one) => stateOf(one, group));
-  return nextStep({ own: stateOf(self, group), promised: self.promised, others, doubts, names });
+  return nextStep({ own: stateOf(self, group), promised: self.promised, others, blockers, names });
 }
 
 /**
@@ -60,7 +60,7 @@ test('only the member with the lowest name proposes', () => {
   expect([b, a, c].map((one) => stepOf(one, [b, a, c]).at)).toEqual(['wait', 'promise', 'wait']);
 });
 
-test.each<[string, (group: Machine[]) => FormingStep]>([
+test.each<[string, (group: Machine[]) => AgreementStep]>([
   ['2 of 3 members found: a, b', ([b, a]) => stepOf(a!, [b!, a!])],
   ['4 of 3 members found: a, b, c, d: more than expected', (all) => stepOf(all[1]!, [...all, machine('d', 4n)])],
   [
@@ -75,14 +75,14 @@ test.each<[string, (group: Machine[]) => FormingStep]>([
     '3 of 3 members found: a, b, c; c cannot reach all of them yet',
     ([b, a, c]) => {
       const others = [stateOf(b!, [b!, a!, c!]), stateOf(c!, [a!, c!])];
-      return nextStep({ own: stateOf(a!, [b!, a!, c!]), promised: undefined, others, doubts: [], names });
+      return nextStep({ own: stateOf(a!, [b!, a!, c!]), promised: undefined, others, blockers: [], names });
     },
   ],
   [
     '3 of 3 members found: a, b, c; b expects 5 members: start all members with the same settings',
     ([b, a, c]) => {
       const others = [stateOf(b!, [b!, a!, c!], 5), stateOf(c!, [b!, a!, c!])];
-      return nextStep({ own: stateOf(a!, [b!, a!, c!]), promised: undefined, others, doubts: [], names });
+      return nextStep({ own: stateOf(a!, [b!, a!, c!]), promised: undefined, others, blockers: [], names });
     },
   ],
 ])('waits and reports the reason: %s', (reason, step) => {

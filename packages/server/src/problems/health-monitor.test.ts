@@ -2,7 +2,7 @@ import { noMember, Problems, silentLogger, silentMeter } from '@quorate/base';
 import { ManualClock } from '@quorate/base/testing';
 import { Member } from '@quorate/proto';
 import { expect, test } from 'vitest';
-import { MemberWatch } from './member-watch.ts';
+import { HealthMonitor } from './health-monitor.ts';
 
 const pace = { writes: 0, slow: 0, longestMs: 0, tookMs: 0 };
 const idle = { count: 0, busiest: undefined };
@@ -13,7 +13,7 @@ test('reports cluster problems for as long as they last', () => {
   let leader = 1n;
   let members = [1n, 2n, 3n].map((id) => Member.create({ id, name: `m${id}` }));
   const outages = new Map<bigint, string>();
-  const watch = new MemberWatch({
+  const watch = new HealthMonitor({
     memberId: 1n,
     clock,
     meter: silentMeter,
@@ -57,7 +57,7 @@ test('attributes slow writes to the disk only if the process was not stalled', (
   const clock = new ManualClock();
   const problems = new Problems({ clock, logger: silentLogger });
   const slow = { writes: 60, slow: 0, longestMs: 300, tookMs: 4_000 };
-  const watch = new MemberWatch({
+  const watch = new HealthMonitor({
     memberId: 1n,
     clock,
     meter: silentMeter,

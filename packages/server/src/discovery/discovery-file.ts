@@ -7,7 +7,7 @@ import { CorruptionError, type Disk, formatId, parseId } from '@quorate/base';
 import { Founder, Founding } from '@quorate/proto';
 import type { Promised } from './agreement.ts';
 
-export interface FormingNote {
+export interface DiscoveryRecord {
   readonly incarnation: bigint;
   readonly promised?: Promised | undefined;
   /** Whether this member replaces a voter. */
@@ -19,7 +19,7 @@ const nextName = 'forming.next';
 /** Marker file for a learner that must promote itself. */
 const promotionName = 'to-be-promoted';
 
-export async function readNote(disk: Disk): Promise<FormingNote | undefined> {
+export async function readDiscoveryFile(disk: Disk): Promise<DiscoveryRecord | undefined> {
   if (!(await disk.exists(fileName))) return undefined;
   const file = await disk.open(fileName, { write: false });
   try {
@@ -30,7 +30,7 @@ export async function readNote(disk: Disk): Promise<FormingNote | undefined> {
 }
 
 /** Atomically replaces the discovery file. Resolves once it is durable. */
-export async function writeNote(disk: Disk, note: FormingNote): Promise<void> {
+export async function writeDiscoveryFile(disk: Disk, note: DiscoveryRecord): Promise<void> {
   await writeFile(disk, nextName, format(note));
   await disk.rename(nextName, fileName);
   await disk.syncDirectory('.');
@@ -40,8 +40,8 @@ export async function writeNote(disk: Disk, note: FormingNote): Promise<void> {
  * Durably removes the discovery file, leaving a promotion marker if the member replaces a voter.
  * Must be called before a member with data contacts its peers.
  */
-export async function dropNote(disk: Disk): Promise<void> {
-  const note = await readNote(disk);
+export async function removeDiscoveryFile(disk: Disk): Promise<void> {
+  const note = await readDiscoveryFile(disk);
   if (note === undefined) return;
   if (note.wasVoter === true) {
     await writeFile(disk, promotionName, '');
@@ -67,7 +67,7 @@ async function writeFile(disk: Disk, name: string, text: string): Promise<void> 
   await file.close();
 }
 
-function format({ incarnation, promised, wasVoter = false }: FormingNote): string {
+function format({ incarnation, promised, wasVoter = false }: DiscoveryRecord): string {
   const founders = promised?.founding.founders.map((founder) => ({
     ...founder,
     incarnation: formatId(founder.incarnation),
@@ -80,7 +80,7 @@ function format({ incarnation, promised, wasVoter = false }: FormingNote): strin
   return `${JSON.stringify({ incarnation: formatId(incarnation), promise, wasVoter }, undefined, 2)}\n`;
 }
 
-interface Written {
+interface StoredRecord {
   readonly incarnation: string;
   readonly promise?: {
     readonly round: number;
@@ -91,9 +91,9 @@ interface Written {
   readonly wasVoter: boolean;
 }
 
-function parse(text: string): FormingNote {
+function parse(text: string): DiscoveryRecord {
   try {
-    const { incarnation, promise, wasVoter } = JSON.parse(text) as Written;
+    const { incarnation, promise, wasVoter } = JSON.parse(text) as StoredRecord;
     if (promise === undefined) return { incarnation: mustBeId(incarnation), wasVoter };
     const founders = promise.founders.map((one) => Founder.create({ ...one, incarnation: mustBeId(one.incarnation) }));
     const { round, uniqueClusterId = false } = promise;

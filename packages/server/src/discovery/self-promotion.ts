@@ -8,10 +8,10 @@ import type { Consensus } from '../consensus/consensus.ts';
 import type { ClusterServer } from '../membership/cluster-server.ts';
 import type { Runtime } from '../runtime.ts';
 import type { LiveState } from '../state/live-state.ts';
-import { isToBePromoted, wasPromoted } from './forming-note.ts';
+import { isToBePromoted, wasPromoted } from './discovery-file.ts';
 
 /** Delay between promotion attempts. */
-const againMs = 500;
+const retryDelayMs = 500;
 
 export interface SelfPromotionOptions {
   readonly config: MemberConfig;
@@ -45,7 +45,7 @@ export async function promoteWhenCaughtUp(
     } catch (error) {
       logger.debug('learner promotion failed; retrying', { reason: String(error) });
     }
-    nextMs = clock.nowMs() + againMs;
+    nextMs = clock.nowMs() + retryDelayMs;
   };
   options.consensus.onTick(() => {
     if (isDone || clock.nowMs() < nextMs || !options.live.isServing) return;

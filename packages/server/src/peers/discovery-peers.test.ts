@@ -7,7 +7,7 @@ import { realClock as clock } from '@quorate/base/testing';
 import { FormingState, Founder, JoinAnswer, PeerMember } from '@quorate/proto';
 import { afterAll, afterEach, expect, test } from 'vitest';
 import { GrpcPeerTransport } from './grpc-peer-transport.ts';
-import type { JoinQuestion, PeerHandler } from './peer-transport.ts';
+import type { JoinRequest, PeerHandler } from './peer-transport.ts';
 
 const limitMs = 20_000;
 const directory = mkdtempSync(join(tmpdir(), 'quorate-forming-'));
@@ -34,7 +34,7 @@ async function listening(hasSecret = true): Promise<{ url: string; transport: Gr
 }
 
 test('members without data exchange their state, and a running member assigns an ID on request', async () => {
-  const [a, b, stranger] = [await listening(), await listening(), await listening(false)];
+  const [a, b, foreign] = [await listening(), await listening(), await listening(false)];
   const calls: string[] = [];
   const own = Founder.create({ name: 'a', peerUrls: [a.url], incarnation: 1n });
   const state = FormingState.create({ own, expected: 3, token: 't', seen: [1n, 2n] });
@@ -49,11 +49,11 @@ test('members without data exchange their state, and a running member assigns an
   expect(calls).toEqual([b.url]);
   // Members that do not use discovery see only that it has no cluster.
   await expect(b.transport.fetchInfo(a.url, limitMs)).rejects.toThrow('did not report a cluster');
-  await expect(stranger.transport.forming.meet(a.url, [], limitMs)).rejects.toThrow('requires the peer secret');
+  await expect(foreign.transport.forming.meet(a.url, [], limitMs)).rejects.toThrow('requires the peer secret');
 
-  const asked: JoinQuestion[] = [];
+  const asked: JoinRequest[] = [];
   const handler: Partial<PeerHandler> = {
-    refusalOf: () => undefined,
+    rejectionOf: () => undefined,
     peerUrls: () => [a.url],
     info: () => ({ members: [PeerMember.create({ id: 5n })], leader: 5n, appliedIndex: 4, neededVersion: '0.1.0' }),
     join: async (ask) => {
@@ -71,18 +71,21 @@ test('members without data exchange their state, and a running member assigns an
   expect(asked).toEqual([ask]);
   const other = b.transport.forming.join(a.url, { clusterId: 8n, memberId: 5n }, ask, limitMs);
   await expect(other).rejects.toThrow('cluster ID mismatch');
-  const without = stranger.transport.forming.join(a.url, { clusterId: 7n, memberId: 5n }, ask, limitMs);
+  const without = foreign.transport.forming.join(a.url, { clusterId: 7n, memberId: 5n }, ask, limitMs);
   await expect(without).rejects.toThrow('requires the peer secret');
 });
 
-test.each([true, false])('a member without data detects that a cluster is connecting to it (secret: %s)', async (hasSecret) => {
-  const [empty, running] = [await listening(hasSecret), await listening(hasSecret)];
-  const caller = new Promise<string>((calledByCluster) => {
-    empty.transport.forming.answer({ state: () => FormingState.create(), calledFrom: () => {}, calledByCluster });
-  });
-  const handler: Partial<PeerHandler> = { peerUrls: () => [running.url], unreachable: () => {} };
-  await running.transport.start({ clusterId: 7n, memberId: 5n, incarnation: 1n }, handler as PeerHandler);
-  running.transport.setPeers([{ id: 6n, urls: [empty.url] }]);
-  // With a secret, the call ends before the caller sends its URLs.
-  expect(await caller).toBe(hasSecret ? '127.0.0.1' : running.url);
-});
+test.each([true, false])(
+  'a member without data detects that a cluster is connecting to it (secret: %s)',
+  async (hasSecret) => {
+    const [empty, running] = [await listening(hasSecret), await listening(hasSecret)];
+    const caller = new Promise<string>((calledByCluster) => {
+      empty.transport.forming.answer({ state: () => FormingState.create(), calledFrom: () => {}, calledByCluster });
+    });
+    const handler: Partial<PeerHandler> = { peerUrls: () => [running.url], unreachable: () => {} };
+    await running.transport.start({ clusterId: 7n, memberId: 5n, incarnation: 1n }, handler as PeerHandler);
+    running.transport.setPeers([{ id: 6n, urls: [empty.url] }]);
+    // With a secret, the call ends before the caller sends its URLs.
+    expect(await caller).toBe(hasSecret ? '127.0.0.1' : running.url);
+  },
+);
