@@ -57,7 +57,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "p99 WAL fsync latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
-          runbook: docs/troubleshooting.md#the-disk-of-the-log-is-slow
+          runbook: docs/troubleshooting.md#the-wal-disk-is-slow
       - alert: KvdLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total[15m]) > 3
         labels: { severity: warning }
