@@ -11,7 +11,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is not responding"
-          runbook: docs/troubleshooting.md#a-member-cannot-be-reached
+          runbook: docs/troubleshooting.md#a-member-is-unreachable
       - alert: KvdNoLeader
         expr: etcd_server_has_leader == 0
         for: 1m
@@ -30,7 +30,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.job }} is rejecting writes: its members have inconsistent data"
-          runbook: docs/troubleshooting.md#members-have-different-data-the-corrupt-alarm
+          runbook: docs/troubleshooting.md#data-inconsistency-the-corrupt-alarm
       - alert: KvdQuotaNearlyUsed
         expr: quorate_quota_pressure >= 2
         for: 5m
@@ -50,7 +50,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "the files in {{ $labels.path }} on {{ $labels.instance }} were deleted: read the runbook before you stop this member"
-          runbook: docs/troubleshooting.md#the-files-of-this-member-were-deleted
+          runbook: docs/troubleshooting.md#the-data-files-of-this-member-were-deleted
       - alert: KvdDiskSlow
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket[5m])) > 0.1
         for: 10m
@@ -63,7 +63,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} saw more than 3 leader changes in 15 minutes"
-          runbook: docs/troubleshooting.md#the-leader-changes-often
+          runbook: docs/troubleshooting.md#frequent-leader-elections
       - alert: KvdMemberLags
         expr: max by (job) (etcd_server_proposals_applied_total) - on (job) group_right () etcd_server_proposals_applied_total > 5000
         for: 5m
@@ -77,34 +77,34 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot reach member {{ $labels.Remote }}"
-          runbook: docs/troubleshooting.md#a-member-cannot-be-reached
+          runbook: docs/troubleshooting.md#a-member-is-unreachable
       - alert: KvdClocksDiffer
         expr: abs(quorate_peer_clock_ahead_seconds) > 1
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "the clocks of {{ $labels.instance }} and member {{ $labels.To }} differ by {{ $value | humanizeDuration }}"
-          runbook: docs/troubleshooting.md#the-clocks-of-members-differ
+          runbook: docs/troubleshooting.md#clock-skew
       - alert: KvdCertificateEnds
         expr: quorate_certificate_expiration_timestamp_seconds - time() < 7 * 86400
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.file }} on {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          runbook: docs/troubleshooting.md#clients-are-refused-certificate-has-expired
+          runbook: docs/troubleshooting.md#clients-cannot-connect-certificate-has-expired
       - alert: KvdMemoryNearlyFull
         expr: nodejs_heap_size_used_bytes / quorate_heap_limit_bytes > 0.8
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} is using more than 80% of its JavaScript heap limit"
-          runbook: docs/troubleshooting.md#a-member-ends-with-134
+          runbook: docs/troubleshooting.md#a-member-exits-with-code-134
       - alert: KvdOverloaded
         expr: histogram_quantile(0.99, rate(quorate_event_loop_delay_seconds_bucket[5m])) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "p99 event loop delay on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
-          runbook: docs/troubleshooting.md#requests-take-seconds-the-event-loop-was-blocked
+          runbook: docs/troubleshooting.md#high-latency-the-event-loop-was-blocked
       - alert: KvdManyWatchesOrLeases
         expr: etcd_debugging_mvcc_watcher_total > 10000 or quorate_leases > 5000
         for: 10m
