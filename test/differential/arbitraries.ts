@@ -1,4 +1,4 @@
-/** Draws random sequences. Many operations on few keys often affect each other. */
+/** Generates random operation sequences. The key space is small, so operations often interact. */
 import { AlarmType } from '@quorate/proto';
 import fc, { type Arbitrary } from 'fast-check';
 import {
@@ -23,18 +23,18 @@ import {
 
 const often = 20;
 
-/** True one time in `n`. */
+/** Generates true with probability 1/`n`. */
 const rarely = (n: number): Arbitrary<boolean> =>
   fc.oneof({ arbitrary: fc.constant(false), weight: n - 1 }, { arbitrary: fc.constant(true), weight: 1 });
 
-/** Mostly the first, which is also what it shrinks to. */
+/** Usually generates a value from `usual`, and shrinks toward it. */
 function mostly<T, U>(usual: Arbitrary<T>, odd: Arbitrary<U>, weight: number = often): Arbitrary<T | U> {
   return fc.oneof({ withCrossShrink: true }, { arbitrary: usual, weight }, { arbitrary: odd, weight: 1 });
 }
 
 /**
- * With the keys of big puts, of a lock and of an election fewer than thirteen: etcd sorts more than
- * twelve records in no certain order where they are equal.
+ * The total stays below 13 keys, including those of big puts, the lock and the election: etcd's
+ * sort is not stable for more than 12 records.
  */
 const realKey: Arbitrary<Text> = fc.constantFrom('a', 'b', 'c', 'a\0', 'ab', 'abc', '\xff', '\0');
 const key: Arbitrary<Text> = mostly(realKey, fc.constant(''), 40);
@@ -53,7 +53,7 @@ const span: Arbitrary<Span> = fc.oneof(
   { arbitrary: fc.constant({ key: '\0', end: '\0' }), weight: 3 },
 );
 
-/** The last byte that is not 0xff, plus one. */
+/** Returns the range end of a prefix by incrementing its last byte that is not 0xff. */
 function prefixEnd(prefix: Text): Text {
   const cut = prefix.replace(/\xff+$/, '');
   return cut === '' ? '\0' : cut.slice(0, -1) + String.fromCharCode(cut.charCodeAt(cut.length - 1) + 1);
@@ -86,7 +86,7 @@ const namedLease: Arbitrary<LeaseRef> = fc
 const pickedLease: Arbitrary<LeaseRef> = fc.nat({ max: 3 }).map((index) => ({ of: 'picked' as const, index }));
 const noLease: Arbitrary<LeaseRef> = fc.constant({ of: 'none' as const });
 const unknown: Arbitrary<LeaseRef> = fc.constant({ of: 'unknown' as const });
-/** Picked ones are not attached to keys: the hash of the store would differ with them. */
+/** Server-assigned lease ids are never attached to keys, because the store hashes would differ. */
 const leaseOfKey: Arbitrary<LeaseRef> = fc.oneof(
   { withCrossShrink: true },
   { arbitrary: noLease, weight: 12 },
@@ -139,7 +139,7 @@ const put: Arbitrary<PutOp> = fc
     prevKv: fc.boolean(),
     ignoreValue: rarely(8),
     ignoreLease: rarely(8),
-    // Most puts that ignore something leave it out, as the rules want it.
+    // Most puts with ignoreValue or ignoreLease omit that field, as the API requires.
     proper: mostly(fc.constant(true), fc.constant(false), 8),
   })
   .map(({ proper, ...op }) => ({
@@ -185,7 +185,7 @@ const condition: Arbitrary<Condition> = fc
     operand: against,
   }));
 
-/** Up to three levels; most have one. */
+/** Generates transactions nested up to three levels deep. Most are not nested. */
 function txn(depth: number): Arbitrary<TxnOp> {
   const leaves = [
     { arbitrary: range, weight: 4 },
@@ -205,7 +205,7 @@ function txn(depth: number): Arbitrary<TxnOp> {
 }
 
 /**
- * Deletes everything from a key on, and puts some keys again: several changes of one key at one
+ * Deletes an open-ended range and puts some keys back, so that a key changes several times in one
  * revision.
  */
 const replacement: Arbitrary<TxnOp> = fc
@@ -222,11 +222,11 @@ const replacement: Arbitrary<TxnOp> = fc
   }));
 
 /**
- * etcd's rule against deleting and putting one key does not see deletions without an end. It ends
- * with a panic when such a transaction puts a key that is to keep what it had, and also some time
- * after a compaction at its revision: the row of the put is gone, the index still has it; a hash at
- * that revision is off for the same reason. The first are not drawn at all, the second not together
- * with compactions and hashes.
+ * Avoids transactions that crash etcd. Its check against deleting and putting the same key misses
+ * open-ended deletes. etcd panics if such a transaction has a put with ignoreValue or ignoreLease.
+ * It also panics some time after a compaction at the transaction's revision, because the put's row
+ * is gone but still indexed; a hash at that revision is wrong for the same reason. The first case
+ * is never generated, and the second is never combined with compactions or hashes.
  */
 function bearable(op: TxnOp, isCompacted: boolean): TxnOp {
   if (!someOp(op, ({ kind, ...rest }) => kind === 'delete' && 'end' in rest && rest.end === '\0')) return op;
@@ -269,9 +269,9 @@ const compactRevision: Arbitrary<RevisionRef> = mostly(
 );
 
 /**
- * Malformed and unusual fields for a protobuf reader: lengths past the end, endless varints, field
- * number 0, wire types that there are not, groups. None has a field of another wire type than its
- * own: see docs/internals/differences.md.
+ * Malformed and unusual protobuf fields: lengths past the end, unterminated varints, field number
+ * 0, invalid wire types and groups. None encodes a known field with the wrong wire type; see
+ * docs/internals/differences.md.
  */
 const malformedTails: readonly Text[] = [
   '\x0a',
@@ -295,7 +295,7 @@ const numberMethods = [
   'etcdserverpb.Lease/LeaseTimeToLive',
   'etcdserverpb.Maintenance/HashKV',
 ];
-/** Bytes behind a key, or behind a number that stands for nothing there is. */
+/** Appends malformed bytes to a key, or to a number that matches no revision or lease. */
 const malformed: Arbitrary<Operation> = fc
   .oneof(
     fc.record({
@@ -410,9 +410,9 @@ const withCompaction: Arbitrary<Operation> = fc.oneof(
 );
 
 /**
- * Of one kind: etcd before 3.6 forgets what one alarm forbids when one of another kind is raised.
- * Transactions in them have no others inside: etcd counts only the puts of the outermost as taking
- * space.
+ * Generates operations mixed with alarms of a single type: etcd before 3.6 stops enforcing an alarm
+ * when one of another type is raised. Transactions are not nested, because etcd counts only
+ * top-level puts toward the quota.
  */
 const alarmed = (kind: number): Arbitrary<Operation> => {
   const alarm: Arbitrary<Operation> = fc.record({
@@ -428,8 +428,8 @@ const alarmed = (kind: number): Arbitrary<Operation> => {
 };
 
 /**
- * Sequences of `lengthMin` operations and a few more. Few have alarms, which end most of what there
- * is to see.
+ * Generates sequences of slightly more than `lengthMin` operations. Few contain alarms, because an
+ * alarm makes most later operations fail.
  */
 export function sequence(lengthMin: number): Arbitrary<Sequence> {
   const operations = (one: Arbitrary<Operation>): Arbitrary<(Operation | undefined)[]> =>

@@ -1,8 +1,7 @@
 /**
- * Calls that random sequences leave out, because they would spoil the ones after them or need
- * users: each list is played on a kvd and on a real etcd, and every field of every answer must be
- * equal. They are about limits of numbers, members, and requests that are wrong in two ways, where
- * it shows what is looked at first.
+ * Covers calls that the random sequences omit because they would affect later sequences or need
+ * users. Each list runs against kvd and a real etcd, and every response field must match. The calls
+ * test numeric limits, membership, and requests with two errors, which reveal the validation order.
  */
 import { needs } from '@quorate/base/testing';
 import {
@@ -27,10 +26,10 @@ import { OwnWire } from './wire.ts';
 const oracle = installedEtcds().findLast(({ minor }) => minor !== '3.4');
 const { kv, watch, lease, cluster, maintenance, auth, lock, election } = services;
 
-/** A method and its request; in a stream, all of its requests, each of which has one answer. */
+/** A method and its request. For a stream, all its requests, each of which gets one response. */
 type Call = readonly [AnyMethod, ...object[]];
 
-/** One server, and a connection for each user. */
+/** One server, with a connection per user. */
 class Side {
   readonly #endpoint: string;
   readonly #wires = new Map<string, OwnWire>();
@@ -56,7 +55,9 @@ class Side {
     this.#wires.set(name, new OwnWire(this.#endpoint, { token }));
   }
 
-  /** What `user` is answered, call by call. `OWN` stands for the id of this member. */
+  /**
+   * Returns the response to each call made as `user`. `OWN` is a placeholder for this member's id.
+   */
   async told(calls: readonly Call[], user = ''): Promise<string[]> {
     const lines: string[] = [];
     for (const [method, ...requests] of calls) {
@@ -74,7 +75,7 @@ class Side {
     return lines;
   }
 
-  /** Gives this member other URLs, and returns them as they are listed. */
+  /** Updates this member's URLs and returns them as the member list reports them. */
   async move(peerURLs: string[]): Promise<readonly string[]> {
     const { path, request, response } = cluster.methods.memberUpdate;
     const { memberId: id } = this.#names;
@@ -90,7 +91,7 @@ class Side {
     return this.#wires.get(user)!;
   }
 
-  /** Until each request is answered, or the stream has ended. */
+  /** Waits until every request has a response or the stream has closed. */
   #stream(wire: OwnWire, { path, response }: AnyMethod, requests: readonly Buffer[]): Promise<string[]> {
     return new Promise((resolve) => {
       const answers: string[] = [];
@@ -117,7 +118,7 @@ const writing = (...puts: readonly PutRequest[]): TxnRequest =>
 const leaseCalls: readonly Call[] = [
   ...[0, -1, 1, -9e15].map((ttl, i): Call => [lease.methods.leaseGrant, { id: BigInt(i + 1), ttl }]),
   ...ids.map((id): Call => [lease.methods.leaseGrant, { id, ttl: 900 }]),
-  // Both in use and too long.
+  // The id is already in use and the TTL is too large.
   [lease.methods.leaseGrant, { id: ids[0], ttl: 9_000_000_001 }],
   [kv.methods.put, put('l', { lease: ids[0]! })],
   [kv.methods.put, put('l', { ignoreLease: true, value: b('again'), prevKv: true })],
@@ -151,16 +152,16 @@ const memberCalls: readonly Call[] = [
 ];
 
 const learnerCalls: readonly Call[] = [
-  // Nobody can connect to the first: there are no certificates.
+  // The first URL is unreachable because no certificates are configured.
   [cluster.methods.memberAdd, { peerURLs: ['https://127.0.0.1:1', 'http://127.0.0.1:1'], isLearner: true }],
   [cluster.methods.memberAdd, { peerURLs: ['http://127.0.0.1:1'] }],
-  // Its URL is taken, and it would be one learner too many.
+  // The URL is already in use, and the learner limit would be exceeded.
   [cluster.methods.memberAdd, { peerURLs: ['http://127.0.0.1:1'], isLearner: true }],
   [cluster.methods.memberAdd, { peerURLs: ['http://127.0.0.1:2'], isLearner: true }],
   [kv.methods.put, put('alive')],
 ];
 
-/** The user `a` may read and write from l to m, and read k. */
+/** User `a` can read and write the range from l to m, and read k. */
 const founding: readonly Call[] = [
   ...['root', 'a', 'n'].map((name): Call => [auth.methods.userAdd, { name, password: name }]),
   ...['root', 'r'].map((name): Call => [auth.methods.roleAdd, { name }]),
@@ -177,7 +178,7 @@ const founding: readonly Call[] = [
   [auth.methods.authEnable, {}],
 ];
 
-/** Most are wrong in more ways than one, at least for some user. */
+/** Most of these calls have several errors, at least for some users. */
 const doubtful: readonly Call[] = [
   [kv.methods.range, {}],
   [kv.methods.range, { key: b('x'), rangeEnd: b('a') }],
@@ -217,11 +218,11 @@ const doubtful: readonly Call[] = [
     watched({ key: b('x'), rangeEnd: b('a') }),
     watched({ key: b('k') }),
   ],
-  // The last one ends the stream where its keys are not the user's.
+  // The last request closes the stream if the user has no permission for its keys.
   [lease.methods.leaseKeepAlive, { id: 99n }, { id: 7n }, { id: 5n }],
 ];
 
-describe('kvd answers as etcd does', needs('etcd 3.5', oracle !== undefined), () => {
+describe('kvd returns the same responses as etcd', needs('etcd 3.5', oracle !== undefined), () => {
   const sides: Side[] = [];
   let kvd: KvdCluster | undefined;
   let etcd: EtcdProcess | undefined;
@@ -244,25 +245,25 @@ describe('kvd answers as etcd does', needs('etcd 3.5', oracle !== undefined), ()
   }
 
   test.each([
-    ['leases with ids and times at their limits', leaseCalls],
-    ['watches with ids and revisions at their limits', watchCalls],
-    ['members that are not there, and URLs that are none', memberCalls],
+    ['leases with boundary ids and TTLs', leaseCalls],
+    ['watches with boundary ids and revisions', watchCalls],
+    ['unknown members and invalid URLs', memberCalls],
   ])('%s', (_name, calls) => mustAgree(calls));
 
-  test('users who do what is wrong, or theirs not to do, are told of the same fault', async () => {
+  test('invalid or unauthorized requests fail with the same error', async () => {
     await mustAgree(founding);
     for (const user of ['root', 'a', 'n']) for (const side of sides) await side.login(user);
     for (const user of ['', 'n', 'a', 'root']) await mustAgree(doubtful, user);
     await mustAgree([[auth.methods.authDisable, {}]], 'root');
   });
 
-  test('a member whose URLs change has them in the order given', async () => {
+  test('a member update preserves the order of the URLs', async () => {
     const urls = ['http://127.0.0.1:4', 'http://127.0.0.1:3'];
     expect(await Promise.all(sides.map((side) => side.move(urls)))).toEqual([urls, urls]);
   });
 
-  test('a learner to which nobody can connect', async () => {
-    // The id of a new member depends on the time, and the order of the list on the ids.
+  test('an unreachable learner', async () => {
+    // A new member's id depends on the time, and the list is ordered by id.
     const leveled = (line: string): string => line.replace(/ID: \d+/, 'ID: new').replace(/members: \[.*\]/, 'members');
     const [ours, etcds] = await Promise.all(sides.map((side) => side.told(learnerCalls)));
     expect(ours!.map(leveled)).toEqual(etcds!.map(leveled));

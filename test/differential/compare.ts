@@ -1,11 +1,11 @@
-/** Finds and prints the first difference between the answers of two servers. */
+/** Finds and prints the first difference between the responses of two servers. */
 import type { Operation, Sequence } from './operations.ts';
 import type { Transcript } from './server-side.ts';
 
-/** Thrown with both answers where they differ first. */
+/** Reports the first pair of responses that differ. */
 class Difference extends Error {}
 
-/** Throws Difference. */
+/** Throws a Difference unless the transcripts match. */
 export function mustAgree(sequence: Sequence, etcd: Transcript, kvd: Transcript): void {
   const operations = sequence.operations.filter((one) => one !== undefined);
   operations.forEach((operation, i) => {
@@ -16,12 +16,12 @@ export function mustAgree(sequence: Sequence, etcd: Transcript, kvd: Transcript)
   const count = Math.max(etcd.watched.length, kvd.watched.length);
   for (let i = 0; i < count; i++) {
     if (etcd.watched[i] !== kvd.watched[i]) {
-      throw new Difference(told(`what watches were told, line ${i + 1}`, etcd.watched[i], kvd.watched[i]));
+      throw new Difference(told(`watch responses, line ${i + 1}`, etcd.watched[i], kvd.watched[i]));
     }
   }
 }
 
-/** One operation on a line, without what is not set. */
+/** Formats an operation on one line, omitting unset fields. */
 function operationText({ kind, ...rest }: Operation): string {
   const isSet = (name: string, value: unknown): unknown => {
     if (/^\d+$/.test(name)) return value;
@@ -31,7 +31,7 @@ function operationText({ kind, ...rest }: Operation): string {
   return `${kind} ${JSON.stringify(rest, isSet)}`;
 }
 
-/** A whole sequence, an operation per line. */
+/** Formats a sequence with one operation per line. */
 export function sequenceText({ operations, patient }: Sequence): string {
   const lines = operations.filter((one) => one !== undefined).map((one, i) => `  ${i + 1}. ${operationText(one)}`);
   return [`${patient ? 'waiting' : 'not waiting'} for events after each operation:`, ...lines].join('\n');

@@ -1,21 +1,21 @@
 /**
- * The operations of a sequence as plain data, so that they can be drawn, shrunk and printed.
- * Anything that depends on the state of a server - revisions, ids it picked - is written relative
- * to it, and becomes a request only when it is played.
+ * Represents operations as plain data, so that sequences can be generated, shrunk and printed.
+ * Values that depend on server state (revisions, server-assigned ids) are relative, and are
+ * resolved when the operation runs.
  */
 
-/** Keys and values: one character per byte. */
+/** A key or value, with one character per byte. */
 export type Text = string;
 
-/** A revision, relative to what the server said last. */
+/** A revision relative to the one that the server last reported. */
 export type RevisionRef =
   | { readonly at: 'none' }
   | { readonly at: 'current' | 'start' | 'compacted'; readonly plus: number }
   | { readonly at: 'absolute'; readonly revision: number };
 
 /**
- * `named`: an id from a fixed list that the client chooses; `picked`: the n-th that the server
- * picked, modulo their number.
+ * A reference to a lease. `named` is a client-chosen id from a fixed list. `picked` is the nth
+ * server-assigned id, modulo their count.
  */
 export type LeaseRef =
   | { readonly of: 'none' | 'unknown' }
@@ -56,7 +56,7 @@ export interface DeleteOp extends Span {
   readonly prevKv: boolean;
 }
 
-/** The value that a condition compares its target with. Its kind need not be that of the target. */
+/** The value that a comparison checks its target against. Its type may differ from the target's. */
 export type Operand =
   | { readonly of: 'version'; readonly version: number }
   | { readonly of: 'create' | 'mod'; readonly revision: RevisionRef }
@@ -77,7 +77,7 @@ export interface TxnOp {
   readonly failure: readonly InnerOp[];
 }
 
-/** `empty`: an operation in which nothing is set. */
+/** An operation inside a transaction. `empty` has no field set. */
 export type InnerOp = RangeOp | PutOp | DeleteOp | TxnOp | { readonly kind: 'empty' };
 
 export interface WatchOp extends Span {
@@ -91,20 +91,20 @@ export interface WatchOp extends Span {
   readonly progressNotify: boolean;
 }
 
-/** Bytes that are no message of the method's type. */
+/** A request whose bytes are not a valid message for the method. */
 interface MalformedOp {
   readonly kind: 'malformed';
   readonly method: string;
   readonly bytes: Text;
 }
 
-/** Calls of the Lock and Election services that never wait. */
+/** Non-blocking calls to the Lock and Election services. */
 export type RecipeOp =
   | { readonly kind: 'lock'; readonly lease: LeaseRef }
   | { readonly kind: 'unlock' }
   | { readonly kind: 'campaign'; readonly lease: LeaseRef; readonly value: Text }
   | { readonly kind: 'leader' }
-  /** `by`: the leader of the last campaign, the same with another revision, or none at all. */
+  /** `by` selects the leader key: that of the last campaign, a stale copy of it, or none. */
   | { readonly kind: 'proclaim'; readonly by: 'last' | 'stale' | 'none'; readonly value: Text }
   | { readonly kind: 'resign'; readonly by: 'last' | 'stale' | 'none' };
 
@@ -138,24 +138,24 @@ export type Operation =
   | { readonly kind: 'move leader'; readonly target: 'own' | 'none' | 'unknown' }
   | { readonly kind: 'unknown method'; readonly path: string };
 
-/** A sequence. Operations that shrinking took out are undefined. */
+/** A sequence of operations. Operations removed by shrinking are undefined. */
 export interface Sequence {
   /**
-   * Whether every event is waited for before the next operation, so that even the cut into
-   * responses can be compared.
+   * Whether to wait for all watch events before the next operation, so that the batching of events
+   * into responses can be compared too.
    */
   readonly patient: boolean;
   readonly operations: readonly (Operation | undefined)[];
 }
 
-/** Ids that clients choose for leases, as unsigned 64 bits: small, large, negative. */
+/** Client-chosen lease ids as unsigned 64-bit integers: small, large and negative. */
 export const namedLeases: readonly bigint[] = [7n, 0x7fff_ffff_ffff_fffen, 0xffff_ffff_ffff_fff0n, 4_611_686n];
-/** An id that no lease has. */
+/** A lease id that is never granted. */
 export const unknownLease = 424_242n;
-/** An id that no member has. */
+/** A member id that is not in the cluster. */
 export const unknownMember = 99n;
 
-/** `--max-txn-ops` of both servers: small, so that the limit is met. */
+/** `--max-txn-ops` for both servers, small enough for sequences to reach it. */
 export const txnOpsMax = 12;
-/** `--max-request-bytes` of both servers. */
+/** `--max-request-bytes` for both servers. */
 export const requestBytesMax: number = 64 * 1024;

@@ -1,4 +1,4 @@
-/** One kvd and one etcd that get the same requests, in the same order. */
+/** A kvd and an etcd that receive the same requests in the same order. */
 import { type EtcdInstallation, EtcdProcess } from '../support/etcd-process.ts';
 import { KvdCluster, waitFor } from '../support/kvd-process.ts';
 import { requestBytesMax, type Sequence, txnOpsMax } from './operations.ts';
@@ -6,7 +6,7 @@ import { rulingsFor } from './rulings.ts';
 import { ServerSide, type Transcript } from './server-side.ts';
 import type { Connect } from './wire.ts';
 
-/** Both servers' limits, small enough to be met. */
+/** Request limits for both servers, small enough for sequences to reach them. */
 const limits = ['--max-txn-ops', String(txnOpsMax), '--max-request-bytes', String(requestBytesMax)];
 
 export class Pair {
@@ -26,7 +26,7 @@ export class Pair {
       KvdCluster.start(1, limits),
       EtcdProcess.start({ installation, flags: [...limits, ...withoutSync] }),
     ]);
-    await waitFor('etcd has a store of its own version', 30_000, () => hasOwnStore(etcd.endpoint));
+    await waitFor('etcd to report its storage version', 30_000, () => hasOwnStore(etcd.endpoint));
     const rulings = rulingsFor(installation);
     const sides = await Promise.all([
       ServerSide.open('etcd', etcd.endpoint, connect, rulings),
@@ -35,7 +35,7 @@ export class Pair {
     return new Pair(cluster, etcd, sides);
   }
 
-  /** Plays a sequence on both, beginning with the same store. */
+  /** Runs a sequence on both servers, starting from identical state. */
   async play(sequence: Sequence): Promise<readonly [etcd: Transcript, kvd: Transcript]> {
     await this.#both((side) => side.clear());
     const [etcd, kvd] = this.#sides.map(({ current }) => current) as [number, number];
@@ -44,7 +44,7 @@ export class Pair {
     return this.#both((side) => side.play(sequence));
   }
 
-  /** Whether both answer. */
+  /** Returns whether both servers respond. */
   async isAlive(): Promise<boolean> {
     const endpoints = [this.#etcd.endpoint, this.#cluster.endpoints[0]!];
     const answers = await Promise.allSettled(endpoints.map((endpoint) => fetch(`http://${endpoint}/version`)));
@@ -62,7 +62,9 @@ export class Pair {
   }
 }
 
-/** From 3.6 on, a store gets the version of its etcd a moment after the first start, and tells it. */
+/**
+ * Checks that etcd has set its storage version, which 3.6 and later do shortly after first startup.
+ */
 async function hasOwnStore(endpoint: string): Promise<true | undefined> {
   const versions = (await (await fetch(`http://${endpoint}/version`)).json()) as Readonly<Record<string, string>>;
   return versions['storage'] === undefined || versions['storage'] === versions['etcdcluster'] ? true : undefined;

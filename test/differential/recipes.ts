@@ -1,6 +1,6 @@
 /**
- * Locks and elections of a sequence at one server. No call waits: a lock or an election held by
- * another session is not requested, because nothing else runs meanwhile.
+ * Runs the lock and election operations of a sequence against one server. A lock or election held
+ * by another session is not requested: nothing runs concurrently, so the call would block forever.
  */
 import {
   CampaignRequest,
@@ -35,7 +35,7 @@ export class Recipes {
     this.#meaning = meaning;
   }
 
-  /** Forgets what is held. */
+  /** Clears the recorded lock key and leader key. */
   reset(): void {
     this.#lockKey = undefined;
     this.#leader = undefined;
@@ -77,7 +77,7 @@ export class Recipes {
     return text;
   }
 
-  /** Whether another session is in the queue. */
+  /** Returns whether another session is in the queue. */
   async #isHeld(name: string, lease: bigint): Promise<boolean> {
     const request = RangeRequest.create({ key: bytesOf(`${name}/`), rangeEnd: bytesOf(`${name}0`) });
     const { response } = await this.#call(services.kv.methods.range, request);

@@ -1,4 +1,4 @@
-/** From operations to the messages a server is sent. */
+/** Converts operations to request messages. */
 import {
   Compare,
   DeleteRangeRequest,
@@ -21,7 +21,7 @@ import type {
   WatchOp,
 } from './operations.ts';
 
-/** Resolves relative revisions and ids for one server at one moment. */
+/** Resolves relative revisions and ids against the current state of one server. */
 export interface Meaning {
   revision(ref: RevisionRef): number;
   lease(ref: LeaseRef): bigint;
@@ -70,7 +70,7 @@ export function txnRequest(op: TxnOp, meaning: Meaning): TxnRequest {
   });
 }
 
-/** As many deletions of nothing as said, inside transactions inside each other. */
+/** Builds a transaction with `opsCount` deletes of a missing key, nested `depth` levels deep. */
 export function bigTxnRequest(opsCount: number, depth: number): TxnRequest {
   const one = RequestOp.create({ requestDeleteRange: DeleteRangeRequest.create({ key: bytesOf('nothing') }) });
   let txn = TxnRequest.create({ success: Array.from({ length: opsCount }, () => one) });

@@ -1,25 +1,22 @@
 /**
- * Where the oracle is not asked, or not believed, because it is older than the etcd that is
- * followed (3.7). Each has its line in docs/internals/differences.md.
+ * Lists the operations and fields that are not compared when the reference etcd is older than the
+ * version that kvd follows (3.7). Each is documented in docs/internals/differences.md.
  */
 import { AlarmRequestAlarmAction, AlarmType } from '@quorate/proto';
 import type { EtcdInstallation } from '../support/etcd-process.ts';
 import type { InnerOp, Operation } from './operations.ts';
 
-/** Exceptions from the comparison with this server. */
+/** Exceptions to the comparison for one etcd version. */
 export interface Rulings {
-  /** `Message.field`: fields it does not know yet. */
+  /** Fields that this etcd version does not have, as `Message.field`. */
   readonly unknownFields: ReadonlySet<string>;
-  /** The answer to an operation that it must not be asked; undefined when it is asked. */
+  /** Returns a canned response for an operation that must not be sent to etcd, or undefined. */
   answer(operation: Operation): string | undefined;
-  /**
-   * Whether the deletion at exactly the compact revision is there to be watched and counted in a
-   * hash.
-   */
+  /** Whether a delete at exactly the compaction revision remains visible to watches and hashes. */
   readonly keepsDeletions: boolean;
-  /** Whether an operation is left out, because its effects would differ from then on. */
+  /** Returns whether to skip an operation because it would make the two stores diverge. */
   skips(operation: Operation): boolean;
-  /** An answer, without what depends on the version of the server. */
+  /** Normalizes a response by removing the parts that depend on the server version. */
   leveled(operation: Operation, answer: string): string;
 }
 
@@ -32,11 +29,11 @@ const since36 = [
 
 const since35 = ['AlarmResponse.header'];
 
-/** A transaction is looked through for these when it is carried out. */
+/** Errors that a transaction is checked for when it is applied. */
 const faultsOfTxn =
   /^\d+ etcdserver: (?:key not found|requested lease not found|mvcc: required revision (?:has been compacted|is a future revision))$/;
 
-/** In a key and its revisions as text. */
+/** Matches the lease field in a formatted key-value pair. */
 const leaseWithoutValue = /(?<=version: \d+), lease: [^,}]+/g;
 
 const sortOrderMax = 2;
@@ -51,12 +48,12 @@ export function rulingsFor({ minor }: EtcdInstallation): Rulings {
       ...(is37 ? [] : ['StatusResponse.storageVersion']),
       ...(minor === '3.4' ? since35 : []),
     ]),
-    // Kept from 3.5.16 on.
+    // etcd keeps these deletes since 3.5.16.
     keepsDeletions: minor !== '3.4',
     skips: (operation) => minor === '3.4' && isBeyond34(operation),
     answer: (operation) => (!is36 && hasUnknownSort(operation) ? '3 etcdserver: invalid sort option' : undefined),
     leveled: (operation, answer) => {
-      // Of several faults, etcd before 3.7 names that of another operation.
+      // If several operations are invalid, etcd before 3.7 reports the error of a different one.
       if (!is37) return operation.kind === 'txn' ? answer.replace(faultsOfTxn, 'refused') : answer;
       return hasKeysOnly(operation) ? answer.replace(leaseWithoutValue, '') : answer;
     },
@@ -64,8 +61,8 @@ export function rulingsFor({ minor }: EtcdInstallation): Rulings {
 }
 
 /**
- * etcd before 3.6 ends with a panic when asked to sort by a field that there is not. Another fault
- * in the request comes first.
+ * Detects an invalid sort option, which makes etcd before 3.6 panic. Other errors in the request
+ * take precedence.
  */
 function hasUnknownSort(op: Operation | InnerOp): boolean {
   if (op.kind === 'txn') return op.success.some(hasUnknownSort);
@@ -74,16 +71,16 @@ function hasUnknownSort(op: Operation | InnerOp): boolean {
   return sortOrder < 0 || sortOrder > sortOrderMax || sortTarget < 0 || sortTarget > sortTargetMax;
 }
 
-/** From 3.7 on, etcd does not look up leases for these. */
+/** Detects keys-only ranges, for which etcd 3.7 and later do not look up leases. */
 function hasKeysOnly(op: Operation | InnerOp): boolean {
   if (op.kind === 'txn') return [...op.success, ...op.failure].some(hasKeysOnly);
   return op.kind === 'range' && op.keysOnly;
 }
 
 /**
- * etcd 3.4 begins a watch at a negative revision, answers requests for progress before the events
- * they are about, raises alarms of no kind, from which it may end with a panic, and has another
- * status for a path that names no method.
+ * Detects operations that etcd 3.4 handles differently. It accepts a watch at a negative revision,
+ * sends progress responses ahead of the events they cover, raises alarms of type NONE (which can
+ * make it panic), and returns a different status for a path without a method name.
  */
 function isBeyond34(op: Operation): boolean {
   if (op.kind === 'watch') return op.start.at === 'absolute' && op.start.revision < 0;

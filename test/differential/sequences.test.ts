@@ -1,12 +1,10 @@
 /**
- * Random sequences of calls, each played on a kvd and on a real etcd: every field of every answer,
- * every status and text, every event of every watch must be equal. text.ts has the values that are
- * replaced before the comparison, rulings.ts the operations that are left out, and
- * docs/internals/differences.md the reasons for both.
+ * Runs random call sequences against kvd and a real etcd. Every response field, status, error
+ * message and watch event must match. text.ts lists the values that are masked, rulings.ts the
+ * operations that are skipped, and docs/internals/differences.md the reasons for both.
  *
- * A sequence that shows a difference is made smaller; the failure prints what is left of it, both
- * answers, and the line that repeats it. Each lane has a pair of servers of its own, and lanes run
- * side by side.
+ * A failing sequence is shrunk and printed with both responses and a command that reproduces it.
+ * Lanes run in parallel, each with its own pair of servers.
  */
 import { env } from 'node:process';
 import { needs } from '@quorate/base/testing';
@@ -23,22 +21,22 @@ import { type Connect, NodeWire, OwnWire } from './wire.ts';
 
 const runs = Number(env['QUORATE_DIFF_RUNS'] ?? 1_000);
 const seed = Number(env['QUORATE_DIFF_SEED'] ?? 1);
-/** Set to repeat a failure: the lane it was in, and where fast-check found it. */
+/** Set these to reproduce a failure: its lane and its fast-check path. */
 const onlyLane = env['QUORATE_DIFF_LANE'];
 const path = env['QUORATE_DIFF_PATH'];
 /**
- * `3.4`, `3.5` or `3.7`: which of the installed ones to compare with. Default: the newest, and
- * another one in a sample.
+ * The installed etcd to compare with: `3.4`, `3.5` or `3.7`. By default the newest is used, plus an
+ * older one for a sample of sequences.
  */
 const wanted = env['QUORATE_DIFF_ETCD'];
 
 const operationsMin = 40;
 const laneCount = 4;
-/** A failing sequence is made smaller for so long. */
+/** Time limit for shrinking a failing sequence. */
 const shrinkMs = 60_000;
 /**
- * A lane gets this long for each sequence, and never less than the project's limit: a release
- * plays many.
+ * Time allowed per sequence. A lane's timeout scales with it because release runs use many
+ * sequences, and is never below the project's default.
  */
 const limitMs = Math.max(900_000, Math.ceil(runs / laneCount) * 1_000);
 
@@ -47,22 +45,22 @@ const oracle = installedEtcds().findLast(({ minor }) => wanted === undefined || 
 const olderOracles = installedEtcds().filter(
   ({ minor }) => minor === '3.5' && minor !== oracle?.minor && wanted === undefined && onlyLane === undefined,
 );
-/** Of so many sequences, the older one gets one. */
+/** The older etcd runs one sequence for every this many. */
 const sampled = 20;
 
 /**
- * Refusals that sequences must have met, or they say little: all that a client of one member can
- * bring about.
+ * Errors that the sequences must trigger for the run to be meaningful: every error that a client of
+ * a single member can cause.
  */
 const expectedRefusals: readonly KvErrorCode[] = [
   ...(['emptyKey', 'keyNotFound', 'valueProvided', 'leaseProvided', 'tooManyOps', 'duplicateKey'] as const),
   ...(['invalidSortOption', 'requestTooLarge', 'compacted', 'futureRev', 'leaseTtlTooLarge', 'noSpace'] as const),
   ...(['leaseNotFound', 'leaseExist', 'badLeaderTransferee', 'corrupt', 'electionNoLeader'] as const),
 ];
-/** So many sequences have met them all. */
+/** This many sequences are enough to trigger all of the errors. */
 const tellingRuns = 400;
 
-/** Numbers of compared answers, printed when nothing differs. */
+/** Counts of compared responses, printed when the run passes. */
 interface Count {
   sequences: number;
   operations: number;
@@ -72,7 +70,7 @@ interface Count {
 class Lane {
   readonly count: Count = { sequences: 0, operations: 0, watched: 0 };
   #pair: Pair | undefined;
-  /** Answers to refused calls: status and text. */
+  /** Status and message of each rejected call. */
   readonly refusals: Set<string> = new Set();
   #failedAtMs: number | undefined;
   readonly #oracle: EtcdInstallation;
@@ -83,7 +81,7 @@ class Lane {
     this.#connect = connect;
   }
 
-  /** Throws Difference. */
+  /** Throws a Difference if the servers disagree. */
   async play(one: Sequence): Promise<void> {
     if (this.#failedAtMs !== undefined && Date.now() - this.#failedAtMs > shrinkMs) return;
     try {
@@ -96,7 +94,7 @@ class Lane {
       for (const answer of kvd.answers) if (/^\d/.test(answer)) this.refusals.add(answer);
     } catch (error) {
       this.#failedAtMs ??= Date.now();
-      // One of them may have ended.
+      // One of the servers may have crashed.
       if (!(await this.#pair?.isAlive())) await this.stop();
       throw error;
     }
@@ -108,7 +106,7 @@ class Lane {
   }
 }
 
-describe('kvd answers as etcd does', needs(`etcd ${wanted ?? ''}`.trim(), oracle !== undefined), () => {
+describe('kvd returns the same responses as etcd', needs(`etcd ${wanted ?? ''}`.trim(), oracle !== undefined), () => {
   const lanes = Array.from({ length: laneCount }, (_, lane) => lane);
   const chosen = lanes.filter((lane) => onlyLane === undefined || lane === Number(onlyLane));
   test.concurrent.each(chosen)(
@@ -143,7 +141,7 @@ describe('kvd answers as etcd does', needs(`etcd ${wanted ?? ''}`.trim(), oracle
   );
 
   test.concurrent.each(olderOracles)(
-    'a sample of sequences, beside $version',
+    'a sample of sequences, compared with $version',
     async (older) => {
       const lane = new Lane(older, (endpoint) => new OwnWire(endpoint));
       try {
@@ -171,6 +169,6 @@ function failureText(lane: number, details: fc.RunDetails<[Sequence]>, firstSeed
   return [
     errorInstance instanceof Error ? errorInstance.message : String(errorInstance),
     counterexample === null ? 'no sequence' : sequenceText(counterexample[0]),
-    `repeat with: ${settings.join(' ')} npm run test:differential`,
+    `reproduce with: ${settings.join(' ')} npm run test:differential`,
   ].join('\n');
 }

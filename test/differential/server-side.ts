@@ -1,6 +1,6 @@
 /**
- * One server and what a sequence knows about it. Plays operations, one after another, and writes
- * down every answer as text.
+ * Runs the operations of a sequence against one server, tracks the state they depend on, and
+ * records each response as text.
  */
 import {
   AlarmRequest,
@@ -65,7 +65,7 @@ type Answering<Res> = Pick<MethodInfo<unknown, Res, false, false>, 'path' | 'res
 /** Makes a unary call. */
 export type Call = <Req, Res>(method: Method<Req, Res>, request: Req) => Promise<Told<Res>>;
 
-/** An answer as it came, and as text. */
+/** A response in both decoded and text form. */
 interface Told<Res> {
   readonly code: number;
   readonly message: string;
@@ -73,10 +73,7 @@ interface Told<Res> {
   readonly text: string;
 }
 
-/**
- * One server's answers to a sequence: a line for each operation, and one for each response of its
- * watches.
- */
+/** One server's output for a sequence: a line per operation and a line per watch response. */
 export interface Transcript {
   readonly answers: readonly string[];
   readonly watched: readonly string[];
@@ -103,7 +100,7 @@ export class ServerSide implements Meaning {
   readonly #compactions = new Set<number>();
   #picked: bigint[] = [];
   #keepAlive: KeepAlive | undefined;
-  /** Whether alarms may stand. */
+  /** Whether an alarm may be active. */
   #alarmed = false;
 
   private constructor(name: string, endpoint: string, connect: Connect, rulings: Rulings) {
@@ -127,7 +124,7 @@ export class ServerSide implements Meaning {
     return side;
   }
 
-  /** The store's revision as last heard. */
+  /** The latest store revision seen in a response. */
   get current(): number {
     return this.#current;
   }
@@ -137,7 +134,7 @@ export class ServerSide implements Meaning {
     this.#wire.close();
   }
 
-  /** No keys, leases, watches or alarms. */
+  /** Removes all keys, leases, watches and alarms. */
   async clear(): Promise<void> {
     this.#watches.reset();
     this.#recipes.reset();
@@ -145,7 +142,7 @@ export class ServerSide implements Meaning {
     this.#keepAlive = undefined;
     if (this.#alarmed) await this.#disarm();
     const { response, text } = await this.#call(lease.leaseLeases, LeaseLeasesRequest.create());
-    if (response === undefined) throw new Error(`${this.name} has no list of leases: ${text}`);
+    if (response === undefined) throw new Error(`${this.name} failed to list leases: ${text}`);
     for (const { id } of response.leases) {
       await this.#call(lease.leaseRevoke, LeaseRevokeRequest.create({ id }));
     }
@@ -155,8 +152,8 @@ export class ServerSide implements Meaning {
   }
 
   /**
-   * Brings the store to `revision` with one key in it and nothing before it. Call it after
-   * {@link clear}; `revision` is the next one, or more than two ahead.
+   * Advances the store to `revision`, with one key and no earlier history. Call it after
+   * {@link clear}. `revision` must be the next revision or more than two ahead.
    */
   async begin(revision: number): Promise<void> {
     if (this.#current < revision - 1) {
@@ -208,7 +205,7 @@ export class ServerSide implements Meaning {
     return picked ?? unknownLease;
   }
 
-  /** The answer where this server is not asked. */
+  /** Returns a canned response if the operation must not be sent to this server. */
   #ruled(operation: Operation): string | undefined {
     if (this.#rulings.skips(operation)) return 'not asked';
     return this.name === 'etcd' ? this.#rulings.answer(operation) : undefined;
@@ -262,7 +259,10 @@ export class ServerSide implements Meaning {
     }
   }
 
-  /** On a connection of its own: the unread rest of a refused message blocks all later ones. */
+  /**
+   * Uses a separate connection, because the unread remainder of a rejected message blocks later
+   * ones.
+   */
   async #bigPut(valueBytes: number): Promise<string> {
     const wire = this.#connect();
     const request = PutRequest.create({ key: bytesOf('big'), value: Buffer.alloc(valueBytes, 'v') });
@@ -272,8 +272,8 @@ export class ServerSide implements Meaning {
   }
 
   /**
-   * A watch that is behind must not meet a compaction: whether it is cancelled would be a matter of
-   * time.
+   * Lets all watches catch up before compacting. Whether a lagging watch is canceled would depend
+   * on timing.
    */
   async #compact(revision: number, physical: boolean): Promise<string> {
     await this.#watches.catchUp(this.#current);
@@ -303,7 +303,9 @@ export class ServerSide implements Meaning {
     return told.text.replace(String(granted), this.#leaseName(granted));
   }
 
-  /** Sorted: etcd sorts by the time left, which is the same for leases of one length. */
+  /**
+   * Lists leases sorted by id. etcd sorts by remaining time, which ties for leases with equal TTLs.
+   */
   async #leases(): Promise<string> {
     const told = await this.#call(lease.leaseLeases, LeaseLeasesRequest.create());
     const ids = (told.response as LeaseLeasesResponse | undefined)?.leases.map(({ id }) => this.#leaseName(id)) ?? [];
@@ -311,8 +313,8 @@ export class ServerSide implements Meaning {
   }
 
   /**
-   * The remaining time depends on the clock: it is replaced by the expected part of the granted
-   * time. Keys are sorted.
+   * Queries a lease's TTL and sorts its keys. The remaining TTL depends on the clock, so a
+   * plausible value is replaced with the granted TTL.
    */
   async #timeToLive(request: LeaseTimeToLiveRequest): Promise<string> {
     const { response, text } = await this.#call(lease.leaseTimeToLive, request);
@@ -367,8 +369,8 @@ export class ServerSide implements Meaning {
   }
 
   /**
-   * Not of a revision at which there was a compaction: etcd has kept the sum from before it, and
-   * kvd has not.
+   * Skips revisions that were the target of a compaction: etcd caches the hash from before the
+   * compaction, and kvd does not.
    */
   async #hash(revision: number): Promise<string> {
     if (this.#compactions.has(revision)) return 'not asked';
@@ -376,7 +378,7 @@ export class ServerSide implements Meaning {
     return this.#text(maintenance.hashKV, HashKVRequest.create({ revision }));
   }
 
-  /** Its errors come in no order. */
+  /** Returns the status with its errors sorted, because their order is unspecified. */
   async #status(): Promise<string> {
     const { response, text } = await this.#call(maintenance.status, StatusRequest.create());
     if (response === undefined) return text;
@@ -386,7 +388,7 @@ export class ServerSide implements Meaning {
     return textOf(StatusResponse, StatusResponse.create({ ...response, errors }), this.#names);
   }
 
-  /** Alarms come in no order. */
+  /** Sends an alarm request and sorts the returned alarms, because their order is unspecified. */
   async #alarm(action: number, memberID: bigint, alarm: number): Promise<string> {
     this.#alarmed = true;
     const { text, response } = await this.#call(maintenance.alarm, AlarmRequest.create({ action, memberID, alarm }));
@@ -429,13 +431,13 @@ export class ServerSide implements Meaning {
     const header = (response as { readonly header?: ResponseHeader }).header;
     this.#current = Math.max(this.#current, header?.revision ?? 0);
     const text = textOf(method.response, response, this.#names);
-    // A field that our codec does not know, or bytes that it would write otherwise.
+    // Detects fields that our codec does not know and bytes that it would encode differently.
     const isWhole = method.response.encode(response).equals(body);
     return { code, message, response, text: isWhole ? text : `${text} of bytes ${body.toString('hex')}` };
   }
 }
 
-/** One stream of renewals: an answer for each, in order. */
+/** A keepalive stream that receives one response per renewal, in order. */
 class KeepAlive {
   readonly #stream: WireStream;
   #done: ((text: LeaseKeepAliveResponse | string) => void) | undefined;

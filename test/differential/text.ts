@@ -1,15 +1,15 @@
 /**
- * Messages as text, field by field, with what must differ between two servers replaced by a name:
- * ids of cluster, member and of leases that the server picked, the term, sizes, indices. Fields not
- * listed in `masks` are compared as they are.
+ * Formats messages as text and masks the values that necessarily differ between two servers:
+ * cluster ids, member ids, server-assigned lease ids, terms, sizes and indexes. Fields not listed
+ * in `masks` are compared unchanged.
  */
 import type { Codec, FieldInfo } from '@quorate/proto';
 
-/** Names for what two servers call differently. */
+/** Server-specific ids that are replaced with placeholders. */
 export interface Names {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** `Message.field`: what is left out. */
+  /** Fields to omit, as `Message.field`. */
   readonly omitted: ReadonlySet<string>;
   lease(id: bigint): string;
 }
@@ -45,7 +45,9 @@ const masks: Readonly<Record<string, Mask>> = {
   'StatusResponse.dbSizeInUse': some,
 };
 
-/** A message as one line. Fields at their default are left out, messages without fields are not. */
+/**
+ * Formats a message on one line. Default-valued fields are omitted, but empty messages are kept.
+ */
 export function textOf<T>(codec: Codec<T>, message: T, names: Names): string {
   const record = message as Readonly<Record<string, unknown>>;
   const prefix = codec.name.slice(codec.name.lastIndexOf('.') + 1);
@@ -66,8 +68,7 @@ export function textOf<T>(codec: Codec<T>, message: T, names: Names): string {
 }
 
 /**
- * Bytes as one word: printable characters as they are, the others in hex; what is long is cut, and
- * its sum added.
+ * Formats bytes as a quoted string with hex escapes. Long values are truncated and get a checksum.
  */
 function bytesText(bytes: Buffer): string {
   const text = bytes

@@ -1,7 +1,7 @@
 /**
- * Random sequences of calls by users, on a kvd and on a real etcd: the result of each call must be
- * the same for every user, while users, roles, permissions and passwords change. A failure prints
- * the sequence, made smaller, and both answers.
+ * Runs random sequences of calls by different users against kvd and a real etcd. Every call must
+ * have the same result while users, roles, permissions and passwords change. A failure prints the
+ * shrunk sequence and both responses.
  */
 import { env } from 'node:process';
 import { silentLogger } from '@quorate/base';
@@ -31,11 +31,11 @@ import type { Answer } from './wire.ts';
 
 const runs = Number(env['QUORATE_DIFF_RUNS'] ?? 1_200);
 const seed = Number(env['QUORATE_DIFF_SEED'] ?? 1);
-/** For half of the sequences: ten times what they take where nothing else runs. */
+/** Time limit for half of the sequences: ten times their duration on an idle host. */
 const limitMs = Math.max(1_200_000, runs * 600);
-/** Earlier ones answer several of these calls otherwise: rulings.ts. */
+/** Older etcd versions respond differently to several of these calls (see rulings.ts). */
 const installation = installedEtcds().find(({ minor }) => minor === '3.7');
-/** Logins that fail are not logged: there are thousands. */
+/** Suppresses the logging of failed logins, of which there are thousands. */
 const flags = ['--bcrypt-cost', '4', '--log-level', 'error'];
 
 const { auth, kv, lease } = services;
@@ -47,7 +47,7 @@ const changesOfUsers: readonly MethodName[] = [
 ];
 
 interface Step {
-  /** The user whose last token is sent; `nobody` sends none. */
+  /** The user whose latest token is sent. `nobody` sends no token. */
   readonly as: string;
   readonly method: MethodName;
   readonly request: Readonly<Record<string, unknown>>;
@@ -56,13 +56,13 @@ interface Step {
 const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
 const anyUser = fc.constantFrom('root', 'a', 'b', 'c', '');
 const anyRole = fc.constantFrom('root', 'r', 's', 't', '');
-/** Each key with one end: etcd keeps grants of the same keys twice where a key has several. */
+/** Each key has a single range end: etcd stores duplicate grants for a key with several ends. */
 const anyGrant = fc.constantFrom(['k', ''], ['l', 'm'], ['m', '\0'], ['n', 'a'], ['', '']);
 const anyRange = fc.constantFrom(['k', ''], ['l', ''], ['l1', ''], ['l', 'm'], ['l', 'm1'], ['k', '\0'], ['m', '\0']);
 const anyKey = fc.constantFrom('k', 'l', 'l1', 'm', 'z').map(bytes);
 const rangeOf = (arbitrary: fc.Arbitrary<readonly [string, string]>) =>
   arbitrary.map(([key, rangeEnd]) => ({ key: bytes(key), rangeEnd: bytes(rangeEnd) }));
-/** Root's is always the same, so that what a sequence leaves can be cleared. */
+/** Root's password never changes, so that the test can clean up after a sequence. */
 const passwordOf = (name: string, isOther: boolean): string => (isOther && name !== 'root' ? 'other' : name);
 const rarely = fc.constantFrom(false, false, false, false, false, true);
 const anyLogin = fc.record({ name: anyUser, isOther: fc.boolean() }).map(({ name, isOther }) => ({
@@ -80,14 +80,14 @@ const anyPut = fc
   })
   .map((put) => PutRequest.create(put));
 const anyDelete = fc.tuple(rangeOf(anyRange), fc.boolean()).map(([range, prevKv]) => ({ ...range, prevKv }));
-/** A revision that is not there yet, beside a permission that may be missing. */
+/** Combines a future revision with a permission that may be missing. */
 const anyRead = fc
   .tuple(rangeOf(anyRange), fc.boolean(), rarely)
   .map(([range, serializable, isFuture]) => ({ ...range, serializable, revision: isFuture ? 2 ** 40 : 0 }));
 const anyLeaf = fc.oneof(
   anyPut.map((requestPut) => RequestOp.create({ requestPut })),
   anyRead.map((range) => RequestOp.create({ requestRange: RangeRequest.create(range) })),
-  // Not without an end: etcd does not see that such a one meets a put.
+  // No open-ended deletes: etcd does not detect that they overlap a put.
   anyDelete
     .filter(({ rangeEnd }) => !rangeEnd.equals(bytes('\0')))
     .map((range) => RequestOp.create({ requestDeleteRange: DeleteRangeRequest.create(range) })),
@@ -128,7 +128,7 @@ const requests: readonly (readonly [weight: number, MethodName, fc.Arbitrary<obj
   [3, 'userGrantRole', fc.record({ user: anyUser, role: anyRole })],
   [2, 'userRevokeRole', fc.record({ name: anyUser, role: anyRole })],
   [2, 'roleAdd', fc.record({ name: anyRole })],
-  // etcd before 3.6 does not say what the role root may do.
+  // etcd before 3.6 does not report the permissions of the root role.
   [2, 'roleGet', fc.record({ role: anyRole.filter((role) => role !== 'root') })],
   [1, 'roleList', fc.constant({})],
   [1, 'roleDelete', fc.record({ role: anyRole })],
@@ -165,7 +165,7 @@ const anyStep: fc.Arbitrary<Step> = fc.oneof(
 
 const step = (method: MethodName, request: Step['request'] = {}, as = 'nobody'): Step => ({ as, method, request });
 const login = (name: string): Step => step('authenticate', { name, password: name });
-/** Root; a, who may read and write [l, m); b, who may read k. */
+/** Creates root, user a with read-write access to [l, m), and user b with read access to k. */
 const founding: readonly Step[] = [
   ...['root', 'a', 'b'].map((name) => step('userAdd', { name, password: name })),
   ...['r', 's'].map((name) => step('roleAdd', { name })),
@@ -187,9 +187,9 @@ const founding: readonly Step[] = [
 class Side {
   readonly #connection: RpcConnection;
   #tokens = new Map<string, RpcCallOptions>();
-  /** Those of {@link founding}, while its users are as it left them. */
+  /** Tokens from {@link founding}, kept while its users are unchanged. */
   #founders: Map<string, RpcCallOptions> | undefined;
-  /** What did not fail since a sequence began, and so may have changed something. */
+  /** Methods that succeeded since the sequence began and so may have changed state. */
   readonly #succeeded = new Set<MethodName>();
 
   constructor(endpoint: string) {
@@ -205,21 +205,21 @@ class Side {
     });
   }
 
-  /** The answer as text: all fields of a message, or status and text of an error. */
+  /** Returns the response as text: all message fields, or the status and message of an error. */
   async play(one: Step): Promise<string> {
     const { code, message, body } = await this.#ask(one);
     return body === undefined ? `${code} ${message}` : textOf(methods[one.method].response.decode(body));
   }
 
-  /** Remembers that users and roles are those of {@link founding}. */
+  /** Records that the users and roles are those created by {@link founding}. */
   founded(): void {
     this.#founders = new Map(this.#tokens);
     this.#succeeded.clear();
   }
 
   /**
-   * Removes what a sequence left: keys, leases, users and roles. Those of {@link founding} stay when
-   * they are wanted and nothing changed them; returns whether they did.
+   * Removes the keys, leases, users and roles that a sequence left. Keeps the users and roles of
+   * {@link founding} if they are needed and unchanged, and returns whether it kept them.
    */
   async clear(mayKeepFounders: boolean): Promise<boolean> {
     const done = this.#succeeded;
@@ -229,7 +229,7 @@ class Side {
     }
     const root = this.#founders === undefined ? 'nobody' : 'root';
     this.#tokens = new Map(this.#founders);
-    // Not together: a lease deletes its keys, too, at a revision of its own.
+    // Runs sequentially, because revoking a lease also deletes its keys in a separate revision.
     await this.#must(step('deleteRange', { key: bytes('\0'), rangeEnd: bytes('\0') }, root));
     if (done.has('leaseGrant')) await this.#ask(step('leaseRevoke', { id: 7n }, root));
     done.clear();
@@ -277,7 +277,7 @@ const withToken = (token: string): RpcCallOptions => ({ timeoutMs: callLimitMs, 
 const nobody: RpcCallOptions = { timeoutMs: callLimitMs };
 const wrong = withToken('wrong.1');
 
-/** Never rejects: a broken connection is a status too. */
+/** Never rejects: a broken connection is reported as a status. */
 function ask(connection: RpcConnection, path: string, request: Buffer, terms: RpcCallOptions): Promise<Answer> {
   return new Promise((resolve) => {
     let body: Buffer | undefined;
@@ -295,7 +295,7 @@ function textOf(answer: unknown): string {
   return JSON.stringify(answer, (name, value: unknown) => {
     if (name === 'header') return (value as { revision: number } | undefined)?.revision;
     if (name === 'token') return value === '' ? '' : 'given';
-    // etcd lists the keys of a lease in no order, and time goes on.
+    // etcd lists a lease's keys in no particular order, and the TTL depends on timing.
     if (name === 'keys') return (value as readonly Buffer[]).map((key) => key.toString('latin1')).sort();
     if (name === 'ttl') return Number(value) > 0;
     return typeof value === 'bigint' ? String(value) : value;
@@ -322,7 +322,9 @@ afterAll(async () => {
 
 const sequence = fc.array(anyStep, { minLength: 10, maxLength: 20 });
 
-/** Plays half of the sequences, and throws when there is no time for all; returns the refusals. */
+/**
+ * Runs half of the sequences and returns the errors they triggered. Throws if it runs out of time.
+ */
 async function playAll(isOn: boolean): Promise<Set<string>> {
   const refusals = new Set<string>();
   await fc.assert(
@@ -349,12 +351,12 @@ async function mustAgree(one: Step): Promise<string> {
 }
 
 describe(
-  'kvd and etcd answer each caller alike, whatever it may do',
+  'kvd and etcd return the same responses to every user, whatever their permissions',
   needs('etcd 3.7', installation !== undefined),
   () => {
     test.each([
-      ['nobody asks who it is', false, 5],
-      ['everybody needs a token', true, 15],
+      ['authentication is disabled', false, 5],
+      ['authentication is enabled', true, 15],
     ])('while %s', { timeout: limitMs + 60_000 }, async (_, isOn, refusalsMin) => {
       expect((await playAll(isOn)).size).toBeGreaterThan(refusalsMin);
     });

@@ -1,7 +1,7 @@
 /**
- * The watches of a sequence at one server. A watch of all keys, the journal, is open all the time
- * and shows which events the others must still get: so no time-out is needed to know that a watch
- * is complete.
+ * Manages the watches of a sequence on one server. The journal, a permanent watch on all keys,
+ * shows which events the other watches must still receive, so completeness is detected without a
+ * timeout.
  */
 import {
   type Event,
@@ -19,13 +19,11 @@ import { waitFor } from '../support/kvd-process.ts';
 import { type Names, textOf } from './text.ts';
 import type { Wire, WireStream } from './wire.ts';
 
-/**
- * So long something that is due may take to come; after that the answers are compared as they are.
- */
+/** Maximum wait for an expected response. After that, the responses so far are compared. */
 const patienceMs = 20_000;
 const noWatch = -1n;
 
-/** One Watch stream and all it answered. */
+/** A Watch stream and all responses received on it. */
 class Channel {
   readonly responses: WatchResponse[] = [];
   ended: string | undefined;
@@ -49,7 +47,10 @@ class Channel {
     this.#stream.write(WatchRequest.encode(WatchRequest.create(init)));
   }
 
-  /** Resolves when `holds`, when the stream has ended, or when patience has. One at a time. */
+  /**
+   * Resolves when `holds` is true, the stream closes or the wait times out. Allows one waiter at a
+   * time.
+   */
   until(holds: () => boolean): Promise<void> {
     if (holds() || this.ended !== undefined) return Promise.resolve();
     return new Promise((resolve) => {
@@ -68,7 +69,7 @@ class Channel {
   }
 }
 
-/** Everything that happens to any key, as it happens. */
+/** Records every event on every key. */
 export class Journal {
   readonly #channel: Channel;
   #events: Event[] = [];
@@ -85,17 +86,17 @@ export class Journal {
     return this.#channel.until(() => this.#channel.responses.length > 0);
   }
 
-  /** Events since the last {@link forget}. */
+  /** Events since the last call to {@link forget}. */
   get events(): readonly Event[] {
     return this.#events;
   }
 
-  /** Waits for the events of `revision`, the store's current one. */
+  /** Waits for the events of `revision`, which must be the store's current revision. */
   async reach(revision: number): Promise<void> {
     await this.#channel.until(() => this.#take() >= revision);
   }
 
-  /** Forgets what happened before `revision`. */
+  /** Discards events before `revision`. */
   forget(revision: number): void {
     this.#events = this.#events.filter(({ kv }) => kv!.modRevision >= revision);
   }
@@ -116,27 +117,28 @@ export class Journal {
 interface Watch {
   readonly id: bigint;
   readonly request: WatchCreateRequest;
-  /** First revision it is given. */
+  /** First revision that the watch receives. */
   readonly from: number;
-  /** Whether it began below the compact revision, so that it is cancelled. */
+  /** Whether the watch started below the compaction revision and is therefore canceled. */
   readonly isTooLate: boolean;
-  /** Whether it may not have caught up yet, though it is due nothing. */
+  /** Whether the watch may still be unsynced even though no events are pending for it. */
   mayBeBehind: boolean;
   /**
-   * Responses of its stream when it was created: older ones belong to an earlier watch of the same
-   * id.
+   * Number of responses on the stream when the watch was created. Earlier responses belong to a
+   * previous watch with the same id.
    */
   readonly since: number;
   open: boolean;
 }
 
-/** One stream's watches. */
+/** The watches of one stream. */
 class Group {
   readonly channel: Channel;
   readonly watches: Watch[] = [];
   createdCount = 0;
   /**
-   * Whether it is left alone because one of its watches began too late: see {@link Watches.create}.
+   * Whether the stream is retired because a watch started at a compacted revision. See
+   * {@link Watches.create}.
    */
   spent = false;
   progressCount = 0;
@@ -150,13 +152,13 @@ class Group {
   }
 }
 
-/** Watches on some streams; all are gone after {@link close}. */
+/** Watches on several streams. {@link close} cancels all of them. */
 export class Watches {
   readonly #endpoint: string;
   readonly #connect: () => Wire;
   /**
-   * A connection for each sequence: its end takes all streams with it, and etcd suffers only so
-   * many resets of streams.
+   * One connection per sequence. Closing it closes all its streams, which avoids etcd's limit on
+   * stream resets.
    */
   #wire: Wire | undefined;
   readonly #journal: Journal;
@@ -169,9 +171,9 @@ export class Watches {
   }
 
   /**
-   * Returns what the server answered to the request itself. A stream one of whose watches was
-   * cancelled by compaction is left alone: etcd keeps the id of such a watch taken, and answers no
-   * request for progress on its stream any more.
+   * Creates a watch and returns the creation response. A stream is retired once a compaction
+   * cancels one of its watches: etcd keeps that watch id reserved and stops responding to progress
+   * requests on the stream.
    */
   async create(
     stream: number,
@@ -205,7 +207,7 @@ export class Watches {
     return textOf(WatchResponse, answer, names);
   }
 
-  /** Waits until every watch has been given what there is for it up to `revision`. */
+  /** Waits until every watch has received its events up to `revision`. */
   async settle(revision: number): Promise<void> {
     if (this.#open().length === 0) return;
     await this.#journal.reach(revision);
@@ -213,8 +215,8 @@ export class Watches {
   }
 
   /**
-   * As {@link settle}, and until no watch is behind. The events of a watch do not show that when it
-   * matches none.
+   * Calls {@link settle}, then waits until no watch is unsynced. Events alone cannot show that for
+   * a watch that matches none.
    */
   async catchUp(revision: number): Promise<void> {
     await this.settle(revision);
@@ -228,7 +230,7 @@ export class Watches {
     for (const watch of behind) watch.mayBeBehind = false;
   }
 
-  /** Cancels the n-th watch of a stream, or an unused id for -1. */
+  /** Cancels the nth watch of a stream, or an unused id if `index` is -1. */
   async cancel(stream: number, index: number, names: Names): Promise<string> {
     const group = this.#find(stream);
     if (group === undefined) return 'no stream';
@@ -243,13 +245,13 @@ export class Watches {
     return found === undefined ? 'nothing' : textOf(WatchResponse, found, names);
   }
 
-  /** Asks how far the stream is; call it when all is settled. */
+  /** Requests a progress notification. Call it only after all events have arrived. */
   async progress(stream: number, revision: number, names: Names): Promise<string> {
     const group = this.#find(stream);
     if (group === undefined) return 'no stream';
     const open = group.watches.filter((watch) => watch.open);
-    // Where one waits for a revision to come, etcd forgets the request, and kvd answers when it has
-    // come.
+    // If a watch is waiting for a future revision, etcd drops the request, while kvd responds once
+    // that revision is reached.
     if (!open.every(({ request }) => request.startRevision <= revision)) return 'not asked';
     group.channel.send({ progressRequest: WatchProgressRequest.create() });
     if (open.length === 0) return 'none due';
@@ -264,8 +266,8 @@ export class Watches {
   }
 
   /**
-   * All responses to each watch. With `whole`, response by response; else only the events, in
-   * order.
+   * Returns the history of each watch: complete responses if `whole` is set, otherwise only the
+   * events, in order.
    */
   history(names: Names, whole: boolean): string[] {
     return this.#groups.flatMap(({ stream, group }) => {
@@ -281,7 +283,7 @@ export class Watches {
     });
   }
 
-  /** Ends all watches, first one by one so that nothing is on its way, then their streams. */
+  /** Cancels each watch and waits for the confirmation, so that no response is still in flight. */
   async close(): Promise<void> {
     for (const { group } of this.#groups) {
       const { channel, watches } = group;
@@ -327,7 +329,7 @@ export class Watches {
     );
     for (const { watch, count } of dues) {
       if (watch.isTooLate) watch.open = false;
-      // Both servers give a watch what it missed and take it for level in one step.
+      // Both servers send a watch its missed events and mark it as synced in one step.
       if (count > 0) watch.mayBeBehind = false;
     }
   }

@@ -1,8 +1,7 @@
 /**
- * gRPC with nothing in between: bytes in, bytes and status out. No retries, no checks, so that a
- * test sees what the server sent and can send what no client library would. One wire is made of
- * Node's own HTTP/2, which shares no code with kvd; the other one of ours takes a third of the
- * processor time.
+ * Raw gRPC transports without retries or validation, so that a test sees exactly what the server
+ * sent and can send what no client library would. One transport uses node:http2 and shares no code
+ * with kvd. The other uses our HTTP/2 client and needs a third of the CPU time.
  */
 import { type ClientHttp2Session, type ClientHttp2Stream, connect, type IncomingHttpHeaders } from 'node:http2';
 import { silentLogger } from '@quorate/base';
@@ -10,25 +9,25 @@ import { systemClock } from '@quorate/client/internal';
 import { Status } from '@quorate/proto';
 import { connectH2, type RpcConnection } from '@quorate/rpc/client';
 
-/** How a call ended. */
+/** The final status of a call. */
 interface Ending {
   readonly code: number;
   readonly message: string;
 }
 
-/** How a unary call ended; no message when it failed. */
+/** The result of a unary call. A failed call has no body. */
 export interface Answer extends Ending {
   readonly body: Buffer | undefined;
 }
 
 const callLimitMs = 20_000;
-/** Large enough that flow control plays no part. */
+/** Window size, large enough that flow control has no effect. */
 const windowBytes = 64 * 1024 * 1024;
 const prefixBytes = 5;
 
-/** One connection, and another when a server has ended it. */
+/** A connection that is reopened if the server closes it. */
 export interface Wire {
-  /** Never rejects: a broken connection is a status too. */
+  /** Never rejects: a broken connection is reported as a status. */
   unary(path: string, message: Buffer): Promise<Answer>;
   stream(path: string, listener: WireListener): WireStream;
   close(): void;
@@ -39,21 +38,21 @@ export type Connect = (endpoint: string) => Wire;
 
 export interface WireListener {
   readonly onMessage: (message: Buffer) => void;
-  /** Called once. */
+  /** Called once, when the call finishes. */
   readonly onEnd: (ending: Ending) => void;
 }
 
-/** One call of any kind. */
+/** A unary or streaming call. */
 export interface WireStream {
   /** Sends one message. */
   write(message: Buffer): void;
   end(): void;
 }
 
-/** Made of the HTTP/2 of our client. */
+/** A transport built on our client's HTTP/2 implementation. */
 export class OwnWire implements Wire {
   readonly #endpoint: string;
-  /** Sent with every call. */
+  /** Metadata sent with every call. */
   readonly #metadata: Readonly<Record<string, string>>;
   #connection: RpcConnection | undefined;
 
@@ -103,7 +102,7 @@ export class OwnWire implements Wire {
   }
 }
 
-/** Made of Node's own HTTP/2. */
+/** A transport built on node:http2. */
 export class NodeWire implements Wire {
   readonly #endpoint: string;
   #session: ClientHttp2Session;
@@ -126,7 +125,7 @@ export class NodeWire implements Wire {
         },
       };
       const call = this.stream(path, listener);
-      const limit = setTimeout(() => call.fail(`no answer within ${callLimitMs} ms`), callLimitMs);
+      const limit = setTimeout(() => call.fail(`no response within ${callLimitMs} ms`), callLimitMs);
       call.write(message);
       call.end();
     });
@@ -146,7 +145,7 @@ export class NodeWire implements Wire {
     const session = connect(`http://${this.#endpoint}`, { settings: { initialWindowSize: windowBytes } });
     session.on('connect', () => session.setLocalWindowSize(windowBytes));
     session.on('error', () => {
-      // Every call on it fails by itself and says so.
+      // Each call on the session reports the failure itself.
     });
     return session;
   }
@@ -181,7 +180,7 @@ class NodeStream implements WireStream {
     this.#stream.end();
   }
 
-  /** Ends the call from this side with a reason of our own. */
+  /** Aborts the call locally with the given message. */
   fail(message: string): void {
     this.#finish({ code: Status.UNKNOWN, message });
     this.#stream.close(8);

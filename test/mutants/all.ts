@@ -1,4 +1,4 @@
-/** All mutants, by area. */
+/** All mutants, grouped by area. */
 import { apply } from './apply.ts';
 import { auth } from './auth.ts';
 import { client } from './client.ts';

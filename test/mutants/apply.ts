@@ -1,4 +1,4 @@
-/** Faults of applying entries: members that differ, entries that count twice or by half. */
+/** Bugs in the apply loop: diverging members, and entries that are applied twice or partially. */
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const loopTest = 'packages/apply/src/apply-loop.test.ts';
@@ -11,7 +11,7 @@ export const apply: readonly Mutant[] = [
   ...faultsIn('packages/apply/src/apply-loop.ts', loopTest, [
     {
       id: 'index-in-second-commit',
-      fault: 'The consistent index is committed apart from the data: after a crash entries count twice, or never.',
+      fault: 'The consistent index is committed separately from the data, so a crash repeats or skips entries.',
       like: 'etcd 13766',
       from: `const isComplete = this.#applyAll(entries);
       this.#index.stage();
@@ -24,7 +24,7 @@ export const apply: readonly Mutant[] = [
     },
     {
       id: 'index-before-data',
-      fault: 'The index counts an entry whose changes are staged later, over several turns.',
+      fault: 'The consistent index advances past an entry whose changes are staged in later event loop turns.',
       like: 'etcd 13854',
       from: 'this.#open = { entry, request, hasCaller, steps: outcome.steps };',
       to: 'this.#open = { entry, request, hasCaller, steps: outcome.steps }; this.#index.moveTo(entry); this.#index.stage();',
@@ -32,7 +32,7 @@ export const apply: readonly Mutant[] = [
     },
     {
       id: 'refused-entry-does-not-count',
-      fault: 'An entry that is refused does not move the consistent index.',
+      fault: 'A rejected entry does not advance the consistent index.',
       like: 'etcd 11651',
       from: `this.#finishEntry(entry);
     // A member`,
@@ -41,14 +41,14 @@ export const apply: readonly Mutant[] = [
     },
     {
       id: 'decision-of-a-deposed-leader',
-      fault: 'The end of a lease is carried out that a leader of an older term decided on.',
+      fault: 'A lease expiration proposed by the leader of an earlier term is applied.',
       like: 'etcd 15247',
       from: 'header.leaderTerm !== 0 && header.leaderTerm !== term',
       to: 'header.leaderTerm < 0',
     },
     {
       id: 'refused-change-of-members-counts',
-      fault: 'Raft takes over a change of the members that the list of members refused.',
+      fault: 'Raft applies a configuration change that the membership store rejected.',
       from: 'if (isAccepted) this.#index.setConfState(',
       to: 'if (outcome !== undefined) this.#index.setConfState(',
     },
@@ -56,7 +56,7 @@ export const apply: readonly Mutant[] = [
   ...faultsIn('packages/apply/src/auth-applier.ts', 'packages/apply/src/auth-applier.test.ts', [
     {
       id: 'permission-checked-once',
-      fault: 'A write is carried out whose user lost the permission while it was on its way through the log.',
+      fault: 'A write is applied although its user lost the permission after it was proposed.',
       from: 'if (action !== undefined) mustBeAllowed(',
       to: 'if (action === undefined && request.header === null) mustBeAllowed(',
     },
@@ -64,7 +64,7 @@ export const apply: readonly Mutant[] = [
   ...faultsIn('packages/apply/src/txn.ts', txnTest, [
     {
       id: 'compared-after-writes',
-      fault: 'The conditions of a nested transaction see what the operations before it wrote.',
+      fault: 'The comparisons of a nested transaction see the writes of earlier operations.',
       from: `const nested = branch.nested[nestedSeen++]!;
       const inner = yield* executeBranch(`,
       to: `const nested = yield* resolve(txn, op.requestTxn!);
@@ -74,13 +74,13 @@ export const apply: readonly Mutant[] = [
     {
       id: 'compacted-range-found-out-late',
       fault:
-        'A range at a compacted revision fails when part of the transaction is written, and only where a caller waits.',
+        'A range at a compacted revision fails after part of the transaction is written, and only on the proposing member.',
       from: 'this.#range(op.requestRange);',
       to: 'continue;',
     },
     {
       id: 'key-on-unknown-lease',
-      fault: 'A transaction binds a key to a lease that does not exist.',
+      fault: 'A transaction attaches a key to a lease that does not exist.',
       from: 'checkLease(request, this.#leases);',
       to: '',
     },
@@ -88,13 +88,13 @@ export const apply: readonly Mutant[] = [
   ...faultsIn('packages/apply/src/compare.ts', txnTest, [
     {
       id: 'missing-value-compares',
-      fault: 'A condition on the value of a key that does not exist holds.',
+      fault: 'A value comparison succeeds on a key that does not exist.',
       from: 'return compare.target !== CompareCompareTarget.VALUE && holdsFor(emptyBytes, compare);',
       to: 'return holdsFor(emptyBytes, compare);',
     },
     {
       id: 'range-compared-by-its-first-key',
-      fault: 'A condition on a range looks at one key.',
+      fault: 'A comparison on a range checks only the first key.',
       from: 'for (const row of rows) if (!holdsFor(row, compare)) return false;',
       to: 'for (const row of rows) return holdsFor(row, compare);',
     },
@@ -102,7 +102,7 @@ export const apply: readonly Mutant[] = [
   ...faultsIn('packages/apply/src/backend-applier.ts', applierTest, [
     {
       id: 'lease-ends-in-many-revisions',
-      fault: 'The keys of a lease go one after the other, and a reader sees some of them without the others.',
+      fault: 'The keys of a lease are deleted in separate revisions, so a reader can see a partial deletion.',
       from: 'yield* inLongWriteTxn(this.#store, (txn) => deleteKeys(txn, sorted, keysMax), keysMax);',
       to: `for (const key of sorted) {
         yield* inLongWriteTxn(this.#store, (txn) => deleteKeys(txn, [key], keysMax), keysMax);
@@ -110,7 +110,7 @@ export const apply: readonly Mutant[] = [
     },
     {
       id: 'keys-of-a-lease-in-local-order',
-      fault: 'Members delete the keys of a lease in the order in which they learned of them, which differs.',
+      fault: 'Members delete the keys of a lease in insertion order, which differs between members.',
       from: 'if (keys.length <= keysMax) return keys.sort();',
       to: 'if (keys.length <= keysMax) return keys;',
     },
@@ -118,7 +118,7 @@ export const apply: readonly Mutant[] = [
   ...faultsIn('packages/apply/src/check.ts', 'packages/apply/src/check.test.ts', [
     {
       id: 'key-put-and-deleted',
-      fault: 'A transaction may put and delete the same key.',
+      fault: 'A transaction can put and delete the same key.',
       from: 'touched.puts.has(key) || touched.deletes.covers(key)',
       to: 'touched.puts.has(key)',
     },
@@ -126,13 +126,13 @@ export const apply: readonly Mutant[] = [
   ...faultsIn('packages/apply/src/range.ts', 'packages/apply/src/range.test.ts', [
     {
       id: 'more-at-the-limit',
-      fault: 'A range that is just as long as the limit says that there is more.',
+      fault: 'A range with exactly as many keys as the limit reports that there are more.',
       from: 'more: limit > 0 && count > limit, count };',
       to: 'more: limit > 0 && count >= limit, count };',
     },
     {
       id: 'count-cut-to-the-limit',
-      fault: 'The count of a limited range is that of the rows in the answer.',
+      fault: 'A range with a limit counts only the returned keys.',
       from: 'more: limit > 0 && count > limit, count };',
       to: 'more: limit > 0 && count > limit, count: rows.length };',
     },
@@ -140,13 +140,13 @@ export const apply: readonly Mutant[] = [
   ...faultsIn('packages/server/src/consensus/proposals.ts', proposalsTest, [
     {
       id: 'proposed-twice',
-      fault: 'A request is proposed again while its first entry may still be applied, and happens twice.',
+      fault: 'A request is proposed again while its first entry can still be applied, so it executes twice.',
       from: 'if (proposal.term <= 0 || proposal.term >= term) continue;',
       to: 'if (proposal.term <= 0 || proposal.term > term) continue;',
     },
     {
       id: 'request-number-repeats',
-      fault: 'After a restart a caller gets the answer to a request of the former run.',
+      fault: 'After a restart, a caller receives the response to a request from the previous process.',
       from: 'this.#idsBefore = (Math.floor(options.clock.wallMs()) * 4096) % 2 ** 52;',
       to: 'this.#idsBefore = 0;',
     },

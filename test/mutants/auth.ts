@@ -1,4 +1,4 @@
-/** Faults of users and permissions: keys that can be read or written without the right to it. */
+/** Bugs in authentication and authorization: keys can be read or written without permission. */
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const decideTest = 'packages/auth/src/decide.test.ts';
@@ -11,37 +11,37 @@ export const auth: readonly Mutant[] = [
   ...faultsIn('packages/auth/src/decide.ts', decideTest, [
     {
       id: 'nested-transaction-unchecked',
-      fault: 'Operations of a nested transaction need no permission.',
+      fault: 'Operations in a nested transaction skip the permission check.',
       from: 'return requestTxn === undefined ? undefined : this.txn(requestTxn);',
       to: 'return undefined;',
     },
     {
       id: 'other-branch-unchecked',
-      fault: 'Operations that run when the conditions do not hold need no permission.',
+      fault: 'Operations in the failure branch skip the permission check.',
       from: 'return this.ops(success) ?? this.ops(failure);',
       to: 'return this.ops(success);',
     },
     {
       id: 'condition-unchecked',
-      fault: 'Conditions of transactions tell the values of keys that their caller may not read.',
+      fault: 'Transaction comparisons leak the values of keys that the caller cannot read.',
       from: 'for (const range of compare) {',
       to: 'for (const range of compare.slice(compare.length)) {',
     },
     {
       id: 'previous-value-unchecked',
-      fault: 'A put gives its caller the former value, which it may not read.',
+      fault: 'A put returns the previous value to a caller without read permission.',
       from: "(prevKv ? this.key('read', key) : undefined)",
       to: 'undefined',
     },
     {
       id: 'lease-of-others',
-      fault: 'A key may be bound to a lease whose other keys its caller may not write, and cannot be deleted with it.',
+      fault: 'A caller can attach a key to a lease without write permission for the other keys of that lease.',
       from: "(lease === noLease ? undefined : this.lease('write', lease)) ??",
       to: '',
     },
     {
       id: 'old-auth-revision',
-      fault: 'What was decided before users changed still holds.',
+      fault: 'A request authorized at an old auth revision is still accepted.',
       from: "if (caller.authRevision < auth.revision) return 'authOldRevision';",
       to: '',
     },
@@ -49,13 +49,13 @@ export const auth: readonly Mutant[] = [
   ...faultsIn('packages/auth/src/rights.ts', rightsTest, [
     {
       id: 'end-of-range-unchecked',
-      fault: 'The right to a key is one to all behind it.',
+      fault: 'Permission for one key grants access to all later keys.',
       from: '(end !== openEnd && end <= last)',
       to: 'end !== openEnd',
     },
     {
       id: 'open-end-unchecked',
-      fault: 'A range without an end is allowed to who may read its first key.',
+      fault: 'An open-ended range is allowed for any user who can read its first key.',
       from: 'end !== openEnd && ',
       to: '',
     },
@@ -63,14 +63,14 @@ export const auth: readonly Mutant[] = [
   ...faultsIn('packages/auth/src/auth-store.ts', storeTest, [
     {
       id: 'auth-revision-not-stored',
-      fault: 'After a restart a member refuses entries that the others carry out.',
+      fault: 'After a restart, a member rejects entries that the other members apply.',
       like: 'etcd 11651',
       from: 'this.#backend.put(buckets.auth, revisionKey, bytes);',
       to: '',
     },
     {
       id: 'permissions-remembered',
-      fault: 'A user keeps permissions that were taken away until the member is started again.',
+      fault: 'A user keeps revoked permissions until the member restarts.',
       like: 'etcd 14571',
       from: 'this.#rights.clear();',
       to: '',
@@ -79,13 +79,13 @@ export const auth: readonly Mutant[] = [
   ...faultsIn('packages/auth/src/changes.ts', storeTest, [
     {
       id: 'deleted-role-inherited',
-      fault: 'Users of a deleted role have the next one of its name.',
+      fault: 'Users of a deleted role inherit a new role with the same name.',
       from: 'users: new Map(holders.map(([name, user]) => [name, withoutRole(user, role)])),',
       to: 'users: new Map(holders.slice(holders.length).map(([name, user]) => [name, withoutRole(user, role)])),',
     },
     {
       id: 'token-outlives-password',
-      fault: 'Tokens are good after the password was changed.',
+      fault: 'Tokens remain valid after a password change.',
       from: 'password }), logsOut: name };',
       to: 'password }) };',
       test: usersTest,
@@ -94,13 +94,13 @@ export const auth: readonly Mutant[] = [
   ...faultsIn('packages/server/src/auth/tokens.ts', tokensTest, [
     {
       id: 'signed-token-outlives-password',
-      fault: 'A signed token is accepted that is older than the last change of its user’s password.',
+      fault: 'A signed token issued before the last password change is accepted.',
       from: 'if (revision < Math.max(this.#oldest, this.#oldestOf.get(username) ?? 0)) return;',
       to: '',
     },
     {
       id: 'signed-token-never-ends',
-      fault: 'A signed token that was verified once is good for ever.',
+      fault: 'A signed token never expires once it has been verified.',
       from: 'verified !== undefined && this.#wallMs < verified.endsAtMs ? ',
       to: 'verified !== undefined ? ',
     },
@@ -108,7 +108,7 @@ export const auth: readonly Mutant[] = [
   ...faultsIn('packages/server/src/services/watch-server.ts', usersTest, [
     {
       id: 'watch-outlives-permission',
-      fault: 'A watch goes on although its user lost the right to read its keys.',
+      fault: 'A watch continues after its user loses read permission for its keys.',
       from: 'if (refusal !== undefined) this.#end(watcher, reasonOf(new KvError(refusal)));',
       to: '',
     },

@@ -1,4 +1,4 @@
-/** Faults of leases: some end too early or twice, others never. */
+/** Bugs in leases: they expire too early, twice or never. */
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const lessorTest = 'packages/lease/src/lessor.test.ts';
@@ -8,25 +8,25 @@ export const leases: readonly Mutant[] = [
   ...faultsIn('packages/lease/src/lease-expiry.ts', lessorTest, [
     {
       id: 'no-time-after-election',
-      fault: 'A new leader ends leases that could not be renewed while there was none.',
+      fault: 'A new leader expires leases that could not be renewed during the election.',
       from: 'return Math.max(expiryMs, atMs) + extendMs;',
       to: 'return expiryMs;',
     },
     {
       id: 'each-leader-begins-anew',
-      fault: 'Each change of leaders gives a lease its whole time again, and it never ends.',
+      fault: 'Every leader change resets a lease to its full TTL, so it never expires.',
       from: 'lease.remainingTtl === 0 ? atMs + lease.ttl * 1000 : ',
       to: 'lease.remainingTtl >= 0 ? atMs + lease.ttl * 1000 : ',
     },
     {
       id: 'former-countdown-counts',
-      fault: 'A member that leads again goes by the ends it knew in its former term, and never proposes them.',
+      fault: 'A reelected leader uses the deadlines from its previous term and never proposes the expirations.',
       from: 'return this.isRunning && lease.epoch === this.#epoch;',
       to: 'return this.isRunning && lease.epoch > 0;',
     },
     {
       id: 'end-proposed-once',
-      fault: 'When the proposal to end a lease is lost, the lease lives for ever.',
+      fault: 'A lease never expires if the proposal to revoke it is lost.',
       from: 'this.#running.set(first, nowMs + Math.max(againMs, 1));',
       to: 'first.queue?.delete(first);',
     },
@@ -40,25 +40,25 @@ export const leases: readonly Mutant[] = [
   ...faultsIn('packages/lease/src/lessor.ts', lessorTest, [
     {
       id: 'ended-lease-renewed',
-      fault: 'A lease is renewed whose end is decided, and its owner believes in it.',
+      fault: 'An expired lease is renewed, so its holder believes that it is still valid.',
       from: "if (this.#expiry.leftMs(lease) <= 0) return { is: 'expired' };",
       to: '',
     },
     {
       id: 'checkpoint-stands-after-renewal',
-      fault: 'A renewal leaves the checkpoint as it was, and the next leader ends the lease too early.',
+      fault: 'A renewal does not clear the checkpoint, so the next leader expires the lease too early.',
       from: 'const isCheckpointed = lease.remainingTtl > 0 || lease.proposedMs !== undefined;',
       to: 'const isCheckpointed = lease.ttl < 0;',
     },
     {
       id: 'lease-ids-as-numbers',
-      fault: 'Of two leases with large ids the later one takes the place of the earlier one on the disk.',
+      fault: 'Two leases with large ids collide on disk, and the later one overwrites the earlier one.',
       from: 'bytes.writeBigUInt64BE(id);',
       to: 'bytes.writeDoubleBE(Number(id));',
     },
     {
       id: 'revoked-lease-on-disk',
-      fault: 'A lease that was revoked is there again after a restart.',
+      fault: 'A revoked lease reappears after a restart.',
       from: 'this.#backend.remove(buckets.lease, rowKeyOf(id));',
       to: '',
     },
@@ -66,7 +66,7 @@ export const leases: readonly Mutant[] = [
   ...faultsIn('packages/server/src/leases/revocations.ts', 'packages/server/src/leases/revocations.test.ts', [
     {
       id: 'ended-without-majority',
-      fault: 'A leader that stood still ends all leases before it finds out that it was deposed.',
+      fault: 'A stalled leader expires all leases before it learns that it was deposed.',
       like: 'etcd 12528',
       from: 'if (error === undefined && lessor !== undefined && term() === askedIn)',
       to: 'if (lessor !== undefined)',
@@ -75,14 +75,14 @@ export const leases: readonly Mutant[] = [
   ...faultsIn('packages/server/src/leases/renewals.ts', renewalsTest, [
     {
       id: 'renewed-without-majority',
-      fault: 'A deposed leader renews leases that its successor lets end.',
+      fault: 'A deposed leader renews leases that its successor expires.',
       like: 'etcd 15247',
       from: 'if (error === undefined) this.#take(',
       to: 'if (error !== null) this.#take(',
     },
     {
       id: 'renewed-after-standstill',
-      fault: 'A leader that stood still answers renewals by what a majority had confirmed before.',
+      fault: 'A stalled leader renews leases based on a stale quorum confirmation.',
       from: 'const isFresh = startedMs - batch.confirmedMs <= electionMs / 2;',
       to: 'const isFresh = startedMs + electionMs > 0;',
     },
@@ -90,7 +90,7 @@ export const leases: readonly Mutant[] = [
   ...faultsIn('packages/server/src/leases/lease-keeper.ts', 'packages/sim/src/leases.test.ts', [
     {
       id: 'new-leader-does-not-count',
-      fault: 'After a change of leaders no lease ends any more.',
+      fault: 'Leases stop expiring after a leader change.',
       from: `this.#promote(lessor);
     runtime`,
       to: 'runtime',

@@ -1,6 +1,4 @@
-/**
- * Faults of the write-ahead log: what is acknowledged and lost, and damage that is taken for none.
- */
+/** Bugs in the write-ahead log: lost acknowledged writes and undetected corruption. */
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const ownTest = 'packages/wal/src/wal.test.ts';
@@ -12,20 +10,20 @@ export const log: readonly Mutant[] = [
   ...faultsIn('packages/wal/src/wal.ts', ownTest, [
     {
       id: 'acknowledged-before-sync',
-      fault: 'Callers hear that their entries are durable when the write begins.',
+      fault: 'Entries are reported as durable as soon as the write starts.',
       like: 'etcd 14370',
       from: 'await this.#commit(group);',
       to: 'group.waiter?.resolve(); await this.#commit(group);',
     },
     {
       id: 'sync-after-failed-sync',
-      fault: 'After a failed sync the next one is tried, and succeeds without the data that the first one lost.',
+      fault: 'A sync after a failed sync succeeds without the data that the failure lost.',
       from: 'if (this.#failure !== undefined) return Promise.reject(this.#failure);',
       to: '',
     },
     {
       id: 'no-idle-mark',
-      fault: 'Nothing proves the last group durable, so that damage to it passes for a torn tail.',
+      fault: 'Nothing marks the last group as durable, so corruption in it is mistaken for a torn tail.',
       from: 'this.#needsIdleMark = group.holdsData;',
       to: 'this.#needsIdleMark = false;',
     },
@@ -33,27 +31,27 @@ export const log: readonly Mutant[] = [
   ...faultsIn('packages/wal/src/segment-files.ts', powerFailure, [
     {
       id: 'write-without-sync',
-      fault: 'Groups are written, and never synced.',
+      fault: 'Groups are written but never synced.',
       like: 'etcd 14143',
       from: 'active.file.writeAndSync(position, chunks)',
       to: 'active.file.write(position, Buffer.concat(chunks))',
     },
     {
       id: 'cut-without-directory-sync',
-      fault: 'A new segment is renamed and its directory not synced: a power failure takes it with all it holds.',
+      fault: 'The directory is not synced after a new segment is renamed, so a power failure loses the segment.',
       from: "await onDisk('sync', directory, () => this.#disk.syncDirectory(directory));",
       to: '',
     },
     {
       id: 'cut-without-seal',
-      fault: 'A closed segment gets no seal, so that nobody misses the segments behind it.',
+      fault: 'A closed segment is not sealed, so the loss of later segments goes undetected.',
       from: 'if (before === undefined || seal === undefined) return;',
       to: 'if (before !== undefined) this.#closed.push(before.name); if (seal !== null) return;',
       test: ownTest,
     },
     {
       id: 'released-too-far',
-      fault: 'A segment is removed although it holds the first entry behind the snapshot.',
+      fault: 'A segment is removed although it holds the first entry after the snapshot.',
       from: 'name.firstIndex <= index + 1',
       to: 'name.firstIndex <= index + 2',
       test: ownTest,
@@ -62,13 +60,13 @@ export const log: readonly Mutant[] = [
   ...faultsIn('packages/wal/src/repair.ts', powerFailure, [
     {
       id: 'repair-without-directory-sync',
-      fault: 'A start renames the repaired segment and does not sync the directory.',
+      fault: 'Recovery renames the repaired segment without syncing the directory.',
       from: "await onDisk('sync', directory, () => disk.syncDirectory(directory));",
       to: '',
     },
     {
       id: 'repair-without-sync',
-      fault: 'A start puts a file in the place of the newest segment that is not on the disk yet.',
+      fault: 'Recovery replaces the newest segment with a file that has not been synced.',
       from: "await onDisk('sync', temporary, () => file.sync());",
       to: '',
     },
@@ -76,20 +74,20 @@ export const log: readonly Mutant[] = [
   ...faultsIn('packages/wal/src/log-reader.ts', damage, [
     {
       id: 'torn-tail-taken-for-damage',
-      fault: 'A member whose last write was torn by a power failure does not start any more.',
+      fault: 'A member fails to start after a power failure tore its last write.',
       like: 'etcd 6378',
       from: 'if (soundAgainAt === undefined) return;',
       to: '',
     },
     {
       id: 'damage-taken-for-torn-tail',
-      fault: 'Damage in the midst of the newest segment cuts off acknowledged entries behind it.',
+      fault: 'Corruption in the middle of the newest segment truncates the acknowledged entries after it.',
       from: 'if (soundAgainAt === undefined) return;',
       to: 'if (soundAgainAt !== -1) return;',
     },
     {
       id: 'unknown-successor',
-      fault: 'A log whose segments do not continue each other is read as one.',
+      fault: 'Segments that are not contiguous are read as one log.',
       from: 'if (next.firstLsn === end.lsn && next.chain === end.chain && next.firstGroup === end.group + 1) return;',
       to: 'if (end.stop === undefined) return;',
     },
@@ -97,19 +95,19 @@ export const log: readonly Mutant[] = [
   ...faultsIn('packages/wal/src/segment-reader.ts', damage, [
     {
       id: 'zeros-end-the-log',
-      fault: 'A zero length counts as the end of the log, whatever was written behind it.',
+      fault: 'A zero length is treated as the end of the log even if data follows it.',
       from: 'stop: used > offset ? stop : undefined };',
       to: 'stop: used > offset && this.#bytes.readUInt32LE(stop.offset) !== 0 ? stop : undefined };',
     },
     {
       id: 'payload-not-verified',
-      fault: 'Flipped bits in an entry are applied, on one member.',
+      fault: 'An entry with flipped bits is applied on one member.',
       from: 'if (chain !== header.chain) {',
       to: 'if (chain < 0) {',
     },
     {
       id: 'record-of-another-place',
-      fault: 'A write that the disk put in a wrong place is read as if it belonged there.',
+      fault: 'A misdirected write is accepted as a valid record.',
       from: 'if (header.lsn !== lsn)',
       to: 'if (header.lsn < 0)',
     },
@@ -117,7 +115,7 @@ export const log: readonly Mutant[] = [
   ...faultsIn('packages/wal/src/crc.ts', 'packages/wal/src/crc.test.ts', [
     {
       id: 'checksums-not-chained',
-      fault: 'Each checksum stands alone, so that records can be left out or swapped unnoticed.',
+      fault: 'Checksums are not chained, so missing or reordered records go undetected.',
       from: 'return crc32(bytes, seed);',
       to: 'return crc32(bytes, Math.min(seed, 0));',
     },
@@ -125,21 +123,21 @@ export const log: readonly Mutant[] = [
   ...faultsIn('packages/wal/src/replay.ts', ownTest, [
     {
       id: 'log-behind-its-commit-index',
-      fault: 'A log that lost committed entries is continued as if it had never had them.',
+      fault: 'A log that lost committed entries is opened without an error.',
       from: 'if (last < commit) throw',
       to: 'if (last < 0) throw',
       test: damage,
     },
     {
       id: 'log-behind-the-store',
-      fault: 'A log that ends before what the store has applied is continued, and indices are used twice.',
+      fault: 'A log that ends before the applied index is accepted, and indexes are reused.',
       from: 'if (last < committed) {',
       to: 'if (last < 0) {',
       test: damage,
     },
     {
       id: 'overwritten-entries-return',
-      fault: 'After a restart the log has entries again that a later leader had replaced.',
+      fault: 'Entries that a later leader overwrote reappear after a restart.',
       from: 'if (index < next) this.#locations.length = index - this.#base - 1;',
       to: 'if (index < next) { this.#locations[index - this.#base - 1] = number * locationsPerSegment + offset; return; }',
     },
@@ -147,7 +145,7 @@ export const log: readonly Mutant[] = [
   ...faultsIn('packages/wal/src/stage.ts', ownTest, [
     {
       id: 'vote-lost-with-its-segment',
-      fault: 'A new segment does not repeat term and vote: they are gone when the old one is released.',
+      fault: 'A new segment omits the term and vote, which are lost when the old segment is released.',
       from: 'if (this.#hardState !== undefined) head.push([RecordType.state, HardState.encode(this.#hardState)]);',
       to: '',
       test: powerFailure,
@@ -156,13 +154,13 @@ export const log: readonly Mutant[] = [
   ...faultsIn('packages/server/src/consensus/group-commit.ts', groupCommit, [
     {
       id: 'answers-before-sync',
-      fault: 'A member answers the leader before its own disk has the entries.',
+      fault: 'A member responds to the leader before the entries are durable on its own disk.',
       from: 'await wal.sync();',
       to: 'void wal.sync();',
     },
     {
       id: 'vote-without-sync',
-      fault: 'A vote is given without waiting for the disk: after a crash the member votes again in the same term.',
+      fault: 'A vote is granted before it is durable, so after a crash the member votes again in the same term.',
       from: ' || hardState.vote !== this.#promised.vote);',
       to: ');',
     },

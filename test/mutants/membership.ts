@@ -1,5 +1,6 @@
 /**
- * Faults of changing members: clusters that stop, and members that come back without their vote.
+ * Bugs in membership changes: clusters that lose quorum, and members that rejoin without their
+ * vote.
  */
 import { faultsIn, type Mutant } from './mutant.ts';
 
@@ -11,25 +12,25 @@ export const membership: readonly Mutant[] = [
   ...faultsIn('packages/apply/src/membership-store.ts', storeTest, [
     {
       id: 'removed-member-returns',
-      fault: 'The id of a removed member can be added again, and its old data directory takes part.',
+      fault: 'The id of a removed member can be added again, so its old data directory rejoins the cluster.',
       from: "if (this.#removed.has(member.id)) throw new KvError('memberNotFound');",
       to: '',
     },
     {
       id: 'other-data-directory',
-      fault: 'A member that lost its disk goes on under its id, without the votes it gave.',
+      fault: 'A member that lost its disk continues under the same id without its recorded votes.',
       from: "if (isOther) throw new KvError('memberExist');",
       to: '',
     },
     {
       id: 'learner-promoted-by-update',
-      fault: 'A learner counts as a voter as soon as its address changes.',
+      fault: 'A learner becomes a voter when its address is updated.',
       from: 'peerUrls: [...change.peerUrls] });',
       to: 'peerUrls: [...change.peerUrls], isLearner: false });',
     },
     {
       id: 'last-voter-removed',
-      fault: 'The last voter can be removed, and nobody can change anything any more.',
+      fault: 'The last voter can be removed, which leaves the cluster permanently unavailable.',
       from: ' && this.#voterCount === 1)',
       to: ' && this.#voterCount === 0)',
     },
@@ -37,19 +38,19 @@ export const membership: readonly Mutant[] = [
   ...faultsIn('packages/server/src/membership/cluster-rules.ts', rulesTest, [
     {
       id: 'removal-stops-the-cluster',
-      fault: 'A healthy member is removed although those that are left are no majority.',
+      fault: 'A healthy member is removed although the remaining healthy members are not a quorum.',
       from: 'if (healthyCount(view, voters) - 1 < quorumOf(voters.length - 1))',
       to: 'if (healthyCount(view, voters) < quorumOf(voters.length - 1))',
     },
     {
       id: 'empty-learner-promoted',
-      fault: 'A learner becomes a voter before it has the log, and writes wait for it.',
+      fault: 'A learner is promoted before it has caught up, which stalls writes.',
       from: 'match.learner < match.leader * readyShare',
       to: 'match.learner < 0',
     },
     {
       id: 'members-that-never-ran-count',
-      fault: 'A voter is added while others have never been started, and the cluster stops.',
+      fault: 'A voter is added while other members have never started, and the cluster loses quorum.',
       from: "return members.filter((member) => member.name !== '').length;",
       to: 'return members.length;',
     },
@@ -57,13 +58,13 @@ export const membership: readonly Mutant[] = [
   ...faultsIn('packages/server/src/membership/peer-admission.ts', admissionTest, [
     {
       id: 'removal-told-before-it-is-durable',
-      fault: 'A member deletes its data because of a removal that the others forget in a power failure.',
+      fault: 'A member deletes its data because of a removal that the other members lose in a power failure.',
       from: 'makeDurable().then(',
       to: 'Promise.resolve(makeDurable).then(',
     },
     {
       id: 'wiped-member-admitted',
-      fault: 'Messages are taken from a member whose data directory is another than at first.',
+      fault: 'Messages are accepted from a member whose data directory was replaced.',
       from: 'if (known !== 0n && known !== incarnation) return PeerRejection.otherIncarnation;',
       to: '',
     },
@@ -71,7 +72,7 @@ export const membership: readonly Mutant[] = [
   ...faultsIn('packages/server/src/membership/cluster-server.ts', 'packages/sim/src/membership.test.ts', [
     {
       id: 'removal-answered-before-it-is-durable',
-      fault: 'Of two members one removes the other, loses power, and waits for the vote of a deleted disk.',
+      fault: 'In a two-member cluster, one member removes the other, loses power, and then needs the removed member’s vote.',
       from: 'await this.#options.live.state.commits.commitDurably();',
       to: '',
     },
@@ -79,7 +80,7 @@ export const membership: readonly Mutant[] = [
   ...faultsIn('packages/server/src/membership/feature-gate.ts', 'packages/server/src/membership/feature-gate.test.ts', [
     {
       id: 'absent-member-too-old',
-      fault: 'The cluster uses a new feature although a member that is away may not know it.',
+      fault: 'The cluster enables a new feature that an offline member may not support.',
       from: 'program === undefined || !isAtLeast(program, needed)',
       to: 'program !== undefined && !isAtLeast(program, needed)',
     },
@@ -87,7 +88,7 @@ export const membership: readonly Mutant[] = [
   ...faultsIn('packages/server/src/discovery/join-rules.ts', 'packages/server/src/discovery/join-rules.test.ts', [
     {
       id: 'learner-of-another-machine',
-      fault: 'A new member is given the id of a learner that runs already.',
+      fault: 'A new member is assigned the id of a learner that is already running.',
       from: 'isLearner && incarnation === 0n && ',
       to: 'isLearner && ',
     },

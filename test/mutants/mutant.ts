@@ -1,27 +1,27 @@
-/** A mutant: one small fault in the sources, of a kind that stores and Raft libraries have had. */
+/** A small bug injected into the source, of a kind that real stores and Raft libraries have had. */
 export interface Mutant {
   readonly id: string;
-  /** The fault, and the harm it does. */
+  /** Description of the bug and its effect. */
   readonly fault: string;
-  /** A public report of the same kind of fault: `etcd 14370` is an issue of etcd-io/etcd. */
+  /** A public report of a similar bug. `etcd 14370` refers to an issue in etcd-io/etcd. */
   readonly like?: string;
   readonly file: string;
-  /** Text that stands exactly once in the file, and what takes its place. */
+  /** Text that occurs exactly once in the file, and its replacement. */
   readonly from: string;
   readonly to: string;
-  /** The narrowest test that notices it. */
+  /** The narrowest test that detects the bug. */
   readonly test: string;
 }
 
-/** A fault among others of the same file, most of which the same test notices. */
+/** A mutant in a list that supplies its file and a default test. */
 export type Fault = Omit<Mutant, 'file' | 'test'> & Partial<Pick<Mutant, 'test'>>;
 
-/** Faults of one file; `test` notices those that name no other. */
+/** Builds the mutants for one file. `test` is the default for those that do not name their own. */
 export function faultsIn(file: string, test: string, faults: readonly Fault[]): Mutant[] {
   return faults.map((fault) => ({ file, test, ...fault }));
 }
 
-/** The source with the fault in it. Throws when the place is gone, or not the only one. */
+/** Returns the source with the mutation applied. Throws unless `from` occurs exactly once. */
 export function mutated({ id, file, from, to }: Mutant, source: string): string {
   const [before, after, ...more] = source.split(from);
   if (before === undefined || after === undefined || more.length > 0) {

@@ -1,4 +1,4 @@
-/** Faults of the space quota and its alarm. */
+/** Bugs in the space quota and its alarm. */
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const quotaTest = 'packages/quota/src/backend-quota.test.ts';
@@ -9,19 +9,19 @@ export const quota: readonly Mutant[] = [
   ...faultsIn('packages/quota/src/backend-quota.ts', quotaTest, [
     {
       id: 'nested-puts-are-free',
-      fault: 'Puts in nested transactions pass a quota that is used up.',
+      fault: 'Puts in nested transactions bypass an exhausted quota.',
       from: 'else if (op.requestTxn !== undefined) cost += txnCost(op.requestTxn);',
       to: '',
     },
     {
       id: 'other-branch-is-free',
-      fault: 'Puts pass that run when the conditions of a transaction do not hold.',
+      fault: 'Puts in the failure branch of a transaction bypass the quota.',
       from: 'Math.max(branchCost(txn.success), branchCost(txn.failure))',
       to: 'branchCost(txn.success)',
     },
     {
       id: 'full-store-refuses-deletes',
-      fault: 'A store that is full cannot be emptied.',
+      fault: 'A full store rejects deletes, so space cannot be freed.',
       from: 'return cost === 0 || this.limitBytes === 0 || ',
       to: 'return this.limitBytes === 0 || ',
     },
@@ -29,19 +29,19 @@ export const quota: readonly Mutant[] = [
   ...faultsIn('packages/server/src/state/space-gate.ts', gateTest, [
     {
       id: 'quota-of-the-file',
-      fault: 'Pages that a compaction has freed count as used.',
+      fault: 'Pages freed by a compaction count as used.',
       from: 'quota.allows(cost, backend.sizeInUseBytes() + backend.stagedBytes)',
       to: 'quota.allows(cost, backend.sizeBytes())',
     },
     {
       id: 'staged-bytes-are-free',
-      fault: 'What is not committed yet does not count, and a burst of writes exceeds the quota.',
+      fault: 'Uncommitted bytes are not counted, so a burst of writes exceeds the quota.',
       from: 'quota.allows(cost, backend.sizeInUseBytes() + backend.stagedBytes)',
       to: 'quota.allows(cost, backend.sizeInUseBytes())',
     },
     {
       id: 'alarm-never-ends',
-      fault: 'Writes are refused although there is room again.',
+      fault: 'Writes are still rejected after space has been freed.',
       from: 'if (hasRoom && alarms.has(memberId, AlarmType.NOSPACE)) return memberId;',
       to: '',
     },
@@ -49,13 +49,13 @@ export const quota: readonly Mutant[] = [
   ...faultsIn('packages/quota/src/alarm-store.ts', alarmTest, [
     {
       id: 'alarm-forgotten-by-restart',
-      fault: 'A member that was restarted takes writes that all others refuse.',
+      fault: 'A restarted member accepts writes that all other members reject.',
       from: 'this.#backend.put(buckets.alarm, keyOf(alarm), noValue);',
       to: '',
     },
     {
       id: 'alarm-of-all-ends-with-one',
-      fault: 'The alarms of all members end when one of them has room.',
+      fault: 'The alarms of all members are cleared when one member has free space.',
       from: 'if (members.size === 0) this.#members.delete(type);',
       to: 'this.#members.delete(type);',
     },
@@ -63,7 +63,7 @@ export const quota: readonly Mutant[] = [
   ...faultsIn('packages/apply/src/alarm-guard.ts', 'packages/apply/src/alarm-guard.test.ts', [
     {
       id: 'transactions-pass-the-alarm',
-      fault: 'Transactions write while puts are refused for lack of space.',
+      fault: 'Transactions can still write while the NOSPACE alarm rejects puts.',
       from: 'costOf(request) > 0',
       to: 'request.put !== undefined',
     },

@@ -1,7 +1,4 @@
-/**
- * Faults of the Raft core: two leaders, entries that were committed and are lost, members that
- * hang.
- */
+/** Bugs in the Raft core: two leaders in one term, lost committed entries, and stuck members. */
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const ownTest = 'packages/raft/src/raw-node.test.ts';
@@ -14,31 +11,31 @@ export const raft: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/raft-log.ts', logTest, [
     {
       id: 'old-term-committed-by-counting',
-      fault: 'A leader commits an entry of an older term because a majority has it; the next leader may replace it.',
+      fault: 'A leader commits an entry from an earlier term by counting replicas, and the next leader can overwrite it.',
       from: 'if (index <= this.#committed || !this.matchesTerm(index, term)) return false;',
       to: 'if (index <= this.#committed || index > this.lastIndex()) return false;',
     },
     {
       id: 'shorter-log-elected',
-      fault: 'A candidate is elected that lacks committed entries.',
+      fault: 'A candidate that lacks committed entries is elected.',
       from: '(last.term === ours && last.index >= this.lastIndex())',
       to: 'last.term === ours',
     },
     {
       id: 'entry-before-not-compared',
-      fault: 'Entries are appended behind one of another term, and the logs differ for ever.',
+      fault: 'Entries are appended without checking the term of the previous entry, so logs diverge permanently.',
       from: 'if (!this.matchesTerm(previous.index, previous.term)) return undefined;',
       to: 'if (previous.index > this.lastIndex()) return undefined;',
     },
     {
       id: 'late-append-truncates',
-      fault: 'An append that arrives late cuts off newer entries that were acknowledged.',
+      fault: 'A delayed append truncates newer entries that were already acknowledged.',
       from: 'const known = this.#countMatching(entries);',
       to: 'const known = Math.min(this.#countMatching(entries), 0);',
     },
     {
       id: 'commit-beyond-what-agrees',
-      fault: 'A follower commits entries of its own that the leader has not compared yet.',
+      fault: 'A follower commits entries that have not been matched against the leader’s log.',
       from: 'this.commitTo(Math.min(committed, last));',
       to: 'this.commitTo(Math.min(committed, this.lastIndex()));',
     },
@@ -46,7 +43,7 @@ export const raft: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/log-unstable.ts', 'packages/raft/src/log-unstable.test.ts', [
     {
       id: 'write-of-replaced-entries-counts',
-      fault: 'The end of a write vouches for entries that replaced the written ones meanwhile.',
+      fault: 'A completed write marks entries as stable although they replaced the written ones in the meantime.',
       from: 'if (ours !== term) {',
       to: 'if (ours < 0) {',
     },
@@ -60,19 +57,19 @@ export const raft: readonly Mutant[] = [
     },
     {
       id: 'half-elects',
-      fault: 'Two of four voters are enough to elect a leader, and the other two elect another.',
+      fault: 'Two of four voters are enough to elect a leader, so the other two can elect a second one.',
       from: 'const quorum = (voters.length >> 1) + 1;',
       to: 'const quorum = (voters.length + 1) >> 1;',
     },
     {
       id: 'joint-commit-by-one-majority',
-      fault: 'While the members change, the new majority commits alone.',
+      fault: 'In a joint configuration, the incoming majority alone can commit.',
       from: 'return Math.min(incoming, majorityCommitted(voters.outgoing, acks));',
       to: 'return incoming;',
     },
     {
       id: 'joint-vote-by-one-majority',
-      fault: 'While the members change, the new majority elects a leader alone, and the old one another.',
+      fault: 'In a joint configuration, the incoming and outgoing majorities can each elect a leader.',
       from: 'if (incoming === outgoing) return incoming;',
       to: 'if (outgoing !== undefined) return incoming;',
     },
@@ -80,7 +77,7 @@ export const raft: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/tracker.ts', ownTest, [
     {
       id: 'learner-counts-for-majority',
-      fault: 'Entries are committed that the leader and a learner have.',
+      fault: 'A learner counts toward the commit quorum.',
       from: 'return jointCommitted(this.#membership.voters, this);',
       to: `const { voters, learners } = this.#membership;
     return jointCommitted({ ...voters, incoming: [...voters.incoming, ...learners] }, this);`,
@@ -89,27 +86,27 @@ export const raft: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/election.ts', ownTest, [
     {
       id: 'second-vote',
-      fault: 'A member votes for everybody who asks in one term.',
+      fault: 'A member votes for every candidate in the same term.',
       from: 'raft.vote === from || (raft.vote === noMember && raft.leader === noMember)',
       to: 'raft.leader === noMember',
     },
     {
       id: 'vote-not-kept',
-      fault: 'A member does not remember whom it voted for.',
+      fault: 'A member does not record its vote.',
       from: 'raft.vote = from;',
       to: '',
       test: scenarios,
     },
     {
       id: 'learner-refuses-vote',
-      fault: 'A new voter that has not heard of its promotion refuses the vote that is needed for it.',
+      fault: 'A member that has not learned of its promotion rejects a vote request that the cluster depends on.',
       from: 'if (!canVote || !raft.log.isUpToDate(',
       to: 'if (!canVote || raft.learner || !raft.log.isUpToDate(',
       test: scenarios,
     },
     {
       id: 'campaign-in-old-configuration',
-      fault: 'A member stands for election although it has not applied a committed change of the members.',
+      fault: 'A member campaigns although it has not applied a committed configuration change.',
       from: `if (raft.log.hasUnappliedConfChange()) {
     logger`,
       to: `if (raft.log.committed < 0) {
@@ -119,13 +116,13 @@ export const raft: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/raft.ts', ownTest, [
     {
       id: 'vote-lost-by-restart',
-      fault: 'A restarted member votes again in the term in which it voted before.',
+      fault: 'A restarted member votes a second time in the same term.',
       from: 'this.vote = hardState.vote;',
       to: '',
     },
     {
       id: 'term-not-checked',
-      fault: 'A deposed leader goes on to append, and replaces entries of its successor.',
+      fault: 'Appends from a deposed leader are accepted and overwrite its successor’s entries.',
       from: `this.#handleLowerTerm(message);
       return false;`,
       to: `this.#handleLowerTerm(message);
@@ -133,19 +130,19 @@ export const raft: readonly Mutant[] = [
     },
     {
       id: 'acknowledged-before-append',
-      fault: 'A follower acknowledges entries that its disk does not have yet.',
+      fault: 'A follower acknowledges entries before they are durable.',
       from: 'type === MessageType.MSG_APP_RESP ||',
       to: '(type === MessageType.MSG_APP_RESP && message.to === this.id) ||',
     },
     {
       id: 'vote-sent-before-append',
-      fault: 'A vote leaves before the disk has it.',
+      fault: 'A vote is sent before it is durable.',
       from: 'type === MessageType.MSG_VOTE_RESP ||\n      type',
       to: '(type === MessageType.MSG_VOTE_RESP && message.to === this.id) ||\n      type',
     },
     {
       id: 'write-of-older-term-counts',
-      fault: 'A write that ends in a later term vouches for entries that came back with the same index and term.',
+      fault: 'A write that completes in a later term marks re-appended entries with the same index and term as stable.',
       from: `this.#snapshotStored(message);
         return;
       default:`,
@@ -156,38 +153,38 @@ export const raft: readonly Mutant[] = [
     },
     {
       id: 'learner-campaigns',
-      fault: 'A learner stands for election.',
+      fault: 'A learner starts an election.',
       from: '!progress.learner && ',
       to: '',
     },
     {
       id: 'pre-vote-raises-terms',
-      fault: 'A member that was cut off raises the term of all others when it returns, and deposes the leader.',
+      fault: 'A member that rejoins after a partition raises the term of all other members and deposes the leader.',
       from: 'if (type === MessageType.MSG_PRE_VOTE) return true;',
       to: '',
     },
     {
       id: 'fresh-leader-deposed',
-      fault: 'Members help to depose a leader that they heard from just now.',
+      fault: 'Members grant votes although they have recently heard from the leader.',
       from: 'if (this.#hasRecentLeader() && ',
       to: 'if (this.term < 0 && ',
       test: scenarios,
     },
     {
       id: 'second-change-after-election',
-      fault: 'A new leader accepts a change of the members while one of its predecessor is not applied.',
+      fault: 'A new leader accepts a configuration change while one from its predecessor is still unapplied.',
       from: 'this.pendingConfIndex = this.log.lastIndex();',
       to: '',
     },
     {
       id: 'uncommitted-bytes-leak',
-      fault: 'What was applied still counts as uncommitted, until the leader drops every proposal.',
+      fault: 'Applied entries still count as uncommitted bytes, until the leader drops every proposal.',
       from: 'this.uncommittedBytes = Math.max(0, this.uncommittedBytes - payloadSizeBytes(entries));',
       to: '',
     },
     {
       id: 'configuration-two-steps-old',
-      fault: 'After a restart a member campaigns among voters of two changes ago.',
+      fault: 'After a restart, a member campaigns with a configuration that is two changes old.',
       from: 'this.log.commitTo(this.log.provenByConfChanges());',
       to: '',
     },
@@ -195,20 +192,20 @@ export const raft: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/step-follower.ts', ownTest, [
     {
       id: 'snapshot-over-newer-entries',
-      fault: 'A snapshot throws away entries behind it that the member had acknowledged.',
+      fault: 'A snapshot discards later entries that the member had acknowledged.',
       from: 'if (log.matchesTerm(metadata.index, metadata.term)) {',
       to: 'if (metadata.index < 0) {',
     },
     {
       id: 'old-snapshot-taken',
-      fault: 'A snapshot that arrives twice takes the member back.',
+      fault: 'A duplicate snapshot rolls the member back.',
       from: ' || metadata.index <= log.committed) return false;',
       to: ') return false;',
       test: scenarios,
     },
     {
       id: 'late-pre-vote-counts',
-      fault: 'A grant for an earlier term counts for the present candidacy.',
+      fault: 'A pre-vote granted for an earlier term counts toward the current campaign.',
       from: ' && (message.reject || message.term === raft.term + 1))',
       to: ')',
     },
@@ -216,13 +213,13 @@ export const raft: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/step-leader.ts', ownTest, [
     {
       id: 'no-quorum-check',
-      fault: 'A leader that reaches no majority goes on to lead, and its clients wait for ever.',
+      fault: 'A leader without a quorum does not step down, so its clients wait forever.',
       from: 'if (!tracker.quorumActive()) {',
       to: 'if (term < 0) {',
     },
     {
       id: 'transfer-before-level',
-      fault: 'Leadership is handed to a member that lacks entries, and the election fails.',
+      fault: 'Leadership is transferred to a lagging member, and the election fails.',
       from: `if (progress.match === raft.log.lastIndex()) sendTimeoutNow(raft);
   else`,
       to: `if (progress.match >= 0) sendTimeoutNow(raft);
@@ -230,14 +227,14 @@ export const raft: readonly Mutant[] = [
     },
     {
       id: 'in-flight-leak',
-      fault: 'Answered appends still count as in flight, until the follower is sent nothing any more.',
+      fault: 'Acknowledged appends still count as in flight, until replication to the follower stops.',
       from: 'progress.inflights.freeTo(index);',
       to: '',
       test: scenarios,
     },
     {
       id: 'stuck-in-probe',
-      fault: 'A follower that has everything is probed for ever, one append at a time.',
+      fault: 'A caught-up follower stays in the probe state and receives one append at a time.',
       from: 'progress.state === ProgressState.probe && progress.match === index;',
       to: 'false;',
       test: scenarios,
@@ -246,13 +243,13 @@ export const raft: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/confchange.ts', changeTest, [
     {
       id: 'two-voters-at-once',
-      fault: 'Two voters change in one step: the old and the new majority need not meet.',
+      fault: 'Two voters change in one step, so the old and new quorums may not overlap.',
       from: 'draft.incoming) > 1) {',
       to: 'draft.incoming) > 2) {',
     },
     {
       id: 'joint-configuration-lost',
-      fault: 'A restart in the midst of a change forgets the old voters.',
+      fault: 'A restart in a joint configuration loses the outgoing voters.',
       from: 'outgoing: sortedIds(state.votersOutgoing) },',
       to: 'outgoing: [] },',
     },
@@ -260,20 +257,20 @@ export const raft: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/reconfigure.ts', ownTest, [
     {
       id: 'change-before-first-commit',
-      fault: 'A leader changes the members before it has committed in its term; its predecessor may have done so, too.',
+      fault: 'A leader changes the configuration before committing in its term, which can conflict with its predecessor’s change.',
       from: "if (!raft.committedInTerm && !tracker.isSingleton) return 'nothing is committed in this term yet';",
       to: '',
       test: scenarios,
     },
     {
       id: 'two-changes-at-once',
-      fault: 'A change of the members is appended while another one is not applied.',
+      fault: 'A configuration change is appended while another one is still unapplied.',
       from: 'if (raft.pendingConfIndex > log.applied)',
       to: 'if (raft.pendingConfIndex < 0)',
     },
     {
       id: 'removed-leader-leads',
-      fault: 'A leader that was removed stays, and takes proposals that it cannot commit.',
+      fault: 'A removed leader does not step down and accepts proposals that it cannot commit.',
       from: 'if (own === undefined || own.learner) {',
       to: 'if (own?.learner === true) {',
       test: scenarios,

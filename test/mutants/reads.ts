@@ -1,4 +1,4 @@
-/** Faults of linearizable reads: answers that are older than what was acknowledged. */
+/** Bugs in linearizable reads: responses that miss acknowledged writes. */
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const coreTest = 'packages/raft/src/raw-node.test.ts';
@@ -9,21 +9,21 @@ export const reads: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/read-index.ts', coreTest, [
     {
       id: 'read-without-majority',
-      fault: 'A leader answers reads without asking whether it still leads.',
+      fault: 'A leader serves reads without confirming its leadership.',
       like: 'etcd 741',
       from: 'if (tracker.isSingleton && tracker.isVoter(raft.id)) {',
       to: 'if (tracker.isVoter(raft.id)) {',
     },
     {
       id: 'read-before-first-commit',
-      fault: 'A new leader answers reads at a commit index that lies behind its predecessor’s.',
+      fault: 'A new leader serves reads at a commit index lower than its predecessor’s.',
       like: 'etcd 7331',
       from: 'if (!raft.committedInTerm) {',
       to: 'if (raft.term < 0) {',
     },
     {
       id: 'commit-index-in-heartbeat',
-      fault: 'A heartbeat has a follower commit what it does not hold.',
+      fault: 'A heartbeat makes a follower commit entries that it does not have.',
       from: 'const commit = Math.min(progress.match, raft.log.committed);',
       to: 'const commit = raft.log.committed;',
     },
@@ -31,14 +31,14 @@ export const reads: readonly Mutant[] = [
   ...faultsIn('packages/raft/src/read-confirmations.ts', confirmations, [
     {
       id: 'old-confirmation',
-      fault: 'The late answer to an earlier heartbeat confirms a read that came after it.',
+      fault: 'A delayed response to an earlier heartbeat confirms a later read.',
       like: 'etcd 20418',
       from: 'this.#acked.set(from, round);',
       to: 'this.#acked.set(from, this.#lastRound);',
     },
     {
       id: 'confirmation-of-another-term',
-      fault: 'Reads are counted anew in each term, and confirmed by answers to those of the former one.',
+      fault: 'Read rounds restart from zero in each term, so responses from the previous term confirm them.',
       from: 'this.#acked.clear();',
       to: 'this.#lastRound = 0;',
     },
@@ -46,26 +46,26 @@ export const reads: readonly Mutant[] = [
   ...faultsIn('packages/server/src/consensus/read-index.ts', ownTest, [
     {
       id: 'read-joins-running-round',
-      fault: 'A read is served by a confirmation that was asked for before it arrived.',
+      fault: 'A read joins a confirmation round that started before the read arrived.',
       from: 'if (this.#arriving.length === 0 || this.#rounds.length >= roundsMax) return;',
       to: `this.#rounds[0]?.reads.push(...this.#arriving.splice(0));
     if (this.#arriving.length === 0) return;`,
     },
     {
       id: 'read-before-apply',
-      fault: 'A read runs before the entries are applied that it was confirmed for.',
+      fault: 'A read executes before its read index has been applied.',
       from: 'if (index <= this.#options.state.appliedIndex) {',
       to: 'if (index >= 0) {',
     },
     {
       id: 'reads-lost-with-leader',
-      fault: 'Reads that were under way when the leader changed are never answered.',
+      fault: 'Reads that are in flight during a leader change never get a response.',
       from: 'for (const round of this.#rounds) this.#arriving.push(...round.reads);',
       to: '',
     },
     {
       id: 'read-number-repeats',
-      fault: 'After a restart reads have the numbers of earlier ones, whose answers may be on the way.',
+      fault: 'Read ids are reused after a restart, while responses to the earlier reads may still be in flight.',
       from: '(Math.floor(options.clock.wallMs()) * 4096) % Number.MAX_SAFE_INTEGER;',
       to: '0;',
     },
@@ -73,7 +73,7 @@ export const reads: readonly Mutant[] = [
   ...faultsIn('packages/server/src/services/kv-server.ts', 'test/sim/seeds-1.test.ts', [
     {
       id: 'every-read-serializable',
-      fault: 'A linearizable read is answered by any member from what it has applied.',
+      fault: 'Any member serves a linearizable read from its local state.',
       from: 'if (request.serializable) this.#range(',
       to: 'if (request.key.length > 0) this.#range(',
     },

@@ -1,8 +1,7 @@
 /**
- * Shows that the tests are worth something: puts one known kind of fault after the other into the
- * sources, runs the test that should notice, and names the faults that survive. Arguments are ids
- * of mutants, or areas; without any, all run. A path, such as `packages/raft`, has other tests
- * notice them.
+ * Runs mutation tests: injects each known bug, runs the test that should detect it, and reports the
+ * mutants that survive. Arguments are mutant ids or areas; by default all mutants run. A path
+ * argument, such as `packages/raft`, runs the tests under that path instead.
  */
 import { fork } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
@@ -11,10 +10,10 @@ import type { Mutant } from './mutant.ts';
 import type { Verdict } from './trial.ts';
 
 const trial = fileURLToPath(new URL('trial.js', import.meta.url));
-/** A fault may make a test run for ever: it counts as noticed after so many times the usual. */
+/** A mutant counts as detected if its test hangs for this multiple of the normal duration. */
 const patience = 10;
 const patienceMsMin = 60_000;
-/** For the first run, whose usual time is not known. */
+/** Timeout for the first run, when the normal duration is not yet known. */
 const firstMsMax = 30 * 60_000;
 
 const signals = ['SIGINT', 'SIGTERM'] as const;
@@ -36,20 +35,20 @@ process.exitCode = survivors.length === 0 ? 0 : 1;
 
 function named(name: string): readonly Mutant[] {
   const found = areas[name] ?? mutants.filter(({ id }) => id === name);
-  if (found.length === 0) throw new Error(`neither a mutant nor an area: ${name}`);
+  if (found.length === 0) throw new Error(`unknown mutant or area: ${name}`);
   return found;
 }
 
-/** One process for all mutants of a test, and another one after each that made it hang. */
+/** Runs all mutants of a test in one process, and starts a new process after each hang. */
 async function tryAll(test: string, group: readonly Mutant[]): Promise<void> {
   console.log(`\n${test}`);
   let left = group;
   while (left.length > 0) left = left.slice(await tryUntilHung(test, left));
 }
 
-/** Resolves with how many were judged. */
+/** Resolves with the number of mutants that got a verdict. */
 function tryUntilHung(test: string, group: readonly Mutant[]): Promise<number> {
-  // A group of its own: what it started ends with it, whatever state it is in.
+  // A separate process group lets one signal kill the child and all its descendants.
   const ids = group.map(({ id }) => id);
   const child = fork(trial, [test, ...ids], { detached: true });
   const kill = (): void => void process.kill(-child.pid!, 'SIGKILL');
@@ -79,9 +78,9 @@ function tryUntilHung(test: string, group: readonly Mutant[]): Promise<number> {
     child.on('exit', (code, signal) => {
       clearTimeout(timer);
       for (const one of signals) process.off(one, interrupt);
-      if (signal === 'SIGKILL' && isSound && judged < group.length) report(group[judged++]!, 'it runs for ever');
+      if (signal === 'SIGKILL' && isSound && judged < group.length) report(group[judged++]!, 'the test hangs');
       if (isSound && (code === 0 || signal === 'SIGKILL')) resolve(judged);
-      else reject(new Error(`the runner of ${test} ended with ${signal ?? code}`));
+      else reject(new Error(`the runner for ${test} exited with ${signal ?? code}`));
     });
   });
 }

@@ -1,4 +1,4 @@
-/** Faults of snapshots, and of dropping the log because of them. */
+/** Bugs in snapshots and log compaction. */
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const codecTest = 'packages/server/src/snapshots/snapshot-codec.test.ts';
@@ -10,19 +10,19 @@ export const snapshots: readonly Mutant[] = [
   ...faultsIn('packages/server/src/snapshots/snapshot-codec.ts', codecTest, [
     {
       id: 'snapshot-not-verified',
-      fault: 'A snapshot that was damaged on its way becomes the state of a member.',
+      fault: 'A member installs a snapshot that was corrupted in transit.',
       from: 'if (frameChecksum(frame, length, this.#checksum) !== frame.readUInt32LE(5))',
       to: 'if (length < 0)',
     },
     {
       id: 'part-of-a-snapshot-missing',
-      fault: 'A snapshot is taken of which a part in the middle is missing.',
+      fault: 'A snapshot with missing frames in the middle is accepted.',
       from: "if (!isComplete) this.#throwCorrupt('frames are missing');",
       to: '',
     },
     {
       id: 'end-of-a-snapshot-missing',
-      fault: 'A snapshot is taken whose sender died in the midst of it.',
+      fault: 'A truncated snapshot is accepted after its sender crashes.',
       from: "if (this.#at !== 'done') this.#throwCorrupt('snapshot is truncated');",
       to: '',
     },
@@ -30,20 +30,20 @@ export const snapshots: readonly Mutant[] = [
   ...faultsIn('packages/server/src/snapshots/snapshotter.ts', receiveTest, [
     {
       id: 'complete-before-its-rows',
-      fault: 'A snapshot counts as complete from its beginning, and half of it is installed after a crash.',
+      fault: 'A snapshot is marked complete before its data arrives, so a crash installs a partial snapshot.',
       from: 'const decoder = new SnapshotDecoder(sink, checksum);',
       to: `const decoder = new SnapshotDecoder(sink, checksum);
       next.put(buckets.meta, completeKey, Buffer.from(String(metadata.index), 'latin1'));`,
     },
     {
       id: 'snapshot-of-a-deposed-leader',
-      fault: 'A leader of an older term takes the place of the present one in sending a snapshot.',
+      fault: 'A snapshot from the leader of an earlier term preempts one from the current leader.',
       from: 'if (incoming.term > term) throw',
       to: 'if (incoming.term < 0) throw',
     },
     {
       id: 'snapshot-of-another-cluster',
-      fault: 'A member takes over the state of another cluster whose member has its address now.',
+      fault: 'A member installs a snapshot from another cluster that reuses a peer address.',
       from: 'if (header.clusterId !== clusterId) throw',
       to: 'if (header.clusterId < 0n) throw',
     },
@@ -51,14 +51,14 @@ export const snapshots: readonly Mutant[] = [
   ...faultsIn('packages/server/src/consensus/consensus.ts', laggingTest, [
     {
       id: 'installed-before-the-log-knows',
-      fault: 'After a crash the store is ahead of a log that knows of no snapshot.',
+      fault: 'After a crash, the store is ahead of a log that has no record of the snapshot.',
       from: `wal.append(undefined, [], { index, term, confState: ConfState.encode(confState) });
     await wal.sync();`,
       to: 'wal.append(undefined, [], { index, term, confState: ConfState.encode(confState) });',
     },
     {
       id: 'request-in-a-snapshot-repeated',
-      fault: 'A request is proposed again that took effect before a snapshot, and happens twice.',
+      fault: 'A request already included in a snapshot is proposed again and executes twice.',
       from: 'this.proposals.markOutcomesUnknown();',
       to: '',
     },
@@ -66,13 +66,13 @@ export const snapshots: readonly Mutant[] = [
   ...faultsIn('packages/server/src/consensus/log-compactor.ts', compactorTest, [
     {
       id: 'log-dropped-before-commit',
-      fault: 'Entries are dropped from the log whose effect the store does not have on its disk yet.',
+      fault: 'Log entries are compacted before their changes are durable in the store.',
       from: 'const index = this.#lastToDrop(durable);',
       to: 'const index = this.#lastToDrop(storage.lastIndex());',
     },
     {
       id: 'log-dropped-under-a-snapshot',
-      fault: 'The entries behind a snapshot are gone when it arrives, and the member needs another one, for ever.',
+      fault: 'The entries after a snapshot are compacted during its transfer, so the member needs snapshots forever.',
       from: 'Math.min(snapshotIndex(storage.snapshot()), retention.lastUnneeded)',
       to: 'snapshotIndex(storage.snapshot())',
     },

@@ -1,7 +1,4 @@
-/**
- * Faults of the store: history that goes too early, revisions that come twice, commits that lose
- * rows.
- */
+/** Bugs in the store: history compacted too early, reused revisions, and commits that lose rows. */
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const storeTest = 'packages/mvcc/src/store.test.ts';
@@ -15,14 +12,14 @@ export const store: readonly Mutant[] = [
   ...faultsIn('packages/mvcc/src/index/tree-index.ts', indexTest, [
     {
       id: 'tombstone-of-the-compact-revision-goes',
-      fault: 'A compaction removes a delete of its own revision, and a watch from there misses it.',
+      fault: 'A compaction removes a tombstone at the compaction revision, so a watch from that revision misses it.',
       like: 'etcd 18089',
       from: 'tombstone.main >= compactRevision) break;',
       to: 'tombstone.main > compactRevision) break;',
     },
     {
       id: 'newest-version-compacted',
-      fault: 'A compaction removes the version that a key has at its revision.',
+      fault: 'A compaction removes the version of a key that is live at the compaction revision.',
       from: 'this.versions.main(id) > compactRevision) break;',
       to: 'this.versions.main(id) > compactRevision + 1) break;',
     },
@@ -30,7 +27,7 @@ export const store: readonly Mutant[] = [
   ...faultsIn('packages/mvcc/src/store.ts', storeTest, [
     {
       id: 'revision-reused-after-crash',
-      fault: 'A compaction removed the newest rows; after a crash their revisions are given again.',
+      fault: 'After a compaction removes the newest rows, a crash causes their revisions to be reused.',
       like: 'etcd 17780',
       from: 'Math.max(firstRevision, versions.newestMain, compactRevision);',
       to: 'Math.max(firstRevision, versions.newestMain);',
@@ -38,14 +35,14 @@ export const store: readonly Mutant[] = [
     },
     {
       id: 'interrupted-compaction-forgotten',
-      fault: 'A compaction that a crash interrupted is never finished.',
+      fault: 'A compaction interrupted by a crash is never resumed.',
       from: 'if (scheduled > finished || this.#parts.index.hasToCollect(finished)) this.#compactor.schedule(scheduled);',
       to: '',
       test: compactionTest,
     },
     {
       id: 'revision-for-nothing',
-      fault: 'A delete that finds no key takes a revision.',
+      fault: 'A delete that matches no key increments the revision.',
       from: 'if (!txn.changed) return;',
       to: '',
     },
@@ -53,7 +50,7 @@ export const store: readonly Mutant[] = [
   ...faultsIn('packages/mvcc/src/read-txn.ts', storeTest, [
     {
       id: 'compacted-revision-readable',
-      fault: 'A read of a compacted revision answers with what is left of it.',
+      fault: 'A read at a compacted revision returns partial data.',
       from: `if (at < compactRevision) throw new KvError('compacted');
   return at;`,
       to: 'return at;',
@@ -62,13 +59,13 @@ export const store: readonly Mutant[] = [
   ...faultsIn('packages/mvcc/src/write-txn.ts', storeTest, [
     {
       id: 'key-stays-on-its-lease',
-      fault: 'A key that is put without a lease still ends with the former one.',
+      fault: 'A key that is overwritten without a lease still expires with its previous lease.',
       from: 'if (before !== noLease) this.leases.detach(before, key);',
       to: '',
     },
     {
       id: 'row-staged-before-the-end',
-      fault: 'A commit may take half of a transaction.',
+      fault: 'A commit can include half of a transaction.',
       from: "this.stage(new StagedChange('put', key, row, modRevision, sub));",
       to: `this.stage(new StagedChange('put', key, row, modRevision, sub));
     rows.put(this.main, sub, false, row);`,
@@ -77,7 +74,7 @@ export const store: readonly Mutant[] = [
   ...faultsIn('packages/mvcc/src/index/version-table.ts', storeTest, [
     {
       id: 'version-goes-on-after-delete',
-      fault: 'A key that is created again goes on with the version and create revision of its former life.',
+      fault: 'A recreated key keeps the version and create revision from before its deletion.',
       from: 'if (older === none || this.isTombstone(older)) this.#set(',
       to: 'if (older === none) this.#set(',
     },
@@ -85,7 +82,7 @@ export const store: readonly Mutant[] = [
   ...faultsIn('packages/mvcc/src/row-checksum.ts', 'packages/mvcc/src/store.test.ts', [
     {
       id: 'damaged-row-served',
-      fault: 'Damaged values are given to clients.',
+      fault: 'Corrupt values are returned to clients.',
       from: 'if (stored === computed) return;',
       to: 'if (stored >= 0) return;',
     },
@@ -93,7 +90,7 @@ export const store: readonly Mutant[] = [
   ...faultsIn('packages/mvcc/src/hash.ts', hashTest, [
     {
       id: 'hash-counts-compacted-rows',
-      fault: 'Members whose compactions are not equally far have different hashes, and a false alarm is raised.',
+      fault: 'Members at different stages of a compaction compute different hashes and raise a false alarm.',
       from: 'if (row.main <= compactRevision && !isKept(index, row, keptAt)) return;',
       to: '',
     },
@@ -101,7 +98,7 @@ export const store: readonly Mutant[] = [
   ...faultsIn('packages/mvcc/src/compaction.ts', hashTest, [
     {
       id: 'compaction-under-a-hash',
-      fault: 'Rows are removed while they are hashed.',
+      fault: 'Rows are compacted while they are being hashed.',
       from: 'if (this.#holds.some((compactRevision) => compactRevision < job.revision)) return;',
       to: '',
     },
@@ -109,13 +106,13 @@ export const store: readonly Mutant[] = [
   ...faultsIn('packages/backend/src/buffered-backend.ts', bufferedTest, [
     {
       id: 'half-an-entry-committed',
-      fault: 'A commit begins in the midst of an entry, and has half of it.',
+      fault: 'A commit starts in the middle of an entry and includes half of it.',
       from: 'if (this.#running || this.#held || this.#isChanging) {',
       to: 'if (this.#running || this.#held) {',
     },
     {
       id: 'commit-after-failed-commit',
-      fault: 'After a commit that failed the next one is written, without what the first one had.',
+      fault: 'A commit after a failed commit is written without the failed commit’s changes.',
       from: `if (this.#failure !== undefined) {
       commit.fail(this.#failure);`,
       to: `if (this.#failure === null) {
@@ -125,7 +122,7 @@ export const store: readonly Mutant[] = [
   ...faultsIn('packages/backend/src/write-buffer.ts', 'packages/backend/src/write-buffer.test.ts', [
     {
       id: 'rows-vanish-during-commit',
-      fault: 'While a commit is written, nobody sees what is in it.',
+      fault: 'Changes are invisible to readers while their commit is in progress.',
       from: 'return this.#committing.of(bucket)?.get(key);',
       to: 'return undefined;',
     },
@@ -133,7 +130,7 @@ export const store: readonly Mutant[] = [
   ...faultsIn('packages/backend/src/store-copy.ts', defragmentTest, [
     {
       id: 'defragmentation-loses-writes',
-      fault: 'Changes to keys that are copied already are missing after a defragmentation.',
+      fault: 'Defragmentation loses changes to keys that it has already copied.',
       from: 'if (bucketId < this.#bucketId || key < this.#from) this.#missed',
       to: 'if (bucketId < this.#bucketId) this.#missed',
     },
@@ -141,7 +138,7 @@ export const store: readonly Mutant[] = [
   ...faultsIn('packages/backend/src/defragmenter.ts', defragmentTest, [
     {
       id: 'commits-during-the-swap',
-      fault: 'Commits go on while the copy takes the place of the store, and are lost with the old one.',
+      fault: 'Commits continue while the defragmented copy is swapped in, and are lost with the old file.',
       from: 'await holdCommits();',
       to: '',
     },

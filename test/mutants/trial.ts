@@ -1,7 +1,7 @@
 /**
- * Runs one test file against one mutant after the other, in one process that keeps what it has
- * compiled. The sources on disk stay as they are: the runner is given the mutated text of a file
- * when it loads it. Started by run.ts with the test and the ids; reports each verdict as a message.
+ * Runs one test file against each mutant in turn, in a single process that caches compiled modules.
+ * Mutations are applied at load time, so the files on disk are unchanged. run.ts starts this script
+ * with the test and the mutant ids, and receives each verdict as an IPC message.
  */
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,13 +10,13 @@ import { mutants } from './all.ts';
 import { type Mutant, mutated } from './mutant.ts';
 
 export interface Verdict {
-  /** Undefined for the first run, without a mutant. */
+  /** The mutant id. Undefined for the baseline run. */
   readonly id: string | undefined;
-  /** What failed; undefined when all passed. */
+  /** Description of the failure. Undefined if all tests passed. */
   readonly failure: string | undefined;
 }
 
-/** Most mutants are noticed by the first seeds or by none. */
+/** Most mutants are detected by the first few seeds or not at all. */
 const fewSeeds = {
   SIM_SEEDS: '30',
   SIM_EAGER_SEEDS: '10',
@@ -56,7 +56,7 @@ const vitest = await createVitest(
   },
 );
 const specifications = await vitest.globTestSpecifications([test]);
-if (specifications.length === 0) throw new Error(`there is no test ${test}`);
+if (specifications.length === 0) throw new Error(`no test matches ${test}`);
 for (const id of [undefined, ...ids]) {
   setActive(mutants.find((mutant) => mutant.id === id));
   const failure = failureOf(await vitest.runTestSpecifications(specifications));
@@ -64,17 +64,17 @@ for (const id of [undefined, ...ids]) {
   if (id === undefined && failure !== undefined) break;
 }
 await vitest.close();
-// The runner set another code for the tests that failed.
+// Overrides the exit code that vitest set for the failed tests.
 process.exit(0);
 
 function mutatedCode(code: string, id: string): string | undefined {
   return active !== undefined && id === join(root, active.file) ? mutated(active, code) : undefined;
 }
 
-/** Has the files loaded anew in which the former mutant was and the next one is. */
+/** Activates a mutant and invalidates the cached modules of the previous and the new one. */
 function setActive(next: Mutant | undefined): void {
   for (const mutant of [active, next]) if (mutant !== undefined) vitest.invalidateFile(join(root, mutant.file));
-  // Not when it is loaded: an error there would pass for a noticed fault.
+  // Validate the mutation now, because an error at load time would count as a detected mutant.
   if (next !== undefined) mutated(next, readFileSync(join(root, next.file), 'utf8'));
   active = next;
 }
@@ -82,6 +82,6 @@ function setActive(next: Mutant | undefined): void {
 function failureOf({ testModules, unhandledErrors }: TestRunResult): string | undefined {
   const tests = testModules.flatMap((module) => [...module.children.allTests('failed')]);
   if (tests[0] !== undefined) return tests[0].fullName;
-  if (testModules.some((module) => !module.ok())) return 'the test file does not load, or a hook of it fails';
+  if (testModules.some((module) => !module.ok())) return 'the test file failed to load, or one of its hooks failed';
   return unhandledErrors.length > 0 ? String(unhandledErrors[0]) : undefined;
 }

@@ -1,4 +1,4 @@
-/** Faults of watches: events that are missing, doubled or late. */
+/** Bugs in watches: missing, duplicate or late events. */
 import { faultsIn, type Mutant } from './mutant.ts';
 
 const hubTest = 'packages/mvcc/src/watch/watch-hub.test.ts';
@@ -8,13 +8,13 @@ export const watches: readonly Mutant[] = [
   ...faultsIn('packages/mvcc/src/watch/watch-hub.ts', hubTest, [
     {
       id: 'first-event-missing',
-      fault: 'A watch from the present revision on misses the change of that revision.',
+      fault: 'A watch that starts at the current revision misses the event at that revision.',
       from: 'if (watcher.next > this.#revision) return;',
       to: 'if (watcher.next >= this.#revision) return;',
     },
     {
       id: 'event-lost-when-full',
-      fault: 'The change that comes while a client does not read is never sent.',
+      fault: 'An event that occurs while the client is applying backpressure is never sent.',
       from: `watcher.pending.length = 0;
     watcher.next = revision;`,
       to: `watcher.pending.length = 0;
@@ -22,39 +22,39 @@ export const watches: readonly Mutant[] = [
     },
     {
       id: 'silent-gap-after-compaction',
-      fault: 'A watch that a compaction has overtaken goes on behind it, and says nothing of what is missing.',
+      fault: 'A watch overtaken by a compaction silently skips the compacted events.',
       from: `watcher.stream.sink.compacted(watcher, compactRevision);
       watcher.stream.remove(watcher);`,
       to: 'watcher.next = compactRevision;',
     },
     {
       id: 'watch-from-the-compact-revision-refused',
-      fault: 'A watch from the compact revision on is ended, although all it wants is there.',
+      fault: 'A watch that starts at the compaction revision is canceled although its events are available.',
       like: 'etcd 19179',
       from: 'if (watcher.next >= compactRevision) continue;',
       to: 'if (watcher.next > compactRevision) continue;',
     },
     {
       id: 'watch-of-the-future-goes-back',
-      fault: 'A watch for a later revision is given earlier ones after a snapshot has taken the place of the store.',
+      fault: 'A watch on a future revision receives earlier events after a snapshot is installed.',
       from: 'watcher.next = Math.max(watcher.next, delivered + 1);',
       to: 'watcher.next = delivered + 1;',
     },
     {
       id: 'events-in-a-snapshot-missing',
-      fault: 'What a member learned by a snapshot is missing in its watches.',
+      fault: 'Watches miss the changes that a member received through a snapshot.',
       from: 'if (this.#revision > delivered) this.#markUnsynced(delivered);',
       to: '',
     },
     {
       id: 'events-before-the-start',
-      fault: 'A watch is given changes from before the revision it asked for.',
+      fault: 'A watch receives events from before its start revision.',
       from: ' || watcher.next > change.modRevision',
       to: '',
     },
     {
       id: 'previous-value-is-the-new-one',
-      fault: 'An event has the new value in the place of the former one.',
+      fault: 'An event reports the new value as the previous value.',
       from: 'this.#store?.recordAt(change.key, change.modRevision - 1)',
       to: 'this.#store?.recordAt(change.key, change.modRevision)',
     },
@@ -62,7 +62,7 @@ export const watches: readonly Mutant[] = [
   ...faultsIn('packages/mvcc/src/past-changes.ts', hubTest, [
     {
       id: 'revision-cut-off',
-      fault: 'Of a transaction at the end of a slice of history a watch gets the first changes only.',
+      fault: 'A watch receives only the first events of a transaction at the end of a history batch.',
       from: `changes: changes.filter((change) => change.modRevision < modRevision),
     through: modRevision - 1,`,
       to: `changes,
@@ -72,14 +72,14 @@ export const watches: readonly Mutant[] = [
   ...faultsIn('packages/mvcc/src/watch/watch-stream.ts', hubTest, [
     {
       id: 'progress-ahead-of-events',
-      fault: 'Progress is reported up to a revision whose events are still to come.',
+      fault: 'A progress notification reports a revision whose events have not been sent yet.',
       like: 'etcd 15220',
       from: 'if (this.unsyncedCount > 0 || this.revision < this.#currentFrom) return false;',
       to: 'if (this.revision < this.#currentFrom) return false;',
     },
     {
       id: 'watch-id-given-twice',
-      fault: 'A watch gets an id that a client has chosen for another one of its stream.',
+      fault: 'A watch is assigned an id that the client chose for another watch on the same stream.',
       from: 'while (this.#watchers.has(this.#nextId)) this.#nextId++;',
       to: '',
     },
@@ -87,13 +87,13 @@ export const watches: readonly Mutant[] = [
   ...faultsIn('packages/server/src/services/watch-server.ts', serverTest, [
     {
       id: 'last-part-promises-more',
-      fault: 'The last part of a response in fragments says that more follow, and its client waits.',
+      fault: 'The last fragment of a response claims that more follow, so the client hangs.',
       from: 'const fragment = i < pieces.length - 1;',
       to: 'const fragment = i < pieces.length;',
     },
     {
       id: 'idle-watch-ahead-of-events',
-      fault: 'A watch that catches up is told that it is at the present revision.',
+      fault: 'An unsynced watch receives a progress notification for the current revision.',
       from: 'if (isIdle && !blocked && watcher.isCurrent(revision))',
       to: 'if (isIdle && !blocked)',
     },

@@ -1,12 +1,12 @@
 /**
- * Any method of the API, called once: what it is answered with first, as text. `ok`, or the status
- * and text of the refusal, whichever way it came.
+ * Calls any API method once and summarizes its first response as text: `ok`, or the status and
+ * message of the error, however it was delivered.
  */
 import { Client, type ClientDuplexStream, credentials, Metadata, type ServiceError } from '@grpc/grpc-js';
 import { type AnyMethod, formatRpcError, kvErrors, messageText, type WatchResponse } from '@quorate/proto';
 import { ask } from './http-ask.ts';
 
-/** Without a token, the call has no user. */
+/** Makes a call, which is unauthenticated if no token is given. */
 export type AnyCall = (method: AnyMethod, request: object, token?: string) => Promise<string>;
 
 const limitMs = 20_000;
@@ -43,7 +43,7 @@ export function grpcClient(endpoint: string): Client {
   return new Client(endpoint, credentials.createInsecure(), { 'grpc.use_local_subchannel_pool': 1 });
 }
 
-/** Through the JSON gateway, for methods that have a path there. */
+/** Makes calls through the JSON gateway, for methods that have an HTTP route. */
 export function callsOverGateway(endpoint: string): AnyCall {
   return async ({ httpPaths, request: codec, responseStream }, request, token) => {
     const { text } = await ask(endpoint, {
@@ -65,7 +65,7 @@ interface JsonError {
 }
 
 interface JsonAnswer extends JsonError {
-  /** In a stream, the error itself. */
+  /** In a stream, this field holds the error object. */
   readonly error?: string | JsonError;
   readonly result?: { readonly cancel_reason?: string };
 }
@@ -74,7 +74,7 @@ export function refusalText(status: number, message: string): string {
   return `${status} ${message}`;
 }
 
-/** Members refuse a watch in its own answer. */
+/** Summarizes a response. A rejected watch reports its error in `cancelReason`, not as a status. */
 function verdictOf(answer: unknown): string {
   const { cancelReason = '' } = answer as Partial<WatchResponse>;
   if (cancelReason === '') return 'ok';

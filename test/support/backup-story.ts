@@ -1,7 +1,7 @@
 /**
- * Backups of a cluster under load, and what must come out of them: the state that the log has at
- * the backup's revision. Writers note every answer; as each revision has one writer and no call
- * fails, their notes are the log.
+ * Helpers for backing up a cluster under load and checking that the backup matches the history at
+ * its revision. Writers record every response. Each revision has one writer and no call fails, so
+ * their records form the complete history.
  */
 
 import { type KeyValue, PutRequest, services } from '@quorate/proto';
@@ -10,17 +10,17 @@ import { runKvctlHere } from './kvctl.ts';
 import type { KvdCluster } from './kvd-process.ts';
 import type { RawClient } from './raw-client.ts';
 
-/** The state of a key at a revision, without its name. */
+/** The value and metadata of a key at a revision. */
 type Version = Omit<KeyValue, 'key'>;
 
 interface Change {
   readonly key: string;
-  /** Undefined: a deletion. */
+  /** Undefined for a delete. */
   readonly value: string | undefined;
   readonly lease: bigint;
 }
 
-/** All changes of a cluster by revision. */
+/** All changes made to a cluster, indexed by revision. */
 export class History {
   readonly #changes = new Map<number, readonly Change[]>();
 
@@ -33,14 +33,12 @@ export class History {
     this.#changes.set(revision, changes);
   }
 
-  /**
-   * The keys as they are at `revision`, in order. Throws when a revision up to there is not known.
-   */
+  /** Returns the sorted keys as of `revision`. Throws if any revision up to it was not recorded. */
   replay(revision: number): KeyValue[] {
     const state = new Map<string, Version>();
     for (let at = 2; at <= revision; at++) {
       const changes = this.#changes.get(at);
-      if (changes === undefined) throw new Error(`nobody was told of revision ${at}`);
+      if (changes === undefined) throw new Error(`no writer recorded revision ${at}`);
       for (const { key, value, lease } of changes) {
         const before = state.get(key);
         if (value === undefined) state.delete(key);
@@ -55,7 +53,7 @@ export class History {
   }
 }
 
-/** Writes with `clients.length` callers until told to stop. */
+/** Runs one writer per client until stopped. */
 export class Writers {
   readonly history: History;
   readonly #done: Promise<unknown>;
@@ -67,12 +65,12 @@ export class Writers {
     this.#done = Promise.all(clients.map((client, i) => this.#write(client, `${name}${i}`)));
   }
 
-  /** Calls answered so far. */
+  /** Number of completed calls. */
   get calls(): number {
     return this.#calls;
   }
 
-  /** Rejects when a call failed. */
+  /** Stops the writers. Rejects if any call failed. */
   async stop(): Promise<void> {
     this.#running = false;
     await this.#done;
@@ -104,27 +102,27 @@ export class Writers {
   }
 }
 
-/** A put under a lease, noted. */
+/** Puts a key with a lease and records it in the history. */
 export async function putLeased(client: RawClient, history: History, key: string, lease: bigint): Promise<void> {
   const request = PutRequest.create({ key: Buffer.from(key), value: Buffer.from('leased'), lease });
   const { header } = await client.call(services.kv.methods.put, request);
   history.note(header!.revision, [{ key, value: 'leased', lease }]);
 }
 
-/** Runs kvctl in this process; rejects when it fails. Returns its standard output. */
+/** Runs kvctl in this process and returns its standard output. Rejects if the command fails. */
 export async function kvctl(args: readonly string[], endpoint = '127.0.0.1:1'): Promise<string> {
   const { code, stdout, stderr } = await runKvctlHere({ args }, endpoint);
   if (code !== 0) throw new Error(`kvctl ${args.join(' ')}: ${code}: ${stderr}`);
   return stdout;
 }
 
-/** The revision in a backup, which `snapshot status` has checked. */
+/** Verifies a backup with `snapshot status` and returns its revision. */
 export async function revisionOf(file: string): Promise<number> {
   const status = JSON.parse(await kvctl(['snapshot', 'status', file, '-w', 'json'])) as { revision: number };
   return status.revision;
 }
 
-/** Makes the data directories of a cluster that was created and not started, and starts it. */
+/** Restores a backup into the data directories of an unstarted cluster, then starts the cluster. */
 export async function restoreCluster(file: string, cluster: KvdCluster, more: readonly string[] = []): Promise<void> {
   for (const { options } of cluster.members) {
     const { name, directory, peerPort, initialCluster } = options;
@@ -137,8 +135,8 @@ export async function restoreCluster(file: string, cluster: KvdCluster, more: re
 }
 
 /**
- * Each member of a restored cluster holds what the log had at `revision`, and hashes like the
- * cluster that was saved.
+ * Asserts that each restored member matches the history at `revision` and has the same hash as the
+ * original cluster.
  */
 export async function expectState(
   clients: readonly RawClient[],
@@ -151,7 +149,7 @@ export async function expectState(
   }
 }
 
-/** One line for each key with everything there is of it: compared in a hundredth of the time. */
+/** Formats each key and its metadata as one line, which is about 100 times faster to compare. */
 function linesOf(kvs: readonly KeyValue[]): string[] {
   return kvs.map(({ key, createRevision, modRevision, version, value, lease }) =>
     [key.toString('latin1'), createRevision, modRevision, version, value.toString('latin1'), lease].join(' '),

@@ -1,7 +1,6 @@
 /**
- * Runs programs with arguments, input and output of any bytes. They are byte strings here, one
- * character per byte: Node passes arguments on as UTF-8, so a shell spells out those that are not
- * ASCII.
+ * Runs programs with binary arguments, input and output, represented as strings with one character
+ * per byte. Node.js encodes arguments as UTF-8, so non-ASCII arguments are passed as shell escapes.
  */
 import { spawn } from 'node:child_process';
 
@@ -13,13 +12,13 @@ export interface ByteResult {
 
 export interface ByteCommandOptions {
   readonly stdin?: string;
-  /** The whole environment. Default: this process's own. */
+  /** The complete environment. Defaults to that of this process. */
   readonly env?: Readonly<Record<string, string>>;
-  /** The program is killed after this time. Default: 30 s. */
+  /** Timeout after which the program is killed. Defaults to 30 s. */
   readonly limitMs?: number;
 }
 
-/** Runs a program to its end. */
+/** Runs a program to completion. */
 export function runBytes(words: readonly string[], options: ByteCommandOptions = {}): Promise<ByteResult> {
   const { stdin = '', env, limitMs = 30_000 } = options;
   return new Promise((resolve, reject) => {
@@ -35,15 +34,15 @@ export function runBytes(words: readonly string[], options: ByteCommandOptions =
     child.stderr.on('data', (chunk: Buffer) => stderr.push(chunk));
     child.on('error', reject);
     child.on('close', (code) => resolve({ code, stdout: textOf(stdout), stderr: textOf(stderr) }));
-    // A program that reads no input may be gone before it is written.
+    // A program that does not read its input may exit before the input is written.
     child.stdin.on('error', () => {});
     child.stdin.end(Buffer.from(stdin, 'latin1'));
   });
 }
 
 /**
- * The environment without the variables that etcd's and our own programs read. Programs written in
- * Go, such as etcdctl, are to use one thread and to collect no garbage: most end at once.
+ * Returns the environment without the variables that etcd, kvd and kvctl read. Go programs such as
+ * etcdctl are limited to one thread with garbage collection off, because most are short-lived.
  */
 export function neutralEnvironment(): Record<string, string> {
   const kept = Object.entries(process.env).filter(
@@ -57,14 +56,14 @@ function isAscii(word: string): boolean {
 }
 
 /**
- * Input that is a socket makes bash believe it was called over a network and read ~/.bashrc, unless
- * it is told not to.
+ * Wraps a command in bash. `--norc` is needed because bash treats a socket on stdin as a remote
+ * login and reads ~/.bashrc.
  */
 function spelledOut(words: readonly string[]): string[] {
   return ['/bin/bash', '--norc', '-c', `exec ${words.map(quoted).join(' ')}`];
 }
 
-/** A word of any bytes for bash. */
+/** Quotes arbitrary bytes as a single bash word. */
 export function quoted(word: string): string {
   return `$'${word.replace(/[^\w./:=,-]/gs, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, '0')}`)}'`;
 }

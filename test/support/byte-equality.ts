@@ -1,7 +1,7 @@
 /**
- * Has the runner compare bytes as bytes: by itself it looks at each of them as at an element of a
- * list, which takes seconds for a megabyte. Files that share a process share the runner's list of
- * such comparisons, and it tries them all on every value.
+ * Makes vitest compare buffers with `Buffer.equals`. Its default element-wise comparison takes
+ * seconds per megabyte. The tester is registered once per process, because test files share the
+ * list of testers and vitest tries each one on every value.
  */
 import { expect } from 'vitest';
 

@@ -1,6 +1,6 @@
 /**
- * A proxy between clients and one member that answers repeated reads from memory, as somebody may
- * build it to spare the cluster: whoever reads through it sees the past.
+ * A proxy for one member that serves repeated reads from a cache, as an operator might deploy to
+ * reduce load. Clients that use it get stale reads.
  */
 import { once } from 'node:events';
 import {
@@ -13,7 +13,7 @@ import {
 import type { AddressInfo } from 'node:net';
 import { kvService } from '@quorate/proto';
 
-/** What the member answered: headers, messages, trailers. */
+/** A cached response: headers, messages and trailers. */
 interface Stored {
   readonly headers: IncomingHttpHeaders;
   readonly body: Buffer;
@@ -23,13 +23,13 @@ interface Stored {
 export class CachingProxy {
   readonly #server = createServer();
   readonly #member: ClientHttp2Session;
-  /** By request. */
+  /** Cached responses, keyed by request bytes. */
   readonly #cache = new Map<string, Stored>();
 
   private constructor(target: string) {
     this.#member = connect(`http://${target}`);
     this.#server.on('stream', (stream, headers) => {
-      // A client may leave at any moment, and a member end.
+      // The client may disconnect, or the member exit, at any time.
       const leave = (): void => stream.close();
       stream.on('error', leave);
       if (headers[':path'] === kvService.methods.range.path) this.#read(stream, headers).catch(leave);
@@ -37,7 +37,7 @@ export class CachingProxy {
     });
   }
 
-  /** `target`: `host:port` on this machine. */
+  /** Starts a proxy to `target`, a local `host:port`. */
   static async to(target: string): Promise<CachingProxy> {
     const proxy = new CachingProxy(target);
     proxy.#server.listen(0, '127.0.0.1');
@@ -45,7 +45,7 @@ export class CachingProxy {
     return proxy;
   }
 
-  /** `127.0.0.1:<port>` */
+  /** The proxy's address, as `127.0.0.1:<port>`. */
   get endpoint(): string {
     return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }

@@ -1,6 +1,6 @@
 /**
- * Authorities and certificates for tests, made on the spot: valid or expired, for hosts or names,
- * and lists of revoked ones.
+ * Generates CAs, certificates (valid or expired, for any host or name) and revocation lists for
+ * tests.
  */
 import { generateKeyPairSync, type KeyObject, X509Certificate } from 'node:crypto';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type CertificateRequest, writeCertificate, writeRevocationList } from '@quorate/rpc/tls';
 
-/** Paths, as flags take them. */
+/** File paths to pass to the TLS flags. */
 export interface CertificatePaths {
   readonly cert: string;
   readonly key: string;
@@ -16,10 +16,10 @@ export interface CertificatePaths {
 
 const dayMs = 86_400_000;
 
-/** One authority with a directory for what it signs; close() removes it. */
+/** A CA that writes its certificates to a temporary directory, which close() removes. */
 export class TestAuthority {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'tls-test-'));
-  /** Path of its own certificate. */
+  /** Path of the CA certificate. */
   readonly cert: string = join(this.directory, 'ca.pem');
   readonly #name = { commonName: 'test authority' };
   readonly #key: KeyObject;
@@ -31,8 +31,8 @@ export class TestAuthority {
   }
 
   /**
-   * Signs a certificate for `commonName`, good for loopback unless told otherwise, under
-   * `<directory>/<file>`.
+   * Issues a certificate for `commonName` in `<directory>/<file>`. By default it is valid for
+   * loopback.
    */
   issue(commonName: string, options: Partial<CertificateRequest> & { readonly file?: string } = {}): CertificatePaths {
     const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
@@ -46,7 +46,7 @@ export class TestAuthority {
     return paths;
   }
 
-  /** Writes the list of these certificates as revoked. */
+  /** Writes a revocation list for the given certificates. */
   revoke(file: string, certificates: readonly Buffer[], format: 'der' | 'pem' = 'pem'): string {
     const serials = certificates.map((certificate) => new X509Certificate(certificate).serialNumber);
     const path = join(this.directory, file);

@@ -1,6 +1,6 @@
 /**
- * A cluster of real kvd processes whose members come and go. Everything that was ever started here
- * ends with close().
+ * A cluster of real kvd processes that supports membership changes. close() kills every process
+ * that it started.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -22,13 +22,13 @@ import { leaderOf } from './storm.ts';
 
 const { memberAdd, memberList, memberPromote, memberRemove, memberUpdate } = services.cluster.methods;
 
-/** How long a change may take that is refused or lost at first, in milliseconds. */
+/** Time limit for retrying a membership change that is rejected or lost, in milliseconds. */
 const patienceMs = 40_000;
 
 export class ChangingCluster {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'kvd-changing-'));
   readonly flags: readonly string[];
-  /** In the cluster now, by name. */
+  /** Current members, by name. */
   readonly members: Map<string, KvdProcess> = new Map();
   readonly #everyone: KvdProcess[] = [];
   readonly #joined = new Set<KvdProcess>();
@@ -37,7 +37,7 @@ export class ChangingCluster {
     this.flags = flags;
   }
 
-  /** Members m1, m2, …, started and healthy. */
+  /** Starts members m1, m2, … and waits until they are healthy. */
   static async start(size: number, flags: readonly string[] = []): Promise<ChangingCluster> {
     const cluster = new ChangingCluster(flags);
     const ports = await freePorts(2 * size);
@@ -64,21 +64,18 @@ export class ChangingCluster {
     return member;
   }
 
-  /** A member that is not in the cluster, with free ports and an empty directory. */
+  /** Creates a process outside the cluster, with free ports and an empty data directory. */
   async newcomer(name: string, initialCluster = ''): Promise<KvdProcess> {
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
     return this.#process({ name, clientPort, peerPort, initialCluster });
   }
 
-  /**
-   * Adds a member and starts it. Resolves with its id when it was started, whether or not it has
-   * caught up.
-   */
+  /** Adds and starts a member. Resolves with its id without waiting for it to catch up. */
   async add(name: string, options: { readonly isLearner?: boolean } = {}): Promise<bigint> {
     const [clientPort = 0, peerPort = 0] = await freePorts(2);
     const peerUrl = `http://127.0.0.1:${peerPort}`;
     const request = MemberAddRequest.create({ peerURLs: [peerUrl], isLearner: options.isLearner ?? false });
-    // A time-out may hide a change that was made.
+    // An attempt that timed out may still have succeeded.
     const members = await this.tryAll(`${name} to be added`, async (client) => {
       const known = (await this.#list(client)).members;
       if (known.some((member) => member.peerURLs[0] === peerUrl)) return known;
@@ -94,14 +91,14 @@ export class ChangingCluster {
     return added.id;
   }
 
-  /** Starts a member with the flags it was first started with. */
+  /** Restarts a member with its original flags. */
   startAgain(process: KvdProcess): void {
     process.start({ flags: this.#joined.has(process) ? ['--initial-cluster-state', 'existing'] : [] });
   }
 
   /**
-   * Promotes a learner when it is level. One that found no member to join when it started is
-   * started again.
+   * Promotes a learner once it has caught up. Restarts any learner that exited because it found no
+   * member to join.
    */
   async promote(id: bigint): Promise<void> {
     await this.tryAll('a learner to be promoted', async (client) => {
@@ -112,7 +109,7 @@ export class ChangingCluster {
     });
   }
 
-  /** Removes a member from the cluster; its process ends by itself. */
+  /** Removes a member from the cluster. Its process exits on its own. */
   async remove(name: string): Promise<KvdProcess> {
     const process = this.member(name);
     await this.tryAll(`${name} to be removed`, async (client) => {
@@ -136,8 +133,8 @@ export class ChangingCluster {
   }
 
   /**
-   * Resolves when a member knows by itself the names of all members: it has applied what they said
-   * of themselves.
+   * Waits until a member's local list has the names of all members, which means that it has applied
+   * their published attributes.
    */
   async knowsAll(member: KvdProcess): Promise<void> {
     const request = MemberListRequest.create({ linearizable: false });
@@ -151,7 +148,7 @@ export class ChangingCluster {
     return (await this.list()).find((member) => member.name === name)!.id;
   }
 
-  /** Tries it with one member after the other until it works. */
+  /** Retries `run` against each member in turn until it succeeds. */
   async tryAll<T>(what: string, run: (client: RawClient) => Promise<T>): Promise<T> {
     let last: unknown;
     try {
@@ -184,7 +181,7 @@ export class ChangingCluster {
     return this.with(member, (client) => client.status(2_000));
   }
 
-  /** The member that says of itself that it leads. */
+  /** Returns the member that reports itself as leader. */
   leader(): Promise<KvdProcess> {
     return leaderOf({ members: [...this.members.values()] });
   }
@@ -207,7 +204,7 @@ export class ChangingCluster {
     rmSync(this.directory, { recursive: true, force: true, maxRetries: 5 });
   }
 
-  /** Its process ended by itself, although it is a member. */
+  /** Returns whether a current member's process exited with an error. */
   #isStranded(member: KvdProcess): boolean {
     return this.members.get(member.options.name) === member && !member.running && member.endedBy === 1;
   }
